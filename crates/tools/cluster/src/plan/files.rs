@@ -104,10 +104,12 @@ impl PartialFile {
             return Err(file_error(path)(ErrorKind::AlreadyExists.into()));
         }
         let mut name = path.as_os_str().to_owned();
-        name.push(".part");
+        name.push(format!(".{}.part", std::process::id()));
         let part = PathBuf::from(name);
+        // Writing into a leftover would keep its permissions, or follow it if it is a symbolic link.
+        let _ = tokio::fs::remove_file(&part).await;
         let mut options = std::fs::OpenOptions::new();
-        options.write(true).create(true).truncate(true).owner_only();
+        options.write(true).create_new(true).owner_only();
         let file = OpenOptions::from(options).open(&part).await.map_err(file_error(&part))?;
         Ok(Self { file, part, path: path.to_owned() })
     }
@@ -140,5 +142,21 @@ impl Drop for PartialFile {
     fn drop(&mut self) {
         // After `finish`, this only removes the temporary name. If it fails, the `.part` suffix marks the leftover.
         let _ = std::fs::remove_file(&self.part);
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_link_at_the_temporary_name_is_not_followed() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, other) = (dir.path().join("keys"), dir.path().join("other"));
+        let part = PartialFile::create(&path).await.unwrap().part.clone();
+        std::fs::write(&other, "kept").unwrap();
+        std::os::unix::fs::symlink(&other, part).unwrap();
+        PartialFile::create(&path).await.unwrap().finish().await.unwrap();
+        assert_eq!(std::fs::read(other).unwrap(), b"kept");
     }
 }

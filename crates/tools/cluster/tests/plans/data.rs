@@ -172,7 +172,7 @@ async fn a_snapshot_is_saved() {
         let etcdutl = reference(Version::V3_7_4, "etcdutl");
         let status = Command::new(etcdutl).args(["snapshot", "status"]).arg(&file).output();
         assert!(status.expect("etcdutl runs").status.success());
-        assert!(!file.with_extension("db.part").exists());
+        assert_eq!(dir.path().read_dir().expect("a listing").count(), n + 1, "no temporary file");
         assert!(plan(&*poll(&client).await, &act).is_blocked(), "the file exists");
         std::fs::remove_file(&file).expect("the file can be removed");
         shell(&plan(&*poll(&client).await, &act).steps[0].command);
