@@ -8,7 +8,7 @@ use super::{LeaderChanges, MemberId, Value};
 /// The window of the upstream alert "high number of leader changes".
 pub const LEADER_CHANGE_WINDOW: Duration = Duration::from_secs(15 * 60);
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct LeaderHistory {
     /// The last known term and leader.
     last: Option<(u64, MemberId)>,

@@ -61,6 +61,8 @@ pub struct Replay {
     /// The time of the newest response played, for each probe of each endpoint.
     newest: BTreeMap<(String, ProbeKind), Duration>,
     history: LeaderHistory,
+    /// `history` at the start of each minute played, for `seek`: it spans more time than a caller replays.
+    history_by_minute: BTreeMap<usize, LeaderHistory>,
     audit: Audit,
     n_skipped: usize,
 }
@@ -106,6 +108,7 @@ impl Replay {
             responses: BTreeMap::new(),
             newest: BTreeMap::new(),
             history: LeaderHistory::default(),
+            history_by_minute: BTreeMap::new(),
             audit: Audit::default(),
             n_skipped: 0,
         })
@@ -124,6 +127,7 @@ impl Replay {
     pub fn seek(&mut self, at: Timestamp) {
         let after = self.minutes.partition_point(|(_, begins)| *begins <= at);
         self.next_minute = after.saturating_sub(1);
+        self.history = self.history_by_minute.get(&self.next_minute).cloned().unwrap_or_default();
         self.lines.clear();
         self.audit = Audit::default();
         self.endpoints.clear();
@@ -196,6 +200,7 @@ impl Iterator for Replay {
                 }
             }
             let (offset, _) = *self.minutes.get(self.next_minute)?;
+            self.history_by_minute.insert(self.next_minute, self.history.clone());
             self.next_minute += 1;
             let text = read_gzip_member(&mut &self.file[offset..]).ok()?;
             self.lines = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
@@ -213,4 +218,27 @@ fn read_gzip_member(rest: &mut &[u8]) -> Result<String, ReplayError> {
     })?;
     *rest = decoder.into_inner();
     Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{Access, Recorder, Value, samples};
+
+    #[test]
+    fn seek_restores_the_leader_changes_of_that_time() {
+        let (recorder, now, at) =
+            (Recorder::new(Access::default()), Duration::ZERO, samples::moment());
+        recorder.snapshot(1, PollTime { now, fresh_for: now, at });
+        let mut replay = Replay::new(recorder.last_hour().unwrap()).unwrap();
+        let leader = Value::Known(Some(samples::IDS[0]));
+        let changes = |replay: &mut Replay, term| {
+            replay.history.note(now, &Value::Known(term), &leader).count
+        };
+        assert_eq!([1, 2].map(|term| changes(&mut replay, term)), [0, 1]);
+        replay.by_ref().for_each(drop);
+        assert_eq!(changes(&mut replay, 3), 2);
+        replay.seek(at);
+        assert_eq!(changes(&mut replay, 2), 1);
+    }
 }
