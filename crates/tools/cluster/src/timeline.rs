@@ -85,7 +85,7 @@ struct PreviousState {
     leaderless_since: Option<Timestamp>,
     alarms: Vec<Alarm>,
     members: BTreeMap<MemberId, Known>,
-    compacted_at: Option<Timestamp>,
+    compact_revision: Option<i64>,
 }
 
 /// What the timeline remembers about one member.
@@ -329,16 +329,14 @@ impl Timeline {
         }
     }
 
+    /// Compares revisions, because a member has no compaction time until it compacts after its start.
     fn record_compaction(&mut self, cluster: &ClusterSnapshot, last: &mut PreviousState) {
-        let now = last_compaction(cluster);
-        if let Some(now) = now
-            && last.compacted_at.is_none_or(|before| now > before)
-        {
-            if last.compacted_at.is_some() {
-                let text = "history was compacted".into();
-                self.observe(cluster.at, EventSeverity::Info, text, Vec::new());
-            }
-            last.compacted_at = Some(now);
+        let revisions = cluster.members.iter().filter_map(|member| member.compact_revision.known());
+        let Some(&now) = revisions.max() else { return };
+        // Both -1 and 0 mean "never compacted".
+        if last.compact_revision.replace(now).is_some_and(|before| now > before.max(0)) {
+            let text = "history was compacted".into();
+            self.observe(cluster.at, EventSeverity::Info, text, Vec::new());
         }
     }
 }
@@ -352,7 +350,7 @@ impl PreviousState {
             leaderless_since: None,
             alarms: Vec::new(),
             members: members.collect(),
-            compacted_at: last_compaction(cluster),
+            compact_revision: None,
         }
     }
 }
@@ -449,6 +447,17 @@ mod tests {
             timeline_of(vec![samples::healthy(), samples::healthy(), samples::healthy()]);
         assert_eq!(seen(&timeline), Vec::<&str>::new());
         assert_eq!(timeline.events().filter(|e| e.source == Source::Metrics).count(), 4);
+    }
+
+    #[test]
+    fn first_compaction_since_the_start_is_an_event() {
+        let mut before = samples::healthy();
+        for member in &mut before.members {
+            member.compact_revision = Value::Known(1_199_000);
+            member.last_compaction = Value::unknown("none since the member started");
+        }
+        let timeline = timeline_of(vec![before, samples::healthy()]);
+        assert!(seen(&timeline).contains(&"history was compacted"));
     }
 
     /// Alarms and leader changes are each reported once, including the previous state.
