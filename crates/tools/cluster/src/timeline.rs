@@ -177,7 +177,7 @@ impl Timeline {
         self.push(Event { at, source: Source::Seen, weight, text, places });
     }
 
-    /// Re-evaluates the rules. Ongoing findings keep their start time.
+    /// Re-evaluates the rules. Ongoing findings keep their start time, and create another event if they get worse.
     fn update_findings(&mut self, cluster: &ClusterSnapshot) {
         let before = std::mem::replace(&mut self.report, evaluate(cluster, &self.thresholds));
         let mut begun = Vec::new();
@@ -185,7 +185,7 @@ impl Timeline {
             let previous = before.findings.iter().find(|old| old.is_same(finding));
             let since = previous.and_then(|old| old.since);
             finding.since = since.or_else(|| Some(start_time(cluster, finding)));
-            if previous.is_none() {
+            if previous.is_none_or(|old| finding.severity < old.severity) {
                 begun.push(finding.clone());
             }
         }
@@ -458,6 +458,18 @@ mod tests {
         }
         let timeline = timeline_of(vec![before, samples::healthy()]);
         assert!(seen(&timeline).contains(&"history was compacted"));
+    }
+
+    #[test]
+    fn escalation_is_an_event() {
+        let learner_of_size = |mib: u64| {
+            let mut cluster = samples::healthy();
+            cluster.members[2].is_learner = true;
+            cluster.members[2].db_size = Value::Known(mib << 20);
+            cluster
+        };
+        let timeline = timeline_of([1_750, 2_000].map(learner_of_size).into());
+        assert!(seen(&timeline).contains(&"learner n3 has used 98 % of its quota"));
     }
 
     /// Alarms and leader changes are each reported once, including the previous state.
