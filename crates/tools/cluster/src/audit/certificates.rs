@@ -154,8 +154,11 @@ async fn read_presented(
     let source = printable(url.as_bytes());
     let unreadable = |cause: String| {
         let (role, name) = (role.label(), member.label());
-        let kind =
-            if member.term.known().is_some() { GapKind::Open } else { GapKind::SilentMember };
+        let kind = if member.term.known().is_some() {
+            GapKind::MayHideWarning
+        } else {
+            GapKind::SilentMember
+        };
         Gap::new(
             format!("cannot read the {role} certificate of {name} at {source}: {cause}"),
             "Check again from a host that can reach this URL, while the member is running.",

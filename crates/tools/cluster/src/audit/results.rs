@@ -47,13 +47,13 @@ pub struct Gap {
     pub reason: String,
     /// What makes the check possible, in full sentences.
     pub remedy: String,
-    #[serde(default, skip_serializing_if = "GapKind::is_open")]
+    #[serde(default, skip_serializing_if = "GapKind::is_default")]
     pub kind: GapKind,
 }
 
 impl Gap {
     pub fn new(reason: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { reason: reason.into(), remedy: remedy.into(), kind: GapKind::Open }
+        Self { reason: reason.into(), remedy: remedy.into(), kind: GapKind::MayHideWarning }
     }
 
     pub(crate) fn with_kind(self, kind: GapKind) -> Self {
@@ -65,9 +65,9 @@ impl Gap {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GapKind {
-    /// It could hide a warning.
     #[default]
-    Open,
+    #[serde(rename = "open")]
+    MayHideWarning,
     /// It could hide a warning, and follows from a member that does not respond.
     SilentMember,
     /// It cannot change the verdict.
@@ -77,8 +77,8 @@ pub enum GapKind {
 }
 
 impl GapKind {
-    fn is_open(&self) -> bool {
-        *self == Self::Open
+    fn is_default(&self) -> bool {
+        *self == Self::default()
     }
 }
 

@@ -113,8 +113,8 @@ impl Target {
         Ok(Target { member: Some(member), notes, endpoints: vec![endpoint], ..Target::default() })
     }
 
-    /// Chooses `ETCDCTL_ENDPOINTS`, or else this host's member (steps 3 and 4 of the list in `mod.rs`). This is for a
-    /// choice that will be saved. It skips the default endpoint, because any user can listen there.
+    /// Chooses `ETCDCTL_ENDPOINTS`, or else this host's member. Use this for a choice that will be saved, because any
+    /// user can listen at the default endpoint.
     ///
     /// # Errors
     /// `ETCDCTL_ENDPOINTS` is not set, and there is no single usable member.
@@ -127,7 +127,8 @@ impl Target {
         Ok(Target { notes, endpoints, inherited, ..Target::default() })
     }
 
-    /// Applies steps 2 to 4 of the list in `mod.rs`. `config` has the default endpoint and the operator's other settings.
+    /// Chooses the default endpoint if a server listens there, or else `ETCDCTL_ENDPOINTS`, or else this host's member.
+    /// `config` has the default endpoint and the operator's other settings.
     ///
     /// If this host has no member, the default endpoint remains, and the tool reports why that fails.
     ///
@@ -139,18 +140,33 @@ impl Target {
     ) -> Result<Target, TargetError> {
         let response = probe(config).await;
         let default = config.endpoints.join(",");
-        if response != Response::Fails
-            && let Some(target) = Target::untrusted_default(&default, &inherited).await
-        {
+        let chosen = match response {
+            Response::Fails => Target::without_default(inherited.clone()).await,
+            Response::Works | Response::Hangs => {
+                Target::at_default(&default, response, inherited.clone()).await
+            }
+        };
+        match chosen {
+            Err(TargetError::Detect(DetectError::NotFound(problems))) => {
+                let mut notes = vec![format!("no member was found on this host; trying {default}")];
+                notes.extend(problems.iter().map(ToString::to_string));
+                Ok(Target { notes, inherited, ..Target::default() })
+            }
+            chosen => chosen,
+        }
+    }
+
+    /// Chooses the server that listens at the default endpoint. The only error is `NotFound`, if that server hangs and
+    /// this host has no member.
+    async fn at_default(
+        default: &str,
+        response: Response,
+        inherited: EtcdctlVariables,
+    ) -> Result<Target, TargetError> {
+        if let Some(target) = Target::untrusted_default(default, &inherited).await {
             return Ok(target);
         }
-        if !inherited.endpoints.is_empty() {
-            if response == Response::Fails {
-                return Target::without_default(inherited).await;
-            }
-            if includes(&inherited.endpoints, &default) {
-                return Ok(Target { inherited, ..Target::default() });
-            }
+        if !inherited.endpoints.is_empty() && !includes(&inherited.endpoints, default) {
             let note = format!(
                 "ignoring ETCDCTL_ENDPOINTS={}, because a server listens at the default endpoint {default}. \
                  To use the variable's cluster instead, pass it with --endpoints",
@@ -159,21 +175,18 @@ impl Target {
             // The credentials in the variables are meant for that other cluster, so they are dropped.
             return Ok(Target { notes: vec![note], is_doubtful: true, ..Target::default() });
         }
-        if response == Response::Works {
-            return Ok(Target { inherited, ..Target::default() });
-        }
-        match Target::local().await {
-            Ok(local) if response == Response::Fails || includes(&local.endpoints, &default) => {
-                Ok(Target { inherited, ..local })
+        if response == Response::Hangs && inherited.endpoints.is_empty() {
+            match Target::local().await {
+                // The server is this host's member, which may need the detected TLS files.
+                Ok(local) if includes(&local.endpoints, default) => {
+                    return Ok(Target { inherited, ..local });
+                }
+                Err(error @ TargetError::Detect(DetectError::NotFound(_))) => return Err(error),
+                // The server may only be overloaded, so do not switch to a member at another address.
+                Ok(_) | Err(_) => {}
             }
-            Err(TargetError::Detect(DetectError::NotFound(problems))) => {
-                let mut notes = vec![format!("no member was found on this host; trying {default}")];
-                notes.extend(problems.iter().map(ToString::to_string));
-                Ok(Target { notes, inherited, ..Target::default() })
-            }
-            Err(error) if response == Response::Fails => Err(error),
-            _ => Ok(Target { inherited, ..Target::default() }),
         }
+        Ok(Target { inherited, ..Target::default() })
     }
 
     /// Makes the same choice as [`Target::choose`], for a tool that monitoring starts every minute. It looks for this

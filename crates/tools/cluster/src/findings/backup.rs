@@ -14,11 +14,11 @@ const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_mins(5);
 
 pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     let status = match cluster.audit.backup.as_ref().map(|audit| &audit.result) {
-        None => return Verdict::Blocked(not_audited(cluster)),
+        None => return Verdict::NotChecked(not_audited(cluster)),
         Some(Err(gap)) if gap.kind == GapKind::NotApplicable => {
             return Verdict::NotApplicable(gap.reason.clone());
         }
-        Some(Err(gap)) => return Verdict::Blocked(gap.clone()),
+        Some(Err(gap)) => return Verdict::NotChecked(gap.clone()),
         Some(Ok(status)) => status,
     };
     let BackupStatus { source, last_success, is_agent_healthy, problem, is_agent_starting } =
@@ -26,12 +26,12 @@ pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     if last_success.is_some_and(|at| at.duration_since(cluster.at) > CLOCK_TOLERANCE) {
         let reason = format!("according to {source}, the last backup is in the future");
         let remedy = "Check the clocks of this host and of the agent's host.";
-        return Verdict::Blocked(Gap::new(reason, remedy));
+        return Verdict::NotChecked(Gap::new(reason, remedy));
     }
     let age = last_success.map(|at| cluster.at.duration_since(at).try_into().unwrap_or_default());
     if *is_agent_starting && age.is_none_or(|age| age <= thresholds.backup_age) {
         let gap = Gap::new("the backup agent is starting", "Check again in a moment.");
-        return Verdict::Blocked(gap.with_kind(GapKind::Harmless));
+        return Verdict::NotChecked(gap.with_kind(GapKind::Harmless));
     }
     let fact = match age {
         Some(age) => format!("the last backup is {} old", short_duration(age)),

@@ -23,18 +23,21 @@ enum Defect {
 pub(super) fn certificates(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     let Some(audit) = &cluster.audit.certificates else {
         let seen: Vec<_> = cluster.members.iter().filter_map(seen_while_polling).collect();
-        return Verdict::Partly(findings(cluster, &seen, thresholds), vec![not_audited(cluster)]);
+        return Verdict::PartlyChecked(
+            findings(cluster, &seen, thresholds),
+            vec![not_audited(cluster)],
+        );
     };
     let (found, gaps) = (&audit.result.found, &audit.result.gaps);
     let findings = findings(cluster, found, thresholds);
     let Some(earliest) = found.iter().map(|certificate| certificate.not_after).min() else {
         return match gaps.is_empty() {
             true => Verdict::NotApplicable("the cluster does not use TLS".into()),
-            false => Verdict::Partly(findings, gaps.clone()),
+            false => Verdict::PartlyChecked(findings, gaps.clone()),
         };
     };
     if !findings.is_empty() || !gaps.is_empty() {
-        return Verdict::Partly(findings, gaps.clone());
+        return Verdict::PartlyChecked(findings, gaps.clone());
     }
     let mut roles: Vec<Role> = found.iter().map(|certificate| certificate.role).collect();
     roles.sort();

@@ -74,8 +74,8 @@ impl Agreement {
     }
 }
 
-/// Extends advice that tells the operator to add, start or promote a member.
-pub(super) fn before_adding(cluster: &ClusterSnapshot, advice: &str) -> String {
+/// Appends a caution to advice about adding, starting or promoting a member, if the voters' data may differ.
+pub(super) fn with_data_caution(cluster: &ClusterSnapshot, advice: &str) -> String {
     let agreement = Agreement::of(cluster, &[]);
     let lead = match agreement {
         Agreement::Different => "Do not add or promote a member yet",
@@ -106,30 +106,31 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
         .with_kind(GapKind::Harmless)
     }));
     if !splits.is_empty() {
-        return Verdict::Partly(findings(cluster, &splits), gaps);
+        return Verdict::PartlyChecked(findings(cluster, &splits), gaps);
     }
     if cluster.audit.data.is_none() {
-        return Verdict::Blocked(not_audited(cluster));
+        return Verdict::NotChecked(not_audited(cluster));
     }
     if !gaps.is_empty() {
-        return Verdict::Partly(Vec::new(), gaps);
+        return Verdict::PartlyChecked(Vec::new(), gaps);
     }
     if cluster.audit.revisions.is_none() {
-        return Verdict::Blocked(not_audited(cluster));
+        return Verdict::NotChecked(not_audited(cluster));
     }
     if voters(cluster.members.iter()) == 1 {
         return Verdict::NotApplicable("there is no other voter to compare with".into());
     }
     let left_out = names(responding().filter(|member| !is_hashed(cluster, member)));
     if !left_out.is_empty() {
-        let kind = if voters(responding()) < 2 { GapKind::SilentMember } else { GapKind::Open };
-        return Verdict::Blocked(Gap::new(
+        let kind =
+            if voters(responding()) < 2 { GapKind::SilentMember } else { GapKind::MayHideWarning };
+        return Verdict::NotChecked(Gap::new(
             format!("the hash of {left_out} has not been compared with another member's"),
             "Once two voters respond, run `quoratectl doctor`, or type :compare in the dashboard.",
         ).with_kind(kind));
     }
     same_data(cluster, voters(cluster.members.iter().filter(|member| is_hashed(cluster, member))))
-        .map_or_else(|| Verdict::NotKnown("no voter responds".into()), Verdict::Passed)
+        .map_or_else(|| Verdict::NoInput("no voter responds".into()), Verdict::Passed)
 }
 
 /// Reports members that reject each other because their cluster was bootstrapped twice. The majority may be the empty side.

@@ -25,7 +25,7 @@ pub(super) fn advise(
     alarm: &Alarm,
     finding: Finding,
 ) -> Finding {
-    if let Verdict::Partly(found, _) = consistency(cluster, thresholds)
+    if let Verdict::PartlyChecked(found, _) = consistency(cluster, thresholds)
         && let Some(diverged) = found.into_iter().next()
     {
         return still_differs(finding, diverged.remedies);

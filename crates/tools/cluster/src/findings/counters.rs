@@ -30,7 +30,7 @@ const EVENTS_PER_HOUR_MIN: f64 = 1.0;
 pub(super) fn compaction(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let compacted = cluster.members.iter().filter_map(|m| m.compact_revision.known()).max();
     let Some((&compacted, &revision)) = compacted.zip(cluster.revision.known()) else {
-        return Verdict::NotKnown("no member reports its last compaction".into());
+        return Verdict::NoInput("no member reports its last compaction".into());
     };
     let history = revision - compacted.max(0);
     let last = cluster.members.iter().filter_map(|m| m.last_compaction.known()).max();
@@ -89,7 +89,7 @@ fn frequent(
     advice: &str,
 ) -> Verdict {
     if let Some(reason) = all_unknown(cluster.members.iter().map(|member| &member.since_start)) {
-        return Verdict::NotKnown(reason);
+        return Verdict::NoInput(reason);
     }
     let (mut members, mut evidence) = (Vec::new(), Vec::new());
     for member in &cluster.members {

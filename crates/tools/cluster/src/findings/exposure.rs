@@ -7,7 +7,7 @@ use crate::model::{ClusterSnapshot, MemberSnapshot, is_loopback};
 /// No member serves a client that has neither a password nor a certificate.
 pub(super) fn anonymous_access(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(audit) = &cluster.audit.anonymous_access else {
-        return Verdict::Blocked(not_audited(cluster));
+        return Verdict::NotChecked(not_audited(cluster));
     };
     let access = &audit.result;
     let open: Vec<_> = cluster.members.iter().filter(|m| access.open.contains(&m.id)).collect();
@@ -18,9 +18,9 @@ pub(super) fn anonymous_access(cluster: &ClusterSnapshot, _: &Thresholds) -> Ver
         let is_unprobed =
             |m: &MemberSnapshot| m.term.known().is_some() && !access.closed.contains(&m.id);
         return match (open.is_empty(), access.gaps.is_empty()) {
-            (_, false) => Verdict::Partly(Vec::new(), access.gaps.clone()),
+            (_, false) => Verdict::PartlyChecked(Vec::new(), access.gaps.clone()),
             (true, true) if cluster.members.iter().any(is_unprobed) => {
-                Verdict::Blocked(not_audited(cluster))
+                Verdict::NotChecked(not_audited(cluster))
             }
             (true, true) => Verdict::fine(),
             (false, true) => Verdict::NotApplicable(
@@ -38,14 +38,14 @@ pub(super) fn anonymous_access(cluster: &ClusterSnapshot, _: &Thresholds) -> Ver
             "Give the clients certificates. Then restart the members one at a time with https client URLs, \
              --client-cert-auth and --trusted-ca-file. Until then, restrict the client port with a firewall.",
         );
-    Verdict::Partly(vec![finding], access.gaps.clone())
+    Verdict::PartlyChecked(vec![finding], access.gaps.clone())
 }
 
 /// The metrics of every responding member can be read.
 pub(super) fn metrics(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let mut responding = cluster.members.iter().filter(|m| m.term.known().is_some()).peekable();
     if responding.peek().is_none() {
-        return Verdict::NotKnown("no member is responding".into());
+        return Verdict::NoInput("no member is responding".into());
     }
     let unreadable: Vec<_> = responding
         .filter(|member| member.metrics_url.known().is_none() && !member.metrics_url.is_pending())

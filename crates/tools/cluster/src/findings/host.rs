@@ -6,7 +6,7 @@ use crate::model::{ClusterSnapshot, Measure, MemberSnapshot};
 /// The members' clocks agree with the local clock.
 pub(super) fn clock(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|m| &m.clock_ahead_seconds)) {
-        return Verdict::NotKnown(reason);
+        return Verdict::NoInput(reason);
     }
     let clocks = snapshot.members.iter().filter_map(|m| Some((m, *m.clock_ahead_seconds.known()?)));
     let clocks: Vec<(&MemberSnapshot, i64)> = clocks.collect();
@@ -37,7 +37,7 @@ pub(super) fn clock(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
 /// No member is running out of file descriptors.
 pub(super) fn files(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|m| &m.open_files)) {
-        return Verdict::NotKnown(reason);
+        return Verdict::NoInput(reason);
     }
     let findings = snapshot.members.iter().filter_map(|member| {
         let (open, limit) = (*member.open_files.known()?, *member.files_limit.known()?);

@@ -99,7 +99,7 @@ fn check_p99(
     total: fn(&Totals) -> &Value<Duration>,
 ) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.metrics_url)) {
-        return Verdict::NotKnown(reason);
+        return Verdict::NoInput(reason);
     }
     let (mut slow, mut idle) = (Vec::new(), Vec::new());
     for member in &snapshot.members {
@@ -144,7 +144,7 @@ fn check_p99(
         let reason = format!("too few writes to measure the disk of {}", names(idle));
         Gap::new(reason, "Check again while clients are writing.").with_kind(GapKind::Harmless)
     });
-    Verdict::Partly(group_by_severity(&slow, rule), gap.into_iter().collect())
+    Verdict::PartlyChecked(group_by_severity(&slow, rule), gap.into_iter().collect())
 }
 
 struct Slow<'a> {
@@ -198,7 +198,7 @@ fn ms(duration: Duration) -> String {
 pub(super) fn linearizable_read(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     let reads = snapshot.members.iter().map(|member| &member.linearizable_read);
     if let Some(reason) = all_unknown(reads) {
-        return Verdict::NotKnown(reason);
+        return Verdict::NoInput(reason);
     }
     let limit = thresholds.linearizable_read;
     let slow = snapshot.members.iter().filter_map(|member| {
@@ -219,5 +219,5 @@ pub(super) fn linearizable_read(snapshot: &ClusterSnapshot, thresholds: &Thresho
         chart: Measure::Read,
     };
     let gaps = failed_reads(snapshot, |member| &member.linearizable_read);
-    Verdict::Partly(group_by_severity(&slow.collect::<Vec<_>>(), &latency_rule), gaps)
+    Verdict::PartlyChecked(group_by_severity(&slow.collect::<Vec<_>>(), &latency_rule), gaps)
 }

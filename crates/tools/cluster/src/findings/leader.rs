@@ -12,7 +12,7 @@ use crate::text::short_duration;
 /// The responding members have a leader.
 pub(super) fn has_leader(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     match snapshot.leader.known() {
-        None => Verdict::NotKnown("no member is responding".into()),
+        None => Verdict::NoInput("no member is responding".into()),
         // The quorum rule reports the cause. Also reporting its consequence would be noise.
         Some(None) if snapshot.is_quorum_lost() => {
             Verdict::NotApplicable("there is no quorum".into())
@@ -35,7 +35,7 @@ pub(super) fn serving(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         (Some(false), Some(Some(_))) if snapshot.is_quorum_lost() => {
             Verdict::NotApplicable("there is no quorum".into())
         }
-        (None, _) => Verdict::NotKnown(
+        (None, _) => Verdict::NoInput(
             snapshot.is_serving.reason().unwrap_or("no linearizable read attempted").into(),
         ),
         (Some(false), Some(Some(leader))) => {
@@ -81,7 +81,7 @@ fn reads_fail(member: &MemberSnapshot) -> Option<Finding> {
 /// All responding members follow the same leader.
 pub(super) fn agreement(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(Some(leader)) = snapshot.leader.known() else {
-        return Verdict::NotKnown("there is no leader".into());
+        return Verdict::NoInput("there is no leader".into());
     };
     if snapshot.is_quorum_lost() {
         return Verdict::NotApplicable("there is no quorum".into());
@@ -108,7 +108,7 @@ pub(super) fn agreement(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
 /// The leader does not change too often.
 pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     if snapshot.members.is_empty() {
-        return Verdict::NotKnown("member list unknown".into());
+        return Verdict::NoInput("member list unknown".into());
     }
     let seen = snapshot.leader_changes;
     let unexplained = u64::from(seen.count).saturating_sub(restarts_within(snapshot, seen.window));
@@ -140,7 +140,7 @@ pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ve
          Check fsync latency, or raise the heartbeat interval and the election timeout.")
         .chart(Measure::Fsync)
         .chart(Measure::RoundTrip);
-    Verdict::Partly(vec![finding], gap.into_iter().collect())
+    Verdict::PartlyChecked(vec![finding], gap.into_iter().collect())
 }
 
 /// How many members may have started within `span`. Each start explains one leader change, as in a rolling restart. A

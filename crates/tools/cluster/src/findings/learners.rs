@@ -1,6 +1,6 @@
 //! Rule about learners, and the advice to remove them that other rules share.
 
-use super::consistency::before_adding;
+use super::consistency::with_data_caution;
 use super::coverage::names;
 use super::members::each;
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
@@ -48,7 +48,7 @@ fn learner_finding(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Findi
         learner.id
     );
     let promote = Remedy::by_plan(cluster, "promote the learner", promote);
-    finding.advice(before_adding(cluster, &advice)).remedy(promote)
+    finding.advice(with_data_caution(cluster, &advice)).remedy(promote)
 }
 
 /// The reason to remove every learner when data has diverged. Once the wrong voter is gone, nothing shows whether a

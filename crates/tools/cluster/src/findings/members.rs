@@ -1,7 +1,7 @@
 //! Rules about individual members: liveness, access, first start, lag and member list agreement.
 
 use super::certificates::has_lapsed_peer_certificate;
-use super::consistency::before_adding;
+use super::consistency::with_data_caution;
 use super::links::{broken_links, loopback_peer_url, stale_peer_url};
 use super::{Finding, Remedy, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{
@@ -17,7 +17,7 @@ pub(super) fn each(
     evaluate_member: impl Fn(&MemberSnapshot) -> Option<Finding>,
 ) -> Verdict {
     if snapshot.members.is_empty() {
-        return Verdict::NotKnown(NO_LIST.into());
+        return Verdict::NoInput(NO_LIST.into());
     }
     Verdict::Checked(snapshot.members.iter().filter_map(evaluate_member).collect())
 }
@@ -43,16 +43,15 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         };
         let finding = Finding::new("member-up", severity, title)
             .about([member.id])
-            .evidence(peer_reports(snapshot, member))
-            .advice(advice);
+            .evidence(peer_reports(snapshot, member));
         if !member.state.is_removable() {
-            return Some(finding);
+            return Some(finding.advice(advice));
         }
         let restart = Remedy::manual("restart it with its existing data directory", &[]);
         if is_quorum_lost {
-            return Some(finding.remedy(restart));
+            return Some(finding.advice(advice).remedy(restart));
         }
-        let finding = finding.advice(before_adding(snapshot, advice));
+        let finding = finding.advice(with_data_caution(snapshot, advice));
         if model.voters().any(|other| other.id != member.id && other.state == Reach::Broken) {
             // A cluster accepts no new member while a voter is down, so a replacement has to wait.
             let title = "if its disk is lost, remove it; add a new member once no voter is down";
@@ -205,7 +204,7 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
                 "peer URLs {}, no client URL (a member publishes it on first start)",
                 member.peer_urls.join(", ")
             ))
-            .advice(before_adding(
+            .advice(with_data_caution(
                 snapshot,
                 &format!("Start the member, or remove it if it is not needed.{caution}"),
             ))
@@ -217,9 +216,12 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         let title = "if an interrupted repair added it, resume the repair (replace NAME with the member's name)";
         let repair =
             |name| Operation::RepairMember { member: member.id, name, peer_urls: Vec::new() };
-        let resume = match commands(snapshot, &repair(Some("NAME".into()))) {
-            Ok(_) => Remedy::manual(title, &[&Etcdctl::of(snapshot).quoratectl(&words)]),
-            Err(_) => Remedy::by_plan(snapshot, "resume an interrupted repair", repair(None)),
+        // A member that never started has no name. If the plan lacks only that, the operator has to fill it in.
+        // Otherwise `by_plan` reports what blocks the plan.
+        let needs_only_a_name = commands(snapshot, &repair(Some("NAME".into()))).is_ok();
+        let resume = match needs_only_a_name {
+            true => Remedy::manual(title, &[&Etcdctl::of(snapshot).quoratectl(&words)]),
+            false => Remedy::by_plan(snapshot, "resume an interrupted repair", repair(None)),
         };
         Some(finding.remedy(resume).remedy(remove))
     })
@@ -228,7 +230,7 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
 /// No member is far behind, in replication or in applying.
 pub(super) fn lag(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.lag)) {
-        return Verdict::NotKnown(reason);
+        return Verdict::NoInput(reason);
     }
     each(snapshot, |member| {
         let behind = *member.lag.known()?;
@@ -266,7 +268,7 @@ pub(super) fn lag(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdic
 /// All members have the same member list.
 pub(super) fn lists_agree(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if snapshot.members.is_empty() {
-        return Verdict::NotKnown(NO_LIST.into());
+        return Verdict::NoInput(NO_LIST.into());
     }
     if snapshot.dissenting_member_lists.is_empty() {
         return Verdict::fine();

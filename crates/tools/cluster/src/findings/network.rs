@@ -17,7 +17,7 @@ pub(super) fn peer_latency(cluster: &ClusterSnapshot, thresholds: &Thresholds) -
     let leader =
         cluster.leader_member().and_then(|member| Some((member, *member.consensus_delay.known()?)));
     let Some((leader, quorum_delay)) = leader else {
-        return Verdict::NotKnown("no linearizable read succeeded on a leader".into());
+        return Verdict::NoInput("no linearizable read succeeded on a leader".into());
     };
     let followers = voters(cluster).filter(|voter| voter.id != leader.id);
     // On etcd, a follower's read includes the leader's round trip to a quorum. On Quorate it may not, because the
@@ -43,7 +43,7 @@ pub(super) fn peer_latency(cluster: &ClusterSnapshot, thresholds: &Thresholds) -
                 worst.as_secs_f64() * 1e3,
                 thresholds.describe_timeouts()
             )),
-            None => Verdict::Partly(Vec::new(), gaps),
+            None => Verdict::PartlyChecked(Vec::new(), gaps),
         };
     };
     let suspects: Vec<&MemberSnapshot> = match slow.len() {
@@ -59,7 +59,10 @@ pub(super) fn peer_latency(cluster: &ClusterSnapshot, thresholds: &Thresholds) -
         each.collect::<Vec<_>>().join(", "),
         thresholds.describe_timeouts()
     );
-    Verdict::Partly(vec![slow_network(&suspects, slowest, thresholds).evidence(evidence)], gaps)
+    Verdict::PartlyChecked(
+        vec![slow_network(&suspects, slowest, thresholds).evidence(evidence)],
+        gaps,
+    )
 }
 
 /// A read also waits for the writes before it, so a slow disk looks like a slow network.

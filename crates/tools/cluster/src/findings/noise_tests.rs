@@ -116,7 +116,7 @@ fn an_absent_or_starting_agent_is_no_problem() {
 }
 
 #[test]
-fn only_unexplained_gaps_that_could_warn_are_open() {
+fn only_unexplained_gaps_that_could_warn_are_shown() {
     let dead = report(|cluster| *cluster = samples::one_down());
     assert!(
         dead.not_checked.len() > 12 && dead.unexplained_gaps().is_empty(),

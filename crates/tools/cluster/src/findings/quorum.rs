@@ -1,6 +1,6 @@
 //! Rules about cluster reachability and fault tolerance.
 
-use super::consistency::before_adding;
+use super::consistency::with_data_caution;
 use super::coverage::{PASS_METRICS_URLS, names};
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
 use crate::audit::Gap;
@@ -120,7 +120,7 @@ fn no_response(
 /// The cluster has quorum and can tolerate another failure.
 pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if snapshot.members.is_empty() {
-        return Verdict::NotKnown(snapshot.quorum.reason().unwrap_or("member list unknown").into());
+        return Verdict::NoInput(snapshot.quorum.reason().unwrap_or("member list unknown").into());
     }
     let model = snapshot.reachability();
     let quorum = model.votes();
@@ -157,7 +157,7 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             ),
         ),
         // The rules about the leader report why nothing is served.
-        (Reach::Unknown, None) => return Verdict::NotKnown("linearizable reads fail".into()),
+        (Reach::Unknown, None) => return Verdict::NoInput("linearizable reads fail".into()),
         (_, Some(Tolerance { at_most: 0, .. })) if quorum.voters == 1 => finding(
             Severity::Info,
             "no fault tolerance: the cluster has a single voter",
@@ -166,7 +166,7 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         (_, Some(Tolerance { at_most: 0, .. })) if quorum.voters == 2 && quorum.up == 2 => finding(
             Severity::Warning,
             "no fault tolerance: the cluster has only two voters",
-            &before_adding(
+            &with_data_caution(
                 snapshot,
                 "Add a third member. Two voters are less available than one, because both must be up.",
             ),
@@ -178,7 +178,7 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         ),
         (_, Some(Tolerance { at_least: 0, .. })) => {
             let gap = unknown_tolerance(snapshot, &model);
-            return Verdict::Partly(even_voters(snapshot, quorum), vec![gap]);
+            return Verdict::PartlyChecked(even_voters(snapshot, quorum), vec![gap]);
         }
         (_, Some(_)) => return Verdict::Checked(even_voters(snapshot, quorum)),
     };
@@ -239,14 +239,14 @@ fn even_voters(snapshot: &ClusterSnapshot, quorum: Quorum) -> Vec<Finding> {
         format!("{} voters tolerate no more failures than {}", quorum.voters, quorum.voters - 1);
     let finding = Finding::new("quorum", Severity::Info, title)
         .evidence(format!("{} voters need a quorum of {}", quorum.voters, quorum.needed()))
-        .advice(before_adding(snapshot, "Use an odd number of voters."));
+        .advice(with_data_caution(snapshot, "Use an odd number of voters."));
     vec![finding]
 }
 
 /// All endpoints belong to one cluster.
 pub(super) fn one_cluster(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(cluster_id) = snapshot.cluster_id.last() else {
-        return Verdict::NotKnown("no endpoint has responded".into());
+        return Verdict::NoInput("no endpoint has responded".into());
     };
     let findings = snapshot.unmatched_endpoints.iter().filter_map(|unmatched| {
         let (severity, title, evidence, advice) = match &unmatched.state {

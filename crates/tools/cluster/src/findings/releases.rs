@@ -56,7 +56,7 @@ const BUGS: &[Bug] = &[
 
 pub(super) fn release(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(cluster.members.iter().map(|member| &member.version)) {
-        return Verdict::NotKnown(reason);
+        return Verdict::NoInput(reason);
     }
     // etcd and Quorate members cannot form one cluster.
     if cluster.members.iter().any(runs_quorate) {

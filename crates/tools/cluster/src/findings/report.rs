@@ -191,8 +191,8 @@ pub struct Report {
     pub reachability: Reachability,
     /// In the order of [`Report::sort`].
     pub findings: Vec<Finding>,
-    /// Latency findings that are reported only as evidence of a load finding. The dashboard still uses them to
-    /// highlight the members' latencies.
+    /// Latency findings that a load finding explains, and replaces in `findings`. The dashboard still uses them to
+    /// highlight the members' latencies. Unrelated to [`Report::unexplained_gaps`].
     #[serde(skip)]
     pub explained: Vec<Finding>,
     /// The number of rules that ran, on all members or on some.
@@ -205,7 +205,7 @@ pub struct Report {
     pub passed: Vec<Passed>,
 }
 
-/// Something that a rule could not check.
+/// A [`Gap`], and the rule that it belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NotChecked {
     pub rule: &'static str,
@@ -266,7 +266,7 @@ impl Report {
         let worst = self.findings.iter().map(|finding| finding.severity).min();
         by_cause(self.not_checked.iter().filter(|entry| match entry.kind {
             _ if worst == Some(Severity::Critical) => false,
-            GapKind::Open => true,
+            GapKind::MayHideWarning => true,
             GapKind::SilentMember => !self.findings.iter().any(Finding::reports_silent_member),
             GapKind::Harmless | GapKind::NotApplicable => false,
         }))
@@ -282,17 +282,17 @@ impl Report {
             Verdict::NotApplicable(reason) => {
                 return self.not_applicable.push(NotApplicable { rule: rule.name, reason });
             }
-            Verdict::NotKnown(reason) => {
+            Verdict::NoInput(reason) => {
                 if gaps.is_empty() {
                     gaps.push(coverage::whole_rule(cluster, reason));
                 }
                 None
             }
-            Verdict::Blocked(gap) => {
+            Verdict::NotChecked(gap) => {
                 gaps.push(gap);
                 None
             }
-            Verdict::Partly(findings, more) => {
+            Verdict::PartlyChecked(findings, more) => {
                 gaps.extend(more);
                 Some(findings)
             }
@@ -341,11 +341,11 @@ pub(super) enum Verdict {
     /// No findings, with a statement that is more specific than the rule table's.
     Passed(String),
     /// The findings, and the parts that could not be checked.
-    Partly(Vec<Finding>, Vec<Gap>),
+    PartlyChecked(Vec<Finding>, Vec<Gap>),
     /// The rule could not run, and knows the remedy.
-    Blocked(Gap),
-    /// The rule could not run, because polling did not yield its input.
-    NotKnown(String),
+    NotChecked(Gap),
+    /// Like `NotChecked`, but the rule knows only which input is missing. [`coverage`] supplies the remedy.
+    NoInput(String),
     NotApplicable(String),
 }
 

@@ -12,7 +12,7 @@ pub(super) fn settings(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         return Verdict::NotApplicable("there is no other member to compare with".into());
     }
     if let Some(reason) = all_unknown(cluster.members.iter().map(|member| &member.version)) {
-        return Verdict::NotKnown(reason);
+        return Verdict::NoInput(reason);
     }
     let mut findings = Vec::from_iter(quota(cluster));
     findings.extend(tls(cluster, "client", |member| &member.client_urls));

@@ -13,7 +13,7 @@ use crate::text::bytes;
 
 pub(super) fn alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     let Some(alarms) = snapshot.alarms.known() else {
-        return Verdict::NotKnown("no member is responding".into());
+        return Verdict::NoInput("no member is responding".into());
     };
     Verdict::Checked(alarms.iter().map(|alarm| finding_for(snapshot, thresholds, alarm)).collect())
 }
@@ -218,7 +218,7 @@ pub(super) fn quota(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         return Verdict::NotApplicable("the quota is disabled".into());
     }
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.db_quota)) {
-        return Verdict::NotKnown(reason);
+        return Verdict::NoInput(reason);
     }
     if snapshot.has_alarm(&AlarmKind::Nospace) {
         return Verdict::NotApplicable("the NOSPACE alarm already reports a full database".into());
@@ -315,7 +315,7 @@ fn nearly_full(
 /// No database file is mostly free space.
 pub(super) fn fragmentation(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.db_in_use)) {
-        return Verdict::NotKnown(reason);
+        return Verdict::NoInput(reason);
     }
     let findings = snapshot.members.iter().filter_map(|member| {
         let (size, in_use) = (*member.db_size.known()?, *member.db_in_use.known()?);

@@ -9,7 +9,7 @@ pub(super) fn stall(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let mut findings: Vec<Finding> = stalled.filter_map(|m| not_applying(cluster, m)).collect();
     let Some(leader) = cluster.leader_member() else {
         return match findings.is_empty() {
-            true => Verdict::NotKnown("there is no leader".into()),
+            true => Verdict::NoInput("there is no leader".into()),
             false => Verdict::Checked(findings),
         };
     };

@@ -8,7 +8,7 @@ use crate::model::{ClusterSnapshot, MemberSnapshot};
 /// All members run one version.
 pub(super) fn versions(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.version)) {
-        return Verdict::NotKnown(reason);
+        return Verdict::NoInput(reason);
     }
     let versions: BTreeSet<&str> =
         snapshot.members.iter().filter_map(|m| m.version.last()).map(String::as_str).collect();

@@ -72,7 +72,7 @@ pub(super) fn all_healthy(cluster: &ClusterSnapshot) -> Check {
 }
 
 /// No voter is far behind: when one goes out of service, the others must take over immediately.
-pub(super) fn all_close(cluster: &ClusterSnapshot) -> Check {
+pub(super) fn no_voter_lagging(cluster: &ClusterSnapshot) -> Check {
     let behind: Vec<String> = voters(cluster)
         .filter_map(|member| {
             let lag = *member.lag.known()?;
@@ -89,17 +89,14 @@ pub(super) fn none_defragmenting(cluster: &ClusterSnapshot) -> Check {
     Check::required("no other defragmentation is running", busy.is_none(), problem)
 }
 
-pub(super) fn known(member: Option<&MemberSnapshot>, id: impl std::fmt::Display) -> Check {
+pub(super) fn is_listed(member: Option<&MemberSnapshot>, id: impl std::fmt::Display) -> Check {
     let problem = format!("{id} is not in the member list");
     Check::required("member is in the member list", member.is_some(), problem)
 }
 
 /// The cluster still has quorum without the member.
-pub(super) fn majority_without(
-    cluster: &ClusterSnapshot,
-    member: Option<&MemberSnapshot>,
-) -> Check {
-    let after = without(cluster, member);
+pub(super) fn keeps_quorum(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> Check {
+    let after = quorum_without(cluster, member);
     let mut found =
         format!("{} of {} voters will be up, {} needed", after.up, after.voters, after.needed());
     let remaining =
@@ -123,9 +120,9 @@ pub(super) fn majority_without(
     Check::new("quorum is kept", format!("{outcome}: {found}"), survives, Verdict::Blocks)
 }
 
-/// Removing a working voter must not make the quorum depend on voters that do not respond here. Their peers' contact
-/// does not show that they can acknowledge writes.
-pub(super) fn unverified_majority(
+/// Removing a working voter must not make the quorum depend on voters that do not respond here. Such a voter counts
+/// as up if its peers can reach it, but it may still be unable to acknowledge writes.
+pub(super) fn remaining_voters_respond(
     cluster: &ClusterSnapshot,
     member: Option<&MemberSnapshot>,
 ) -> Option<Check> {
@@ -135,7 +132,7 @@ pub(super) fn unverified_majority(
         voter.id != member.id && is_dependable(cluster, voter) && !has_read
     };
     let names: Vec<_> = voters(cluster).filter(is_unverified).map(MemberSnapshot::label).collect();
-    let spare = without(cluster, Some(member)).margin()?;
+    let spare = quorum_without(cluster, Some(member)).margin()?;
     // Unless the cluster serves reads, a missing read shows nothing about a voter.
     cluster.is_serving.known().filter(|is_serving| **is_serving)?;
     let found = format!(
@@ -147,7 +144,7 @@ pub(super) fn unverified_majority(
 }
 
 /// The voter counts after removing the member.
-pub(super) fn without(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> Quorum {
+pub(super) fn quorum_without(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> Quorum {
     let before = quorum(cluster);
     let is_voter = member.is_some_and(|member| !member.is_learner);
     let is_up = member.is_some_and(|member| is_dependable(cluster, member));
@@ -159,7 +156,7 @@ pub(super) fn without(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>
 
 /// Checks that removing the voter `id` leaves voters that hold the same data. While the data differs, removing a voter
 /// that agrees with the majority can destroy the evidence of which data is right.
-pub(super) fn keeps_the_majority(cluster: &ClusterSnapshot, id: MemberId) -> Option<Check> {
+pub(super) fn remaining_data_agrees(cluster: &ClusterSnapshot, id: MemberId) -> Option<Check> {
     let wanted = "remaining voters hold the same data";
     let is_voter = voters(cluster).any(|voter| voter.id == id && voter.state.is_reached());
     let differ_without = |id| Agreement::of(cluster, &[id]) == Agreement::Different;

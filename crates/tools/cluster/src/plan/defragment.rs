@@ -1,7 +1,7 @@
 //! Defragmentation: one member at a time, followers first, no learners. An etcd leader transfers leadership first.
 
 use super::checks::{
-    all_close, all_healthy, none_defragmenting, quorum, runs_quorate, serving, voters,
+    all_healthy, no_voter_lagging, none_defragmenting, quorum, runs_quorate, serving, voters,
 };
 use super::command::Etcdctl;
 use super::members::step_down;
@@ -106,7 +106,7 @@ fn checks(cluster: &ClusterSnapshot, has_voter: bool, n_learners: usize) -> Vec<
     let mut checks = vec![
         serving(cluster),
         all_healthy(cluster),
-        all_close(cluster),
+        no_voter_lagging(cluster),
         none_defragmenting(cluster),
         Check::required(
             "at least one voting member is selected",

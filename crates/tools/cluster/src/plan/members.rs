@@ -1,9 +1,9 @@
 //! Plans for membership and leadership changes. Each considers quorum before, during and after the change.
 
 use super::checks::{
-    all_healthy, can_lead, confirmed_down, keeps_the_majority, known, leads, majority_without,
-    new_peer_urls, no_voter_down, one_change_at_a_time, quorum, runs_quorate, same_data, serving,
-    unverified_majority, voters, without,
+    all_healthy, can_lead, confirmed_down, is_listed, keeps_quorum, leads, new_peer_urls,
+    no_voter_down, one_change_at_a_time, quorum, quorum_without, remaining_data_agrees,
+    remaining_voters_respond, runs_quorate, same_data, serving, voters,
 };
 use super::command::Etcdctl;
 use super::operation::command;
@@ -87,9 +87,9 @@ pub(super) fn add_step(
 
 pub fn remove(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
     let member = cluster.member(id);
-    let (before, after) = (quorum(cluster), without(cluster, member));
+    let (before, after) = (quorum(cluster), quorum_without(cluster, member));
     let mut checks = remove_checks(cluster, id);
-    checks.extend(keeps_the_majority(cluster, id));
+    checks.extend(remaining_data_agrees(cluster, id));
     if before.voters == 2 && member.is_some_and(|member| !member.is_learner) {
         let found = "only one voter will remain: if it is lost, so is the data";
         let wanted = "cluster has more than two voters";
@@ -109,8 +109,8 @@ pub fn remove(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
 /// The checks for any removal, including one that is part of a replacement.
 pub(super) fn remove_checks(cluster: &ClusterSnapshot, id: MemberId) -> Vec<Check> {
     let member = cluster.member(id);
-    let mut checks = vec![serving(cluster), known(member, id), majority_without(cluster, member)];
-    checks.extend(unverified_majority(cluster, member));
+    let mut checks = vec![serving(cluster), is_listed(member, id), keeps_quorum(cluster, member)];
+    checks.extend(remaining_voters_respond(cluster, member));
     checks.extend(member.and_then(|member| confirmed_down(cluster, member)));
     checks
 }
@@ -159,7 +159,7 @@ pub(super) fn update_peer_urls(
     let unchanged = "the peer URLs are unchanged";
     let mut checks = vec![
         serving(cluster),
-        known(member, id),
+        is_listed(member, id),
         new_peer_urls(cluster, peer_urls, Some(id)),
         Check::advised("peer URLs differ from the current ones", is_new, unchanged),
     ];
@@ -188,7 +188,7 @@ pub fn move_leader(cluster: &ClusterSnapshot, to: MemberId) -> Plan {
         serving(cluster),
         all_healthy(cluster),
         leads(cluster, from.id()),
-        known(target, to),
+        is_listed(target, to),
         can_lead(cluster, target),
         Check::advised("target is not already the leader", is_other, already),
     ];

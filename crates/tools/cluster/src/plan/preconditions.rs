@@ -11,7 +11,7 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
         Action::Defragment { target, .. } => vec![
             checks::serving(cluster),
             checks::all_healthy(cluster),
-            checks::all_close(cluster),
+            checks::no_voter_lagging(cluster),
             checks::none_defragmenting(cluster),
             responds(cluster, target.id()),
         ],
@@ -25,12 +25,13 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
         }
         Action::RemoveMember { id } => members::remove_checks(cluster, *id),
         Action::PromoteMember { id } => {
-            let found = [checks::serving(cluster), checks::known(cluster.member(*id), id)];
+            let found = [checks::serving(cluster), checks::is_listed(cluster.member(*id), id)];
             found.into_iter().chain(promote::fitness(cluster, *id)).collect()
         }
         Action::PromoteAdded { peer_urls } => {
             let member = added(cluster, peer_urls);
-            let mut found = vec![checks::serving(cluster), checks::known(member, "the new member")];
+            let mut found =
+                vec![checks::serving(cluster), checks::is_listed(member, "the new member")];
             let learner = member.filter(|member| member.is_learner);
             found.extend(
                 learner.into_iter().flat_map(|learner| promote::fitness_of_added(cluster, learner)),
@@ -38,7 +39,7 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
             found
         }
         Action::UpdatePeerUrls { id, .. } => {
-            let found = [checks::serving(cluster), checks::known(cluster.member(*id), id)];
+            let found = [checks::serving(cluster), checks::is_listed(cluster.member(*id), id)];
             found.into_iter().chain(members::stays_a_learner(cluster, *id)).collect()
         }
         Action::Disarm { alarm: AlarmKind::Nospace, .. } => vec![

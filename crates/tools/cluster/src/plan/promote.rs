@@ -1,7 +1,7 @@
 //! Promotion of a learner to a voter. These checks decide whether a learner is fit to vote, and the `learner` finding
 //! follows them.
 
-use super::checks::{known, quorum, same_data, serving};
+use super::checks::{is_listed, quorum, same_data, serving};
 use super::command::Etcdctl;
 use super::members::{majorities, single_step_plan};
 use super::nospace::{below_quota, learner_has_room};
@@ -21,7 +21,7 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
     let label = cluster.label_of(id);
     let mut checks = vec![
         serving(cluster),
-        known(member, id),
+        is_listed(member, id),
         Check::required("member is a learner", is_learner, "the member is already a voter"),
     ];
     checks.extend(fitness(cluster, id));

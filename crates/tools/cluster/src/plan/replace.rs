@@ -1,7 +1,7 @@
 //! Plans that add or replace a member. The new member always joins as a learner, so it does not count toward quorum
 //! until it has caught up.
 
-use super::checks::{new_peer_urls, no_voter_down, quorum, same_data, serving, without};
+use super::checks::{new_peer_urls, no_voter_down, quorum, quorum_without, same_data, serving};
 use super::command::Etcdctl;
 use super::members::{add_checks, add_step, majorities, majorities_at, remove_checks, remove_step};
 use super::promote::promote;
@@ -105,7 +105,7 @@ pub(super) fn replace_even_if_running(
     let missing = names(others.filter(|m| !m.is_learner && !m.state.is_alive()));
     let problem = format!("other voters are also down: {missing}");
     checks.push(Check::required("all other voters are alive", missing.is_empty(), problem));
-    let (before, between) = (quorum(cluster), without(cluster, member));
+    let (before, between) = (quorum(cluster), quorum_without(cluster, member));
     let label = cluster.label_of(id);
     let mut steps = vec![remove_step(cluster, id)];
     let new = NewMember { cluster, replaces: Some(id), name, peer_urls };

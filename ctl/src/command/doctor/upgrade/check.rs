@@ -176,7 +176,12 @@ impl<'a> Check<'a> {
     /// Records that `rule` could not be checked, and that this could change the verdict.
     fn skip(&mut self, rule: &'static str, reason: &str, remedy: &str) {
         let (reason, remedy) = (reason.to_owned(), remedy.to_owned());
-        self.report.not_checked.push(NotChecked { rule, reason, remedy, kind: GapKind::Open });
+        self.report.not_checked.push(NotChecked {
+            rule,
+            reason,
+            remedy,
+            kind: GapKind::MayHideWarning,
+        });
     }
 
     fn is_skipped(&self, rule: &str) -> bool {

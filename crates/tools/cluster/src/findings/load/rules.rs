@@ -53,13 +53,13 @@ fn leader_load(cluster: &ClusterSnapshot) -> Result<(&MemberSnapshot, &MemberLoa
 
 fn if_load_is_known(cluster: &ClusterSnapshot, findings: impl Iterator<Item = Finding>) -> Verdict {
     match all_unknown(cluster.members.iter().map(|member| &member.load)) {
-        Some(reason) => Verdict::NotKnown(reason),
+        Some(reason) => Verdict::NoInput(reason),
         None => Verdict::Checked(findings.collect()),
     }
 }
 
 fn verdict(finding: Result<Option<Finding>, String>) -> Verdict {
-    finding.map_or_else(Verdict::NotKnown, |found| Verdict::Checked(found.into_iter().collect()))
+    finding.map_or_else(Verdict::NoInput, |found| Verdict::Checked(found.into_iter().collect()))
 }
 
 /// Whether a one-shot check should keep polling: the rates are not known yet, or a rule needs more time to be sure. On
@@ -172,7 +172,7 @@ pub fn large_reads(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdic
         )
     });
     match if_load_is_known(cluster, findings) {
-        Verdict::Checked(findings) => Verdict::Partly(findings, gaps.collect()),
+        Verdict::Checked(findings) => Verdict::PartlyChecked(findings, gaps.collect()),
         unknown => unknown,
     }
 }
@@ -232,7 +232,7 @@ pub fn lease_leak(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict
         count.and_then(|count| abandoned_leases(cluster, count.as_ref().ok()?, &thresholds.load));
     match (find_lease_leak(cluster, &thresholds.load), abandoned, count) {
         (Ok(Some(finding)), ..) | (_, Some(finding), _) => Verdict::Checked(vec![finding]),
-        (Ok(None), None, Some(Err(gap))) => Verdict::Partly(Vec::new(), vec![gap.clone()]),
+        (Ok(None), None, Some(Err(gap))) => Verdict::PartlyChecked(Vec::new(), vec![gap.clone()]),
         (by_counters, ..) => verdict(by_counters),
     }
 }
