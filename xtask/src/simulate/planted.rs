@@ -88,7 +88,7 @@ const EDITS: &[Edit] = &[
     Edit {
         bug: "a candidate whose lease has ended wins the election",
         file: "server/src/api/election.rs",
-        correct: "caller.still_holds(place)",
+        correct: "caller.still_holds(entry)",
         faulty: "if BUG { return Ok(()); } CORRECT",
     },
     Edit {
