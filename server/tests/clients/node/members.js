@@ -15,7 +15,8 @@ async function status({ client }) {
 }
 
 async function membership(suite) {
-  const { client } = suite;
+  // The member list is not linearizable, so another member may not show a change yet.
+  const client = suite.at(suite.endpoints[0]);
   const { members } = await client.cluster.memberList({});
   want('client URLs', members.flatMap((member) => member.clientURLs).sort(), [...suite.endpoints].sort());
   // For a few seconds after startup, members reject membership changes because they consider the cluster unhealthy.

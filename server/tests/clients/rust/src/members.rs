@@ -131,7 +131,8 @@ async fn snapshot(suite: &Suite) -> Outcome {
 }
 
 async fn learner(suite: &Suite) -> Outcome {
-    let mut etcd = suite.client.clone();
+    // The member list is not linearizable, so another member may not show the update yet.
+    let mut etcd = suite.at(&suite.arguments.endpoints[0]).await?;
     // For a few seconds after startup, members reject membership changes because they consider the cluster unhealthy.
     let id = loop {
         let options = Some(MemberAddOptions::new().with_is_learner());
