@@ -96,7 +96,10 @@ func moveLeader(s *suite) string {
 func snapshots(s *suite) string {
 	s.put("snapshot", "kept", clientv3.WithLease(got(s.client.Grant(s.ctx, 3600)).ID))
 	revision := s.put("snapshot", "kept twice").Header.Revision
-	stream := got(s.at(s.endpoints[2]).Snapshot(s.ctx))
+	source := s.at(s.endpoints[2])
+	// A snapshot is not linearizable, but this read is.
+	got(source.Get(s.ctx, "snapshot"))
+	stream := got(source.Snapshot(s.ctx))
 	bytes := got(io.ReadAll(stream))
 	must(stream.Close())
 	sum := sha256.Sum256(bytes[:len(bytes)-32])

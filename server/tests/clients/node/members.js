@@ -56,7 +56,8 @@ async function moveLeader(suite) {
 }
 
 async function snapshot(suite) {
-  const { client } = suite;
+  // A snapshot is not linearizable, so it must come from the member that applied the put.
+  const client = suite.at(suite.endpoints[0]);
   const base = await suite.revision();
   await client.put('snapshot').value('kept');
   const parts = [];

@@ -33,6 +33,7 @@ async fn put_get(suite: &Suite) -> Outcome {
     want("ids", ids, true)?;
     want("none", etcd.get("kv/none", None).await?.count(), 0)?;
     let past = etcd.get("kv/a", Some(GetOptions::new().with_revision(base + 1))).await?;
+    suite.settle().await?;
     let serial = etcd.get("kv/a", Some(GetOptions::new().with_serializable())).await?;
     want("serializable", serial.count(), 1)?;
     let now = etcd.get("kv/a", None).await?;

@@ -114,6 +114,7 @@ async fn downgrade(suite: &Suite) -> Outcome {
 async fn snapshot(suite: &Suite) -> Outcome {
     let mut etcd = suite.client.clone();
     etcd.put("snapshot", "kept", None).await?;
+    suite.settle().await?;
     let (mut stream, mut content) = (etcd.snapshot().await?, Vec::new());
     while let Some(part) = stream.message().await? {
         content.extend_from_slice(part.blob());

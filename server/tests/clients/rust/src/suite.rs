@@ -57,8 +57,9 @@ impl Suite {
         Ok(client)
     }
 
-    /// Waits until all members have applied the committed entries. A lagging etcd member rejects tokens issued by others.
-    async fn settle(&self) -> Result<(), Error> {
+    /// Waits until all members have applied the committed entries. A lagging etcd member rejects tokens issued by others,
+    /// and any lagging member serves old data to a request that is not linearizable.
+    pub async fn settle(&self) -> Result<(), Error> {
         for url in &self.arguments.endpoints {
             let root = connect(&self.arguments, &[url.clone()], "root", None).await?;
             root.kv_client().get("none", None).await?;

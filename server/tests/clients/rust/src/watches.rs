@@ -137,6 +137,7 @@ async fn leases(suite: &Suite) -> Outcome {
     want("time left", left.ttl() > 490 && left.ttl() <= 500, true)?;
     let mut prefixed = LeaseClientPrefix::new(suite.client.lease_client(), b"l/".to_vec());
     let inside = prefixed.time_to_live(4711, Some(keys)).await?;
+    suite.settle().await?;
     let listed = etcd.leases().await?.leases().iter().any(|lease| lease.id() == 4711);
     etcd.lease_revoke(4711).await?;
     let again = refused(etcd.lease_revoke(4711).await)?;
