@@ -163,10 +163,13 @@ async fn a_hung_disk_read_does_not_stall_connections() {
 
     caller.put("p/001000", "new").await.unwrap();
     let get = |n| pb::RangeRequest { key: key(n), ..Default::default() };
-    let (mut kv, mut other_kv) = (caller.kv(), caller.kv());
-    let point = tokio::spawn(async move { kv.range(get(2000)).await });
-    let in_txn =
-        tokio::spawn(async move { other_kv.txn(txn([Op::RequestRange(get(3000))])).await });
+    // Any one read may get through: the engine's cache may hold its page, or a fast disk may deliver it without a wait.
+    let points = [1500, 2000, 2500, 4000, 4500, 5000, 6000, 7000].map(|n| {
+        let mut kv = caller.kv();
+        tokio::spawn(async move { kv.range(get(n)).await })
+    });
+    let mut kv = caller.kv();
+    let in_txn = tokio::spawn(async move { kv.txn(txn([Op::RequestRange(get(3000))])).await });
     tokio::time::sleep(Duration::from_secs(1)).await;
     let watcher = caller.clone();
     let second_watch = tokio::spawn(async move { watch(&watcher, key(0)).await });
@@ -187,10 +190,12 @@ async fn a_hung_disk_read_does_not_stall_connections() {
     tokio::time::timeout(RESPONSIVE, others)
         .await
         .expect("a serving thread is blocked on the disk");
-    assert!(!point.is_finished() || !in_txn.is_finished(), "no read needed the disk");
+    assert!(points.iter().any(|point| !point.is_finished()), "no read needed the disk");
 
     drop(hung);
-    assert_eq!(point.await.unwrap().unwrap().into_inner().kvs[0].value, value);
+    for point in points {
+        assert_eq!(point.await.unwrap().unwrap().into_inner().kvs[0].value, value);
+    }
     assert_eq!(in_txn.await.unwrap().unwrap().into_inner().responses.len(), 1);
     let event = events.message().await.unwrap().unwrap().events.remove(0);
     assert_eq!(event.prev_kv.unwrap().value, value);
