@@ -54,7 +54,11 @@ func putGet(s *suite) string {
 	want("revision", answer.Header.Revision, binary.Header.Revision)
 	want("results for a missing key", len(s.get("kv/none").Kvs), 0)
 	old := s.get("kv/a", clientv3.WithRev(base+1))
-	s.until("a serializable read finds the key", func() bool { return s.get("kv/a", clientv3.WithSerializable()).Count == 1 })
+	// The linearizable read makes this member catch up first.
+	member := s.at(s.endpoints[0])
+	got(member.Get(s.ctx, "kv/a"))
+	serial := got(member.Get(s.ctx, "kv/a", clientv3.WithSerializable()))
+	want("serializable count", serial.Count, 1)
 	if h := answer.Header; h.ClusterId == 0 || h.MemberId == 0 || h.RaftTerm == 0 {
 		panic(fmt.Sprintf("header %v", h))
 	}
