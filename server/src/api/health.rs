@@ -27,7 +27,7 @@ impl HealthApi {
 
 fn current_status(context: &SharedContext) -> HealthCheckResponse {
     let is_defragmenting =
-        context.limits.stops_service_on_defrag && context.metrics.disk.defrag_inflight.get() > 0;
+        context.limits.stops_service_on_defrag && context.state.backend.is_defragmenting();
     let is_serving = !*context.stop.borrow() && !is_defragmenting;
     let status = if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing };
     HealthCheckResponse { status: status as i32 }

@@ -3,6 +3,7 @@
 use super::context::SharedContext;
 use super::{snapshot, status};
 use crate::apply::Reply;
+use crate::tasks;
 use crate::types::{ETCD_VERSION, QUOTA_BYTES_DEFAULT};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -121,18 +122,8 @@ impl Maintenance for MaintenanceApi {
         request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
         self.context.require_root(&self.context.credentials(&request)).await?;
-        let (backend, disk) =
-            (self.context.state.backend.clone(), self.context.metrics.disk.clone());
-        // The work outlives a request that times out, so it updates the metrics and the log itself.
-        let defragment = move || {
-            disk.defrag_inflight.set(1);
-            tracing::info!("starting defragment");
-            let outcome = disk.defrag.observe_closure_duration(|| backend.defragment());
-            disk.defrag_inflight.set(0);
-            outcome
-                .map(|report| tracing::info!(?report, "finished defragment"))
-                .inspect_err(|error| tracing::warn!(%error, "failed to defragment"))
-        };
+        let (backend, metrics) = (self.context.state.backend.clone(), self.context.metrics.clone());
+        let defragment = move || tasks::defragment(&backend, &metrics);
         off_thread(defragment).await?.map_err(|error| status::from_storage(&error))?;
         Ok(Response::new(DefragmentResponse { header: None }))
     }

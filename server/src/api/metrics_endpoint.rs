@@ -103,6 +103,7 @@ fn refresh_store(context: &Context) {
     let disk = &context.metrics.disk;
     disk.db_total_bytes.set(sizes.total_bytes.cast_signed());
     disk.db_in_use_bytes.set(sizes.reported_in_use_bytes().cast_signed());
+    disk.defrag_inflight.set(context.state.backend.is_defragmenting().into());
     let state = context.state.store();
     let counters = state.counters();
     let store = &context.metrics.store;

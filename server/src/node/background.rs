@@ -41,10 +41,10 @@ pub(super) fn spawn(
     if let Some(interval) = safeguards.compact_hash_check_time {
         tasks.spawn(check().check_compactions_periodically(interval));
     }
-    let quota = u64::try_from(config.quota_bytes).unwrap_or(0);
-    if let (Some(disarm_after), 1..) = (safeguards.nospace_disarm_after, quota) {
-        let (raft, state) = (raft.clone(), state.clone());
-        tasks.spawn(NospaceRecovery { raft, state, quota_bytes: quota, disarm_after }.run());
+    let quota_bytes = u64::try_from(config.quota_bytes).unwrap_or(0);
+    if let (Some(disarm_after), 1..) = (safeguards.nospace_disarm_after, quota_bytes) {
+        let (raft, state, metrics) = (raft.clone(), state.clone(), metrics.clone());
+        tasks.spawn(NospaceRecovery { raft, state, metrics, quota_bytes, disarm_after }.run());
     }
 }
 

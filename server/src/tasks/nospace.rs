@@ -4,7 +4,9 @@
 //! etcd keeps the alarm until an operator disarms it (etcd-io/etcd #9992, #20753). To be safe, a member disarms only its own
 //! alarm, only after a tenth of the quota has stayed free for `--nospace-disarm-after`, and only through raft.
 
+use super::defragment;
 use crate::apply::{Outcome, State};
+use crate::metrics::Metrics;
 use crate::raft::Raft;
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, InternalRaftRequest};
@@ -21,6 +23,7 @@ const DEFRAGMENT_PAUSE: Duration = Duration::from_secs(300);
 pub struct NospaceRecovery {
     pub raft: Raft<Outcome>,
     pub state: Arc<State>,
+    pub metrics: Metrics,
     /// `--quota-backend-bytes`, above 0.
     pub quota_bytes: u64,
     /// `--nospace-disarm-after`.
@@ -71,13 +74,10 @@ impl NospaceRecovery {
     }
 
     async fn defragment(&self) {
-        tracing::info!("starting defragment: the quota is reached and much of the file is free");
-        let backend = self.state.backend.clone();
-        match quorate_threads::spawn_blocking(move || backend.defragment()).await {
-            Ok(Ok(report)) => tracing::info!(?report, "finished defragment"),
-            Ok(Err(error)) => tracing::warn!(%error, "failed to defragment"),
-            Err(error) => tracing::warn!(%error, "failed to defragment"),
-        }
+        tracing::info!("reclaiming space: the quota is reached and much of the file is free");
+        let (backend, metrics) = (self.state.backend.clone(), self.metrics.clone());
+        // A failure is already logged, and `run` tries again.
+        let _ = quorate_threads::spawn_blocking(move || defragment(&backend, &metrics)).await;
     }
 
     async fn disarm(&self) {

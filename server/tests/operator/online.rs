@@ -72,7 +72,7 @@ async fn defragmentation_does_not_block_requests() {
     assert!(after < before, "{before} to {after} bytes");
 }
 
-/// etcdctl gives up after 5 s by default. The gauge decides gRPC health with `StopGRPCServiceOnDefrag`.
+/// etcdctl gives up after 5 s by default. With `StopGRPCServiceOnDefrag`, gRPC health follows the same state as the gauge.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_abandoned_defragmentation_is_reported_as_finished() {
     let dir = tempfile::tempdir().unwrap();

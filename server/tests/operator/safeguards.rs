@@ -1,6 +1,7 @@
 //! A member's safeguards: corruption checks, automatic recovery from NOSPACE, learner promotion, and downgrades as in etcd.
 
 use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, configure_member, ours};
+use super::probes::page;
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::mvccpb::KeyValue;
@@ -140,6 +141,9 @@ async fn nospace_recovers_automatically() {
     let caller = &caller;
     until("the end of the alarm", POLLING, async || caller.alarms().await.is_empty()).await;
     caller.put("k", "v").await.unwrap();
+    let url = &cluster.client_urls()[0];
+    let metrics = page(url.trim_start_matches("http://"), "/metrics", TIMEOUT).unwrap();
+    assert!(!metrics.contains("_defrag_duration_seconds_count 0"), "{metrics}");
 }
 
 /// Validating, enabling and cancelling a downgrade give the same responses, cluster version and storage version as in etcd.

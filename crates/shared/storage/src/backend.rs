@@ -70,6 +70,8 @@ pub(super) struct Shared {
     pub(super) rewritten: Condvar,
     /// See [`Backend::cancel_rewrites`].
     pub(super) rewrites_cancelled: AtomicBool,
+    /// See [`Backend::is_defragmenting`].
+    pub(super) is_defragmenting: AtomicBool,
     /// The live generation (set of database files). Locked while it is written to or replaced.
     pub(super) current: IoMutex<Current>,
     /// Notified when a rewrite takes rows from `Current::catch_up`, or ends.
@@ -130,6 +132,7 @@ impl Backend {
             is_rewriting: Mutex::new(false),
             rewritten: Condvar::new(),
             rewrites_cancelled: AtomicBool::new(false),
+            is_defragmenting: AtomicBool::new(false),
             current: IoMutex::new(Current { generation, catch_up: None }),
             caught_up: Condvar::new(),
             commits: Activity::default(),

@@ -78,11 +78,18 @@ impl Backend {
         shared.flush()?;
         let start = Instant::now();
         let before = self.sizes();
+        shared.is_defragmenting.store(true, Ordering::Relaxed);
         let outcome = defragment(shared, bytes_max);
+        shared.is_defragmenting.store(false, Ordering::Relaxed);
         shared.current.lock().catch_up = None;
         shared.caught_up.notify_all();
         let pause = outcome?;
         Ok(DefragmentReport { before, after: self.sizes(), elapsed: start.elapsed(), pause })
+    }
+
+    /// Whether a defragmentation is running. Never waits for the disk.
+    pub fn is_defragmenting(&self) -> bool {
+        self.shared.is_defragmenting.load(Ordering::Relaxed)
     }
 
     /// Replaces the whole state with `rows` from a leader's snapshot, whose last entry is `applied`. A crash leaves

@@ -162,10 +162,11 @@ fn defragment_catches_up_with_flushes() {
     (1..=100).for_each(|index| put(&backend, index));
     backend.flush().unwrap();
     disk.set_sync_delay(Duration::from_millis(10));
-    let mut newest = 100;
+    let (mut newest, mut was_reported) = (100, false);
     std::thread::scope(|scope| {
         let defragment = scope.spawn(|| backend.defragment().unwrap());
         while !defragment.is_finished() {
+            was_reported |= backend.is_defragmenting();
             newest += 1;
             put(&backend, newest);
             let mut batch = Batch::housekeeping();
@@ -175,6 +176,7 @@ fn defragment_catches_up_with_flushes() {
         }
     });
     assert!(newest > 102, "nothing was flushed during the defragmentation");
+    assert!(was_reported && !backend.is_defragmenting());
     let expected: Vec<_> = (newest - 99..=newest).map(|main| revision_key(main).to_vec()).collect();
     assert_eq!(keys(&backend, Keyspace::Key), expected);
     disk.heal();
