@@ -12,6 +12,7 @@ use testbed::wait::until;
 use tokio::task::JoinSet;
 
 use super::accounts::client;
+use super::fixture::READY_MAX;
 use super::query;
 
 const WRITERS: usize = 8;
@@ -39,10 +40,13 @@ impl Load {
     pub async fn start(urls: &[String], mark: &str, user: Option<&str>) -> Load {
         let mut load =
             Load { puts: Arc::default(), is_over: Arc::default(), writers: JoinSet::new() };
-        // Only one login per member, because password checks are deliberately slow.
+        // Password checks are deliberately slow, so log in once per member, and wait longer for it than for a put.
         let mut members = Vec::new();
         for url in urls {
-            members.push(client(from_ref(url), user, RESPONSE_TIMEOUT).await.kv());
+            let member = client(from_ref(url), user, RESPONSE_TIMEOUT).await;
+            let patient = member.with_timeout(Some(READY_MAX));
+            until("a login", READY_MAX, async || patient.log_in().await.ok()).await;
+            members.push(member.kv());
         }
         for writer in 0..WRITERS {
             let members = members.clone();
