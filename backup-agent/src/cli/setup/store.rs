@@ -12,6 +12,7 @@ use crate::cli::flags::StoreFlags;
 use crate::cli::prompt::{ask, ask_secret};
 use crate::error::{AgentError, Result};
 use crate::store::{RequiredSetting, SnapshotStore, StoreList, replicas};
+use crate::system::durable::existing_ancestor;
 use crate::system::mount_point::is_vacant_volume;
 
 /// The names of the two flags for the S3 key files.
@@ -156,7 +157,7 @@ fn check_directory(directory: &Path, report: &mut Report) -> Result<()> {
             "Choose a directory on another volume, such as /mnt/backups/etcd.",
         ));
     }
-    let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(directory);
+    let existing = existing_ancestor(directory);
     if !existing.is_dir() {
         let what = format!("{} is not a directory", existing.display());
         return Err(AgentError::configuration(what, "Choose another path."));

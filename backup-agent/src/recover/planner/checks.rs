@@ -11,6 +11,7 @@ use crate::recover::host::{Data, check_data_space, check_scratch_space};
 use crate::recover::member::MemberSetup;
 use crate::recover::preflight::{check_certificates, not_lost, probe};
 use crate::recover::{Access, InPlace};
+use crate::system::durable::existing_ancestor;
 use crate::system::progress::print_line;
 
 /// This check runs first, because the hints of the others would mislead on a healthy cluster.
@@ -99,5 +100,5 @@ pub fn check_hosts(
 }
 
 fn device(path: &Path) -> Option<u64> {
-    path.ancestors().find_map(|path| path.metadata().ok()).map(|metadata| metadata.dev())
+    existing_ancestor(path).metadata().ok().map(|metadata| metadata.dev())
 }
