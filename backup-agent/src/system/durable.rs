@@ -1,7 +1,7 @@
 //! Crash-safe file writes: write under a temporary name, sync, rename, and sync the directory. The content
 //! of the files is opaque to this module.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -28,15 +28,7 @@ pub fn create_private_dir(path: &Path) -> Result<()> {
 
 /// Opens a new file with mode 0600, replacing a left-over of the same name.
 pub fn create_private_file(path: &Path) -> Result<File> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            return Err(AgentError::io("remove", path)(error));
-        }
-        _ => {}
-    }
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create_new(true).owner_only();
-    options.open(path).map_err(AgentError::io("create", path))
+    quorate_files::create_private(path).map_err(AgentError::io("create", path))
 }
 
 /// Syncs a finished part file and renames it into place.

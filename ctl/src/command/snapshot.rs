@@ -10,10 +10,9 @@ use crate::print::Output;
 use crate::progress::Progress;
 use crate::terminal::log;
 use quorate_client::ClientError;
-use quorate_files::OwnerOnly;
 use quorate_keyspace::Unit;
 use std::ffi::OsString;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -129,9 +128,7 @@ impl PartFile {
         let mut path = target.as_os_str().to_owned();
         path.push(".part");
         let path = PathBuf::from(path);
-        let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(true).owner_only();
-        let file = options.open(&path).map_err(|error| {
+        let file = quorate_files::create_private(&path).map_err(|error| {
             let name = path.display();
             save_failure(format!("could not open {name} (open {name}: {})", io_text(&error)))
         })?;

@@ -7,7 +7,7 @@ mod unix;
 #[cfg(windows)]
 mod windows;
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -21,6 +21,15 @@ use windows as system;
 /// and a user's own directories are private.
 pub trait OwnerOnly {
     fn owner_only(&mut self) -> &mut Self;
+}
+
+/// Creates a file that only its owner can read, in place of any leftover of the same name. Truncating a leftover would keep its
+/// permissions, or follow it if it is a symbolic link.
+pub fn create_private(path: &Path) -> io::Result<File> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => File::options().read(true).write(true).create_new(true).owner_only().open(path),
+    }
 }
 
 /// Restricts an existing file to its owner. Fails if another user owns it.
@@ -97,9 +106,7 @@ mod tests {
     #[test]
     fn positioned_writes_are_read_back() {
         let temp_dir = tempfile::tempdir().unwrap();
-        let mut options = std::fs::OpenOptions::new();
-        options.read(true).write(true).create_new(true).owner_only();
-        let file = options.open(temp_dir.path().join("f")).unwrap();
+        let file = create_private(&temp_dir.path().join("f")).unwrap();
         assert_eq!(data_ranges(&file).unwrap(), []);
         write_all_at(&file, b"there", 1 << 20).unwrap();
         let mut found = [0; 5];
@@ -123,11 +130,24 @@ mod tests {
         use std::os::unix::fs::PermissionsExt;
         let temp_dir = tempfile::tempdir().unwrap();
         let inner = temp_dir.path().join("inner");
-        std::fs::DirBuilder::new().owner_only().create(&inner).unwrap();
+        fs::DirBuilder::new().owner_only().create(&inner).unwrap();
         let path = inner.join("f");
         let file = File::create(&path).unwrap();
         protect(&file).unwrap();
         let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&inner), mode(&path)), (0o700, 0o600));
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_leftover_link_is_replaced_by_a_private_file() {
+        use std::os::unix::fs::{PermissionsExt, symlink};
+        let temp_dir = tempfile::tempdir().unwrap();
+        let (path, other) = (temp_dir.path().join("f"), temp_dir.path().join("other"));
+        fs::write(&other, "kept").unwrap();
+        symlink(&other, &path).unwrap();
+        create_private(&path).unwrap();
+        assert_eq!(fs::read(other).unwrap(), b"kept");
+        assert_eq!(path.symlink_metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
 }

@@ -1,6 +1,6 @@
 //! Rewrites a stopped member's database, for `etcdutl defrag` and other offline changes.
 
-use quorate_files::OwnerOnly;
+use quorate_files::create_private;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -34,9 +34,7 @@ pub(super) fn replace(path: &Path, plan: RewritePlan) -> Result<Defragmented> {
     building.push(".tmp.quorate");
     let building = PathBuf::from(building);
     let fill = || -> Result<u64> {
-        let mut options = fs::OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(true).owner_only();
-        let file = options.open(&building).map_err(Error::io("create", &building))?;
+        let file = create_private(&building).map_err(Error::io("create", &building))?;
         let layout = rewrite(&source, plan, &file, &building)?;
         file.sync_all().map_err(Error::io("sync", &building))?;
         fs::rename(&building, path).map_err(Error::io("rename", &building))?;

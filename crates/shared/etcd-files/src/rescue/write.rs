@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_files::OwnerOnly;
+use quorate_files::create_private;
 use quorate_proto::raftpb;
 
 use super::apply::{Applied, apply};
@@ -96,11 +96,7 @@ fn write_file(database: &Database, plan: RewritePlan, target: &Path) -> Result<u
     let mut building = target.as_os_str().to_owned();
     building.push(".part");
     let building = PathBuf::from(building);
-    let mut options = fs::OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(true).owner_only();
-    let file = options.open(&building).map_err(Error::io("create", &building))?;
-    // A file left by an interrupted rescue may be world-readable.
-    quorate_files::protect(&file).map_err(Error::io("protect", &building))?;
+    let file = create_private(&building).map_err(Error::io("create", &building))?;
     let layout = rewrite(database, plan, &file, &building)?;
     append_digest(&file).map_err(Error::io("write", &building))?;
     fs::rename(&building, target).map_err(Error::io("rename", &building))?;

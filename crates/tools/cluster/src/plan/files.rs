@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorate_client::{Client, MemberClient, prefix_end};
-use quorate_files::OwnerOnly;
 use quorate_proto::etcdserverpb as pb;
 use serde_json::json;
-use tokio::fs::{File, OpenOptions};
+use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
 
 use super::execute::{StepError, first};
@@ -106,11 +105,7 @@ impl PartialFile {
         let mut name = path.as_os_str().to_owned();
         name.push(format!(".{}.part", std::process::id()));
         let part = PathBuf::from(name);
-        // Writing into a leftover would keep its permissions, or follow it if it is a symbolic link.
-        let _ = tokio::fs::remove_file(&part).await;
-        let mut options = std::fs::OpenOptions::new();
-        options.write(true).create_new(true).owner_only();
-        let file = OpenOptions::from(options).open(&part).await.map_err(file_error(&part))?;
+        let file = quorate_files::create_private(&part).map_err(file_error(&part))?.into();
         Ok(Self { file, part, path: path.to_owned() })
     }
 
