@@ -33,10 +33,10 @@ pub(crate) struct Follower {
     /// The last entry in the snapshot that is in transit or was installed last; otherwise 0.
     pub(crate) snapshot_index: AtomicU64,
     /// Counts the snapshot chunks that the transport has taken.
-    pub(crate) chunks: AtomicU64,
-    pub(crate) is_receiving: AtomicBool,
+    pub(crate) chunks_sent: AtomicU64,
+    pub(crate) is_receiving_snapshot: AtomicBool,
     /// No data is expected to flow: the leader is preparing the first chunk, or the follower is installing the last.
-    pub(crate) is_working: AtomicBool,
+    pub(crate) is_preparing_or_installing: AtomicBool,
 }
 
 /// A follower's progress, as of the last tick.
@@ -59,7 +59,7 @@ pub(crate) struct Retention<O> {
     /// it, so it must not cause a purge.
     applied_at_start: u64,
     /// Index of the last purge requested from openraft.
-    scheduled: u64,
+    scheduled_purge: u64,
 }
 
 impl<O: Send + 'static> Retention<O> {
@@ -70,7 +70,7 @@ impl<O: Send + 'static> Retention<O> {
         applied_at_start: u64,
     ) -> Retention<O> {
         let observed = BTreeMap::new();
-        Retention { raft, disk, links, observed, applied_at_start, scheduled: 0 }
+        Retention { raft, disk, links, observed, applied_at_start, scheduled_purge: 0 }
     }
 
     /// Runs until openraft stops.
@@ -79,15 +79,15 @@ impl<O: Send + 'static> Retention<O> {
         let mut ticks = shared.heartbeats();
         loop {
             ticks.tick().await;
-            let (unneeded, purged) = self.unneeded_and_purged();
+            let (purge_limit, purged) = self.purge_limit_and_purged();
             // openraft postpones a purge while a stream may still read the entries.
-            let is_postponed = purged < self.scheduled;
-            self.scheduled = self.scheduled.max(purged);
-            self.observe(unneeded);
+            let is_postponed = purged < self.scheduled_purge;
+            self.scheduled_purge = self.scheduled_purge.max(purged);
+            self.observe(purge_limit);
             self.cut_off_followers(is_postponed);
-            let upto = self.purgeable(unneeded).await;
-            if upto > self.scheduled {
-                self.scheduled = upto;
+            let upto = self.purgeable(purge_limit).await;
+            if upto > self.scheduled_purge {
+                self.scheduled_purge = upto;
                 if shared.core.trigger().purge_log(upto).await.is_err() {
                     return;
                 }
@@ -96,7 +96,7 @@ impl<O: Send + 'static> Retention<O> {
     }
 
     /// The index up to which the log could be purged if no follower lagged, and the index up to which it is purged.
-    fn unneeded_and_purged(&self) -> (u64, u64) {
+    fn purge_limit_and_purged(&self) -> (u64, u64) {
         let metrics = self.raft.shared.core.data_metrics();
         let metrics = metrics.borrow_watched();
         let index = |log_id: Option<LogId>| log_id.map_or(0, |log_id| log_id.index);
@@ -106,7 +106,7 @@ impl<O: Send + 'static> Retention<O> {
     }
 
     /// Updates each follower's position, and how long it has made no progress.
-    fn observe(&mut self, unneeded: u64) {
+    fn observe(&mut self, purge_limit: u64) {
         let config = &self.raft.shared.config;
         let mut matched = self.raft.match_indexes();
         matched.remove(&config.member_id);
@@ -114,14 +114,15 @@ impl<O: Send + 'static> Retention<O> {
         for (id, matched) in matched {
             let (follower, stats) = (self.links.follower(id), self.raft.peer_stats(id));
             let position = matched.max(follower.snapshot_index.load(Relaxed));
-            let transferred = (follower.chunks.load(Relaxed), stats.delivered_bytes);
+            let transferred = (follower.chunks_sent.load(Relaxed), stats.delivered_bytes);
             let before = self.observed.remove(&id).unwrap_or_default();
-            let is_advancing = if follower.is_receiving.load(Relaxed) {
+            let is_advancing = if follower.is_receiving_snapshot.load(Relaxed) {
                 transferred != before.transferred
-                    || follower.is_working.load(Relaxed) && stats.active_since.is_some()
+                    || follower.is_preparing_or_installing.load(Relaxed)
+                        && stats.active_since.is_some()
             } else {
                 // A connected follower that needs no held entries does not count as idle.
-                position >= unneeded && stats.active_since.is_some()
+                position >= purge_limit && stats.active_since.is_some()
             };
             let is_idle = !is_advancing && position == before.position;
             let idle_for =
@@ -134,8 +135,8 @@ impl<O: Send + 'static> Retention<O> {
     fn cut_off_followers(&self, is_postponed: bool) {
         for (id, observed) in &self.observed {
             let follower = self.links.follower(*id);
-            let is_behind = observed.position < self.scheduled;
-            let is_cut_off = if follower.is_receiving.load(Relaxed) {
+            let is_behind = observed.position < self.scheduled_purge;
+            let is_cut_off = if follower.is_receiving_snapshot.load(Relaxed) {
                 is_behind || observed.idle_for >= self.raft.shared.config.progress_timeout()
             } else {
                 is_behind && is_postponed
@@ -146,13 +147,14 @@ impl<O: Send + 'static> Retention<O> {
         }
     }
 
-    /// The last entry up to `unneeded` that is not held for a follower.
-    async fn purgeable(&self, unneeded: u64) -> u64 {
+    /// The last entry up to `purge_limit` that is not held for a follower.
+    async fn purgeable(&self, purge_limit: u64) -> u64 {
         let lagging = self.observed.iter();
-        let lagging = lagging.filter(|(_, it)| (self.scheduled..unneeded).contains(&it.position));
-        let (mut upto, mut released) = (unneeded, Vec::new());
+        let lagging =
+            lagging.filter(|(_, it)| (self.scheduled_purge..purge_limit).contains(&it.position));
+        let (mut upto, mut released) = (purge_limit, Vec::new());
         for (id, observed) in lagging {
-            match self.reason_to_release(*id, observed, unneeded).await {
+            match self.reason_to_release(*id, observed, purge_limit).await {
                 Some(reason) => released.push((id, observed.position, reason)),
                 None => upto = upto.min(observed.position),
             }
@@ -174,19 +176,19 @@ impl<O: Send + 'static> Retention<O> {
         &self,
         id: MemberId,
         observed: &Observed,
-        unneeded: u64,
+        purge_limit: u64,
     ) -> Option<&'static str> {
         let (config, log) = (&self.raft.shared.config, &self.raft.shared.log);
         // A snapshot can saturate the link, so that pings fail.
         let is_dead = self.raft.peer_stats(id).active_since.is_none()
-            && !self.links.follower(id).is_receiving.load(Relaxed);
+            && !self.links.follower(id).is_receiving_snapshot.load(Relaxed);
         if is_dead && observed.idle_for >= config.election {
             return Some("it does not respond");
         }
         if observed.idle_for >= config.progress_timeout() {
             return Some("it makes no progress; check its disk and network");
         }
-        if log.bytes_between(observed.position, unneeded) > config.wal_limits.held_bytes_max {
+        if log.bytes_between(observed.position, purge_limit) > config.wal_limits.held_bytes_max {
             return Some("it is too far behind; check its disk and network");
         }
         // Entries in the segments that `--max-wals` keeps anyway take no extra space.

@@ -51,7 +51,7 @@ impl Tasks {
         applied_at_start: u64,
     ) {
         let config = &shared.config;
-        let answers = Arc::new(RelayResults {
+        let listener = Arc::new(RelayResults {
             waiters: shared.waiters.clone(),
             removed: shared.removed.clone(),
         });
@@ -60,8 +60,8 @@ impl Tasks {
             transport: shared.transport.clone(),
             leader: self.leader_info.subscribe(),
             log: shared.log.clone(),
-            answers,
-            time_limit: config.request_timeout(),
+            listener,
+            request_timeout: config.request_timeout(),
         };
         let checker = QuorumChecker::new(
             shared.core.clone(),
@@ -84,7 +84,7 @@ impl Tasks {
         spawn_until(stop(), dispatch::run(shared.clone(), self.queues.submissions));
         spawn_until(stop(), relay.run(self.queues.relay_items));
         spawn_until(stop(), checker.run(self.queues.checks));
-        spawn_until(stop(), read_index::collect(shared.clone(), self.queues.read_waiters));
+        spawn_until(stop(), read_index::serve_reads(shared.clone(), self.queues.read_waiters));
         spawn_until(stop(), watch_membership(shared.clone(), self.addresses));
         spawn_until(stop(), watch_removal(shared.clone()));
         spawn_until(stop(), watch_fatal(shared.clone()));
@@ -175,8 +175,8 @@ async fn activate_joining_voters<O>(shared: Arc<Shared<O>>) {
         }
         let ops = &shared.leader_ops;
         for id in ops.joining() {
-            // If the quorum depends on the new voter, its lag delays every commit. That lag is
-            // measured in time, because a few large entries can take seconds on a slow link.
+            // Safe if the other voters form a quorum without the new one. Otherwise its lag would delay every commit,
+            // so it must have caught up. Lag is measured in time: a few large entries can take seconds on a slow link.
             let is_safe = ops.would_keep_quorum(None)
                 || ops.would_keep_quorum(Some(id)) && shared.has_caught_up(id).await;
             if !is_safe {

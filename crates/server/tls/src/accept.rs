@@ -27,7 +27,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// HTTP servers.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum number of pending handshakes per listener.
-const UNFINISHED_MAX: usize = 1024;
+const PENDING_MAX: usize = 1024;
 /// The record type "handshake", with which every TLS connection starts.
 const TLS_FIRST_BYTE: u8 = 0x16;
 
@@ -63,15 +63,16 @@ impl Peek for UnixStream {
 /// A listener's pending handshakes.
 #[derive(Clone, Debug, Default)]
 pub struct Handshakes {
-    unfinished: Arc<Mutex<Unfinished>>,
+    pending: Arc<Mutex<Pending>>,
 }
 
 #[derive(Debug, Default)]
-struct Unfinished {
-    next: u64,
-    waiting: BTreeMap<u64, CancellationToken>,
+struct Pending {
+    next_number: u64,
+    eviction_tokens: BTreeMap<u64, CancellationToken>,
 }
 
+/// Counts as pending until it is dropped.
 struct Handshake {
     number: u64,
     evicted: CancellationToken,
@@ -80,22 +81,22 @@ struct Handshake {
 
 impl Handshakes {
     fn begin(&self) -> Handshake {
-        let mut unfinished = self.unfinished.lock();
-        if unfinished.waiting.len() >= UNFINISHED_MAX
-            && let Some((_, oldest)) = unfinished.waiting.pop_first()
+        let mut pending = self.pending.lock();
+        if pending.eviction_tokens.len() >= PENDING_MAX
+            && let Some((_, oldest)) = pending.eviction_tokens.pop_first()
         {
             oldest.cancel();
         }
-        let (number, evicted) = (unfinished.next, CancellationToken::new());
-        unfinished.next += 1;
-        unfinished.waiting.insert(number, evicted.clone());
+        let (number, evicted) = (pending.next_number, CancellationToken::new());
+        pending.next_number += 1;
+        pending.eviction_tokens.insert(number, evicted.clone());
         Handshake { number, evicted, handshakes: self.clone() }
     }
 }
 
 impl Drop for Handshake {
     fn drop(&mut self) {
-        self.handshakes.unfinished.lock().waiting.remove(&self.number);
+        self.handshakes.pending.lock().eviction_tokens.remove(&self.number);
     }
 }
 
@@ -232,7 +233,7 @@ async fn perform_handshake<S: Duplex>(
     let rejected = |error: String| RejectedConnection { server_name: server_name.clone(), error };
     let why = RejectionReason::default();
     let material = reloader.material().await;
-    let config = material.server(&why).map_err(|error| rejected(error.to_string()))?;
+    let config = material.server_config(&why).map_err(|error| rejected(error.to_string()))?;
     let stream = hello.into_stream(config).await;
     stream.map_err(|error| {
         rejected(why.lock().take().unwrap_or_else(|| handshake_error::describe(&error)))

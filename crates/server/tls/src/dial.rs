@@ -82,7 +82,7 @@ impl TlsDialer {
             why: "invalid host name for TLS",
         })?;
         let why = super::verify::RejectionReason::default();
-        let config = reloader.material().await.client(&why, protocol);
+        let config = reloader.material().await.client_config(&why, protocol);
         let config = config.map_err(|error| DialError::Refused(error.to_string()))?;
         let connected = timeout(limit, TlsConnector::from(config).connect(name, socket)).await;
         let connected =

@@ -118,7 +118,8 @@ impl Material {
         } else {
             None
         };
-        // Not an error here: a member that dials no peer needs no CA.
+        // Not an error here, because a member that dials no peer needs no CA. If it does dial one, `ServerVerifier`
+        // rejects every certificate before it consults the insecure `server_trust`.
         let has_no_ca = !options.is_self_signed && authorities.roots.is_empty();
         let server_trust = if options.is_self_signed || has_no_ca {
             ServerTrust::insecure(provider.clone())
@@ -142,13 +143,16 @@ impl Material {
     }
 
     /// The configuration for one incoming connection. If verification fails, the reason is stored in `why`.
-    pub(super) fn server(&self, why: &RejectionReason) -> Result<Arc<ServerConfig>, rustls::Error> {
+    pub(super) fn server_config(
+        &self,
+        why: &RejectionReason,
+    ) -> Result<Arc<ServerConfig>, rustls::Error> {
         let builder = ServerConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(&self.versions)?;
         let builder = match &self.client_verifier {
             None => builder.with_no_client_auth(),
-            Some(chain) => builder.with_client_cert_verifier(Arc::new(ClientVerifier {
-                chain: chain.clone(),
+            Some(verifier) => builder.with_client_cert_verifier(Arc::new(ClientVerifier {
+                chain_verifier: verifier.clone(),
                 authorities: self.authorities.clone(),
                 rules: self.rules.clone(),
                 why: why.clone(),
@@ -162,7 +166,7 @@ impl Material {
     }
 
     /// The configuration for one outgoing connection.
-    pub(super) fn client(
+    pub(super) fn client_config(
         &self,
         why: &RejectionReason,
         protocol: &[u8],

@@ -39,10 +39,9 @@ struct Seen {
     stamps: Vec<Stamp>,
     /// False while a file is so new that it has to be read again.
     is_settled: bool,
-    /// The digest of the contents in use.
-    used: [u8; 32],
+    digest_in_use: [u8; 32],
     /// The digest of the contents last reported as invalid.
-    refused: Option<[u8; 32]>,
+    rejected_digest: Option<[u8; 32]>,
 }
 
 /// The current TLS configuration of the client or the peer listeners.
@@ -71,7 +70,12 @@ impl TlsReloader {
         let contents = read(&files);
         let material = Material::read(&options, &contents)?;
         let is_settled = is_settled(&stamps);
-        let seen = Seen { stamps, is_settled, used: digest(&files, &contents), refused: None };
+        let seen = Seen {
+            stamps,
+            is_settled,
+            digest_in_use: digest(&files, &contents),
+            rejected_digest: None,
+        };
         let (checks, requests) = sync_channel(WAITERS_MAX);
         let reloader = Arc::new(TlsReloader {
             current: ArcSwap::from_pointee(material),
@@ -124,16 +128,16 @@ impl TlsReloader {
         let digest = digest(&self.files, &contents);
         seen.is_settled = is_settled(&latest);
         seen.stamps = latest;
-        if digest == seen.used {
-            seen.refused = None;
+        if digest == seen.digest_in_use {
+            seen.rejected_digest = None;
             return;
         }
-        if seen.refused == Some(digest) {
+        if seen.rejected_digest == Some(digest) {
             return;
         }
         match Material::read(&self.options, &contents) {
             Ok(material) => {
-                (seen.used, seen.refused) = (digest, None);
+                (seen.digest_in_use, seen.rejected_digest) = (digest, None);
                 self.current.store(Arc::new(material));
                 self.metrics
                     .tls
@@ -149,7 +153,7 @@ impl TlsReloader {
             }
             Err(_) if !seen.is_settled => {}
             Err(error) => {
-                seen.refused = Some(digest);
+                seen.rejected_digest = Some(digest);
                 self.metrics
                     .tls
                     .reloads

@@ -81,7 +81,7 @@ impl Rules {
 /// Verifies the client certificate of one connection.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
-    pub chain: Arc<dyn ClientCertVerifier>,
+    pub chain_verifier: Arc<dyn ClientCertVerifier>,
     pub authorities: TrustedCas,
     pub rules: Arc<Rules>,
     pub why: RejectionReason,
@@ -89,7 +89,7 @@ pub(super) struct ClientVerifier {
 
 impl ClientCertVerifier for ClientVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.chain.root_hint_subjects()
+        self.chain_verifier.root_hint_subjects()
     }
 
     fn verify_client_cert(
@@ -98,10 +98,11 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        // A certificate that is itself in the CA list needs no chain.
         match self.authorities.verify_if_listed(end_entity, now, true) {
             Some(outcome) => outcome.map_err(Error::InvalidCertificate)?,
             None => {
-                self.chain.verify_client_cert(end_entity, intermediates, now)?;
+                self.chain_verifier.verify_client_cert(end_entity, intermediates, now)?;
             }
         }
         let checked = self.rules.check(end_entity, intermediates);
@@ -115,7 +116,7 @@ impl ClientCertVerifier for ClientVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chain.verify_tls12_signature(message, cert, dss)
+        self.chain_verifier.verify_tls12_signature(message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -124,11 +125,11 @@ impl ClientCertVerifier for ClientVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chain.verify_tls13_signature(message, cert, dss)
+        self.chain_verifier.verify_tls13_signature(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chain.supported_verify_schemes()
+        self.chain_verifier.supported_verify_schemes()
     }
 }
 

@@ -23,7 +23,7 @@ const VALUE_BYTES: usize = 1000;
 /// Number of distinct keys, which are overwritten repeatedly.
 const KEYS: u64 = 200_000;
 /// File size per 1,000 bytes of rows, at three rows per page.
-const FILE_BYTES: u64 = 1_241;
+const FILE_BYTES_PER_1000: u64 = 1_241;
 /// Chunk size of the raw I/O baseline, the same as the bbolt writer's buffer.
 const CHUNK_BYTES: usize = 1 << 20;
 
@@ -55,9 +55,9 @@ fn measured<T>(name: &str, bytes: u64, work: impl FnOnce() -> T) -> T {
 /// Receives the key and value of each row.
 type Sink<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
 
-fn generate_rows(sink: &mut Sink<'_>, n: u64) -> io::Result<()> {
+fn generate_rows(sink: &mut Sink<'_>, n_rows: u64) -> io::Result<()> {
     let mut value = vec![b'v'; VALUE_BYTES];
-    for main in 2..n + 2 {
+    for main in 2..n_rows + 2 {
         let key = Revision { main: main as i64, sub: 0 }.encode();
         let name = format!("/registry/pods/{:016x}", main % KEYS);
         // An encoded `mvccpb.KeyValue`: key, create revision, mod revision, version, value.
@@ -83,12 +83,13 @@ fn main() {
     });
     measure_raw_disk(&dir.join("plain"), mib << 20);
     let path = dir.join("db");
-    let n = (mib << 20) * 1000 / FILE_BYTES / (VALUE_BYTES as u64 + 71);
+    let row_bytes = VALUE_BYTES as u64 + 71;
+    let n_rows = (mib << 20) * 1000 / FILE_BYTES_PER_1000 / row_bytes;
     measured("write", mib << 20, || {
         let file = File::create(&path).unwrap();
         write_file(&file, &path, |image| {
             image.begin_bucket(bucket::KEY).unwrap();
-            generate_rows(&mut |key, value| image.push(key, value), n).unwrap();
+            generate_rows(&mut |key, value| image.push(key, value), n_rows).unwrap();
             image.begin_bucket(bucket::META).unwrap();
             Ok(())
         })

@@ -76,8 +76,8 @@ fn stopped() -> PeerError {
 
 impl PeerHandler for Inbound {
     fn admit(&self, caller: &Caller) -> Result<(), PeerError> {
-        // Check the founding first, because a removal in one founding says nothing about the member with that ID in
-        // another.
+        // First reject a cluster that was bootstrapped or restored separately (see `crate::founding`). It can reuse
+        // this cluster's member IDs, so our list of removed members does not apply to it.
         self.founding.admit(caller)?;
         if (self.is_removed)(caller.id) { Err(PeerError::Removed) } else { Ok(()) }
     }
@@ -90,7 +90,7 @@ impl PeerHandler for Inbound {
         let (log, founding) = (self.log.clone(), self.founding.clone());
         let (core, contact, progress) =
             (self.core.clone(), self.contact.clone(), self.progress.clone());
-        let answers = async move {
+        let responses = async move {
             let (Some(first), rest) = requests.into_future().await else {
                 return stream::empty().boxed();
             };
@@ -100,14 +100,14 @@ impl PeerHandler for Inbound {
                 return stream::once(ready(Err(error))).boxed();
             }
             // The first request decides whether the stream carries quorum checks or appends.
-            let only_asks = first.only_asks;
+            let is_quorum_check = first.only_asks;
             let requests = stream::once(ready(first)).chain(rest).boxed();
-            if only_asks {
-                return quorum_check::answers(log, requests);
+            if is_quorum_check {
+                return quorum_check::respond(log, requests);
             }
             append(core, caller.id, contact, progress, throttled(log, requests))
         };
-        answers.flatten_stream().boxed()
+        responses.flatten_stream().boxed()
     }
 
     fn vote(&self, request: pb::VoteRequest) -> Call<pb::VoteResponse> {
@@ -115,9 +115,9 @@ impl PeerHandler for Inbound {
         Box::pin(async move {
             let is_pre_vote = request.is_pre_vote;
             let request = wire::vote_from(request);
-            let answer =
+            let response =
                 if is_pre_vote { core.pre_vote(request).await } else { core.vote(request).await };
-            answer.map(|answer| wire::vote_response_to(&answer)).map_err(|_| stopped())
+            response.map(|response| wire::vote_response_to(&response)).map_err(|_| stopped())
         })
     }
 
@@ -146,7 +146,7 @@ impl PeerHandler for Inbound {
     ) -> Call<pb::SnapshotResponse> {
         let inbound = self.clone();
         Box::pin(async move {
-            let result = receive(&inbound, caller, chunks).await;
+            let result = receive_snapshot(&inbound, caller, chunks).await;
             result.map_err(|error| match error {
                 ReceiveError::Transfer(error) => {
                     tracing::warn!(%error, "could not receive a snapshot");
@@ -165,9 +165,9 @@ impl PeerHandler for Inbound {
         from: MemberId,
         mut requests: BoxStream<'static, pb::RelayRequest>,
     ) -> ResponseStream<pb::RelayResponse> {
-        let (answers, receiver) = mpsc::channel(RELAY_RESPONSES_MAX);
+        let (responses, receiver) = mpsc::channel(RELAY_RESPONSES_MAX);
         let (proposals, leader_ops) = (self.proposals.clone(), self.leader_ops.clone());
-        let sink: Arc<dyn FailureSink> = Arc::new(FollowerSink(answers.clone()));
+        let sink: Arc<dyn FailureSink> = Arc::new(FollowerSink(responses.clone()));
         tokio::spawn(async move {
             while let Some(request) = requests.next().await {
                 let ids = request.request_ids.iter().copied();
@@ -191,11 +191,11 @@ impl PeerHandler for Inbound {
                 if let Some(number) = request.read {
                     let followed = request.ballot.map(|_| wire::ballot_from(request.ballot));
                     let requester = followed.map(|vote| (from, vote.leader_id));
-                    let (leader_ops, answers) = (leader_ops.clone(), answers.clone());
-                    tokio::spawn(answer_read(leader_ops, number, requester, answers));
+                    let (leader_ops, responses) = (leader_ops.clone(), responses.clone());
+                    tokio::spawn(serve_read_index(leader_ops, number, requester, responses));
                 }
                 if let Some(change) = request.conf_change {
-                    tokio::spawn(answer_change(leader_ops.clone(), change, answers.clone()));
+                    tokio::spawn(serve_conf_change(leader_ops.clone(), change, responses.clone()));
                 }
             }
             tracing::debug!(from = format_args!("{from:x}"), "relay stream from a follower closed");
@@ -212,9 +212,9 @@ impl PeerHandler for Inbound {
         Box::pin(async move {
             let handler = handler
                 .ok_or_else(|| PeerError::Refused("the member is still starting".to_owned()))?;
-            let answer = handler.handle(from, request.kind, request.body).await;
-            let is_refusal = answer.is_err();
-            let body = answer.unwrap_or_else(|refusal| refusal);
+            let response = handler.handle(from, request.kind, request.body).await;
+            let is_refusal = response.is_err();
+            let body = response.unwrap_or_else(|refusal| refusal);
             Ok(pb::ForwardResponse { body, is_refusal })
         })
     }
@@ -266,17 +266,17 @@ fn append(
         }
         ready(request.ok())
     });
-    let answer = move |result: Result<StreamAppendResult<TypeConfig>, _>| {
+    let to_response = move |result: Result<StreamAppendResult<TypeConfig>, _>| {
         let result = result.map_err(|_| stopped())?;
         if let Err(StreamAppendError::Conflict(conflict)) = &result
-            && let Some(reason) = claim.lost(conflict)
+            && let Some(reason) = claim.lost_log_error(conflict)
         {
             progress.fail(&Fatal::new(&reason));
             return Err(PeerError::Refused(reason));
         }
         Ok(wire::append_response_to(&result))
     };
-    core.stream_append(requests).map(answer).boxed()
+    core.stream_append(requests).map(to_response).boxed()
 }
 
 /// Reports failed submissions to the follower that relayed them.
@@ -284,51 +284,51 @@ struct FollowerSink(mpsc::Sender<pb::RelayResponse>);
 
 impl FailureSink for FollowerSink {
     fn submit_failed(&self, request_id: u64, failure: SubmitFailure) {
-        let mut answer = pb::RelayResponse::default();
+        let mut response = pb::RelayResponse::default();
         match failure {
-            SubmitFailure::Rejected => answer.rejected.push(request_id),
-            SubmitFailure::Discarded => answer.discarded.push(request_id),
+            SubmitFailure::Rejected => response.rejected.push(request_id),
+            SubmitFailure::Discarded => response.discarded.push(request_id),
         }
         // Called from openraft's core, which must not wait.
-        let _ = self.0.try_send(answer);
+        let _ = self.0.try_send(response);
     }
 }
 
-async fn answer_read(
+async fn serve_read_index(
     leader_ops: Arc<LeaderOps>,
     number: u64,
     requester: Option<(MemberId, LeaderId)>,
-    answers: mpsc::Sender<pb::RelayResponse>,
+    responses: mpsc::Sender<pb::RelayResponse>,
 ) {
     let index = leader_ops.read_index(requester).await.ok().map(|last| last.index);
-    let answer = pb::RelayResponse { read: Some(number), index, ..Default::default() };
+    let response = pb::RelayResponse { read: Some(number), index, ..Default::default() };
     // The follower may be gone.
-    let _ = answers.send(answer).await;
+    let _ = responses.send(response).await;
 }
 
-async fn answer_change(
+async fn serve_conf_change(
     leader_ops: Arc<LeaderOps>,
     change: quorate_proto::raftpb::ConfChange,
-    answers: mpsc::Sender<pb::RelayResponse>,
+    responses: mpsc::Sender<pb::RelayResponse>,
 ) {
     let id = change.id();
-    let mut answer = pb::RelayResponse::default();
+    let mut response = pb::RelayResponse::default();
     match leader_ops.change(change).await {
         // Success needs no response. The follower notifies its caller when it applies the change.
         Ok(()) => return,
-        Err(LeaderOpError::Unavailable | LeaderOpError::Stopped) => answer.rejected.push(id),
-        Err(LeaderOpError::Unknown) => answer.discarded.push(id),
+        Err(LeaderOpError::Unavailable | LeaderOpError::Stopped) => response.rejected.push(id),
+        Err(LeaderOpError::Unknown) => response.discarded.push(id),
         Err(LeaderOpError::Invalid(reason)) => {
-            answer.conf_change_id = id;
-            answer.conf_change_refusal = reason;
+            response.conf_change_id = id;
+            response.conf_change_refusal = reason;
         }
     }
     // The follower may be gone.
-    let _ = answers.send(answer).await;
+    let _ = responses.send(response).await;
 }
 
 /// Receives a snapshot into a temporary file and installs it.
-async fn receive(
+async fn receive_snapshot(
     inbound: &Inbound,
     caller: Caller,
     mut chunks: BoxStream<'static, Result<pb::SnapshotChunk, PeerError>>,
@@ -356,11 +356,11 @@ async fn receive(
     let limit = inbound.progress_timeout;
     while let Some(batch) = timeout(limit, batches.next()).await.map_err(|_| PeerError::Timeout)? {
         contact.note(from);
-        let write = move || batch.into_iter().try_fold(partial, |file, chunk| file.take(&chunk?));
+        let write = move || batch.into_iter().try_fold(partial, |file, chunk| file.append(&chunk?));
         partial = spawn_blocking(write).await.map_err(interrupted)??;
     }
     let file = partial.finish()?;
-    observer.snapshot_saved(transfer.start.elapsed(), file.sync);
+    observer.snapshot_saved(transfer.start.elapsed(), file.sync_duration);
     let meta = CoreSnapshotMeta {
         last_log_id: Some(last),
         last_membership: core_stored_membership(&membership),
@@ -368,10 +368,10 @@ async fn receive(
     tracing::info!(index = last.index, "applying snapshot");
     let image = Image::File { file, membership };
     let snapshot = CoreSnapshot { meta, snapshot: image };
-    let answer = core.install_full_snapshot(vote, snapshot).await.map_err(|_| stopped())?;
+    let response = core.install_full_snapshot(vote, snapshot).await.map_err(|_| stopped())?;
     tracing::info!(index = last.index, "applied snapshot");
     transfer.is_complete = true;
-    Ok(pb::SnapshotResponse { ballot: Some(wire::ballot_to(&answer.vote)) })
+    Ok(pb::SnapshotResponse { ballot: Some(wire::ballot_to(&response.vote)) })
 }
 
 /// Reports the end of a snapshot transfer to the observer on drop, whether it succeeded or not.

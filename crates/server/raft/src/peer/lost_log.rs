@@ -24,19 +24,19 @@ impl Acknowledged {
     pub(crate) fn note(&self, vote: &Vote, stored: &LogId) {
         let mut known = self.0.lock();
         match &mut *known {
-            Some((of, last)) if of == vote => {
+            Some((known_vote, last)) if known_vote == vote => {
                 if last.index < stored.index {
                     *last = *stored;
                 }
             }
-            Some((of, _)) if of.leader_id.term > vote.leader_id.term => {}
+            Some((known_vote, _)) if known_vote.leader_id.term > vote.leader_id.term => {}
             _ => *known = Some((*vote, *stored)),
         }
     }
 
     /// The last entry acknowledged under `vote`.
     pub(crate) fn under(&self, vote: &Vote) -> Option<LogId> {
-        self.0.lock().as_ref().filter(|(of, _)| of == vote).map(|(_, last)| *last)
+        self.0.lock().as_ref().filter(|(known_vote, _)| known_vote == vote).map(|(_, last)| *last)
     }
 }
 
@@ -53,7 +53,7 @@ impl AckClaim {
 
     /// Returns a fatal error message if `conflict` is at or below an acknowledged entry. Called only after openraft
     /// found the entry at `conflict` missing or different, which implies that this member accepted the leader's vote.
-    pub(crate) fn lost(&self, conflict: &LogId) -> Option<String> {
+    pub(crate) fn lost_log_error(&self, conflict: &LogId) -> Option<String> {
         let claimed = (*self.0.lock())?;
         (conflict.index <= claimed.index).then(|| {
             format!(

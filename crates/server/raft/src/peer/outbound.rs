@@ -129,21 +129,23 @@ impl Link {
             requests.map(move |request| wire::append_to(&request, known.under(&request.vote)));
         let (owner, requests) = lend(requests.boxed());
         let opening = self.transport.append(self.target, Lane::Bulk, requests);
-        let answers =
-            until_failure(stream::once(opening).try_flatten().boxed(), cut_off(&self.follower));
+        let responses = until_failure(
+            stream::once(opening).try_flatten().boxed(),
+            wait_for_cut_off(&self.follower),
+        );
         let (removed, acknowledged) = (self.removed.clone(), self.acknowledged.clone());
-        let answers = answers.map(move |answer| {
-            let _lives_as_long_as_the_answers = &owner;
-            let answer = answer.map(wire::append_response_from).map_err(|error| {
+        let responses = responses.map(move |response| {
+            let _lives_as_long_as_the_responses = &owner;
+            let response = response.map(wire::append_response_from).map_err(|error| {
                 note_removal(&removed, &error);
                 rpc_error(&error)
             })?;
-            if let Ok(Some(stored)) = &answer {
+            if let Ok(Some(stored)) = &response {
                 acknowledged.note(&vote, stored);
             }
-            Ok(answer)
+            Ok(response)
         });
-        answers.boxed()
+        responses.boxed()
     }
 
     async fn heartbeat(
@@ -164,10 +166,10 @@ impl Link {
             self.observer.heartbeat_sent(now - last);
         }
         let request = wire::append_to(&request, self.acknowledged.under(&request.vote));
-        let (heartbeats, answer) = heartbeats.round_trip(request).await?;
+        let (heartbeats, response) = heartbeats.round_trip(request).await?;
         self.heartbeats = Some(heartbeats);
         self.last_response = Some(Instant::now());
-        Ok(wire::append_response_from(answer))
+        Ok(wire::append_response_from(response))
     }
 
     /// Logs a warning if this heartbeat is late. The delay is measured from the previous response, so that a slow or
@@ -188,7 +190,7 @@ impl Link {
 }
 
 /// Completes when [`crate::retention`] gives up on the follower.
-pub(super) fn cut_off(follower: &Follower) -> BoxFuture<'static, PeerError> {
+pub(super) fn wait_for_cut_off(follower: &Follower) -> BoxFuture<'static, PeerError> {
     let error =
         |()| PeerError::Unreachable("the member is too slow or makes no progress".to_owned());
     follower.cut_off.clone().notified_owned().map(error).boxed()
@@ -228,8 +230,8 @@ impl NetStreamAppend<TypeConfig> for Link {
                 let Some(request) = input.next().await else {
                     return Ok(stream::empty().boxed());
                 };
-                let answer = self.heartbeat(request).await.map_err(|error| self.error(&error));
-                Ok(stream::once(std::future::ready(answer)).boxed())
+                let response = self.heartbeat(request).await.map_err(|error| self.error(&error));
+                Ok(stream::once(std::future::ready(response)).boxed())
             });
         }
         Box::pin(async move {
@@ -252,8 +254,9 @@ impl NetStreamAppend<TypeConfig> for Link {
     }
 }
 
-/// Asks whether the follower already has the entries in `request` that earlier leaders wrote. openraft's new leader
-/// finds the end of each follower's log by bisection, with a full batch in every probe. It commits nothing until then.
+/// An empty append that asks whether the follower already has the entries in `request` that earlier leaders wrote.
+/// `None` if there are no such entries. This speeds up a new leader's first commit, which waits until openraft has
+/// found the end of the followers' logs by bisection, with a full batch in every probe.
 fn empty_probe(
     request: &AppendEntriesRequest<TypeConfig>,
 ) -> Option<AppendEntriesRequest<TypeConfig>> {
@@ -285,8 +288,8 @@ impl NetVote<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = wire::vote_to(&request, false);
-        let answer = self.transport.vote(self.target, request, option.hard_ttl()).await;
-        answer.map(wire::vote_response_from).map_err(|error| self.error(&error))
+        let response = self.transport.vote(self.target, request, option.hard_ttl()).await;
+        response.map(wire::vote_response_from).map_err(|error| self.error(&error))
     }
 
     async fn pre_vote(
@@ -295,8 +298,8 @@ impl NetVote<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = wire::vote_to(&request, true);
-        let answer = self.transport.vote(self.target, request, option.hard_ttl()).await;
-        answer.map(wire::vote_response_from).map_err(|error| self.error(&error))
+        let response = self.transport.vote(self.target, request, option.hard_ttl()).await;
+        response.map(wire::vote_response_from).map_err(|error| self.error(&error))
     }
 }
 
@@ -307,14 +310,15 @@ impl NetTransferLeader<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let message = wire::transfer_to(&request);
-        let answer = self.transport.transfer_leader(self.target, message, option.hard_ttl()).await;
-        let answer = answer.map_err(|error| self.error(&error))?;
-        if answer.accepted {
+        let response =
+            self.transport.transfer_leader(self.target, message, option.hard_ttl()).await;
+        let response = response.map_err(|error| self.error(&error))?;
+        if response.accepted {
             return Ok(Ok(()));
         }
         tracing::warn!(
             target_member = self.target,
-            reason = answer.reason,
+            reason = response.reason,
             "leadership transfer rejected"
         );
         let expected = request.last_log_id().copied();

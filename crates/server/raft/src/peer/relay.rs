@@ -58,10 +58,10 @@ pub(crate) struct Relay {
     pub(crate) transport: SharedTransport,
     pub(crate) leader: watch::Receiver<LeaderInfo>,
     pub(crate) log: LogStore,
-    pub(crate) answers: Arc<dyn RelayListener>,
+    pub(crate) listener: Arc<dyn RelayListener>,
     /// The longest time that a caller waits. After the relay stops using a stream, it keeps reading responses from that
     /// stream for this long.
-    pub(crate) time_limit: Duration,
+    pub(crate) request_timeout: Duration,
 }
 
 /// The callers that wait for a read index, by the number of their request.
@@ -72,9 +72,9 @@ struct Session {
     leader: MemberId,
     requests: mpsc::Sender<pb::RelayRequest>,
     reads: Reads,
-    next_read: u64,
+    last_read_number: u64,
     reader: tokio::task::JoinHandle<()>,
-    /// Dropped with the session, which starts the reader task's time limit.
+    /// Dropped with the session, which starts the reader task's `request_timeout`.
     _close_guard: DropGuard,
 }
 
@@ -120,26 +120,26 @@ impl Relay {
         match opened.unwrap_or(Err(PeerError::Timeout)) {
             Ok(responses) => {
                 let reads = Reads::default();
-                let reader = read_responses(responses, self.answers.clone(), reads.clone());
-                let (closed, time_limit) = (CancellationToken::new(), self.time_limit);
+                let reader = read_responses(responses, self.listener.clone(), reads.clone());
+                let (closed, request_timeout) = (CancellationToken::new(), self.request_timeout);
                 let on_close = closed.clone().cancelled_owned();
                 let reader = tokio::spawn(async move {
                     tokio::select! {
                         () = reader => {}
-                        () = on_close.then(|()| tokio::time::sleep(time_limit)) => {}
+                        () = on_close.then(|()| tokio::time::sleep(request_timeout)) => {}
                     }
                 });
                 Some(Session {
                     leader,
                     requests,
                     reads,
-                    next_read: 1,
+                    last_read_number: 1,
                     reader,
                     _close_guard: closed.drop_guard(),
                 })
             }
             Err(error) => {
-                self.answers.peer_error(&error);
+                self.listener.peer_error(&error);
                 tokio::time::sleep(REOPEN_DELAY).await;
                 None
             }
@@ -151,13 +151,13 @@ impl Relay {
         for item in batch.drain(..) {
             match item {
                 RelayItem::Proposal(id, _) => {
-                    self.answers.submit_failed(id, SubmitFailure::Rejected)
+                    self.listener.submit_failed(id, SubmitFailure::Rejected)
                 }
                 RelayItem::Change(change) => {
-                    self.answers.submit_failed(change.id(), SubmitFailure::Rejected)
+                    self.listener.submit_failed(change.id(), SubmitFailure::Rejected)
                 }
                 // The caller may have stopped waiting for the read index.
-                RelayItem::Read(answer) => drop(answer.send(None)),
+                RelayItem::Read(waiter) => drop(waiter.send(None)),
             }
         }
     }
@@ -176,13 +176,13 @@ impl Relay {
                         request.request_ids.push(id);
                         request.proposals.push(command.bytes().clone());
                     }
-                    Some(RelayItem::Read(answer)) => {
+                    Some(RelayItem::Read(waiter)) => {
                         // All reads in a message share one number, and therefore one response.
                         let number = *request.read.get_or_insert_with(|| {
-                            session.next_read += 1;
-                            session.next_read
+                            session.last_read_number += 1;
+                            session.last_read_number
                         });
-                        session.reads.lock().entry(number).or_default().push(answer);
+                        session.reads.lock().entry(number).or_default().push(waiter);
                     }
                     Some(RelayItem::Change(change)) => {
                         request.conf_change = Some(*change);
@@ -196,10 +196,10 @@ impl Relay {
             }
             let Some(permit) = self.reserve_slot(session).await else {
                 for id in request.request_ids {
-                    self.answers.submit_failed(id, SubmitFailure::Rejected);
+                    self.listener.submit_failed(id, SubmitFailure::Rejected);
                 }
                 if let Some(change) = request.conf_change {
-                    self.answers.submit_failed(change.id(), SubmitFailure::Rejected);
+                    self.listener.submit_failed(change.id(), SubmitFailure::Rejected);
                 }
                 self.reject_batch(&mut rest.collect());
                 return false;
@@ -229,28 +229,28 @@ async fn read_responses(
     listener: Arc<dyn RelayListener>,
     reads: Reads,
 ) {
-    while let Some(answer) = stream.next().await {
-        let answer = match answer {
-            Ok(answer) => answer,
+    while let Some(response) = stream.next().await {
+        let response = match response {
+            Ok(response) => response,
             Err(error) => {
                 listener.peer_error(&error);
                 break;
             }
         };
-        for id in answer.rejected {
+        for id in response.rejected {
             listener.submit_failed(id, SubmitFailure::Rejected);
         }
-        for id in answer.discarded {
+        for id in response.discarded {
             listener.submit_failed(id, SubmitFailure::Discarded);
         }
-        if let Some(number) = answer.read {
+        if let Some(number) = response.read {
             for waiter in reads.lock().remove(&number).unwrap_or_default() {
                 // The caller may have stopped waiting for the read index.
-                let _ = waiter.send(answer.index);
+                let _ = waiter.send(response.index);
             }
         }
-        if answer.conf_change_id != 0 {
-            listener.refused(answer.conf_change_id, answer.conf_change_refusal);
+        if response.conf_change_id != 0 {
+            listener.refused(response.conf_change_id, response.conf_change_refusal);
         }
     }
     // Pending reads see their sender dropped and retry.

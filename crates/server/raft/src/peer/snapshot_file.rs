@@ -29,40 +29,42 @@ pub(crate) struct SnapshotFile {
     file: Arc<dyn File>,
     length: u64,
     crc: u32,
-    /// How long the last sync took.
-    pub(crate) sync: Duration,
+    pub(crate) sync_duration: Duration,
     is_complete: bool,
 }
 
 impl SnapshotFile {
     pub(crate) fn create(disk: Arc<dyn Disk>, path: PathBuf) -> Result<SnapshotFile, ReceiveError> {
-        let file = disk.create(&path).map_err(|error| failed(&path, &error))?;
+        let file = disk.create(&path).map_err(|error| disk_error(&path, &error))?;
         Ok(SnapshotFile {
             disk,
             path,
             file,
             length: 0,
             crc: 0,
-            sync: Duration::ZERO,
+            sync_duration: Duration::ZERO,
             is_complete: false,
         })
     }
 
     /// Appends a chunk. The final chunk carries the checksum, which is verified before the file is synced.
-    pub(crate) fn take(mut self, chunk: &pb::SnapshotChunk) -> Result<SnapshotFile, ReceiveError> {
+    pub(crate) fn append(
+        mut self,
+        chunk: &pb::SnapshotChunk,
+    ) -> Result<SnapshotFile, ReceiveError> {
         if let Some(crc) = chunk.crc {
             if crc != self.crc {
                 let reason = "the snapshot was corrupted in transit (checksum mismatch)";
                 return Err(PeerError::Refused(reason.to_owned()).into());
             }
             let start = Instant::now();
-            self.file.sync_data().map_err(|error| failed(&self.path, &error))?;
-            self.sync = start.elapsed();
+            self.file.sync_data().map_err(|error| disk_error(&self.path, &error))?;
+            self.sync_duration = start.elapsed();
             self.is_complete = true;
         }
         if !chunk.data.is_empty() {
             let written = self.file.write_all_at(&chunk.data, self.length);
-            written.map_err(|error| failed(&self.path, &error))?;
+            written.map_err(|error| disk_error(&self.path, &error))?;
             self.length += chunk.data.len() as u64;
             self.crc = crc32c::crc32c_append(self.crc, &chunk.data);
         }
@@ -93,7 +95,7 @@ impl Drop for SnapshotFile {
     }
 }
 
-fn failed(path: &Path, error: &std::io::Error) -> ReceiveError {
+fn disk_error(path: &Path, error: &std::io::Error) -> ReceiveError {
     let path = path.display();
     let hint = match error.kind() {
         std::io::ErrorKind::StorageFull => {

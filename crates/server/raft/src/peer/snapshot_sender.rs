@@ -17,14 +17,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::config::{SNAPSHOT_CHUNK, SNAPSHOT_CHUNKS};
 use crate::disk_health::DiskReport;
 use crate::peer::lent_stream::lend;
-use crate::peer::outbound::{Link, cut_off, note_removal};
+use crate::peer::outbound::{Link, note_removal, wait_for_cut_off};
 use crate::peer::transport::PeerError;
 use crate::peer::wire;
 use crate::state_machine::apply_thread::Image;
 use crate::state_machine::interface::SnapshotSource;
 use crate::type_config::{CoreSnapshot, LogId, TypeConfig, Vote, log_id};
 
-type Sent = Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>>;
+type SendResult = Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>>;
 
 impl NetSnapshot<TypeConfig> for Link {
     type SnapshotData = Image;
@@ -35,7 +35,7 @@ impl NetSnapshot<TypeConfig> for Link {
         snapshot: CoreSnapshot<Image>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
-    ) -> Sent {
+    ) -> SendResult {
         let retry = |reason: &str| {
             Err(StreamingError::Network(NetworkError::new(&PeerError::Refused(reason.to_owned()))))
         };
@@ -66,7 +66,12 @@ impl Link {
         DiskReport::if_healthy(&self.transport, self.target, self.election).await.is_some()
     }
 
-    async fn send(&self, vote: &Vote, source: SnapshotSource, mut transfer: Transfer<'_>) -> Sent {
+    async fn send(
+        &self,
+        vote: &Vote,
+        source: SnapshotSource,
+        mut transfer: Transfer<'_>,
+    ) -> SendResult {
         let last = log_id(&source.state.mark);
         let header = header(vote, &last, &source.state.membership);
         let (to, index) = (self.target, last.index);
@@ -75,16 +80,17 @@ impl Link {
         quorate_threads::spawn("snapshot-send", move || write_chunks(header, source, &sender))
             .map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
         let follower = self.follower.clone();
-        let count = move |chunk: &pb::SnapshotChunk| {
-            follower.chunks.fetch_add(1, Relaxed);
-            follower.is_working.store(chunk.crc.is_some(), Relaxed);
+        let report_progress = move |chunk: &pb::SnapshotChunk| {
+            follower.chunks_sent.fetch_add(1, Relaxed);
+            let is_last_chunk = chunk.crc.is_some();
+            follower.is_preparing_or_installing.store(is_last_chunk, Relaxed);
         };
         let (_owner, chunks) = lend(ReceiverStream::new(chunks).boxed());
         transfer.start();
-        let sending = self.transport.install_snapshot(to, chunks.inspect(count).boxed());
+        let sending = self.transport.install_snapshot(to, chunks.inspect(report_progress).boxed());
         let result = tokio::select! {
             result = sending => result,
-            error = cut_off(&self.follower) => Err(error),
+            error = wait_for_cut_off(&self.follower) => Err(error),
         };
         match result {
             Ok(answer) => {
@@ -116,8 +122,8 @@ impl Transfer<'_> {
 
     fn start(&mut self) {
         self.started = Some(Instant::now());
-        self.link.follower.is_working.store(true, Relaxed);
-        self.link.follower.is_receiving.store(true, Relaxed);
+        self.link.follower.is_preparing_or_installing.store(true, Relaxed);
+        self.link.follower.is_receiving_snapshot.store(true, Relaxed);
         self.link.observer.snapshot_sending(self.link.target);
     }
 }
@@ -125,7 +131,7 @@ impl Transfer<'_> {
 impl Drop for Transfer<'_> {
     fn drop(&mut self) {
         let Link { follower, observer, target, .. } = self.link;
-        follower.is_receiving.store(false, Relaxed);
+        follower.is_receiving_snapshot.store(false, Relaxed);
         if !self.is_complete {
             follower.snapshot_index.store(0, Relaxed);
         }

@@ -32,7 +32,7 @@ pub enum PeerError {
         /// The cluster ID that the peer reported.
         theirs: String,
     },
-    /// The peer has this cluster's ID, but another [`Founding`].
+    /// The peer has this cluster's ID, but comes from a separate bootstrap or restore: another [`Founding`].
     #[error("cluster ID mismatch: the peer's cluster has the same ID, but was founded separately")]
     OtherFounding,
     /// The peer reports that this member was removed from the cluster. This member must stop.
@@ -47,7 +47,7 @@ pub enum PeerError {
 #[derive(Clone, Copy, Debug)]
 pub struct Caller {
     pub id: MemberId,
-    /// `None` if the member runs an earlier release.
+    /// Identifies the bootstrap or restore that created its cluster. `None` if the member runs an earlier release.
     pub founding: Option<Founding>,
 }
 
@@ -109,8 +109,8 @@ pub struct PeerStats {
 
 /// Sends messages to other members. Methods must not block, and nothing is retried.
 pub trait PeerTransport: Send + Sync + 'static {
-    /// Sets the source of [`Caller::founding`] for every RPC. Called once, at startup.
-    fn introduce(&self, own: FoundingSource);
+    /// Sets where the transport gets the [`Caller::founding`] that it sends with every RPC. Called once, at startup.
+    fn introduce(&self, founding_source: FoundingSource);
     /// Sets the peer addresses. Called at startup and on every change, including for members that are still being
     /// added.
     fn update_peers(&self, membership: &Membership);
@@ -140,12 +140,13 @@ pub trait PeerTransport: Send + Sync + 'static {
         to: MemberId,
         chunks: BoxStream<'static, pb::SnapshotChunk>,
     ) -> Call<pb::SnapshotResponse>;
-    /// Opens the stream of proposals and reads to the leader.
+    /// Opens the stream that carries a follower's proposals, read index requests and membership changes to the leader.
     fn relay(
         &self,
         to: MemberId,
         requests: BoxStream<'static, pb::RelayRequest>,
     ) -> Call<ResponseStream<pb::RelayResponse>>;
+    /// Sends a single request that is not part of raft, such as a lease keep-alive, to the peer's [`ForwardHandler`].
     fn forward(
         &self,
         to: MemberId,
@@ -191,7 +192,7 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn forward(&self, from: MemberId, request: pb::ForwardRequest) -> Call<pb::ForwardResponse>;
 }
 
-/// Handles requests that other members forward to this one.
+/// Handles the requests of [`PeerTransport::forward`], except for disk reports, which this crate serves itself.
 pub trait ForwardHandler: Send + Sync + 'static {
     /// Handles one request. `Err` carries the handler's own encoding of an error.
     fn handle(

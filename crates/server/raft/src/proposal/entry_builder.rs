@@ -22,18 +22,18 @@ const HEADER_FIELD: u32 = 100;
 /// A decoded client message and its original bytes. It is immutable, so the two always agree.
 pub struct Received<T> {
     message: T,
-    origin: Option<Origin>,
+    original: Option<ReceiveBuffer>,
 }
 
 /// A buffer that ends with a message. The bytes before `start` may be overwritten.
-struct Origin {
+struct ReceiveBuffer {
     buffer: Bytes,
     start: usize,
 }
 
 impl<T: Message + Default> Received<T> {
     /// Decodes `buffer[start..]`. The caller must be the buffer's only owner. The entry is built in place if five bytes
-    /// precede the message and the spare capacity fits the header.
+    /// (gRPC's message prefix) precede the message, and the spare capacity fits the `RequestHeader`.
     ///
     /// # Errors
     /// The bytes are not a valid `T`.
@@ -42,12 +42,12 @@ impl<T: Message + Default> Received<T> {
         // Fields that this release ignores must not reach the log, where a later release would act on them. Such fields
         // are detected by length: they make the input longer than the re-encoded message.
         let is_all_known = message.encoded_len() == buffer.len() - start;
-        Ok(Received { message, origin: is_all_known.then_some(Origin { buffer, start }) })
+        Ok(Received { message, original: is_all_known.then_some(ReceiveBuffer { buffer, start }) })
     }
 
     /// Wraps a message whose original bytes are not available.
     pub fn decoded(message: T) -> Received<T> {
-        Received { message, origin: None }
+        Received { message, original: None }
     }
 
     pub fn message(&self) -> &T {
@@ -63,27 +63,27 @@ impl<T: Message + Default> Received<T> {
 /// A request to be proposed.
 pub struct EntryBuilder {
     request: Box<InternalRaftRequest>,
-    origin: Option<Origin>,
+    original: Option<ReceiveBuffer>,
 }
 
 impl From<InternalRaftRequest> for EntryBuilder {
     fn from(request: InternalRaftRequest) -> EntryBuilder {
-        EntryBuilder { request: Box::new(request), origin: None }
+        EntryBuilder { request: Box::new(request), original: None }
     }
 }
 
 impl From<Received<PutRequest>> for EntryBuilder {
-    fn from(Received { message, origin }: Received<PutRequest>) -> EntryBuilder {
+    fn from(Received { message, original }: Received<PutRequest>) -> EntryBuilder {
         let request = Box::new(InternalRaftRequest { put: Some(message), ..Default::default() });
-        EntryBuilder { request, origin }
+        EntryBuilder { request, original }
     }
 }
 
 impl From<Received<TxnRequest>> for EntryBuilder {
-    fn from(Received { message, origin }: Received<TxnRequest>) -> EntryBuilder {
-        let origin = origin.filter(|_| !has_negative_enum(&message));
+    fn from(Received { message, original }: Received<TxnRequest>) -> EntryBuilder {
+        let original = original.filter(|_| !has_negative_enum(&message));
         let request = Box::new(InternalRaftRequest { txn: Some(message), ..Default::default() });
-        EntryBuilder { request, origin }
+        EntryBuilder { request, original }
     }
 }
 
@@ -98,27 +98,27 @@ impl EntryBuilder {
     }
 
     pub(crate) fn into_command(self) -> Command {
-        let EntryBuilder { mut request, origin } = self;
-        let bytes = origin.and_then(|origin| origin.into_entry(&mut request));
+        let EntryBuilder { mut request, original } = self;
+        let bytes = original.and_then(|original| original.into_entry(&mut request));
         Command::new(bytes.unwrap_or_else(|| request.encode_to_vec().into()), request)
     }
 }
 
-impl Origin {
+impl ReceiveBuffer {
     /// Writes the tag and length before the message, and the header after it. Returns `None` if there is no room before
     /// it.
     fn into_entry(self, request: &mut InternalRaftRequest) -> Option<Bytes> {
-        let Origin { buffer, start } = self;
+        let ReceiveBuffer { buffer, start } = self;
         let field = if request.put.is_some() { PUT_FIELD } else { TXN_FIELD };
         let length = buffer.len() - start;
         let entry_start =
             start.checked_sub(key_len(field) + prost::length_delimiter_len(length))?;
 
-        // Writing requires sole ownership of the buffer, so keys and values release their slices temporarily.
+        // Writing requires sole ownership of the buffer, so keys and values are detached from it for now.
         let mut slices = Vec::new();
-        let mut let_go = |slice| slices.extend(release(slice, &buffer));
-        request.put.iter_mut().flat_map(slices_of_put).for_each(&mut let_go);
-        request.txn.iter_mut().for_each(|txn| visit_slices(txn, &mut let_go));
+        let mut detach_slice = |slice| slices.extend(detach(slice, &buffer));
+        request.put.iter_mut().flat_map(slices_of_put).for_each(&mut detach_slice);
+        request.txn.iter_mut().for_each(|txn| visit_slices(txn, &mut detach_slice));
 
         debug_assert!(buffer.is_unique(), "a shared buffer would be copied");
         let mut buffer = Vec::from(buffer);
@@ -141,7 +141,7 @@ impl Origin {
 }
 
 /// If `slice` points into `buffer`, empties it and returns the range that it covered. Other slices are left unchanged.
-fn release<'a>(slice: &'a mut Bytes, buffer: &[u8]) -> Option<(&'a mut Bytes, Range<usize>)> {
+fn detach<'a>(slice: &'a mut Bytes, buffer: &[u8]) -> Option<(&'a mut Bytes, Range<usize>)> {
     // An empty slice can also hold a reference to the buffer.
     let start = slice.first().map_or(Some(0), |first| buffer.element_offset(first))?;
     let length = std::mem::take(slice).len();

@@ -26,38 +26,38 @@ enum Proposal {
 }
 
 /// A waiter registration, removed on drop.
-struct Waiting<'a, O> {
+struct Registration<'a, O> {
     waiters: &'a Waiters<O>,
     request_id: u64,
     notice: oneshot::Receiver<Notice<O>>,
 }
 
-impl<'a, O: Send + 'static> Waiting<'a, O> {
+impl<'a, O: Send + 'static> Registration<'a, O> {
     fn new(waiters: &'a Waiters<O>, request_id: u64) -> Self {
-        Waiting { waiters, request_id, notice: waiters.register(request_id) }
+        Registration { waiters, request_id, notice: waiters.register(request_id) }
     }
 }
 
-impl<O> Drop for Waiting<'_, O> {
+impl<O> Drop for Registration<'_, O> {
     fn drop(&mut self) {
         self.waiters.forget(self.request_id);
     }
 }
 
 /// Reports the end of a proposal on drop, because a cancelled request never returns. As in etcd, that counts as a failure.
-struct Pending<'a> {
+struct MetricsGuard<'a> {
     observer: &'a dyn Observer,
     is_applied: bool,
 }
 
-impl<'a> Pending<'a> {
+impl<'a> MetricsGuard<'a> {
     fn new(observer: &'a dyn Observer) -> Self {
         observer.proposal_started();
-        Pending { observer, is_applied: false }
+        MetricsGuard { observer, is_applied: false }
     }
 }
 
-impl Drop for Pending<'_> {
+impl Drop for MetricsGuard<'_> {
     fn drop(&mut self) {
         self.observer.proposal_ended(!self.is_applied);
     }
@@ -135,9 +135,9 @@ impl<O: Send + 'static> Raft<O> {
 impl<O: Send + 'static> Shared<O> {
     /// Submits a proposal and waits for it, while counting it in the proposal metrics.
     async fn metered_submit(&self, request_id: u64, proposal: Proposal) -> Result<O, ProposeError> {
-        let mut pending = Pending::new(&*self.observer);
+        let mut metrics = MetricsGuard::new(&*self.observer);
         let result = self.submit_and_wait(request_id, proposal).await;
-        pending.is_applied = result.is_ok();
+        metrics.is_applied = result.is_ok();
         result
     }
 
@@ -152,13 +152,13 @@ impl<O: Send + 'static> Shared<O> {
             if Instant::now() >= deadline {
                 return Err(ProposeError::Timeout(self.timeout_cause(start)));
             }
-            let mut waiting = Waiting::new(&self.waiters, request_id);
-            let Some(leader) = self.known_leader(deadline).await? else {
+            let mut registration = Registration::new(&self.waiters, request_id);
+            let Some(leader) = self.wait_for_leader(deadline).await? else {
                 return Err(ProposeError::Timeout(self.timeout_cause(start)));
             };
             self.submit(leader, request_id, &proposal).await?;
             let notice = tokio::select! {
-                notice = timeout_at(deadline, &mut waiting.notice) => notice,
+                notice = timeout_at(deadline, &mut registration.notice) => notice,
                 () = self.stopping.cancelled() => return Err(ProposeError::Stopped),
             };
             match notice {
@@ -174,8 +174,8 @@ impl<O: Send + 'static> Shared<O> {
                 }
                 // Known not to be in the log, so it is safe to retry.
                 Ok(Ok(Notice::SubmitFailure(SubmitFailure::Rejected))) => {
-                    drop(waiting);
-                    self.pause(deadline).await;
+                    drop(registration);
+                    self.pause_before_retry(deadline).await;
                 }
                 Ok(Err(_)) => return Err(ProposeError::Stopped),
                 Err(_) => return Err(ProposeError::Timeout(self.timeout_cause(start))),
@@ -184,7 +184,7 @@ impl<O: Send + 'static> Shared<O> {
     }
 
     /// Waits for a leader. Returns `None` if the deadline passes first.
-    async fn known_leader(&self, deadline: Instant) -> Result<Option<MemberId>, ProposeError> {
+    async fn wait_for_leader(&self, deadline: Instant) -> Result<Option<MemberId>, ProposeError> {
         if let Some(leader) = self.leader.borrow().leader {
             return Ok(Some(leader));
         }
@@ -239,7 +239,7 @@ impl<O: Send + 'static> Shared<O> {
     }
 
     /// Waits for a leader change, but only briefly, because the rejection may have been transient.
-    async fn pause(&self, deadline: Instant) {
+    async fn pause_before_retry(&self, deadline: Instant) {
         let mut leader = self.leader.clone();
         leader.mark_unchanged();
         let limit = deadline.min(Instant::now() + REJECTED_PAUSE);
@@ -252,8 +252,8 @@ impl<O: Send + 'static> Shared<O> {
     fn timeout_cause(&self, start: Instant) -> TimeoutCause {
         let info = *self.leader.borrow();
         if let Some(elected) = info.elected_at {
-            let lost = elected.checked_sub(2 * self.config.election).unwrap_or(elected);
-            if start > lost && start < elected {
+            let leader_lost_at = elected.checked_sub(2 * self.config.election).unwrap_or(elected);
+            if start > leader_lost_at && start < elected {
                 return TimeoutCause::LeaderFailure;
             }
         }

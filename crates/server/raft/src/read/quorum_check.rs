@@ -29,7 +29,7 @@ pub(crate) const QUEUE_CAPACITY: usize = 1024;
 /// If too few followers have responded after this time, the remaining ones are asked too.
 const WIDEN_AFTER: Duration = Duration::from_millis(5);
 /// Delay before retrying a follower that is unreachable or does not know this leader yet.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// A request to confirm that a majority follows `leader`.
 pub(crate) struct ConfirmRequest {
@@ -83,7 +83,7 @@ pub(crate) struct QuorumChecker {
     idle: Vec<(MemberId, RequestStream)>,
     /// Followers with a request in flight. Each has at most one.
     in_flight: HashSet<MemberId>,
-    pending: FuturesUnordered<BoxFuture<'static, FollowerResponse>>,
+    responses: FuturesUnordered<BoxFuture<'static, FollowerResponse>>,
 }
 
 impl QuorumChecker {
@@ -93,8 +93,17 @@ impl QuorumChecker {
         transport: SharedTransport,
         time_limit: Duration,
     ) -> QuorumChecker {
-        let (idle, in_flight, pending) = Default::default();
-        QuorumChecker { core, member_id, transport, time_limit, round: 0, idle, in_flight, pending }
+        let (idle, in_flight, responses) = Default::default();
+        QuorumChecker {
+            core,
+            member_id,
+            transport,
+            time_limit,
+            round: 0,
+            idle,
+            in_flight,
+            responses,
+        }
     }
 
     /// Runs until all senders are dropped.
@@ -118,7 +127,7 @@ impl QuorumChecker {
         self.round += 1;
         let voters: Vec<MemberId> =
             self.core.server_metrics().borrow_watched().membership_config.voter_ids().collect();
-        while let Some(Some(late)) = self.pending.next().now_or_never() {
+        while let Some(Some(late)) = self.responses.next().now_or_never() {
             self.mark_idle(late.from, late.stream);
         }
         self.idle.retain(|(id, _)| voters.contains(id));
@@ -149,7 +158,7 @@ impl QuorumChecker {
     /// round, is asked again.
     async fn await_quorum(&mut self, leader: LeaderId, following: &mut HashSet<MemberId>) -> bool {
         while !is_majority(&self.core, leader, |id| following.contains(&id)) {
-            let Some(response) = self.pending.next().await else { return false };
+            let Some(response) = self.responses.next().await else { return false };
             let (from, follows) = (response.from, response.follows());
             self.mark_idle(from, response.stream);
             if response.other_vote.is_some_and(|vote| vote.leader_id > leader) {
@@ -170,9 +179,9 @@ impl QuorumChecker {
         self.idle.extend(stream.map(|stream| (from, stream)));
     }
 
-    fn send_check(&mut self, from: MemberId, leader: LeaderId) {
-        self.in_flight.insert(from);
-        let idle_index = self.idle.iter().position(|(id, _)| *id == from);
+    fn send_check(&mut self, to: MemberId, leader: LeaderId) {
+        self.in_flight.insert(to);
+        let idle_index = self.idle.iter().position(|(id, _)| *id == to);
         let idle = idle_index.map(|idle_index| self.idle.remove(idle_index).1);
         let transport = self.transport.clone();
         let (round, time_limit) = (self.round, self.time_limit);
@@ -182,7 +191,7 @@ impl QuorumChecker {
         let check_rpc = async move {
             let stream = match idle {
                 Some(stream) => stream,
-                None => RequestStream::open(&transport, from).await?,
+                None => RequestStream::open(&transport, to).await?,
             };
             stream.round_trip(request).await
         };
@@ -192,20 +201,20 @@ impl QuorumChecker {
             let (stream, answer) = answer.unzip();
             let other_vote = answer.and_then(|answer| answer.higher);
             let other_vote = other_vote.map(|vote| wire::ballot_from(Some(vote)));
-            let response = FollowerResponse { from, round, stream, other_vote };
+            let response = FollowerResponse { from: to, round, stream, other_vote };
             if !response.follows() {
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
             response
         };
-        self.pending.push(response.boxed());
+        self.responses.push(response.boxed());
     }
 }
 
 /// The follower's side. If the follower has voted for a different leader, the response contains that vote. Votes are
 /// stored in the log before they are granted, so a response without a vote proves that the follower has not voted for
 /// another leader.
-pub(crate) fn answers(
+pub(crate) fn respond(
     log: LogStore,
     requests: BoxStream<'static, pb::AppendRequest>,
 ) -> ResponseStream<pb::AppendResponse> {

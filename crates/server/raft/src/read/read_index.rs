@@ -69,8 +69,8 @@ impl<O: Send + 'static> Raft<O> {
     }
 }
 
-/// Runs until the member stops.
-pub(crate) async fn collect<O: Send + 'static>(
+/// Requests one read index for each batch of waiting callers. Runs until the member stops.
+pub(crate) async fn serve_reads<O: Send + 'static>(
     shared: Arc<Shared<O>>,
     mut reads: Receiver<ReadWaiter>,
 ) {
@@ -83,7 +83,9 @@ pub(crate) async fn collect<O: Send + 'static>(
                 respond_all(waiters, Ok(point));
             }
             // The next request need not wait until this index is applied.
-            Ok(point) => drop(tokio::spawn(release(shared.clone(), point, deadline, waiters))),
+            Ok(point) => {
+                drop(tokio::spawn(respond_once_applied(shared.clone(), point, deadline, waiters)))
+            }
             Err(error) => {
                 shared.observer.read_index_failed();
                 respond_all(waiters, Err(error));
@@ -93,7 +95,7 @@ pub(crate) async fn collect<O: Send + 'static>(
 }
 
 /// Responds to the waiters once the read index is applied, or at the deadline.
-async fn release<O: Send + 'static>(
+async fn respond_once_applied<O: Send + 'static>(
     shared: Arc<Shared<O>>,
     point: ReadPoint,
     deadline: Instant,

@@ -128,7 +128,7 @@ impl<M: Machine> Worker<M> {
         let has_waiters = self.waiters.count() > 0;
         let mut committed = Vec::with_capacity(entries.len());
         for entry in entries {
-            committed.push(self.committed(entry, has_waiters)?);
+            committed.push(self.to_committed(entry, has_waiters)?);
         }
         let busy = self.progress.applying.begin();
         let outcomes = self.machine.apply(&committed)?;
@@ -146,7 +146,7 @@ impl<M: Machine> Worker<M> {
         Ok(())
     }
 
-    fn committed(&self, entry: &Entry, has_waiters: bool) -> Result<CommittedEntry, Fatal> {
+    fn to_committed(&self, entry: &Entry, has_waiters: bool) -> Result<CommittedEntry, Fatal> {
         let mark = mark(&entry.log_id);
         let payload = match &entry.payload {
             EntryData::Blank => CommittedPayload::Blank,
@@ -193,7 +193,7 @@ pub(crate) struct StateMachineAdapter {
     log: LogStore,
     /// The durable state at startup. Reported as the current snapshot until openraft has started.
     at_start: Option<AppliedState>,
-    started: Arc<std::sync::atomic::AtomicBool>,
+    is_raft_started: Arc<std::sync::atomic::AtomicBool>,
 }
 
 /// Starts the apply thread for a machine. The thread ends when the adapter is dropped.
@@ -206,7 +206,7 @@ pub(crate) fn start<M: Machine>(
     waiters: Arc<Waiters<M::Outcome>>,
     progress: Arc<Progress>,
     log: LogStore,
-    started: Arc<std::sync::atomic::AtomicBool>,
+    is_raft_started: Arc<std::sync::atomic::AtomicBool>,
 ) -> Result<(StateMachineAdapter, JoinHandle<()>), Fatal> {
     let (tasks, receiver) = mpsc::channel(QUEUE_CAPACITY);
     let durable = machine.durable();
@@ -215,7 +215,7 @@ pub(crate) fn start<M: Machine>(
     let thread = quorate_threads::spawn("apply", move || worker.run(receiver))
         .map_err(|error| Fatal::new(format_args!("failed to start the apply thread: {error}")))?;
     Ok((
-        StateMachineAdapter { tasks, member_id, progress, durable, log, at_start, started },
+        StateMachineAdapter { tasks, member_id, progress, durable, log, at_start, is_raft_started },
         thread,
     ))
 }
@@ -232,7 +232,7 @@ impl StateMachineAdapter {
     }
 
     /// Drops applied entries from the log's cache, unless this member may still have to send them to followers.
-    fn release(&self, last: &LogId) {
+    fn evict_applied(&self, last: &LogId) {
         let has_peers = self.progress.membership.borrow().membership.members.len() > 1;
         if !has_peers || last.leader_id.node_id != self.member_id {
             self.log.release(last.index);
@@ -268,34 +268,34 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
     {
-        let mut last = None;
-        let (mut group, mut bytes, mut changes) = (Vec::new(), 0, Vec::new());
+        let mut last_group_done = None;
+        let (mut group, mut bytes, mut change_responders) = (Vec::new(), 0, Vec::new());
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
             // Callers get a request's outcome through its request ID, not through openraft. Only a membership change
             // waits for openraft's response.
             if matches!(entry.payload, EntryData::Change(_)) {
-                changes.extend(responder);
+                change_responders.extend(responder);
             }
             bytes += size(&entry);
             group.push(entry);
             if group.len() == APPLY_MAX || bytes >= APPLY_BYTES_MAX {
                 let full = std::mem::take(&mut group);
                 bytes = 0;
-                last = Some(self.enqueue(|done| Task::Apply(full, done)).await?);
+                last_group_done = Some(self.enqueue(|done| Task::Apply(full, done)).await?);
             }
         }
         if let Some(entry) = group.last() {
-            self.release(&entry.log_id);
+            self.evict_applied(&entry.log_id);
         }
         if !group.is_empty() {
-            last = Some(self.enqueue(|done| Task::Apply(group, done)).await?);
+            last_group_done = Some(self.enqueue(|done| Task::Apply(group, done)).await?);
         }
         // The thread works in order and stops at the first error, so success of the last group implies success of all.
-        if let Some(done) = last {
+        if let Some(done) = last_group_done {
             done.await.map_err(|_| self.failure())?;
         }
-        changes.into_iter().for_each(|responder| responder.send(()));
+        change_responders.into_iter().for_each(|responder| responder.send(()));
         Ok(())
     }
 
@@ -321,7 +321,7 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<CoreSnapshot<Image>>> {
-        if !self.started.load(std::sync::atomic::Ordering::Acquire) {
+        if !self.is_raft_started.load(std::sync::atomic::Ordering::Acquire) {
             let state = self.at_start.clone().unwrap_or_default();
             return Ok(Some(CoreSnapshot { meta: Self::meta(&state), snapshot: Image::Marker }));
         }

@@ -287,6 +287,7 @@ impl Change<'_> {
     }
 }
 
+/// An empty `range_end` means the single key, and one zero byte means no end.
 fn is_valid_range(key: &[u8], range_end: &[u8]) -> bool {
     let has_keys = range_end.is_empty() || range_end == [0] || key < range_end;
     !key.is_empty() && has_keys

@@ -66,7 +66,8 @@ impl Lease {
         Lease { granted_ttl, checkpoint_ttl, keys, deadline: None, in_flight: None }
     }
 
-    fn full_ttl(&self) -> Duration {
+    /// The time that the lease gets when a leader starts tracking it.
+    fn starting_ttl(&self) -> Duration {
         seconds(if self.checkpoint_ttl > 0 { self.checkpoint_ttl } else { self.granted_ttl })
     }
 }
@@ -307,13 +308,13 @@ impl Lessor {
         ids.iter().filter_map(mark).collect()
     }
 
-    /// Gives a lease its full TTL plus `extension`, if this member tracks deadlines. A lease whose revocation was
+    /// Gives a lease its starting TTL plus `extension`, if this member tracks deadlines. A lease whose revocation was
     /// proposed in this term stays expired.
     fn start_deadline(&self, table: &mut Table, id: i64, extension: Duration) {
         let (Some(term), Some(lease)) = (table.term, table.leases.get(&id)) else { return };
         let deadline = match lease.in_flight == Some(InFlight::Revocation(term)) {
             true => Duration::ZERO,
-            false => self.clock.now() + lease.full_ttl() + extension,
+            false => self.clock.now() + lease.starting_ttl() + extension,
         };
         table.set_deadline(id, Some(deadline));
     }

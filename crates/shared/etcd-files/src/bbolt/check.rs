@@ -36,6 +36,7 @@ impl Database {
             seen: vec![0; (self.meta.high_water / 64 + 1) as usize],
             check: Check::default(),
         };
+        // The two meta pages.
         walk.mark(0, 2);
         walk.check_tree(Root::Page(self.meta.root), true)?;
         if self.meta.freelist != NO_FREELIST {
@@ -111,7 +112,8 @@ impl Walk<'_> {
                 Root::Page(id) => {
                     let bytes = self.database.page_bytes(*id);
                     let Some(bytes) = self.record_damage(bytes)? else { continue };
-                    if !self.mark(*id, u64::from(u32_at(&bytes, 12)) + 1) {
+                    let n_overflow = u64::from(u32_at(&bytes, 12));
+                    if !self.mark(*id, n_overflow + 1) {
                         continue;
                     }
                     let page = Page::new(bytes).map_err(|what| self.database.damaged(*id, what));
@@ -131,15 +133,15 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn check_keys(&mut self, page: &Page, todo: &PendingPage) {
+    fn check_keys(&mut self, page: &Page, pending: &PendingPage) {
         let mut last: Option<&[u8]> = None;
         for index in 0..page.count {
             let key = page.key_slice(index);
             if last.is_some_and(|last| last >= key) {
                 self.add_finding(page.id, format!("keys out of order at element {index}"));
             }
-            let is_low = todo.low.as_ref().is_some_and(|low| key < &low[..]);
-            if is_low || todo.high.as_ref().is_some_and(|high| key >= &high[..]) {
+            let is_low = pending.low.as_ref().is_some_and(|low| key < &low[..]);
+            if is_low || pending.high.as_ref().is_some_and(|high| key >= &high[..]) {
                 self.add_finding(
                     page.id,
                     format!("element {index} is outside its parent's key range"),
@@ -147,7 +149,7 @@ impl Walk<'_> {
             }
             last = Some(key);
         }
-        if page.count == 0 && todo.depth > 0 {
+        if page.count == 0 && pending.depth > 0 {
             self.add_finding(page.id, "empty page inside a tree");
         }
     }
@@ -172,12 +174,14 @@ impl Walk<'_> {
     fn check_freelist(&mut self, id: u64) -> Result<()> {
         let bytes = self.database.page_bytes(id);
         let Some(bytes) = self.record_damage(bytes)? else { return Ok(()) };
-        self.mark(id, u64::from(u32_at(&bytes, 12)) + 1);
+        let n_overflow = u64::from(u32_at(&bytes, 12));
+        self.mark(id, n_overflow + 1);
         if u16_at(&bytes, 8) != FLAG_FREELIST {
             self.add_finding(id, "not a freelist page");
             return Ok(());
         }
         let (mut at, mut count) = (PAGE_HEADER, u64::from(u16_at(&bytes, 10)));
+        // A count that does not fit the header is stored before the page IDs.
         if count == 0xFFFF {
             count = u64_at(&bytes, at);
             at += 8;

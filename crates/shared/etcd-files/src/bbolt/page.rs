@@ -1,4 +1,7 @@
 //! Encodes and decodes pages: header, meta and elements. No I/O.
+//!
+//! A header holds the page ID (at byte 0), flags (8), element count (10) and number of *overflow* pages (12), into
+//! which the contents continue. After the header come fixed-size *elements*, and then their keys and values.
 
 use bytes::Bytes;
 
@@ -146,29 +149,30 @@ impl Page {
     /// Whether the data directly follows the elements, without gaps, as every writer lays it out.
     /// A changed count, position or size breaks this.
     pub(super) fn is_packed(&self) -> bool {
-        let mut end = Some(self.element_at(self.count));
+        let mut end = Some(self.element_offset(self.count));
         (0..self.count).all(|index| {
-            let start = self.element_at(index) + self.parts(index).0;
+            let start = self.element_offset(index) + self.parts(index).0;
             std::mem::replace(&mut end, self.element_end(index)) == Some(start)
         })
     }
 
-    /// Whether an overflow page seems wiped: a run of zeros covers exactly its used part. Values have no checksum, so
-    /// nothing else reveals this. Padding rarely aligns this way. Trailing zeros count only if no other value ends in 0.
+    /// Whether an overflow page seems wiped, which no checksum would reveal: a run of zeros begins and ends exactly
+    /// where its used part does. Zeros in a real value rarely align this way. A run at the end of the leaf's last value
+    /// counts only if the leaf has other values, and none of them ends in a zero.
     pub(super) fn has_zeroed_overflow(&self, page_size: usize) -> bool {
         const ZEROS_MIN: usize = 16;
         let Some(last) = self.count.checked_sub(1).filter(|_| self.is_leaf) else { return false };
         let used = &self.bytes[..self.element_end(last).unwrap_or(0)];
         (page_size..used.len()).step_by(page_size).any(|start| {
             let end = (start + page_size).min(used.len());
-            let ends_here = match used.get(end) {
+            let zeros_end_here = match used.get(end) {
                 Some(next) => *next != 0,
                 None => last > 0 && (0..last).all(|index| !self.value(index).ends_with(&[0])),
             };
             used[start - 1] != 0
                 && end - start >= ZEROS_MIN
                 && used[start..end].iter().all(|byte| *byte == 0)
-                && ends_here
+                && zeros_end_here
         })
     }
 
@@ -177,54 +181,54 @@ impl Page {
         Page { id, is_leaf: true, count: 0, bytes: Bytes::new() }
     }
 
-    fn element_at(&self, index: usize) -> usize {
+    fn element_offset(&self, index: usize) -> usize {
         PAGE_HEADER + index * ELEMENT
     }
 
     /// End offset of element `index` and its data, or `None` if the element is out of bounds.
     fn element_end(&self, index: usize) -> Option<usize> {
-        let at = self.element_at(index);
+        let at = self.element_offset(index);
         if at + ELEMENT > self.bytes.len() {
             return None;
         }
-        let (pos, key, value) = self.parts(index);
-        at.checked_add(pos)?.checked_add(key)?.checked_add(value)
+        let (pos, key_len, value_len) = self.parts(index);
+        at.checked_add(pos)?.checked_add(key_len)?.checked_add(value_len)
     }
 
     /// (position relative to the element, key size, value size).
     fn parts(&self, index: usize) -> (usize, usize, usize) {
-        let at = self.element_at(index);
+        let at = self.element_offset(index);
         let field = |offset| u32_at(&self.bytes, at + offset) as usize;
         if self.is_leaf { (field(4), field(8), field(12)) } else { (field(0), field(4), 0) }
     }
 
     pub(super) fn key(&self, index: usize) -> Bytes {
-        let (pos, key, _) = self.parts(index);
-        let start = self.element_at(index) + pos;
-        self.bytes.slice(start..start + key)
+        let (pos, key_len, _) = self.parts(index);
+        let start = self.element_offset(index) + pos;
+        self.bytes.slice(start..start + key_len)
     }
 
     pub(super) fn key_slice(&self, index: usize) -> &[u8] {
-        let (pos, key, _) = self.parts(index);
-        let start = self.element_at(index) + pos;
-        &self.bytes[start..start + key]
+        let (pos, key_len, _) = self.parts(index);
+        let start = self.element_offset(index) + pos;
+        &self.bytes[start..start + key_len]
     }
 
     /// Value of a leaf element.
     pub(super) fn value(&self, index: usize) -> Bytes {
-        let (pos, key, value) = self.parts(index);
-        let start = self.element_at(index) + pos + key;
-        self.bytes.slice(start..start + value)
+        let (pos, key_len, value_len) = self.parts(index);
+        let start = self.element_offset(index) + pos + key_len;
+        self.bytes.slice(start..start + value_len)
     }
 
     /// True when the value of a leaf element is a bucket.
     pub(super) fn is_bucket(&self, index: usize) -> bool {
-        u32_at(&self.bytes, self.element_at(index)) & ELEMENT_BUCKET != 0
+        u32_at(&self.bytes, self.element_offset(index)) & ELEMENT_BUCKET != 0
     }
 
     /// Child of a branch element.
     pub(super) fn child(&self, index: usize) -> u64 {
-        u64_at(&self.bytes, self.element_at(index) + 8)
+        u64_at(&self.bytes, self.element_offset(index) + 8)
     }
 
     /// Number of elements whose key is less than or equal to `key`.

@@ -30,7 +30,7 @@ pub struct Database {
     file: Arc<dyn File>,
     path: Arc<Path>,
     pub(super) meta: Meta,
-    /// The elements, as page and index, that lead to damaged pages. Reads skip them.
+    /// The elements (page ID, index) that lead to damaged pages. Reads skip them. Empty unless `salvage` set it.
     pub(super) omitted: Arc<BTreeSet<(u64, usize)>>,
 }
 
@@ -168,7 +168,8 @@ impl Database {
         if found != id {
             return Err(self.damaged(id, format!("page {id} has the wrong id {found}")));
         }
-        let pages = u64::from(u32_at(&first, 12)) + 1;
+        let n_overflow = u64::from(u32_at(&first, 12));
+        let pages = n_overflow + 1;
         if pages == 1 {
             return Ok(Bytes::from(first));
         }

@@ -11,7 +11,7 @@ use super::reader::{DEPTH_MAX, Database, Root, find_metas};
 use crate::disk::{Disk, OsDisk};
 use crate::error::{Error, Result};
 
-/// A range of row keys. `None` is unbounded, and `to` is exclusive.
+/// A range of row keys, usually of a damaged page. `None` is unbounded, and `to` is exclusive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Gap {
     pub(crate) from: Option<Bytes>,
@@ -124,13 +124,16 @@ impl Walk<'_> {
             }
             let to =
                 if index + 1 < page.count { Some(page.key(index + 1)) } else { range.to.clone() };
-            let gap = Gap { from: Some(page.key(index)), to };
+            let child_range = Gap { from: Some(page.key(index)), to };
             let n_lost_before_child = self.lost.len();
             let child = self.database.page(page.child(index));
-            match child.and_then(|child| self.visit(&child, &gap, depth + 1).map(|()| child)) {
+            match child
+                .and_then(|child| self.visit(&child, &child_range, depth + 1).map(|()| child))
+            {
                 Ok(child)
-                    if [0, child.count - 1].iter().all(|at| gap.contains(child.key_slice(*at))) => {
-                }
+                    if [0, child.count - 1]
+                        .iter()
+                        .all(|at| child_range.contains(child.key_slice(*at))) => {}
                 // The child's keys are outside its range. Either page may be wrong, so this whole page is lost.
                 Ok(_) => {
                     self.lost.truncate(n_lost_before_page);
@@ -139,7 +142,7 @@ impl Walk<'_> {
                 }
                 Err(error) => {
                     self.lost.truncate(n_lost_before_child);
-                    self.lost.push(((page.id, index), gap, error));
+                    self.lost.push(((page.id, index), child_range, error));
                 }
             }
         }

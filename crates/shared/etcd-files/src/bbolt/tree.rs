@@ -6,7 +6,7 @@ use super::builder::PageBuilder;
 use super::page::PAGE_SIZE;
 
 /// Pages are filled to 90%, like etcd's buckets of sequential keys.
-const FILL: usize = PAGE_SIZE * 9 / 10;
+const FILL_BYTES: usize = PAGE_SIZE * 9 / 10;
 /// A leaf whose first row overfills a page takes further rows up to this size. Giving each large row
 /// its own pages would waste a quarter of a file of Kubernetes objects.
 const LARGE_LEAF_MAX: usize = 8 * PAGE_SIZE;
@@ -76,7 +76,7 @@ impl Tree {
         value: &[u8],
     ) -> io::Result<()> {
         let size = self.leaf.size() + PageBuilder::cost(key, value);
-        let limit = if self.leaf.size() > FILL { LARGE_LEAF_MAX } else { FILL };
+        let limit = if self.leaf.size() > FILL_BYTES { LARGE_LEAF_MAX } else { FILL_BYTES };
         if self.leaf.count() > 0 && (size > limit || self.leaf.count() >= COUNT_MAX) {
             self.put_leaf(pager)?;
         }
@@ -108,8 +108,8 @@ impl Tree {
             let previous = level.previous.take();
             let current = std::mem::replace(&mut level.current, PageBuilder::branch());
             for page in balance(previous, current) {
-                let is_only = is_top && self.levels.len() == depth + 1;
-                if is_only && page.is_whole_level {
+                let is_still_top = is_top && self.levels.len() == depth + 1;
+                if is_still_top && page.is_only_one_left {
                     return pager.put(&page.page).map(TreeRoot::Page);
                 }
                 let id = pager.put(&page.page)?;
@@ -140,7 +140,7 @@ impl Tree {
         }
         let level = &mut self.levels[depth];
         let size = level.current.size() + PageBuilder::cost(first_key, &[]);
-        let is_full = size > FILL || level.current.count() >= COUNT_MAX;
+        let is_full = size > FILL_BYTES || level.current.count() >= COUNT_MAX;
         let mut to_write = None;
         if level.current.count() >= 2 && is_full {
             let full = std::mem::replace(&mut level.current, PageBuilder::branch());
@@ -161,24 +161,24 @@ impl Tree {
 struct FinishedPage {
     page: PageBuilder,
     /// Whether this is the only branch left to write on its level.
-    is_whole_level: bool,
+    is_only_one_left: bool,
 }
 
 /// Balances the last one or two branch pages of a level, so that each has at least two keys. The
 /// exception is a level that has only one key in total.
 fn balance(previous: Option<PageBuilder>, mut current: PageBuilder) -> Vec<FinishedPage> {
     let Some(mut previous) = previous else {
-        return vec![FinishedPage { page: current, is_whole_level: true }];
+        return vec![FinishedPage { page: current, is_only_one_left: true }];
     };
     if current.count() >= 2 {
-        let sibling = |page| FinishedPage { page, is_whole_level: false };
+        let sibling = |page| FinishedPage { page, is_only_one_left: false };
         return vec![sibling(previous), sibling(current)];
     }
     if previous.count() == 2 {
         for (child, key) in current.entries() {
             previous.push(child, key, &[]);
         }
-        return vec![FinishedPage { page: previous, is_whole_level: true }];
+        return vec![FinishedPage { page: previous, is_only_one_left: true }];
     }
     let mut last = PageBuilder::branch();
     if let Some((child, key)) = previous.pop() {
@@ -188,6 +188,6 @@ fn balance(previous: Option<PageBuilder>, mut current: PageBuilder) -> Vec<Finis
         last.push(child, key, &[]);
     }
     current = last;
-    let sibling = |page| FinishedPage { page, is_whole_level: false };
+    let sibling = |page| FinishedPage { page, is_only_one_left: false };
     vec![sibling(previous), sibling(current)]
 }

@@ -45,30 +45,30 @@ impl Survivor {
     /// The start of the log was purged, and neither a `.snap` file nor the database lists the
     /// members.
     pub fn membership(&self) -> Result<Membership> {
-        let mut found = match self.newest_snap() {
-            Some(found) => found,
+        let mut membership = match self.members_in_newest_snap() {
+            Some(membership) => membership,
             None if self.replay().first_index == 1 => Membership::default(),
             None => self.members_in_database()?,
         };
-        for entry in self.range(found.index + 1, self.consistent_index()) {
-            found.apply_conf_change(&entry?, self)?;
+        for entry in self.range(membership.index + 1, self.consistent_index()) {
+            membership.apply_conf_change(&entry?, self)?;
         }
-        self.load_attributes(&mut found)?;
-        Ok(found)
+        self.load_attributes(&mut membership)?;
+        Ok(membership)
     }
 
     /// The membership after the pending entries are applied. If a member died soon after its first
     /// start, only the pending entries contain its membership. Fails like [`Survivor::membership`].
     pub fn membership_with_pending(&self, policy: TailPolicy) -> Result<Membership> {
-        let mut found = self.membership()?;
+        let mut membership = self.membership()?;
         for entry in self.pending(policy) {
-            found.apply_conf_change(&entry?, self)?;
+            membership.apply_conf_change(&entry?, self)?;
         }
-        Ok(found)
+        Ok(membership)
     }
 
     /// The membership in the newest readable `.snap` file that the log continues from.
-    fn newest_snap(&self) -> Option<Membership> {
+    fn members_in_newest_snap(&self) -> Option<Membership> {
         let (first, last) = (self.replay().first_index - 1, self.consistent_index());
         for (index, path) in snap::list(&self.data_dir().snap()).ok()? {
             if index == 0 || index < first || index > last {
@@ -125,9 +125,9 @@ impl Survivor {
     }
 
     /// Fills in names and client URLs from the database, if it has them.
-    fn load_attributes(&self, found: &mut Membership) -> Result<()> {
+    fn load_attributes(&self, membership: &mut Membership) -> Result<()> {
         let (rows, removed) = self.member_rows()?;
-        for (id, member) in &mut found.members {
+        for (id, member) in &mut membership.members {
             if let Some(row) = rows.get(id).filter(|row| !row.name.is_empty()) {
                 member.name.clone_from(&row.name);
                 if !row.client_urls.is_empty() {
@@ -135,14 +135,14 @@ impl Survivor {
                 }
             }
         }
-        found.removed.extend(removed);
-        found.removed.retain(|id| !found.members.contains_key(id));
+        membership.removed.extend(removed);
+        membership.removed.retain(|id| !membership.members.contains_key(id));
         Ok(())
     }
 }
 
 impl Membership {
-    /// Applies an entry's membership change, unless etcd would have rejected it.
+    /// Applies an entry's published name and client URLs, or its membership change unless etcd would have rejected it.
     pub(crate) fn apply_conf_change(&mut self, entry: &Entry, survivor: &Survivor) -> Result<()> {
         if entry.r#type() == EntryType::EntryNormal {
             self.record_attributes(entry);
@@ -161,7 +161,7 @@ impl Membership {
             [] => None,
             json => Some(serde_json::from_slice(json).map_err(|_| invalid())?),
         };
-        if self.change(&change, context).is_some() {
+        if self.try_apply(&change, context).is_some() {
             (self.index, self.term) = (entry.index(), entry.term());
         }
         Ok(())
@@ -179,7 +179,7 @@ impl Membership {
     }
 
     /// Returns `None` if etcd would ignore the change (`ValidateConfigurationChange`).
-    fn change(&mut self, change: &ConfChange, context: Option<ChangeContext>) -> Option<()> {
+    fn try_apply(&mut self, change: &ConfChange, context: Option<ChangeContext>) -> Option<()> {
         let id = change.node_id();
         if self.removed.contains(&id) {
             return None;
@@ -243,8 +243,8 @@ mod tests {
             ConfChangeRemoveNode as Remove, ConfChangeUpdateNode as Update,
         };
         let mut all = Membership::default();
-        assert!(all.change(&change(Add, 1), change_context("http://a:1", false)).is_some());
-        assert!(all.change(&change(Learner, 2), change_context("http://b:1", false)).is_some());
+        assert!(all.try_apply(&change(Add, 1), change_context("http://a:1", false)).is_some());
+        assert!(all.try_apply(&change(Learner, 2), change_context("http://b:1", false)).is_some());
         for (kind, id, context) in [
             (Add, 1, change_context("http://c:1", false)),
             (Add, 3, change_context("http://a:1", false)),
@@ -255,17 +255,17 @@ mod tests {
             (Remove, 3, None),
         ] {
             let before = all.clone();
-            assert!(all.change(&change(kind, id), context).is_none(), "{kind:?} {id}");
+            assert!(all.try_apply(&change(kind, id), context).is_none(), "{kind:?} {id}");
             assert_eq!(all, before);
         }
         assert!(all.members[&2].is_learner);
-        assert!(all.change(&change(Add, 2), change_context("", true)).is_some());
+        assert!(all.try_apply(&change(Add, 2), change_context("", true)).is_some());
         assert!(!all.members[&2].is_learner);
         assert_eq!(all.members[&2].peer_urls, ["http://b:1"]);
-        assert!(all.change(&change(Update, 2), change_context("http://d:1", false)).is_some());
-        assert!(all.change(&change(Remove, 2), None).is_some());
+        assert!(all.try_apply(&change(Update, 2), change_context("http://d:1", false)).is_some());
+        assert!(all.try_apply(&change(Remove, 2), None).is_some());
         assert!(
-            all.change(&change(Add, 2), change_context("http://e:1", false)).is_none(),
+            all.try_apply(&change(Add, 2), change_context("http://e:1", false)).is_none(),
             "a removed id cannot rejoin"
         );
     }

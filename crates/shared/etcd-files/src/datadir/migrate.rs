@@ -72,12 +72,12 @@ pub fn migrate(
 ) -> Result<Migrated> {
     let path = data_dir.database();
     let _lock = FileLock::take(&path, Access::Exclusive, timeout)?;
-    let needs = minimal_schema(data_dir)?;
+    let log_minimum = oldest_schema_for_log(data_dir)?;
     let current = detect(&Database::open(&path)?)?;
     if current == target {
         return Ok(Migrated::UpToDate);
     }
-    let outcome = match rejection_reason(current, target, needs) {
+    let outcome = match rejection_reason(current, target, log_minimum) {
         None => Migrated::Changed { from: current },
         Some(why) if is_forced => Migrated::Forced { why },
         Some(why) => return Err(Error::Refused(why)),
@@ -116,7 +116,11 @@ fn detect(database: &Database) -> Result<Schema> {
 }
 
 /// Why the migration is not possible, or `None` if it is.
-fn rejection_reason(current: Schema, target: Schema, needs: Option<Schema>) -> Option<String> {
+fn rejection_reason(
+    current: Schema,
+    target: Schema,
+    log_minimum: Option<Schema>,
+) -> Option<String> {
     if current.major != target.major {
         let why = "changing major storage version is not supported";
         return Some(format!("cannot create migration plan: {why}"));
@@ -135,16 +139,17 @@ fn rejection_reason(current: Schema, target: Schema, needs: Option<Schema>) -> O
             "cannot create migration plan: version \"{version}.0\" is not supported"
         ));
     }
-    let needs = needs.filter(|needs| target < current && target < *needs)?;
+    let log_minimum =
+        log_minimum.filter(|log_minimum| target < current && target < *log_minimum)?;
     Some(format!(
         "cannot downgrade storage, WAL contains newer entries, as the target version ({target}.0) is lower than the \
-         version ({needs}.0) detected from WAL logs"
+         version ({log_minimum}.0) detected from WAL logs"
     ))
 }
 
 /// The oldest schema that can read the log, or `None` if every schema can. The only request type
 /// added since 3.5 is `DowngradeVersionTest`.
-fn minimal_schema(data_dir: &DataDir) -> Result<Option<Schema>> {
+fn oldest_schema_for_log(data_dir: &DataDir) -> Result<Option<Schema>> {
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let replay = Replay::read(&mut Reader::open(&disk, &data_dir.wal())?)?;
     let reader = EntryReader::open(&disk, &data_dir.wal())?;

@@ -91,6 +91,7 @@ fn restore_with(
     check_target(&options.data_dir)?;
     let snapshot = SnapshotFile::open(snapshot)?;
     let verify = || if options.skip_hash_check { Ok(()) } else { snapshot.verify_digest() };
+    // A missing digest is rejected before anything is created. One that is present is verified during the rewrite.
     if snapshot.digest().is_none() {
         verify()?;
     }
@@ -179,7 +180,8 @@ impl Target {
         mut plan: RewritePlan,
         options: &RestoreOptions,
     ) -> Result<(Restored, File)> {
-        let count = cluster.members.len() as u64;
+        // The initial log has one entry per member.
+        let last_index = cluster.members.len() as u64;
         let latest = latest_revision(source)?;
         let mut revision = latest.main;
         if let Some(amount) = options.bump_revision {
@@ -190,14 +192,14 @@ impl Target {
             bump(&mut plan, revision);
         }
         let (database_bytes, lock_file) = self.write_database(source, plan)?;
-        self.write_snap(source, cluster, count)?;
+        self.write_snap(source, cluster, last_index)?;
         let inside = self.data_dir.wal_in_member().map(|below| self.building.join(below));
         let wal = inside.unwrap_or_else(|| self.data_dir.wal());
         if let Some(parent) = wal.parent() {
             fs::create_dir_all(parent).map_err(Error::io("create", parent))?;
         }
-        let log = Options { segment_bytes: SEGMENT_BYTES, prepare_ahead: false };
-        create_log(Arc::new(OsDisk), &wal, cluster, member_id, true, log)?;
+        let log_options = Options { segment_bytes: SEGMENT_BYTES, prepare_ahead: false };
+        create_log(Arc::new(OsDisk), &wal, cluster, member_id, true, log_options)?;
         let cluster_id = cluster.cluster_id;
         Ok((Restored { member_id, cluster_id, revision, database_bytes }, lock_file))
     }
@@ -308,11 +310,11 @@ fn plan(
     }
     let members = BucketPlan { drops_rows: true, changes: members.collect() };
     plan.insert(bucket::MEMBERS.to_owned(), members);
-    let removed = BucketPlan { drops_rows: true, ..BucketPlan::default() };
+    let emptied = BucketPlan { drops_rows: true, ..BucketPlan::default() };
     if source.bucket(bucket::ETCD_V2)?.is_some() {
-        plan.insert(bucket::ETCD_V2.to_owned(), removed.clone());
+        plan.insert(bucket::ETCD_V2.to_owned(), emptied.clone());
     }
-    plan.insert(bucket::MEMBERS_REMOVED.to_owned(), removed);
+    plan.insert(bucket::MEMBERS_REMOVED.to_owned(), emptied);
     let meta_rows = BucketPlan { drops_rows: false, changes: Changes::from(meta_rows) };
     plan.insert(bucket::META.to_owned(), meta_rows);
     if let Some(release) = release {

@@ -85,6 +85,7 @@ impl V2Data {
                 self.keys.retain(|key| path.strip_prefix("/1/") != Some(key));
                 if let Some(key) = path.strip_prefix("/1") {
                     self.ttls.remove(key);
+                    // `0` is the character after `/`, so this range holds everything below the key.
                     let children =
                         self.ttls.extract_if(format!("{key}/")..format!("{key}0"), |_, _| true);
                     children.for_each(drop);

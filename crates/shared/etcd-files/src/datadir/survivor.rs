@@ -208,13 +208,14 @@ impl Survivor {
         last: u64,
     ) -> impl Iterator<Item = Result<raftpb::Entry>> + 'a {
         let base = replay.first_index;
-        let at = |index: u64| (index.saturating_sub(base) as usize).min(replay.entries.len());
+        let slot = |index: u64| (index.saturating_sub(base) as usize).min(replay.entries.len());
         let refs: &[EntryRef] = match first <= last {
-            true => &replay.entries[at(first)..at(last + 1)],
+            true => &replay.entries[slot(first)..slot(last + 1)],
             false => &[],
         };
-        let part = |entry: &EntryRef| (entry.position.segment, entry.position.offset / BATCH_BYTES);
-        refs.chunk_by(move |a, b| part(a) == part(b)).flat_map(|run| {
+        let block_of =
+            |entry: &EntryRef| (entry.position.segment, entry.position.offset / BATCH_BYTES);
+        refs.chunk_by(move |a, b| block_of(a) == block_of(b)).flat_map(|run| {
             match self.entries.read_run(run) {
                 Ok(entries) => entries.into_iter().map(Ok).collect(),
                 Err(error) => vec![Err(error)],
