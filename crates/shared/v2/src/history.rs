@@ -37,18 +37,18 @@ impl History {
         self.events.front().map_or(0, |event| event.index())
     }
 
-    /// The events from index `since` on that match a watch on `path`. `index` is the store's current index.
+    /// The events from index `since` on that match a watch on `path`.
     ///
     /// # Errors
     /// Some of the requested events have been evicted.
     pub(crate) fn since<'a>(
         &'a self,
         since: u64,
-        index: u64,
+        current_index: u64,
         path: &'a Path,
         is_recursive: bool,
     ) -> Result<impl Iterator<Item = &'a Arc<Event>> + 'a, V2Error> {
-        let first = if self.events.is_empty() { index + 1 } else { self.first() };
+        let first = if self.events.is_empty() { current_index + 1 } else { self.first() };
         // Nothing can have been missed before the very first event.
         if since < first && first > FIRST_INDEX + 1 {
             let cause = format!("the requested history has been cleared [{first}/{since}]");

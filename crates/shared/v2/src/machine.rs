@@ -73,8 +73,8 @@ impl Machine {
             return Ok(None);
         }
         let Some(path) = Path::of_entry(&request.path) else { return Ok(None) };
-        let next = self.tree.index() + 1;
-        let mut change = Change { machine: self, rows, request, next };
+        let next_index = self.tree.index() + 1;
+        let mut change = Change { machine: self, rows, request, next_index };
         let event = match action {
             Action::Set => change.set(path),
             Action::Create => change.create(path),
@@ -94,10 +94,11 @@ impl Machine {
         }
         while let Some((_, path)) = self.expiries.first().filter(|(at, _)| *at <= time).cloned() {
             let request = &Request { time, ..Request::default() };
-            let next = self.tree.index() + 1;
+            let next_index = self.tree.index() + 1;
             // Every path in `expiries` exists in the tree.
             let node = self.tree.get(&path).cloned().unwrap_or_default();
-            Change { machine: self, rows, request, next }.remove(&path, &node, Action::Expire);
+            let mut change = Change { machine: self, rows, request, next_index };
+            change.remove(&path, &node, Action::Expire);
         }
     }
 
@@ -127,7 +128,7 @@ struct Change<'a> {
     rows: &'a mut Vec<Row>,
     request: &'a Request,
     /// The store's index after the change.
-    next: u64,
+    next_index: u64,
 }
 
 type EventResult = Result<Arc<Event>, V2Error>;
@@ -143,15 +144,15 @@ impl Change<'_> {
         if before.as_ref().is_some_and(|before| before.is_directory) {
             return Err(self.machine.tree.refusal(Code::NotAFile, &path));
         }
-        let kept = before.as_ref().and_then(|before| before.value.clone());
-        let value = kept.filter(|_| self.is_refresh());
+        let old_value = before.as_ref().and_then(|before| before.value.clone());
+        let value = old_value.filter(|_| self.is_refresh());
         Ok(self.put_new(path, value, before, Action::Set))
     }
 
     /// A POST creates a key inside a directory, named after the index.
     fn create(&mut self, mut path: Path) -> EventResult {
         if self.request.method == "POST" {
-            path = path.child(format!("{:020}", self.next).as_bytes());
+            path = path.child(format!("{:020}", self.next_index).as_bytes());
         }
         self.check_writable(&path)?;
         self.machine.tree.check_directories(&path)?;
@@ -240,7 +241,7 @@ impl Change<'_> {
         prev: Option<Node>,
         action: Action,
     ) -> Arc<Event> {
-        let (index, is_directory) = (self.next, self.request.is_directory);
+        let (index, is_directory) = (self.next_index, self.request.is_directory);
         let bare = Node { created_index: index, modified_index: index, ..Node::default() };
         let tree = &self.machine.tree;
         let is_missing = |parent: &Path| !parent.is_root() && tree.get(parent).is_none();
@@ -261,7 +262,7 @@ impl Change<'_> {
     fn put_updated(&mut self, path: Path, before: Node, action: Action) -> Arc<Event> {
         let mut node = Node { expires_at: self.expires_at(), ..before.clone() };
         if !before.is_directory {
-            node.modified_index = self.next;
+            node.modified_index = self.next_index;
             if !self.is_refresh() {
                 node.value = Some(Bytes::copy_from_slice(&self.request.value));
             }
@@ -269,7 +270,7 @@ impl Change<'_> {
         self.put(path.clone(), node.clone());
         // As in etcd, the response shows a new modified index for a directory, although the stored directory keeps its
         // old one.
-        node.modified_index = self.next;
+        node.modified_index = self.next_index;
         self.emit(&path, node, Some(before), action, Vec::new())
     }
 
@@ -284,7 +285,7 @@ impl Change<'_> {
         let node = Node {
             is_directory: before.is_directory,
             created_index: before.created_index,
-            modified_index: self.next,
+            modified_index: self.next_index,
             ..Node::default()
         };
         self.emit(path, node, Some(before.clone()), action, removed)
@@ -320,13 +321,13 @@ impl Change<'_> {
             ..node
         };
         let (node, prev) = (for_event(node), prev.map(for_event));
-        let keeps_value = matches!(action, Action::Set | Action::Update | Action::CompareAndSwap);
-        let is_refresh = keeps_value && self.is_refresh();
+        let can_refresh = matches!(action, Action::Set | Action::Update | Action::CompareAndSwap);
+        let is_refresh = can_refresh && self.is_refresh();
         let event = Arc::new(Event { action, node, prev, is_refresh });
         (self.machine.is_used, self.machine.has_unpublished_changes) = (true, true);
-        self.machine.tree.set_index(self.next);
-        self.rows.push(rows::index(self.next));
-        self.rows.push(rows::event(self.next, Some(&event)));
+        self.machine.tree.set_index(self.next_index);
+        self.rows.push(rows::index(self.next_index));
+        self.rows.push(rows::event(self.next_index, Some(&event)));
         let evicted = self.machine.history.push(event.clone());
         self.rows.extend(evicted.map(|index| rows::event(index, None)));
         self.machine.pending_events.push(PendingEvent { event: event.clone(), removed });

@@ -13,16 +13,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(crate) struct ValueLogEngine {
-    /// Its `key` keyspace holds the leaves of the index. Its views must be snapshots.
+    /// The wrapped engine. Its `key` keyspace holds the leaves of the index. Its views must be snapshots.
     tables: Box<dyn Engine>,
     /// Held during a commit. Readers never take it.
-    commits: Mutex<Commits>,
+    commits: Mutex<CommitState>,
     latest: Mutex<(Arc<View>, EngineSizes)>,
 }
 
-struct Commits {
+struct CommitState {
     writer: Writer,
-    is_last_durable: bool,
+    is_last_commit_durable: bool,
     /// False turns every sync into a no-op (`--unsafe-no-fsync`).
     syncs: bool,
     /// Size of the keys and values in the `key` keyspace.
@@ -33,7 +33,7 @@ struct Commits {
     index_bytes: u64,
 }
 
-impl Commits {
+impl CommitState {
     fn account(&mut self, difference: &Difference<'_>) {
         let stored_bytes = |leaf: &Leaf| (leaf.first_key().len() + leaf.encoded().len()) as u64;
         let value_bytes =
@@ -81,9 +81,9 @@ impl ValueLogEngine {
             // The files may have been copied, or written without syncs. Opening `tables` has made the index durable.
             file.sync_data()?;
         }
-        let mut commits = Commits {
+        let mut commits = CommitState {
             writer: Writer::new(file.clone(), file_len, &index),
-            is_last_durable: true,
+            is_last_commit_durable: true,
             syncs,
             row_bytes: 0,
             value_bytes: 0,
@@ -108,14 +108,14 @@ impl ValueLogEngine {
 impl Engine for ValueLogEngine {
     fn commit(&self, changes: &[Change], durability: Durability) -> Result<(), EngineError> {
         let mut commits = self.commits.lock();
-        if commits.is_last_durable {
+        if commits.is_last_commit_durable {
             commits.writer.reclaim();
         }
         // The values of the `key` keyspace go to the value file first. The tables then commit the other keyspaces,
         // with the changed index leaves in place of those rows.
-        let (before, rest) =
+        let (earlier_keyspaces, rest) =
             changes.split_at(changes.partition_point(|change| change.keyspace < Keyspace::Key));
-        let (rows, after) =
+        let (rows, later_keyspaces) =
             rest.split_at(rest.partition_point(|change| change.keyspace == Keyspace::Key));
         let old = self.view();
         let index = match rows {
@@ -129,8 +129,8 @@ impl Engine for ValueLogEngine {
         let difference = index.diff(&old.index);
         commits.account(&difference);
         let leaves = leaf_changes(&difference);
-        self.tables.commit(&[before, &leaves, after].concat(), durability)?;
-        commits.is_last_durable = is_durable;
+        self.tables.commit(&[earlier_keyspaces, &leaves, later_keyspaces].concat(), durability)?;
+        commits.is_last_commit_durable = is_durable;
         let sizes = commits.sizes(&*self.tables);
         let view = View { tables: self.tables.pin()?, index, reader: old.reader.clone() };
         *self.latest.lock() = (Arc::new(view), sizes);

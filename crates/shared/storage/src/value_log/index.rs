@@ -74,7 +74,7 @@ impl Index {
         })
     }
 
-    /// The only leaf that could hold `key`, and the key's expected place in it, from 0 to 1.
+    /// The only leaf that could hold `key`, and a guess at the key's place in it, from 0 (first) to 1 (last).
     fn locate(&self, key: &[u8]) -> Option<(&Leaf, f32)> {
         let position = self.position_of(key);
         let leaf = self.leaves.get(position)?;
@@ -110,15 +110,15 @@ impl Index {
         let positions: Vec<usize> = edits.iter().map(|(key, _)| self.position_of(key)).collect();
         let mut positions = positions.into_iter().peekable();
         for (position, leaf) in self.leaves.iter().enumerate() {
-            let n_here = std::iter::from_fn(|| positions.next_if_eq(&position)).count();
-            let here;
-            (here, edits) = edits.split_at(n_here);
+            let n_leaf_edits = std::iter::from_fn(|| positions.next_if_eq(&position)).count();
+            let leaf_edits;
+            (leaf_edits, edits) = edits.split_at(n_leaf_edits);
             // An underfull leaf absorbs its successor, so that deletes do not leave many tiny leaves behind.
-            if here.is_empty() && !builder.is_underfull() {
+            if leaf_edits.is_empty() && !builder.is_underfull() {
                 builder.drain_into(&mut leaves);
                 leaves.push(leaf.clone());
             } else {
-                merge(leaf.rows(), here, &mut builder);
+                merge(leaf.rows(), leaf_edits, &mut builder);
             }
         }
         merge(std::iter::empty(), edits, &mut builder);

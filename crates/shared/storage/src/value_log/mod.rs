@@ -10,10 +10,10 @@
 //!                                                                                   head ▲
 //! ```
 //!
-//! Three rules make it safe:
+//! The file is allocated in blocks of 256 KiB, and values are appended to the head block. Three rules make it safe:
 //!
 //! 1. Values are synced before the commit that refers to them. A crash leaves only unreferenced bytes.
-//! 2. A page is never written again while anything refers to its block: the last durable commit, or a view.
+//! 2. No part of a block is overwritten while the last durable commit or a reader's snapshot (`View`) refers to it.
 //! 3. Only the index is stored. Free space is derived from it, so the two cannot disagree.
 
 mod engine;

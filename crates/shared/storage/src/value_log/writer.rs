@@ -25,9 +25,9 @@ pub(super) struct Writer {
     /// Where in the file `buffer` belongs.
     buffer_offset: u64,
     /// Bytes written since the file was opened, including padding.
-    n_written: u64,
-    /// The value of `n_written` at the last sync.
-    n_synced: u64,
+    bytes_written: u64,
+    /// The value of `bytes_written` at the last sync.
+    bytes_synced: u64,
 }
 
 impl Writer {
@@ -40,8 +40,8 @@ impl Writer {
             head: None,
             buffer: Vec::new(),
             buffer_offset: 0,
-            n_written: 0,
-            n_synced: 0,
+            bytes_written: 0,
+            bytes_synced: 0,
         }
     }
 
@@ -60,17 +60,18 @@ impl Writer {
         current: &Arc<Index>,
         changes: &[Change],
     ) -> Result<Index, EngineError> {
-        let n_written_before = self.n_written;
+        let bytes_written_before = self.bytes_written;
         let edited = self.append_changes(current, changes)?;
         self.space.account(&edited.diff(current));
         // An evacuated block is not available before the next commit. Assume that commit is as large as this one, and
         // evacuates as much again.
-        let victims = self.space.victims(2 * (self.n_written - n_written_before), self.head);
+        let victims =
+            self.space.victims(2 * (self.bytes_written - bytes_written_before), self.head);
         let next = if victims.is_empty() {
             edited
         } else {
             let relocated = edited.relocated(&victims, |extent| Ok(self.copy(extent)?))?;
-            self.write_pages()?;
+            self.write_whole_pages()?;
             self.space.account(&relocated.diff(&edited));
             relocated
         };
@@ -79,9 +80,9 @@ impl Writer {
     }
 
     pub(super) fn sync(&mut self) -> io::Result<()> {
-        if self.n_synced < self.n_written {
+        if self.bytes_synced < self.bytes_written {
             self.file.sync_data()?;
-            self.n_synced = self.n_written;
+            self.bytes_synced = self.bytes_written;
         }
         Ok(())
     }
@@ -105,7 +106,7 @@ impl Writer {
             }
             spans.push(start..extents.len());
         }
-        self.write_pages()?;
+        self.write_whole_pages()?;
         let edits =
             changes.iter().zip(spans).map(|(change, span)| (&change.key[..], &extents[span]));
         Ok(index.edited(&edits.collect::<Vec<Edit<'_>>>()))
@@ -132,7 +133,7 @@ impl Writer {
         Ok(Extent { offset, len: piece.len() as u16, checksum })
     }
 
-    fn write_pages(&mut self) -> io::Result<()> {
+    fn write_whole_pages(&mut self) -> io::Result<()> {
         self.write_buffer(self.buffer.len().next_multiple_of(PAGE_BYTES))
     }
 
@@ -145,7 +146,7 @@ impl Writer {
         self.file.write_all_at(&self.buffer, self.buffer_offset)?;
         self.buffer.clear();
         self.buffer_offset += len as u64;
-        self.n_written += len as u64;
+        self.bytes_written += len as u64;
         self.file_len = self.file_len.max(self.buffer_offset);
         Ok(())
     }

@@ -18,7 +18,8 @@ pub(super) async fn probe(
     cluster: &ClusterSnapshot,
     timeout: Duration,
 ) -> AnonymousAccess {
-    let members: Vec<_> = cluster.members.iter().filter(|m| m.revision.known().is_some()).collect();
+    let is_responding = |member: &&MemberSnapshot| member.revision.known().is_some();
+    let members: Vec<_> = cluster.members.iter().filter(is_responding).collect();
     let results = join_all(members.iter().map(|member| {
         let own = cluster.own_addresses(member);
         join_all(urls(member).map(move |url| {
@@ -30,10 +31,9 @@ pub(super) async fn probe(
     let mut access = AnonymousAccess::default();
     for (member, results) in members.iter().zip(results.await) {
         let failure = results.iter().find_map(|(url, result)| Some((url, result.as_ref().err()?)));
+        let is_open = results.iter().any(|(_, result)| *result == Ok(true));
         match failure {
-            _ if results.iter().any(|(_, result)| *result == Ok(true)) => {
-                access.open.push(member.id)
-            }
+            _ if is_open => access.open.push(member.id),
             None => access.closed.push(member.id),
             Some((url, cause)) => access.gaps.push(Gap::new(
                 format!(

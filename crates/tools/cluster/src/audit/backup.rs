@@ -18,7 +18,7 @@ use crate::text::printable;
 /// Generous, because the store may be remote.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 
-const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
+const METRICS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Where the packaged systemd unit writes the status, and the variable that overrides it.
 const STATUS_FILE: &str = "/run/quorate-backup-agent/status.json";
@@ -34,7 +34,7 @@ const CHART_URL_VARIABLE: &str = "QUORATE_KUBECTL_BACKUP_URL";
 const STATUS_STALE_AFTER: SignedDuration = SignedDuration::from_mins(2);
 
 /// The agent's exit code for a store without a backup.
-const NO_BACKUP: i32 = 4;
+const EXIT_NO_BACKUP: i32 = 4;
 
 const PASS_BACKUP_STATUS: &str = "Pass the status file or metrics URL of this cluster's backup agent: \
     --backup-status for `quoratectl doctor`, or backup-status in a dashboard profile.";
@@ -75,7 +75,7 @@ impl BackupSource {
                 parse_status(self.label(), &text, Timestamp::now())
             }
             Self::Page(url) => {
-                let page = http_get(&Config::default(), url, "/metrics", PAGE_TIMEOUT).await;
+                let page = http_get(&Config::default(), url, "/metrics", METRICS_TIMEOUT).await;
                 let page = page.map_err(|error| error.message())?;
                 Ok((parse_metrics(self.label(), &page.text())?, None))
             }
@@ -116,7 +116,7 @@ pub(super) async fn look_up(
         Gap::new("no backup agent on this host", PASS_BACKUP_STATUS)
             .with_kind(GapKind::NotApplicable)
     })?;
-    let (status, backed_up) = source.read(cluster).await.map_err(|cause| {
+    let (status, backed_up_cluster) = source.read(cluster).await.map_err(|cause| {
         let cause = printable(cause.as_bytes());
         let mut remedy = "Check that the backup agent is running.".to_owned();
         if let BackupSource::File(_) = source {
@@ -126,7 +126,7 @@ pub(super) async fn look_up(
         }
         Gap::new(format!("cannot read the backup status from {}: {cause}", source.label()), remedy)
     })?;
-    match backed_up.filter(|other| cluster.is_some_and(|ours| ours != *other)) {
+    match backed_up_cluster.filter(|other| cluster.is_some_and(|ours| ours != *other)) {
         Some(other) => {
             let reason = format!("{} is about another cluster, {other}", status.source);
             Err(Gap::new(reason, PASS_BACKUP_STATUS))
@@ -151,11 +151,11 @@ fn local_agent() -> Option<BackupSource> {
 }
 
 /// Derives another agent command for the same store from the profile's backup command: `AGENT backup now --store X …`
-/// becomes `AGENT WORDS --store X`. Returns `None` if the command is not the agent's.
-pub fn agent_for(backup: &[String], words: &[&str]) -> Option<Vec<String>> {
+/// becomes `AGENT SUBCOMMAND --store X`. Returns `None` if the command is not the agent's.
+pub fn agent_for(backup: &[String], subcommand: &[&str]) -> Option<Vec<String>> {
     let at = backup.windows(2).position(|words| words == ["backup", "now"])?;
-    let words = words.iter().map(|word| (*word).to_owned());
-    let mut command: Vec<String> = backup[..at].iter().cloned().chain(words).collect();
+    let subcommand = subcommand.iter().map(|word| (*word).to_owned());
+    let mut command: Vec<String> = backup[..at].iter().cloned().chain(subcommand).collect();
     let names_store = |flag: &str| {
         let names = ["--store", "--s3-", "--config", "--identity-file"];
         names.iter().any(|name| flag.starts_with(name))
@@ -229,7 +229,7 @@ async fn run_check(command: &[String]) -> Result<(Option<Timestamp>, Option<Stri
     let output = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
     let output = output.map_err(|_| format!("{program} timed out"))?;
     let output = output.map_err(|error| format!("{program}: {error}"))?;
-    if output.status.code() == Some(NO_BACKUP) {
+    if output.status.code() == Some(EXIT_NO_BACKUP) {
         return Ok((None, None));
     }
     match serde_json::from_slice::<Checked>(&output.stdout) {

@@ -23,7 +23,7 @@ use crate::plan::Target;
 use crate::text::printable;
 
 /// A certificate that expires this soon is likely to be replaced while this program runs.
-const URGENT: SignedDuration = SignedDuration::from_hours(24);
+const URGENT_EXPIRY: SignedDuration = SignedDuration::from_hours(24);
 
 /// Reads each started member's chains with TLS handshakes, and the client certificate from its file. Then follows every
 /// chain to its CAs. `state_dir` caches the peer certificates between runs.
@@ -61,18 +61,19 @@ pub(super) async fn inspect(
             Err(gap) => result.gaps.push(gap),
         }
     }
-    let mut authorities: Vec<Parsed> = Vec::new();
+    let mut used_cas: Vec<Parsed> = Vec::new();
     for chain in chains {
         let traced = chain.and_then(|chain| {
             result.found.extend(chain.first().map(|leaf| leaf.facts.clone()));
-            add_issuers(&chain, &trusted, &mut authorities)
+            add_issuers(&chain, &trusted, &mut used_cas)
         });
         result.gaps.extend(traced.err().filter(|gap| !result.gaps.contains(gap)));
     }
-    result.found.extend(authorities.into_iter().map(|ca| ca.facts));
+    result.found.extend(used_cas.into_iter().map(|ca| ca.facts));
     result
 }
 
+/// A certificate's description, and its encoding for verifying signatures.
 #[derive(Clone, Serialize, Deserialize)]
 struct Parsed {
     facts: Certificate,
@@ -98,7 +99,7 @@ impl Parsed {
 /// Whether a certificate is about to expire or is not valid yet, so that the result is likely to change soon.
 pub(super) fn is_urgent(certificates: &Certificates, now: Timestamp) -> bool {
     let mut verified = certificates.found.iter().filter(|cert| !cert.is_auto_generated);
-    verified.any(|cert| cert.not_after.duration_since(now) < URGENT || cert.not_before > now)
+    verified.any(|cert| cert.not_after.duration_since(now) < URGENT_EXPIRY || cert.not_before > now)
 }
 
 /// The URL at which to read a member's server certificate. A handshake does not identify the member, so the polled
@@ -154,11 +155,8 @@ async fn read_presented(
     let source = printable(url.as_bytes());
     let unreadable = |cause: String| {
         let (role, name) = (role.label(), member.label());
-        let kind = if member.term.known().is_some() {
-            GapKind::MayHideWarning
-        } else {
-            GapKind::SilentMember
-        };
+        let is_responding = member.term.known().is_some();
+        let kind = if is_responding { GapKind::MayHideWarning } else { GapKind::SilentMember };
         Gap::new(
             format!("cannot read the {role} certificate of {name} at {source}: {cause}"),
             "Check again from a host that can reach this URL, while the member is running.",
@@ -252,14 +250,14 @@ fn describe(
     })
 }
 
-/// Follows the signatures from the chain's leaf to a root, and adds the CAs on the way to `authorities`.
+/// Follows the signatures from the chain's leaf to a root, and adds the CAs on the way to `used_cas`.
 ///
 /// `trusted` may hold unrelated CAs, or both the old and the renewed certificate of one CA. Certificates that the chain
 /// does not depend on are left out.
 fn add_issuers(
     chain: &[Parsed],
     trusted: &[Parsed],
-    authorities: &mut Vec<Parsed>,
+    used_cas: &mut Vec<Parsed>,
 ) -> Result<(), Gap> {
     let Some((mut current, presented)) = chain.split_first() else { return Ok(()) };
     let is_root = |cert: &Parsed| cert.facts.subject == cert.facts.issuer;
@@ -275,8 +273,8 @@ fn add_issuers(
             .or_else(|| trusted.iter().filter(is_issuer).max_by_key(|ca| ca.facts.not_after))
             .or_else(|| presented.iter().find(is_issuer));
         current = issuer.ok_or_else(|| unknown_issuer(&current.facts, trusted))?;
-        if authorities.iter().all(|known| known.der != current.der) {
-            authorities.push(current.clone());
+        if used_cas.iter().all(|known| known.der != current.der) {
+            used_cas.push(current.clone());
         }
     }
     Ok(())
@@ -313,11 +311,11 @@ mod tests {
         let leaf = read_chain(&pki.client("a").unwrap().cert, Role::Client).await.unwrap();
         let own = read_chain(&pki.ca(), Role::Ca).await.unwrap();
         let other = read_chain(&Pki::new(dir.path()).unwrap().ca(), Role::Ca).await.unwrap();
-        let mut authorities = Vec::new();
-        let gap = add_issuers(&leaf, &other, &mut authorities).unwrap_err();
+        let mut used_cas = Vec::new();
+        let gap = add_issuers(&leaf, &other, &mut used_cas).unwrap_err();
         assert!(gap.reason.contains("is signed by another"), "{gap:?}");
-        add_issuers(&leaf, &[own.clone(), other].concat(), &mut authorities).unwrap();
-        assert!(matches!(&authorities[..], [only] if only.der == own[0].der));
+        add_issuers(&leaf, &[own.clone(), other].concat(), &mut used_cas).unwrap();
+        assert!(matches!(&used_cas[..], [only] if only.der == own[0].der));
     }
 
     #[tokio::test]
@@ -329,9 +327,9 @@ mod tests {
         let mut expired = renewed.clone();
         expired.facts.not_after = Timestamp::UNIX_EPOCH;
         for trusted in [[expired.clone(), renewed.clone()], [renewed.clone(), expired]] {
-            let mut authorities = Vec::new();
-            add_issuers(&leaf, &trusted, &mut authorities).unwrap();
-            let expiries: Vec<_> = authorities.iter().map(|ca| ca.facts.not_after).collect();
+            let mut used_cas = Vec::new();
+            add_issuers(&leaf, &trusted, &mut used_cas).unwrap();
+            let expiries: Vec<_> = used_cas.iter().map(|ca| ca.facts.not_after).collect();
             assert_eq!(expiries, [renewed.facts.not_after]);
         }
     }

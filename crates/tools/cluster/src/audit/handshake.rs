@@ -45,7 +45,7 @@ pub(super) async fn handshake(
     let host = host.trim_matches(['[', ']']).to_owned();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let signatures = ServerTrust::insecure(Arc::clone(&provider));
-    let capture = Arc::new(Capture { chain: OnceLock::new(), signatures });
+    let capture = Arc::new(ChainCapture { chain: OnceLock::new(), signatures });
     let offer = Arc::new(Offer {
         key: client_key(tls, &provider).await,
         is_requested: AtomicBool::new(false),
@@ -61,6 +61,7 @@ pub(super) async fn handshake(
         let stream = relay::connect(&host, port).await?;
         TlsConnector::from(Arc::new(config)).connect(name, stream).await
     };
+    // Used only if no chain was captured: a handshake that fails after that point has served its purpose.
     let failure = match tokio::time::timeout(timeout, connect).await {
         Ok(Ok(mut stream)) => {
             // Closing with unread data resets the connection, which can fail the server's side of the handshake.
@@ -114,12 +115,12 @@ impl ResolvesClientCert for Offer {
 
 /// A verifier that accepts any chain and keeps a copy.
 #[derive(Debug)]
-struct Capture {
+struct ChainCapture {
     chain: OnceLock<Chain>,
     signatures: ServerTrust,
 }
 
-impl ServerCertVerifier for Capture {
+impl ServerCertVerifier for ChainCapture {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,

@@ -55,18 +55,19 @@ pub async fn compare_hashes(
     let mut mismatch: Option<Comparison> = None;
     for _ in 0..ATTEMPTS {
         let cluster = snapshots.borrow().clone();
-        let applied_by_all = voters(&cluster).filter_map(|member| member.revision.known()).min();
+        let applied_by_all =
+            responding_voters(&cluster).filter_map(|member| member.revision.known()).min();
         let revision = applied_by_all.copied().unwrap_or_default();
-        let asked = voters(&cluster).collect();
-        match attempt(client, &cluster, asked, Source::Data(revision), limit).await {
-            // If a hash is missing, that member may still be hashing, so the comparison is not repeated.
+        let asked = responding_voters(&cluster).collect();
+        match fetch_hashes(client, &cluster, asked, Source::Data(revision), limit).await {
+            // Repeat a first mismatch to confirm it, unless a hash is missing: that member may still be hashing.
             Some(found) if differs(&found) && found.gaps.is_empty() && mismatch.is_none() => {
                 mismatch = Some(found);
             }
             // An attempt in which some members did not respond cannot disprove an earlier mismatch.
             Some(found) => {
-                let is_fuller = |first: &Comparison| first.hashes.len() > found.hashes.len();
-                return mismatch.filter(is_fuller).unwrap_or(found);
+                let has_more_hashes = |first: &Comparison| first.hashes.len() > found.hashes.len();
+                return mismatch.filter(has_more_hashes).unwrap_or(found);
             }
             None => {}
         }
@@ -86,12 +87,14 @@ pub(super) fn differs(comparison: &Comparison) -> bool {
 }
 
 /// The members that can be hashed. etcd's learners reject the request.
-pub(super) fn voters(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
+pub(super) fn responding_voters(
+    cluster: &ClusterSnapshot,
+) -> impl Iterator<Item = &MemberSnapshot> {
     cluster.members.iter().filter(|m| !m.is_learner && m.revision.known().is_some())
 }
 
 /// Fetches one hash from each of `voters`. Returns `None` if a compaction has made the hashes incomparable.
-pub(super) async fn attempt(
+pub(super) async fn fetch_hashes(
     client: &Client,
     cluster: &ClusterSnapshot,
     mut voters: Vec<&MemberSnapshot>,
@@ -106,10 +109,11 @@ pub(super) async fn attempt(
     // and only if the followers finished in time.
     voters.sort_by_key(|member| cluster.leader.last() == Some(&Some(member.id)));
     // Quorate keeps serving while it hashes, so its members are hashed concurrently, with their time limits added up.
-    let at_once = if voters.iter().all(|member| runs_quorate(member)) { voters.len() } else { 1 };
-    let limit = limit.saturating_mul(at_once as u32);
-    for batch in voters.chunks(at_once) {
-        let requests = batch.iter().map(|voter| hash(client, cluster, voter, source, limit));
+    let batch_size =
+        if voters.iter().all(|member| runs_quorate(member)) { voters.len() } else { 1 };
+    let limit = limit.saturating_mul(batch_size as u32);
+    for batch in voters.chunks(batch_size) {
+        let requests = batch.iter().map(|voter| fetch_hash(client, cluster, voter, source, limit));
         let mut must_stop = false;
         for result in join_all(requests).await {
             match result {
@@ -165,7 +169,7 @@ fn not_stored(cluster: &ClusterSnapshot, id: MemberId) -> Gap {
 /// Extra time for confirming a connection to a distant cluster. That takes about a dozen round
 /// trips through a tunnel. The nearest member counts, so that a slow one earns no extra time.
 pub(super) fn distance_allowance(cluster: &ClusterSnapshot) -> Duration {
-    let nearest = voters(cluster).filter_map(|voter| voter.round_trip.known()).min();
+    let nearest = responding_voters(cluster).filter_map(|voter| voter.round_trip.known()).min();
     nearest.map_or(Duration::ZERO, |round_trip| *round_trip * 12)
 }
 
@@ -184,7 +188,7 @@ enum HashError {
     Failed(Gap),
 }
 
-async fn hash(
+async fn fetch_hash(
     client: &Client,
     cluster: &ClusterSnapshot,
     voter: &MemberSnapshot,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_client::Client;
 use tokio::sync::watch;
 
-use super::hashes::voters;
+use super::hashes::responding_voters;
 use super::stored_hashes::{self, Compaction};
 use super::{Comparison, Gap, compare_hashes};
 use crate::findings::{Severity, Thresholds, evaluate};
@@ -43,7 +43,7 @@ impl Method {
         if is_small(cluster) {
             return Ok(Self::Scan);
         }
-        let size = bytes(in_use(cluster));
+        let size = bytes(max_db_in_use(cluster));
         if cluster.members.iter().all(|member| member.program.last().is_none()) {
             return Err(Gap::new(
                 format!(
@@ -90,14 +90,15 @@ impl Method {
 
 /// Whether the metrics that [`Method::choose`] needs have been read, if they can be read at all.
 pub(super) fn can_choose(cluster: &ClusterSnapshot) -> bool {
-    is_small(cluster) || voters(cluster).all(|voter| !voter.stored_hash_revision.is_pending())
+    is_small(cluster)
+        || responding_voters(cluster).all(|voter| !voter.stored_hash_revision.is_pending())
 }
 
 pub(super) fn is_small(cluster: &ClusterSnapshot) -> bool {
-    in_use(cluster) <= QUICK_HASH_BYTES
+    max_db_in_use(cluster) <= QUICK_HASH_BYTES
 }
 
-fn in_use(cluster: &ClusterSnapshot) -> u64 {
+fn max_db_in_use(cluster: &ClusterSnapshot) -> u64 {
     let sizes = cluster.members.iter().filter_map(|member| member.db_in_use.last());
     sizes.max().copied().unwrap_or_default()
 }
@@ -105,16 +106,17 @@ fn in_use(cluster: &ClusterSnapshot) -> u64 {
 /// Quorate keeps serving while it hashes, but needs CPU time and disk reads for it.
 fn reason_not_to_scan(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Option<Gap> {
     let findings = evaluate(cluster, thresholds).findings;
+    // Severities are ordered worst first.
     let strain = findings
         .iter()
         .find(|finding| finding.severity < Severity::Info && STRAIN_RULES.contains(&finding.rule));
-    let size = bytes(in_use(cluster));
+    let size = bytes(max_db_in_use(cluster));
     match strain {
         Some(finding) => Some(Gap::new(
             format!("hashing {size} would add to a problem ({})", finding.title),
             "Fix that first, or run `quoratectl doctor --force-hashes`.",
         )),
-        None => (in_use(cluster) > HASH_UP_TO_BYTES).then(|| {
+        None => (max_db_in_use(cluster) > HASH_UP_TO_BYTES).then(|| {
             Gap::new(
                 format!("hashing {size} would take a long time"),
                 "At a quiet time, run `quoratectl doctor --force-hashes --hash-timeout=1m`.",

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_client::Client;
 use tokio::time::{Instant, timeout_at};
 
-use super::hashes::{differs, voters};
+use super::hashes::{differs, responding_voters};
 use super::method::is_small;
 use super::saved::{is_recent, load, save};
 use super::schedule::supersedes;
@@ -46,7 +46,7 @@ pub async fn examine_for_monitoring(
     };
     let data = match state_dir {
         // A single voter is not hashed.
-        Some(dir) if voters(&cluster).count() > 1 => {
+        Some(dir) if responding_voters(&cluster).count() > 1 => {
             cached_or_compare(dir, &cluster, comparison).await
         }
         _ => comparison.await,

@@ -114,7 +114,7 @@ impl Ports {
     ) -> Self {
         let mut ports = Self { question: question(cluster), local, ..Self::default() };
         if !cluster.members.is_empty() {
-            let results = join_all(ports.question.iter().map(|url| connect(url))).await;
+            let results = join_all(ports.question.iter().map(|url| probe_port(url))).await;
             let results = ports.question.iter().cloned().zip(results);
             ports.peer_ports = results.filter_map(|(url, port)| Some((url, port?))).collect();
         } else if !ports.question.is_empty() {
@@ -123,8 +123,10 @@ impl Ports {
             let local: Vec<_> = ports.local.iter().filter(is_probed).collect();
             let own = local.iter().flat_map(|local| &local.metrics_urls);
             let metrics_urls = metrics_urls.iter().chain(own).chain(endpoints).collect();
-            (ports.has_leader, ports.members) =
-                tokio::join!(leaders(config, metrics_urls), members(config, endpoints, &local));
+            (ports.has_leader, ports.members) = tokio::join!(
+                read_has_leader(config, metrics_urls),
+                find_members(config, endpoints, &local)
+            );
         }
         ports
     }
@@ -163,7 +165,7 @@ pub(crate) async fn follow(
 }
 
 /// `None` if the URL has no TCP port.
-async fn connect(url: &str) -> Option<Port> {
+async fn probe_port(url: &str) -> Option<Port> {
     let (_, host, port) = MemberUrl::new(url).http_parts()?;
     let connection = relay::connect(host.trim_matches(['[', ']']), port);
     Some(match timeout(PROBE_TIMEOUT, connection).await {
@@ -174,7 +176,7 @@ async fn connect(url: &str) -> Option<Port> {
 }
 
 /// Whether each readable metrics page reports a leader, by URL.
-async fn leaders(config: &Config, urls: Vec<&String>) -> BTreeMap<String, bool> {
+async fn read_has_leader(config: &Config, urls: Vec<&String>) -> BTreeMap<String, bool> {
     let pages = join_all(urls.iter().map(|url| http_get(config, url, "/metrics", PROBE_TIMEOUT)));
     let has_leader = urls.iter().zip(pages.await).filter_map(|(url, page)| {
         Some(((*url).clone(), Scrape::parse(&page.ok()?.text()).has_leader?))
@@ -184,7 +186,7 @@ async fn leaders(config: &Config, urls: Vec<&String>) -> BTreeMap<String, bool> 
 
 /// An entry of `GET /members`.
 #[derive(Deserialize)]
-struct Listed {
+struct ListedMember {
     id: u64,
     #[serde(default)]
     name: String,
@@ -197,7 +199,7 @@ struct Listed {
 }
 
 /// Reads the member list from the peer port of a local member, or from the default one beside an endpoint.
-async fn members(
+async fn find_members(
     config: &Config,
     endpoints: &[String],
     local: &[&LocalMember],
@@ -221,21 +223,21 @@ async fn read_members(
     guessed_from: Option<String>,
 ) -> Option<Vec<PeerPortMember>> {
     let page = http_get(config, &url, "/members", PROBE_TIMEOUT).await.ok()?;
-    let mut listed: Vec<Listed> = serde_json::from_slice(&page.body).ok()?;
+    let mut listed: Vec<ListedMember> = serde_json::from_slice(&page.body).ok()?;
     listed.sort_by(|one, other| one.name.cmp(&other.name));
-    let urls = |member: &Listed| [&member.peer_urls[..], &member.client_urls[..]].concat();
+    let urls = |member: &ListedMember| [&member.peer_urls[..], &member.client_urls[..]].concat();
     let is_listed = |url: &str| listed.iter().flat_map(urls).any(|own| is_same(&own, url));
     if guessed_from.is_some_and(|endpoint| !is_listed(&endpoint)) {
         return None;
     }
-    let are_local = is_loopback(&url) && is_listed(&url);
+    let is_on_this_host = is_loopback(&url) && is_listed(&url);
     let mut members = Vec::new();
     for member in &listed {
         // From another host, a refused loopback connection says nothing about the member.
         let mut urls = urls(member);
-        urls.retain(|url| are_local || !is_loopback(url));
+        urls.retain(|url| is_on_this_host || !is_loopback(url));
         members.push(async move {
-            let ports = join_all(urls.iter().map(|url| connect(url))).await;
+            let ports = join_all(urls.iter().map(|url| probe_port(url))).await;
             PeerPortMember {
                 id: MemberId(member.id),
                 name: printable(member.name.as_bytes()),

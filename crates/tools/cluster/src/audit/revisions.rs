@@ -10,7 +10,7 @@ use futures::future::join_all;
 use quorate_client::{Client, ClientError, MemberClient};
 use tokio::time::timeout;
 
-use super::hashes::{distance_allowance, unconfirmed, voters};
+use super::hashes::{distance_allowance, responding_voters, unconfirmed};
 use super::{Gap, MemberRevision};
 use crate::model::{ClusterSnapshot, MemberId, own_request};
 use crate::plan::Target;
@@ -23,10 +23,10 @@ pub(super) async fn compare(
     limit: Duration,
 ) -> (Vec<MemberRevision>, Vec<Gap>) {
     let (mut members, mut gaps) = (Vec::new(), Vec::new());
-    if voters(cluster).count() < 2 {
+    if responding_voters(cluster).count() < 2 {
         return (Vec::new(), gaps);
     }
-    let connections = voters(cluster).map(|voter| async move {
+    let connections = responding_voters(cluster).map(|voter| async move {
         let (target, allowance) = (Target::of(cluster, voter), distance_allowance(cluster));
         let connection = timeout(limit + allowance, target.connect_to_read(client, allowance));
         (voter, connection.await.ok().flatten())

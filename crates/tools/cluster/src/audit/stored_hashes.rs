@@ -10,7 +10,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use quorate_client::Client;
 
-use super::hashes::{Source, attempt, voters};
+use super::hashes::{Source, fetch_hashes, responding_voters};
 use super::{Comparison, Gap, HASH_TIMEOUT, MemberHash};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot};
 use crate::text::ago;
@@ -46,8 +46,9 @@ pub(super) async fn compare(
     compaction: &Compaction,
 ) -> Comparison {
     let Compaction { revision, at, ref holders, ref left_out } = *compaction;
-    let asked = voters(cluster).filter(|voter| holders.contains(&voter.id)).collect();
-    let found = attempt(client, cluster, asked, Source::Compaction(revision), HASH_TIMEOUT).await;
+    let asked = responding_voters(cluster).filter(|voter| holders.contains(&voter.id)).collect();
+    let found =
+        fetch_hashes(client, cluster, asked, Source::Compaction(revision), HASH_TIMEOUT).await;
     let Some(mut found) = found else {
         let reason = "the stored hashes are not comparable, because the members' last compactions cover different revisions";
         return Gap::new(reason, "Check again after the next compaction.").into();
@@ -82,14 +83,15 @@ fn is_too_old(hash: &MemberHash, later: i64) -> bool {
 /// # Errors
 /// A lower-case reason why the stored hashes cannot be used.
 pub(super) fn last_compaction(cluster: &ClusterSnapshot) -> Result<Compaction, String> {
-    let candidates = voters(cluster).filter_map(|member| stored_by(member).ok());
+    let candidates = responding_voters(cluster).filter_map(|member| stored_compaction(member).ok());
     let candidates = candidates.map(|(revision, at)| holders_of(cluster, revision, at));
     let Some(best) = candidates.max_by_key(|candidate| (candidate.holders.len(), candidate.at))
     else {
-        let reason =
-            voters(cluster).find_map(|voter| Some(no_hash_reason(voter, stored_by(voter).err()?)));
+        let reason = responding_voters(cluster)
+            .find_map(|voter| Some(no_hash_reason(voter, stored_compaction(voter).err()?)));
         return Err(reason.unwrap_or_else(|| "no voter responds".into()));
     };
+    // A single holder has no other hash to be compared with.
     if let ([_], [reason, ..]) = (&best.holders[..], &best.left_out[..]) {
         return Err(reason.clone());
     }
@@ -103,8 +105,8 @@ pub(super) fn last_compaction(cluster: &ClusterSnapshot) -> Result<Compaction, S
 fn holders_of(cluster: &ClusterSnapshot, revision: i64, at: Timestamp) -> Compaction {
     let mut found = Compaction { revision, at, holders: Vec::new(), left_out: Vec::new() };
     let is_together = |finished| finished <= at && at.duration_since(finished) <= SPREAD_MAX;
-    for member in voters(cluster) {
-        let why = match stored_by(member) {
+    for member in responding_voters(cluster) {
+        let why = match stored_compaction(member) {
             Ok((stored, finished)) if stored == revision && is_together(finished) => {
                 found.holders.push(member.id);
                 continue;
@@ -122,7 +124,7 @@ fn no_hash_reason(member: &MemberSnapshot, why: &str) -> String {
 }
 
 /// The revision and time of the compaction whose hash the member has stored, or why it has no usable hash.
-fn stored_by(member: &MemberSnapshot) -> Result<(i64, Timestamp), &str> {
+fn stored_compaction(member: &MemberSnapshot) -> Result<(i64, Timestamp), &str> {
     let version = member.version.last().map_or("", String::as_str);
     let numbers = version.split(['.', '-', '+']).map_while(|number| number.parse::<u32>().ok());
     if numbers.lt(FIRST_RELEASE) {

@@ -18,11 +18,7 @@ pub struct Discovered {
 ///
 /// # Errors
 /// Both SRV lookups failed. The text is etcdctl's.
-pub async fn discover(
-    domain: &str,
-    name: &str,
-    takes_insecure: bool,
-) -> Result<Discovered, String> {
+pub async fn discover(domain: &str, name: &str, accepts_http: bool) -> Result<Discovered, String> {
     let dns = Dns::from_system().map_err(|error| {
         format!("cannot read the DNS configuration: {error}. Check /etc/resolv.conf.")
     })?;
@@ -40,7 +36,7 @@ pub async fn discover(
     if reasons.len() == SERVICES.len() {
         return Err(format!("dns lookup errors: {}", reasons.join(" and ")));
     }
-    let is_accepted = |url: &String| takes_insecure || !url.starts_with("http://");
+    let is_accepted = |url: &String| accepts_http || !url.starts_with("http://");
     let (endpoints, ignored) = urls.into_iter().partition(is_accepted);
     Ok(Discovered { endpoints, ignored })
 }

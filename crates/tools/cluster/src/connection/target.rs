@@ -76,7 +76,7 @@ impl std::error::Error for TargetError {}
 
 /// How the default endpoint responded.
 #[derive(PartialEq)]
-enum Response {
+enum ProbeResult {
     Works,
     /// It accepts connections and does not respond. It may be a member that is only overloaded.
     Hangs,
@@ -141,8 +141,8 @@ impl Target {
         let response = probe(config).await;
         let default = config.endpoints.join(",");
         let chosen = match response {
-            Response::Fails => Target::without_default(inherited.clone()).await,
-            Response::Works | Response::Hangs => {
+            ProbeResult::Fails => Target::without_default(inherited.clone()).await,
+            ProbeResult::Works | ProbeResult::Hangs => {
                 Target::at_default(&default, response, inherited.clone()).await
             }
         };
@@ -160,7 +160,7 @@ impl Target {
     /// this host has no member.
     async fn at_default(
         default: &str,
-        response: Response,
+        response: ProbeResult,
         inherited: EtcdctlVariables,
     ) -> Result<Target, TargetError> {
         if let Some(target) = Target::untrusted_default(default, &inherited).await {
@@ -175,7 +175,7 @@ impl Target {
             // The credentials in the variables are meant for that other cluster, so they are dropped.
             return Ok(Target { notes: vec![note], is_doubtful: true, ..Target::default() });
         }
-        if response == Response::Hangs && inherited.endpoints.is_empty() {
+        if response == ProbeResult::Hangs && inherited.endpoints.is_empty() {
             match Target::local().await {
                 // The server is this host's member, which may need the detected TLS files.
                 Ok(local) if includes(&local.endpoints, default) => {
@@ -292,7 +292,7 @@ async fn detection() -> Detection {
     tokio::task::spawn_blocking(detect).await.unwrap_or_default()
 }
 
-async fn probe(config: &Config) -> Response {
+async fn probe(config: &Config) -> ProbeResult {
     // Authentication needs a quorum, but a status request does not.
     let config = Config {
         credentials: None,
@@ -302,14 +302,15 @@ async fn probe(config: &Config) -> Response {
         ..config.clone()
     };
     // If the operator's TLS files are unusable, the tool's own connection reports that.
-    let Ok(client) = Client::connect(config.clone()).await else { return Response::Works };
+    let Ok(client) = Client::connect(config.clone()).await else { return ProbeResult::Works };
+    // Even an etcd error shows that a server is listening.
     if client.maintenance().status().await.map_or_else(|error| error.etcd().is_some(), |_| true) {
-        return Response::Works;
+        return ProbeResult::Works;
     }
     match diagnose(&config, &config.endpoints.join(","), PROBE_TIMEOUT).await {
-        None => Response::Works,
-        Some(Obstacle::NoAnswer | Obstacle::NoConnection) => Response::Hangs,
-        Some(_) => Response::Fails,
+        None => ProbeResult::Works,
+        Some(Obstacle::NoAnswer | Obstacle::NoConnection) => ProbeResult::Hangs,
+        Some(_) => ProbeResult::Fails,
     }
 }
 

@@ -39,7 +39,8 @@ pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         None if is_agent_healthy.is_some() => "the backup agent knows of no backup".to_owned(),
         None => "there is no backup".to_owned(),
     };
-    let (severity, title) = match (age.map(|age| age <= thresholds.backup_age), is_agent_healthy) {
+    let is_recent = age.map(|age| age <= thresholds.backup_age);
+    let (severity, title) = match (is_recent, is_agent_healthy) {
         (Some(true), Some(true) | None) => return Verdict::Passed(fact),
         (Some(true), Some(false)) => {
             (Severity::Warning, format!("the backup agent is unhealthy; {fact}"))

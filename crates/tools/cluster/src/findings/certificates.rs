@@ -136,7 +136,7 @@ fn defects(
     let is_unused = is_peer && (certificate.is_auto_generated || cluster.members.len() == 1);
     let owner = certificate.member.and_then(|id| cluster.member(id));
     // A working member may have a separate certificate for outgoing connections, or clients may use another name.
-    let unless_working = match owner.is_none_or(|owner| owner.state == MemberState::Healthy) {
+    let severity_by_health = match owner.is_none_or(|owner| owner.state == MemberState::Healthy) {
         true => Severity::Info,
         false => Severity::Warning,
     };
@@ -152,9 +152,12 @@ fn defects(
         (Defect::NotYetValid, (certificate.not_before > cluster.at).then_some(Severity::Critical)),
         (
             Defect::Name,
-            lacks_name.then_some(if is_peer { Severity::Warning } else { unless_working }),
+            lacks_name.then_some(if is_peer { Severity::Warning } else { severity_by_health }),
         ),
-        (Defect::Usage, (!is_usable && !certificate.is_auto_generated).then_some(unless_working)),
+        (
+            Defect::Usage,
+            (!is_usable && !certificate.is_auto_generated).then_some(severity_by_health),
+        ),
     ];
     let found = all.into_iter().filter_map(|(defect, severity)| Some((defect, severity?)));
     found

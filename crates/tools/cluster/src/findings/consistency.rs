@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::coverage::{names, not_audited};
-use super::learners::{UNHASHED, remove_first, remove_learner};
+use super::learners::{WHY_REMOVE_LEARNERS, remove_first, remove_learner};
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
 use crate::audit::{Comparison, Dated, Gap, GapKind};
 use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot};
@@ -17,7 +17,7 @@ use crate::plan::command::Etcdctl;
 use crate::plan::{Operation, Target};
 use crate::text::ago;
 
-/// Members that disagree, grouped by what they report. The largest group is first.
+/// Members that disagree, grouped by what they report. The group with the most voters is first.
 struct Split<'a> {
     groups: Vec<Vec<&'a MemberSnapshot>>,
     evidence: String,
@@ -54,7 +54,7 @@ impl Agreement {
         let is_complete = cluster.audit.revisions.is_some()
             && gaps(cluster).is_empty()
             && running.iter().all(|member| is_hashed(cluster, member));
-        let statement = same_data(cluster, running.len()).filter(|_| is_complete);
+        let statement = same_data_statement(cluster, running.len()).filter(|_| is_complete);
         statement.map_or(Self::Unknown, Self::Same)
     }
 
@@ -117,19 +117,23 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
     if cluster.audit.revisions.is_none() {
         return Verdict::NotChecked(not_audited(cluster));
     }
-    if voters(cluster.members.iter()) == 1 {
+    if count_voters(cluster.members.iter()) == 1 {
         return Verdict::NotApplicable("there is no other voter to compare with".into());
     }
     let left_out = names(responding().filter(|member| !is_hashed(cluster, member)));
     if !left_out.is_empty() {
-        let kind =
-            if voters(responding()) < 2 { GapKind::SilentMember } else { GapKind::MayHideWarning };
+        let kind = if count_voters(responding()) < 2 {
+            GapKind::SilentMember
+        } else {
+            GapKind::MayHideWarning
+        };
         return Verdict::NotChecked(Gap::new(
             format!("the hash of {left_out} has not been compared with another member's"),
             "Once two voters respond, run `quoratectl doctor`, or type :compare in the dashboard.",
         ).with_kind(kind));
     }
-    same_data(cluster, voters(cluster.members.iter().filter(|member| is_hashed(cluster, member))))
+    let n_hashed = count_voters(cluster.members.iter().filter(|member| is_hashed(cluster, member)));
+    same_data_statement(cluster, n_hashed)
         .map_or_else(|| Verdict::NoInput("no voter responds".into()), Verdict::Passed)
 }
 
@@ -154,8 +158,8 @@ fn bootstrapped_twice(cluster: &ClusterSnapshot) -> Option<Finding> {
 
 /// Each kind of evidence that shows a disagreement.
 fn splits(cluster: &ClusterSnapshot) -> Vec<Split<'_>> {
-    let hashes = cluster.audit.data.as_ref().and_then(|data| by_hash(cluster, data));
-    let revisions = by_revision(cluster).or_else(|| by_simultaneous_reads(cluster));
+    let hashes = cluster.audit.data.as_ref().and_then(|data| split_by_hash(cluster, data));
+    let revisions = split_by_revision(cluster).or_else(|| split_by_simultaneous_reads(cluster));
     [hashes, revisions].into_iter().flatten().collect()
 }
 
@@ -172,18 +176,18 @@ fn is_hashed(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> bool {
 }
 
 /// Whether the hashes are those of the last compaction, which say nothing about later writes.
-pub(super) fn is_stored(cluster: &ClusterSnapshot) -> bool {
+pub(super) fn are_hashes_stored(cluster: &ClusterSnapshot) -> bool {
     cluster.audit.data.as_ref().is_some_and(|data| data.result.stored_at.is_some())
 }
 
 /// The sentence that reports equal hashes. `None` if there are no hashes.
-fn same_data(cluster: &ClusterSnapshot, n_voters: usize) -> Option<String> {
+fn same_data_statement(cluster: &ClusterSnapshot, n_voters: usize) -> Option<String> {
     let data = cluster.audit.data.as_ref()?;
     let Comparison { hashes, stored_at, later_revisions, .. } = &data.result;
     Some(format!(
         "{n_voters} voters had the same data at revision {} (hashed {}){}",
         hashes.first()?.revision,
-        when(cluster, data),
+        when_hashed(cluster, data),
         stored_at.map_or_else(String::new, |_| not_hashed(*later_revisions))
     ))
 }
@@ -196,22 +200,22 @@ fn not_hashed(later_revisions: i64) -> String {
     )
 }
 
-fn by_hash<'a>(cluster: &'a ClusterSnapshot, data: &Dated<Comparison>) -> Option<Split<'a>> {
+fn split_by_hash<'a>(cluster: &'a ClusterSnapshot, data: &Dated<Comparison>) -> Option<Split<'a>> {
     let hashes = &data.result.hashes;
     let revision = hashes.first()?.revision;
     let listed =
         hashes.iter().filter_map(|entry| Some((cluster.member(entry.member)?, entry.hash.into())));
-    split(listed, &format!("hash at revision {revision} ({})", when(cluster, data)))
+    split(listed, &format!("hash at revision {revision} ({})", when_hashed(cluster, data)))
 }
 
-fn when(cluster: &ClusterSnapshot, data: &Dated<Comparison>) -> String {
+fn when_hashed(cluster: &ClusterSnapshot, data: &Dated<Comparison>) -> String {
     match data.result.stored_at {
         Some(at) => format!("{}, by the last compaction", ago(at, cluster.at)),
         None => ago(data.at, cluster.at),
     }
 }
 
-fn by_simultaneous_reads(cluster: &ClusterSnapshot) -> Option<Split<'_>> {
+fn split_by_simultaneous_reads(cluster: &ClusterSnapshot) -> Option<Split<'_>> {
     let Dated { at, result } = cluster.audit.revisions.as_ref()?;
     let listed =
         result.iter().filter_map(|entry| Some((cluster.member(entry.member)?, entry.revision)));
@@ -220,7 +224,7 @@ fn by_simultaneous_reads(cluster: &ClusterSnapshot) -> Option<Split<'_>> {
 
 /// Compares the members' revisions at the same applied index. This works only during a pause in writes, but it also
 /// covers learners and needs no quorum.
-fn by_revision(cluster: &ClusterSnapshot) -> Option<Split<'_>> {
+fn split_by_revision(cluster: &ClusterSnapshot) -> Option<Split<'_>> {
     let at_rest = cluster.members.iter().filter_map(|member| {
         member.progress.known().filter(|progress| progress.is_at_rest)?;
         Some((member, *member.applied_index.known()?, *member.revision.known()?))
@@ -233,10 +237,10 @@ fn by_revision(cluster: &ClusterSnapshot) -> Option<Split<'_>> {
 
 /// Whether a learner has arrived at another revision than a voter that has applied the same entries.
 pub(crate) fn differs_from_a_voter(cluster: &ClusterSnapshot, learner: MemberId) -> bool {
-    by_revision(cluster).is_some_and(|Split { groups, .. }| {
+    split_by_revision(cluster).is_some_and(|Split { groups, .. }| {
         let (own, others): (Vec<_>, Vec<_>) =
             groups.into_iter().partition(|group| group.iter().any(|member| member.id == learner));
-        !own.is_empty() && voters(others.into_iter().flatten()) > 0
+        !own.is_empty() && count_voters(others.into_iter().flatten()) > 0
     })
 }
 
@@ -251,13 +255,12 @@ fn split<'a>(
     }
     let mut groups = Vec::from_iter(by_value);
     groups.get(1)?;
-    groups.sort_by_key(|(_, group)| Reverse(voters(group.iter().copied())));
+    groups.sort_by_key(|(_, group)| Reverse(count_voters(group.iter().copied())));
     let each = groups.iter().map(|(value, group)| format!("{value} on {}", names(group.clone())));
     let evidence = format!("{what}: {}", each.collect::<Vec<_>>().join("; "));
     Some(Split { groups: groups.into_iter().map(|(_, group)| group).collect(), evidence })
 }
 
-/// Counts the voters among `members`.
 fn voters<'a>(members: impl Iterator<Item = &'a MemberSnapshot>) -> usize {
     members.filter(|member| !member.is_learner).count()
 }
@@ -269,7 +272,7 @@ fn findings(cluster: &ClusterSnapshot, splits: &[Split<'_>]) -> Vec<Finding> {
     let among =
         |group: &[&MemberSnapshot], m: &MemberSnapshot| group.iter().any(|other| other.id == m.id);
     let agreeing = cluster.members.iter().filter(|m| splits.iter().all(|s| among(&s.groups[0], m)));
-    if voters(agreeing) * 2 <= voters(cluster.members.iter()) {
+    if count_voters(agreeing) * 2 <= count_voters(cluster.members.iter()) {
         return vec![remove_learners_first(cluster, no_majority(cluster)).evidence(evidence)];
     }
     let others = || splits.iter().flat_map(|split| &split.groups[1..]);
@@ -293,7 +296,7 @@ fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
     }
     let repair = Operation::RepairMember { member: member.id, name: None, peer_urls: Vec::new() };
     let is_writable = !cluster.has_alarm(&AlarmKind::Corrupt);
-    let mut advice = String::from(match (is_writable, is_stored(cluster)) {
+    let mut advice = String::from(match (is_writable, are_hashes_stored(cluster)) {
         (false, _) => "",
         (true, false) => "The member's clients get wrong answers. ",
         (true, true) => "The member's clients may get wrong answers. ",
@@ -311,7 +314,7 @@ fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
          snapshot of it first if that may matter. A member that joined after the data diverged has only copied the \
          leader's, so if one did, check first that the majority is right."
     );
-    if is_stored(cluster) {
+    if are_hashes_stored(cluster) {
         advice += " The repair compares the current data first. If the keys that differ have been overwritten since the \
                    compaction, it changes nothing, and a compaction past those writes ends this finding.";
     }
@@ -330,7 +333,7 @@ fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
 /// because they would copy the leader's data, and they block a repair.
 fn remove_learners_first(cluster: &ClusterSnapshot, finding: Finding) -> Finding {
     let learners = cluster.members.iter().filter(|member| member.is_learner);
-    remove_first(cluster, learners, UNHASHED, finding)
+    remove_first(cluster, learners, WHY_REMOVE_LEARNERS, finding)
 }
 
 /// The finding when no majority agrees. It offers no repair, because the operator has to decide which data is right.
@@ -347,7 +350,7 @@ fn no_majority(cluster: &ClusterSnapshot) -> Finding {
         let (from, to) = (snapshot_file(pair[0]), snapshot_file(pair[1]));
         format!("quorate-backup-agent diff --values --from-file {from} --to-file {to}")
     }));
-    if is_stored(cluster) {
+    if are_hashes_stored(cluster) {
         let left_out =
             names(responding.iter().copied().filter(|member| !is_hashed(cluster, member)));
         let why = match left_out.is_empty() {

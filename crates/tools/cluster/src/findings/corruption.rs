@@ -5,8 +5,8 @@
 
 use jiff::SignedDuration;
 
-use super::consistency::{consistency, is_stored};
-use super::learners::{UNHASHED, remove_first};
+use super::consistency::{are_hashes_stored, consistency};
+use super::learners::{WHY_REMOVE_LEARNERS, remove_first};
 use super::{Agreement, Finding, Remedy, Thresholds, Verdict};
 use crate::model::{Alarm, ClusterSnapshot};
 use crate::plan::{Operation, started_learners, voters};
@@ -37,14 +37,14 @@ pub(super) fn advise(
         }
         _ => not_compared(cluster, alarm, finding),
     };
-    remove_first(cluster, started_learners(cluster), UNHASHED, finding)
+    remove_first(cluster, started_learners(cluster), WHY_REMOVE_LEARNERS, finding)
 }
 
 /// Whether the comparison is recent, is of the current data, and has left out no voter.
 fn is_conclusive(cluster: &ClusterSnapshot) -> bool {
     let data = cluster.audit.data.as_ref();
     data.is_some_and(|data| cluster.at.duration_since(data.at) <= JUST_COMPARED)
-        && !is_stored(cluster)
+        && !are_hashes_stored(cluster)
         && voters(cluster).all(|voter| voter.state.is_reached())
 }
 

@@ -34,19 +34,19 @@ pub(super) fn compaction(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     };
     let history = revision - compacted.max(0);
     let last = cluster.members.iter().filter_map(|m| m.last_compaction.known()).max();
-    let quiet_for = match last {
+    let uncompacted_for = match last {
         Some(at) => Some(cluster.at.duration_since(*at).unsigned_abs()),
         None => cluster.members.iter().filter_map(|m| m.uptime(cluster.at)).max(),
     };
     let when = last.map(|at| format!(", and the last compaction was {}", ago(*at, cluster.at)));
-    let stored = format!("the history has {history} revisions{}", when.unwrap_or_default());
-    let title = match quiet_for {
-        _ if history < HISTORY_MIN => return Verdict::Passed(stored),
+    let statement = format!("the history has {history} revisions{}", when.unwrap_or_default());
+    let title = match uncompacted_for {
+        _ if history < HISTORY_MIN => return Verdict::Passed(statement),
         _ if compacted <= 0 => "the history has never been compacted".to_owned(),
         Some(quiet) if quiet > COMPACTION_OVERDUE => {
             format!("the history has not been compacted for {}", short_duration(quiet))
         }
-        _ => return Verdict::Passed(stored),
+        _ => return Verdict::Passed(statement),
     };
     let compact = Operation::Compact { revision: Some(revision - HISTORY_KEPT) };
     let finding = Finding::new("compaction", Severity::Info, title)
@@ -65,7 +65,7 @@ pub(super) fn slow_applies(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict
                   names the request. The usual causes are large range reads, a slow disk and too little CPU. etcd also \
                   counts reads that timed out without a leader.";
     let count = |member: &MemberSnapshot| member.slow_applies.known().copied();
-    frequent(cluster, "slow-applies", "slow applies", count, |_| false, advice)
+    report_frequent(cluster, "slow-applies", "slow applies", count, |_| false, advice)
 }
 
 pub(super) fn failed_proposals(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
@@ -75,12 +75,12 @@ pub(super) fn failed_proposals(cluster: &ClusterSnapshot, _: &Thresholds) -> Ver
     let is_growing = |member: &MemberSnapshot| {
         member.load.known().is_some_and(|load| load.failed_proposals_per_second > Some(0.0))
     };
-    frequent(cluster, "failed-proposals", "failed proposals", count, is_growing, advice)
+    report_frequent(cluster, "failed-proposals", "failed proposals", count, is_growing, advice)
 }
 
 /// Reports the members whose `count` has reached `EVENTS_MIN`, and either is high for their uptime or is still
 /// growing.
-fn frequent(
+fn report_frequent(
     cluster: &ClusterSnapshot,
     rule: &'static str,
     what: &str,

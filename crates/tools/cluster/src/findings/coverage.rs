@@ -18,13 +18,14 @@ const REACH_EVERY_MEMBER: &str = "Check again from a host that reaches every mem
 const CHECK_AGAIN: &str = "Check again in a moment.";
 
 /// The coverage gap for a rule that could not run at all.
-pub(super) fn whole_rule(cluster: &ClusterSnapshot, reason: String) -> Gap {
-    let is_working = cluster.is_serving.known() == Some(&true);
+pub(super) fn gap_for_whole_rule(cluster: &ClusterSnapshot, reason: String) -> Gap {
+    let is_not_responding = |member: &MemberSnapshot| member.term.known().is_none();
+    let is_serving_reads = cluster.is_serving.known() == Some(&true);
     let lacks_metrics = cluster.members.iter().all(|member| member.metrics_url.known().is_none());
-    match (is_working, lacks_metrics) {
-        // The rule's own reason, such as a missing leader, would be a guess.
+    match (is_serving_reads, lacks_metrics) {
+        // Two causes take precedence. Without a member list, even the rule's own `reason` would be a guess.
         _ if cluster.members.is_empty() => not_audited(cluster),
-        _ if cluster.leader_member().is_some_and(|leader| leader.term.known().is_none()) => {
+        _ if cluster.leader_member().is_some_and(is_not_responding) => {
             Gap::new(reason, REACH_EVERY_MEMBER).with_kind(GapKind::SilentMember)
         }
         (false, _) => Gap::new(reason, FIX_FINDINGS),
@@ -41,11 +42,12 @@ pub(super) fn not_audited(cluster: &ClusterSnapshot) -> Gap {
     }
 }
 
-/// The members that lack `input`, with one gap per cause.
-pub(super) fn by_member(cluster: &ClusterSnapshot, input: Input) -> Vec<Gap> {
+/// One gap for each cause of members lacking `input`.
+pub(super) fn gaps_for_missing_input(cluster: &ClusterSnapshot, input: Input) -> Vec<Gap> {
     // A member that has never started has nothing to check.
     let started = cluster.members.iter().filter(|member| member.state != MemberState::NeverStarted);
     let lacking = started.filter(|member| input(member).is_some());
+    // Every status response has a term, so a member without one is not responding.
     let (silent, responding): (Vec<_>, Vec<_>) = lacking.partition(|m| m.term.known().is_none());
     let (without_metrics, others): (Vec<_>, Vec<_>) =
         responding.into_iter().partition(|member| member.metrics_url.known().is_none());
@@ -72,14 +74,16 @@ pub(super) fn by_member(cluster: &ClusterSnapshot, input: Input) -> Vec<Gap> {
     gaps
 }
 
-/// The responding voters that lack a value which is measured with linearizable reads.
+/// The gaps for the responding voters that lack a value which is measured with linearizable reads.
 pub(super) fn failed_reads(
     cluster: &ClusterSnapshot,
     value: fn(&MemberSnapshot) -> &Value<Duration>,
 ) -> Vec<Gap> {
-    let voters = cluster.members.iter().filter(|m| !m.is_learner && m.term.known().is_some());
-    let (pending, failed): (Vec<_>, Vec<_>) =
-        voters.filter(|m| value(m).known().is_none()).partition(|m| value(m).is_pending());
+    let responding_voters =
+        cluster.members.iter().filter(|m| !m.is_learner && m.term.known().is_some());
+    let (pending, failed): (Vec<_>, Vec<_>) = responding_voters
+        .filter(|m| value(m).known().is_none())
+        .partition(|m| value(m).is_pending());
     let gaps = [
         (pending, "too few linearizable reads have finished", CHECK_AGAIN),
         (

@@ -26,6 +26,7 @@ pub(super) fn is_latency_undecided(cluster: &ClusterSnapshot, thresholds: &Thres
     })
 }
 
+/// The window of the leader changes doubles as the time for which this session has been polling.
 fn is_session_new(cluster: &ClusterSnapshot) -> bool {
     cluster.leader_changes.window < WARNING_WINDOW_MIN
 }
@@ -120,8 +121,10 @@ fn check_p99(
         let (took, severity, caption) =
             match (p99.known().filter(is_sampled_enough), total(totals).known()) {
                 // A disk that stalls now and then looks fast in most short windows.
-                (Some(&now), Some(&p99)) if severity_of(now).is_none() && p99 > limits.warning => {
-                    (p99, Some(Severity::Info), "p99 since start".to_owned())
+                (Some(&now), Some(&since_start))
+                    if severity_of(now).is_none() && since_start > limits.warning =>
+                {
+                    (since_start, Some(Severity::Info), "p99 since start".to_owned())
                 }
                 (Some(&p99), _) => {
                     let seconds = member.latency_window.as_secs_f64().max(1.0);

@@ -112,14 +112,14 @@ pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ve
     }
     let seen = snapshot.leader_changes;
     let unexplained = u64::from(seen.count).saturating_sub(restarts_within(snapshot, seen.window));
-    let observed = (unexplained >= u64::from(thresholds.leader_changes)).then(|| {
+    let in_this_session = (unexplained >= u64::from(thresholds.leader_changes)).then(|| {
         let window = short_duration(seen.window);
         (Severity::Warning, format!("{} changes in the last {window}", seen.count))
     });
-    let counted =
+    let since_start =
         snapshot.members.iter().filter_map(|member| by_counter(snapshot, member, thresholds));
     let Some((severity, evidence)) =
-        observed.into_iter().chain(counted).min_by_key(|change| change.0)
+        in_this_session.into_iter().chain(since_start).min_by_key(|(severity, _)| *severity)
     else {
         return Verdict::fine();
     };
@@ -164,13 +164,14 @@ fn by_counter(
     let count = member.leader_changes_seen.known()?.saturating_sub(1);
     let uptime = member.uptime(snapshot.at)?;
     let limit = u64::from(thresholds.leader_changes);
-    // Once this session has observed a whole window, the changes that it saw are more precise than the counter.
     let unexplained = count.saturating_sub(restarts_within(snapshot, uptime));
+    // Once this session has observed a whole window, the changes that it saw are more precise than the counter.
     if unexplained < limit || snapshot.leader_changes.window >= LEADER_CHANGE_WINDOW {
         return None;
     }
     let evidence =
         format!("{count} changes since {} started {} ago", member.label(), short_duration(uptime));
+    // If the average per window reaches the limit, some window did. Otherwise the changes may be spread out.
     let windows = uptime.as_secs_f64() / LEADER_CHANGE_WINDOW.as_secs_f64();
     Some(match unexplained as f64 >= limit as f64 * windows {
         true => (Severity::Warning, evidence),

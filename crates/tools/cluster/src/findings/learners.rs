@@ -2,7 +2,7 @@
 
 use super::consistency::with_data_caution;
 use super::coverage::names;
-use super::members::each;
+use super::members::check_each_member;
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
 use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState};
 use crate::plan::{Operation, commands, doubt_about_learner, ready_share};
@@ -10,7 +10,7 @@ use crate::text::short_duration;
 
 /// Reports learners, which are meant to be promoted. The promote plan decides whether that is safe.
 pub(super) fn learner(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
-    each(cluster, |member| {
+    check_each_member(cluster, |member| {
         let is_started = member.is_learner && member.state != MemberState::NeverStarted;
         is_started.then(|| learner_finding(cluster, member))
     })
@@ -53,7 +53,7 @@ fn learner_finding(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Findi
 
 /// The reason to remove every learner when data has diverged. Once the wrong voter is gone, nothing shows whether a
 /// learner has copied its data.
-pub(super) const UNHASHED: &str =
+pub(super) const WHY_REMOVE_LEARNERS: &str =
     "A learner cannot be hashed, and may have copied wrong data from a leader.";
 
 /// Puts the removal of `learners` before the finding's own advice and remedies. `why` is a full sentence.

@@ -10,7 +10,7 @@ use crate::text::printable;
 /// Reports a member that runs, but not at its peer URL. Replacing it would register the same URL again.
 pub(super) fn stale_peer_url(
     cluster: &ClusterSnapshot,
-    model: &Reachability,
+    reachability: &Reachability,
     member: &MemberSnapshot,
 ) -> Option<Finding> {
     if !cluster.has_stale_peer_url(member) {
@@ -26,7 +26,7 @@ pub(super) fn stale_peer_url(
     let finding = Finding::new("member-up", Severity::Warning, title)
         .about([member.id])
         .evidence(format!("its peers' metrics show no connection to it; {from_here}"));
-    if model.quorum != Reach::Working {
+    if reachability.quorum != Reach::Working {
         return Some(finding.advice(
             "If it has moved, start it at that URL again: `quoratectl member update` needs a quorum. Otherwise check its \
              --listen-peer-urls and its firewall.",
@@ -74,17 +74,17 @@ fn with_update(finding: Finding, cluster: &ClusterSnapshot, member: &MemberSnaps
 /// only for the member that comes later in the member list.
 pub(super) fn broken_links(
     cluster: &ClusterSnapshot,
-    model: &Reachability,
+    reachability: &Reachability,
     member: &MemberSnapshot,
 ) -> Option<Finding> {
     // A voter that does not keep up with the log has its own finding.
     let is_included =
         |member: &&MemberSnapshot| member.term.known().is_some() && !cluster.is_left_behind(member);
     let at = cluster.members.iter().filter(is_included).position(|other| other.id == member.id)?;
-    let is_mutual = |peer: &MemberSnapshot| model.is_cut(member.id, peer.id);
+    let is_mutual = |peer: &MemberSnapshot| reachability.is_cut(member.id, peer.id);
     let peers = cluster.members.iter().filter(is_included).enumerate().filter(|(index, peer)| {
         let is_reported_elsewhere = *index > at || cluster.has_stale_peer_url(peer);
-        model.is_cut(peer.id, member.id) && !(is_mutual(peer) && is_reported_elsewhere)
+        reachability.is_cut(peer.id, member.id) && !(is_mutual(peer) && is_reported_elsewhere)
     });
     let peers: Vec<_> = peers.map(|(_, peer)| peer).collect();
     peers.first()?;

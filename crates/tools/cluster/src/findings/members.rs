@@ -12,7 +12,7 @@ use crate::plan::{Etcdctl, Operation, commands};
 const NO_LIST: &str = "member list unknown";
 
 /// Collects the findings of a per-member rule. Without a member list, the rule counts as not checked.
-pub(super) fn each(
+pub(super) fn check_each_member(
     snapshot: &ClusterSnapshot,
     evaluate_member: impl Fn(&MemberSnapshot) -> Option<Finding>,
 ) -> Verdict {
@@ -24,20 +24,21 @@ pub(super) fn each(
 
 /// Every member is alive, and reachable from this host and from its peers.
 pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
-    let (model, is_quorum_lost) = (snapshot.reachability(), snapshot.is_quorum_lost());
-    each(snapshot, |member| {
+    let (reachability, is_quorum_lost) = (snapshot.reachability(), snapshot.is_quorum_lost());
+    check_each_member(snapshot, |member| {
         // The consistency rule reports a member that has another cluster's data. Such a member looks down, but may have
         // the only copy of that data.
         if member.has_other_data {
             return None;
         }
-        let cause = stale_peer_url(snapshot, &model, member)
-            .or_else(|| broken_links(snapshot, &model, member))
+        let cause = stale_peer_url(snapshot, &reachability, member)
+            .or_else(|| broken_links(snapshot, &reachability, member))
             .or_else(|| locked_out(snapshot, member));
         if cause.is_some() {
             return cause;
         }
-        let is_working = model.member(member.id).is_some_and(|found| found.state == Reach::Working);
+        let is_working =
+            reachability.member(member.id).is_some_and(|found| found.state == Reach::Working);
         let Some((severity, title, advice)) = describe_state(snapshot, member, is_working) else {
             return loopback_peer_url(snapshot, member);
         };
@@ -52,7 +53,8 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             return Some(finding.advice(advice).remedy(restart));
         }
         let finding = finding.advice(with_data_caution(snapshot, advice));
-        if model.voters().any(|other| other.id != member.id && other.state == Reach::Broken) {
+        if reachability.voters().any(|other| other.id != member.id && other.state == Reach::Broken)
+        {
             // A cluster accepts no new member while a voter is down, so a replacement has to wait.
             let title = "if its disk is lost, remove it; add a new member once no voter is down";
             let remove = Remedy::by_plan(snapshot, title, Operation::Remove { member: member.id });
@@ -176,7 +178,7 @@ fn peer_reports(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> String {
 
 /// Every responding member accepts our connection and credentials.
 pub(super) fn access(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
-    each(snapshot, |member| {
+    check_each_member(snapshot, |member| {
         let MemberState::AccessDenied { refusal, reason } = &member.state else { return None };
         let title = format!("cannot access {}: {}", member.label(), refusal.label());
         let finding = Finding::new("member-access", Severity::Warning, title).about([member.id]);
@@ -186,7 +188,7 @@ pub(super) fn access(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
 
 /// Every listed member has started at least once.
 pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
-    each(snapshot, |member| {
+    check_each_member(snapshot, |member| {
         if member.state != MemberState::NeverStarted || member.has_other_data {
             return None;
         }
@@ -232,16 +234,16 @@ pub(super) fn lag(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdic
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.lag)) {
         return Verdict::NoInput(reason);
     }
-    each(snapshot, |member| {
+    check_each_member(snapshot, |member| {
         let behind = *member.lag.known()?;
         if behind <= thresholds.lag_entries || member.is_learner {
             return None;
         }
-        let own = match (member.commit_index.known(), member.applied_index.known()) {
+        let unapplied = match (member.commit_index.known(), member.applied_index.known()) {
             (Some(commit), Some(applied)) => commit.saturating_sub(*applied),
             _ => 0,
         };
-        let (what, advice) = if own > thresholds.lag_entries {
+        let (what, advice) = if unapplied > thresholds.lag_entries {
             (
                 "is slow to apply entries",
                 "Its disk or CPU is too slow, or a defragmentation or compaction is running.",
@@ -256,7 +258,7 @@ pub(super) fn lag(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdic
         let finding = Finding::new("member-lag", Severity::Warning, title)
             .about([member.id])
             .evidence(format!(
-                "{behind} entries behind the leader, {own} of them received but not applied"
+                "{behind} entries behind the leader, {unapplied} of them received but not applied"
             ))
             .advice(advice)
             .chart(Measure::Lag)

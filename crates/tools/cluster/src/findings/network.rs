@@ -20,8 +20,8 @@ pub(super) fn peer_latency(cluster: &ClusterSnapshot, thresholds: &Thresholds) -
         return Verdict::NoInput("no linearizable read succeeded on a leader".into());
     };
     let followers = voters(cluster).filter(|voter| voter.id != leader.id);
-    // On etcd, a follower's read includes the leader's round trip to a quorum. On Quorate it may not, because the
-    // follower's request counts as its confirmation.
+    // On etcd, a follower's read includes the leader's round trip to a quorum, so subtract that. On Quorate it may not,
+    // because the follower's request counts as its confirmation, so the smaller of the two delays is the floor.
     let to_leader =
         |delay: Duration| delay.saturating_sub(quorum_delay).max(delay.min(quorum_delay));
     let links: Vec<(&MemberSnapshot, Duration)> = followers

@@ -78,7 +78,7 @@ fn no_response(
     let is_closed_here = |entry: &UnmatchedEndpoint| {
         is_loopback(&entry.endpoint) && entry.failure == Some(Failure::ConnectionRefused)
     };
-    let waiting = format!(
+    let waiting_advice = format!(
         "Start the other members. If they are running, check their peer certificates, their peer \
          URLs and the network between them. If they are gone for good, {}.",
         recovery_hint("this")
@@ -87,10 +87,10 @@ fn no_response(
         let title = format!("quorum lost: {} down, and the rest is waiting", down.join(", "));
         (title, quorum_advice())
     } else if all_silent && ports.is_leaderless() {
-        ("no leader: a member is running, and is waiting for a quorum".into(), waiting)
+        ("no leader: a member is running, and is waiting for a quorum".into(), waiting_advice)
     } else if all_silent && endpoints().any(|entry| entry.failure == Some(Failure::NoAnswer)) {
         let advice = format!(
-            "Read the member's log: it may be hung, or be waiting for a quorum after a restart. In that case: {waiting}"
+            "Read the member's log: it may be hung, or be waiting for a quorum after a restart. In that case: {waiting_advice}"
         );
         ("an endpoint accepts connections, but none responds".into(), advice)
     } else {
@@ -122,13 +122,17 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if snapshot.members.is_empty() {
         return Verdict::NoInput(snapshot.quorum.reason().unwrap_or("member list unknown").into());
     }
-    let model = snapshot.reachability();
-    let quorum = model.votes();
+    let reachability = snapshot.reachability();
+    let votes = reachability.votes();
     let finding = |severity, title: &str, advice: &str| {
-        Finding::new("quorum", severity, title).evidence(tally(snapshot, &model)).advice(advice)
+        Finding::new("quorum", severity, title)
+            .evidence(tally(snapshot, &reachability))
+            .advice(advice)
     };
-    let found = match (model.quorum, model.can_lose) {
-        (Reach::Broken, _) if quorum.voters - model.n_voters(Reach::Broken) >= quorum.needed() => {
+    let found = match (reachability.quorum, reachability.can_lose) {
+        (Reach::Broken, _)
+            if votes.voters - reachability.n_voters(Reach::Broken) >= votes.needed() =>
+        {
             finding(
                 Severity::Critical,
                 "quorum lost: the running voters cannot connect to each other",
@@ -158,12 +162,12 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         ),
         // The rules about the leader report why nothing is served.
         (Reach::Unknown, None) => return Verdict::NoInput("linearizable reads fail".into()),
-        (_, Some(Tolerance { at_most: 0, .. })) if quorum.voters == 1 => finding(
+        (_, Some(Tolerance { at_most: 0, .. })) if votes.voters == 1 => finding(
             Severity::Info,
             "no fault tolerance: the cluster has a single voter",
             "Grow the cluster to three members. Until then, take regular backups.",
         ),
-        (_, Some(Tolerance { at_most: 0, .. })) if quorum.voters == 2 && quorum.up == 2 => finding(
+        (_, Some(Tolerance { at_most: 0, .. })) if votes.voters == 2 && votes.up == 2 => finding(
             Severity::Warning,
             "no fault tolerance: the cluster has only two voters",
             &with_data_caution(
@@ -177,18 +181,18 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             "Bring the failed members back first, and postpone maintenance on the others.",
         ),
         (_, Some(Tolerance { at_least: 0, .. })) => {
-            let gap = unknown_tolerance(snapshot, &model);
-            return Verdict::PartlyChecked(even_voters(snapshot, quorum), vec![gap]);
+            let gap = unknown_tolerance(snapshot, &reachability);
+            return Verdict::PartlyChecked(even_voters(snapshot, votes), vec![gap]);
         }
-        (_, Some(_)) => return Verdict::Checked(even_voters(snapshot, quorum)),
+        (_, Some(_)) => return Verdict::Checked(even_voters(snapshot, votes)),
     };
     Verdict::Checked(vec![found])
 }
 
 /// Why the cluster may or may not survive another failure.
-fn unknown_tolerance(snapshot: &ClusterSnapshot, model: &Reachability) -> Gap {
+fn unknown_tolerance(snapshot: &ClusterSnapshot, reachability: &Reachability) -> Gap {
     let is_unseen =
-        |id| model.member(id).is_some_and(|found| found.evidence != Evidence::ClientPort);
+        |id| reachability.member(id).is_some_and(|found| found.evidence != Evidence::ClientPort);
     let remedy = if voters(snapshot).any(|voter| is_unseen(voter.id) && !voter.state.is_removable())
     {
         "Check again from a host that reaches every member."
@@ -206,11 +210,12 @@ fn unknown_tolerance(snapshot: &ClusterSnapshot, model: &Reachability) -> Gap {
 }
 
 /// How many voters are alive, and why not all of those add fault tolerance.
-fn tally(snapshot: &ClusterSnapshot, model: &Reachability) -> String {
-    let quorum = model.votes();
+fn tally(snapshot: &ClusterSnapshot, reachability: &Reachability) -> String {
+    let votes = reachability.votes();
     let mut text =
-        format!("{} of {} voters alive, {} needed", quorum.up, quorum.voters, quorum.needed());
-    let is_unknown = |id| model.member(id).is_some_and(|found| found.state == Reach::Unknown);
+        format!("{} of {} voters alive, {} needed", votes.up, votes.voters, votes.needed());
+    let is_unknown =
+        |id| reachability.member(id).is_some_and(|found| found.state == Reach::Unknown);
     let unknown = names(voters(snapshot).filter(|voter| is_unknown(voter.id)));
     if !unknown.is_empty() {
         text += &format!("; unknown: {unknown}");
@@ -222,7 +227,8 @@ fn tally(snapshot: &ClusterSnapshot, model: &Reachability) -> String {
     let counted: Vec<_> =
         voters(snapshot).filter(|voter| !snapshot.is_left_behind(voter)).collect();
     for (at, one) in counted.iter().enumerate() {
-        let is_cut = |other| model.is_cut(one.id, other) && model.is_cut(other, one.id);
+        let is_cut =
+            |other| reachability.is_cut(one.id, other) && reachability.is_cut(other, one.id);
         for other in counted[at + 1..].iter().filter(|other| is_cut(other.id)) {
             text += &format!("; no connection between {} and {}", one.label(), other.label());
         }
@@ -231,14 +237,14 @@ fn tally(snapshot: &ClusterSnapshot, model: &Reachability) -> String {
 }
 
 /// An info finding if the number of voters is even.
-fn even_voters(snapshot: &ClusterSnapshot, quorum: Quorum) -> Vec<Finding> {
-    if !quorum.voters.is_multiple_of(2) {
+fn even_voters(snapshot: &ClusterSnapshot, votes: Quorum) -> Vec<Finding> {
+    if !votes.voters.is_multiple_of(2) {
         return Vec::new();
     }
     let title =
-        format!("{} voters tolerate no more failures than {}", quorum.voters, quorum.voters - 1);
+        format!("{} voters tolerate no more failures than {}", votes.voters, votes.voters - 1);
     let finding = Finding::new("quorum", Severity::Info, title)
-        .evidence(format!("{} voters need a quorum of {}", quorum.voters, quorum.needed()))
+        .evidence(format!("{} voters need a quorum of {}", votes.voters, votes.needed()))
         .advice(with_data_caution(snapshot, "Use an odd number of voters."));
     vec![finding]
 }

@@ -70,7 +70,8 @@ impl Finding {
         }
     }
 
-    /// Sets the affected members and links to them.
+    /// Sets the affected members and links to them. A single member also becomes the subject. A finding whose members
+    /// can change undoes that with `.subject("")`, so that it keeps its identity.
     pub fn about(mut self, members: impl IntoIterator<Item = MemberId>) -> Self {
         self.members = members.into_iter().collect();
         self.places.extend(self.members.iter().map(|id| Location::Member { id: *id }));
@@ -275,8 +276,9 @@ impl Report {
     /// Files one rule's verdict under findings, passed, not checked or not applicable. Members that lack the rule's
     /// input count as not checked.
     fn add(&mut self, rule: &Rule, verdict: Verdict, cluster: &ClusterSnapshot) {
-        let mut gaps =
-            rule.input.map_or_else(Vec::new, |input| coverage::by_member(cluster, input));
+        let mut gaps = rule
+            .input
+            .map_or_else(Vec::new, |input| coverage::gaps_for_missing_input(cluster, input));
         let mut statement = rule.passed.to_owned();
         let findings = match verdict {
             Verdict::NotApplicable(reason) => {
@@ -284,7 +286,7 @@ impl Report {
             }
             Verdict::NoInput(reason) => {
                 if gaps.is_empty() {
-                    gaps.push(coverage::whole_rule(cluster, reason));
+                    gaps.push(coverage::gap_for_whole_rule(cluster, reason));
                 }
                 None
             }

@@ -43,6 +43,7 @@ fn fresh<T>(value: &Value<T>) -> Option<&str> {
     value.reason().or(value.is_stale().then_some("no recent response"))
 }
 
+/// Every status response has a term, so a fresh term means that the member responds.
 fn status(member: &MemberSnapshot) -> Option<&str> {
     fresh(&member.term)
 }

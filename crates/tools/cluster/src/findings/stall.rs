@@ -13,17 +13,17 @@ pub(super) fn stall(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             false => Verdict::Checked(findings),
         };
     };
-    // Followers' proposals wait for the leader, so only pending proposals on the leader indicate a cause.
+    // Only the leader's pending proposals indicate a cause, because the followers' proposals wait for it. Report them
+    // unless a stalled member, a lost quorum or an orphaned proposal explains them.
     if findings.is_empty() && !cluster.is_quorum_lost() && !has_orphaned_proposal(cluster, leader) {
         findings.extend(not_committing(leader));
     }
     Verdict::Checked(findings)
 }
 
-/// Whether the leader's pending proposal is probably harmless: the member forwarded the proposal to the previous
-/// leader, and is only waiting for the request to time out. Working reads rule out a hung WAL on etcd, and Quorate
-/// reports a hung WAL in its status. The exception is the Quorate release built from commit f015747, which has no such
-/// report, so this rule can miss a hung WAL there.
+/// Whether a proposal that is pending on the leader was probably lost in the election, and is only waiting to time out.
+/// That is assumed if the leader serves reads and every responding voter keeps up. Working reads rule out a hung WAL on
+/// etcd. Quorate reports one in its status, except in the release built from commit f015747, where this can miss it.
 fn has_orphaned_proposal(cluster: &ClusterSnapshot, leader: &MemberSnapshot) -> bool {
     leader.linearizable_read.known().is_some()
         && !cluster.members.iter().any(|member| cluster.is_left_behind(member))

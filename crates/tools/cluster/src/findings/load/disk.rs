@@ -57,5 +57,6 @@ fn explains(load: &Finding, slow: &Finding, cluster: &ClusterSnapshot) -> bool {
 fn was_under_load(slow: &Finding, cluster: &ClusterSnapshot, thresholds: &Thresholds) -> bool {
     let loads = slow.members.iter().filter_map(|id| cluster.member(*id)?.load.known());
     let peak = loads.map(|load| load.peak_bytes_per_second).fold(0.0, f64::max);
+    // One large response per second counts as heavy load.
     peak >= thresholds.load.response_bytes
 }

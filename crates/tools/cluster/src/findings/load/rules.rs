@@ -32,7 +32,7 @@ const OBSERVATION_MAX: Duration = Duration::from_secs(7);
 /// What a revision needs in the database beyond its key and value.
 const REVISION_OVERHEAD_BYTES: f64 = 64.0;
 
-/// The cap on the TTL in `are_mostly_renewed`.
+/// A longer lease TTL is treated as this long when renewals are compared with the number of leases.
 const RENEWAL_SECONDS_MAX: f64 = 900.0;
 
 const QUOTA_DEFAULT_BYTES: u64 = 2 << 30;
@@ -58,7 +58,7 @@ fn if_load_is_known(cluster: &ClusterSnapshot, findings: impl Iterator<Item = Fi
     }
 }
 
-fn verdict(finding: Result<Option<Finding>, String>) -> Verdict {
+fn into_verdict(finding: Result<Option<Finding>, String>) -> Verdict {
     finding.map_or_else(Verdict::NoInput, |found| Verdict::Checked(found.into_iter().collect()))
 }
 
@@ -178,7 +178,7 @@ pub fn large_reads(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdic
 }
 
 pub fn write_storm(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
-    verdict(find_write_storm(cluster, &thresholds.load))
+    into_verdict(find_write_storm(cluster, &thresholds.load))
 }
 
 /// Writes are a storm if they would soon fill the quota, or if they are frequent and proposals queue up. The error is
@@ -193,10 +193,10 @@ fn find_write_storm(
     let quota = leader.db_quota.last().copied().unwrap_or(QUOTA_DEFAULT_BYTES);
     let growth = written + writes * REVISION_OVERHEAD_BYTES;
     let free = quota.saturating_sub(leader.db_in_use.last().copied().unwrap_or_default());
-    let filled = growth * limits.quota_fill_time.as_secs_f64();
+    let growth_in_fill_time = growth * limits.quota_fill_time.as_secs_f64();
     // Kubernetes compacts twice within `quota_fill_time`, so the free space has to last for half of that time.
     let fills_quota = written >= limits.written_bytes_per_second
-        && (filled >= quota as f64 || filled / 2.0 >= free as f64);
+        && (growth_in_fill_time >= quota as f64 || growth_in_fill_time / 2.0 >= free as f64);
     let pending: f64 = loads(cluster).filter_map(|(_, load)| load.pending_proposals).sum();
     let is_backlogged = writes >= limits.writes_per_second && pending >= limits.pending_proposals;
     if !fills_quota && !is_backlogged {
@@ -227,13 +227,13 @@ fn find_write_storm(
 }
 
 pub fn lease_leak(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
-    let count = cluster.audit.leases.as_ref().map(|audit| &audit.result);
+    let sample = cluster.audit.leases.as_ref().map(|audit| &audit.result);
     let abandoned =
-        count.and_then(|count| abandoned_leases(cluster, count.as_ref().ok()?, &thresholds.load));
-    match (find_lease_leak(cluster, &thresholds.load), abandoned, count) {
+        sample.and_then(|count| abandoned_leases(cluster, count.as_ref().ok()?, &thresholds.load));
+    match (find_lease_leak(cluster, &thresholds.load), abandoned, sample) {
         (Ok(Some(finding)), ..) | (_, Some(finding), _) => Verdict::Checked(vec![finding]),
         (Ok(None), None, Some(Err(gap))) => Verdict::PartlyChecked(Vec::new(), vec![gap.clone()]),
-        (by_counters, ..) => verdict(by_counters),
+        (by_counters, ..) => into_verdict(by_counters),
     }
 }
 
