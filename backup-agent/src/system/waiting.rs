@@ -8,8 +8,7 @@ use tokio::time::Instant;
 
 use crate::error::{AgentError, Result};
 
-/// The polling interval.
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A shorter wait prints nothing. A healthy learner can take more than 5 s to join.
 const QUIET_PERIOD: Duration = Duration::from_secs(10);
 /// How often a status is printed while it keeps changing.
@@ -70,7 +69,7 @@ impl Waiting {
             ));
             self.reported = Some((Instant::now(), condition.to_owned()));
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         Ok(())
     }
 }

@@ -109,9 +109,9 @@ impl Evidence {
         keys: &Keys,
     ) -> Self {
         let mut evidence = Self::of(catalogue, timeline);
-        let covered = evidence.complete.last().map_or(0, |last| last.revision);
+        let last_fingerprinted = evidence.complete.last().map_or(0, |last| last.revision);
         let last = catalogue.deltas_of(timeline).max_by_key(|delta| delta.last);
-        if let Some(name) = last.filter(|name| name.last > covered)
+        if let Some(name) = last.filter(|name| name.last > last_fingerprinted)
             && let Ok(parts) = read_parts(store, name).await
         {
             for delta in parts.iter().filter_map(|part| Delta::decode(name, part, keys).ok()) {
@@ -238,7 +238,7 @@ impl Evidence {
             return if has_quorum { Continuity::Broken } else { Continuity::Stale };
         }
         // Revision 1 is the empty store, which all histories share.
-        let has_tip = self.tip <= 1 || overlap.shared == Some(self.tip);
+        let shares_tip = self.tip <= 1 || overlap.shared == Some(self.tip);
         // If compaction has reached the timeline's end, only the surviving rows can be compared, so any shared revision
         // is accepted. No stored delta spans the compacted range, so a restore cannot apply a delta to the wrong
         // history.
@@ -247,12 +247,14 @@ impl Evidence {
         // Two histories may differ only in revisions that a recent compaction erased, and deltas would then mix them.
         // That includes deltas that a paused agent has yet to upload. So a timeline with deltas needs either a complete
         // tail of fingerprints or an equal hash.
-        // The revision from which deltas would continue.
-        let joins_at = if compacted > self.tip { revision } else { self.tip };
-        let has_hash = self.kv_hashes.iter().any(|known| known.compact_revision == compacted)
-            || self.state.is_some_and(|(rev, _)| rev >= compacted);
-        let is_weak = self.is_recorded && lacks_tail(compacted, joins_at) && !has_hash;
-        match self.watched.is_some() || ((has_tip || has_ancestor) && !is_weak) {
+        let deltas_continue_from = if compacted > self.tip { revision } else { self.tip };
+        let has_comparable_hash =
+            self.kv_hashes.iter().any(|known| known.compact_revision == compacted)
+                || self.state.is_some_and(|(rev, _)| rev >= compacted);
+        let may_hide_fork =
+            self.is_recorded && lacks_tail(compacted, deltas_continue_from) && !has_comparable_hash;
+        let has_unbroken_watch = self.watched.is_some();
+        match has_unbroken_watch || ((shares_tip || has_ancestor) && !may_hide_fork) {
             true => Continuity::Continued,
             false => Continuity::Unknown,
         }

@@ -22,7 +22,7 @@ use crate::format::timeline_name::{cluster_of, selector};
 use crate::resolve::{Target, resolve};
 
 /// A running recorder confirms its position more often than this. After a longer pause, arrival times are unreliable.
-const STALL: SignedDuration = SignedDuration::from_secs(15);
+const STALL_THRESHOLD: SignedDuration = SignedDuration::from_secs(15);
 
 /// Why recording cannot continue without a new full backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -66,7 +66,7 @@ pub struct Recording {
     evidence: Evidence,
     /// The fingerprints of the timeline's last revisions, which each new connection has to replay. They can be ahead of
     /// the stored deltas.
-    known: Tail,
+    known_tail: Tail,
     /// The newest revision that the timeline is known to have reached.
     known_revision: i64,
     /// The changes that are not stored yet.
@@ -81,11 +81,11 @@ pub struct Recording {
     /// Changes up to this revision happened before this connection, so their arrival time is unreliable.
     late_until: i64,
     /// When a linearizable read last showed that the watch had caught up.
-    current_at: Option<Timestamp>,
+    caught_up_at: Option<Timestamp>,
     /// The last linearizable read whose revision the store is known to hold.
     confirmed: Option<Confirmed>,
     /// The read that the store's checkpoint had confirmed when this recording resumed, possibly by another agent.
-    inherited: Option<Confirmed>,
+    inherited_read: Option<Confirmed>,
     /// A linearizable read whose revision is still in `pending`. It becomes `confirmed` once that is stored.
     unstored_read: Option<Confirmed>,
     auth_revision_at_backup: Option<u64>,
@@ -107,7 +107,7 @@ impl Recording {
         let lineage = plan.base.lineage.as_ref();
         Ok(Self {
             timeline: timeline.to_owned(),
-            known: evidence.tail(),
+            known_tail: evidence.tail(),
             known_revision: evidence.tip,
             evidence,
             pending: Delta { after: plan.last_revision(), ..Delta::default() },
@@ -116,9 +116,11 @@ impl Recording {
             cursor: 0,
             is_proved: false,
             late_until: 0,
-            current_at: None,
+            caught_up_at: None,
             confirmed: None,
-            inherited: catalogue.checkpoint(timeline).and_then(|checkpoint| checkpoint.confirmed),
+            inherited_read: catalogue
+                .checkpoint(timeline)
+                .and_then(|checkpoint| checkpoint.confirmed),
             unstored_read: None,
             auth_revision_at_backup: lineage.and_then(|lineage| lineage.auth_revision),
             keys_at_backup: plan.base.permanent_keys().unwrap_or(plan.base.snapshot.total_keys),
@@ -153,8 +155,12 @@ impl Recording {
     }
 
     pub fn checkpoint(&self, interval: Option<SignedDuration>) -> Checkpoint {
-        let tail = if self.is_proved { &self.tail } else { &self.known };
-        Checkpoint { tail: tail.clone(), confirmed: self.confirmed.or(self.inherited), interval }
+        let tail = if self.is_proved { &self.tail } else { &self.known_tail };
+        Checkpoint {
+            tail: tail.clone(),
+            confirmed: self.confirmed.or(self.inherited_read),
+            interval,
+        }
     }
 
     pub fn is_log_restarted(&self, cluster: ClusterPosition) -> bool {
@@ -164,7 +170,7 @@ impl Recording {
     /// Starts a new connection, and discards the changes that the previous connection had not stored.
     pub fn connect(&mut self, cluster: ClusterPosition) -> Result<WatchStart, NeedsBackup> {
         let (stored, recorded) = (self.stored_revision(), self.known_revision);
-        let older = self.known.as_slice().iter().filter(|known| known.revision <= stored);
+        let older = self.known_tail.as_slice().iter().filter(|known| known.revision <= stored);
         self.tail = older.copied().collect();
         self.start_delta(stored);
         (self.is_proved, self.unstored_read) = (false, None);
@@ -180,19 +186,21 @@ impl Recording {
         // The watch starts one revision before the first one that is needed, and the events of that extra revision are
         // ignored. The reason is that etcd up to 3.5 accepts a watch at the compact revision but silently omits that
         // revision's deletions.
-        let first = self.known.as_slice().first().map_or(stored + 1, |first| first.revision);
-        self.cursor = (first - 1).min(stored).max(cluster.compact_revision).max(1);
+        let first_needed =
+            self.known_tail.as_slice().first().map_or(stored + 1, |first| first.revision);
+        self.cursor = (first_needed - 1).min(stored).max(cluster.compact_revision).max(1);
         self.late_until = cluster.revision;
         // Revision 1 is the empty store, which all histories share.
         self.is_proved = recorded <= 1;
-        let can_replay = !self.known.as_slice().is_empty() && self.cursor < recorded;
+        let can_replay = !self.known_tail.as_slice().is_empty() && self.cursor < recorded;
         // A recent compaction may leave too few revisions to compare: two different histories can end in the same few revisions.
         let hashes = &self.evidence.kv_hashes;
         let compacted = hashes.iter().map(|hash| hash.compact_revision).max().unwrap_or_default();
-        let is_short = lacks_tail(compacted.max(cluster.compact_revision), recorded);
-        if self.is_proved || (can_replay && !is_short) {
+        let is_replay_too_short = lacks_tail(compacted.max(cluster.compact_revision), recorded);
+        if self.is_proved || (can_replay && !is_replay_too_short) {
             return Ok(WatchStart { revision: self.cursor, hash: None });
         }
+        // A hash of an older revision is enough only if the watch replays the revisions after it.
         let hash = hashes.last().copied().filter(|hash| match can_replay {
             true => hash.revision >= cluster.compact_revision,
             false => hash.revision == recorded && stored == recorded,
@@ -229,7 +237,7 @@ impl Recording {
             if revision > self.cursor + 1 {
                 return Err(NeedsBackup::Skipped(self.cursor + 1));
             }
-            if revision > self.cursor && self.known.contradicts(&fingerprint) {
+            if revision > self.cursor && self.known_tail.contradicts(&fingerprint) {
                 return Err(NeedsBackup::Diverged(revision));
             }
             match revision > self.cursor.max(self.stored_revision()) {
@@ -238,11 +246,12 @@ impl Recording {
             }
             self.cursor = self.cursor.max(revision);
         }
-        let last_known = self.known.as_slice().last();
+        let last_known = self.known_tail.as_slice().last();
         self.is_proved |= last_known.is_some_and(|last| last.revision <= self.cursor);
         events.drain(..n_replayed);
         let Some(first) = fingerprints.first() else { return Ok(()) };
-        let was_stalled = self.current_at.is_some_and(|earlier| at.duration_since(earlier) > STALL);
+        let was_stalled =
+            self.caught_up_at.is_some_and(|earlier| at.duration_since(earlier) > STALL_THRESHOLD);
         let is_late = first.revision <= self.late_until || was_stalled;
         fingerprints.into_iter().for_each(|fingerprint| self.tail.push(fingerprint));
         events.iter().for_each(|event| self.count_keys(event));
@@ -268,7 +277,7 @@ impl Recording {
         if !self.has_reached(read.revision) {
             return;
         }
-        self.current_at = Some(read.at);
+        self.caught_up_at = Some(read.at);
         match read.revision <= self.stored_revision() {
             true => self.confirmed = Some(read),
             false => self.unstored_read = Some(read),
@@ -282,7 +291,7 @@ impl Recording {
 
     /// Records that the [pending](Self::pending) delta is in the store.
     pub fn stored(&mut self) {
-        (self.known, self.known_revision) = (self.tail.clone(), self.pending.last());
+        (self.known_tail, self.known_revision) = (self.tail.clone(), self.pending.last());
         self.confirmed = self.unstored_read.take().or(self.confirmed);
         self.start_delta(self.known_revision);
     }

@@ -24,8 +24,8 @@ const FETCH_WAIT: Duration = Duration::from_millis(400);
 
 /// After a request has been pending this long, check whether its token is stale. The interval then
 /// doubles up to the maximum.
-const CHECK_AFTER: Duration = Duration::from_secs(1);
-const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(30);
+const STALE_CHECK_AFTER: Duration = Duration::from_secs(1);
+const STALE_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
 enum State {
     /// No token was fetched yet, or the last one was rejected.
@@ -66,7 +66,7 @@ impl Session {
     }
 
     /// Whether no login is pending: it has completed, or there is no password.
-    pub(crate) async fn is_open(&self) -> bool {
+    pub(crate) async fn is_logged_in(&self) -> bool {
         let has_password = matches!(self.credentials, Some(Credentials::Password { .. }));
         !has_password || !matches!(&*self.state.lock().await, State::Unknown)
     }
@@ -94,12 +94,12 @@ impl Session {
     /// Drops a rejected token, unless another caller has already replaced it.
     pub(crate) async fn forget(&self, refused: Option<&str>) {
         let mut state = self.state.lock().await;
-        let same = match &*state {
+        let is_still_cached = match &*state {
             State::Token(token) => refused == Some(token.as_str()),
             State::Off => refused.is_none(),
             State::Unknown => false,
         };
-        if same {
+        if is_still_cached {
             *state = State::Unknown;
         }
     }
@@ -123,10 +123,10 @@ impl Session {
         // Indexes only grow, so a later token with a lower index proves that the log was restarted.
         let has_lower_index =
             |token: &str| issued_at_index(token).is_some_and(|index| index < issued_at);
-        let mut pause = CHECK_AFTER;
+        let mut pause = STALE_CHECK_AFTER;
         loop {
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(CHECK_INTERVAL_MAX);
+            pause = (pause * 2).min(STALE_CHECK_INTERVAL_MAX);
             if matches!(&*self.state.lock().await, State::Token(held) if has_lower_index(held)) {
                 return;
             }
@@ -153,8 +153,8 @@ async fn log_in(client: &Client, user: &str, password: &str) -> Result<String> {
     let mut response = anonymous.auth().authenticate(user, password).await;
     if matches!(&response, Err(error) if error.etcd() == Some(EtcdError::NotSupportedForLearner)) {
         // A learner accepts a voter's token but cannot issue one.
-        let home = Client { pool: Arc::clone(&client.home), ..anonymous };
-        response = home.auth().authenticate(user, password).await;
+        let unpinned = Client { pool: Arc::clone(&client.login_pool), ..anonymous };
+        response = unpinned.auth().authenticate(user, password).await;
     }
     Ok(response?.token)
 }

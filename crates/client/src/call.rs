@@ -73,7 +73,7 @@ pub struct Client {
     pub(crate) config: Arc<Config>,
     pub(crate) pool: Arc<Pool>,
     /// All endpoints of the parent client, used to log in when a pinned member cannot issue tokens.
-    pub(crate) home: Arc<Pool>,
+    pub(crate) login_pool: Arc<Pool>,
     pub(crate) session: Arc<Session>,
     pub(crate) timeout: Option<Duration>,
     pub(crate) require_leader: bool,
@@ -88,8 +88,8 @@ impl Client {
         let timeout = config.request_timeout;
         let config = Arc::new(config);
         let (pool, session) = (Arc::new(pool), Arc::new(session));
-        let home = Arc::clone(&pool);
-        Ok(Client { config, pool, home, session, timeout, require_leader: false })
+        let login_pool = Arc::clone(&pool);
+        Ok(Client { config, pool, login_pool, session, timeout, require_leader: false })
     }
 
     /// Exchanges the password, if any, for a token now instead of on the first request.
@@ -102,7 +102,7 @@ impl Client {
 
     /// Whether the login has completed, or no password was configured.
     pub async fn is_logged_in(&self) -> bool {
-        self.session.is_open().await
+        self.session.is_logged_in().await
     }
 
     /// Returns a client pinned to `endpoint` with the same credentials. Reuses this client's
@@ -165,7 +165,7 @@ impl Client {
             }
             .boxed()
         };
-        let response = self.run(method.effect, || request.clone(), attempt).await?;
+        let response = self.send_with_retries(method.effect, || request.clone(), attempt).await?;
         Ok(response.into_inner())
     }
 
@@ -187,7 +187,7 @@ impl Client {
             }
             .boxed()
         };
-        let response = self.run(method.effect, || request.clone(), attempt).await?;
+        let response = self.send_with_retries(method.effect, || request.clone(), attempt).await?;
         Ok(response.into_inner())
     }
 
@@ -209,7 +209,7 @@ impl Client {
         let mut grpc = self.grpc(subchannel.channel.clone());
         let opened = async {
             grpc.ready().await.map_err(|error| Status::from_error(Box::new(error)))?;
-            let request = self.decorate(requests, token.as_deref(), None)?;
+            let request = self.build_request(requests, token.as_deref(), None)?;
             let path = PathAndQuery::from_static(path);
             grpc.streaming(request, path, ProstCodec::<Q, A>::default()).await
         };
@@ -230,7 +230,7 @@ impl Client {
     }
 
     /// Retries until an attempt succeeds or the retry rules forbid another.
-    async fn run<Q, T>(
+    async fn send_with_retries<Q, T>(
         &self,
         effect: Effect,
         request: impl Fn() -> Q,
@@ -239,7 +239,8 @@ impl Client {
         let deadline = self.timeout.map(|timeout| Instant::now() + timeout);
         let mut backoff = Backoff::new(self.pool.len());
         // Even a request without a timeout must not retry connecting forever.
-        let stop_at = deadline.or(self.config.request_timeout.map(|limit| Instant::now() + limit));
+        let retry_until =
+            deadline.or(self.config.request_timeout.map(|limit| Instant::now() + limit));
         let mut has_refreshed = false;
         let mut refusals = 0;
         let mut last_error: Option<ClientError> = None;
@@ -252,10 +253,10 @@ impl Client {
                 return Err(self.timed_out(last_error));
             }
             let (index, subchannel) = self.pool.current();
-            let decorated = self
-                .decorate(request(), token.as_deref(), deadline)
+            let outgoing = self
+                .build_request(request(), token.as_deref(), deadline)
                 .map_err(|status| ClientError::from_status(&subchannel.endpoint.text, status))?;
-            let response = attempt(self.grpc(subchannel.channel.clone()), decorated);
+            let response = attempt(self.grpc(subchannel.channel.clone()), outgoing);
             let response = self.await_response(effect, subchannel, token.as_deref(), response);
             let error = match within(deadline, response).await {
                 Some(Ok(response)) => {
@@ -284,11 +285,11 @@ impl Client {
                 return Err(error);
             }
             self.pool.move_on(index);
-            if backoff.should_give_up(self.config.patience, stop_at) {
+            if backoff.should_give_up(self.config.patience, retry_until) {
                 return Err(error);
             }
             last_error = Some(error);
-            if stop_at.is_some_and(|stop_at| Instant::now() >= stop_at) {
+            if retry_until.is_some_and(|retry_until| Instant::now() >= retry_until) {
                 return Err(self.timed_out(last_error));
             }
             if within(deadline, tokio::time::sleep(backoff.pause())).await.is_none() {
@@ -331,7 +332,7 @@ impl Client {
     }
 
     /// Adds the token, API version, leader requirement and timeout to a request.
-    fn decorate<M>(
+    fn build_request<M>(
         &self,
         message: M,
         token: Option<&str>,
@@ -386,29 +387,29 @@ fn is_own_timeout(error: &ClientError, deadline: Option<Instant>) -> bool {
 
 /// Counts attempts and computes the backoff.
 struct Backoff {
-    endpoints: usize,
-    failures: usize,
+    n_endpoints: usize,
+    n_failures: usize,
     pause: Duration,
 }
 
 impl Backoff {
-    fn new(endpoints: usize) -> Self {
-        Backoff { endpoints, failures: 0, pause: PAUSE_FIRST }
+    fn new(n_endpoints: usize) -> Self {
+        Backoff { n_endpoints, n_failures: 0, pause: PAUSE_FIRST }
     }
 
     /// Records a failure. Returns whether to give up.
     fn should_give_up(&mut self, patience: Patience, deadline: Option<Instant>) -> bool {
-        self.failures += 1;
+        self.n_failures += 1;
         match (patience, deadline) {
             (Patience::UntilTimeout, Some(_)) => false,
             // Allow one extra attempt, so that a connection found to be broken can be reopened.
-            _ => self.failures > self.endpoints,
+            _ => self.n_failures > self.n_endpoints,
         }
     }
 
     /// Untried endpoints are tried immediately. The backoff applies between rounds.
     fn pause(&mut self) -> Duration {
-        if !self.failures.is_multiple_of(self.endpoints) {
+        if !self.n_failures.is_multiple_of(self.n_endpoints) {
             return Duration::ZERO;
         }
         let pause = self.pause.mul_f64(rand::random_range(0.75..1.25));

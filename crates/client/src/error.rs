@@ -161,11 +161,11 @@ impl ClientError {
                 // A server that is shutting down returns the codes below even for a write that it
                 // has already proposed to Raft, and which may still be committed.
                 let refused = self.is_learner_or_leaderless();
-                let lost = matches!(
+                let may_be_proposed = matches!(
                     status.code(),
                     Code::Unavailable | Code::Internal | Code::Cancelled | Code::DeadlineExceeded
                 );
-                !unsent && lost && !refused
+                !unsent && may_be_proposed && !refused
             }
             _ => false,
         }
@@ -180,7 +180,7 @@ impl ClientError {
         let unsent = was_unsent(&status);
         let status = match broken_connection(&status) {
             Some(cause) => Status::unavailable(format!("connection is broken: {cause}")),
-            None => go_limit_text(status),
+            None => with_go_size_error(status),
         };
         ClientError::Server { endpoint: endpoint.to_owned(), status: Box::new(status), unsent }
     }
@@ -199,7 +199,7 @@ fn broken_connection(status: &Status) -> Option<String> {
 }
 
 /// Rewrites an oversized-response error to the Go client's code and message, which scripts match.
-fn go_limit_text(status: Status) -> Status {
+fn with_go_size_error(status: Status) -> Status {
     let numbers = status
         .message()
         .strip_prefix("Error, decoded message length too large: found ")

@@ -60,7 +60,7 @@ pub async fn http_get(
 pub struct HttpEndpoint {
     endpoint: Endpoint,
     dialer: Dialer,
-    open: Mutex<Option<KeptConnection>>,
+    kept: Mutex<Option<KeptConnection>>,
 }
 
 /// A connection that is kept between requests.
@@ -79,7 +79,7 @@ impl HttpEndpoint {
     pub fn new(config: &Config, endpoint: &str) -> Result<Self> {
         let endpoint = Endpoint::parse(endpoint, config)?;
         let dialer = Dialer::new(&endpoint, config, b"http/1.1")?;
-        Ok(Self { endpoint, dialer, open: Mutex::new(None) })
+        Ok(Self { endpoint, dialer, kept: Mutex::new(None) })
     }
 
     /// Fetches `path` (with its leading slash) within `timeout`. Any HTTP status counts as success.
@@ -116,19 +116,19 @@ impl HttpEndpoint {
                 None => None,
             };
             let token = token.as_deref();
-            let mut open = self.open.lock().await;
+            let mut slot = self.kept.lock().await;
             // The server may have closed the kept connection, which is detected only on use.
-            if let Some(mut kept) = open.take()
+            if let Some(mut kept) = slot.take()
                 && kept.sender.ready().await.is_ok()
                 && let Ok(response) = self.exchange(&mut kept, path, token).await
             {
-                *open = Some(kept);
+                *slot = Some(kept);
                 return Ok(response);
             }
             let mut fresh = self.connect().await?;
             let response = self.exchange(&mut fresh, path, token).await;
             let response = response.map_err(|cause| self.failed(path, cause.to_string(), false))?;
-            *open = Some(fresh);
+            *slot = Some(fresh);
             Ok(response)
         };
         match tokio::time::timeout(timeout, fetch).await {
@@ -167,7 +167,7 @@ impl HttpEndpoint {
 
     async fn exchange(
         &self,
-        open: &mut KeptConnection,
+        connection: &mut KeptConnection,
         path: &str,
         token: Option<&str>,
     ) -> std::result::Result<HttpAnswer, Box<dyn std::error::Error + Send + Sync>> {
@@ -178,14 +178,14 @@ impl HttpEndpoint {
             request = request.header(AUTHORIZATION, token);
         }
         let request = request.body(Empty::<Bytes>::new())?;
-        let response = open.sender.send_request(request).await?;
+        let response = connection.sender.send_request(request).await?;
         let status = response.status().as_u16();
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
         let (date, is_gzip) =
             (header(DATE).map(str::to_owned), header(CONTENT_ENCODING) == Some("gzip"));
         let body = Limited::new(response.into_body(), BODY_LIMIT_BYTES).collect().await?.to_bytes();
         let body = if is_gzip { gunzip(&body)? } else { body };
-        Ok(HttpAnswer { status, body, date, certificate_ends: open.certificate_ends })
+        Ok(HttpAnswer { status, body, date, certificate_ends: connection.certificate_ends })
     }
 }
 

@@ -24,8 +24,8 @@ use std::time::Duration;
 /// How many Status responses must name the expected member. A gRPC proxy picks a member for each
 /// request, so a single match could be luck.
 const CONFIRMATIONS: usize = 6;
-/// The most connections that a search opens. If a balancer picks one of five members at random, one
-/// search in a thousand fails.
+/// The most connections that a search for a member ([`Client::find_member`]) opens. If a balancer picks one of five
+/// members at random, one search in a thousand fails.
 const SEARCH_CONNECTIONS_MAX: usize = 32;
 /// How many connections a search opens at a time, so that a hung member does not stall it.
 const SEARCH_BATCH: usize = 8;
@@ -114,12 +114,13 @@ impl Client {
         }
         let mut attempts: FuturesUnordered<_> =
             (0..SEARCH_BATCH).map(|_| self.attempt(id, endpoint)).collect();
-        let (mut reached, mut n_opened) = (BTreeSet::new(), SEARCH_BATCH);
+        // The distinct outcomes so far: another member's ID, or `None` for a failure.
+        let (mut outcomes, mut n_opened) = (BTreeSet::new(), SEARCH_BATCH);
         loop {
             let Ok(next) = tokio::time::timeout(HEAD_START, attempts.next()).await else {
                 // If some connections hang and others lead to a member, this is a balancer with a
                 // hung member. Waiting for those connections would use up the caller's timeout.
-                if reached.iter().any(Option::is_some) {
+                if outcomes.iter().any(Option::is_some) {
                     let n_more = SEARCH_BATCH.min(SEARCH_CONNECTIONS_MAX - n_opened);
                     attempts.extend((0..n_more).map(|_| self.attempt(id, endpoint)));
                     n_opened += n_more;
@@ -128,12 +129,12 @@ impl Client {
             };
             let Some(attempt) = next else { unreachable!("the last one returns") };
             let Err(error) = attempt else { return attempt };
-            reached.insert(match error {
+            outcomes.insert(match error {
                 MemberError::OtherMember { found, .. } => Some(found),
                 MemberError::Unconfirmed(_) => None,
             });
-            // Only a balancer's connections differ in outcome: a member ID, or `None` for a failure.
-            if reached.len() > 1 && n_opened < SEARCH_CONNECTIONS_MAX {
+            // Only a balancer's connections differ in outcome.
+            if outcomes.len() > 1 && n_opened < SEARCH_CONNECTIONS_MAX {
                 attempts.push(self.attempt(id, endpoint));
                 n_opened += 1;
             }

@@ -204,11 +204,12 @@ impl Watcher {
         if token_refused {
             self.client.session.forget_any().await;
         }
-        let broken = error.is_retryable() || matches!(error.code(), Code::Internal | Code::Unknown);
-        let rejected = error.etcd().is_some_and(|_| !error.is_unavailable());
+        let is_stream_broken =
+            error.is_retryable() || matches!(error.code(), Code::Internal | Code::Unknown);
+        let is_rejected_by_etcd = error.etcd().is_some_and(|_| !error.is_unavailable());
         // Another member may accept the watch, and the pool has already advanced past this one.
         let can_fail_over = error.is_learner_or_leaderless() && self.client.pool.len() > 1;
-        if !token_refused && !can_fail_over && (!broken || rejected) {
+        if !token_refused && !can_fail_over && (!is_stream_broken || is_rejected_by_etcd) {
             return Some(error);
         }
         tokio::time::sleep(self.pause.mul_f64(rand::random_range(0.75..1.25))).await;

@@ -29,17 +29,16 @@ impl Authorizer<'_> {
     /// # Errors
     /// A permission is missing; see [`AuthView::check`].
     pub fn txn(&self, request: &TxnRequest) -> Checked {
-        self.nested(request, &mut HashSet::new())
+        self.txn_recursive(request, &mut HashSet::new())
     }
 
-    /// `leases` holds the leases that are already checked, because a transaction may name one lease a hundred thousand
-    /// times.
-    fn nested(&self, request: &TxnRequest, leases: &mut HashSet<i64>) -> Checked {
+    /// Each lease is checked only once, because a transaction may name it a hundred thousand times.
+    fn txn_recursive(&self, request: &TxnRequest, checked_leases: &mut HashSet<i64>) -> Checked {
         for compare in &request.compare {
             self.view.check(self.caller, Access::Read, &compare.key, &compare.range_end)?;
         }
         let mut ops = request.success.iter().chain(&request.failure);
-        ops.try_for_each(|op| self.operation(op, leases))
+        ops.try_for_each(|op| self.operation(op, checked_leases))
     }
 
     /// Checks the use of a lease. Attaching a key to it, revoking it and renewing it all require write access to all of
@@ -73,21 +72,21 @@ impl Authorizer<'_> {
         keys.iter().try_for_each(|key| self.view.check(self.caller, access, key, &[]))
     }
 
-    fn operation(&self, op: &RequestOp, leases: &mut HashSet<i64>) -> Checked {
+    fn operation(&self, op: &RequestOp, checked_leases: &mut HashSet<i64>) -> Checked {
         match &op.request {
             Some(Op::RequestRange(range)) => {
                 self.view.check(self.caller, Access::Read, &range.key, &range.range_end)
             }
-            Some(Op::RequestPut(put)) => self.put(put, leases),
+            Some(Op::RequestPut(put)) => self.put(put, checked_leases),
             Some(Op::RequestDeleteRange(delete)) => self.delete_range(delete),
-            Some(Op::RequestTxn(txn)) => self.nested(txn, leases),
+            Some(Op::RequestTxn(txn)) => self.txn_recursive(txn, checked_leases),
             None => Ok(()),
         }
     }
 
-    fn put(&self, request: &PutRequest, leases: &mut HashSet<i64>) -> Checked {
+    fn put(&self, request: &PutRequest, checked_leases: &mut HashSet<i64>) -> Checked {
         self.view.check(self.caller, Access::Write, &request.key, &[])?;
-        if request.lease != 0 && leases.insert(request.lease) {
+        if request.lease != 0 && checked_leases.insert(request.lease) {
             self.lease(request.lease)?;
         }
         if request.prev_kv {

@@ -51,6 +51,7 @@ pub struct Applier {
     pub(super) writer: Writer,
     pub(super) v2: quorate_v2::Machine,
     pub(super) membership: StoredMembership,
+    /// The log position of the last applied entry.
     mark: Option<AppliedMark>,
     compactions: mpsc::Sender<Compaction>,
     observer: Box<dyn ApplyObserver>,
@@ -80,7 +81,7 @@ impl Applier {
         let v2 = quorate_v2::Machine::default();
         let mut applier = Applier { state, writer, v2, membership, mark, compactions, observer };
         applier.load_components(&applier.state.store())?;
-        applier.schedule(compaction);
+        applier.schedule_compactions(compaction);
         Ok(applier)
     }
 
@@ -93,7 +94,7 @@ impl Applier {
         &self.state
     }
 
-    fn schedule(&self, compactions: impl IntoIterator<Item = Compaction>) {
+    fn schedule_compactions(&self, compactions: impl IntoIterator<Item = Compaction>) {
         for compaction in compactions {
             // The receiver is gone only during shutdown. The next startup resumes the compaction.
             if quorate_threads::block_on(self.compactions.send(compaction)).is_err() {
@@ -134,7 +135,7 @@ impl Applier {
             loader.user(value).map_err(|error| error.to_string())
         })?;
         match self.state.auth.restore(loader) {
-            Some(missing) => backend.write(missing).map_err(Fatal::new),
+            Some(missing_rows) => backend.write(missing_rows).map_err(Fatal::new),
             None => Ok(()),
         }
     }
@@ -291,7 +292,7 @@ impl Machine for Applier {
         self.state.backend.write(batch).map_err(Fatal::new)?;
         let published = self.writer.publish();
         self.v2.publish(&self.state.v2);
-        self.schedule(published.compactions);
+        self.schedule_compactions(published.compactions);
         Ok(outcomes)
     }
 
@@ -335,7 +336,7 @@ impl Applier {
         store.resume_watches();
         self.state.replace_store(store);
         self.membership = state.membership.clone();
-        self.schedule(compaction);
+        self.schedule_compactions(compaction);
         Ok(())
     }
 }

@@ -68,8 +68,8 @@ impl Applier {
         request: &InternalAuthenticateRequest,
     ) -> Result<Reply, Refusal> {
         let index = batch.mark().map_or(0, |mark| mark.index);
-        let letters = &request.simple_token;
-        let token = (!letters.is_empty()).then(|| format!("{letters}.{index}"));
+        let random_part = &request.simple_token;
+        let token = (!random_part.is_empty()).then(|| format!("{random_part}.{index}"));
         self.state.auth.log_in(&request.name, token)?;
         let revision = self.writer.revision();
         let auth_revision = self.state.auth.view().revision();

@@ -22,12 +22,11 @@ pub(super) fn install(backend: &Backend, state: &AppliedState, file: &Path) -> R
         (!state.membership.membership.members.is_empty()).then(|| state.membership.encode());
     let opened = backend.disk().open_read(file)?;
     let database = Database::from_file(opened.clone(), file, opened.len()?).map_err(Fatal::new)?;
-    replace(backend, &database, membership, Vec::new(), &|_, _| false, state.mark.clone()).map_err(
-        |error| match error {
+    replace_state(backend, &database, membership, Vec::new(), &|_, _| false, state.mark.clone())
+        .map_err(|error| match error {
             ImportError::Row(damage) => Fatal::new(damage),
             ImportError::Failed(fatal) => fatal,
-        },
-    )
+        })
 }
 
 /// Why a database could not be imported.
@@ -83,11 +82,11 @@ pub fn import(
         Keyspace::Meta => key == b"storageVersion" || (has_membership && key == b"confState"),
         _ => false,
     };
-    replace(backend, database, membership, rows, &is_replaced, imported.mark.clone())
+    replace_state(backend, database, membership, rows, &is_replaced, imported.mark.clone())
 }
 
 /// Copies the database's rows, except those that `is_replaced` matches, and adds the rows in `added`.
-fn replace(
+fn replace_state(
     backend: &Backend,
     database: &Database,
     membership: Option<bytes::Bytes>,

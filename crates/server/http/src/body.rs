@@ -1,4 +1,5 @@
-//! Request and response bodies, with message metrics and memory accounting.
+//! Request and response bodies, with message metrics and memory accounting. A partly received request holds a
+//! [`Reservation`] in the request budget, and an unsent response holds a [`Share`] of the response budget.
 
 use super::call_counters::{CallCounters, CountedCall, MessageMeter};
 use super::leaderless::Leaderless;
@@ -28,20 +29,28 @@ pub struct RequestBody {
     source: Source,
     meter: Option<(MessageMeter, Arc<CallCounters>)>,
     /// The memory reserved for a partly received request. Nothing is reserved until the body has to wait for more data.
-    held: Option<Reservation>,
+    reservation: Option<Reservation>,
     /// Bytes that the reader has buffered, for a body without a meter.
     buffered: usize,
 }
 
 impl RequestBody {
     pub fn incoming(body: IncomingBody) -> RequestBody {
-        RequestBody { source: Source::Incoming(body), meter: None, held: None, buffered: 0 }
+        RequestBody { source: Source::Incoming(body), meter: None, reservation: None, buffered: 0 }
     }
 
     /// Like [`RequestBody::incoming`], but also returns a handle through which the response can drain any unread part.
     pub fn tracked(body: IncomingBody) -> (RequestBody, UnreadBody) {
         let (body, rest) = TrackedBody::new(body);
-        (RequestBody { source: Source::Tracked(body), meter: None, held: None, buffered: 0 }, rest)
+        (
+            RequestBody {
+                source: Source::Tracked(body),
+                meter: None,
+                reservation: None,
+                buffered: 0,
+            },
+            rest,
+        )
     }
 
     pub fn full(bytes: Bytes) -> RequestBody {
@@ -55,7 +64,7 @@ impl RequestBody {
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         let source = Source::Generated(tonic::body::Body::new(body));
-        RequestBody { source, meter: None, held: None, buffered: 0 }
+        RequestBody { source, meter: None, reservation: None, buffered: 0 }
     }
 
     /// Counts the body's messages in `counters`.
@@ -65,7 +74,7 @@ impl RequestBody {
 
     /// Counts the bytes that the body's reader buffers against `request_budget`. See [`RequestBody::keep`].
     pub fn with_budget(self, request_budget: Arc<RequestBudget>) -> RequestBody {
-        RequestBody { held: Some(Reservation::new(request_budget)), ..self }
+        RequestBody { reservation: Some(Reservation::new(request_budget)), ..self }
     }
 
     /// Records how many bytes the reader has buffered while it waits for more.
@@ -79,20 +88,20 @@ impl RequestBody {
             (None, _) => self.buffered,
             (Some((meter, counters)), Source::Incoming(_) | Source::Tracked(_)) => {
                 let bytes = if counters.has_single_request() {
-                    CALL_BYTES + meter.last()
+                    CALL_BYTES + meter.latest_message_bytes()
                 } else {
-                    meter.unfinished()
+                    meter.incomplete_bytes()
                 };
-                if bytes > 0 && self.held.is_none() {
-                    self.held = Some(Reservation::new(counters.request_budget()));
+                if bytes > 0 && self.reservation.is_none() {
+                    self.reservation = Some(Reservation::new(counters.request_budget()));
                 }
                 bytes
             }
             // This body is generated from another input, such as a JSON body, whose memory is already reserved.
             (Some(_), Source::Generated(_)) => return Poll::Pending,
         };
-        match &mut self.held {
-            Some(held) => held.poll_wait(bytes, cx),
+        match &mut self.reservation {
+            Some(reservation) => reservation.poll_wait(bytes, cx),
             None => Poll::Pending,
         }
     }
@@ -168,7 +177,7 @@ pub struct Counted {
     leaderless: Option<Leaderless>,
     paced: Option<Box<Paced>>,
     /// A frame that was polled before the client asked for it.
-    ahead: Option<Box<Polled>>,
+    prefetched: Option<Box<Polled>>,
 }
 
 /// Sends large responses in pieces. The part that the client has not read stays in the response's [`Share`], where it
@@ -198,7 +207,7 @@ impl Paced {
 
     /// The next piece of the buffered frame. `None` once all of it is sent, and an error if it was dropped to free
     /// memory.
-    fn piece(&mut self) -> Polled {
+    fn next_piece(&mut self) -> Polled {
         let piece = self.current.first()?.take_bytes(PIECE_BYTES).transpose();
         let piece = piece.map(|piece| piece.map_err(|_| self.queued_shares.end()));
         if piece.is_none() {
@@ -249,8 +258,8 @@ impl ResponseBody {
         paced: Option<Paced>,
     ) -> ResponseBody {
         let paced = paced.map(Box::new);
-        let (meter, ahead) = (MessageMeter::default(), None);
-        ResponseBody::Counted(Counted { body, call, meter, leaderless, paced, ahead })
+        let (meter, prefetched) = (MessageMeter::default(), None);
+        ResponseBody::Counted(Counted { body, call, meter, leaderless, paced, prefetched })
     }
 
     /// Encodes a single-message response into `share` right away. Only bytes in a share can be dropped under memory
@@ -261,7 +270,7 @@ impl ResponseBody {
         let queued_shares = Shares::default();
         queued_shares.push(share);
         let mut paced = Paced::new(queued_shares);
-        counted.ahead = match counted.poll_inner(&mut Context::from_waker(Waker::noop())) {
+        counted.prefetched = match counted.poll_inner(&mut Context::from_waker(Waker::noop())) {
             Poll::Pending => None,
             Poll::Ready(Some(Ok(frame))) if frame.is_data() => {
                 paced.buffer_frame(frame).map(|frame| Box::new(Some(Ok(frame))))
@@ -290,7 +299,7 @@ impl Body for ResponseBody {
             ResponseBody::Full(body) => {
                 Pin::new(body).poll_frame(cx).map_err(|never| match never {})
             }
-            ResponseBody::Budgeted(budgeted) => Poll::Ready(budgeted.piece()),
+            ResponseBody::Budgeted(budgeted) => Poll::Ready(budgeted.next_piece()),
             ResponseBody::Plain(body) => Pin::new(body).poll_frame(cx),
             ResponseBody::Counted(counted) => counted.poll_frame(cx),
             ResponseBody::AfterRequest(response) => response.poll_frame(cx),
@@ -319,7 +328,7 @@ impl Body for ResponseBody {
 }
 
 impl Budgeted {
-    fn piece(&mut self) -> Polled {
+    fn next_piece(&mut self) -> Polled {
         let piece = self.share.take_bytes(PIECE_BYTES).transpose()?;
         if let Ok(bytes) = &piece {
             self.left = self.left.saturating_sub(bytes.len() as u64);
@@ -331,19 +340,19 @@ impl Budgeted {
 impl Counted {
     fn is_end(&self) -> bool {
         let has_pieces = self.paced.as_ref().is_some_and(|paced| !paced.current.is_empty());
-        !has_pieces && self.ahead.is_none() && self.body.is_end_stream()
+        !has_pieces && self.prefetched.is_none() && self.body.is_end_stream()
     }
 
     /// Finishes sending a buffered frame before it polls the inner body for the next one.
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Polled> {
-        if let Some(piece) = self.paced.as_mut().and_then(|paced| paced.piece()) {
+        if let Some(piece) = self.paced.as_mut().and_then(|paced| paced.next_piece()) {
             if let Err(status) = &piece {
                 self.call.finish(status.code());
             }
             return Poll::Ready(Some(piece));
         }
-        if let Some(ahead) = self.ahead.take() {
-            return Poll::Ready(*ahead);
+        if let Some(prefetched) = self.prefetched.take() {
+            return Poll::Ready(*prefetched);
         }
         if self.call.is_finished() {
             return Poll::Ready(None);
@@ -351,7 +360,7 @@ impl Counted {
         match (self.poll_inner(cx), &mut self.paced) {
             (Poll::Ready(Some(Ok(frame))), Some(paced)) if frame.is_data() => {
                 let unpaced = paced.buffer_frame(frame).map(Ok);
-                Poll::Ready(unpaced.or_else(|| paced.piece()))
+                Poll::Ready(unpaced.or_else(|| paced.next_piece()))
             }
             (polled, _) => polled,
         }

@@ -47,7 +47,7 @@ pub struct CallCounters {
     received_bytes: IntCounter,
     sent_bytes: IntCounter,
     handled: [IntCounter; CODES.len()],
-    times: Option<Histogram>,
+    latency: Option<Histogram>,
 }
 
 impl CallCounters {
@@ -72,7 +72,7 @@ impl CallCounters {
             received_bytes: metrics.network.client_received_bytes.clone(),
             sent_bytes: metrics.network.client_sent_bytes.clone(),
             handled: CODES.map(handled),
-            times: grpc.times.as_ref().map(|times| times.with_label_values(&labels)),
+            latency: grpc.times.as_ref().map(|times| times.with_label_values(&labels)),
         }
     }
 
@@ -153,8 +153,8 @@ impl CountedCall {
             return;
         }
         self.counters.handled[code as usize].inc();
-        if let Some(times) = &self.counters.times {
-            times.observe(self.elapsed().as_secs_f64());
+        if let Some(latency) = &self.counters.latency {
+            latency.observe(self.elapsed().as_secs_f64());
         }
     }
 }
@@ -216,13 +216,13 @@ impl MessageMeter {
     }
 
     /// How many bytes of the latest message have been received, whether or not it is complete.
-    pub fn last(&self) -> usize {
+    pub fn latest_message_bytes(&self) -> usize {
         self.length - self.left
     }
 
     /// How many bytes of an incomplete message have been received, including its prefix.
-    pub fn unfinished(&self) -> usize {
-        if self.left > 0 { self.last() + self.prefix.len() } else { self.n_prefix }
+    pub fn incomplete_bytes(&self) -> usize {
+        if self.left > 0 { self.latest_message_bytes() + self.prefix.len() } else { self.n_prefix }
     }
 }
 
@@ -241,7 +241,7 @@ mod tests {
                 all.messages += seen.messages;
                 all.bytes += seen.bytes;
             }
-            assert_eq!((meter.last(), meter.unfinished()), (1, 0), "{size}");
+            assert_eq!((meter.latest_message_bytes(), meter.incomplete_bytes()), (1, 0), "{size}");
             assert_eq!(all, MessageCounts { messages: 3, bytes: 4 }, "{size}");
         }
     }
@@ -253,7 +253,7 @@ mod tests {
             .iter()
             .map(|byte| {
                 meter.scan(&[*byte]);
-                meter.unfinished()
+                meter.incomplete_bytes()
             })
             .collect();
         assert_eq!(sizes_seen, [1, 2, 3, 4, 5, 6, 7, 0, 1]);

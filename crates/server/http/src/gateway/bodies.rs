@@ -53,7 +53,7 @@ impl Requests {
             if self.is_over {
                 return self.values.finish();
             }
-            self.body.keep(self.call_bytes + self.values.waiting());
+            self.body.keep(self.call_bytes + self.values.buffered_bytes());
             match self.body.frame().await {
                 None => self.is_over = true,
                 Some(Err(error)) => return Err(JsonError::from_body(error)),

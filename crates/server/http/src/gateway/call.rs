@@ -59,14 +59,16 @@ async fn read_unary_response(grpc: &mut GrpcResponse) -> Result<Bytes, Status> {
     message.ok_or_else(|| Status::internal("the RPC ended without a response"))
 }
 
-/// Converts a unary response.
+/// Converts a unary response. `response_type` is the index of its message type in `schema`.
 pub async fn unary(
     schema: &Schema,
-    output: usize,
+    response_type: usize,
     mut grpc: GrpcResponse,
 ) -> Response<ResponseBody> {
     let json = match read_unary_response(&mut grpc).await {
-        Ok(message) => encode(schema, output, &message, Escape::Plain).map_err(invalid_protobuf),
+        Ok(message) => {
+            encode(schema, response_type, &message, Escape::Plain).map_err(invalid_protobuf)
+        }
         Err(status) => Err(status),
     };
     match json {
@@ -83,7 +85,7 @@ pub async fn unary(
 /// A streamed response, as lines of JSON.
 struct Lines {
     schema: Arc<Schema>,
-    output: usize,
+    response_type: usize,
     grpc: GrpcResponse,
     is_over: bool,
     deadline: Option<Deadline>,
@@ -110,9 +112,8 @@ impl Lines {
         }
         let result = match self.message().await {
             Ok(None) => return None,
-            Ok(Some(message)) => {
-                encode(&self.schema, self.output, &message, Escape::Html).map_err(invalid_protobuf)
-            }
+            Ok(Some(message)) => encode(&self.schema, self.response_type, &message, Escape::Html)
+                .map_err(invalid_protobuf),
             Err(status) => Err(status),
         };
         Some(match result {
@@ -130,12 +131,13 @@ impl Lines {
 /// message determines the HTTP status.
 pub async fn stream(
     schema: Arc<Schema>,
-    output: usize,
+    response_type: usize,
     grpc: GrpcResponse,
     permit: OwnedSemaphorePermit,
     deadline: Option<Deadline>,
 ) -> Response<ResponseBody> {
-    let mut lines = Lines { schema, output, grpc, is_over: false, deadline: None, _permit: permit };
+    let mut lines =
+        Lines { schema, response_type, grpc, is_over: false, deadline: None, _permit: permit };
     let first = lines.next().await;
     // The caller enforces the deadline until the response headers are ready.
     lines.deadline = deadline;

@@ -31,14 +31,14 @@ impl Unfinished {
 pub struct CountedIo<S> {
     inner: S,
     unfinished: Unfinished,
-    held: Reservation,
+    reservation: Reservation,
 }
 
 impl<S> CountedIo<S> {
     pub fn new(inner: S, request_budget: Arc<RequestBudget>) -> (CountedIo<S>, Unfinished) {
         let unfinished = Unfinished::default();
-        let held = Reservation::new(request_budget);
-        (CountedIo { inner, unfinished: unfinished.clone(), held }, unfinished)
+        let reservation = Reservation::new(request_budget);
+        (CountedIo { inner, unfinished: unfinished.clone(), reservation }, unfinished)
     }
 }
 
@@ -57,7 +57,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for CountedIo<S> {
             return polled;
         }
         let unfinished = this.unfinished.0.load(Ordering::Relaxed);
-        let rejection = this.held.poll_wait(unfinished, cx);
+        let rejection = this.reservation.poll_wait(unfinished, cx);
         rejection.map(|status| Err(io::Error::other(status)))
     }
 }

@@ -3,7 +3,7 @@
 //! No intermediate message is built: each field is encoded as soon as it is parsed.
 
 use super::json_error::JsonError;
-use super::json_token::{Kind as Token, Token as JsonToken, Tokens};
+use super::json_token::{Kind as TokenKind, Token, Tokens};
 use super::schema::{EnumShape, Field, Kind, Schema};
 use base64::Engine as _;
 use base64::alphabet;
@@ -37,22 +37,22 @@ struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    /// Encodes the next JSON object as the schema's message number `at`. Unknown fields are skipped.
-    fn message(&mut self, at: usize, out: &mut Vec<u8>) -> Result<(), JsonError> {
+    /// Encodes the next JSON object as the schema's message type `type_index`. Unknown fields are skipped.
+    fn message(&mut self, type_index: usize, out: &mut Vec<u8>) -> Result<(), JsonError> {
         if self.depth >= DEPTH_MAX {
             return Err(JsonError::Message("exceeded max recursion depth".to_owned()));
         }
         self.depth += 1;
         let open = self.tokens.read();
-        if open.kind != Token::ObjectOpen {
+        if open.kind != TokenKind::ObjectOpen {
             return Err(self.tokens.unexpected(&open));
         }
-        let shape = self.schema.message(at);
+        let shape = self.schema.message(type_index);
         // Bit sets, by field index and by oneof index.
         let (mut seen, mut seen_oneofs) = (0_u64, 0_u64);
         loop {
             let name = self.tokens.read();
-            if name.kind != Token::String {
+            if name.kind != TokenKind::String {
                 // The JSON is well-formed, so this is the end of the object.
                 self.depth -= 1;
                 return Ok(());
@@ -67,7 +67,7 @@ impl<'a> Decoder<'a> {
                 return Err(self.tokens.invalid_value(name.at, &text));
             }
             seen |= 1 << field_index;
-            if self.tokens.peek().kind == Token::Null {
+            if self.tokens.peek().kind == TokenKind::Null {
                 self.tokens.read();
                 continue;
             }
@@ -85,10 +85,10 @@ impl<'a> Decoder<'a> {
 
     fn list(&mut self, field: &Field, out: &mut Vec<u8>) -> Result<(), JsonError> {
         let open = self.tokens.read();
-        if open.kind != Token::ArrayOpen {
+        if open.kind != TokenKind::ArrayOpen {
             return Err(self.tokens.unexpected(&open));
         }
-        while self.tokens.peek().kind != Token::ArrayClose {
+        while self.tokens.peek().kind != TokenKind::ArrayClose {
             self.value(field, out)?;
         }
         self.tokens.read();
@@ -96,28 +96,29 @@ impl<'a> Decoder<'a> {
     }
 
     fn value(&mut self, field: &Field, out: &mut Vec<u8>) -> Result<(), JsonError> {
-        if let Kind::Message(at) = field.kind {
+        if let Kind::Message(type_index) = field.kind {
             let mut inner = Vec::new();
-            self.message(at, &mut inner)?;
+            self.message(type_index, &mut inner)?;
             write_bytes(field, &inner, out);
             return Ok(());
         }
         let token = self.tokens.read();
         let text = match token.kind {
-            Token::String => Some(self.tokens.string(&token)?),
+            TokenKind::String => Some(self.tokens.string(&token)?),
             _ => None,
         };
         let is_written = match field.kind {
             Kind::Bool => match token.kind {
-                Token::Bool(value) => write_varint(field, u64::from(value), out),
+                TokenKind::Bool(value) => write_varint(field, u64::from(value), out),
                 _ => false,
             },
             Kind::String => text.is_some_and(|text| write_bytes(field, text.as_bytes(), out)),
             Kind::Bytes => text
                 .and_then(|text| base64_bytes(&text))
                 .is_some_and(|bytes| write_bytes(field, &bytes, out)),
-            Kind::Enum(at) => {
-                let number = enum_number(self.schema.enumeration(at), &token, text.as_deref());
+            Kind::Enum(type_index) => {
+                let number =
+                    enum_number(self.schema.enumeration(type_index), &token, text.as_deref());
                 match number {
                     EnumValue::Number(n) => write_varint(field, i64::from(n).cast_unsigned(), out),
                     EnumValue::Unknown => true,
@@ -127,7 +128,7 @@ impl<'a> Decoder<'a> {
             _ => {
                 let digits = match &text {
                     Some(text) => Some(text.as_bytes()),
-                    None if token.kind == Token::Number => Some(token.raw),
+                    None if token.kind == TokenKind::Number => Some(token.raw),
                     None => None,
                 };
                 let number = digits.and_then(parse_integer).and_then(|n| in_range(n, field.kind));
@@ -176,12 +177,12 @@ enum EnumValue {
     WrongType,
 }
 
-fn enum_number(shape: &EnumShape, token: &JsonToken<'_>, text: Option<&str>) -> EnumValue {
+fn enum_number(shape: &EnumShape, token: &Token<'_>, text: Option<&str>) -> EnumValue {
     if let Some(text) = text {
         let known = shape.values.iter().find(|(name, _)| name == text);
         return known.map_or(EnumValue::Unknown, |(_, number)| EnumValue::Number(*number));
     }
-    if token.kind != Token::Number {
+    if token.kind != TokenKind::Number {
         return EnumValue::WrongType;
     }
     let number = parse_integer(token.raw).and_then(|number| i32::try_from(number).ok());

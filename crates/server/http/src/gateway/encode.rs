@@ -78,8 +78,13 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn message(&self, at: usize, encoded: &[u8], out: &mut String) -> Result<(), InvalidProtobuf> {
-        let fields = &self.schema.message(at).fields;
+    fn message(
+        &self,
+        type_index: usize,
+        encoded: &[u8],
+        out: &mut String,
+    ) -> Result<(), InvalidProtobuf> {
+        let fields = &self.schema.message(type_index).fields;
         let mut values = parse(fields, encoded)?;
         // Encoders write fields in order, but decoders must not rely on that.
         values.sort_by_key(|(field_index, _)| *field_index);
@@ -127,7 +132,9 @@ impl Writer<'_> {
 
     fn value(&self, kind: Kind, value: Raw<'_>, out: &mut String) -> Result<(), InvalidProtobuf> {
         match (kind, value) {
-            (Kind::Message(at), Raw::Bytes(bytes)) => return self.message(at, bytes, out),
+            (Kind::Message(type_index), Raw::Bytes(bytes)) => {
+                return self.message(type_index, bytes, out);
+            }
             (Kind::Bytes, Raw::Bytes(bytes)) => {
                 out.push('"');
                 STANDARD.encode_string(bytes, out);
@@ -137,7 +144,7 @@ impl Writer<'_> {
                 write_string(&String::from_utf8_lossy(bytes), self.escape, out);
             }
             (Kind::Bool, Raw::Number(n)) => out.push_str(if n == 0 { "false" } else { "true" }),
-            (Kind::Enum(at), Raw::Number(n)) => self.enumeration(at, n, out),
+            (Kind::Enum(type_index), Raw::Number(n)) => self.enumeration(type_index, n, out),
             (Kind::Int64, Raw::Number(n)) => append(format_args!("\"{}\"", n.cast_signed()), out),
             (Kind::Uint64, Raw::Number(n)) => append(format_args!("\"{n}\""), out),
             (Kind::Int32, Raw::Number(n)) => append(format_args!("{}", n as i32), out),
@@ -146,9 +153,9 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn enumeration(&self, at: usize, number: u64, out: &mut String) {
+    fn enumeration(&self, type_index: usize, number: u64, out: &mut String) {
         let number = number as i32;
-        let values = &self.schema.enumeration(at).values;
+        let values = &self.schema.enumeration(type_index).values;
         match values.iter().find(|(_, known)| *known == number) {
             Some((name, _)) => write_string(name, self.escape, out),
             None => append(format_args!("{number}"), out),

@@ -51,8 +51,7 @@ enum Step {
 #[derive(Debug)]
 pub struct JsonValues {
     buffer: BytesMut,
-    /// How many bytes of the buffer have been scanned.
-    seen: usize,
+    scanned_bytes: usize,
     state: State,
     open: Vec<Open>,
     bytes_max: usize,
@@ -63,7 +62,7 @@ impl JsonValues {
     pub fn new(bytes_max: usize) -> JsonValues {
         JsonValues {
             buffer: BytesMut::new(),
-            seen: 0,
+            scanned_bytes: 0,
             state: State::BeginValue,
             open: Vec::new(),
             bytes_max,
@@ -75,7 +74,7 @@ impl JsonValues {
     }
 
     /// The buffered bytes of an incomplete value.
-    pub fn waiting(&self) -> usize {
+    pub fn buffered_bytes(&self) -> usize {
         self.buffer.len()
     }
 
@@ -84,12 +83,12 @@ impl JsonValues {
     /// # Errors
     /// The bytes are not JSON, or the value is too large.
     pub fn next_value(&mut self) -> Result<Option<Bytes>, JsonError> {
-        while let Some(&byte) = self.buffer.get(self.seen) {
+        while let Some(&byte) = self.buffer.get(self.scanned_bytes) {
             match self.step(byte)? {
-                Step::Continue => self.seen += 1,
+                Step::Continue => self.scanned_bytes += 1,
                 Step::EndedBefore => return Ok(Some(self.take())),
                 Step::EndsHere => {
-                    self.seen += 1;
+                    self.scanned_bytes += 1;
                     return Ok(Some(self.take()));
                 }
             }
@@ -115,8 +114,8 @@ impl JsonValues {
     }
 
     fn take(&mut self) -> Bytes {
-        let mut value = self.buffer.split_to(self.seen).freeze();
-        self.seen = 0;
+        let mut value = self.buffer.split_to(self.scanned_bytes).freeze();
+        self.scanned_bytes = 0;
         self.state = State::BeginValue;
         self.open.clear();
         let start = value.iter().position(|byte| !is_space(*byte)).unwrap_or(0);

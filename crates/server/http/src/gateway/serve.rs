@@ -148,12 +148,12 @@ impl Gateway {
         permit: OwnedSemaphorePermit,
     ) -> Response<ResponseBody> {
         let deadline = request.extensions().get().copied();
-        let answer = GrpcResponse::new(calls.call(request).await);
+        let response = GrpcResponse::new(calls.call(request).await);
         let output = route.shape.output;
         if route.shape.is_server_stream {
-            return call::stream(self.schema.clone(), output, answer, permit, deadline).await;
+            return call::stream(self.schema.clone(), output, response, permit, deadline).await;
         }
-        call::unary(&self.schema, output, answer).await
+        call::unary(&self.schema, output, response).await
     }
 }
 

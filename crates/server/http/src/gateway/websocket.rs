@@ -36,16 +36,16 @@ const FRAME_HEADER_BYTES: usize = 14;
 
 type Socket = WebSocketStream<CountedIo<TokioIo<Upgraded>>>;
 
-fn has_token(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
+fn header_contains(headers: &HeaderMap, name: HeaderName, item: &str) -> bool {
     headers.get_all(name).iter().any(|value| {
         let text = value.to_str().unwrap_or_default();
-        text.split(',').any(|part| part.trim().eq_ignore_ascii_case(token))
+        text.split(',').any(|part| part.trim().eq_ignore_ascii_case(item))
     })
 }
 
 /// Whether a request asks for a websocket.
 pub fn is_upgrade(headers: &HeaderMap) -> bool {
-    has_token(headers, CONNECTION, "upgrade") && has_token(headers, UPGRADE, "websocket")
+    header_contains(headers, CONNECTION, "upgrade") && header_lists(headers, UPGRADE, "websocket")
 }
 
 /// The headers passed on to the RPC: the token, `Origin` and `Referer`.
@@ -80,7 +80,7 @@ pub fn upgrade(
 ) -> Response<ResponseBody> {
     let headers = request.headers();
     let key = headers.get(SEC_WEBSOCKET_KEY).filter(|key| !key.is_empty());
-    let has_version = has_token(headers, SEC_WEBSOCKET_VERSION, "13");
+    let has_version = header_contains(headers, SEC_WEBSOCKET_VERSION, "13");
     let (Some(key), true, true) = (key, has_version, request.method() == Method::GET) else {
         return bad_handshake();
     };
@@ -111,7 +111,7 @@ pub fn upgrade(
         *request.method_mut() = Method::POST;
         *request.uri_mut() = uri;
         *request.headers_mut() = forwarded;
-        let input = Input { unfinished, request_budget };
+        let input = InputBudget { unfinished, request_budget };
         serve(socket, input, &gateway, calls, request).await;
     });
     response
@@ -127,27 +127,27 @@ fn bad_handshake() -> Response<ResponseBody> {
 }
 
 /// Charges incoming messages to the request budget.
-struct Input {
+struct InputBudget {
     unfinished: Unfinished,
     request_budget: Arc<RequestBudget>,
 }
 
-impl Input {
+impl InputBudget {
     /// Turns a message into a line of the request body. Returns `None` if the budget is full.
-    fn line(&self, payload: &[u8]) -> Option<(Bytes, Reservation)> {
+    fn reserve_line(&self, payload: &[u8]) -> Option<(Bytes, Reservation)> {
         self.unfinished.clear();
-        let held = self.request_budget.reserve(payload.len() + 1).ok()?;
+        let reservation = self.request_budget.reserve(payload.len() + 1).ok()?;
         let mut line = BytesMut::with_capacity(payload.len() + 1);
         line.extend_from_slice(payload);
         line.extend_from_slice(b"\n");
-        Some((line.freeze(), held))
+        Some((line.freeze(), reservation))
     }
 }
 
 /// Runs one RPC until it ends or the client disconnects.
 async fn serve(
     socket: Socket,
-    input: Input,
+    input: InputBudget,
     gateway: &Gateway,
     calls: Arc<dyn Calls>,
     request: Request<()>,
@@ -169,7 +169,7 @@ async fn serve(
                     continue;
                 }
             };
-            let Some(line) = input.line(&payload) else { return };
+            let Some(line) = input.reserve_line(&payload) else { return };
             if sender.send(line).await.is_err() {
                 // The RPC accepts no more requests. Keep reading from the socket, to detect a disconnect.
                 while let Some(Ok(_)) = source.next().await {

@@ -23,7 +23,7 @@ pub(super) struct Inbox {
 #[derive(Debug, Default)]
 struct State {
     pieces: VecDeque<Bytes>,
-    waiting_bytes: usize,
+    queued_bytes: usize,
     /// Bytes consumed since the last WINDOW_UPDATE.
     consumed: usize,
     end: Option<End>,
@@ -59,7 +59,7 @@ impl Inbox {
         }
         // Empty pieces use no flow-control credit, so a client could send any number of them. Do not queue them.
         if !piece.is_empty() {
-            state.waiting_bytes += piece.len();
+            state.queued_bytes += piece.len();
             state.pieces.push_back(Bytes::copy_from_slice(piece));
             state.wake();
         }
@@ -81,7 +81,7 @@ impl Inbox {
     }
 
     /// The credit to return to the client, or 0 if it is still too small to justify a WINDOW_UPDATE.
-    pub(super) fn credit(&self) -> usize {
+    pub(super) fn take_window_increment(&self) -> usize {
         let mut state = self.state.lock();
         if state.consumed < CREDIT_BYTES { 0 } else { std::mem::take(&mut state.consumed) }
     }
@@ -120,12 +120,12 @@ impl Body for StreamBody {
                 }
             };
         };
-        state.waiting_bytes -= piece.len();
+        state.queued_bytes -= piece.len();
         state.consumed += piece.len();
         let is_due = state.consumed >= CREDIT_BYTES;
         drop(state);
         this.length = this.length.map(|length| length.saturating_sub(piece.len() as u64));
-        waker.consumed(piece.len());
+        waker.record_consumed(piece.len());
         if is_due {
             waker.wake_up();
         }
@@ -147,8 +147,8 @@ impl Drop for StreamBody {
         let mut state = self.inbox.state.lock();
         state.is_reader_gone = true;
         state.pieces.clear();
-        let unread = std::mem::take(&mut state.waiting_bytes);
+        let unread = std::mem::take(&mut state.queued_bytes);
         drop(state);
-        self.inbox.waker.consumed(unread);
+        self.inbox.waker.record_consumed(unread);
     }
 }

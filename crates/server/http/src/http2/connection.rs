@@ -3,7 +3,7 @@
 use super::frame::{
     self, ACK, CONTINUATION, ConnectionError, DATA, ErrorCode, FIRST_WINDOW, FRAME_HEADER_BYTES,
     FrameHeader, GOAWAY, HEADERS, PAYLOAD_MAX, PING, PRIORITY, PUSH_PROMISE, RST_STREAM, SETTINGS,
-    WINDOW_MAX, WINDOW_UPDATE, number,
+    WINDOW_MAX, WINDOW_UPDATE, read_u31,
 };
 use super::headers::{HEADERS_BYTES_MAX, HeaderDecoder};
 use super::hpack::HpackError;
@@ -26,9 +26,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub(super) const STREAM_WINDOW: u32 = 1 << 20;
 pub(super) const CONNECTION_WINDOW: u32 = 4 << 20;
 /// Reading pauses above this many unsent bytes, so that a client that does not read cannot make output pile up.
-const UNSENT_MAX: usize = 1 << 20;
+const PAUSE_READING_BYTES: usize = 1 << 20;
 /// Responses are not polled above this many unsent bytes.
-pub(super) const SENDING_MAX: usize = 128 * 1024;
+pub(super) const PAUSE_SENDING_BYTES: usize = 128 * 1024;
 const READ_BYTES: usize = 64 * 1024;
 /// Loop iterations after which a connection yields to other tasks.
 const ROUNDS_MAX: usize = 16;
@@ -72,7 +72,7 @@ impl From<HpackError> for ConnectionError {
 }
 
 /// A header block that awaits CONTINUATION frames.
-pub(super) struct Block {
+pub(super) struct PartialBlock {
     pub stream: u32,
     pub is_end: bool,
     pub bytes: Vec<u8>,
@@ -82,7 +82,7 @@ pub(super) struct Block {
 /// The progress of a graceful shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shutdown {
-    No,
+    NotStarted,
     /// The first GOAWAY has been sent, but the client may not have seen it.
     Announced,
     /// Streams above this ID are ignored.
@@ -95,7 +95,7 @@ pub(crate) struct Connection<T, S> {
     pub(super) limits: Limits,
     /// An incomplete frame from the last read.
     partial_frame: Vec<u8>,
-    pub(super) block: Option<Block>,
+    pub(super) partial_block: Option<PartialBlock>,
     pub(super) header_decoder: HeaderDecoder,
     has_settings: bool,
     pub(super) last_stream_id: u32,
@@ -107,12 +107,11 @@ pub(crate) struct Connection<T, S> {
     pub(super) rate_limits: RateLimits,
     keepalive: Option<Keepalive>,
     pub(super) last_read: Instant,
-    /// `inbound` is the remaining receive window, and `taken` the bytes consumed since the last WINDOW_UPDATE.
-    pub(super) inbound: i64,
-    pub(super) taken: usize,
-    /// `outbound` is the connection's send window, and `stream_window` the initial send window of a stream.
-    pub(super) outbound: i64,
-    pub(super) stream_window: i64,
+    pub(super) receive_window: i64,
+    pub(super) consumed_since_update: usize,
+    pub(super) send_window: i64,
+    /// The send window that each stream starts with: the client's SETTINGS_INITIAL_WINDOW_SIZE.
+    pub(super) initial_send_window: i64,
     pub(super) output: Output,
     pub(super) streams: Streams,
     pub(super) wakes: Arc<Wakes>,
@@ -137,19 +136,19 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             socket,
             service,
             partial_frame: Vec::new(),
-            block: None,
+            partial_block: None,
             header_decoder: HeaderDecoder::new(),
             has_settings: false,
             last_stream_id: 0,
             discard_up_to: 0,
-            shutdown: Shutdown::No,
+            shutdown: Shutdown::NotStarted,
             rate_limits: RateLimits::new(limits.ping_min),
             keepalive: limits.keepalive.map(Keepalive::new),
             last_read: Instant::now(),
-            inbound: i64::from(CONNECTION_WINDOW),
-            taken: 0,
-            outbound: i64::from(FIRST_WINDOW),
-            stream_window: i64::from(FIRST_WINDOW),
+            receive_window: i64::from(CONNECTION_WINDOW),
+            consumed_since_update: 0,
+            send_window: i64::from(FIRST_WINDOW),
+            initial_send_window: i64::from(FIRST_WINDOW),
             output,
             streams: Streams::default(),
             wakes: Arc::default(),
@@ -217,7 +216,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                 Ok(has_read) => has_read,
                 Err(end) => return Poll::Ready(end),
             };
-            let has_run = self.run();
+            let has_polled = self.poll_streams();
             if let Poll::Ready(Err(error)) = self.output.poll_write(&mut self.socket, cx) {
                 return Poll::Ready(End::Broken(error));
             }
@@ -226,7 +225,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                 return Poll::Ready(End::Gone);
             }
             let can_send = self.has_room() && !self.waiting.is_empty();
-            if !has_read && !has_run && !can_send {
+            if !has_read && !has_polled && !can_send {
                 return match self.poll_keepalive(cx) {
                     Ok(()) => Poll::Pending,
                     Err(end) => Poll::Ready(end),
@@ -257,7 +256,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
 
     /// Reads and handles frames. Returns false if there was no data.
     fn read(&mut self, cx: &mut Context<'_>) -> Result<bool, End> {
-        if self.output.len() > UNSENT_MAX {
+        if self.output.len() > PAUSE_READING_BYTES {
             return Ok(false);
         }
         let mut buffer = READ_BUFFER.take();
@@ -268,9 +267,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     }
 
     fn read_into(&mut self, buffer: &mut [u8], cx: &mut Context<'_>) -> Result<bool, End> {
-        let before = self.partial_frame.len();
-        buffer[..before].copy_from_slice(&self.partial_frame);
-        let mut room = ReadBuf::new(&mut buffer[before..]);
+        let carried_over = self.partial_frame.len();
+        buffer[..carried_over].copy_from_slice(&self.partial_frame);
+        let mut room = ReadBuf::new(&mut buffer[carried_over..]);
         match Pin::new(&mut self.socket).poll_read(cx, &mut room) {
             Poll::Pending => return Ok(false),
             Poll::Ready(Err(error)) => return Err(End::Broken(error)),
@@ -284,13 +283,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         if let Some(keepalive) = &mut self.keepalive {
             keepalive.received();
         }
-        let bytes = &buffer[..before + read];
-        let taken = self.handle_frames(bytes)?;
+        let bytes = &buffer[..carried_over + read];
+        let handled = self.handle_frames(bytes)?;
         self.partial_frame.clear();
-        if taken == bytes.len() {
+        if handled == bytes.len() {
             self.partial_frame = Vec::new();
         } else {
-            self.partial_frame.extend_from_slice(&bytes[taken..]);
+            self.partial_frame.extend_from_slice(&bytes[handled..]);
         }
         Ok(true)
     }
@@ -298,64 +297,68 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     /// Handles all complete frames, and returns the number of bytes consumed.
     fn handle_frames(&mut self, bytes: &[u8]) -> Result<usize, ConnectionError> {
         let mut at = 0;
-        while let Some(head) = FrameHeader::read(&bytes[at..]) {
-            if head.length > PAYLOAD_MAX {
+        while let Some(header) = FrameHeader::read(&bytes[at..]) {
+            if header.length > PAYLOAD_MAX {
                 return Err(ConnectionError(ErrorCode::FrameSize, "frame too large"));
             }
             let begin = at + FRAME_HEADER_BYTES;
-            let Some(payload) = bytes.get(begin..begin + head.length) else { break };
-            self.handle_frame(&head, payload)?;
-            at = begin + head.length;
+            let Some(payload) = bytes.get(begin..begin + header.length) else { break };
+            self.handle_frame(&header, payload)?;
+            at = begin + header.length;
         }
         Ok(at)
     }
 
-    fn handle_frame(&mut self, head: &FrameHeader, payload: &[u8]) -> Result<(), ConnectionError> {
-        let is_expected = match &self.block {
-            Some(block) => head.kind == CONTINUATION && head.stream == block.stream,
-            None => head.kind != CONTINUATION && (self.has_settings || head.kind == SETTINGS),
+    fn handle_frame(
+        &mut self,
+        header: &FrameHeader,
+        payload: &[u8],
+    ) -> Result<(), ConnectionError> {
+        let is_expected = match &self.partial_block {
+            Some(block) => header.kind == CONTINUATION && header.stream == block.stream,
+            None => header.kind != CONTINUATION && (self.has_settings || header.kind == SETTINGS),
         };
         if !is_expected {
             return Err(ConnectionError(ErrorCode::Protocol, "unexpected frame"));
         }
-        let needs_stream = match head.kind {
+        let needs_stream = match header.kind {
             DATA | HEADERS | PRIORITY | RST_STREAM | CONTINUATION => Some(true),
             SETTINGS | PING | GOAWAY => Some(false),
             _ => None,
         };
-        if needs_stream.is_some_and(|needs_stream| needs_stream == (head.stream == 0)) {
+        if needs_stream.is_some_and(|needs_stream| needs_stream == (header.stream == 0)) {
             return Err(ConnectionError(ErrorCode::Protocol, "invalid stream ID for frame type"));
         }
-        match head.kind {
-            DATA => self.on_data(head, payload),
-            HEADERS => self.on_headers(head, payload),
-            CONTINUATION => self.on_continuation(head, payload),
-            WINDOW_UPDATE => self.on_window_update(head, payload),
-            RST_STREAM => self.on_reset(head, payload),
-            SETTINGS => self.on_settings(head, payload),
-            PING => self.on_ping(head, payload),
-            PRIORITY => self.on_priority(head, payload),
+        match header.kind {
+            DATA => self.on_data(header, payload),
+            HEADERS => self.on_headers(header, payload),
+            CONTINUATION => self.on_continuation(header, payload),
+            WINDOW_UPDATE => self.on_window_update(header, payload),
+            RST_STREAM => self.on_reset(header, payload),
+            SETTINGS => self.on_settings(header, payload),
+            PING => self.on_ping(header, payload),
+            PRIORITY => self.on_priority(header, payload),
             PUSH_PROMISE => Err(ConnectionError(ErrorCode::Protocol, "PUSH_PROMISE from client")),
             GOAWAY => Ok(()),
-            _ => self.rate_limits.spend(1, self.last_read),
+            _ => self.rate_limits.charge_frames(1, self.last_read),
         }
     }
 
-    fn on_priority(&mut self, head: &FrameHeader, payload: &[u8]) -> Result<(), ConnectionError> {
-        self.rate_limits.spend(1, self.last_read)?;
+    fn on_priority(&mut self, header: &FrameHeader, payload: &[u8]) -> Result<(), ConnectionError> {
+        self.rate_limits.charge_frames(1, self.last_read)?;
         if payload.len() != 5 {
-            self.reset(head.stream, ErrorCode::FrameSize);
-        } else if number(payload) == Some(head.stream) {
-            self.reset(head.stream, ErrorCode::Protocol);
+            self.reset(header.stream, ErrorCode::FrameSize);
+        } else if read_u31(payload) == Some(header.stream) {
+            self.reset(header.stream, ErrorCode::Protocol);
         }
         Ok(())
     }
 
-    fn on_ping(&mut self, head: &FrameHeader, payload: &[u8]) -> Result<(), ConnectionError> {
+    fn on_ping(&mut self, header: &FrameHeader, payload: &[u8]) -> Result<(), ConnectionError> {
         let payload: &[u8; 8] = payload
             .try_into()
             .map_err(|_| ConnectionError(ErrorCode::FrameSize, "invalid PING length"))?;
-        if !head.has(ACK) {
+        if !header.has(ACK) {
             frame::put_ping(self.output.tail(), ACK, payload);
             return self.rate_limits.ping(self.streams.len() > 0, self.last_read);
         }
@@ -368,17 +371,17 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             );
             return Ok(());
         }
-        self.rate_limits.spend(1, self.last_read)
+        self.rate_limits.charge_frames(1, self.last_read)
     }
 
-    fn on_settings(&mut self, head: &FrameHeader, payload: &[u8]) -> Result<(), ConnectionError> {
+    fn on_settings(&mut self, header: &FrameHeader, payload: &[u8]) -> Result<(), ConnectionError> {
         self.has_settings = true;
-        if !payload.len().is_multiple_of(6) || (head.has(ACK) && !payload.is_empty()) {
+        if !payload.len().is_multiple_of(6) || (header.has(ACK) && !payload.is_empty()) {
             return Err(ConnectionError(ErrorCode::FrameSize, "invalid SETTINGS length"));
         }
         // A new initial window size may wake every stream, so the frame's cost grows with the number of streams.
-        self.rate_limits.spend(1 + self.streams.len() / 64, self.last_read)?;
-        if head.has(ACK) {
+        self.rate_limits.charge_frames(1 + self.streams.len() / 64, self.last_read)?;
+        if header.has(ACK) {
             return Ok(());
         }
         for setting in payload.as_chunks::<6>().0 {
@@ -402,10 +405,10 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                     if i64::from(value) > WINDOW_MAX {
                         return Err(ConnectionError(ErrorCode::FlowControl, "window too large"));
                     }
-                    if i64::from(value) > self.stream_window {
+                    if i64::from(value) > self.initial_send_window {
                         self.due.extend(self.streams.all());
                     }
-                    self.stream_window = i64::from(value);
+                    self.initial_send_window = i64::from(value);
                 }
                 _ => {}
             }
@@ -416,44 +419,45 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
 
     fn on_window_update(
         &mut self,
-        head: &FrameHeader,
+        header: &FrameHeader,
         payload: &[u8],
     ) -> Result<(), ConnectionError> {
-        let more = match (number(payload), payload.len()) {
-            (Some(more), 4) => i64::from(more),
+        let increment = match (read_u31(payload), payload.len()) {
+            (Some(increment), 4) => i64::from(increment),
             _ => return Err(ConnectionError(ErrorCode::FrameSize, "invalid WINDOW_UPDATE length")),
         };
-        if head.stream == 0 {
-            self.outbound += more;
-            return match more {
+        if header.stream == 0 {
+            self.send_window += increment;
+            return match increment {
                 0 => Err(ConnectionError(ErrorCode::Protocol, "zero window increment")),
-                _ if self.outbound > WINDOW_MAX => {
+                _ if self.send_window > WINDOW_MAX => {
                     Err(ConnectionError(ErrorCode::FlowControl, "window too large"))
                 }
                 _ => Ok(()),
             };
         }
-        let Some(slot) = self.streams.find(head.stream) else {
-            return self.check_not_idle(head.stream);
+        let Some(slot) = self.streams.find(header.stream) else {
+            return self.check_not_idle(header.stream);
         };
         let Some(stream) = self.streams.get(slot) else { return Ok(()) };
-        stream.outbound += more;
-        if more == 0 {
-            self.reject(head.stream, ErrorCode::Protocol)?;
-        } else if stream.outbound + self.stream_window > WINDOW_MAX {
-            self.reject(head.stream, ErrorCode::FlowControl)?;
+        stream.send_window_delta += increment;
+        let stream_send_window = self.initial_send_window + stream.send_window_delta;
+        if increment == 0 {
+            self.reject(header.stream, ErrorCode::Protocol)?;
+        } else if stream_send_window > WINDOW_MAX {
+            self.reject(header.stream, ErrorCode::FlowControl)?;
         } else {
             self.due.push(slot);
         }
         Ok(())
     }
 
-    fn on_reset(&mut self, head: &FrameHeader, payload: &[u8]) -> Result<(), ConnectionError> {
+    fn on_reset(&mut self, header: &FrameHeader, payload: &[u8]) -> Result<(), ConnectionError> {
         if payload.len() != 4 {
             return Err(ConnectionError(ErrorCode::FrameSize, "invalid RST_STREAM length"));
         }
-        self.check_not_idle(head.stream)?;
-        let stream = self.streams.find(head.stream).and_then(|slot| self.streams.remove(slot));
+        self.check_not_idle(header.stream)?;
+        let stream = self.streams.find(header.stream).and_then(|slot| self.streams.remove(slot));
         let without_response =
             stream.filter(|stream| !matches!(stream.response, ResponseState::Sending(_)));
         self.rate_limits.reset(without_response.map(|stream| stream.opened), self.last_read)

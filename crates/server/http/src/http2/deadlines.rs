@@ -41,7 +41,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         }
         let id = stream.id;
         let ResponseState::Sending(sending) = &stream.response else {
-            return self.begin_reply(slot, Err(deadline_exceeded()));
+            return self.begin_unary_response(slot, Err(deadline_exceeded()));
         };
         let is_between_messages = sending.rest.is_empty()
             && !stream.is_waiting

@@ -88,7 +88,7 @@ impl FrameHeader {
 }
 
 /// The 31-bit integer at the start of a payload.
-pub(super) fn number(payload: &[u8]) -> Option<u32> {
+pub(super) fn read_u31(payload: &[u8]) -> Option<u32> {
     payload.first_chunk().map(|bytes| u32::from_be_bytes(*bytes) & 0x7fff_ffff)
 }
 

@@ -173,6 +173,7 @@ impl Parts {
             None => None,
         };
         let (scheme, authority, headers) = (self.scheme, self.authority, self.headers);
+        // `Some` for a valid RPC, whose timeout is optional in turn.
         let rpc = is_grpc(&headers).then(|| validate_rpc(&method, &headers).ok()).flatten();
         let (is_valid_rpc, timeout) = (rpc.is_some(), rpc.flatten());
         Ok(RequestHead {

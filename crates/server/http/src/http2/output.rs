@@ -19,8 +19,8 @@ const IDLE_BYTES: usize = 4096;
 #[derive(Debug, Default)]
 pub(super) struct Output {
     /// The pieces that are sent before `tail`, in order.
-    before: VecDeque<Bytes>,
-    before_bytes: usize,
+    queued: VecDeque<Bytes>,
+    queued_bytes: usize,
     tail: BytesMut,
     /// The next header block must begin with a table size update.
     owes_table_size: bool,
@@ -29,7 +29,7 @@ pub(super) struct Output {
 impl Output {
     /// The number of unsent bytes.
     pub(super) fn len(&self) -> usize {
-        self.before_bytes + self.tail.len()
+        self.queued_bytes + self.tail.len()
     }
 
     /// Where small frames are written.
@@ -63,9 +63,9 @@ impl Output {
             self.tail.extend_from_slice(&piece);
             return;
         }
-        let before = self.tail.split().freeze();
-        self.before_bytes += before.len() + piece.len();
-        self.before.extend([before, piece]);
+        let old_tail = self.tail.split().freeze();
+        self.queued_bytes += old_tail.len() + piece.len();
+        self.queued.extend([old_tail, piece]);
     }
 
     /// Writes until the buffer is empty or the socket would block.
@@ -76,10 +76,10 @@ impl Output {
     ) -> Poll<io::Result<()>> {
         while self.len() > 0 {
             let mut socket = Pin::new(&mut *socket);
-            let written = if self.before.is_empty() {
+            let written = if self.queued.is_empty() {
                 ready!(socket.as_mut().poll_write(cx, &self.tail))?
             } else {
-                let all = self.before.iter().map(|piece| &piece[..]).chain([&self.tail[..]]);
+                let all = self.queued.iter().map(|piece| &piece[..]).chain([&self.tail[..]]);
                 let mut pieces = [IoSlice::new(&[]); PIECES_MAX];
                 let n =
                     all.zip(&mut pieces).map(|(piece, slot)| *slot = IoSlice::new(piece)).count();
@@ -97,15 +97,15 @@ impl Output {
     }
 
     fn advance(&mut self, mut written: usize) {
-        while let Some(first) = self.before.front_mut() {
+        while let Some(first) = self.queued.front_mut() {
             let taken = written.min(first.len());
             first.advance(taken);
-            self.before_bytes -= taken;
+            self.queued_bytes -= taken;
             written -= taken;
             if !first.is_empty() {
                 return;
             }
-            self.before.pop_front();
+            self.queued.pop_front();
         }
         self.tail.advance(written);
     }

@@ -99,7 +99,7 @@ impl RateLimits {
             return Err(TOO_MANY_RESETS);
         }
         if self.resets_allowed == 0 {
-            return self.spend(1, now);
+            return self.charge_frames(1, now);
         }
         self.resets_allowed -= 1;
         Ok(())
@@ -112,7 +112,7 @@ impl RateLimits {
             self.strikes = 0;
             return Ok(());
         }
-        let Some(ping_min) = self.ping_min else { return self.spend(1, now) };
+        let Some(ping_min) = self.ping_min else { return self.charge_frames(1, now) };
         let min = if has_calls { ping_min } else { IDLE_PING_MIN };
         if last.is_some_and(|last| now.duration_since(last) < min) {
             self.strikes += 1;
@@ -121,7 +121,11 @@ impl RateLimits {
     }
 
     /// Accounts for a frame that carries no request and costs as much as `frames` simple ones.
-    pub(super) fn spend(&mut self, frames: usize, now: Instant) -> Result<(), ConnectionError> {
+    pub(super) fn charge_frames(
+        &mut self,
+        frames: usize,
+        now: Instant,
+    ) -> Result<(), ConnectionError> {
         if self.idle_frames.take(frames as f64, now) { Ok(()) } else { Err(TOO_MANY_FRAMES) }
     }
 }
@@ -167,9 +171,9 @@ mod tests {
     fn empty_frames_are_rate_limited() {
         let start = Instant::now();
         let mut rate_limits = RateLimits::new(Some(Duration::from_secs(5)));
-        let results = (0..10_001).map(|_| rate_limits.spend(1, start));
+        let results = (0..10_001).map(|_| rate_limits.charge_frames(1, start));
         assert_eq!(results.filter(Result::is_err).count(), 1);
-        assert_eq!(rate_limits.spend(1, start + Duration::from_secs(3)), Ok(()));
+        assert_eq!(rate_limits.charge_frames(1, start + Duration::from_secs(3)), Ok(()));
     }
 
     /// Without the gRPC policy, only a flood of pings ends the connection.

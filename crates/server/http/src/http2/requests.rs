@@ -1,9 +1,9 @@
 //! Assembles requests from HEADERS and DATA frames, and polls their handlers.
 
 use super::body::Inbox;
-use super::connection::{Block, CONNECTION_WINDOW, Connection, STREAM_WINDOW, Shutdown};
+use super::connection::{CONNECTION_WINDOW, Connection, PartialBlock, STREAM_WINDOW, Shutdown};
 use super::frame::{
-    self, ConnectionError, END_HEADERS, END_STREAM, ErrorCode, FrameHeader, WITH_PRIORITY, number,
+    self, ConnectionError, END_HEADERS, END_STREAM, ErrorCode, FrameHeader, WITH_PRIORITY, read_u31,
 };
 use super::headers::{HEADERS_BYTES_MAX, InvalidHeaders, RequestHead};
 use super::hpack;
@@ -32,44 +32,44 @@ const PADDING_CREDIT_BYTES: usize = STREAM_WINDOW as usize / 8;
 impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     pub(super) fn on_headers(
         &mut self,
-        head: &FrameHeader,
+        header: &FrameHeader,
         payload: &[u8],
     ) -> Result<(), ConnectionError> {
-        let mut rest = head.unpadded(payload)?;
-        if head.has(WITH_PRIORITY) {
-            if number(rest) == Some(head.stream) {
+        let mut rest = header.unpadded(payload)?;
+        if header.has(WITH_PRIORITY) {
+            if read_u31(rest) == Some(header.stream) {
                 return Err(ConnectionError(ErrorCode::Protocol, "stream depends on itself"));
             }
             rest =
                 rest.get(5..).ok_or(ConnectionError(ErrorCode::FrameSize, "HEADERS too short"))?;
         }
-        if head.stream.is_multiple_of(2) {
+        if header.stream.is_multiple_of(2) {
             return Err(ConnectionError(ErrorCode::Protocol, "even stream ID from client"));
         }
-        let is_end = head.has(END_STREAM);
-        if head.has(END_HEADERS) {
-            return self.on_header_block(head.stream, is_end, rest);
+        let is_end = header.has(END_STREAM);
+        if header.has(END_HEADERS) {
+            return self.on_header_block(header.stream, is_end, rest);
         }
-        let (stream, bytes) = (head.stream, rest.to_vec());
-        self.block = Some(Block { stream, is_end, bytes, continuations: 0 });
+        let (stream, bytes) = (header.stream, rest.to_vec());
+        self.partial_block = Some(PartialBlock { stream, is_end, bytes, continuations: 0 });
         Ok(())
     }
 
     pub(super) fn on_continuation(
         &mut self,
-        head: &FrameHeader,
+        header: &FrameHeader,
         payload: &[u8],
     ) -> Result<(), ConnectionError> {
-        let Some(mut block) = self.block.take() else { return Ok(()) };
+        let Some(mut block) = self.partial_block.take() else { return Ok(()) };
         block.continuations += 1;
         block.bytes.extend_from_slice(payload);
         if block.bytes.len() > HEADERS_BYTES_MAX || block.continuations > CONTINUATIONS_MAX {
             return Err(ConnectionError(ErrorCode::EnhanceYourCalm, "headers_without_end"));
         }
-        if head.has(END_HEADERS) {
+        if header.has(END_HEADERS) {
             return self.on_header_block(block.stream, block.is_end, &block.bytes);
         }
-        self.block = Some(block);
+        self.partial_block = Some(block);
         Ok(())
     }
 
@@ -84,9 +84,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         if id <= self.last_stream_id {
             self.header_decoder.skip(block)?;
             let slot = self.streams.find(id);
-            let is_over = |stream: &mut Stream| matches!(stream.request, Request::Over);
+            let is_complete = |stream: &mut Stream| matches!(stream.request, Request::Complete);
             return match slot {
-                Some(slot) if self.streams.get(slot).is_some_and(is_over) => {
+                Some(slot) if self.streams.get(slot).is_some_and(is_complete) => {
                     self.reject(id, ErrorCode::StreamClosed)
                 }
                 Some(slot) if is_end => {
@@ -94,7 +94,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                     Ok(())
                 }
                 Some(_) => self.reject(id, ErrorCode::Protocol),
-                None if id <= self.discard_up_to => self.rate_limits.spend(1, self.last_read),
+                None if id <= self.discard_up_to => {
+                    self.rate_limits.charge_frames(1, self.last_read)
+                }
                 None => self.reject(id, ErrorCode::StreamClosed),
             };
         }
@@ -129,27 +131,28 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     /// once, with a streaming body.
     fn open(&mut self, id: u32, head: &Arc<RequestHead>, is_end: bool) {
         http2_debug::show(head);
-        let (slot, call) = self.streams.reserve(&self.wakes);
+        let (slot, waker) = self.streams.reserve(&self.wakes);
         let opened = self.last_read;
         let deadline = head.timeout.and_then(|timeout| Deadline::after(opened, timeout));
         if let Some(bytes_max) = self.service.message_max(head).filter(|_| !is_end) {
             let (head, bytes) = (head.clone(), Vec::new());
-            let message = Message { head, bytes, bytes_max, held: None, taken: 0 };
+            let message =
+                Message { head, bytes, bytes_max, reservation: None, received_since_update: 0 };
             self.streams.begin(slot, Stream::new(id, Request::Message(message), opened, deadline));
             // Poll the stream after all available input has been read. Most messages are complete by then.
             self.due.push(slot);
             return;
         }
-        let (inbox, body) = Inbox::open(call, head.body_bytes);
+        let (inbox, body) = Inbox::open(waker, head.body_bytes);
         if is_end {
             inbox.finish();
         }
         let request = head.request(deadline).map(|()| IncomingBody::Http2(body));
         let wants_no_body = request.method() == Method::HEAD;
-        let state = if is_end { Request::Over } else { Request::Body(inbox) };
+        let state = if is_end { Request::Complete } else { Request::Body(inbox) };
         let mut stream = Stream::new(id, state, opened, deadline);
-        stream.response = ResponseState::Call(self.service.call(request));
-        stream.missing = head.body_bytes.filter(|_| !is_end);
+        stream.response = ResponseState::GeneralPath(self.service.call(request));
+        stream.body_bytes_left = head.body_bytes.filter(|_| !is_end);
         stream.wants_no_body = wants_no_body;
         self.streams.begin(slot, stream);
         self.due.push(slot);
@@ -157,52 +160,52 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
 
     pub(super) fn on_data(
         &mut self,
-        head: &FrameHeader,
+        header: &FrameHeader,
         payload: &[u8],
     ) -> Result<(), ConnectionError> {
-        let data = head.unpadded(payload)?;
-        let is_end = head.has(END_STREAM);
+        let data = header.unpadded(payload)?;
+        let is_end = header.has(END_STREAM);
         if data.is_empty() && !is_end {
-            self.rate_limits.spend(1, self.last_read)?;
+            self.rate_limits.charge_frames(1, self.last_read)?;
         }
-        self.inbound -= payload.len() as i64;
-        if self.inbound < 0 {
+        self.receive_window -= payload.len() as i64;
+        if self.receive_window < 0 {
             return Err(ConnectionError(ErrorCode::FlowControl, "connection window exceeded"));
         }
-        let Some(slot) = self.streams.find(head.stream) else {
-            self.check_not_idle(head.stream)?;
+        let Some(slot) = self.streams.find(header.stream) else {
+            self.check_not_idle(header.stream)?;
             // The data was in flight when the stream closed.
-            self.credit(payload.len());
-            if head.stream > self.discard_up_to {
-                self.reject(head.stream, ErrorCode::StreamClosed)?;
+            self.record_consumed(payload.len());
+            if header.stream > self.discard_up_to {
+                self.reject(header.stream, ErrorCode::StreamClosed)?;
             }
             return Ok(());
         };
         let Some(stream) = self.streams.get(slot) else { return Ok(()) };
-        stream.inbound -= payload.len() as i64;
+        stream.receive_window -= payload.len() as i64;
         // `Some(None)` means that the body is longer than its `content-length`.
-        let missing = stream.missing.map(|missing| missing.checked_sub(data.len() as u64));
-        let violation = match (&stream.request, missing) {
-            (Request::Over, _) => Some(ErrorCode::StreamClosed),
-            _ if stream.inbound < 0 => Some(ErrorCode::FlowControl),
+        let left = stream.body_bytes_left.map(|left| left.checked_sub(data.len() as u64));
+        let violation = match (&stream.request, left) {
+            (Request::Complete, _) => Some(ErrorCode::StreamClosed),
+            _ if stream.receive_window < 0 => Some(ErrorCode::FlowControl),
             (_, Some(None)) => Some(ErrorCode::Protocol),
             (_, Some(Some(1..))) if is_end => Some(ErrorCode::Protocol),
             _ => None,
         };
-        stream.missing = missing.flatten();
+        stream.body_bytes_left = left.flatten();
         if let Some(reason) = violation {
-            self.credit(payload.len());
-            return self.reject(head.stream, reason);
+            self.record_consumed(payload.len());
+            return self.reject(header.stream, reason);
         }
         // Padding counts against both windows, but no reader consumes it (RFC 9113, section 6.1).
         let padding = payload.len() - data.len();
-        stream.padding += padding;
-        if stream.padding >= PADDING_CREDIT_BYTES && !is_end {
-            let bytes = std::mem::take(&mut stream.padding);
+        stream.padding_since_update += padding;
+        if stream.padding_since_update >= PADDING_CREDIT_BYTES && !is_end {
+            let bytes = std::mem::take(&mut stream.padding_since_update);
             self.grant_window(slot, bytes);
         }
         let consumed = self.deliver_data(slot, data, is_end) + padding;
-        self.credit(consumed);
+        self.record_consumed(consumed);
         if is_end {
             self.finish_request(slot);
         }
@@ -215,16 +218,17 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         let message = match &mut stream.request {
             Request::Message(message) => message,
             Request::Body(inbox) => return if inbox.put(data) { 0 } else { data.len() },
-            Request::Discarding | Request::Over => return data.len(),
+            Request::Discarding | Request::Complete => return data.len(),
         };
         append_piece(&mut message.bytes, data);
-        message.taken += data.len();
-        let increment = if message.taken >= STREAM_WINDOW as usize / 2 {
-            std::mem::take(&mut message.taken)
+        message.received_since_update += data.len();
+        let increment = if message.received_since_update >= STREAM_WINDOW as usize / 2 {
+            std::mem::take(&mut message.received_since_update)
         } else {
             0
         };
-        let is_too_long = message.length().is_some_and(|length| length > message.bytes_max);
+        let is_too_long =
+            message.declared_length().is_some_and(|length| length > message.bytes_max);
         if increment > 0 && !is_end {
             self.grant_window(slot, increment);
         }
@@ -240,32 +244,32 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     /// Sends a WINDOW_UPDATE for a stream.
     pub(super) fn grant_window(&mut self, slot: usize, bytes: usize) {
         if let Some(stream) = self.streams.get(slot) {
-            stream.inbound += bytes as i64;
+            stream.receive_window += bytes as i64;
             let id = stream.id;
             frame::put_window_update(self.output.tail(), id, bytes as u32);
         }
     }
 
     /// Records consumed bytes, and sends the connection's WINDOW_UPDATE once they add up to a quarter of the window.
-    pub(super) fn credit(&mut self, bytes: usize) {
-        self.taken += bytes;
-        if self.taken >= CONNECTION_WINDOW as usize / 4 {
-            let taken = std::mem::take(&mut self.taken);
-            self.inbound += taken as i64;
-            frame::put_window_update(self.output.tail(), 0, taken as u32);
+    pub(super) fn record_consumed(&mut self, bytes: usize) {
+        self.consumed_since_update += bytes;
+        if self.consumed_since_update >= CONNECTION_WINDOW as usize / 4 {
+            let increment = std::mem::take(&mut self.consumed_since_update);
+            self.receive_window += increment as i64;
+            frame::put_window_update(self.output.tail(), 0, increment as u32);
         }
     }
 
     fn finish_request(&mut self, slot: usize) {
         let Some(stream) = self.streams.get(slot) else { return };
         match &stream.request {
-            Request::Message(_) => self.dispatch(slot, Request::Over),
+            Request::Message(_) => self.dispatch(slot, Request::Complete),
             Request::Body(inbox) => {
                 inbox.finish();
-                stream.request = Request::Over;
+                stream.request = Request::Complete;
             }
-            Request::Discarding => stream.request = Request::Over,
-            Request::Over => {}
+            Request::Discarding => stream.request = Request::Complete,
+            Request::Complete => {}
         }
     }
 
@@ -277,14 +281,14 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         };
         let (head, bytes, deadline) = (message.head, Bytes::from(message.bytes), stream.deadline);
         let response = if is_complete_message(&bytes) {
-            ResponseState::Reply(self.service.reply(&head, bytes, deadline))
+            ResponseState::FastPath(self.service.reply(&head, bytes, deadline))
         } else {
             // The message is incomplete, compressed or too large. The general path decodes it or returns the right error.
-            let (inbox, body) = Inbox::open(self.streams.slots[slot].call.clone(), None);
+            let (inbox, body) = Inbox::open(self.streams.slots[slot].call_waker.clone(), None);
             inbox.put(&bytes);
             inbox.finish();
             let request = head.request(deadline).map(|()| IncomingBody::Http2(body));
-            ResponseState::Call(self.service.call(request))
+            ResponseState::GeneralPath(self.service.call(request))
         };
         if let Some(stream) = self.streams.get(slot) {
             stream.response = response;
@@ -296,7 +300,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     /// otherwise evade the limit on rapid resets (CVE-2025-8671).
     pub(super) fn reject(&mut self, id: u32, reason: ErrorCode) -> Result<(), ConnectionError> {
         self.reset(id, reason);
-        self.rate_limits.spend(1, self.last_read)
+        self.rate_limits.charge_frames(1, self.last_read)
     }
 
     /// Aborts a stream with RST_STREAM.
@@ -309,12 +313,12 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     }
 
     /// Polls all woken streams. Returns false if there were none.
-    pub(super) fn run(&mut self) -> bool {
-        let taken = self.wakes.credit();
-        self.credit(taken);
+    pub(super) fn poll_streams(&mut self) -> bool {
+        let consumed = self.wakes.take_consumed_bytes();
+        self.record_consumed(consumed);
         let mut due = std::mem::take(&mut self.due);
-        self.wakes.take(&mut due);
-        let has_run = !due.is_empty();
+        self.wakes.swap_woken(&mut due);
+        let has_polled = !due.is_empty();
         for slot in due.drain(..) {
             self.poll_stream(slot);
         }
@@ -328,35 +332,35 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             }
             self.send(slot);
         }
-        has_run
+        has_polled
     }
 
     fn poll_stream(&mut self, slot: usize) {
-        let Some(Slot { stream, waker, call }) = self.streams.slots.get_mut(slot) else {
+        let Some(Slot { stream, waker, call_waker }) = self.streams.slots.get_mut(slot) else {
             return;
         };
         // Clear the flag even if the stream has closed, so that the slot's next stream can be woken.
-        call.clear_woken();
+        call_waker.clear_woken();
         let Some(stream) = stream else { return };
         if stream.is_expired_on_arrival() {
             return self.enforce_deadline(slot);
         }
         let mut cx = Context::from_waker(waker);
         match &mut stream.response {
-            ResponseState::Awaited => {
+            ResponseState::AwaitingRequest => {
                 if let Request::Message(message) = &mut stream.request
                     && let Poll::Ready(status) = message.poll_budget(&self.service, &mut cx)
                 {
                     stream.request = Request::Discarding;
-                    self.begin_reply(slot, Err(status));
+                    self.begin_unary_response(slot, Err(status));
                 }
             }
-            ResponseState::Reply(reply) => {
+            ResponseState::FastPath(reply) => {
                 if let Poll::Ready(reply) = reply.as_mut().poll(&mut cx) {
-                    self.begin_reply(slot, reply);
+                    self.begin_unary_response(slot, reply);
                 }
             }
-            ResponseState::Call(response) => {
+            ResponseState::GeneralPath(response) => {
                 if let Poll::Ready(response) = response.as_mut().poll(&mut cx) {
                     self.begin_response(slot, response);
                 }
@@ -365,9 +369,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         }
         // The handler may have consumed body data, whatever the reason for the wakeup.
         if let Some(Stream { request: Request::Body(inbox), .. }) = self.streams.get(slot) {
-            let taken = inbox.credit();
-            if taken > 0 {
-                self.grant_window(slot, taken);
+            let increment = inbox.take_window_increment();
+            if increment > 0 {
+                self.grant_window(slot, increment);
             }
         }
         self.enforce_deadline(slot);
@@ -375,16 +379,15 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
 }
 
 impl Message {
-    /// The length declared in the prefix.
-    fn length(&self) -> Option<usize> {
-        length(&self.bytes)
+    fn declared_length(&self) -> Option<usize> {
+        length_in_prefix(&self.bytes)
     }
 
     /// Charges the partial message to the request budget. Ready with a status if the request must be rejected.
     fn poll_budget(&mut self, service: &impl ClientService, cx: &mut Context<'_>) -> Poll<Status> {
         let budget = || Reservation::new(service.request_budget().clone());
-        let held = self.held.get_or_insert_with(budget);
-        held.poll_wait(CALL_BYTES + self.bytes.len(), cx)
+        let reservation = self.reservation.get_or_insert_with(budget);
+        reservation.poll_wait(CALL_BYTES + self.bytes.len(), cx)
     }
 }
 
@@ -393,7 +396,7 @@ impl Message {
 fn append_piece(message: &mut Vec<u8>, piece: &[u8]) {
     let received = message.len() + piece.len();
     if message.capacity() < received + SPARE_BYTES
-        && let Some(length) = length(if message.is_empty() { piece } else { message })
+        && let Some(length) = length_in_prefix(if message.is_empty() { piece } else { message })
         && received <= PREFIX_BYTES + length
     {
         let room = (PREFIX_BYTES + length).min(INITIAL_BYTES.max(2 * received));
@@ -402,14 +405,15 @@ fn append_piece(message: &mut Vec<u8>, piece: &[u8]) {
     message.extend_from_slice(piece);
 }
 
-fn length(bytes: &[u8]) -> Option<usize> {
+fn length_in_prefix(bytes: &[u8]) -> Option<usize> {
     let [_, length @ ..] = *bytes.first_chunk::<PREFIX_BYTES>()?;
     Some(u32::from_be_bytes(length) as usize)
 }
 
 /// Whether `bytes` is exactly one complete, uncompressed message.
 fn is_complete_message(bytes: &[u8]) -> bool {
-    bytes.first() == Some(&0) && length(bytes).is_some_and(|n| n == bytes.len() - PREFIX_BYTES)
+    bytes.first() == Some(&0)
+        && length_in_prefix(bytes).is_some_and(|n| n == bytes.len() - PREFIX_BYTES)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Sends responses, subject to flow control.
 
-use super::connection::{Connection, SENDING_MAX};
+use super::connection::{Connection, PAUSE_SENDING_BYTES};
 use super::frame::{ErrorCode, PAYLOAD_MAX};
 use super::hpack::{GRPC_HEADERS, OK_TRAILERS, block};
 use super::streams::{ResponseState, Sending, Slot, Source};
@@ -27,11 +27,11 @@ enum NextPiece {
 impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     /// Whether the output buffer and the connection's send window both have room.
     pub(super) fn has_room(&self) -> bool {
-        self.output.len() < SENDING_MAX && self.outbound > 0
+        self.output.len() < PAUSE_SENDING_BYTES && self.send_window > 0
     }
 
     /// Starts sending a unary response. A small one is written out completely.
-    pub(super) fn begin_reply(&mut self, slot: usize, reply: Result<Reply, Status>) {
+    pub(super) fn begin_unary_response(&mut self, slot: usize, reply: Result<Reply, Status>) {
         let Some(stream) = self.streams.get(slot) else { return };
         let id = stream.id;
         self.rate_limits.record_response();
@@ -45,9 +45,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         };
         self.output.headers(id, GRPC_HEADERS, false);
         let length = reply.message.len();
-        let room = self.outbound.min(stream.outbound + self.stream_window);
+        let room = self.send_window.min(self.initial_send_window + stream.send_window_delta);
         if reply.share.is_none() && length <= PAYLOAD_MAX && length as i64 <= room {
-            self.outbound -= length as i64;
+            self.send_window -= length as i64;
             self.output.data(id, reply.message, false);
             self.output.headers(id, OK_TRAILERS, true);
             return self.close_stream(slot);
@@ -102,25 +102,25 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                 return;
             };
             let ResponseState::Sending(sending) = &mut stream.response else { return };
-            if self.output.len() >= SENDING_MAX {
+            if self.output.len() >= PAUSE_SENDING_BYTES {
                 return self.wait_for_room(slot);
             }
             if sending.rest.is_empty()
-                && let Source::End(end) = &sending.source
+                && let Source::End(trailers) = &sending.source
             {
-                match end {
-                    Some(end) => self.output.headers(stream.id, end, true),
+                match trailers {
+                    Some(trailers) => self.output.headers(stream.id, trailers, true),
                     None => self.output.data(stream.id, Bytes::new(), true),
                 }
                 return self.close_stream(slot);
             }
-            let stream_room = stream.outbound + self.stream_window;
-            let has_room = stream_room > 0 && self.outbound > 0;
+            let stream_send_window = self.initial_send_window + stream.send_window_delta;
+            let are_windows_open = stream_send_window > 0 && self.send_window > 0;
             // Poll a body for its next piece even if the client's window is closed, so that a watch still starts. Data
             // held in the response budget is taken only when it can be sent, because once taken it can no longer be
             // dropped under memory pressure.
-            let is_shared = matches!(sending.source, Source::Share(_));
-            if sending.rest.is_empty() && (has_room || !is_shared) {
+            let is_in_budget = matches!(sending.source, Source::Share(_));
+            if sending.rest.is_empty() && (are_windows_open || !is_in_budget) {
                 match sending.poll_next(&mut Context::from_waker(waker)) {
                     NextPiece::Pending => return,
                     NextPiece::Ready => continue,
@@ -130,17 +130,17 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                     }
                 }
             }
-            if stream_room <= 0 {
+            if stream_send_window <= 0 {
                 return;
             }
-            if !has_room {
+            if !are_windows_open {
                 return self.wait_for_room(slot);
             }
             let length = sending.rest.len().min(PAYLOAD_MAX);
-            let length = stream_room.min(self.outbound).min(length as i64);
+            let length = stream_send_window.min(self.send_window).min(length as i64);
             let piece = sending.rest.split_to(length as usize);
-            stream.outbound -= length;
-            self.outbound -= length;
+            stream.send_window_delta -= length;
+            self.send_window -= length;
             self.rate_limits.record_response();
             let is_end = sending.rest.is_empty() && matches!(sending.source, Source::End(None));
             self.output.data(stream.id, piece, is_end);
@@ -161,7 +161,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     /// Closes a stream whose response is complete. If the client is still sending, resets it with NO_ERROR.
     pub(super) fn close_stream(&mut self, slot: usize) {
         let Some(stream) = self.streams.remove(slot) else { return };
-        if !matches!(stream.request, super::streams::Request::Over) {
+        if !matches!(stream.request, super::streams::Request::Complete) {
             self.reset(stream.id, ErrorCode::None);
         }
     }
@@ -171,7 +171,7 @@ impl Sending {
     /// Refills `rest` from the source, or sets the source to `End`.
     fn poll_next(&mut self, cx: &mut Context<'_>) -> NextPiece {
         let trailers_of = |status: &Status| Some(block(None, &status_headers(status, false)));
-        let end = match &mut self.source {
+        let trailers = match &mut self.source {
             Source::End(_) => return NextPiece::Ready,
             Source::Share(share) => match share.take_bytes(PIECE_BYTES) {
                 Ok(Some(piece)) => {
@@ -194,13 +194,13 @@ impl Sending {
                         }
                         None
                     }
-                    Some(Ok(Err(end))) => end.trailers_ref().map(|end| block(None, end)),
+                    Some(Ok(Err(frame))) => frame.trailers_ref().map(|map| block(None, map)),
                     Some(Err(status)) if *is_grpc => trailers_of(&status),
                     Some(Err(_)) => return NextPiece::Failed,
                 }
             }
         };
-        self.source = Source::End(end);
+        self.source = Source::End(trailers);
         NextPiece::Ready
     }
 }

@@ -21,14 +21,14 @@ pub(super) struct Stream {
     pub id: u32,
     pub request: Request,
     pub response: ResponseState,
-    /// The send window, relative to the client's initial window size, which may change.
-    pub outbound: i64,
-    /// The remaining receive window.
-    pub inbound: i64,
-    /// Bytes of padding that have not been returned to `inbound` yet.
-    pub padding: usize,
+    /// WINDOW_UPDATE increments minus bytes sent. The send window is this plus the connection's `initial_send_window`,
+    /// which the client may change at any time.
+    pub send_window_delta: i64,
+    pub receive_window: i64,
+    /// Bytes of padding that no WINDOW_UPDATE has returned to the client yet.
+    pub padding_since_update: usize,
     /// The bytes still expected according to `content-length`.
-    pub missing: Option<u64>,
+    pub body_bytes_left: Option<u64>,
     /// The method is HEAD.
     pub wants_no_body: bool,
     /// The stream is in the connection's `waiting` queue.
@@ -48,8 +48,7 @@ pub(super) enum Request {
     Body(Arc<Inbox>),
     /// Further data is discarded.
     Discarding,
-    /// The request is complete.
-    Over,
+    Complete,
 }
 
 /// A partly received message.
@@ -59,19 +58,18 @@ pub(super) struct Message {
     pub bytes: Vec<u8>,
     pub bytes_max: usize,
     /// The message's part of the request budget. Nothing is reserved until the stream has to wait for more data.
-    pub held: Option<Reservation>,
+    pub reservation: Option<Reservation>,
     /// Bytes received since the last WINDOW_UPDATE.
-    pub taken: usize,
+    pub received_since_update: usize,
 }
 
 /// The state of the response.
 pub(super) enum ResponseState {
-    /// The request is not complete yet.
-    Awaited,
-    /// A unary RPC is running on the fast path.
-    Reply(ReplyFuture),
-    /// The general handler is running.
-    Call(ResponseFuture),
+    AwaitingRequest,
+    /// `ClientService::reply` is handling a unary RPC.
+    FastPath(ReplyFuture),
+    /// `ClientService::call` is handling the request.
+    GeneralPath(ResponseFuture),
     /// The headers have been sent.
     Sending(Box<Sending>),
 }
@@ -103,11 +101,11 @@ impl Stream {
         Stream {
             id,
             request,
-            response: ResponseState::Awaited,
-            outbound: 0,
-            inbound: i64::from(STREAM_WINDOW),
-            padding: 0,
-            missing: None,
+            response: ResponseState::AwaitingRequest,
+            send_window_delta: 0,
+            receive_window: i64::from(STREAM_WINDOW),
+            padding_since_update: 0,
+            body_bytes_left: None,
             wants_no_body: false,
             is_waiting: false,
             opened,
@@ -130,7 +128,8 @@ impl Drop for Stream {
 pub(super) struct Slot {
     pub stream: Option<Stream>,
     pub waker: Waker,
-    pub call: Arc<CallWaker>,
+    /// The same waker as `waker`, with its concrete type.
+    pub call_waker: Arc<CallWaker>,
 }
 
 #[derive(Default)]
@@ -156,11 +155,12 @@ impl Streams {
     /// Reserves a slot, and returns it with its waker.
     pub(super) fn reserve(&mut self, wakes: &Arc<Wakes>) -> (usize, Arc<CallWaker>) {
         let slot = self.free.pop().unwrap_or_else(|| {
-            let call = wakes.of(self.slots.len());
-            self.slots.push(Slot { stream: None, waker: Waker::from(call.clone()), call });
+            let call_waker = wakes.new_waker(self.slots.len());
+            let waker = Waker::from(call_waker.clone());
+            self.slots.push(Slot { stream: None, waker, call_waker });
             self.slots.len() - 1
         });
-        (slot, self.slots[slot].call.clone())
+        (slot, self.slots[slot].call_waker.clone())
     }
 
     /// Puts a stream into a reserved slot.

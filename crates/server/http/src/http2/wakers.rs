@@ -15,7 +15,7 @@ pub(super) struct Wakes {
     woken: Mutex<Vec<usize>>,
     connection: AtomicWaker,
     /// Body bytes consumed since the connection last collected them.
-    taken: AtomicUsize,
+    consumed_bytes: AtomicUsize,
 }
 
 /// The waker of one slot.
@@ -31,22 +31,20 @@ impl Wakes {
         self.connection.register(connection);
     }
 
-    /// Creates the waker for a slot.
-    pub(super) fn of(self: &Arc<Self>, slot: usize) -> Arc<CallWaker> {
+    pub(super) fn new_waker(self: &Arc<Self>, slot: usize) -> Arc<CallWaker> {
         Arc::new(CallWaker { wakes: self.clone(), slot, is_woken: AtomicBool::new(false) })
     }
 
     /// Swaps `slots` with the woken slots. The slots that the caller passes in are returned by the next call. This
     /// delays the first poll of a new stream by one socket read, after which most messages are complete.
-    pub(super) fn take(&self, slots: &mut Vec<usize>) {
+    pub(super) fn swap_woken(&self, slots: &mut Vec<usize>) {
         std::mem::swap(&mut *self.woken.lock(), slots);
     }
 
-    /// Takes the count of consumed body bytes.
-    pub(super) fn credit(&self) -> usize {
-        match self.taken.load(Ordering::Relaxed) {
+    pub(super) fn take_consumed_bytes(&self) -> usize {
+        match self.consumed_bytes.load(Ordering::Relaxed) {
             0 => 0,
-            _ => self.taken.swap(0, Ordering::Relaxed),
+            _ => self.consumed_bytes.swap(0, Ordering::Relaxed),
         }
     }
 }
@@ -57,9 +55,8 @@ impl CallWaker {
         self.is_woken.store(false, Ordering::Release);
     }
 
-    /// Records consumed body bytes.
-    pub(super) fn consumed(&self, bytes: usize) {
-        let before = self.wakes.taken.fetch_add(bytes, Ordering::Relaxed);
+    pub(super) fn record_consumed(&self, bytes: usize) {
+        let before = self.wakes.consumed_bytes.fetch_add(bytes, Ordering::Relaxed);
         if before < CREDIT_BYTES && before + bytes >= CREDIT_BYTES {
             self.wakes.connection.wake();
         }

@@ -32,7 +32,8 @@ impl Decoder {
         let mut reader = Reader { rest: block };
         let mut may_resize = true;
         while let Some(first) = reader.rest.first() {
-            // The leading bits select the representation, and the rest hold an index or a size (section 6).
+            // The leading bits select the representation, and the rest hold an index or a size (section 6). The
+            // arms are: an indexed field, a literal to add to the table, a table size update, and any other literal.
             match first.leading_zeros() {
                 0 => visit(self.table.get(reader.integer(7)?).ok_or(HpackError)?),
                 1 => {
