@@ -57,20 +57,20 @@ impl Protocols {
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
         S: ClientService,
     {
-        let mut first = [0; PREFACE.len()];
+        let mut first_bytes = [0; PREFACE.len()];
         let read = tokio::select! {
-            read = read_preface(&mut socket, &mut first) => read,
+            read = read_preface(&mut socket, &mut first_bytes) => read,
             () = stopped(&mut stop) => return,
         };
         match read {
-            Ok(read) if read == PREFACE.len() && first == *PREFACE => {
+            Ok(read) if read == PREFACE.len() && first_bytes == *PREFACE => {
                 // etcd enforces `--grpc-keepalive-min-time` only where grpc-go owns the connection. A TLS port that also serves
                 // HTTP belongs to Go's net/http, which answers every ping.
                 let has_ping_policy = serves == Serves::Grpc || (serves == Serves::All && !is_tls);
                 self.serve_http2(socket, service, has_ping_policy, stop).await;
             }
             Ok(read) if serves != Serves::Grpc && read > 0 => {
-                let socket = Rewound { first, at: 0, end: read, socket };
+                let socket = Rewound { first_bytes, replayed: 0, len: read, socket };
                 // Boxed, so that this rare case does not enlarge every connection's future.
                 Box::pin(self.serve_http1(socket, service, stop)).await;
             }
@@ -132,11 +132,11 @@ impl Protocols {
 /// Reads until the HTTP/2 preface is complete or a byte differs from it.
 async fn read_preface<T: AsyncRead + Unpin>(
     socket: &mut T,
-    first: &mut [u8; PREFACE.len()],
+    first_bytes: &mut [u8; PREFACE.len()],
 ) -> io::Result<usize> {
     let mut read = 0;
-    while read < first.len() && first[..read] == PREFACE[..read] {
-        match socket.read(&mut first[read..]).await? {
+    while read < first_bytes.len() && first_bytes[..read] == PREFACE[..read] {
+        match socket.read(&mut first_bytes[read..]).await? {
             0 => break,
             more => read += more,
         }
@@ -147,9 +147,9 @@ async fn read_preface<T: AsyncRead + Unpin>(
 /// Replays the bytes consumed by protocol detection, then reads from the socket.
 #[derive(Debug)]
 struct Rewound<T> {
-    first: [u8; PREFACE.len()],
-    at: usize,
-    end: usize,
+    first_bytes: [u8; PREFACE.len()],
+    replayed: usize,
+    len: usize,
     socket: T,
 }
 
@@ -160,13 +160,13 @@ impl<T: AsyncRead + Unpin> AsyncRead for Rewound<T> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if this.at == this.end {
+        if this.replayed == this.len {
             return Pin::new(&mut this.socket).poll_read(cx, buffer);
         }
-        let rest = &this.first[this.at..this.end];
+        let rest = &this.first_bytes[this.replayed..this.len];
         let taken = rest.len().min(buffer.remaining());
         buffer.put_slice(&rest[..taken]);
-        this.at += taken;
+        this.replayed += taken;
         Poll::Ready(Ok(()))
     }
 }

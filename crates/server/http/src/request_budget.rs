@@ -77,9 +77,9 @@ impl RequestBudget {
 
     /// Fails if the budget is full.
     pub fn reserve(self: &Arc<Self>, bytes: usize) -> Result<Reservation, Status> {
-        let mut held = Reservation::new(self.clone());
-        held.resize(bytes)?;
-        Ok(held)
+        let mut reservation = Reservation::new(self.clone());
+        reservation.resize(bytes)?;
+        Ok(reservation)
     }
 }
 
@@ -87,7 +87,7 @@ impl RequestBudget {
 #[derive(Debug)]
 pub struct Reservation {
     budget: Arc<RequestBudget>,
-    /// `None` until something is reserved.
+    /// The reserved memory. `None` until something is reserved.
     part: Option<Part>,
     /// The timer, and the request's size when the timer was last reset.
     stall_timer: Option<(Pin<Box<Sleep>>, usize)>,
@@ -212,11 +212,11 @@ mod tests {
         let others = budget.reserve(100_000).unwrap();
         let mut all: Vec<Reservation> =
             (0..=GRACE_REQUESTS_MAX).map(|_| Reservation::new(budget.clone())).collect();
-        let waits = async |held: &mut Reservation, bytes| {
-            poll_fn(|cx| Poll::Ready(held.poll_wait(bytes, cx))).await.is_pending()
+        let waits = async |reservation: &mut Reservation, bytes| {
+            poll_fn(|cx| Poll::Ready(reservation.poll_wait(bytes, cx))).await.is_pending()
         };
-        for held in &mut all[..GRACE_REQUESTS_MAX] {
-            assert!(waits(held, CALL_BYTES).await);
+        for reservation in &mut all[..GRACE_REQUESTS_MAX] {
+            assert!(waits(reservation, CALL_BYTES).await);
         }
         assert!(!waits(&mut all[GRACE_REQUESTS_MAX], CALL_BYTES).await);
         assert!(!waits(&mut all[0], GRACE_BYTES + 1).await);
@@ -233,9 +233,9 @@ mod tests {
     #[tokio::test]
     async fn stalled_requests_are_aborted_under_pressure() {
         let budget = RequestBudget::with_stall_time(1 << 20, Duration::from_millis(1));
-        let mut held = Reservation::new(budget.clone());
+        let mut reservation = Reservation::new(budget.clone());
         let mut aborts = async |bytes, time| {
-            tokio::time::timeout(time, poll_fn(|cx| held.poll_wait(bytes, cx))).await.is_ok()
+            tokio::time::timeout(time, poll_fn(|cx| reservation.poll_wait(bytes, cx))).await.is_ok()
         };
         assert!(!aborts(10, Duration::from_millis(50)).await);
         let _others = budget.reserve(600_000).unwrap();
@@ -249,10 +249,10 @@ mod tests {
     async fn enough_progress_resets_the_stall_timer() {
         let budget = RequestBudget::with_stall_time(1 << 20, Duration::from_secs(3600));
         let _others = budget.reserve(600_000).unwrap();
-        let mut held = Reservation::new(budget.clone());
+        let mut reservation = Reservation::new(budget.clone());
         let mut due = async |bytes| {
-            assert!(poll_fn(|cx| Poll::Ready(held.poll_wait(bytes, cx))).await.is_pending());
-            held.stall_timer.as_ref().map(|(sleep, _)| sleep.deadline()).unwrap()
+            assert!(poll_fn(|cx| Poll::Ready(reservation.poll_wait(bytes, cx))).await.is_pending());
+            reservation.stall_timer.as_ref().map(|(sleep, _)| sleep.deadline()).unwrap()
         };
         let first = due(10).await;
         assert_eq!(due(PROGRESS_BYTES).await, first);

@@ -50,14 +50,14 @@ impl TrackedBody {
         (TrackedBody { body: Some(body), unread: slot.clone() }, UnreadBody(slot))
     }
 
-    fn is_over(&self) -> bool {
+    fn is_fully_read(&self) -> bool {
         self.body.as_ref().is_none_or(IncomingBody::is_end_stream)
     }
 }
 
 impl Drop for TrackedBody {
     fn drop(&mut self) {
-        if !self.is_over() {
+        if !self.is_fully_read() {
             *self.unread.lock() = self.body.take();
         }
     }
@@ -78,7 +78,7 @@ impl Body for TrackedBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.is_over()
+        self.is_fully_read()
     }
 
     fn size_hint(&self) -> SizeHint {

@@ -1,7 +1,7 @@
 //! Limits the total memory of responses that clients have not read yet. One response's reservation is called a [`Share`].
 //!
-//! When the budget is full, a read waits, and is rejected after a timeout. Responses that their clients have stopped reading are
-//! dropped to make room. Small responses are not counted. For requests, see `request_budget`.
+//! When the budget is full, a read RPC waits, and is rejected after a timeout. Responses that their clients have
+//! stopped reading are dropped to make room. Small responses are not counted. For requests, see `request_budget`.
 
 use super::status;
 use bytes::Bytes;
@@ -26,7 +26,7 @@ const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The maximum number of small reads that wait for the disk concurrently.
 const SMALL_READERS_MAX: usize = 16;
 
-/// Limits response memory and the number of concurrent reads.
+/// Limits response memory, and the concurrency of large reads, small reads and iterations over in-memory lists.
 #[derive(Clone, Debug)]
 pub struct ResponseBudget {
     pool: Arc<Pool>,
@@ -41,7 +41,7 @@ struct Pool {
     memory: Budget,
     /// The contents of every [`Share`], by its number. Storing the shares themselves would make the types recursive,
     /// which adds minutes to the build.
-    waiting: Mutex<BTreeMap<u64, Arc<Waiting>>>,
+    unread: Mutex<BTreeMap<u64, Arc<UnreadResponse>>>,
     next_number: AtomicU64,
     dropped: AtomicU64,
 }
@@ -54,19 +54,19 @@ pub struct Share(Arc<Allocation>);
 struct Allocation {
     pool: Arc<Pool>,
     number: u64,
-    waiting: Arc<Waiting>,
+    unread: Arc<UnreadResponse>,
 }
 
 /// A response that waits for its client to read it.
 #[derive(Debug)]
-struct Waiting {
+struct UnreadResponse {
     last_read: LastRead,
     content: Mutex<Content>,
 }
 
 #[derive(Debug)]
 struct Content {
-    /// None once the response has been dropped.
+    /// The reserved memory. `None` once the response has been dropped.
     part: Option<Part>,
     response: Option<BufferedResponse>,
 }
@@ -118,7 +118,7 @@ impl ResponseBudget {
     pub fn new(bytes: usize, readers: usize, wait_timeout: Duration) -> ResponseBudget {
         let pool = Pool {
             memory: Budget::new(bytes),
-            waiting: Mutex::default(),
+            unread: Mutex::default(),
             next_number: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
         };
@@ -253,16 +253,16 @@ impl Pool {
     fn share(self: &Arc<Self>, part: Part, last_read: LastRead) -> Share {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let content = Mutex::new(Content { part: Some(part), response: None });
-        let waiting = Arc::new(Waiting { last_read, content });
-        self.waiting.lock().insert(number, waiting.clone());
-        Share(Arc::new(Allocation { pool: self.clone(), number, waiting }))
+        let unread = Arc::new(UnreadResponse { last_read, content });
+        self.unread.lock().insert(number, unread.clone());
+        Share(Arc::new(Allocation { pool: self.clone(), number, unread }))
     }
 
     /// Drops the responses that have not been read for `time`.
     fn drop_stalled(&self, time: Duration) {
-        let all: Vec<Arc<Waiting>> = self.waiting.lock().values().cloned().collect();
-        for waiting in all.into_iter().filter(|waiting| waiting.last_read.is_stalled(time)) {
-            let mut content = waiting.content.lock();
+        let all: Vec<Arc<UnreadResponse>> = self.unread.lock().values().cloned().collect();
+        for unread in all.into_iter().filter(|unread| unread.last_read.is_stalled(time)) {
+            let mut content = unread.content.lock();
             // A response that is still being built keeps its reservation.
             if content.response.is_some() {
                 (content.response, content.part) = (None, None);
@@ -274,14 +274,14 @@ impl Pool {
 
 impl Drop for Allocation {
     fn drop(&mut self) {
-        self.pool.waiting.lock().remove(&self.number);
+        self.pool.unread.lock().remove(&self.number);
     }
 }
 
 impl Share {
     fn keep(&self, response: BufferedResponse) {
-        self.0.waiting.last_read.touch();
-        let mut content = self.0.waiting.content.lock();
+        self.0.unread.last_read.touch();
+        let mut content = self.0.unread.content.lock();
         if content.part.is_some() {
             content.response = Some(response);
         }
@@ -299,8 +299,8 @@ impl Share {
 
     /// Takes the chunk stored by [`Share::keep_chunk`]. Fails if it was dropped.
     pub fn take_chunk(&self) -> Result<RangeStreamResponse, Status> {
-        self.0.waiting.last_read.touch();
-        match self.0.waiting.content.lock().response.take() {
+        self.0.unread.last_read.touch();
+        match self.0.unread.content.lock().response.take() {
             Some(BufferedResponse::Chunk(chunk)) => Ok(*chunk),
             _ => Err(status::stalled_response()),
         }
@@ -308,8 +308,8 @@ impl Share {
 
     /// Takes up to `bytes_max` of the stored bytes, or `None` at the end. Fails if they were dropped.
     pub fn take_bytes(&self, bytes_max: usize) -> Result<Option<Bytes>, Status> {
-        self.0.waiting.last_read.touch();
-        let mut content = self.0.waiting.content.lock();
+        self.0.unread.last_read.touch();
+        let mut content = self.0.unread.content.lock();
         if content.part.is_none() {
             return Err(status::stalled_response());
         }
@@ -375,7 +375,7 @@ mod tests {
         let whole = budget.read().await.unwrap().share(10 << 20).await.unwrap();
         assert!(whole.is_some() && budget.taken() == 1 << 20);
         drop(whole);
-        assert!(budget.taken() == 0 && budget.pool.waiting.lock().is_empty());
+        assert!(budget.taken() == 0 && budget.pool.unread.lock().is_empty());
     }
 
     /// A response that is being read, or is still being built, is kept.

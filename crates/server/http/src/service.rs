@@ -69,7 +69,7 @@ pub trait ClientService: Clone + Send + 'static {
         self
     }
 
-    /// Handles any request.
+    /// The general path, which handles any request.
     fn call(&self, request: Request<IncomingBody>) -> ResponseFuture;
 
     /// The maximum message size, if this is a unary RPC that [`ClientService::reply`] handles.

@@ -37,7 +37,7 @@ impl Builder<'_> {
         self.register(IntGauge::new(name, help).expect("metric name is valid"))
     }
 
-    pub(super) fn real_gauge(&self, name: &str, help: &str) -> Gauge {
+    pub(super) fn float_gauge(&self, name: &str, help: &str) -> Gauge {
         self.register(Gauge::new(name, help).expect("metric name is valid"))
     }
 
@@ -71,7 +71,7 @@ impl Builder<'_> {
         self.register(HistogramVec::new(options, labels).expect("metric name is valid"))
     }
 
-    pub(super) fn doubling(
+    pub(super) fn doubling_histograms(
         &self,
         name: &str,
         help: &str,

@@ -25,21 +25,21 @@ pub struct GrpcMetrics {
 
 impl GrpcMetrics {
     pub(super) fn new(b: &Builder<'_>, is_extensive: bool) -> GrpcMetrics {
-        let call = ["grpc_type", "grpc_service", "grpc_method"];
-        let coded = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
+        let labels = ["grpc_type", "grpc_service", "grpc_method"];
+        let labels_with_code = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
         let times = || {
             let buckets = prometheus::DEFAULT_BUCKETS.to_vec();
-            b.histograms("grpc_server_handling_seconds", "Latency of RPCs.", &call, buckets)
+            b.histograms("grpc_server_handling_seconds", "Latency of RPCs.", &labels, buckets)
         };
         GrpcMetrics {
-            started: b.counters("grpc_server_started_total", "RPCs started.", &call),
+            started: b.counters("grpc_server_started_total", "RPCs started.", &labels),
             handled: b.counters(
                 "grpc_server_handled_total",
                 "RPCs completed, by status code.",
-                &coded,
+                &labels_with_code,
             ),
-            received: b.counters("grpc_server_msg_received_total", "Messages received.", &call),
-            sent: b.counters("grpc_server_msg_sent_total", "Messages sent.", &call),
+            received: b.counters("grpc_server_msg_received_total", "Messages received.", &labels),
+            sent: b.counters("grpc_server_msg_sent_total", "Messages sent.", &labels),
             times: is_extensive.then(times),
             versions: ClientVersions::new(b),
         }

@@ -101,7 +101,7 @@ impl KindTimes {
         fixed_labels: &'static [&'static str],
         buckets: Doubling,
     ) -> KindTimes {
-        let vec = builder.doubling(name, help, labels, buckets);
+        let vec = builder.doubling_histograms(name, help, labels, buckets);
         let cells = std::array::from_fn(|_| [OnceLock::new(), OnceLock::new()]);
         KindTimes { vec, fixed_labels, cells: Arc::new(cells) }
     }

@@ -13,20 +13,24 @@ pub struct SnapshotMetrics {
 }
 
 impl SnapshotMetrics {
-    fn new(b: &Builder<'_>, direction: &str, peer: &str) -> SnapshotMetrics {
+    fn new(b: &Builder<'_>, direction: &str, peer_label: &str) -> SnapshotMetrics {
         let name = |what: &str| format!("etcd_network_snapshot_{direction}_{what}");
         SnapshotMetrics {
-            successes: b.counters(&name("success"), "Successful snapshot transfers.", &[peer]),
-            failures: b.counters(&name("failures"), "Failed snapshot transfers.", &[peer]),
+            successes: b.counters(
+                &name("success"),
+                "Successful snapshot transfers.",
+                &[peer_label],
+            ),
+            failures: b.counters(&name("failures"), "Failed snapshot transfers.", &[peer_label]),
             in_flight: b.gauges(
                 &name("inflights_total"),
                 "Snapshot transfers in progress.",
-                &[peer],
+                &[peer_label],
             ),
-            times: b.doubling(
+            times: b.doubling_histograms(
                 &name("total_duration_seconds"),
                 "Duration of snapshot transfers.",
-                &[peer],
+                &[peer_label],
                 TRANSFER,
             ),
         }
@@ -56,7 +60,7 @@ impl NetworkMetrics {
         let peer = |name: &str, help: &str, label: &str| {
             b.counters(&format!("etcd_network_peer_{name}_total"), help, &[label])
         };
-        let pair = ["Local", "Remote"];
+        let link_labels = ["Local", "Remote"];
         NetworkMetrics {
             client_received_bytes: b.counter(
                 "etcd_network_client_grpc_received_bytes_total",
@@ -66,27 +70,31 @@ impl NetworkMetrics {
                 "etcd_network_client_grpc_sent_bytes_total",
                 "Bytes sent to gRPC clients.",
             ),
-            known_peers: b.gauges("etcd_network_known_peers", "1 for a known member.", &pair),
+            known_peers: b.gauges(
+                "etcd_network_known_peers",
+                "1 for a known member.",
+                &link_labels,
+            ),
             active_peers: b.gauges(
                 "etcd_network_active_peers",
                 "1 while a peer is reachable.",
-                &pair,
+                &link_labels,
             ),
             peer_has_other_data: b.gauges(
                 "quorate_peer_has_other_data",
                 "1 while a peer holds the data of another cluster with the same ID.",
-                &pair,
+                &link_labels,
             ),
             disconnected_peers: b.counters(
                 "etcd_network_disconnected_peers_total",
                 "Times that a peer became unreachable.",
-                &pair,
+                &link_labels,
             ),
             peer_sent_bytes: peer("sent_bytes", "Bytes sent to peers.", "To"),
             peer_received_bytes: peer("received_bytes", "Bytes received from peers.", "From"),
             peer_sent_failures: peer("sent_failures", "Failed sends to peers.", "To"),
             peer_received_failures: peer("received_failures", "Failed streams from peers.", "From"),
-            peer_round_trip: b.doubling(
+            peer_round_trip: b.doubling_histograms(
                 "etcd_network_peer_round_trip_time_seconds",
                 "Round-trip time to peers.",
                 &["To"],

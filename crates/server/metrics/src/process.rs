@@ -23,8 +23,10 @@ impl ProcessMetrics {
         ProcessMetrics {
             fd_used: b.gauge("os_fd_used", "Open file descriptors."),
             fd_limit: b.gauge("os_fd_limit", "Maximum number of open file descriptors."),
-            virtual_memory_max: b
-                .real_gauge("process_virtual_memory_max_bytes", "Maximum virtual memory in bytes."),
+            virtual_memory_max: b.float_gauge(
+                "process_virtual_memory_max_bytes",
+                "Maximum virtual memory in bytes.",
+            ),
         }
     }
 }

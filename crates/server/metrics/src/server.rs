@@ -32,6 +32,7 @@ pub struct ServerMetrics {
     pub apply_times: KindTimes,
     pub request_times: KindTimes,
     pub range_ok: Histogram,
+    /// The family that `range_ok` belongs to. The caller selects `success="false"` on the first failure.
     pub range_failed: HistogramVec,
 }
 
@@ -115,7 +116,7 @@ fn info(b: &Builder<'_>, name: &str, label: &str, what: &str) -> IntGaugeVec {
 }
 
 fn range_times(b: &Builder<'_>) -> HistogramVec {
-    b.doubling(
+    b.doubling_histograms(
         "etcd_server_range_duration_seconds",
         "Latency of range requests.",
         &["success"],

@@ -20,7 +20,7 @@ pub(super) struct CompactHashes {
 struct State {
     hashes: VecDeque<KvHash>,
     /// Revision and previous compact revision of compactions that have not stored their hash yet.
-    awaited: Vec<(i64, i64)>,
+    unhashed: Vec<(i64, i64)>,
 }
 
 impl CompactHashes {
@@ -36,19 +36,19 @@ impl CompactHashes {
 
     /// Announces that the compaction at `revision` will store its hash.
     pub(super) fn expect(&self, revision: i64, previous: i64) {
-        self.state.lock().awaited.push((revision, previous));
+        self.state.lock().unhashed.push((revision, previous));
     }
 
-    /// The previous compact revision of an announced compaction at exactly this revision.
-    pub(super) fn awaited(&self, revision: i64) -> Option<i64> {
+    /// If the compaction at exactly `revision` has yet to store its hash, returns the compact revision before it.
+    pub(super) fn previous_if_unhashed(&self, revision: i64) -> Option<i64> {
         let state = self.state.lock();
-        state.awaited.iter().find(|awaited| awaited.0 == revision).map(|awaited| awaited.1)
+        state.unhashed.iter().find(|(at, _)| *at == revision).map(|(_, previous)| *previous)
     }
 
     /// Stores a hash, and evicts the oldest if there are too many.
     pub(super) fn store(&self, hash: KvHash) {
         let mut state = self.state.lock();
-        state.awaited.retain(|awaited| awaited.0 != hash.hash_revision);
+        state.unhashed.retain(|(at, _)| *at != hash.hash_revision);
         let position = state.hashes.partition_point(|old| old.hash_revision < hash.hash_revision);
         state.hashes.insert(position, hash);
         if state.hashes.len() > REMEMBERED_MAX {

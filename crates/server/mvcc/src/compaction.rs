@@ -132,9 +132,9 @@ impl Compaction {
         if !self.stores_hash {
             return Phase::removing();
         }
-        let keep = self.store.kept_revisions(|history| history.available(self.revision));
-        let keep = KeepSet::new(keep, self.previous);
-        let hasher = KvHasher::new(self.revision, self.previous, keep);
+        let kept = self.store.kept_revisions(|history| history.kept_row(self.revision));
+        let kept = KeepSet::new(kept, self.previous);
+        let hasher = KvHasher::new(self.revision, self.previous, kept);
         Phase::Hashing { hasher, from: Revision::default() }
     }
 

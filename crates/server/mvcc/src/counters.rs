@@ -41,7 +41,7 @@ pub struct Counters {
     pub keys: Gauge,
     /// Puts applied: `etcd_mvcc_put_total`.
     pub puts: Counter,
-    /// Keys deleted: `etcd_mvcc_delete_total`.
+    /// Delete operations applied, however many keys each removes: `etcd_mvcc_delete_total`.
     pub deletes: Counter,
     /// Ranges served: `etcd_mvcc_range_total`.
     pub ranges: Counter,

@@ -58,13 +58,14 @@ impl Store {
             if at >= 0 {
                 Store::check_revision(at, current, compact)?;
             }
-            let mut keep = self.kept_revisions(|history| history.keep(at));
-            if keep.is_empty() && compact != NEVER_COMPACTED {
+            let mut kept = self.kept_revisions(|history| history.kept_put(at));
+            if kept.is_empty() && compact != NEVER_COMPACTED {
                 // If no revision is kept, etcd hashes all rows that are still stored. Once its compaction has finished,
                 // those are the rows that the compaction kept, so select the same rows here.
-                keep = self.kept_revisions(|history| history.available(compact));
+                kept = self.kept_revisions(|history| history.kept_row(compact));
             }
-            let hash = self.hash_rows(at, compact, keep)?;
+            let hash = self.hash_rows(at, compact, kept)?;
+            // A new compaction may have removed rows during the scan. In that case, start again.
             if self.compact_revision() == compact {
                 return Ok(hash);
             }
@@ -87,9 +88,11 @@ impl Store {
         if let Some(hash) = self.compact_hashes.find(revision) {
             return Ok(Some(hash));
         }
-        let Some(previous) = self.compact_hashes.awaited(revision) else { return Ok(None) };
-        let keep = self.kept_revisions(|history| history.available(revision));
-        let hash = self.hash_rows(revision, previous, keep)?;
+        let Some(previous) = self.compact_hashes.previous_if_unhashed(revision) else {
+            return Ok(None);
+        };
+        let kept = self.kept_revisions(|history| history.kept_row(revision));
+        let hash = self.hash_rows(revision, previous, kept)?;
         // The compaction may have started removing rows while they were hashed here. It stores its own hash before it
         // removes any, so prefer that hash if it exists now.
         Ok(Some(self.compact_hashes.find(revision).unwrap_or(hash)))
@@ -99,10 +102,10 @@ impl Store {
         &self,
         revision: i64,
         compact_revision: i64,
-        keep: Vec<Revision>,
+        kept: Vec<Revision>,
     ) -> Result<KvHash, MvccError> {
-        let keep = KeepSet::new(keep, compact_revision);
-        let mut hasher = KvHasher::new(revision, compact_revision, keep);
+        let kept = KeepSet::new(kept, compact_revision);
+        let mut hasher = KvHasher::new(revision, compact_revision, kept);
         let mut from = (revision >= 0).then(Revision::default);
         while let Some(next) = from {
             from = hash_some(&self.rows, &mut hasher, revision, next)?;
@@ -110,13 +113,13 @@ impl Store {
         Ok(hasher.finish())
     }
 
-    /// Collects the revision that `keeps` selects for each key.
+    /// Collects the revision that `select` returns for each key.
     pub(super) fn kept_revisions(
         &self,
-        keeps: impl Fn(&KeyIndex) -> Option<Revision>,
+        select: impl Fn(&KeyIndex) -> Option<Revision>,
     ) -> Vec<Revision> {
         let mut kept = Vec::new();
-        self.index.walk(&KeyRange::all(), |_, history| kept.extend(keeps(history)));
+        self.index.walk(&KeyRange::all(), |_, history| kept.extend(select(history)));
         kept
     }
 

@@ -18,7 +18,7 @@ mod tournament;
 
 pub(super) use key_index::{Found, KeyIndex};
 pub(super) use packed::Key;
-pub(super) use run::{Run, Sorter, put_number};
+pub(super) use run::{Run, Sorter, put_varint};
 
 use super::{KeyRange, Revision, RevisionKey};
 use key_index::RowRef;
@@ -54,13 +54,13 @@ pub(super) struct CompactCursor {
 impl Index {
     /// Builds the index from the rows in `runs`, using up to `n_threads` threads.
     pub(super) fn merged(runs: Vec<Run>, n_threads: usize) -> Index {
-        Index { root: RwLock::new(Node::above(merge::leaves(runs, n_threads))) }
+        Index { root: RwLock::new(Node::from_leaves(merge::leaves(runs, n_threads))) }
     }
 
     /// Records a put and returns the metadata for its row.
     pub(super) fn put(&self, key: &[u8], revision: Revision, lease: i64) -> PutMetadata {
-        let first = PutMetadata { created: revision.main, version: 1, previous_lease: 0 };
-        let grow = |history: &mut KeyIndex| {
+        let first_put = PutMetadata { created: revision.main, version: 1, previous_lease: 0 };
+        let update = |history: &mut KeyIndex| {
             let previous_lease = history.lease();
             let before = history.newest();
             history.put(revision, lease);
@@ -68,11 +68,11 @@ impl Index {
                 Some(Found { created, version, .. }) => {
                     PutMetadata { created, version: version + 1, previous_lease }
                 }
-                None => PutMetadata { previous_lease, ..first },
+                None => PutMetadata { previous_lease, ..first_put },
             }
         };
-        let create = || (KeyIndex::created(revision, lease), first);
-        self.root.write().write(key, grow, create)
+        let create = || (KeyIndex::created(revision, lease), first_put);
+        self.root.write().write(key, update, create)
     }
 
     /// Records the deletion of a live key, and returns the lease that it was attached to.

@@ -1,7 +1,7 @@
 //! The two forms in which a read returns key-value pairs: decoded, for callers that inspect them, or still encoded, for
 //! callers that only forward them.
 
-use super::index::{Found, put_number};
+use super::index::{Found, put_varint};
 use bytes::Bytes;
 use prost::Message;
 use prost::encoding::WireType;
@@ -50,14 +50,14 @@ impl ListedKey<'_> {
     fn encode(self, buffer: &mut Vec<u8>) {
         if !self.key.is_empty() {
             buffer.push(1 << 3 | WireType::LengthDelimited as u8);
-            put_number(buffer, self.key.len() as u64);
+            put_varint(buffer, self.key.len() as u64);
             buffer.extend_from_slice(self.key);
         }
         let Found { created, modified, version } = self.found;
         for (tag, number) in [(2, created), (3, modified.main), (4, version)] {
             if number != 0 {
                 buffer.push(tag << 3 | WireType::Varint as u8);
-                put_number(buffer, number.cast_unsigned());
+                put_varint(buffer, number.cast_unsigned());
             }
         }
     }

@@ -46,7 +46,7 @@ pub struct ReadView<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Counting {
     /// All keys in the range, even those beyond the limit. This is the count that clients expect.
-    Interval,
+    WholeRange,
     /// Only the keys collected as candidates. Cheaper, because the rest of the range is not visited.
     Listed,
 }
@@ -147,7 +147,7 @@ impl<'a> ReadView<'a> {
     /// # Errors
     /// The revision is compacted or in the future, the sort option is unknown, or storage fails.
     pub fn range<P: Pair>(&self, request: &RangeRequest) -> Result<RangeResult<P>, MvccError> {
-        self.range_counting(request, Counting::Interval)
+        self.range_counting(request, Counting::WholeRange)
     }
 
     /// Like [`Self::range`], with a choice of what to count.
@@ -186,21 +186,21 @@ impl<'a> ReadView<'a> {
         sort: Option<Sort>,
         counting: Counting,
     ) -> Result<RangeResult<P>, MvccError> {
-        let needs_values = matches!(sort, Some(Sort { target: SortTarget::Value, .. }));
-        let only_keys = request.keys_only && !needs_values;
+        let is_sorted_by_value = matches!(sort, Some(Sort { target: SortTarget::Value, .. }));
+        let is_index_only = request.keys_only && !is_sorted_by_value;
         let is_filtered = is_filtered(request);
         let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
         let candidates_max = fetch_limit(limit, sort, is_filtered);
-        let needs_metadata = only_keys || is_filtered || sort.is_some();
+        let needs_metadata = is_index_only || is_filtered || sort.is_some();
         let fetch_plan = FetchPlan {
             candidates_max,
-            with_keys: only_keys,
+            with_keys: is_index_only,
             with_metadata: needs_metadata,
             counting,
         };
         let Listing { mut candidates, keys, count } = self.candidates(range, at, fetch_plan);
         candidates.retain(|candidate| passes_filters(request, &candidate.found));
-        if let Some(sort) = sort.filter(|_| !needs_values) {
+        if let Some(sort) = sort.filter(|_| !is_sorted_by_value) {
             sort.apply(&mut candidates, |candidate, target| match target {
                 SortTarget::Version => candidate.found.version,
                 SortTarget::Create => candidate.found.created,
@@ -210,19 +210,19 @@ impl<'a> ReadView<'a> {
             });
         }
         let more = limit.is_some_and(|limit| candidates.len() > limit);
-        if let Some(limit) = limit.filter(|_| !needs_values) {
+        if let Some(limit) = limit.filter(|_| !is_sorted_by_value) {
             candidates.truncate(limit);
         }
-        let kvs = if only_keys {
+        let kvs = if is_index_only {
             let listed = |c: &Candidate| ListedKey { key: &keys[c.key.clone()], found: c.found };
             P::from_keys(candidates.iter().map(listed))
-        } else if let Some(sort) = sort.filter(|_| needs_values) {
+        } else if let Some(sort) = sort.filter(|_| is_sorted_by_value) {
             let mut kvs: Vec<(KeyValue, P)> = self.rows(&candidates)?;
             kvs.sort_by(|(a, _), (b, _)| sort.with_direction(a.value.cmp(&b.value)));
             kvs.truncate(limit.unwrap_or(usize::MAX));
-            let to_output = |(decoded, whole)| match request.keys_only {
+            let to_output = |(decoded, with_value)| match request.keys_only {
                 true => P::from_decoded(KeyValue { value: Bytes::new(), ..decoded }),
-                false => whole,
+                false => with_value,
             };
             kvs.into_iter().map(to_output).collect()
         } else {
@@ -265,7 +265,7 @@ impl<'a> ReadView<'a> {
             }
             ControlFlow::Continue(())
         });
-        if let Some(remainder) = remainder.filter(|_| fetch_plan.counting == Counting::Interval) {
+        if let Some(remainder) = remainder.filter(|_| fetch_plan.counting == Counting::WholeRange) {
             count += self.count(&remainder, at);
         }
         Listing { candidates, keys, count }

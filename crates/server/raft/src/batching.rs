@@ -92,36 +92,37 @@ impl<T> Receiver<T> {
 
 /// The response channel of one waiting caller.
 pub(crate) struct Caller<T> {
-    answer: oneshot::Sender<T>,
+    response_tx: oneshot::Sender<T>,
     runtime: Handle,
 }
 
 impl<T: Send + 'static> Caller<T> {
     /// Creates a caller on the current runtime, and the receiver for its response.
     pub(crate) fn new() -> (Caller<T>, oneshot::Receiver<T>) {
-        let (answer, response_rx) = oneshot::channel();
-        (Caller { answer, runtime: Handle::current() }, response_rx)
+        let (response_tx, response_rx) = oneshot::channel();
+        (Caller { response_tx, runtime: Handle::current() }, response_rx)
     }
 
     /// Sends the response. Does nothing if the caller has gone.
-    pub(crate) fn answer(self, answer: T) {
-        let _ = self.answer.send(answer);
+    pub(crate) fn answer(self, response: T) {
+        let _ = self.response_tx.send(response);
     }
 
     /// Delivers each response on its caller's runtime, so that a connection finds all its responses in one wakeup.
-    pub(crate) fn respond_all(mut answers: Vec<(Caller<T>, T)>) {
-        let send_each = |answers: Vec<(Caller<T>, T)>| {
-            answers.into_iter().for_each(|(caller, answer)| caller.answer(answer));
+    pub(crate) fn respond_all(mut responses: Vec<(Caller<T>, T)>) {
+        let send_each = |responses: Vec<(Caller<T>, T)>| {
+            responses.into_iter().for_each(|(caller, response)| caller.answer(response));
         };
         // Spawn one task for each runtime. A single remaining response is sent directly.
-        while let [(first, _), _, ..] = &answers[..] {
+        while let [(first, _), _, ..] = &responses[..] {
             let runtime = first.runtime.clone();
             let id = runtime.id();
-            let others = answers.extract_if(.., |(caller, _)| caller.runtime.id() != id).collect();
-            let own = std::mem::replace(&mut answers, others);
-            runtime.spawn(async move { send_each(own) });
+            let others =
+                responses.extract_if(.., |(caller, _)| caller.runtime.id() != id).collect();
+            let same_runtime = std::mem::replace(&mut responses, others);
+            runtime.spawn(async move { send_each(same_runtime) });
         }
-        send_each(answers);
+        send_each(responses);
     }
 }
 

@@ -3,7 +3,7 @@
 //! etcd derives its IDs from the flags, so members that lose their data and bootstrap again found a second cluster with
 //! the IDs of the first. Raft cannot tell their logs apart. Each *founding* (bootstrap or restore) gets a random ID.
 //!
-//! Every new member draws an ID, and adopts its leader's before it stores that leader's entries. A committed entry is
+//! Every new member picks an ID, and adopts its leader's before it stores that leader's entries. A committed entry is
 //! on a quorum and on every later leader, so from the first commit on, all leaders have the same ID. A member that knows
 //! of such a commit is *settled*, and rejects any other ID.
 
@@ -59,7 +59,7 @@ fn is_from_a_leader(entry: &LogId) -> bool {
 }
 
 impl OwnFounding {
-    /// Reads the ID, or draws one if no leader has written to the log.
+    /// Reads the ID, or generates one if no leader has written to the log.
     pub(crate) async fn open(
         disk: Arc<dyn Disk>,
         dir: PathBuf,
@@ -70,20 +70,20 @@ impl OwnFounding {
         let (id, followed) = (AtomicU64::new(INHERITED), Mutex::default());
         let own = OwnFounding { disk, dir, log, progress, id, followed };
         // A random ID whose lowest bit marks a restore. `max` keeps it distinct from `INHERITED`.
-        let drawn = (quorate_threads::random() & !RESTORED).max(2) | u64::from(is_restored);
+        let random_id = (quorate_threads::random() & !RESTORED).max(2) | u64::from(is_restored);
         if is_from_a_leader(&own.log.last()) {
-            own.adopt_id(read).await?;
+            own.adopt_id(read_id).await?;
         } else {
-            own.adopt_id(move |disk, dir| write(disk, dir, drawn)).await?;
+            own.adopt_id(move |disk, dir| write_id(disk, dir, random_id)).await?;
         }
         Ok(own)
     }
 
     /// Holds a weak reference, because the log refers to the transport that keeps the source.
     pub(crate) fn source(self: &Arc<Self>) -> FoundingSource {
-        let (own, stopped) =
-            (Arc::downgrade(self), Founding { is_settled: false, ..self.current() });
-        Arc::new(move || own.upgrade().map_or(stopped, |own| own.current()))
+        let own = Arc::downgrade(self);
+        let after_shutdown = Founding { is_settled: false, ..self.current() };
+        Arc::new(move || own.upgrade().map_or(after_shutdown, |own| own.current()))
     }
 
     fn current(&self) -> Founding {
@@ -124,11 +124,13 @@ impl OwnFounding {
             }
             let id = theirs.unwrap_or(INHERITED);
             let is_joining = self.log.last().index == 0;
-            if !is_joining && ![id, own.id].contains(&INHERITED) && (id ^ own.id) & RESTORED != 0 {
+            let is_only_one_restored =
+                ![id, own.id].contains(&INHERITED) && (id ^ own.id) & RESTORED != 0;
+            if !is_joining && is_only_one_restored {
                 return Err(self.reject_other_origin(&caller));
             }
             if id != own.id {
-                self.adopt_id(move |disk, dir| write(disk, dir, id)).await.map_err(|fatal| {
+                self.adopt_id(move |disk, dir| write_id(disk, dir, id)).await.map_err(|fatal| {
                     self.progress.fail(&fatal);
                     PeerError::Refused(fatal.to_string())
                 })?;
@@ -167,7 +169,7 @@ impl OwnFounding {
     }
 }
 
-fn read(disk: &dyn Disk, dir: &Path) -> io::Result<u64> {
+fn read_id(disk: &dyn Disk, dir: &Path) -> io::Result<u64> {
     let file = match disk.open_read(&dir.join(FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(INHERITED),
         file => file?,
@@ -177,7 +179,7 @@ fn read(disk: &dyn Disk, dir: &Path) -> io::Result<u64> {
     u64::from_str_radix(&String::from_utf8_lossy(&digits), 16).map_err(io::Error::other)
 }
 
-fn write(disk: &dyn Disk, dir: &Path, id: u64) -> io::Result<u64> {
+fn write_id(disk: &dyn Disk, dir: &Path, id: u64) -> io::Result<u64> {
     let partial = dir.join(format!("{FILE}.new"));
     if disk.exists(&partial) {
         disk.remove_file(&partial)?;

@@ -245,8 +245,8 @@ impl<O: Send + 'static> Raft<O> {
     ) -> Result<bytes::Bytes, ForwardError> {
         let request = pb::ForwardRequest { kind, body };
         match self.shared.transport.forward(to, request, time).await {
-            Ok(answer) if answer.is_refusal => Err(ForwardError::Refused(answer.body)),
-            Ok(answer) => Ok(answer.body),
+            Ok(response) if response.is_refusal => Err(ForwardError::Refused(response.body)),
+            Ok(response) => Ok(response.body),
             Err(error) => Err(ForwardError::Unreachable(error.to_string())),
         }
     }

@@ -248,13 +248,13 @@ impl KeyIndex {
     }
 
     /// The row at or below `at` that a compaction at `at` keeps in storage. This can be a tombstone exactly at `at`.
-    pub(crate) fn available(&self, at: i64) -> Option<Revision> {
+    pub(crate) fn kept_row(&self, at: i64) -> Option<Revision> {
         let point = self.compaction_point(at);
         point.has_kept_row.then(|| self.rows.as_slice()[point.keep_from].revision())
     }
 
-    /// The row at or below `at` that a hash at `at` includes: like [`Self::available`], but never a tombstone.
-    pub(crate) fn keep(&self, at: i64) -> Option<Revision> {
+    /// Like [`Self::kept_row`], but never a tombstone (etcd's `keep`). A hash at `at` includes this row.
+    pub(crate) fn kept_put(&self, at: i64) -> Option<Revision> {
         let point = self.compaction_point(at);
         let row = self.rows.as_slice().get(point.keep_from)?;
         (point.has_kept_row && !row.is_tombstone()).then(|| row.revision())

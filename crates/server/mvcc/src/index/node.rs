@@ -21,7 +21,7 @@ impl Default for Node {
 
 impl Node {
     /// Builds a tree over sorted, non-empty leaves.
-    pub(super) fn above(leaves: Vec<Packed<Slot>>) -> Node {
+    pub(super) fn from_leaves(leaves: Vec<Packed<Slot>>) -> Node {
         let mut level: Vec<_> = leaves.into_iter().map(Leaf::from).map(Node::Leaf).collect();
         while level.len() > 1 {
             let mut branches = Packer::default();
@@ -87,14 +87,14 @@ impl Node {
         ControlFlow::Continue(())
     }
 
-    /// Calls `grow` on the history of `key`, or inserts the key with the history from `create`.
+    /// Calls `update` on the history of `key`, or inserts the key with the history from `create`.
     pub(super) fn write<R>(
         &mut self,
         key: &[u8],
-        grow: impl FnOnce(&mut KeyIndex) -> R,
+        update: impl FnOnce(&mut KeyIndex) -> R,
         create: impl FnOnce() -> (KeyIndex, R),
     ) -> R {
-        let (result, upper) = self.write_below(key, grow, create);
+        let (result, upper) = self.write_below(key, update, create);
         if let Some(upper) = upper {
             let mut children = Packed::default();
             children.insert(0, &[], std::mem::take(self));
@@ -108,19 +108,19 @@ impl Node {
     fn write_below<R>(
         &mut self,
         key: &[u8],
-        grow: impl FnOnce(&mut KeyIndex) -> R,
+        update: impl FnOnce(&mut KeyIndex) -> R,
         create: impl FnOnce() -> (KeyIndex, R),
     ) -> (R, Option<Node>) {
         match self {
             Node::Leaf(leaf) => {
                 let slots = leaf.slots_mut();
-                let (result, grew_at) = write_leaf(slots, key, grow, create);
-                let upper = grew_at.and_then(|position| slots.split(position));
+                let (result, inserted_at) = write_leaf(slots, key, update, create);
+                let upper = inserted_at.and_then(|position| slots.split(position));
                 (result, upper.map(Leaf::from).map(Node::Leaf))
             }
             Node::Branch(children) => {
                 let position = child_of(children, key);
-                let (result, upper) = children.item_mut(position).write_below(key, grow, create);
+                let (result, upper) = children.item_mut(position).write_below(key, update, create);
                 let upper = upper.and_then(|upper| {
                     children.insert(position + 1, &upper.separator(), upper);
                     children.split(position + 1).map(Node::Branch)
@@ -180,11 +180,11 @@ impl Node {
 fn write_leaf<R>(
     leaf: &mut Packed<Slot>,
     key: &[u8],
-    grow: impl FnOnce(&mut KeyIndex) -> R,
+    update: impl FnOnce(&mut KeyIndex) -> R,
     create: impl FnOnce() -> (KeyIndex, R),
 ) -> (R, Option<usize>) {
     match leaf.find(key) {
-        Ok(position) => (leaf.item_mut(position).grow(grow), None),
+        Ok(position) => (leaf.item_mut(position).grow(update), None),
         Err(position) => {
             let (history, result) = create();
             leaf.insert(position, key, history.into());

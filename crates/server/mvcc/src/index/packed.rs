@@ -154,12 +154,12 @@ impl<T> Packed<T> {
 
     /// Splits off the upper keys if the node is too large. If the new key was inserted at the end, only that key is
     /// split off, so that sequential inserts fill their leaves.
-    pub(super) fn split(&mut self, grew_at: usize) -> Option<Packed<T>> {
+    pub(super) fn split(&mut self, inserted_at: usize) -> Option<Packed<T>> {
         let n = self.len();
         if n <= KEYS_MAX && (n < 2 * KEYS_MIN || self.bytes.len() <= BYTES_MAX) {
             return None;
         }
-        let at = if n > KEYS_MAX && grew_at + 1 == n { n - 1 } else { n / 2 };
+        let at = if n > KEYS_MAX && inserted_at + 1 == n { n - 1 } else { n / 2 };
         let upper = self.items.split_off(at);
         let upper = self.repack(at..n, upper);
         let lower = std::mem::take(&mut self.items);
@@ -274,9 +274,10 @@ impl<T> Packer<T> {
 
     /// Whether `key` fits into the open node, measuring the node's size after prefix compression if necessary.
     fn has_room(&self, key: &[u8]) -> bool {
-        let (n, whole) = (self.open.len(), self.open.bytes.len() + key.len());
-        let packed = || whole - n * common_prefix_len(self.open.key(0).rest, key);
-        n < KEYS_MIN || (n < KEYS_MAX && (whole <= BYTES_MAX || packed() <= BYTES_MAX))
+        let (n, plain_bytes) = (self.open.len(), self.open.bytes.len() + key.len());
+        let compressed_bytes = || plain_bytes - n * common_prefix_len(self.open.key(0).rest, key);
+        n < KEYS_MIN
+            || (n < KEYS_MAX && (plain_bytes <= BYTES_MAX || compressed_bytes() <= BYTES_MAX))
     }
 
     fn close(&mut self) {

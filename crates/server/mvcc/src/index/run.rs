@@ -14,7 +14,7 @@ use std::sync::Arc;
 const BATCH_BYTES: usize = if cfg!(test) { 4 << 10 } else { 2 << 20 };
 /// A run is freed in blocks of this size as the index grows.
 const BLOCK_BYTES: usize = if cfg!(test) { 64 } else { 16 << 10 };
-/// Key bytes compared in one radix step.
+/// Key bytes compared in one step of the radix sort, where they form one *digit* (see [`digit`]).
 pub(super) const DIGIT_BYTES: usize = 7;
 /// Bytes of a block to prefetch at once, and the size of a CPU cache line.
 const FETCH_BYTES: usize = 512;
@@ -82,12 +82,12 @@ impl Reader {
             std::hint::black_box(rest.iter().take(FETCH_BYTES).step_by(LINE_BYTES).copied().max());
             self.fetched = self.offset + FETCH_BYTES;
         }
-        let n_shared = take_number(&mut rest) as usize;
-        let suffix_len = take_number(&mut rest) as usize;
+        let n_shared = take_varint(&mut rest) as usize;
+        let suffix_len = take_varint(&mut rest) as usize;
         let (suffix, mut rest) = rest.split_at(suffix_len);
         self.key.truncate(n_shared);
         self.key.extend_from_slice(suffix);
-        let mut number = || take_number(&mut rest).cast_signed();
+        let mut number = || take_varint(&mut rest).cast_signed();
         self.row = Row {
             revision: Revision { main: number(), sub: number() },
             is_tombstone: number() == 1,
@@ -133,7 +133,7 @@ impl Sorter {
         self.bytes.extend_from_slice(key);
         let key_end = offset(self.bytes.len());
         for number in [main, sub, is_tombstone.into(), create_revision, version, lease] {
-            put_number(&mut self.bytes, number.cast_unsigned());
+            put_varint(&mut self.bytes, number.cast_unsigned());
         }
         self.sort_entries.push(SortEntry {
             digit: 0,
@@ -163,8 +163,8 @@ impl Sorter {
             while let Some(sort_entry) = sort_entries.next_if(|_| bytes.len() < BLOCK_BYTES) {
                 let key = sort_entry.key(batch);
                 let n_shared = common_prefix_len(key_before, key);
-                put_number(&mut bytes, n_shared as u64);
-                put_number(&mut bytes, (key.len() - n_shared) as u64);
+                put_varint(&mut bytes, n_shared as u64);
+                put_varint(&mut bytes, (key.len() - n_shared) as u64);
                 bytes.extend_from_slice(
                     &batch[sort_entry.start as usize + n_shared..sort_entry.end as usize],
                 );
@@ -206,7 +206,7 @@ pub(super) fn digit(rest: &[u8]) -> u64 {
 
 /// Appends a protobuf varint. This is faster than `prost`'s function, which is generic over the buffer.
 #[inline]
-pub(crate) fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
+pub(crate) fn put_varint(bytes: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         bytes.push(number as u8 | 0x80);
         number >>= 7;
@@ -216,7 +216,7 @@ pub(crate) fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
 
 /// Reads a varint. Does no validation, because a run never leaves memory.
 #[inline]
-fn take_number(bytes: &mut &[u8]) -> u64 {
+fn take_varint(bytes: &mut &[u8]) -> u64 {
     let (mut number, mut shift) = (0, 0);
     while let Some(&byte) = bytes.split_off_first() {
         number |= u64::from(byte & 0x7f) << shift;

@@ -52,7 +52,7 @@ impl Slot {
         // A live pair survives every compaction.
         let Slot::History(history) = self else { return true };
         let has_rows = history.compact(at, removed);
-        if let Some(pair) = pair(history) {
+        if let Some(pair) = as_pair(history) {
             *self = pair;
         }
         has_rows
@@ -61,12 +61,12 @@ impl Slot {
 
 impl From<KeyIndex> for Slot {
     fn from(history: KeyIndex) -> Slot {
-        pair(&history).unwrap_or_else(|| Slot::History(Box::new(history)))
+        as_pair(&history).unwrap_or_else(|| Slot::History(Box::new(history)))
     }
 }
 
-/// The compact form of a history, if it has one.
-fn pair(history: &KeyIndex) -> Option<Slot> {
+/// The history as a [`Slot::Pair`], if it fits into one.
+fn as_pair(history: &KeyIndex) -> Option<Slot> {
     let found = history.only_row().filter(|_| history.lease() == 0)?;
     Some(Slot::Pair {
         sub: found.modified.sub.try_into().ok()?,

@@ -9,8 +9,8 @@ use super::packed::{common_prefix_len, offset};
 use super::run::{DIGIT_BYTES, Reader, digit};
 
 /// A run and its offset-value code, relative to a base key that is at most the run's key. The fields, from the highest
-/// bits down, are the inverted offset of the first difference, the digit at that offset, and the run number. For the
-/// same base key, the smaller code has the smaller key, unless offset and digit are equal.
+/// bits down, are the inverted offset of the first [`digit`] (group of key bytes) that differs, that digit, and the run
+/// number. For the same base key, the smaller code has the smaller key, unless offset and digit are equal.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Entrant(u128);
 

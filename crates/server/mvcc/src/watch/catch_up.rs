@@ -17,16 +17,16 @@ struct Task {
 impl Hub {
     /// Reads one chunk of history for the next unsynced watcher. Returns false if there is none.
     pub(super) fn catch_up_one(&self, store: &Store) -> bool {
-        let Some(key) = self.behind.lock().pop_front() else { return false };
-        let Some(task) = self.plan(key, store) else { return true };
-        let messages = self.read(&task, store);
+        let Some(key) = self.unsynced.lock().pop_front() else { return false };
+        let Some(task) = self.plan_catch_up(key, store) else { return true };
+        let messages = self.read_messages(&task, store);
         let mut state = self.state.lock();
         self.finish_catch_up(&mut state, key, messages, store);
         true
     }
 
     /// Decides what to read. Returns `None` if the watcher is gone, compacted, or waiting for room in its queue.
-    fn plan(&self, key: WatcherKey, store: &Store) -> Option<Task> {
+    fn plan_catch_up(&self, key: WatcherKey, store: &Store) -> Option<Task> {
         let mut state = self.state.lock();
         let watcher = state.watchers.get(&key).filter(|watcher| !watcher.is_synced)?;
         let compact = store.compact_revision();
@@ -41,7 +41,7 @@ impl Hub {
     }
 
     /// Reads and encodes the events. Also returns the last revision examined.
-    fn read(&self, task: &Task, store: &Store) -> Result<(Vec<Message>, i64), MvccError> {
+    fn read_messages(&self, task: &Task, store: &Store) -> Result<(Vec<Message>, i64), MvccError> {
         if task.from > task.to {
             return Ok((Vec::new(), task.from - 1));
         }
@@ -72,7 +72,7 @@ impl Hub {
         let Some(watcher) = state.watchers.get_mut(&key) else { return };
         if store.is_retired() {
             // The rows may have come from a snapshot that lacks some of them. The next store's thread reads them again.
-            return self.enqueue_behind([key]);
+            return self.enqueue_unsynced([key]);
         }
         let compact = store.compact_revision();
         if watcher.next < compact {
@@ -98,10 +98,10 @@ impl Hub {
         // watcher forever. Otherwise the watcher takes another turn.
         let final_max = self.limits.final_catch_up_revisions_max;
         if state.served - reached > final_max as i64 {
-            return self.enqueue_behind([key]);
+            return self.enqueue_unsynced([key]);
         }
         let rest = self.recent.lock().since(reached + 1, final_max);
-        let Some(rest) = rest else { return self.enqueue_behind([key]) };
+        let Some(rest) = rest else { return self.enqueue_unsynced([key]) };
         // Revisions that are published but above `state.served` will reach this watcher through the normal fan-out.
         for events in rest.iter().take_while(|events| events.revision() <= state.served) {
             if let Some(encoded) = watcher.interest.select(events, store)
@@ -111,6 +111,6 @@ impl Hub {
                 return;
             }
         }
-        self.enter_synced(state, key);
+        self.mark_synced(state, key);
     }
 }

@@ -38,17 +38,17 @@ impl EncodedEvents {
     /// Splits the events into fragments of at most `bytes_max`, each with at least one event. The ranges index
     /// [`EncodedEvents::segments`].
     pub fn fragments(&self, bytes_max: usize) -> Vec<Range<usize>> {
-        let mut pieces = Vec::new();
+        let mut fragments = Vec::new();
         let (mut start, mut bytes) = (0, 0);
         for (position, segment) in self.segments.iter().enumerate() {
             if position > start && bytes + segment.len() > bytes_max {
-                pieces.push(start..position);
+                fragments.push(start..position);
                 (start, bytes) = (position, 0);
             }
             bytes += segment.len();
         }
-        pieces.push(start..self.segments.len());
-        pieces
+        fragments.push(start..self.segments.len());
+        fragments
     }
 
     /// Decodes the events, for callers that send a format other than protobuf.
@@ -76,42 +76,42 @@ impl EncodedEvents {
 }
 
 /// Finds the pair of a key just before a revision.
-pub(super) type Previous<'a> = &'a dyn Fn(&[u8], i64) -> Option<KeyValue>;
+pub(super) type FindPrevious<'a> = &'a dyn Fn(&[u8], i64) -> Option<KeyValue>;
 
 /// The changes of one revision, with their cached encodings.
 #[derive(Debug)]
 pub(super) struct RevisionEvents {
     changes: Arc<Changes>,
     /// One per change, allocated when a watcher first needs any.
-    encoded: OnceLock<Box<[EncodedForms]>>,
+    encoded: OnceLock<Box<[EncodedVariants]>>,
     /// All changes together, for watchers that match the whole revision.
-    whole: Forms<Arc<EncodedEvents>>,
+    whole: Variants<Arc<EncodedEvents>>,
 }
 
-type EncodedForms = Forms<Bytes>;
+type EncodedVariants = Variants<Bytes>;
 
 /// A lazily computed value in two variants: with and without the previous pair.
 #[derive(Debug)]
-struct Forms<T> {
+struct Variants<T> {
     plain: OnceLock<T>,
     with_previous: OnceLock<T>,
 }
 
-impl<T> Default for Forms<T> {
+impl<T> Default for Variants<T> {
     fn default() -> Self {
-        Forms { plain: OnceLock::new(), with_previous: OnceLock::new() }
+        Variants { plain: OnceLock::new(), with_previous: OnceLock::new() }
     }
 }
 
-impl<T> Forms<T> {
-    fn form(&self, with_previous: bool) -> &OnceLock<T> {
+impl<T> Variants<T> {
+    fn variant(&self, with_previous: bool) -> &OnceLock<T> {
         if with_previous { &self.with_previous } else { &self.plain }
     }
 }
 
 impl RevisionEvents {
     pub(super) fn new(changes: Arc<Changes>) -> RevisionEvents {
-        RevisionEvents { changes, encoded: OnceLock::new(), whole: Forms::default() }
+        RevisionEvents { changes, encoded: OnceLock::new(), whole: Variants::default() }
     }
 
     pub(super) fn revision(&self) -> i64 {
@@ -135,7 +135,7 @@ impl RevisionEvents {
     pub(super) fn encode(
         &self,
         positions: &[usize],
-        previous: Option<Previous<'_>>,
+        previous: Option<FindPrevious<'_>>,
     ) -> Arc<EncodedEvents> {
         let select = || {
             let mut events = EncodedEvents::default();
@@ -143,21 +143,21 @@ impl RevisionEvents {
             Arc::new(events)
         };
         if positions.len() == self.changes().len() {
-            return Arc::clone(self.whole.form(previous.is_some()).get_or_init(select));
+            return Arc::clone(self.whole.variant(previous.is_some()).get_or_init(select));
         }
         select()
     }
 
-    fn segment(&self, position: usize, previous: Option<Previous<'_>>) -> Bytes {
-        let forms = self
+    fn segment(&self, position: usize, previous: Option<FindPrevious<'_>>) -> Bytes {
+        let variants = self
             .encoded
-            .get_or_init(|| self.changes().iter().map(|_| EncodedForms::default()).collect());
+            .get_or_init(|| self.changes().iter().map(|_| EncodedVariants::default()).collect());
         let encode = || encode(&self.changes()[position], previous);
-        forms[position].form(previous.is_some()).get_or_init(encode).clone()
+        variants[position].variant(previous.is_some()).get_or_init(encode).clone()
     }
 }
 
-fn encode(change: &Change, previous: Option<Previous<'_>>) -> Bytes {
+fn encode(change: &Change, previous: Option<FindPrevious<'_>>) -> Bytes {
     let kv = &change.kv;
     let is_creation = change.kind == ChangeKind::Put && kv.create_revision == kv.mod_revision;
     let previous = previous.filter(|_| !is_creation);
@@ -210,7 +210,7 @@ mod tests {
         assert_eq!(response.events, encoded.decode().unwrap());
     }
 
-    /// All watchers that want the whole revision in the same form share one encoding.
+    /// All watchers that want the whole revision in the same variant share one encoding.
     #[test]
     fn whole_revisions_are_encoded_once() {
         let revision = revision();

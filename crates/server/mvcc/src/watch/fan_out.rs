@@ -6,7 +6,7 @@
 use super::events::RevisionEvents;
 use super::hub::{Hub, State};
 use super::message::{Message, Messages};
-use super::watcher::{Form, Interest, WatcherKey};
+use super::watcher::{EventOptions, Interest, WatcherKey};
 use crate::Store;
 use std::sync::Arc;
 
@@ -34,8 +34,8 @@ impl Hub {
             }
         }
         hits.sort_unstable();
-        for of_group in hits.chunk_by(|a, b| a.group == b.group) {
-            self.deliver(state, batch, of_group, store);
+        for group_hits in hits.chunk_by(|a, b| a.group == b.group) {
+            self.deliver(state, batch, group_hits, store);
         }
         hits.clear();
         state.hits = hits;
@@ -52,9 +52,9 @@ impl Hub {
     ) {
         let Some(first) = state.watchers.get(&hits[0].group) else { return };
         let range = first.interest.range.clone();
-        let watchers: Vec<WatcherKey> = state.synced.of(&range).collect();
+        let watchers: Vec<WatcherKey> = state.synced.watchers_of(&range).collect();
         let build = |interest: &Interest, hits| self.messages(interest, batch, hits, store);
-        let mut shared: Vec<(Form, Vec<Message>)> = Vec::new();
+        let mut shared: Vec<(EventOptions, Vec<Message>)> = Vec::new();
         for key in watchers {
             let Some(watcher) = state.watchers.get_mut(&key) else { continue };
             // Watchers with the same filters and `prev_kv` option share their messages. A watcher whose start
@@ -66,10 +66,10 @@ impl Hub {
                 dedicated = build(&watcher.interest, &hits[skipped..]);
                 &dedicated
             } else {
-                let form = watcher.interest.form();
-                let known = shared.iter().position(|(of, _)| *of == form);
+                let options = watcher.interest.event_options();
+                let known = shared.iter().position(|(theirs, _)| *theirs == options);
                 let index = known.unwrap_or_else(|| {
-                    shared.push((form, build(&watcher.interest, hits)));
+                    shared.push((options, build(&watcher.interest, hits)));
                     shared.len() - 1
                 });
                 &shared[index].1
@@ -94,9 +94,9 @@ impl Hub {
         store: &Store,
     ) -> Vec<Message> {
         let mut messages = Messages::new(self.limits.message_bytes_max);
-        for of_revision in hits.chunk_by(|a, b| a.revision == b.revision) {
-            let events = &batch[of_revision[0].revision];
-            let positions: Vec<usize> = of_revision.iter().map(|hit| hit.position).collect();
+        for revision_hits in hits.chunk_by(|a, b| a.revision == b.revision) {
+            let events = &batch[revision_hits[0].revision];
+            let positions: Vec<usize> = revision_hits.iter().map(|hit| hit.position).collect();
             if let Some(encoded) = interest.encode(events, &positions, store) {
                 messages.push(events.revision(), encoded);
             }

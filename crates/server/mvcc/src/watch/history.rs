@@ -65,10 +65,11 @@ fn read_key(
         reached = cut - 1;
     }
     let mut collector = Collector::default();
-    let mut current = from;
+    let mut last_read_revision = from;
     for piece in rows.chunks(KEY_ROWS) {
         let first = piece[0].revision.main;
-        if first != current && collector.is_full(limits) {
+        // Stop only between revisions, because a revision is never split.
+        if first != last_read_revision && collector.is_full(limits) {
             reached = first - 1;
             break;
         }
@@ -80,7 +81,7 @@ fn read_key(
                 true => KeyValue { key: key.clone(), ..KeyValue::default() },
                 false => pairs.next().ok_or(MvccError::MissingRow(row.revision))?,
             };
-            current = row.revision.main;
+            last_read_revision = row.revision.main;
             collector.add(*row, kv);
         }
     }
@@ -97,17 +98,17 @@ fn read_rows(
 ) -> Result<HistoryChunk, MvccError> {
     let mut collector = Collector::default();
     let mut reached = to;
-    let mut current = from;
+    let mut last_read_revision = from;
     let mut n_rows = 0;
     let mut failed = None;
     store.rows.scan(Revision { main: from, sub: 0 }, to, |row, key, value| {
-        if row.revision.main != current {
+        if row.revision.main != last_read_revision {
             // Stop only between revisions, because a revision is never split.
             if n_rows >= limits.chunk_rows_max || collector.is_full(limits) {
                 reached = row.revision.main - 1;
                 return ControlFlow::Break(());
             }
-            current = row.revision.main;
+            last_read_revision = row.revision.main;
         }
         n_rows += 1;
         if key_of(value).is_some_and(|key| !range.contains(key)) {

@@ -32,7 +32,7 @@ pub(super) struct State {
     pub(super) synced: Registry,
     /// A stream is added on its first request, so that opening one needs no lock.
     streams: HashMap<StreamKey, StreamIds>,
-    last_key: u64,
+    last_watcher_key: u64,
     /// Scratch space of [`Hub::fan_out`].
     pub(super) hits: Vec<Hit>,
 }
@@ -47,9 +47,9 @@ pub(crate) struct Hub {
     pub(super) recent: Mutex<Recent>,
     /// Notified when `recent` has new changes.
     published: Condvar,
-    /// Unsynced watchers, in round-robin order.
-    pub(super) behind: Mutex<VecDeque<WatcherKey>>,
-    has_behind: Condvar,
+    /// The watchers that wait for the catch-up thread, in round-robin order.
+    pub(super) unsynced: Mutex<VecDeque<WatcherKey>>,
+    has_unsynced: Condvar,
     /// Lets publishing skip the wakeup when there are no watchers.
     n_watchers: AtomicUsize,
     pub(super) limits: WatchLimits,
@@ -66,7 +66,7 @@ impl Hub {
             watchers: HashMap::new(),
             synced: Registry::default(),
             streams: HashMap::new(),
-            last_key: 0,
+            last_watcher_key: 0,
             hits: Vec::new(),
         };
         Hub {
@@ -75,8 +75,8 @@ impl Hub {
             last_stream: AtomicU64::new(0),
             recent: Mutex::new(Recent::new(0, limits)),
             published: Condvar::new(),
-            behind: Mutex::default(),
-            has_behind: Condvar::new(),
+            unsynced: Mutex::default(),
+            has_unsynced: Condvar::new(),
             n_watchers: AtomicUsize::new(0),
             limits,
             counters,
@@ -145,29 +145,29 @@ impl Hub {
 
     /// Marks the synced watchers that need revisions up to `head` as unsynced.
     fn mark_unsynced(&self, state: &mut State, head: i64) {
-        let (first, mut behind) = (state.served + 1, Vec::new());
+        let (first, mut unsynced) = (state.served + 1, Vec::new());
         for (key, watcher) in &mut state.watchers {
             if watcher.is_synced && watcher.start <= head {
                 watcher.is_synced = false;
                 watcher.next = watcher.start.max(first);
                 state.synced.remove(&watcher.interest.range, *key);
-                behind.push(*key);
+                unsynced.push(*key);
             }
         }
-        self.counters.slow_watchers.add(behind.len() as i64);
+        self.counters.slow_watchers.add(unsynced.len() as i64);
         state.served = head;
-        behind.sort_unstable();
-        self.enqueue_behind(behind);
+        unsynced.sort_unstable();
+        self.enqueue_unsynced(unsynced);
     }
 
     /// Queues watchers for the catch-up thread.
-    pub(super) fn enqueue_behind(&self, watchers: impl IntoIterator<Item = WatcherKey>) {
-        self.behind.lock().extend(watchers);
-        self.has_behind.notify_all();
+    pub(super) fn enqueue_unsynced(&self, watchers: impl IntoIterator<Item = WatcherKey>) {
+        self.unsynced.lock().extend(watchers);
+        self.has_unsynced.notify_all();
     }
 
     /// Moves a watcher that has caught up with `State::served` into the registry.
-    pub(super) fn enter_synced(&self, state: &mut State, key: WatcherKey) {
+    pub(super) fn mark_synced(&self, state: &mut State, key: WatcherKey) {
         let Some(watcher) = state.watchers.get_mut(&key) else { return };
         watcher.is_synced = true;
         state.synced.add(&watcher.interest.range, key);
@@ -206,8 +206,8 @@ impl Hub {
             self.n_watchers.fetch_sub(1, Ordering::SeqCst);
             return Err(WatchCreateError::DuplicateId);
         };
-        state.last_key += 1;
-        let key = WatcherKey::new(state.last_key);
+        state.last_watcher_key += 1;
+        let key = WatcherKey::new(state.last_watcher_key);
         if let Some(ids) = state.streams.get_mut(&stream) {
             ids.watchers.insert(id, key);
         }
@@ -222,9 +222,9 @@ impl Hub {
         let body = DeliveryBody::Created;
         queue.push_control(Delivery { watch_id: id, revision: state.served, body });
         if start > state.served {
-            self.enter_synced(state, key);
+            self.mark_synced(state, key);
         } else {
-            self.enqueue_behind([key]);
+            self.enqueue_unsynced([key]);
         }
         Ok(id)
     }
@@ -342,9 +342,9 @@ impl Hub {
     pub(super) fn run_catch_up(&self, store: &Store, stop: &AtomicBool) {
         while !should_stop(store, stop) {
             if !self.catch_up_one(store) {
-                let mut behind = self.behind.lock();
-                if behind.is_empty() && !should_stop(store, stop) {
-                    self.has_behind.wait(&mut behind);
+                let mut unsynced = self.unsynced.lock();
+                if unsynced.is_empty() && !should_stop(store, stop) {
+                    self.has_unsynced.wait(&mut unsynced);
                 }
             }
         }
@@ -374,8 +374,8 @@ impl Hub {
         // Take each lock, so that no thread is between checking the flag and waiting.
         drop(self.recent.lock());
         self.published.notify_all();
-        drop(self.behind.lock());
-        self.has_behind.notify_all();
+        drop(self.unsynced.lock());
+        self.has_unsynced.notify_all();
     }
 }
 

@@ -27,7 +27,7 @@ pub struct WatchLimits {
     pub chunk_rows_max: usize,
     /// Bytes of pairs read at a time for one watcher. A revision is never split.
     pub chunk_bytes_max: usize,
-    /// Bytes of events in one history message, unless a single revision is larger. Well below what clients accept.
+    /// Bytes of events in one message, unless a single revision is larger. Well below what clients accept.
     pub message_bytes_max: usize,
     /// A watcher that lags by at most this many revisions catches up under the hub's lock, so that a fast writer cannot
     /// outrun it forever.

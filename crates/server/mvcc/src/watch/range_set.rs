@@ -52,7 +52,7 @@ impl RangeSet {
     }
 
     /// The watchers of exactly this range.
-    pub(super) fn of(&self, range: &KeyRange) -> Option<&BTreeSet<WatcherKey>> {
+    pub(super) fn watchers_of(&self, range: &KeyRange) -> Option<&BTreeSet<WatcherKey>> {
         self.watchers.get(range)
     }
 

@@ -49,10 +49,10 @@ impl Registry {
     }
 
     /// The watchers of exactly this range.
-    pub(super) fn of(&self, range: &KeyRange) -> impl Iterator<Item = WatcherKey> {
+    pub(super) fn watchers_of(&self, range: &KeyRange) -> impl Iterator<Item = WatcherKey> {
         let watchers = match range.as_single() {
             Some(key) => self.keys.get(key),
-            None => self.ranges.of(range),
+            None => self.ranges.watchers_of(range),
         };
         watchers.into_iter().flatten().copied()
     }

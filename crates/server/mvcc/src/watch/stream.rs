@@ -136,7 +136,7 @@ impl WatchStream {
     pub fn try_recv(&self) -> Option<Delivery> {
         let (delivery, starved) = self.queue.pop();
         if !starved.is_empty() {
-            self.hub.enqueue_behind(starved);
+            self.hub.enqueue_unsynced(starved);
         }
         delivery
     }

@@ -1,7 +1,7 @@
 //! One watcher: its range and filters, its position in the history, and its stream's queue.
 
 use super::delivery::{Delivery, DeliveryBody};
-use super::events::{EncodedEvents, Previous, RevisionEvents};
+use super::events::{EncodedEvents, FindPrevious, RevisionEvents};
 use super::queue::Queue;
 use super::stream::WatchCreate;
 use crate::{ChangeKind, KeyRange, Store};
@@ -38,10 +38,10 @@ pub(super) struct Interest {
 }
 
 /// A watcher's two filters and its `prev_kv` option, which gives eight possible combinations.
-pub(super) type Form = [bool; 3];
+pub(super) type EventOptions = [bool; 3];
 
 impl Interest {
-    pub(super) fn form(&self) -> Form {
+    pub(super) fn event_options(&self) -> EventOptions {
         [self.no_put, self.no_delete, self.prev_kv]
     }
 
@@ -72,7 +72,7 @@ impl Interest {
         store: &Store,
     ) -> Option<Arc<EncodedEvents>> {
         let find = |key: &[u8], revision| store.pair_before(key, revision);
-        let previous: Option<Previous<'_>> = if self.prev_kv { Some(&find) } else { None };
+        let previous: Option<FindPrevious<'_>> = if self.prev_kv { Some(&find) } else { None };
         if !self.no_put && !self.no_delete {
             return (!hits.is_empty()).then(|| events.encode(hits, previous));
         }

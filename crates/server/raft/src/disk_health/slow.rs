@@ -12,18 +12,18 @@ const SLOW_SYNC: Duration = Duration::from_millis(20);
 /// How many times slower than a follower the leader must be.
 const SLOWER_BY: u32 = 4;
 /// Number of election timeouts for which the leader must stay slower.
-const PERSISTENCE: u32 = 10;
+const SLOWER_FOR_ELECTIONS: u32 = 10;
 /// Number of election timeouts before a member may again transfer leadership because its disk is slow. The delay
 /// doubles with each transfer. Without it, leadership would rotate forever if the slowness comes from the leader's load
 /// and not from its disk.
-const COOLDOWN: u32 = 600;
+const COOLDOWN_ELECTIONS: u32 = 600;
 const COOLDOWN_DOUBLINGS_MAX: u32 = 7;
 
 /// Durations of the most recent WAL syncs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SyncTimes {
     recent: VecDeque<Duration>,
-    count: usize,
+    n_syncs: usize,
 }
 
 impl SyncTimes {
@@ -32,7 +32,7 @@ impl SyncTimes {
             self.recent.pop_front();
         }
         self.recent.push_back(took);
-        self.count += 1;
+        self.n_syncs += 1;
     }
 
     /// `None` until there are enough samples.
@@ -68,15 +68,15 @@ impl Damping {
             self.slower_since = None;
             return false;
         }
-        let (since, count) = *self.slower_since.get_or_insert((now, own.count));
+        let (since, n_syncs_then) = *self.slower_since.get_or_insert((now, own.n_syncs));
         // Also require new syncs, because an idle member keeps its old samples, and those do not show the disk's
         // current speed.
-        let is_persistent =
-            now - since >= PERSISTENCE * self.election && own.count - count >= SAMPLES;
+        let is_persistent = now - since >= SLOWER_FOR_ELECTIONS * self.election
+            && own.n_syncs - n_syncs_then >= SAMPLES;
         if !is_persistent || self.cooldown_until.is_some_and(|until| now < until) {
             return false;
         }
-        let cooldown = COOLDOWN << self.transfers.min(COOLDOWN_DOUBLINGS_MAX);
+        let cooldown = COOLDOWN_ELECTIONS << self.transfers.min(COOLDOWN_DOUBLINGS_MAX);
         self.cooldown_until = Some(now + cooldown * self.election);
         self.transfers += 1;
         self.slower_since = None;

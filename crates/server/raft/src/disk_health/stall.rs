@@ -35,7 +35,7 @@ pub(crate) type StallState = watch::Sender<Option<Stall>>;
 
 /// A monitored thread, and how long it has been in its current operation.
 struct Worker {
-    part: Stall,
+    component: Stall,
     activity: Activity,
     limit: Duration,
     operation: Option<u64>,
@@ -65,8 +65,8 @@ impl StallMonitor {
         backend: Activity,
         apply: Activity,
     ) -> StallMonitor {
-        let worker = |part, activity, limit| Worker {
-            part,
+        let worker = |component, activity, limit| Worker {
+            component,
             activity,
             limit,
             operation: None,
@@ -88,17 +88,19 @@ impl StallMonitor {
             self.workers.iter_mut().for_each(|worker| worker.sample(self.interval));
             let stalled = self.workers.iter().find(|worker| worker.stuck_for >= worker.limit);
             let before = *state.borrow();
-            if stalled.map(|worker| worker.part) == before {
+            if stalled.map(|worker| worker.component) == before {
                 continue;
             }
-            state.send_replace(stalled.map(|worker| worker.part));
+            state.send_replace(stalled.map(|worker| worker.component));
             match (stalled, before) {
                 (Some(worker), _) => tracing::warn!(
-                    component = %worker.part,
+                    component = %worker.component,
                     no_progress_for = ?worker.stuck_for,
                     "disk is stalled"
                 ),
-                (None, Some(part)) => tracing::info!(component = %part, "disk has recovered"),
+                (None, Some(component)) => {
+                    tracing::info!(%component, "disk has recovered")
+                }
                 (None, None) => {}
             }
         }

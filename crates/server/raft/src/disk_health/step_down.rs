@@ -37,12 +37,12 @@ impl DiskReport {
         limit: Duration,
     ) -> Option<DiskReport> {
         let request = pb::ForwardRequest { kind: DISK_REPORT, body: Bytes::new() };
-        let answer = transport.forward(id, request, limit).await.ok()?;
+        let response = transport.forward(id, request, limit).await.ok()?;
         // An older release does not know this request. Assume that its disk is not stalled.
-        let report = if answer.is_refusal {
+        let report = if response.is_refusal {
             DiskReport::default()
         } else {
-            DiskReport::decode(answer.body)?
+            DiskReport::decode(response.body)?
         };
         (!report.is_stalled).then_some(report)
     }
@@ -72,25 +72,25 @@ pub(crate) async fn step_down_on_bad_disk<O: Send + 'static>(raft: Raft<O>) {
         // Wake at once for a new stall. Otherwise check once per election timeout.
         let _ = timeout(election, stall.changed()).await;
         let stalled = *stall.borrow_and_update();
-        let own = raft.shared.log.sync_times();
-        let successor = if let Some(part) = stalled {
+        let own_syncs = raft.shared.log.sync_times();
+        let successor = if let Some(component) = stalled {
             let successor = healthy_followers(&raft).await.first().map(|(id, _)| *id);
             successor.inspect(|id| {
                 tracing::warn!(
-                    component = %part,
+                    component = %component,
                     to = format_args!("{id:x}"),
                     "transferring leadership: this member's disk is stalled"
                 );
             })
         } else {
-            let faster = match own.faster_threshold() {
+            let faster = match own_syncs.faster_threshold() {
                 Some(limit) => faster_follower(&raft, limit).await,
                 None => None,
             };
-            let is_due = damping.observe(Instant::now(), &own, faster.is_some());
+            let is_due = damping.observe(Instant::now(), &own_syncs, faster.is_some());
             faster.filter(|_| is_due).inspect(|id| {
                 tracing::warn!(
-                    median_sync = ?own.median().unwrap_or_default(),
+                    median_sync = ?own_syncs.median().unwrap_or_default(),
                     to = format_args!("{id:x}"),
                     "transferring leadership: this member's disk is much slower than its followers'"
                 );

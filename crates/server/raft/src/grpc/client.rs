@@ -145,7 +145,7 @@ impl Inner {
         metadata.insert(CLUSTER, AsciiMetadataValue::from(self.identity.cluster_id));
         metadata.insert(CALLER, AsciiMetadataValue::from(self.identity.member_id));
         metadata.insert(TARGET, AsciiMetadataValue::from(to));
-        if let Some(founding) = self.founding.get().map(|own| own()) {
+        if let Some(founding) = self.founding.get().map(|source| source()) {
             metadata.insert(FOUNDING, AsciiMetadataValue::from(founding.id));
             if founding.is_settled {
                 metadata.insert(SETTLED, AsciiMetadataValue::from_static("1"));
@@ -154,7 +154,7 @@ impl Inner {
         request
     }
 
-    fn error(&self, status: &Status) -> PeerError {
+    fn to_peer_error(&self, status: &Status) -> PeerError {
         if status.metadata().contains_key(REMOVED) {
             return PeerError::Removed;
         }
@@ -175,27 +175,27 @@ impl Inner {
     }
 
     /// Like `send`, but boxed and without the connection.
-    fn call<Q: Send + 'static, A: Send + 'static>(
+    fn call<Req: Send + 'static, Resp: Send + 'static>(
         self: &Arc<Self>,
         to: MemberId,
         lane: Lane,
-        message: Q,
+        message: Req,
         limit: Option<Duration>,
-        method: Method<Q, A>,
-    ) -> Call<A> {
+        method: Method<Req, Resp>,
+    ) -> Call<Resp> {
         let sending = self.clone().send(to, lane, message, limit, method);
         Box::pin(async move { Ok(sending.await?.0) })
     }
 
     /// Makes one RPC with an optional timeout, and records the result in the peer's state.
-    async fn send<Q, A>(
+    async fn send<Req, Resp>(
         self: Arc<Self>,
         to: MemberId,
         lane: Lane,
-        message: Q,
+        message: Req,
         limit: Option<Duration>,
-        method: Method<Q, A>,
-    ) -> Result<(A, Arc<Connection>), PeerError> {
+        method: Method<Req, Resp>,
+    ) -> Result<(Resp, Arc<Connection>), PeerError> {
         let peer = self.peer(to)?;
         let (connection, route) = peer.connection(lane, |url| self.connect(&peer, lane, url))?;
         let client = PeerClient::new(connection.channel.clone())
@@ -205,60 +205,60 @@ impl Inner {
         if lane == Lane::Bulk {
             request.metadata_mut().insert(BULK, AsciiMetadataValue::from_static("1"));
         }
-        let sending = method(client, request).map_err(|status| self.error(&status));
-        let answer = match limit {
+        let sending = method(client, request).map_err(|status| self.to_peer_error(&status));
+        let response = match limit {
             Some(limit) => timeout(limit, sending).await.unwrap_or(Err(PeerError::Timeout)),
             None => tokio::select! {
-                answer = sending => answer,
-                error = closed(connection.clone()) => Err(error),
+                response = sending => response,
+                error = error_once_closed(connection.clone()) => Err(error),
             },
         };
-        peer.record(route, answer.as_ref().err());
-        Ok((answer.inspect_err(|_| peer.count_failure())?.into_inner(), connection))
+        peer.record(route, response.as_ref().err());
+        Ok((response.inspect_err(|_| peer.count_failure())?.into_inner(), connection))
     }
 
     /// Counts a response stream's bytes (estimated by `size`) and failures. Fails it if the connection is closed as dead.
-    fn monitor<A: Send + 'static>(
+    fn monitor<Resp: Send + 'static>(
         self: &Arc<Self>,
         to: MemberId,
-        (answers, connection): (Streaming<A>, Arc<Connection>),
-        size: fn(&A) -> usize,
-    ) -> ResponseStream<A> {
+        (responses, connection): (Streaming<Resp>, Arc<Connection>),
+        size: fn(&Resp) -> usize,
+    ) -> ResponseStream<Resp> {
         let inner = self.clone();
         let peer = self.peer(to).ok();
-        let answers = answers.map(move |answer| match answer {
-            Ok(answer) => {
+        let responses = responses.map(move |response| match response {
+            Ok(response) => {
                 if let Some(peer) = &peer {
-                    peer.received_bytes.fetch_add(size(&answer) as u64, Ordering::Relaxed);
+                    peer.received_bytes.fetch_add(size(&response) as u64, Ordering::Relaxed);
                 }
-                Ok(answer)
+                Ok(response)
             }
             Err(status) => {
                 if let Some(peer) = &peer {
                     peer.count_failure();
                 }
-                Err(inner.error(&status))
+                Err(inner.to_peer_error(&status))
             }
         });
-        until_failure(answers.boxed(), closed(connection).boxed())
+        until_failure(responses.boxed(), error_once_closed(connection).boxed())
     }
 
     /// Adds the size of each request to the peer's sent bytes.
-    fn counted<Q: Send + 'static>(
+    fn counted<Req: Send + 'static>(
         &self,
         to: MemberId,
-        requests: BoxStream<'static, Q>,
-        size: fn(&Q) -> usize,
-    ) -> BoxStream<'static, Q> {
+        requests: BoxStream<'static, Req>,
+        size: fn(&Req) -> usize,
+    ) -> BoxStream<'static, Req> {
         let Ok(peer) = self.peer(to) else { return requests };
-        let count = move |request: &Q| {
+        let count = move |request: &Req| {
             peer.sent_bytes.fetch_add(size(request) as u64, Ordering::Relaxed);
         };
         requests.inspect(count).boxed()
     }
 
     /// Pings a peer periodically until it leaves the membership.
-    async fn ping(self: Arc<Self>, peer: Arc<PeerLink>) {
+    async fn ping_loop(self: Arc<Self>, peer: Arc<PeerLink>) {
         let limit = self.election.max(PING_MIN);
         let mut ticks = tokio::time::interval((5 * self.heartbeat).max(PING_MIN).min(limit));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -289,8 +289,8 @@ impl Inner {
                 |mut client, request| async move { client.forward(request).await }.boxed(),
             );
             match ping.await {
-                Ok(mut answer) => {
-                    let delivered = answer.body.try_get_u64().unwrap_or_default();
+                Ok(mut response) => {
+                    let delivered = response.body.try_get_u64().unwrap_or_default();
                     peer.delivered_bytes.store(delivered, Ordering::Relaxed);
                     let round_trip = start.elapsed();
                     if let Some(observer) = self.round_trips.get() {
@@ -310,14 +310,14 @@ impl Inner {
 }
 
 /// A method of the generated client.
-type Method<Q, A> =
-    fn(PeerClient<Channel>, Request<Q>) -> BoxFuture<'static, Result<Response<A>, Status>>;
+type Method<Req, Resp> =
+    fn(PeerClient<Channel>, Request<Req>) -> BoxFuture<'static, Result<Response<Resp>, Status>>;
 
 fn ping_request() -> pb::ForwardRequest {
     pb::ForwardRequest { kind: KIND_PING, ..Default::default() }
 }
 
-async fn closed(connection: Arc<Connection>) -> PeerError {
+async fn error_once_closed(connection: Arc<Connection>) -> PeerError {
     connection.closed.cancelled().await;
     PeerError::Unreachable("the connection has stopped delivering data".to_owned())
 }
@@ -334,12 +334,12 @@ fn with_root_cause(status: &Status) -> String {
 
 /// A newtype for a request stream. The compiler cannot prove that a bare boxed stream is `Send` inside the generated
 /// client's futures.
-struct Outgoing<Q>(BoxStream<'static, Q>);
+struct Outgoing<Req>(BoxStream<'static, Req>);
 
-impl<Q> Stream for Outgoing<Q> {
-    type Item = Q;
+impl<Req> Stream for Outgoing<Req> {
+    type Item = Req;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Q>> {
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Req>> {
         self.0.as_mut().poll_next(context)
     }
 }
@@ -358,8 +358,8 @@ pub(super) fn relay_size(request: &pb::RelayRequest) -> usize {
 }
 
 impl PeerTransport for GrpcTransport {
-    fn introduce(&self, own: FoundingSource) {
-        let _ = self.inner.founding.set(own);
+    fn introduce(&self, source: FoundingSource) {
+        let _ = self.inner.founding.set(source);
     }
 
     fn update_peers(&self, membership: &Membership) {
@@ -371,7 +371,7 @@ impl PeerTransport for GrpcTransport {
             }
             let link = peers.entry(*id).or_insert_with(|| {
                 let link = PeerLink::new(*id);
-                self.inner.runtime.spawn(self.inner.clone().ping(link.clone()));
+                self.inner.runtime.spawn(self.inner.clone().ping_loop(link.clone()));
                 link
             });
             link.set_urls(&peer.peer_urls);

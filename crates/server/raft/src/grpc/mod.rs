@@ -1,8 +1,8 @@
 //! The production peer transport: gRPC over HTTP/2 on the peer URLs.
 //!
-//! There are two connections to each peer, so that heartbeats never queue behind bulk data. One carries heartbeats,
-//! votes and small RPCs; the other carries log entries, proposals and snapshots. The [`Dialer`] turns a URL into a
-//! plain or TLS connection.
+//! There are two connections to each peer, so that heartbeats never queue behind bulk data. The *control* lane
+//! carries heartbeats, votes and small RPCs; the *bulk* lane carries log entries, proposals and snapshots. The
+//! [`Dialer`] turns a URL into a plain or TLS connection.
 
 mod client;
 mod connection;

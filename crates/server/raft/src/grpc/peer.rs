@@ -52,6 +52,7 @@ pub(super) struct PeerLink {
     /// Notified when the peer closes a stream. A removed member gets no other signal from its leader.
     pub(super) hung_up: Notify,
     pub(super) sent_bytes: AtomicU64,
+    /// The bulk data that has reached the peer, as of its last ping response.
     pub(super) delivered_bytes: Arc<AtomicU64>,
     pub(super) received_bytes: AtomicU64,
     failures: AtomicU64,
@@ -179,7 +180,7 @@ impl PeerLink {
     }
 
     /// Counts bytes received on a stream that the peer opened.
-    pub(super) fn received(&self, bytes: usize) {
+    pub(super) fn count_received(&self, bytes: usize) {
         self.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 

@@ -56,11 +56,11 @@ pub fn peer_service(
 
 type Output<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-fn id(metadata: &MetadataMap, key: &str) -> Option<u64> {
+fn parse_id(metadata: &MetadataMap, key: &str) -> Option<u64> {
     metadata.get(key)?.to_str().ok()?.parse().ok()
 }
 
-fn status(error: &PeerError) -> Status {
+fn to_status(error: &PeerError) -> Status {
     match error {
         PeerError::Removed => {
             let mut status = Status::permission_denied(error.to_string());
@@ -85,8 +85,8 @@ impl PeerService {
     fn admit<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
         let metadata = request.metadata();
         let ours = self.identity.cluster_id;
-        let theirs = id(metadata, CLUSTER);
-        let from = id(metadata, CALLER).unwrap_or(0);
+        let theirs = parse_id(metadata, CLUSTER);
+        let from = parse_id(metadata, CALLER).unwrap_or(0);
         if theirs != Some(ours) {
             self.log_cluster_mismatch(from, theirs);
             let mut status = Status::failed_precondition("cluster ID mismatch");
@@ -94,19 +94,19 @@ impl PeerService {
             return Err(status);
         }
         let is_settled = metadata.contains_key(SETTLED);
-        let founding = id(metadata, FOUNDING).map(|id| Founding { id, is_settled });
+        let founding = parse_id(metadata, FOUNDING).map(|id| Founding { id, is_settled });
         let caller = Caller { id: from, founding };
         let admitted = self.handler.admit(&caller);
         // Two foundings can know one address by different member IDs, and then the founding is the cause to report.
         let is_other_founding = admitted == Err(PeerError::OtherFounding);
-        if !is_other_founding && id(metadata, TARGET) != Some(self.identity.member_id) {
+        if !is_other_founding && parse_id(metadata, TARGET) != Some(self.identity.member_id) {
             // The request is for another member that used to have this address.
             return Err(Status::unavailable(format!(
                 "wrong recipient: this is member {:x}",
                 self.identity.member_id
             )));
         }
-        admitted.map_err(|error| status(&error))?;
+        admitted.map_err(|error| to_status(&error))?;
         if let Some(link) = self.transport.link(from) {
             link.record_request();
         }
@@ -150,7 +150,7 @@ fn until_broken<T: Send + 'static>(
     let guard = link.map(StreamGuard);
     let count = move |item: Result<T, Status>| {
         match (&item, &guard) {
-            (Ok(message), Some(StreamGuard(link))) => link.received(size(message)),
+            (Ok(message), Some(StreamGuard(link))) => link.count_received(size(message)),
             (Err(_), Some(StreamGuard(link))) => link.count_stream_failure(),
             _ => {}
         }
@@ -159,17 +159,17 @@ fn until_broken<T: Send + 'static>(
     stream.scan(count, |count, item| count(item)).boxed()
 }
 
-fn output<T: Send + 'static>(
-    answers: ResponseStream<T>,
+fn stream_response<T: Send + 'static>(
+    responses: ResponseStream<T>,
     link: Option<Arc<PeerLink>>,
 ) -> Response<Output<T>> {
-    let answers = answers.map(move |answer| {
+    let responses = responses.map(move |response| {
         if let Some(link) = &link {
             link.count_sent(RESPONSE_BYTES);
         }
-        answer.map_err(|error| status(&error))
+        response.map_err(|error| to_status(&error))
     });
-    Response::new(Box::pin(answers))
+    Response::new(Box::pin(responses))
 }
 
 #[tonic::async_trait]
@@ -184,7 +184,7 @@ impl Peer for PeerService {
         let caller = self.admit(&request)?;
         let link = self.transport.link(caller.id);
         let requests = until_broken(request.into_inner(), link.clone(), append_size);
-        Ok(output(self.handler.append(caller, requests), link))
+        Ok(stream_response(self.handler.append(caller, requests), link))
     }
 
     async fn vote(
@@ -192,8 +192,8 @@ impl Peer for PeerService {
         request: Request<pb::VoteRequest>,
     ) -> Result<Response<pb::VoteResponse>, Status> {
         self.admit(&request)?;
-        let answer = self.handler.vote(request.into_inner()).await;
-        answer.map(Response::new).map_err(|error| status(&error))
+        let response = self.handler.vote(request.into_inner()).await;
+        response.map(Response::new).map_err(|error| to_status(&error))
     }
 
     async fn transfer_leader(
@@ -201,8 +201,8 @@ impl Peer for PeerService {
         request: Request<pb::TransferLeaderRequest>,
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
         self.admit(&request)?;
-        let answer = self.handler.transfer_leader(request.into_inner()).await;
-        answer.map(Response::new).map_err(|error| status(&error))
+        let response = self.handler.transfer_leader(request.into_inner()).await;
+        response.map(Response::new).map_err(|error| to_status(&error))
     }
 
     async fn install_snapshot(
@@ -212,8 +212,8 @@ impl Peer for PeerService {
         let caller = self.admit(&request)?;
         let broken = |status: Status| PeerError::Unreachable(status.message().to_owned());
         let chunks = request.into_inner().map(move |chunk| chunk.map_err(broken)).boxed();
-        let answer = self.handler.install_snapshot(caller, chunks).await;
-        answer.map(Response::new).map_err(|error| status(&error))
+        let response = self.handler.install_snapshot(caller, chunks).await;
+        response.map(Response::new).map_err(|error| to_status(&error))
     }
 
     async fn relay(
@@ -223,7 +223,7 @@ impl Peer for PeerService {
         let from = self.admit(&request)?.id;
         let link = self.transport.link(from);
         let requests = until_broken(request.into_inner(), link.clone(), relay_size);
-        Ok(output(self.handler.relay(from, requests), link))
+        Ok(stream_response(self.handler.relay(from, requests), link))
     }
 
     async fn forward(
@@ -236,7 +236,7 @@ impl Peer for PeerService {
             let body = self.deliveries.bytes_from(from).to_be_bytes().to_vec().into();
             return Ok(Response::new(pb::ForwardResponse { body, is_refusal: false }));
         }
-        let answer = self.handler.forward(from, request).await;
-        answer.map(Response::new).map_err(|error| status(&error))
+        let response = self.handler.forward(from, request).await;
+        response.map(Response::new).map_err(|error| to_status(&error))
     }
 }

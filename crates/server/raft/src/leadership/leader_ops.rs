@@ -1,4 +1,6 @@
 //! Leader-only operations, run for this member or for a follower: read indexes and configuration changes.
+//!
+//! A *joining* voter has been added, but does not count towards the quorum until it is *activated*.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,8 +71,8 @@ impl LeaderOps {
             return Ok(last);
         }
         let (answer, is_confirmed) = oneshot::channel();
-        let asked = self.confirm_requests.send(ConfirmRequest { leader, answer }).await;
-        asked.map_err(|_| LeaderOpError::Stopped)?;
+        let sent = self.confirm_requests.send(ConfirmRequest { leader, answer }).await;
+        sent.map_err(|_| LeaderOpError::Stopped)?;
         let is_confirmed = is_confirmed.await.map_err(|_| LeaderOpError::Stopped)?;
         is_confirmed.then_some(last).ok_or(LeaderOpError::Unavailable)
     }
@@ -85,12 +87,13 @@ impl LeaderOps {
         check_change(&base.membership, &change, &after).map_err(reject)?;
         // A change takes effect when it is appended. If the new quorum then does not respond, nothing can commit.
         let voters: Vec<MemberId> = after.counting().collect();
-        match (change.r#type(), base.membership.members.contains_key(&id)) {
+        let is_member = base.membership.members.contains_key(&id);
+        match (change.r#type(), is_member) {
             (ConfChangeType::ConfChangeAddNode, false) => {
                 // The new member has not started yet. It counts towards the quorum at once only if the other voters can
                 // form the new quorum without it.
-                let counts = voters.len() > 2 && self.quorum_responds(&voters).await;
-                after.members.entry(id).and_modify(|peer| peer.is_joining = !counts);
+                let counts_at_once = voters.len() > 2 && self.quorum_responds(&voters).await;
+                after.members.entry(id).and_modify(|peer| peer.is_joining = !counts_at_once);
             }
             (ConfChangeType::ConfChangeAddNode | ConfChangeType::ConfChangeRemoveNode, true)
                 if !self.quorum_responds(&voters).await =>

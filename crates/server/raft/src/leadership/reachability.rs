@@ -20,18 +20,18 @@ pub(crate) async fn watch<O: Send + 'static>(raft: Raft<O>) {
     let mut ticks = raft.shared.heartbeats();
     // How long this leader has been cut off. It is counted in ticks instead of elapsed time, so that a process pause
     // does not trigger a transfer before the peers' queued requests have been handled.
-    let mut cut_off = Duration::ZERO;
+    let mut cut_off_for = Duration::ZERO;
     loop {
         ticks.tick().await;
         if !raft.is_leader() || !is_cut_off(&raft, time_limit) {
-            cut_off = Duration::ZERO;
+            cut_off_for = Duration::ZERO;
             continue;
         }
-        cut_off += heartbeat;
-        if cut_off < election {
+        cut_off_for += heartbeat;
+        if cut_off_for < election {
             continue;
         }
-        cut_off = Duration::ZERO;
+        cut_off_for = Duration::ZERO;
         let Some(successor) = raft.best_successor() else { continue };
         tracing::warn!(
             to = format_args!("{successor:x}"),

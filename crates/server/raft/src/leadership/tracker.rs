@@ -88,7 +88,7 @@ impl LeaderWatch {
     /// Runs until openraft stops. A leader sends a heartbeat at each of `ticks`.
     pub(crate) async fn run(self, mut ticks: Interval) {
         let mut metrics = self.core.server_metrics();
-        let (mut first_seen, mut silent) = (None, BTreeSet::new());
+        let (mut first_seen, mut unresponsive) = (None, BTreeSet::new());
         loop {
             let is_tick = tokio::select! {
                 _ = ticks.tick() => true,
@@ -112,7 +112,7 @@ impl LeaderWatch {
             // the response timeout too, so that interval is set longer than `--heartbeat-interval` to allow for slow
             // networks.
             if is_tick && info.role == Role::Leader {
-                self.resume_replication(&mut silent).await;
+                self.resume_replication(&mut unresponsive).await;
                 if self.core.trigger().heartbeat().await.is_err() {
                     return;
                 }
@@ -129,18 +129,19 @@ impl LeaderWatch {
         }
         let age = self.since_quorum_responded().or(info.elected_at.map(|at| at.elapsed()));
         let without_quorum = age.unwrap_or_default().saturating_sub(self.election);
-        (without_quorum.div_duration_f64(2 * self.election) as u64).is_multiple_of(2)
+        let phase = without_quorum.div_duration_f64(2 * self.election) as u64;
+        phase.is_multiple_of(2)
     }
 
-    /// Ends the replication backoff towards the members that were `silent` and answer heartbeats again, as etcd does.
-    async fn resume_replication(&self, silent: &mut BTreeSet<MemberId>) {
-        let were_silent = std::mem::take(silent);
+    /// Ends the replication backoff towards `unresponsive` members that answer heartbeats again, as etcd does.
+    async fn resume_replication(&self, unresponsive: &mut BTreeSet<MemberId>) {
+        let were_unresponsive = std::mem::take(unresponsive);
         for (id, at) in self.core.data_metrics().borrow_watched().heartbeat.iter().flatten() {
             if at.as_ref().is_none_or(|at| at.elapsed() > self.election / 4) {
-                silent.insert(*id);
+                unresponsive.insert(*id);
             }
         }
-        let returned: Vec<_> = were_silent.difference(silent).copied().collect();
+        let returned: Vec<_> = were_unresponsive.difference(unresponsive).copied().collect();
         // An empty list would mean all members.
         if !returned.is_empty() {
             // The caller notices if openraft has stopped.

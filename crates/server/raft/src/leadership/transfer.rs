@@ -42,8 +42,8 @@ impl<O: Send + 'static> Raft<O> {
         let mut leader = shared.leader.clone();
         let (start, term) = (Instant::now(), self.term());
         shared.core.trigger().transfer_leader(target).await.map_err(|_| TransferError::Stopped)?;
-        let led = leader.wait_for(|info| info.leader.is_some() && info.term > term);
-        match timeout(self.request_timeout(), led).await {
+        let elected = leader.wait_for(|info| info.leader.is_some() && info.term > term);
+        match timeout(self.request_timeout(), elected).await {
             Ok(Ok(info)) if info.leader != Some(target) => Err(TransferError::OtherWon),
             Ok(Ok(_)) => {
                 tracing::info!(
@@ -113,11 +113,11 @@ impl<O> Shared<O> {
             loop {
                 {
                     let metrics = metrics.borrow_watched();
-                    let answered =
-                        metrics.heartbeat.as_ref().and_then(|at| at.get(&target)?.as_ref());
+                    let last_acked_heartbeat =
+                        metrics.heartbeat.as_ref().and_then(|peers| peers.get(&target)?.as_ref());
                     let matched =
-                        metrics.replication.as_ref().and_then(|at| at.get(&target)?.as_ref());
-                    if answered.is_some_and(|at| at.elapsed() <= start.elapsed())
+                        metrics.replication.as_ref().and_then(|peers| peers.get(&target)?.as_ref());
+                    if last_acked_heartbeat.is_some_and(|at| at.elapsed() <= start.elapsed())
                         && matched.is_some_and(|log_id| log_id.index >= last)
                     {
                         return true;

@@ -60,12 +60,12 @@ struct Group {
     runs: Vec<Run>,
     /// The last entry written.
     last: Option<SyncedPosition>,
-    appended: Vec<IOFlushed<TypeConfig>>,
-    voted: Vec<oneshot::Sender<Result<(), Fatal>>>,
+    append_waiters: Vec<IOFlushed<TypeConfig>>,
+    vote_waiters: Vec<oneshot::Sender<Result<(), Fatal>>>,
     purge_below: u64,
     needs_sync: bool,
-    /// The hard state has changed, and must be written at the end of the group.
-    is_state_due: bool,
+    /// The hard state is written once, at the end of the group.
+    is_hard_state_changed: bool,
     /// The log is closed after this group.
     is_last: bool,
 }
@@ -80,10 +80,10 @@ impl GroupWriter {
             self.fatal.send_replace(Some(error.clone()));
         }
         let shared_result = result.as_ref().map(|_| ()).map_err(Fatal::clone);
-        for done in group.appended {
+        for done in group.append_waiters {
             done.io_completed(shared_result.clone().map_err(std::io::Error::other));
         }
-        for done in group.voted {
+        for done in group.vote_waiters {
             // The caller may be gone.
             let _ = done.send(shared_result.clone());
         }
@@ -108,7 +108,7 @@ impl GroupWriter {
         if let Some(error) = failure {
             return Err(error);
         }
-        if group.is_state_due {
+        if group.is_hard_state_changed {
             self.writer.append_hard_state(&self.hard_state);
         }
         self.flush(group)?;
@@ -135,7 +135,7 @@ impl GroupWriter {
     fn encode(&mut self, op: Op, group: &mut Group, has_failed: bool) -> Result<(), Fatal> {
         match op {
             Op::Append { entries, first_sequence, done } => {
-                group.appended.push(done);
+                group.append_waiters.push(done);
                 if has_failed {
                     return Ok(());
                 }
@@ -150,16 +150,16 @@ impl GroupWriter {
                 group.runs.push(Run { first_index, first_sequence, entry_refs });
             }
             Op::Vote { vote, done } => {
-                group.voted.push(done);
+                group.vote_waiters.push(done);
                 self.hard_state.term = Some(vote.leader_id.term);
                 self.hard_state.vote = Some(vote.leader_id.node_id);
                 self.hard_state.vote_committed = Some(vote.committed);
-                group.is_state_due = true;
+                group.is_hard_state_changed = true;
                 group.needs_sync = true;
             }
             Op::Commit(index) => {
                 self.hard_state.commit = Some(index);
-                group.is_state_due = true;
+                group.is_hard_state_changed = true;
             }
             Op::Snapshot(snapshot) => self.writer.append_snapshot(&snapshot),
             Op::Restart(after) => {

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::codec::{conf_change, entry_log_id, membership_in};
 use super::group::GroupWriter;
-use super::reconcile::{StateSide, first_state, join_log_and_state, last_unreplayable};
+use super::reconcile::{StateSide, first_snapshot_index, join_log_and_state, last_unreplayable};
 use super::store::{LogStore, MembershipCallback};
 use super::view::View;
 use super::writer;
@@ -95,13 +95,14 @@ pub(crate) fn open(
     };
     join_log_and_state(&identity.dir, &mut writer, &mut replay, &state)?;
     let boot = Boot { reader: writer.entry_reader(), replay, applied: applied.clone() };
-    let (purged, found) = boot.purge_point_and_scan(identity.catchup_entries)?;
+    let (purged, memberships) = boot.purge_point_and_scan(identity.catchup_entries)?;
     let last = boot.last(purged)?;
     if applied.membership.membership.members.is_empty() {
-        applied.membership = found.at_applied.clone();
+        applied.membership = memberships.at_applied.clone();
     }
-    let newest = found.newest.clone().unwrap_or_else(|| applied.membership.membership.clone());
-    let mut view = View::new(purged, last, boot.entry_refs_after(purged), found.known);
+    let newest =
+        memberships.newest.clone().unwrap_or_else(|| applied.membership.membership.clone());
+    let mut view = View::new(purged, last, boot.entry_refs_after(purged), memberships.computed);
     let hard_state = boot.replay.hard_state;
     view.vote = vote(&hard_state);
     view.committed = Some(boot.committed(&hard_state, purged, last)?);
@@ -118,7 +119,14 @@ pub(crate) fn open(
     })?;
     let (stall, unsynced_bytes_max) =
         (watch::Sender::new(None), identity.limits.unsynced_bytes_max);
-    let store = LogStore { view, writer, reader: boot.reader, seen, stall, unsynced_bytes_max };
+    let store = LogStore {
+        view,
+        writer,
+        reader: boot.reader,
+        on_membership: seen,
+        stall,
+        unsynced_bytes_max,
+    };
     Ok(Opened { store, thread, applied, newest, is_restored: last_unreplayable(&boot.replay) > 0 })
 }
 
@@ -164,7 +172,7 @@ struct Boot {
 #[derive(Default)]
 struct Memberships {
     /// The resulting membership of each entry that does not carry its own.
-    known: BTreeMap<u64, Membership>,
+    computed: BTreeMap<u64, Membership>,
     /// The membership at the applied entry, computed from the log.
     at_applied: StoredMembership,
     /// The membership after the last configuration entry, if there is one.
@@ -178,17 +186,20 @@ impl Boot {
         // If the state has no membership, the membership must be computed from the whole log.
         let needs_all = self.applied.membership.membership.members.is_empty();
         let target_index = if needs_all { 0 } else { applied.saturating_sub(catchup_entries) };
-        if let Some(found) = self.scan(self.purge_point(target_index)?)? {
-            return Ok((self.purge_point(target_index.max(self.first_state(applied)))?, found));
+        if let Some(memberships) = self.scan(self.purge_point(target_index)?)? {
+            return Ok((
+                self.purge_point(target_index.max(self.initial_state_index(applied)))?,
+                memberships,
+            ));
         }
         // Entries written by etcd do not carry their membership. So memberships can only be computed starting at the
         // entry that set the state's membership. Earlier entries are never sent to followers; a follower that needs
         // them gets a snapshot.
         let purged = self.purge_point(target_index.max(self.applied.membership.mark.index))?;
-        let found = self.scan(purged)?;
-        let purged = self.purge_point(purged.index.max(self.first_state(applied)))?;
-        match found {
-            Some(found) => Ok((purged, found)),
+        let memberships = self.scan(purged)?;
+        let purged = self.purge_point(purged.index.max(self.initial_state_index(applied)))?;
+        match memberships {
+            Some(memberships) => Ok((purged, memberships)),
             None => Err(Fatal::new(
                 "neither the write-ahead log nor the state contains the cluster membership",
             )),
@@ -198,8 +209,8 @@ impl Boot {
     /// The index of the state that the member started from. A restored directory starts with a database that was not
     /// built from log entries, and has a snapshot record at that database's index. Replaying the log cannot rebuild
     /// that database, so a follower that lacks it must get a snapshot instead of the entries.
-    fn first_state(&self, applied: u64) -> u64 {
-        first_state(&self.replay).min(applied)
+    fn initial_state_index(&self, applied: u64) -> u64 {
+        first_snapshot_index(&self.replay).min(applied)
     }
 
     /// The log ID to report as last purged: that of `target_index`, or of the nearest entry that the log allows.
@@ -272,7 +283,7 @@ impl Boot {
 
     /// Scans the entries after `purged`. Returns `None` if a membership cannot be determined.
     fn scan(&self, purged: LogId) -> Result<Option<Memberships>, Fatal> {
-        let mut found = Memberships::default();
+        let mut memberships = Memberships::default();
         // The membership at the scan position, or `None` while it is unknown.
         let mut current = (purged.index == 0).then(Membership::default);
         let applied = self.applied.mark.index;
@@ -297,13 +308,14 @@ impl Boot {
                     };
                     let Some(after) = after else { return Ok(None) };
                     if entry.membership.is_none() {
-                        found.known.insert(index, after.clone());
+                        memberships.computed.insert(index, after.clone());
                     }
                     if index <= applied {
                         let mark = mark(&entry_log_id(&entry));
-                        found.at_applied = StoredMembership { mark, membership: after.clone() };
+                        memberships.at_applied =
+                            StoredMembership { mark, membership: after.clone() };
                     }
-                    found.newest = Some(after.clone());
+                    memberships.newest = Some(after.clone());
                     current = Some(after);
                 }
                 if index == applied {
@@ -311,7 +323,7 @@ impl Boot {
                 }
             }
         }
-        Ok(Some(found))
+        Ok(Some(memberships))
     }
 
     fn state_machine_membership(&self) -> Option<Membership> {

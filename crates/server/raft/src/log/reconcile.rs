@@ -150,7 +150,7 @@ fn reject_conflicting_entry(
     applied: &AppliedMark,
     logged: &AppliedMark,
 ) -> Result<(), Fatal> {
-    if applied.index <= first_state(replay) {
+    if applied.index <= first_snapshot_index(replay) {
         return Ok(());
     }
     Err(Fatal::new(format_args!(
@@ -182,7 +182,7 @@ fn reject_other_cluster(dir: &Path, replay: &Replay, state: &StateSide<'_>) -> R
 }
 
 /// The lowest non-zero index of a snapshot record, or 0 if there is none.
-pub(super) fn first_state(replay: &Replay) -> u64 {
+pub(super) fn first_snapshot_index(replay: &Replay) -> u64 {
     let recorded = replay.snapshots.iter().map(|snapshot| snapshot.index());
     recorded.filter(|index| *index > 0).min().unwrap_or(0)
 }

@@ -36,7 +36,7 @@ pub(crate) struct LogStore {
     pub(super) view: Arc<Mutex<View>>,
     pub(super) writer: WriterHandle,
     pub(super) reader: EntryReader,
-    pub(super) seen: MembershipCallback,
+    pub(super) on_membership: MembershipCallback,
     pub(super) stall: StallState,
     pub(super) unsynced_bytes_max: usize,
 }
@@ -146,11 +146,11 @@ fn read_from_disk(reader: &EntryReader, found: Vec<Found>) -> io::Result<Vec<Ent
     let mut from_disk = reader.read_run(&entry_refs).map_err(io::Error::other)?.into_iter();
     let entry = |found| match found {
         Found::Cached(entry) => Ok(entry),
-        Found::OnDisk(_, known) => {
+        Found::OnDisk(_, membership) => {
             let entry: raftpb::Entry = from_disk
                 .next()
                 .ok_or_else(|| io::Error::other("read fewer entries than requested"))?;
-            from_wire(entry, known.as_ref()).map_err(io::Error::other)
+            from_wire(entry, membership.as_ref()).map_err(io::Error::other)
         }
     };
     found.into_iter().map(entry).collect()
@@ -269,7 +269,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let entries: Vec<Entry> = entries.into_iter().collect();
         for entry in &entries {
             if let EntryData::Change(change) = &entry.payload {
-                (self.seen)(&change.after);
+                (self.on_membership)(&change.after);
             }
         }
         // There are no concurrent appends, so sequence numbers reach the writer in order.
@@ -287,13 +287,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
-        let is_beyond = {
+        let is_beyond_last = {
             let mut view = self.view.lock();
-            let is_beyond = log_id.index > view.last.index;
+            let is_beyond_last = log_id.index > view.last.index;
             view.purge(log_id);
-            is_beyond
+            is_beyond_last
         };
-        if is_beyond {
+        if is_beyond_last {
             // A snapshot replaced the state. All entries on disk are now obsolete, and the record explains the gap
             // before the next entry.
             self.writer.push(Op::Restart(log_id));

@@ -46,8 +46,8 @@ pub(super) struct View {
     /// The last commit position passed to the writer.
     pub(super) committed: Option<LogId>,
     slots: VecDeque<Slot>,
-    /// Memberships after configuration entries that etcd wrote.
-    known: BTreeMap<u64, Membership>,
+    /// By index: the membership after each configuration entry that etcd wrote. Such entries do not carry one.
+    computed_memberships: BTreeMap<u64, Membership>,
     /// All entries below this index have been evicted from the cache.
     cached_from: u64,
     cached_bytes: usize,
@@ -63,7 +63,7 @@ impl View {
         purged: LogId,
         last: LogId,
         entry_refs: impl IntoIterator<Item = EntryRef>,
-        known: BTreeMap<u64, Membership>,
+        computed_memberships: BTreeMap<u64, Membership>,
     ) -> View {
         let mut next_offset = 0;
         let slot = |entry_ref: EntryRef| {
@@ -80,7 +80,7 @@ impl View {
             committed: None,
             cached_from: last.index + 1,
             slots,
-            known,
+            computed_memberships,
             cached_bytes: 0,
             cache_max: CACHE_BYTES,
             next_sequence: 1,
@@ -163,7 +163,7 @@ impl View {
         }
         self.last = keep;
         self.cached_from = self.cached_from.min(self.last.index + 1);
-        self.known.split_off(&(keep.index + 1));
+        self.computed_memberships.split_off(&(keep.index + 1));
     }
 
     /// Drops all entries up to `upto`, which may be beyond the last one.
@@ -178,7 +178,7 @@ impl View {
             self.last = upto;
         }
         self.cached_from = self.cached_from.max(upto.index + 1);
-        self.known = self.known.split_off(&(upto.index + 1));
+        self.computed_memberships = self.computed_memberships.split_off(&(upto.index + 1));
     }
 
     /// The available entries in `start..end`. Stops once their size exceeds `bytes_max`.
@@ -197,7 +197,7 @@ impl View {
                 }
                 (None, Some(entry_ref)) => {
                     bytes += entry_ref.position.length as usize;
-                    Found::OnDisk(entry_ref, self.known.get(&index).cloned())
+                    Found::OnDisk(entry_ref, self.computed_memberships.get(&index).cloned())
                 }
                 // Cannot happen: an entry stays cached until its file position is known.
                 (None, None) => break,

@@ -77,7 +77,7 @@ struct QueueState {
     sync_times: SyncTimes,
     /// The thread wakes within [`COMMIT_DELAY`], so a commit index need not wake it.
     has_timed_wakeup: bool,
-    /// Set once nothing more is written.
+    /// Why the thread has stopped. Nothing more is written once this is set.
     end: Option<Fatal>,
 }
 
