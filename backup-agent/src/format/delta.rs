@@ -22,7 +22,7 @@ use crate::system::file_hash::hex;
 pub const UNKNOWN_LEASE_TTL: i64 = 60;
 
 const SUFFIX: &str = ".delta.zst";
-/// The name suffix of a merged object.
+/// The name suffix of a merged object, see [`join`].
 const JOINED_SUFFIX: &str = ".joined";
 const ZSTD_LEVEL: i32 = 3;
 /// Largest object read, in bytes.
@@ -91,6 +91,7 @@ pub struct LeaseFacts {
 }
 
 impl Batch {
+    /// The revision of the last event.
     pub fn last(&self) -> i64 {
         self.events.last().map_or(0, revision)
     }

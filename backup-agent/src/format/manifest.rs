@@ -141,7 +141,8 @@ impl Verdict {
     pub fn of(answers: &[HashAnswer]) -> Self {
         let n_with = |outcome| answers.iter().filter(|answer| answer.outcome == outcome).count();
         let (n_equal, n_different) = (n_with(HashOutcome::Equal), n_with(HashOutcome::Different));
-        match 1 + n_equal > n_different {
+        let has_majority = 1 + n_equal > n_different;
+        match has_majority {
             false => Self::Disputed,
             true if n_equal > 0 => Self::Confirmed,
             true => Self::Unconfirmed,
@@ -246,9 +247,9 @@ impl Manifest {
 
     /// The members that disagree with the majority. Empty if there is no majority.
     pub fn contradicting(&self) -> impl Iterator<Item = &HashAnswer> {
-        let is_known = self.proof.verdict == Verdict::Confirmed;
+        let has_majority = self.proof.verdict == Verdict::Confirmed;
         let answers = self.proof.answers.iter();
-        answers.filter(move |answer| is_known && answer.outcome == HashOutcome::Different)
+        answers.filter(move |answer| has_majority && answer.outcome == HashOutcome::Different)
     }
 
     /// A warning about data that an imported file may be missing.

@@ -22,6 +22,7 @@ pub struct Lineage {
     /// Lets a recorder notice that users or roles changed while it was not running.
     pub auth_revision: Option<u64>,
     pub tail: Tail,
+    /// Fingerprints from across the whole history, because a compaction may remove the revisions of `tail`.
     pub samples: Vec<Fingerprint>,
     /// Absent if an older release took the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]

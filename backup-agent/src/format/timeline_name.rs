@@ -1,4 +1,5 @@
-//! Timeline names. A cluster's first timeline is named after the cluster id, later ones `ID.2`, `ID.3` and so on.
+//! Timeline names. A timeline is one continuous history of a cluster: a rollback, for example, starts a new one. The
+//! first is named after the cluster id, later ones `ID.2`, `ID.3` and so on.
 //!
 //! The name is also the timeline's directory in the store and the `cluster_id` of its manifests. The numbers order timelines without
 //! trusting a clock.

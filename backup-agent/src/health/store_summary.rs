@@ -16,7 +16,7 @@ pub async fn store_summaries(
     all: &Catalogue,
     scope: Option<&str>,
 ) -> Vec<StoreSummary> {
-    let (replicas, current) = (replicas(store), select_timeline(all, scope).ok());
+    let (replicas, current_timeline) = (replicas(store), select_timeline(all, scope).ok());
     let mut summaries = Vec::new();
     for replica in replicas.iter().filter(|_| replicas.len() > 1) {
         let read = match replica.is_unavailable() {
@@ -28,7 +28,7 @@ pub async fn store_summaries(
         let error = read.as_ref().err().cloned();
         let catalogue = read.unwrap_or_default();
         let timelines = || catalogue.timelines().filter(|name| in_scope(name, scope)).map(Some);
-        let restorable = current.map(|timeline| restorable_revision(&catalogue, timeline));
+        let restorable = current_timeline.map(|timeline| restorable_revision(&catalogue, timeline));
         summaries.push(StoreSummary {
             store: replica.store.describe(),
             n_backups: timelines().flat_map(|name| catalogue.of_timeline(name)).count(),

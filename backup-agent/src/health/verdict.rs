@@ -81,11 +81,12 @@ impl Health {
     ) -> Result<Self> {
         let timeline = select_timeline(catalogue, scope)?;
         let newest = find_backup(catalogue, Some(&selector(timeline)), &BackupSelector::Latest)?;
-        let recording = recording(catalogue, timeline);
+        let recording = recording_status(catalogue, timeline);
         let recorded = recording.and_then(|_| catalogue.checkpoint(timeline)?.confirmed);
-        let required =
+        let required_revision =
             recorded.filter(|_| !limits.ignore_recording).map(|confirmed| confirmed.revision);
-        let missing = missing_changes(store.as_ref(), catalogue, timeline, required).await?;
+        let missing =
+            missing_changes(store.as_ref(), catalogue, timeline, required_revision).await?;
         let taken_at = catalogue.last_success(Some(&newest.cluster_id));
         let key_loss = catalogue.key_loss(timeline);
         let notes = Notes {
@@ -94,18 +95,18 @@ impl Health {
             ..catalogue.notes(timeline).clone()
         };
         let stores = store_summaries(store, catalogue, Some(&selector(&newest.cluster_id))).await;
-        let lost =
+        let key_loss_error =
             |loss: &KeyLoss| AgentError::Integrity { what: loss.to_string(), hint: loss.hint() };
         let problems = [
             (Cause::MissingChanges, missing),
-            (Cause::KeyLoss, key_loss.as_ref().map(lost)),
-            (Cause::NoRecentBackup, old_backup(catalogue, &newest, taken_at, limits.max_age)),
+            (Cause::KeyLoss, key_loss.as_ref().map(key_loss_error)),
+            (Cause::NoRecentBackup, backup_too_old(catalogue, &newest, taken_at, limits.max_age)),
             (
                 Cause::TooFewStores,
-                too_few_stores(&stores, store.n_needed(), limits.max_age, required),
+                too_few_stores(&stores, store.n_needed(), limits.max_age, required_revision),
             ),
-            (Cause::RecordingStopped, old_recording(catalogue, recording, limits)),
-            (Cause::NoRecentDrill, limits.max_drill_age.and_then(|max| old_drill(&notes, max))),
+            (Cause::RecordingStopped, recording_too_old(catalogue, recording, limits)),
+            (Cause::NoRecentDrill, limits.max_drill_age.and_then(|max| drill_too_old(&notes, max))),
             (Cause::PruningFails, failed_pruning(store.as_ref(), &notes)),
         ];
         let problems =
@@ -128,7 +129,7 @@ type Recording = (Option<Timestamp>, SignedDuration);
 
 /// Uses the cluster's newest checkpoint, even if it belongs to an earlier timeline. Otherwise a rollback, which starts
 /// a new timeline, would hide that the recorder had already died.
-fn recording(catalogue: &Catalogue, timeline: &str) -> Option<Recording> {
+fn recording_status(catalogue: &Catalogue, timeline: &str) -> Option<Recording> {
     let checkpoint =
         catalogue.checkpoint(catalogue.last_recorded_timeline(cluster_of(timeline))?)?;
     Some((checkpoint.confirmed.map(|confirmed| confirmed.at), checkpoint.interval?))
@@ -151,7 +152,7 @@ async fn missing_changes(
     }))
 }
 
-fn old_backup(
+fn backup_too_old(
     catalogue: &Catalogue,
     newest: &Manifest,
     taken_at: Option<Timestamp>,
@@ -171,7 +172,7 @@ fn old_backup(
     Some(AgentError::TooOld { what })
 }
 
-fn old_recording(
+fn recording_too_old(
     catalogue: &Catalogue,
     recording: Option<Recording>,
     limits: Limits,
@@ -188,7 +189,7 @@ fn old_recording(
     Some(AgentError::TooOld { what })
 }
 
-fn old_drill(notes: &Notes, max_age: SignedDuration) -> Option<AgentError> {
+fn drill_too_old(notes: &Notes, max_age: SignedDuration) -> Option<AgentError> {
     let last = match &notes.proved {
         Some(drill) if Timestamp::now().duration_since(drill.at) <= max_age => return None,
         Some(drill) => format!("{:.0}", drill.at),

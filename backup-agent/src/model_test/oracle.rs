@@ -51,16 +51,18 @@ struct Era {
     forked_at: i64,
 }
 
-/// An era and a revision. Later positions are greater.
+/// An index into `Oracle::eras`, and a revision in that era. Later positions are greater.
 type Position = (usize, i64);
 
 #[derive(Clone, Debug)]
 struct Promise {
     position: Position,
     timeline: String,
+    /// The backup's ID, or `None` for a state that deltas recorded.
     backup: Option<String>,
     /// A restore to any later time must return this state or a newer one.
     at: Timestamp,
+    /// Damage or pruning has released the agent from the promise.
     has_lapsed: bool,
 }
 
@@ -192,11 +194,12 @@ impl Oracle {
             |promise: &Promise| promise.backup.as_ref().is_some_and(|id| !kept.contains(id));
         let newest = self.promises.iter().max_by_key(|promise| promise.position).cloned();
         if let Some(newest) = newest.as_ref().filter(|_| self.damage.is_empty()) {
-            let own =
+            let newest_first =
                 self.promises.iter().rev().filter(|promise| promise.timeline == newest.timeline);
-            let n_last = if self.has_clock_jumped { 0 } else { keep_last as usize };
-            let mut last = own.filter(|promise| promise.backup.is_some()).take(n_last);
-            if let Some(lost) = last.find(|promise| is_gone(promise)) {
+            let n_protected = if self.has_clock_jumped { 0 } else { keep_last as usize };
+            let mut protected =
+                newest_first.filter(|promise| promise.backup.is_some()).take(n_protected);
+            if let Some(lost) = protected.find(|promise| is_gone(promise)) {
                 return Err(format!("prune deleted one of the last backups: {lost:?}"));
             }
             if let Some((id, _)) = self.losses.iter().find(|(id, _)| !kept.contains(id)) {
@@ -208,14 +211,14 @@ impl Oracle {
         let gone: Vec<_> =
             self.promises.iter().filter(|promise| is_gone(promise)).cloned().collect();
         for promise in &mut self.promises {
-            let is_same = |other: &Promise| {
+            let has_same_revision = |other: &Promise| {
                 other.timeline == promise.timeline && other.position.1 == promise.position.1
             };
             if promise.backup.is_some() {
                 promise.has_lapsed |= is_gone(promise);
-            } else if gone.iter().any(is_same) {
+            } else if gone.iter().any(has_same_revision) {
                 promise.has_lapsed = true;
-            } else if newest.as_ref().is_some_and(is_same) {
+            } else if newest.as_ref().is_some_and(has_same_revision) {
                 promise.at = promise.at.max(cutoff);
             } else {
                 promise.has_lapsed |= promise.at < cutoff || self.has_clock_jumped;
@@ -239,6 +242,7 @@ impl Oracle {
             && last.position.0 < position.0
             && last.timeline != timeline
             && self.damage.is_empty()
+            // The agent's rule for a key loss: fewer than half are left of at least 10 keys.
             && self.state(last.position).keys.len() >= (state.keys.len() * 2 + 1).max(10)
         {
             self.losses.extend(last.backup.clone().map(|id| (id, timeline.clone())));
@@ -256,12 +260,12 @@ impl Oracle {
 
     /// Records a promise. Fails if its history does not continue the timeline's last promise.
     fn promise(&mut self, new: Promise) -> Verdict {
-        let own = self
+        let in_timeline = self
             .promises
             .iter()
             .filter(|promise| promise.timeline == new.timeline && self.holds(promise));
         let era = &self.eras[new.position.0];
-        if let Some(end) = own.max_by_key(|promise| promise.position)
+        if let Some(end) = in_timeline.max_by_key(|promise| promise.position)
             && end.position.0 < new.position.0
             && era.states.get(end.position.1 as usize - 1).map(|(state, _)| state)
                 != Some(self.state(end.position))
@@ -283,10 +287,11 @@ impl Oracle {
         self.holds_at(promise, Timestamp::MAX)
     }
 
-    /// A damaged delta cancels the promise for a recorded state, unless an intact backup lies between the delta and that state.
+    /// Whether the promise was made by `time` and is still binding. A recorded state is not binding in a contested
+    /// timeline, or after a damaged delta unless an intact backup lies between the delta and that state.
     fn holds_at(&self, promise: &Promise, time: Timestamp) -> bool {
         let Promise { timeline, position: (_, revision), .. } = promise;
-        let is_bridged = |last: i64| {
+        let has_backup_since = |last: i64| {
             let mut intact = self
                 .promises
                 .iter()
@@ -302,7 +307,7 @@ impl Oracle {
             && promise.at <= time
             && (promise.backup.is_some()
                 || !self.contested.contains(timeline)
-                    && damage.all(|(_, after, last)| revision <= after || is_bridged(*last)))
+                    && damage.all(|(_, after, last)| revision <= after || has_backup_since(*last)))
     }
 
     fn state(&self, (era, revision): Position) -> &State {
@@ -353,7 +358,7 @@ impl Oracle {
         self.n_required += usize::from(is_required);
         let verdict = match answer {
             Ok((state, timeline)) => self.evaluate_state(question, state, timeline, due.as_ref()),
-            Err(error) if is_required && !self.may_ask_about_keys(question, error) => {
+            Err(error) if is_required && !self.may_refuse_for_key_loss(question, error) => {
                 Err(format!("refused with \"{error}\" despite {due:?}"))
             }
             Err(_) => Ok(()),
@@ -400,7 +405,7 @@ impl Oracle {
         self.in_scope(question).filter(applies).max_by_key(|promise| promise.position).cloned()
     }
 
-    /// The agent must not fall back to an earlier timeline or choose between clusters, so it may refuse in those cases.
+    /// Whether the restore must succeed. The agent may refuse to use an earlier timeline or to choose between clusters.
     fn is_required(&self, question: &Question, due: &Promise) -> bool {
         let by = if let Goal::Time(time) = question.goal { time } else { Timestamp::MAX };
         let last =
@@ -413,15 +418,15 @@ impl Oracle {
     }
 
     /// Whether the agent may refuse because of a key loss, and ask the operator to name a timeline.
-    fn may_ask_about_keys(&self, question: &Question, error: &str) -> bool {
+    fn may_refuse_for_key_loss(&self, question: &Question, error: &str) -> bool {
         let mut backups = self.promises.iter().filter(|promise| promise.backup.is_some());
         error.contains("lost most of its keys")
             && !question.scope.as_ref().is_some_and(|scope| scope.contains('.'))
-            && backups.any(|backup| self.may_look_lost(backup.position))
+            && backups.any(|backup| self.may_look_like_key_loss(backup.position))
     }
 
     /// Whether the cluster later had fewer than half of this state's keys, or a history that may look unrelated to it.
-    fn may_look_lost(&self, position: Position) -> bool {
+    fn may_look_like_key_loss(&self, position: Position) -> bool {
         let (own, n_keys) = (&self.eras[position.0], self.state(position).keys.len());
         self.eras.iter().enumerate().skip(position.0).any(|(index, era)| {
             let from = if index == position.0 { position.1 } else { era.forked_at };

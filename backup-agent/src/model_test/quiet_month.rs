@@ -97,8 +97,9 @@ fn all_windows(catalogue: &Catalogue) -> Vec<Window> {
 
 async fn prune_and_check(world: &mut World, script: &Script, reconnects: bool) -> Verdict {
     let before = world.catalogue(0).await.map_err(|error| error.to_string())?;
-    // `--keep-deltas` needs a base backup for each window that it covers, and the backup after the oldest base. With
-    // `--keep-last 1`, the gaps that pruning leaves look like clock jumps, which delays expiry by one backup.
+    // Beyond `--keep-last`, `--keep-deltas` keeps a base backup for each restorable time window that it covers, and
+    // spares: the backup after the oldest base, and one more with `--keep-last 1`, where the gaps that pruning leaves
+    // look like clock jumps and delay expiry.
     let cutoff = before.read_at().as_second() - script.keep_deltas_seconds;
     let is_covered = |window: &Window| window.has_deltas && window.until.as_second() >= cutoff;
     let n_bases = all_windows(&before).into_iter().filter(is_covered).count();

@@ -26,6 +26,7 @@ pub struct Session {
     pub link: Link,
 }
 
+/// The state of a session's connection to the cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Link {
     Up,

@@ -12,6 +12,7 @@ use crate::resolve::{Plan, Refusal, Replay, ReplayError, Target, resolve};
 use crate::store::SnapshotStore;
 
 enum Failure {
+    /// The name of an object that the next plan must avoid.
     Unusable(String),
     Fatal(AgentError),
 }

@@ -187,34 +187,39 @@ impl Generator {
     fn op(&mut self) -> Op {
         let [compaction, pauses, partitions, clocks, restarts, outages, damage, pruning] =
             self.enabled;
-        let (agent, flag) = (self.rng.random_range(0..self.n_agents), self.rng.random());
-        let (pick, small) = (self.rng.random_range(0..1000), self.rng.random_range(0..4));
+        let (agent, coin_flip) = (self.rng.random_range(0..self.n_agents), self.rng.random());
+        let (pick, zero_to_three) = (self.rng.random_range(0..1000), self.rng.random_range(0..4));
         match self.rng.random_range(0..100) {
             0..17 => Op::Record { agent },
             17..25 => Op::Backup { agent },
             25..29 => Op::Restore { seed: self.rng.random() },
             29..32 => Op::Wait { seconds: self.rng.random_range(1..40) },
             32..35 => Op::Stop { agent },
-            35..37 => Op::Kill { agent, after_checkpoint: flag },
+            35..37 => Op::Kill { agent, after_checkpoint: coin_flip },
             37..41 => Op::Save,
             41..44 => Op::Rollback { pick },
             44..47 if restarts => Op::Rollback { pick },
             47..50 if restarts => Op::Wipe,
             50..52 if restarts => Op::Recover,
-            52..59 if compaction => Op::Compact { keep: [0, 0, 1, 5][small] },
-            59..63 if pauses => Op::Pause { agent, in_prune: flag && pruning },
+            52..59 if compaction => Op::Compact { keep: [0, 0, 1, 5][zero_to_three] },
+            59..63 if pauses => Op::Pause { agent, in_prune: coin_flip && pruning },
             63..66 if partitions => Op::Partition,
-            66..68 if clocks => Op::ClockJump { agent, seconds: [-86_400, -20, 20, 86_400][small] },
-            68..70 if outages => Op::Outage { after: small },
+            66..68 if clocks => {
+                Op::ClockJump { agent, seconds: [-86_400, -20, 20, 86_400][zero_to_three] }
+            }
+            68..70 if outages => Op::Outage { after: zero_to_three },
             70..76 if outages || partitions => Op::Heal,
             76..79 if damage => Op::Damage {
                 pick,
-                how: [Corruption::FlipByte, Corruption::Truncate, Corruption::Delete][small % 3],
+                how: [Corruption::FlipByte, Corruption::Truncate, Corruption::Delete]
+                    [zero_to_three % 3],
             },
             79..85 if pruning => Op::Prune,
-            85 if pruning && flag => Op::Trickle(self.txns(N_TRICKLED)),
-            86 if flag => Op::Write(vec![(0..N_FILLED).map(|key| (100 + key, None)).collect()]),
-            _ => Op::Write(self.txns(1 + small)),
+            85 if pruning && coin_flip => Op::Trickle(self.txns(N_TRICKLED)),
+            86 if coin_flip => {
+                Op::Write(vec![(0..N_FILLED).map(|key| (100 + key, None)).collect()])
+            }
+            _ => Op::Write(self.txns(1 + zero_to_three)),
         }
     }
 

@@ -38,12 +38,12 @@ pub struct World {
     pub snapshots: BTreeMap<BackupId, Data>,
     pub n_notifications: usize,
     /// The data of a member that is cut off.
-    cut_off: Option<Data>,
+    partitioned_data: Option<Data>,
     /// The states that `Op::Rollback` can return to.
     saved: Vec<Data>,
     policy: RetentionPolicy,
     now: Timestamp,
-    clock_errors: Vec<SignedDuration>,
+    clock_offsets: Vec<SignedDuration>,
 }
 
 pub struct PlannedPrune {
@@ -64,11 +64,11 @@ impl World {
             agents: (0..n_agents).map(|_| Agent::default()).collect(),
             snapshots: BTreeMap::new(),
             n_notifications: 0,
-            cut_off: None,
+            partitioned_data: None,
             saved: Vec::new(),
             policy: RetentionPolicy { keep_last, keep_deltas, ..RetentionPolicy::default() },
             now,
-            clock_errors: vec![SignedDuration::ZERO; n_agents],
+            clock_offsets: vec![SignedDuration::ZERO; n_agents],
         }
     }
 
@@ -110,7 +110,7 @@ impl World {
             }
             Op::Partition => self.partition(),
             Op::ClockJump { agent, seconds } => {
-                self.clock_errors[agent] += SignedDuration::from_secs(seconds);
+                self.clock_offsets[agent] += SignedDuration::from_secs(seconds);
                 let lowest = self.lowest_clock();
                 self.oracle.clock_jumped(lowest);
             }
@@ -124,7 +124,7 @@ impl World {
             Op::Wipe => self.replace_cluster(None, ORIGINAL_CLUSTER).await?,
             Op::Recover => self.recover().await?,
             Op::Outage { after } => self.store.contents().outage_after = Some(after),
-            Op::Heal => (self.cut_off, self.store.contents().outage_after) = (None, None),
+            Op::Heal => (self.partitioned_data, self.store.contents().outage_after) = (None, None),
             Op::Damage { pick, how } => {
                 self.store.damage(pick, how).inspect(|object| self.oracle.damaged(object));
             }
@@ -141,7 +141,7 @@ impl World {
     /// Every read advances the clock, so that no two events have the same time.
     pub fn clock(&mut self, agent: usize) -> Timestamp {
         self.now += SignedDuration::from_micros(2_300);
-        self.now + self.clock_errors[agent]
+        self.now + self.clock_offsets[agent]
     }
 
     fn lowest_clock(&mut self) -> Timestamp {
@@ -149,7 +149,7 @@ impl World {
     }
 
     pub fn is_healthy(&self) -> bool {
-        self.cut_off.is_none() && self.store.contents().outage_after.is_none()
+        self.partitioned_data.is_none() && self.store.contents().outage_after.is_none()
     }
 
     pub async fn catalogue(&mut self, agent: usize) -> Result<Catalogue> {
@@ -167,7 +167,7 @@ impl World {
     }
 
     fn partition(&mut self) {
-        self.cut_off = Some(self.data.clone());
+        self.partitioned_data = Some(self.data.clone());
         let sessions = self.agents.iter_mut().flat_map(|agent| &mut agent.session);
         sessions
             .filter(|session| session.link == Link::Up)
@@ -195,7 +195,7 @@ impl World {
         self.data = data.unwrap_or_else(Data::empty);
         self.oracle.compacted(self.data.compact_revision);
         self.data.raft_index = FIRST_RAFT_INDEX;
-        (self.cluster_id, self.cut_off) = (cluster_id.to_owned(), None);
+        (self.cluster_id, self.partitioned_data) = (cluster_id.to_owned(), None);
         Ok(())
     }
 
@@ -217,8 +217,8 @@ impl World {
     }
 
     pub async fn backup(&mut self, agent: usize) -> Verdict {
-        let (has_quorum, is_healthy) = (self.cut_off.is_none(), self.is_healthy());
-        let data = self.cut_off.take().unwrap_or_else(|| self.data.clone());
+        let (has_quorum, is_healthy) = (self.partitioned_data.is_none(), self.is_healthy());
+        let data = self.partitioned_data.take().unwrap_or_else(|| self.data.clone());
         let manifest = match self.run_backup(agent, &data, has_quorum).await {
             Ok(manifest) => manifest,
             Err(error) if is_healthy => return Err(format!("the backup failed: {error}")),
@@ -278,6 +278,7 @@ impl World {
         Ok(manifest)
     }
 
+    /// Resumes a paused agent, and runs the prune that it had planned.
     pub async fn wake(&mut self, agent: usize) -> Verdict {
         self.agents[agent].is_paused = false;
         match self.agents[agent].late_prune.take() {

@@ -92,7 +92,7 @@ impl Event {
 
     /// The events that a stored backup reveals: a rollback or replacement of the cluster, and the loss of most keys.
     pub fn findings(backup: &Manifest) -> Vec<Self> {
-        let timeline = backup.history_break().map(|origin| {
+        let new_timeline = backup.history_break().map(|origin| {
             let what =
                 if origin.fork_revision.is_some() { "rolled back or restored" } else { "replaced" };
             let message =
@@ -112,11 +112,11 @@ impl Event {
             let hint = Some(format!("For the command that restores the keys, run `{status}`."));
             Self { hint, ..Self::new(Kind::KeyLoss, message) }
         });
-        timeline.into_iter().chain(loss).map(|event| event.about(backup)).collect()
+        new_timeline.into_iter().chain(loss).map(|event| event.about(backup)).collect()
     }
 }
 
-/// Why a stored backup is reported as a failure.
+/// The error for a backup that is stored, but counts as failed because its member had no quorum.
 pub fn no_quorum(backup: &Manifest) -> AgentError {
     AgentError::Cluster {
         what: format!(

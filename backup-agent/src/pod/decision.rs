@@ -42,15 +42,15 @@ pub fn decide(situation: &Situation) -> Decision {
     if let Some(pod) = &record.recovering {
         return Wait(Reason::Recovery(pod.clone()));
     }
-    // Without a quorum, nobody can tell whether the member was removed, and the others may need its
-    // vote.
-    let is_current = |cluster_id, member_id| match quorum {
+    // Without a quorum, only the cluster ID is compared: nobody can tell whether the member was removed,
+    // and the others may need its vote.
+    let is_member = |cluster_id, member_id| match quorum {
         Ok(quorum) => quorum.cluster_id == cluster_id && quorum.has_member(member_id),
         Err(_) => record.cluster_id.is_none_or(|recorded| recorded == cluster_id),
     };
     let unreported = (0..*wanted_members).find(|pod| !record.empty_volumes.contains(pod));
     match (volume, record.pending_bootstrap()) {
-        (Volume::Data { cluster_id, member_id }, _) if is_current(*cluster_id, *member_id) => Start,
+        (Volume::Data { cluster_id, member_id }, _) if is_member(*cluster_id, *member_id) => Start,
         (Volume::Unreadable(cause), _) => Wait(Reason::Unreadable(cause.clone())),
         _ if ordinal >= wanted_members => Wait(Reason::Surplus),
         _ if quorum.is_ok() => Join,

@@ -109,7 +109,8 @@ impl<'a> Events<'a> {
         Self { pod, api, delay: None, next_report: Instant::now() }
     }
 
-    pub async fn done(&self, reason: &str, message: &str) {
+    /// Logs a completed action, and posts it as an event. `reason` is one word, such as `Promoted`.
+    pub async fn report(&self, reason: &str, message: &str) {
         tracing::info!("{message}");
         self.create("Normal", reason, message).await;
     }

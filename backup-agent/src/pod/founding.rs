@@ -1,4 +1,4 @@
-//! Founds a cluster by restoring its first member, from a backup or from an empty snapshot.
+//! Founds (bootstraps) a cluster by restoring its first member, from a backup or from an empty snapshot.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -96,8 +96,8 @@ impl Pod {
         rename(self.data_dir().root(), &kept).map(|()| kept)
     }
 
-    /// `initial-cluster-state` is never `new`, so the server cannot bootstrap a cluster. Without
-    /// data, it can start only by joining `members`.
+    /// The content of [`CONFIG_FILE`]. `initial-cluster-state` is never `new`, so the server cannot bootstrap a
+    /// cluster. Without data, it can start only by joining `members`.
     pub fn server_config(&self, members: &[Member]) -> Map<String, Value> {
         let own = self.peer_url();
         let mut initial_cluster = vec![format!("{}={own}", self.name())];
@@ -119,7 +119,7 @@ impl Pod {
         config
     }
 
-    /// Lets the server start on the data that it has.
+    /// Writes the config file, without which the server cannot start. It lists no other member, so data is needed.
     pub fn allow_start(&self) -> Result<()> {
         self.allow_join(&[])
     }

@@ -2,7 +2,7 @@
 //! ([ADR 16](../../../docs/adr/0016-members-in-pods.md)).
 //!
 //! - `decision` is a pure function from the observed `situation` to how a member starts.
-//! - `prepare` is the init container, which acts on the decision. `founding` writes a new cluster's data.
+//! - `prepare` is the init container, which acts on the decision. `founding` bootstraps (founds) a new cluster.
 //! - `watch` is the sidecar. It completes a join, and replaces its pod when the decision changes.
 //! - `shrink` is the hook that removes members before Helm removes their pods.
 //! - `settle` delays the backup agent until a new cluster has formed.

@@ -56,7 +56,7 @@ impl Preparation<'_> {
         match (decide(&situation), &situation.quorum) {
             (Decision::Start, quorum) => {
                 tracing::info!("starting on the member's own data");
-                Ok(configure(self.pod, quorum.as_ref().ok())?)
+                Ok(write_server_config(self.pod, quorum.as_ref().ok())?)
             }
             (Decision::Join, Ok(quorum)) => Box::pin(self.join(quorum)).await,
             (Decision::Join, Err(_)) => unreachable!("only a quorum can accept a member"),
@@ -66,7 +66,7 @@ impl Preparation<'_> {
                 if founded.is_err() {
                     tokio::time::sleep(FOUNDING_RETRY_DELAY).await;
                 }
-                self.events.done("Founded", &founded?).await;
+                self.events.report("Founded", &founded?).await;
                 self.record_volume().await?;
                 Ok(self.pod.allow_start()?)
             }
@@ -89,12 +89,12 @@ impl Preparation<'_> {
         let membership = quorum.membership(&pod.release).await?;
         // Raft is not safe if a member forgets its log or its vote, so an identity is never reused.
         if let Some(old) = quorum.member_at(pod).map(|old| MemberId(old.id)) {
-            change("remove the old member", membership.remove_failed(old)).await?;
-            events.done("Removed", &format!("removed member {old}, whose data is gone")).await;
+            try_change("remove the old member", membership.remove_failed(old)).await?;
+            events.report("Removed", &format!("removed member {old}, whose data is gone")).await;
         }
         if !pod.data_dir().is_empty() {
             let message = format!("moved the old data to {}", pod.set_data_aside()?.display());
-            events.done("DataMovedAside", &message).await;
+            events.report("DataMovedAside", &message).await;
         }
         // Proves that the volume is writable. A learner that cannot start would block other joins.
         pod.allow_start()?;
@@ -105,8 +105,8 @@ impl Preparation<'_> {
             let other = pod.release.pod_name(other);
             return Err(Delay::routine(format!("waiting for {other} to finish joining")));
         }
-        let id = change("join", membership.ensure_learner(&[pod.peer_url()])).await?;
-        events.done("Joining", &format!("joining as learner {id}")).await;
+        let id = try_change("join", membership.ensure_learner(&[pod.peer_url()])).await?;
+        events.report("Joining", &format!("joining as learner {id}")).await;
         // Other members may have come or gone meanwhile, and the server insists on the exact list.
         let current = self.observer.observe().await.ok().and_then(|now| now.quorum.ok());
         Ok(pod.allow_join(&current.as_ref().unwrap_or(quorum).members)?)
@@ -115,7 +115,7 @@ impl Preparation<'_> {
 
 /// Writes the server's config file, which lists the other members only until the server has joined.
 /// If the list stayed, a server that later lost its data could resume its old identity.
-pub fn configure(pod: &Pod, quorum: Option<&Quorum>) -> Result<()> {
+pub fn write_server_config(pod: &Pod, quorum: Option<&Quorum>) -> Result<()> {
     match quorum.filter(|quorum| quorum.awaits(pod)) {
         Some(quorum) => pod.allow_join(&quorum.members),
         None => pod.allow_start(),
@@ -123,7 +123,7 @@ pub fn configure(pod: &Pod, quorum: Option<&Quorum>) -> Result<()> {
 }
 
 /// Tries a membership change once. `goal` completes "waiting to ..." and "cannot ...".
-pub async fn change<T>(
+pub async fn try_change<T>(
     goal: &str,
     attempt: impl Future<Output = Result<Attempt<T>, MembershipError>>,
 ) -> Result<T, Delay> {

@@ -27,7 +27,7 @@ pub struct Record {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Bootstrap {
-    /// Create (found) a new, empty cluster.
+    /// Bootstrap (found) a new cluster, empty or from a backup.
     Found,
     /// Wait for a snapshot file to restore.
     WaitForFile,
@@ -57,8 +57,10 @@ impl Record {
     }
 
     pub(super) fn wanted_members(&self, scale: Scale, now: Timestamp) -> u32 {
-        let applies = |to: &Shrinking| to.generation == scale.generation && now < to.until;
-        self.shrinking.filter(applies).map_or(scale.replicas, |to| to.replicas)
+        let applies = |shrinking: &Shrinking| {
+            shrinking.generation == scale.generation && now < shrinking.until
+        };
+        self.shrinking.filter(applies).map_or(scale.replicas, |shrinking| shrinking.replicas)
     }
 }
 

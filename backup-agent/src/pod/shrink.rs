@@ -68,7 +68,7 @@ fn next_plan(
     let leader = cluster.leader_member().ok_or("no remaining member reports a leader")?;
     let (surplus, remaining): (Vec<_>, Vec<_>) =
         cluster.members.iter().partition(|member| is_surplus(member));
-    // Failed members go first, because that never lowers the fault tolerance.
+    // Failed members go first, because that never lowers the fault tolerance. The leader goes last.
     let next =
         surplus.iter().min_by_key(|member| (member.state.is_alive(), member.id == leader.id));
     let Some(next) = next else { return Ok(None) };

@@ -133,6 +133,7 @@ impl<'a> Observer<'a> {
     }
 }
 
+/// The member list is linearizable, so a response proves a quorum. A response from another cluster does not count.
 async fn list_members(client: &Client, expected: Option<ClusterId>) -> Result<Quorum, Unconfirmed> {
     let list = client.cluster().member_list().await.map_err(|error| Unconfirmed::from(&error))?;
     let cluster_id = ClusterId(list.header.unwrap_or_default().cluster_id);

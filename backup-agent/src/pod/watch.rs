@@ -10,7 +10,7 @@ use quorate_cluster::model::MemberId;
 
 use super::decision::{Decision, Reason, decide};
 use super::events::{Delay, Events};
-use super::prepare::{PREPARED, change, configure};
+use super::prepare::{PREPARED, try_change, write_server_config};
 use super::situation::{Observer, Quorum, Situation};
 use super::{Kubernetes, Pod, Volume};
 use crate::error::Result;
@@ -65,7 +65,7 @@ impl Sidecar<'_> {
             }
             (Decision::Start, Err(_)) => return waiting(&Reason::NoQuorum),
             (Decision::Join, Ok(quorum)) if quorum.awaits(pod) && !has_data => {
-                configure(pod, Some(quorum))?;
+                write_server_config(pod, Some(quorum))?;
                 return Err(Delay::routine("waiting for the server to join"));
             }
             _ if has_data => "the member was removed",
@@ -75,21 +75,22 @@ impl Sidecar<'_> {
         if !was_outdated {
             return Err(Delay::routine(cause));
         }
-        self.events.done("Restarting", &format!("replacing this pod, because {cause}")).await;
+        self.events.report("Restarting", &format!("replacing this pod, because {cause}")).await;
         self.api.delete(pod).await?;
         std::future::pending().await
     }
 
     async fn maintain(&mut self, situation: &Situation, quorum: &Quorum) -> Result<(), Delay> {
         let (pod, release) = (self.pod, &self.pod.release);
-        configure(pod, Some(quorum))?;
+        write_server_config(pod, Some(quorum))?;
         if pod.ordinal >= situation.wanted_members {
             return Ok(());
         }
         if let Some(learner) = quorum.member_at(pod).filter(|member| member.is_learner) {
             let id = MemberId(learner.id);
-            change("promote the learner", quorum.membership(release).await?.promote(id)).await?;
-            self.events.done("Promoted", &format!("member {id} is a voter")).await;
+            try_change("promote the learner", quorum.membership(release).await?.promote(id))
+                .await?;
+            self.events.report("Promoted", &format!("member {id} is a voter")).await;
         }
         if situation.record.cluster_id.is_none() {
             let id = quorum.cluster_id;
@@ -107,7 +108,7 @@ impl Sidecar<'_> {
         if !self.has_checked_auth {
             let failed = |error| Delay::problem(format!("cannot enable authentication: {error}"));
             if enable_auth(&quorum.client(&self.pod.release).await?).await.map_err(failed)? {
-                self.events.done("AuthEnabled", "enabled authentication").await;
+                self.events.report("AuthEnabled", "enabled authentication").await;
             }
             self.has_checked_auth = true;
         }
@@ -122,8 +123,8 @@ impl Sidecar<'_> {
             if ordinal >= situation.wanted_members && ordinal >= self.api.scale().await?.replicas {
                 let (name, id) = (release.pod_name(ordinal), MemberId(member.id));
                 let membership = quorum.membership(release).await?;
-                change(&format!("remove {name}"), membership.remove_failed(id)).await?;
-                self.events.done("Removed", &format!("removed {name}, which has no pod")).await;
+                try_change(&format!("remove {name}"), membership.remove_failed(id)).await?;
+                self.events.report("Removed", &format!("removed {name}, which has no pod")).await;
             }
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Which backups to keep: a pure function of (policy, history, now). It deletes nothing and reads no clock.
 //!
 //! Rules, in order of precedence:
-//! 1. Clusters are evaluated separately, so that one cluster's backups cannot push out another's.
+//! 1. Each [series](RetentionCandidate::series) is evaluated separately, so that it cannot push out another's backups.
 //! 2. Only valid (`is_valid_backup`) backups fill a rule's slots. The newest valid backup is never deleted.
 //! 3. A backup dated in the future is kept and fills no slot: a wrong clock must not delete good backups.
 //! 4. A backup is *disputed* if other members reported a different hash. It is kept for investigation until
@@ -52,8 +52,8 @@ impl RetentionPolicy {
     /// True if no keep rule is set, which usually means a forgotten flag.
     pub fn is_empty(&self) -> bool {
         let Self { keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, .. } = self;
-        let n = [keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly];
-        n.iter().all(|count| **count == 0) && self.keep_within.is_none()
+        let counts = [keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly];
+        counts.iter().all(|count| **count == 0) && self.keep_within.is_none()
     }
 }
 
@@ -140,7 +140,7 @@ pub struct Decision {
     pub reasons: Vec<Reason>,
 }
 
-/// Decides on every backup, newest first within each cluster.
+/// Decides on every backup, newest first within each series.
 ///
 /// # Errors
 /// The policy is empty, so it would delete everything but the newest backup.
@@ -237,12 +237,13 @@ pub fn retention_reference(
 struct Slots {
     /// The cutoff of `--keep-within`.
     keep_from: Option<Timestamp>,
-    last_left: u32,
+    keep_last_left: u32,
     calendar: [CalendarRule; 4],
 }
 
 /// A rule that keeps the newest backup of each of the last n periods.
 struct CalendarRule {
+    /// How many more periods it can keep.
     left: u32,
     last_period: Option<String>,
     format: &'static str,
@@ -258,13 +259,13 @@ impl Slots {
             rule(policy.keep_weekly, "%G-W%V", Reason::Weekly),
             rule(policy.keep_monthly, "%Y-%m", Reason::Monthly),
         ];
-        Self { keep_from, last_left: policy.keep_last, calendar }
+        Self { keep_from, keep_last_left: policy.keep_last, calendar }
     }
 
     /// Offers the next older backup to every rule, and records the rules that keep it.
     fn claim(&mut self, taken_at: Timestamp, reasons: &mut Vec<Reason>) {
-        if self.last_left > 0 {
-            self.last_left -= 1;
+        if self.keep_last_left > 0 {
+            self.keep_last_left -= 1;
             reasons.push(Reason::Last);
         }
         let civil = taken_at.to_zoned(TimeZone::UTC);

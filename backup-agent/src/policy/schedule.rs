@@ -52,7 +52,7 @@ fn parse_times(text: &str) -> Result<Times, String> {
     Ok(Times::Cron(Box::new(cron)))
 }
 
-/// Kubernetes reads `5/15` as `5-59/15`, and `?` as `*`.
+/// Rewrites a field to standard cron syntax. Kubernetes reads `5/15` as `5-59/15`, and `?` as `*`.
 fn standard_field(field: &str, max: u8) -> String {
     let item = |item: &str| match item.split_once('/') {
         Some((start, step)) if !start.is_empty() && !start.contains(['*', '-']) => {

@@ -12,15 +12,16 @@ use super::{InPlace, MemberTarget, Mode, Workspace};
 use crate::advice;
 use crate::error::Result;
 
-const KUBERNETES: &str = "Restart the kubelet on every worker, and the control plane on every host \
+const RESTART_KUBERNETES: &str = "Restart the kubelet on every worker, and the control plane on every host \
     that was not reached. Remove the nodes that are gone with `kubectl delete node`.";
-const RETURNING: &str = "If the lost hosts return, boot one at a time and run `rejoin` on each.";
-const REJOIN: &str = "sudo quorate-backup-agent rejoin";
+const REJOIN_LOST_HOSTS: &str =
+    "If the lost hosts return, boot one at a time and run `rejoin` on each.";
+const REJOIN_COMMAND: &str = "sudo quorate-backup-agent rejoin";
 pub const BY_HAND: &str = "To add a member that you start by hand, run `quoratectl member add NAME \
     --peer-urls URL --learner --guarded`, start it with no data, and run `quoratectl member promote ID`.";
-const RECREATED: &str =
+const EDIT_CONTAINER_SOURCE: &str =
     "Make the report's edits in the script or Compose file of the container too.";
-const SETTINGS: &str = "Save each member's new flags, above all --data-dir, in whatever starts it. \
+const SAVE_FLAGS: &str = "Save each member's new flags, above all --data-dir, in whatever starts it. \
     Use --initial-cluster-state=existing, so that it cannot found a new cluster without its data.";
 
 pub fn next_steps(workspace: &Workspace) -> Result<Vec<String>> {
@@ -50,12 +51,12 @@ fn after_in_place(workspace: &Workspace, plan: &InPlace) -> Result<Vec<String>> 
             lines.push(format!("{task}:\n{}", host.command(&restart)));
         }
     }
-    lines.extend(plan.control_planes().next().map(|_| KUBERNETES.to_owned()));
+    lines.extend(plan.control_planes().next().map(|_| RESTART_KUBERNETES.to_owned()));
     if !plan.hosts.iter().any(|host| host.has_backup_service) {
         lines.push(format!("Schedule backups on this host:\nsudo {}", advice::command(["setup"])));
     }
     let edits = workspace.edits(plan, 0)?;
-    lines.extend(edits.container.as_ref().map(|_| RECREATED.to_owned()));
+    lines.extend(edits.container.as_ref().map(|_| EDIT_CONTAINER_SOURCE.to_owned()));
     if !edits.by_hand.is_empty() {
         lines.push(format!(
             "So that {} cannot found a new cluster if it loses its data, change these settings. It \
@@ -64,11 +65,11 @@ fn after_in_place(workspace: &Workspace, plan: &InPlace) -> Result<Vec<String>> 
             edits.instructions(first).join("\n")
         ));
     }
-    lines.extend(plan.is_majority(lost).then(|| RETURNING.to_owned()));
+    lines.extend(plan.is_majority(lost).then(|| REJOIN_LOST_HOSTS.to_owned()));
     if plan.members().count() < plan.old_members.len() {
         let url = first.client_url().map_or("URL", String::as_str);
         lines.push(match first.is_managed() {
-            true => format!("On each replacement host:\n{REJOIN} --endpoints {url}"),
+            true => format!("On each replacement host:\n{REJOIN_COMMAND} --endpoints {url}"),
             false => BY_HAND.to_owned(),
         });
     }
@@ -94,15 +95,16 @@ fn after_manual(workspace: &Workspace) -> Vec<String> {
         });
     }
     if !request.is_online() {
-        let unknown = request.members.iter().filter(|member| member.client_url.is_none());
-        let unknown: Vec<_> = unknown.map(|member| format!("{}=URL", member.name)).collect();
+        let without_url = request.members.iter().filter(|member| member.client_url.is_none());
+        let placeholders: Vec<_> =
+            without_url.map(|member| format!("{}=URL", member.name)).collect();
         lines.push(format!(
             "No member is started, because client URLs are missing. Run this command again with:\n\
              --client-urls {}",
-            unknown.join(",")
+            placeholders.join(",")
         ));
     }
-    lines.push(SETTINGS.to_owned());
+    lines.push(SAVE_FLAGS.to_owned());
     lines
 }
 

@@ -36,7 +36,7 @@ pub struct SurvivorFacts {
     pub n_pending: Option<u64>,
     pub commit_index: u64,
     pub last_index: u64,
-    /// Entries after the commit index, up to the display limit.
+    /// The uncommitted tail: the entries after the commit index, up to the display limit.
     pub tail: Vec<TailEntry>,
     /// Size of the database.
     pub size_bytes: u64,

@@ -25,9 +25,11 @@ const FORMAT_VERSION: u32 = 2;
 pub enum StepId {
     Fetch,
     ReadFile,
+    /// Checks that the old cluster cannot serve writes.
     Fence,
     StopKubernetes,
     Stop,
+    /// Exports the survivor's data as a snapshot.
     Rescue,
     Compare,
     PrepareSnapshot,
@@ -38,7 +40,9 @@ pub enum StepId {
     StartFirst,
     Confirm,
     StartKubernetes,
+    /// Checks that the old cluster has not come back.
     OldMembers,
+    /// Uploads the survivor's snapshot to the store.
     Keep,
     Backup,
     /// Not a step: marks the end of an in-place recovery.
@@ -155,7 +159,8 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Whether a request may continue this recovery. The start hook, the timeouts and `--others-are-off` may differ between runs.
+    /// Whether a request may continue this recovery. The target may change while preparing, and members may be added
+    /// until `Confirm` is done. The start hook, the timeouts and `--others-are-off` may always differ.
     fn allows(&self, new: &RecoverRequest) -> bool {
         let old = &self.request;
         let is_same_target = old.data_dir == new.data_dir && old.bump_revision == new.bump_revision;
@@ -301,9 +306,9 @@ impl Journal {
 
     /// Marks every step as undone, including those that this run's list lacks.
     pub fn note_rolled_back(&mut self) -> Result<()> {
-        let mut open =
+        let mut remaining =
             self.steps.clone().into_iter().filter(|step| step.progress != Progress::Undone);
-        open.try_for_each(|step| self.note(&step.id, Progress::Undone, ""))
+        remaining.try_for_each(|step| self.note(&step.id, Progress::Undone, ""))
     }
 
     fn append(&mut self, line: &Line) -> Result<()> {

@@ -34,7 +34,7 @@ impl Change {
             change("initial-cluster-state", Some("existing".to_owned())),
         ];
         let advertised = change("initial-advertise-peer-urls", Some(peer_urls));
-        changes.extend((!advertised.holds_for(member)).then_some(advertised));
+        changes.extend((!advertised.is_in_settings(member)).then_some(advertised));
         let configured = member.installation.quota_bytes.filter(|bytes| *bytes != 0);
         // A negative quota disables the limit.
         let configured = configured.map_or(QUOTA_DEFAULT, i64::cast_unsigned);
@@ -42,26 +42,26 @@ impl Change {
         changes.extend(raised.map(|bytes| change("quota-backend-bytes", Some(bytes.to_string()))));
         let removed =
             DISCOVERY.into_iter().chain([FORCE_NEW_CLUSTER]).map(|name| change(name, None));
-        changes.extend(removed.filter(|change| !change.holds_for(member)));
+        changes.extend(removed.filter(|change| !change.is_in_settings(member)));
         changes
     }
 
-    /// Whether the member's settings already include this change. Lists match in any order.
-    pub fn holds_for(&self, member: &MemberSetup) -> bool {
+    /// Whether the member's detected settings already include this change. Lists match in any order.
+    pub fn is_in_settings(&self, member: &MemberSetup) -> bool {
         let items = |list| split_list(list).collect::<BTreeSet<_>>();
         match (&self.value, member.setting(&self.name).filter(|value| *value != "false")) {
             (Some(wanted), found) => found.is_some_and(|found| items(found) == items(wanted)),
-            // A running member reports its startup settings, and the operator may have added the
-            // flag since.
+            // For `--force-new-cluster`, the files must lack it too: a running member reports its startup
+            // settings, and the operator may have added the flag since.
             (None, found) => {
-                found.is_none() && (self.name != FORCE_NEW_CLUSTER || self.is_written(member))
+                found.is_none() && (self.name != FORCE_NEW_CLUSTER || self.is_in_files(member))
             }
         }
     }
 
     /// Whether the change appears in the text of the member's files or container. The text is only
     /// searched, not interpreted.
-    pub fn is_written(&self, member: &MemberSetup) -> bool {
+    pub fn is_in_files(&self, member: &MemberSetup) -> bool {
         let specs = member.container.iter();
         let words = specs.flat_map(|spec| spec.arguments.iter().chain(&spec.environment));
         let lines = member.files.values().chain(words).flat_map(|text| text.lines());

@@ -60,6 +60,7 @@ pub fn edit_manifest(text: &str, changes: &[Change]) -> Result<String, String> {
         pod.0.get_mut("spec").and_then(|spec| spec.get_mut("containers")?.get_mut(index));
     let container =
         container.filter(|container| container.is_mapping()).ok_or("it has no container")?;
+    // Each change is made twice: in the parsed document, and in the text, which keeps comments and layout.
     let mut edited = text.to_owned();
     for change in changes {
         if edit_container(container, change)? {
@@ -77,13 +78,17 @@ fn edit_container(container: &mut Value, change: &Change) -> Result<bool, String
         variables.retain(|variable| variable["name"] != *change.variable());
     }
     let has_flag = |list: &&str| flags::find(&words(&container[list]), &change.name).is_some();
-    let last = LISTS.into_iter().rfind(|list| !words(&container[list]).is_empty());
-    let list = LISTS.into_iter().rfind(has_flag).or(last).ok_or("its container has no command")?;
+    let last_nonempty = LISTS.into_iter().rfind(|list| !words(&container[list]).is_empty());
+    let list = LISTS
+        .into_iter()
+        .rfind(has_flag)
+        .or(last_nonempty)
+        .ok_or("its container has no command")?;
     let mut words = words(&container[list]);
     if !flags::edit_words(&mut words, change) {
-        let after =
+        let insert_at =
             flags::find(&words, "initial-cluster").map_or(words.len(), |(found, _)| found.end);
-        words.splice(after..after, flags::word(change));
+        words.splice(insert_at..insert_at, flags::word(change));
     }
     container[list] = words.into();
     Ok(*container != before)

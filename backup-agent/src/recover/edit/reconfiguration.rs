@@ -13,6 +13,7 @@ use crate::error::{AgentError, Result};
 use crate::recover::member::{ContainerSpec, MemberSetup};
 use crate::system::config_file;
 
+/// Each file's content, by path.
 pub(super) type Texts = BTreeMap<PathBuf, String>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,18 +68,18 @@ impl Reconfiguration {
             ));
         }
         let mut draft = Draft { texts: member.files.clone(), container: member.container.clone() };
-        let own = &member.installation;
+        let installation = &member.installation;
         let edited = match config_file(member) {
             // With a config file, the server ignores flags and variables.
             Some(path) => draft.edit(path, |text| yaml::edit_config(text, changes)),
-            None if own.start_script.is_some() || own.has_unknown_settings => {
+            None if installation.start_script.is_some() || installation.has_unknown_settings => {
                 Err("a script starts it".to_owned())
             }
             None => edit(&mut draft),
         };
         if let Err(reason) = edited {
             tracing::debug!(reason, "the settings of {} are not edited", member.name());
-            let by_hand = changes.iter().filter(|change| !change.holds_for(member));
+            let by_hand = changes.iter().filter(|change| !change.is_in_settings(member));
             return Ok(Self { by_hand: by_hand.cloned().collect(), ..Self::default() });
         }
         let edits = draft.texts.into_iter().map(|(path, after)| FileEdit {

@@ -24,6 +24,7 @@ pub fn edit_unit(
     let mut sources = settings.values().map(|setting| &setting.source);
     let env_file = sources.find(|source| matches!(source, SettingSource::EnvironmentFile { .. }));
     for change in changes {
+        // A new setting goes into the environment file if there is one, and otherwise into the drop-in.
         match settings.get(&change.name).map(|setting| &setting.source).or(env_file) {
             Some(SettingSource::Flag { file }) => {
                 edit_flag(file.as_deref(), drop_in, change, &mut draft.texts)?

@@ -55,7 +55,7 @@ impl Supervisor for ByHand<'_> {
         Ok(())
     }
 
-    fn release(&self, should_start: bool) -> Result<()> {
+    fn unblock(&self, should_start: bool) -> Result<()> {
         if should_start {
             let (name, start) = (self.0.name(), self.commands().start);
             print_line(&format!("  Start {name} now, as the same user as before:\n    {start}"));

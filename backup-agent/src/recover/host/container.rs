@@ -66,7 +66,7 @@ impl Supervisor for Container<'_> {
         Ok(())
     }
 
-    fn release(&self, should_start: bool) -> Result<()> {
+    fn unblock(&self, should_start: bool) -> Result<()> {
         let policy = &self.spec().restart_policy;
         self.create(self.name, self.spec(), policy)?;
         self.set_restart_policy(self.name, policy)?;
@@ -94,6 +94,7 @@ impl Supervisor for Container<'_> {
         if self.exists(self.name)? {
             self.run(&["rm", self.name])?;
         }
+        // If Podman cannot change the policy, the old container may be the copy that `stop` made without one.
         if self.set_restart_policy(&old, "no")? || spec.restart_policy != "always" {
             return self.run(&["rename", &old, self.name]);
         }

@@ -75,7 +75,10 @@ impl MemberSetup {
     pub fn kept_stopped(&self) -> Self {
         let mut member = Self { was_started: false, ..self.clone() };
         if let Control::StaticPod { manifest } = &self.installation.control {
-            member.installation.parked_manifest.get_or_insert_with(|| static_pod::parked(manifest));
+            member
+                .installation
+                .parked_manifest
+                .get_or_insert_with(|| static_pod::parked_path(manifest));
         }
         member
     }
@@ -105,8 +108,8 @@ pub fn stop(id: &str, member: &MemberSetup) -> Result<String> {
 }
 
 /// Reverses `stop`: lets the member run again, and starts it if `should_start` is set.
-pub fn release(member: &MemberSetup, should_start: bool) -> Result<String> {
-    member.supervisor().release(should_start)?;
-    state::release()?;
+pub fn unblock(member: &MemberSetup, should_start: bool) -> Result<String> {
+    member.supervisor().unblock(should_start)?;
+    state::clear_hold()?;
     Ok(format!("{} {}", member.name(), if should_start { "is started" } else { "stays stopped" }))
 }

@@ -24,17 +24,17 @@ const BEFORE: &str = "before";
 
 /// The directory that receives the member's old data. It is a valid data directory itself, apart from a separate WAL.
 pub fn kept_path(id: &str, member: &MemberSetup) -> PathBuf {
-    aside(member, &format!("{BEFORE}-{id}"))
+    aside_path(member, &format!("{BEFORE}-{id}"))
 }
 
 /// The directory that receives the recovered cluster's data when the recovery is undone.
 pub fn undone_path(id: &str, member: &MemberSetup) -> PathBuf {
-    aside(member, &format!("undone-{id}"))
+    aside_path(member, &format!("undone-{id}"))
 }
 
-/// Where the old data is moved. A rename cannot cross file systems, so if the data directory is a mount point, the data
+/// Where data is moved. A rename cannot cross file systems, so if the data directory is a mount point, the data
 /// stays inside it.
-fn aside(member: &MemberSetup, label: &str) -> PathBuf {
+fn aside_path(member: &MemberSetup, label: &str) -> PathBuf {
     match member.is_mount_point {
         true => member.real_data_dir.join(label),
         false => with_suffix(&member.real_data_dir, &format!(".{label}")),
@@ -43,10 +43,10 @@ fn aside(member: &MemberSetup, label: &str) -> PathBuf {
 
 /// Pairs each of the member's data paths with the path that it is moved to.
 fn moves(member: &MemberSetup, label: &str) -> Vec<(PathBuf, PathBuf)> {
-    let own = (member.data_dir().member(), aside(member, label).join("member"));
+    let data = (member.data_dir().member(), aside_path(member, label).join("member"));
     let wal =
         separate_wal(member).map(|wal| (wal.clone(), with_suffix(&wal, &format!(".{label}"))));
-    [own].into_iter().chain(wal).collect()
+    [data].into_iter().chain(wal).collect()
 }
 
 /// The moves of the old data to [`kept_path`].
@@ -248,7 +248,7 @@ mod tests {
                 move_back("1", &member).expect("moved back");
                 assert_eq!(content(&data_dir), ["old", "old"]);
             }
-            let undone = DataDir::new(&aside(&member, "undone-1"), None);
+            let undone = DataDir::new(&aside_path(&member, "undone-1"), None);
             assert_eq!(content(&undone)[0], "new");
         }
     }

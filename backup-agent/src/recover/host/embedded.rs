@@ -41,7 +41,7 @@ impl Supervisor for Embedded<'_> {
         Ok(())
     }
 
-    fn release(&self, should_start: bool) -> Result<()> {
-        self.service.release(should_start)
+    fn unblock(&self, should_start: bool) -> Result<()> {
+        self.service.unblock(should_start)
     }
 }

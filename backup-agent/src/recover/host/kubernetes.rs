@@ -42,7 +42,8 @@ impl ControlPlane {
         };
         let directory = directory.unwrap_or(Path::new(MANIFESTS));
         let existing = |name: &str| {
-            Some(directory.join(name)).filter(|manifest| static_pod::location(manifest).exists())
+            Some(directory.join(name))
+                .filter(|manifest| static_pod::active_or_parked_path(manifest).exists())
         };
         let Some(api_server) = existing(API_SERVER) else { return Ok(None) };
         let servers = static_pod::read(&api_server)?.flag("etcd-servers").unwrap_or_default();

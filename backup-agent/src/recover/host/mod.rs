@@ -8,7 +8,7 @@
 //! - `control` selects the `supervisor` that stops and starts its member: `static_pod`, `systemd`,
 //!   `container`, `embedded`, `pod` or `by_hand`.
 //! - `settings` edits files, `data` moves data directories, and `kubernetes` stops and starts the
-//!   control plane.
+//!   control plane. `state` has the recovery's own files.
 
 mod by_hand;
 mod connection;

@@ -99,14 +99,14 @@ impl Action {
             }
             Self::Configure(changes) => settings::configure(id, member, &changes)?,
             Self::IsEdited(changes) => return Ok(json!(settings::is_edited(member, &changes)?)),
-            Self::Start => control::release(member, true)?,
+            Self::Start => control::unblock(member, true)?,
             Self::CheckKept { had_data } => data::check_kept(id, member, had_data)?,
             Self::Revert(changes) => {
                 control::stop(id, member)?;
                 settings::revert(id, member, &changes)?;
                 data::move_back(id, member)?
             }
-            Self::Release => control::release(member, member.was_started)?,
+            Self::Release => control::unblock(member, member.was_started)?,
         }))
     }
 }

@@ -21,7 +21,7 @@ use crate::recover::member::MemberSetup;
 use crate::system::progress::print_line;
 use crate::system::waiting::Waiting;
 
-/// Covers a sidecar's polling interval and its pod's grace period.
+/// How long the other members may take to stop. Covers a sidecar's polling interval and its pod's grace period.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(120);
 /// Without a quorum, a server may wait for requests that never finish.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
@@ -47,14 +47,15 @@ impl Supervisor for ChartPod<'_> {
 
     fn observe(&self) -> Result<Observed> {
         with_api(async |pod, api| {
-            let recorded = api.record().await?.cluster_id;
-            let was_started = recorded.is_some() && recorded == cluster_on_volume(pod);
+            let recorded_cluster = api.record().await?.cluster_id;
+            let was_started =
+                recorded_cluster.is_some() && recorded_cluster == cluster_on_volume(pod);
             Ok(Observed { was_started, ..Observed::default() })
         })
     }
 
     /// Takes the recovery over from any other pod, whose volume may be lost. That pod's call to
-    /// `release` then fails.
+    /// `unblock` then fails.
     fn stop(&self, _id: &str) -> Result<()> {
         with_api(async |pod, api| {
             api.update_record(|record| record.recovering = Some(pod.name())).await?;
@@ -69,16 +70,18 @@ impl Supervisor for ChartPod<'_> {
 
     /// Updating the record commits the recovery: from then on, the other pods join the new cluster
     /// automatically.
-    fn release(&self, should_start: bool) -> Result<()> {
+    fn unblock(&self, should_start: bool) -> Result<()> {
         with_api(async |pod, api| {
-            let started = cluster_on_volume(pod).filter(|_| should_start);
+            let cluster_to_start = cluster_on_volume(pod).filter(|_| should_start);
             let unlock = |record: &mut Record| {
                 if record.recovering.take_if(|holder| *holder == pod.name()).is_some() {
-                    record.cluster_id = started.or(record.cluster_id);
+                    record.cluster_id = cluster_to_start.or(record.cluster_id);
                 }
             };
             let record = api.update_record(unlock).await?;
-            if record.recovering.is_some() || (should_start && record.cluster_id != started) {
+            if record.recovering.is_some()
+                || (should_start && record.cluster_id != cluster_to_start)
+            {
                 return Err(AgentError::refused(
                     format!("cannot start {}: another recovery has taken over", pod.name()),
                     "If nobody else is recovering this release, run this command again.",
@@ -88,7 +91,7 @@ impl Supervisor for ChartPod<'_> {
         })
     }
 
-    /// The chart never lets a server bootstrap a cluster, and only Helm can change the quota.
+    /// Edits nothing: the chart never lets a server bootstrap a cluster, and only Helm can change the quota.
     fn edit(&self, _changes: &[Change], _draft: &mut Draft) -> Result<(), String> {
         Ok(())
     }
@@ -120,10 +123,10 @@ async fn wait_for_others(pod: &Pod, api: &Kubernetes) -> Result<()> {
 
 /// Errors are ignored, because the caller waits for the lock on the data.
 fn stop_server() {
-    let signal = |signal| servers().for_each(|pid| _ = kill_process(pid, signal));
+    let signal = |signal| server_pids().for_each(|pid| _ = kill_process(pid, signal));
     signal(Signal::TERM);
     let began = Instant::now();
-    while servers().next().is_some() && began.elapsed() < GRACE_PERIOD {
+    while server_pids().next().is_some() && began.elapsed() < GRACE_PERIOD {
         std::thread::sleep(POLL);
     }
     signal(Signal::KILL);
@@ -131,7 +134,7 @@ fn stop_server() {
 
 /// The server's processes. The sidecar sees them because the pod's containers share their process
 /// namespace.
-fn servers() -> impl Iterator<Item = Pid> {
+fn server_pids() -> impl Iterator<Item = Pid> {
     let flag = format!("--config-file={CONFIG_FILE}");
     std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(move |process| {
         let pid = Pid::from_raw(process.file_name().to_str()?.parse().ok()?)?;

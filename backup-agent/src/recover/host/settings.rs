@@ -62,8 +62,10 @@ pub fn is_edited(member: &MemberSetup, changes: &[Change]) -> Result<bool> {
     let mut found = detect_members().installations.into_iter();
     let found = found.find(|found| found.control == member.installation.control);
     let setup = MemberSetup::read(found.unwrap_or_else(|| (*member.installation).clone()))?;
-    // Detection cannot interpret every script, so it is enough that the values are written there.
-    let is_opaque = setup.installation.has_unknown_settings || setup.installation.pid.is_some();
-    let is_made = |edit: &Change| edit.holds_for(&setup) || (is_opaque && edit.is_written(&setup));
+    // Detected settings may be incomplete (from a script) or outdated (from a process). Then it is enough that the
+    // values appear in the files.
+    let is_unreliable = setup.installation.has_unknown_settings || setup.installation.pid.is_some();
+    let is_made =
+        |edit: &Change| edit.is_in_settings(&setup) || (is_unreliable && edit.is_in_files(&setup));
     Ok(changes.iter().all(is_made))
 }

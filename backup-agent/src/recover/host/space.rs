@@ -19,7 +19,7 @@ pub fn check_data_space(member: &MemberSurvey, size_bytes: u64, extra_bytes: u64
     check(place, member.free_bytes, size_bytes + WAL_BYTES + extra_bytes)
 }
 
-/// An export or a download needs room for two copies.
+/// An export or a download needs room for two copies, plus a margin.
 pub fn check_scratch_space(directory: &Path, size_bytes: u64) -> Result<()> {
     check(directory.display(), free_bytes(directory)?, 2 * size_bytes + (16 << 20))
 }

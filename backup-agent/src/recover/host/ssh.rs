@@ -155,10 +155,10 @@ impl Ssh {
         })
     }
 
-    /// Finds this release on the host, or copies this binary there.
+    /// Returns the command that runs this version of the agent on the host. Uploads this binary if necessary.
     async fn find_agent(&self) -> Result<String> {
-        let identity = self.stdout_of("id -u; uname -sm", Stdio::null()).await?;
-        let mut lines = identity.lines().rev();
+        let uid_and_platform = self.stdout_of("id -u; uname -sm", Stdio::null()).await?;
+        let mut lines = uid_and_platform.lines().rev();
         let (platform, uid) = (lines.next().unwrap_or_default(), lines.next());
         let sudo = if uid == Some("0") { "" } else { "sudo -n " };
         let copy = format!("{STATE_DIR}/agent-{}", env!("CARGO_PKG_VERSION"));
@@ -167,12 +167,13 @@ impl Ssh {
                 return Ok(format!("{sudo}{program}"));
             }
         }
+        // Checks that sudo works without a password.
         self.stdout_of(&format!("{sudo}true"), Stdio::null()).await?;
-        let own = rustix::system::uname();
-        let own =
-            format!("{} {}", own.sysname().to_string_lossy(), own.machine().to_string_lossy());
-        if platform != own {
-            let reason = format!("it runs {platform}, and this binary is for {own}");
+        let uname = rustix::system::uname();
+        let local_platform =
+            format!("{} {}", uname.sysname().to_string_lossy(), uname.machine().to_string_lossy());
+        if platform != local_platform {
+            let reason = format!("it runs {platform}, and this binary is for {local_platform}");
             return Err(self.needs_release(&reason));
         }
         self.upload(sudo, &copy).await?;

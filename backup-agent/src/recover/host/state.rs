@@ -40,14 +40,14 @@ pub fn lock() -> Result<File> {
     Ok(file)
 }
 
-/// Records that the recovery `id` keeps this host's member stopped, until `release`.
+/// Records that the recovery `id` keeps this host's member stopped, until [`clear_hold`].
 pub fn hold(id: &str, installation: &Installation) -> Result<()> {
     let json = serde_json::to_vec(installation).expect("an installation is plain data");
     write_atomic(&path(HELD_MEMBER), &json)?;
     write_atomic(&path(HELD_BY), id.as_bytes())
 }
 
-pub fn release() -> Result<()> {
+pub fn clear_hold() -> Result<()> {
     remove(&path(HELD_BY))?;
     remove(&path(HELD_MEMBER))
 }

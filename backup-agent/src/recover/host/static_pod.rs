@@ -51,9 +51,10 @@ impl Supervisor for StaticPod<'_> {
     /// server, can restart the container seconds after its manifest is gone. If the member's data
     /// has been moved by then, that container bootstraps a new cluster.
     fn stop(&self, _id: &str) -> Result<()> {
+        // A manifest that the operator has moved is parked in the usual place.
         let current = self.location(self.manifest);
-        if current != location(self.manifest) {
-            config_file::move_file(&current, &parked(self.manifest))?;
+        if current != active_or_parked_path(self.manifest) {
+            config_file::move_file(&current, &parked_path(self.manifest))?;
         }
         let manifests = [self.manifest.to_owned()];
         stop(&manifests)?;
@@ -63,7 +64,7 @@ impl Supervisor for StaticPod<'_> {
         end_processes(&manifests)
     }
 
-    fn release(&self, should_start: bool) -> Result<()> {
+    fn unblock(&self, should_start: bool) -> Result<()> {
         // If the operator had stopped the member by moving its manifest, the manifest returns there.
         let moved = self.member.installation.parked_manifest.as_deref().filter(|_| !should_start);
         unpark(self.manifest, moved.unwrap_or(self.manifest))?;
@@ -79,18 +80,19 @@ impl Supervisor for StaticPod<'_> {
         draft.edit(self.manifest, |text| edit_manifest(text, changes))
     }
 
-    /// Unlike the free function `location`, this also finds a manifest that the operator has moved.
+    /// Unlike [`active_or_parked_path`], this also finds a manifest that the operator has moved.
     fn location(&self, file: &Path) -> PathBuf {
         if file != self.manifest {
             return file.to_owned();
         }
-        let (usual, moved) = (location(file), &self.member.installation.parked_manifest);
+        let (usual, moved) =
+            (active_or_parked_path(file), &self.member.installation.parked_manifest);
         moved.clone().filter(|_| !usual.exists()).unwrap_or(usual)
     }
 }
 
 pub fn commands_for(manifest: &Path) -> Commands {
-    let (active, parked) = (quote(manifest), quote(parked(manifest)));
+    let (active, parked) = (quote(manifest), quote(parked_path(manifest)));
     Commands {
         stop: format!("mv {active} {parked}"),
         start: format!("mv {parked} {active}"),
@@ -99,19 +101,19 @@ pub fn commands_for(manifest: &Path) -> Commands {
 }
 
 /// Where the manifest is parked, that is, kept while its pod is stopped.
-pub fn parked(manifest: &Path) -> PathBuf {
+pub fn parked_path(manifest: &Path) -> PathBuf {
     let parent = manifest.ancestors().nth(2).unwrap_or(Path::new("/"));
     parent.join(PARKING).join(manifest.file_name().unwrap_or_default())
 }
 
 /// Where the manifest is now.
-pub fn location(manifest: &Path) -> PathBuf {
-    let parked = parked(manifest);
+pub fn active_or_parked_path(manifest: &Path) -> PathBuf {
+    let parked = parked_path(manifest);
     if !manifest.exists() && parked.exists() { parked } else { manifest.to_owned() }
 }
 
 pub fn read(manifest: &Path) -> Result<PodManifest> {
-    let path = location(manifest);
+    let path = active_or_parked_path(manifest);
     let text = fs::read_to_string(&path).map_err(AgentError::io("read", &path))?;
     PodManifest::parse(&path, &text)
 }
@@ -122,7 +124,9 @@ pub fn stop(manifests: &[PathBuf]) -> Result<()> {
     if active.is_empty() && processes(&command_lines(manifests)?).is_empty() {
         return Ok(());
     }
-    active.iter().try_for_each(|manifest| config_file::move_file(manifest, &parked(manifest)))?;
+    active
+        .iter()
+        .try_for_each(|manifest| config_file::move_file(manifest, &parked_path(manifest)))?;
     end_processes(manifests)
 }
 
@@ -131,7 +135,7 @@ pub fn start(manifest: &Path) -> Result<()> {
 }
 
 fn unpark(manifest: &Path, target: &Path) -> Result<()> {
-    let parked = parked(manifest);
+    let parked = parked_path(manifest);
     if parked.exists() {
         config_file::move_file(&parked, target)?;
     }
@@ -174,7 +178,7 @@ fn command_lines(manifests: &[PathBuf]) -> Result<Vec<Vec<String>>> {
 /// The processes on the host's network that have exactly the arguments of one of these commands.
 fn processes(commands: &[Vec<String>]) -> Vec<Pid> {
     let network = |pid: &str| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
-    let own = network("self");
+    let host_network = network("self");
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let found = entries.filter_map(|entry| {
         let name = entry.file_name().into_string().ok()?;
@@ -182,7 +186,7 @@ fn processes(commands: &[Vec<String>]) -> Vec<Pid> {
         let line = fs::read_to_string(entry.path().join("cmdline")).ok()?;
         let words: Vec<_> = line.split_terminator('\0').collect();
         let is_match = commands.iter().any(|command| has_arguments(&words, command));
-        (is_match && network(&name) == own).then_some(pid)
+        (is_match && network(&name) == host_network).then_some(pid)
     });
     found.collect()
 }

@@ -17,8 +17,8 @@ pub trait Supervisor {
     /// Stops the member, so that neither its supervisor nor a reboot starts it again. `id`
     /// identifies the recovery.
     fn stop(&self, id: &str) -> Result<()>;
-    /// Lets the member run again.
-    fn release(&self, should_start: bool) -> Result<()>;
+    /// Reverses [`Self::stop`]: the member may run again, and starts now if `should_start` is set.
+    fn unblock(&self, should_start: bool) -> Result<()>;
 
     /// Edits the settings in `draft`, or returns why only the operator can.
     fn edit(&self, _changes: &[Change], _draft: &mut Draft) -> Result<(), String> {

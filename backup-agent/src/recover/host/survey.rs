@@ -142,9 +142,9 @@ fn reject_obstacles(member: &MemberSetup) -> Result<()> {
     }
     // Renaming a mount point fails. Renaming a link would leave the new data on another disk.
     let data_dir = member.data_dir();
-    let is_fixed = |path: &PathBuf| path.is_symlink() || is_mount_point(path);
+    let is_immovable = |path: &PathBuf| path.is_symlink() || is_mount_point(path);
     let paths = [data_dir.member(), data_dir.snap(), data_dir.wal()];
-    match paths.iter().find(|path| !member.is_embedded() && is_fixed(path)) {
+    match paths.iter().find(|path| !member.is_embedded() && is_immovable(path)) {
         None => Ok(()),
         Some(path) => Err(AgentError::refused(
             format!(

@@ -68,7 +68,7 @@ impl Supervisor for Unit<'_> {
         systemctl(&["stop"], self.unit).map(drop)
     }
 
-    fn release(&self, should_start: bool) -> Result<()> {
+    fn unblock(&self, should_start: bool) -> Result<()> {
         let path = drop_in(self.unit, HOLD);
         config_file::remove(&path)?;
         // Fails if there are other drop-ins.
