@@ -51,15 +51,15 @@ impl KeepSet {
 /// Finds the newest live revision of each key from rows in order. Keys are kept as 128-bit hashes.
 #[derive(Debug)]
 pub struct NewestRevisions {
-    at: i64,
-    keys: KeyHasher,
+    max_revision: i64,
+    key_hasher: KeyHasher,
     newest: HashMap<u128, Revision>,
 }
 
 impl NewestRevisions {
-    /// Considers only rows with a main revision of at most `at`.
-    pub fn new(at: i64) -> NewestRevisions {
-        NewestRevisions { at, keys: KeyHasher::default(), newest: HashMap::new() }
+    /// Considers only rows with a main revision of at most `max_revision`.
+    pub fn new(max_revision: i64) -> NewestRevisions {
+        NewestRevisions { max_revision, key_hasher: KeyHasher::default(), newest: HashMap::new() }
     }
 
     /// Adds the next row of bucket `key`. Returns false if it is malformed.
@@ -68,8 +68,8 @@ impl NewestRevisions {
         let (Some(row), Some(user_key)) = (RevisionKey::decode(key), user_key(value)) else {
             return false;
         };
-        if row.revision.main <= self.at {
-            let user_key = self.keys.hash(&user_key);
+        if row.revision.main <= self.max_revision {
+            let user_key = self.key_hasher.hash(&user_key);
             if row.is_tombstone {
                 self.newest.remove(&user_key);
             } else {
@@ -86,7 +86,7 @@ impl NewestRevisions {
 
     /// Number of keys that a client can read. A revision bump writes a row with an empty key, which `live_keys` counts too.
     pub fn readable_keys(&self) -> u64 {
-        self.live_keys() - u64::from(self.newest.contains_key(&self.keys.hash(&[])))
+        self.live_keys() - u64::from(self.newest.contains_key(&self.key_hasher.hash(&[])))
     }
 
     /// The revisions at or below `compact_revision` that HashKV must include.

@@ -76,7 +76,7 @@ enum NameChange {
 struct Inode {
     live: Vec<u8>,
     durable: Vec<u8>,
-    dirty: BTreeSet<usize>,
+    dirty_blocks: BTreeSet<usize>,
 }
 
 /// An open file of a [`LossyDisk`].
@@ -100,7 +100,7 @@ impl LossyDisk {
             names.apply(change);
         }
         for inode in state.files.values_mut() {
-            inode.lose(&mut coin);
+            inode.lose_power(&mut coin);
         }
         let kept: BTreeSet<u64> = names.files.values().copied().collect();
         state.files.retain(|inode, _| kept.contains(inode));
@@ -212,8 +212,8 @@ impl State {
     fn check_capacity(&self, inode: u64, length: usize) -> io::Result<()> {
         let Some(capacity) = self.faults.capacity else { return Ok(()) };
         let others = self.files.iter().filter(|(number, _)| **number != inode);
-        let taken: usize = others.map(|(_, file)| file.live.len()).sum();
-        if (taken + length) as u64 > capacity {
+        let used_by_others: usize = others.map(|(_, file)| file.live.len()).sum();
+        if (used_by_others + length) as u64 > capacity {
             return Err(io::ErrorKind::StorageFull.into());
         }
         Ok(())
@@ -269,25 +269,25 @@ impl NameChange {
 }
 
 impl Inode {
-    fn touch(&mut self, from: usize, to: usize) {
-        self.dirty.extend(from / BLOCK..to.div_ceil(BLOCK));
+    fn mark_dirty(&mut self, from: usize, to: usize) {
+        self.dirty_blocks.extend(from / BLOCK..to.div_ceil(BLOCK));
     }
 
     fn sync(&mut self) {
         self.durable.resize(self.live.len(), 0);
-        for block in std::mem::take(&mut self.dirty) {
+        for block in std::mem::take(&mut self.dirty_blocks) {
             let range = block_range(block, self.live.len());
             self.durable[range.clone()].copy_from_slice(&self.live[range]);
         }
     }
 
     /// Reverts to the durable image plus a random subset of the unsynced blocks.
-    fn lose(&mut self, coin: &mut Coin) {
+    fn lose_power(&mut self, coin: &mut Coin) {
         let mut surviving = self.durable.clone();
         if coin.toss() {
             surviving.resize(self.live.len(), 0);
         }
-        for block in std::mem::take(&mut self.dirty) {
+        for block in std::mem::take(&mut self.dirty_blocks) {
             if coin.toss() {
                 let range = block_range(block, surviving.len().min(self.live.len()));
                 surviving[range.clone()].copy_from_slice(&self.live[range]);
@@ -373,7 +373,7 @@ impl File for LossyFile {
                 file.live.resize(end, 0);
             }
             file.live[start..end].copy_from_slice(data);
-            file.touch(start.min(old_length), end);
+            file.mark_dirty(start.min(old_length), end);
             Ok(())
         })
     }
@@ -401,7 +401,7 @@ impl File for LossyFile {
             let file = file(state, inode);
             let old_length = file.live.len();
             file.live.resize(length, 0);
-            file.touch(old_length.min(length), old_length.max(length));
+            file.mark_dirty(old_length.min(length), old_length.max(length));
             Ok(())
         })
     }

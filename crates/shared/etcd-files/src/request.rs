@@ -121,7 +121,7 @@ fn from_v2(data: Bytes) -> Option<InternalRaftRequest> {
     let header = Some(RequestHeader { id: old.id, ..RequestHeader::default() });
     let mut request = InternalRaftRequest { header, ..InternalRaftRequest::default() };
     if old.method == "PUT" {
-        if let Some(member_id) = attributes_path(&old.path) {
+        if let Some(member_id) = member_id_in_attributes_path(&old.path) {
             // etcd panics on an invalid value, so no log contains one.
             let attributes: V2Attributes = serde_json::from_str(&old.value).ok()?;
             let member_attributes = Some(Attributes {
@@ -151,7 +151,7 @@ pub(crate) fn writes_v2_key(data: Bytes) -> bool {
 }
 
 /// Extracts the member ID from `/0/members/<hex>/attributes`.
-fn attributes_path(path: &str) -> Option<u64> {
+fn member_id_in_attributes_path(path: &str) -> Option<u64> {
     let id = path.strip_prefix("/0/members/")?.strip_suffix("/attributes")?;
     u64::from_str_radix(id, 16).ok()
 }

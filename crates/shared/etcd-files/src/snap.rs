@@ -82,22 +82,26 @@ impl Envelope {
     const DATA: u32 = 2;
 
     fn decode(bytes: Bytes) -> Result<Envelope, (u64, String)> {
-        let whole = bytes.len();
+        let file_len = bytes.len();
         let mut rest = bytes;
         let mut envelope = Envelope { crc: 0, data: Bytes::new(), offset: 0 };
         while !rest.is_empty() {
-            let at = (whole - rest.len()) as u64;
+            let at = (file_len - rest.len()) as u64;
             envelope
-                .field(&mut rest, whole)
+                .decode_field(&mut rest, file_len)
                 .map_err(|error| (at, format!("invalid snapshot envelope: {error}")))?;
         }
         if envelope.offset == 0 {
-            envelope.offset = whole as u64;
+            envelope.offset = file_len as u64;
         }
         Ok(envelope)
     }
 
-    fn field(&mut self, rest: &mut Bytes, whole: usize) -> Result<(), prost::DecodeError> {
+    fn decode_field(
+        &mut self,
+        rest: &mut Bytes,
+        file_len: usize,
+    ) -> Result<(), prost::DecodeError> {
         use prost::encoding::{DecodeContext, bytes, decode_key, skip_field, uint32};
         let (tag, wire) = decode_key(rest)?;
         let context = DecodeContext::default();
@@ -105,7 +109,7 @@ impl Envelope {
             (Envelope::CRC, _) => uint32::merge(wire, &mut self.crc, rest, context),
             (Envelope::DATA, _) => {
                 bytes::merge(wire, &mut self.data, rest, context)?;
-                self.offset = (whole - rest.len() - self.data.len()) as u64;
+                self.offset = (file_len - rest.len() - self.data.len()) as u64;
                 Ok(())
             }
             _ => skip_field(wire, tag, rest, context),
@@ -131,10 +135,10 @@ pub fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>> {
 /// `None` if the JSON is invalid.
 pub fn v2_members(json: &[u8]) -> Option<(Vec<Member>, BTreeSet<u64>)> {
     let store: Value = serde_json::from_slice(json).ok()?;
-    let private = &store["Root"]["Children"]["0"]["Children"];
+    let membership = &store["Root"]["Children"]["0"]["Children"];
     let empty = Map::new();
     let children = |node: &'_ Value| node["Children"].as_object().cloned();
-    let by_id = children(&private["members"]).unwrap_or_else(|| empty.clone());
+    let by_id = children(&membership["members"]).unwrap_or_else(|| empty.clone());
     let mut members = Vec::with_capacity(by_id.len());
     for (id, dir_node) in &by_id {
         let text = |name: &str| dir_node["Children"][name]["Value"].as_str();
@@ -149,7 +153,7 @@ pub fn v2_members(json: &[u8]) -> Option<(Vec<Member>, BTreeSet<u64>)> {
         members.push(member);
     }
     members.sort_by_key(|member| member.id);
-    let removed = children(&private["removed_members"]).unwrap_or(empty);
+    let removed = children(&membership["removed_members"]).unwrap_or(empty);
     let removed = removed.keys().map(|id| parse_member_key(id.as_bytes()));
     Some((members, removed.collect::<Option<_>>()?))
 }
@@ -210,6 +214,7 @@ pub(crate) fn with_v2_keys(store: &[u8], keys: &[u8]) -> Option<Vec<u8>> {
     Some(store.to_string().into_bytes())
 }
 
+/// A node of the v2 store's JSON: a directory if it has `children`, otherwise a key.
 pub(crate) fn node(path: &str, value: &str, children: Option<Map<String, Value>>) -> Value {
     json!({
         "Path": path,

@@ -175,7 +175,7 @@ pub fn status(database: &Database) -> Result<Status> {
             if is_key {
                 revision = validate(database, &key, &value)?.main;
                 if !newest.push(&key, &value) {
-                    return Err(damaged(database, &key, NO_PAIR));
+                    return Err(damaged(database, &key, NOT_A_PAIR));
                 }
             } else if is_meta && key == meta::STORAGE_VERSION {
                 version = String::from_utf8_lossy(&value).into_owned();
@@ -194,8 +194,9 @@ pub fn hash_kv(database: &Database, revision: i64) -> Result<KvHash> {
         return Err(Error::unsupported(database.path(), "the database has no key bucket"));
     };
     // A scheduled compaction is in effect: a server would complete it and hash accordingly.
-    let begun = mark(database, meta::SCHEDULED_COMPACT)?.map_or(-1, |revision| revision.main);
-    let compact = compact_revision(database)?.max(begun);
+    let scheduled =
+        compaction_mark(database, meta::SCHEDULED_COMPACT)?.map_or(-1, |revision| revision.main);
+    let compact = compact_revision(database)?.max(scheduled);
     let current = current_revision(database)?;
     let refuse = |text: &str| Err(Error::Refused(text.to_owned()));
     match revision {
@@ -215,21 +216,21 @@ pub fn hash_kv(database: &Database, revision: i64) -> Result<KvHash> {
         let (key, value) = row?;
         validate(database, &key, &value)?;
         if !hasher.push(&key, &value) {
-            return Err(damaged(database, &key, NO_PAIR));
+            return Err(damaged(database, &key, NOT_A_PAIR));
         }
     }
     Ok(hasher.finish())
 }
 
-fn keep_set(database: &Database, keys: &Bucket, at: i64, compact: i64) -> Result<KeepSet> {
-    let mut newest = NewestRevisions::new(at);
+fn keep_set(database: &Database, keys: &Bucket, revision: i64, compact: i64) -> Result<KeepSet> {
+    let mut newest = NewestRevisions::new(revision);
     if compact < 0 {
         return Ok(KeepSet::default());
     }
     for row in keys.rows()? {
         let (key, value) = row?;
         if !newest.push(&key, &value) {
-            return Err(damaged(database, &key, NO_PAIR));
+            return Err(damaged(database, &key, NOT_A_PAIR));
         }
     }
     Ok(newest.keep_set(compact))
@@ -237,7 +238,7 @@ fn keep_set(database: &Database, keys: &Bucket, at: i64, compact: i64) -> Result
 
 /// Revision up to which the database was compacted, -1 for never.
 pub fn compact_revision(database: &Database) -> Result<i64> {
-    Ok(mark(database, meta::FINISHED_COMPACT)?.map_or(-1, |revision| revision.main))
+    Ok(compaction_mark(database, meta::FINISHED_COMPACT)?.map_or(-1, |revision| revision.main))
 }
 
 /// The revision that a server would start at: the last row's, but at least the compact revision.
@@ -251,14 +252,15 @@ pub fn current_revision(database: &Database) -> Result<i64> {
         // An empty store is at revision 1.
         None => 1,
     };
-    let scheduled = mark(database, meta::SCHEDULED_COMPACT)?.map_or(0, |revision| revision.main);
+    let scheduled =
+        compaction_mark(database, meta::SCHEDULED_COMPACT)?.map_or(0, |revision| revision.main);
     Ok(last.max(scheduled).max(compact_revision(database)?))
 }
 
-/// The revision in a compaction row of bucket `meta`.
-fn mark(database: &Database, key: &[u8]) -> Result<Option<Revision>> {
-    let Some(marks) = database.bucket(bucket::META)? else { return Ok(None) };
-    let Some(value) = marks.get(key)? else { return Ok(None) };
+/// The revision in the row of bucket `meta` for the last scheduled or finished compaction.
+fn compaction_mark(database: &Database, key: &[u8]) -> Result<Option<Revision>> {
+    let Some(meta) = database.bucket(bucket::META)? else { return Ok(None) };
+    let Some(value) = meta.get(key)? else { return Ok(None) };
     match Revision::decode(&value) {
         Some(revision) => Ok(Some(revision)),
         None => {
@@ -268,13 +270,13 @@ fn mark(database: &Database, key: &[u8]) -> Result<Option<Revision>> {
     }
 }
 
-const NO_PAIR: &str = "it is not a revision with a key-value pair";
+const NOT_A_PAIR: &str = "it is not a revision with a key-value pair";
 
 /// Validates a row of bucket `key` and returns its revision.
 fn validate(database: &Database, key: &Bytes, value: &Bytes) -> Result<Revision> {
     rows::check(database.path(), bucket::KEY, key, value)?;
     let row = RevisionKey::decode(key);
-    row.map(|row| row.revision).ok_or_else(|| damaged(database, key, NO_PAIR))
+    row.map(|row| row.revision).ok_or_else(|| damaged(database, key, NOT_A_PAIR))
 }
 
 fn damaged(database: &Database, key: &Bytes, what: &'static str) -> Error {

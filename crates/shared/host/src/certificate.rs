@@ -37,7 +37,7 @@ pub struct Usage {
 impl CertificateInfo {
     pub fn read(der: &CertificateDer<'_>) -> Result<CertificateInfo, String> {
         let (_, certificate) = X509Certificate::from_der(der).map_err(|error| error.to_string())?;
-        let mut facts = CertificateInfo {
+        let mut info = CertificateInfo {
             common_name: certificate
                 .subject()
                 .iter_common_name()
@@ -53,20 +53,20 @@ impl CertificateInfo {
         if let Ok(Some(names)) = certificate.subject_alternative_name() {
             for name in &names.value.general_names {
                 match name {
-                    GeneralName::DNSName(host) => facts.hosts.push((*host).to_owned()),
-                    GeneralName::IPAddress(bytes) => facts.addresses.extend(address(bytes)),
+                    GeneralName::DNSName(host) => info.hosts.push((*host).to_owned()),
+                    GeneralName::IPAddress(bytes) => info.addresses.extend(address(bytes)),
                     _ => {}
                 }
             }
         }
         if let Ok(Some(usage)) = certificate.extended_key_usage() {
             let usage = usage.value;
-            facts.usage = Some(Usage {
+            info.usage = Some(Usage {
                 server_auth: usage.any || usage.server_auth,
                 client_auth: usage.any || usage.client_auth,
             });
         }
-        Ok(facts)
+        Ok(info)
     }
 
     /// Like Go's `VerifyHostname`: an IP address must match an IP SAN, and a name must match a DNS SAN.

@@ -43,7 +43,8 @@ impl Dns {
             let RData::SRV(srv) = &record.data else { continue };
             found.push((srv.priority, srv.weight, srv.target.to_utf8(), srv.port));
         }
-        // Go picks randomly by weight within a priority. Highest weight first gives all members and runs the same order.
+        // By priority, then descending weight (hence the swapped `.1`), host and port. Go picks randomly by weight,
+        // but this gives all members and runs the same order.
         found.sort_by(|a, b| (a.0, b.1, &a.2, a.3).cmp(&(b.0, a.1, &b.2, b.3)));
         Ok(found.into_iter().map(|(_, _, host, port)| Target { host, port }).collect())
     }

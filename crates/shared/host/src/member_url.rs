@@ -68,9 +68,10 @@ pub fn is_local(url: &str) -> bool {
 /// The comma-separated listen URLs for a member's advertised URLs. etcd binds only to IP addresses and `localhost`. A
 /// host name may resolve differently on its own host, so it becomes `0.0.0.0`.
 pub fn listen_urls<S: AsRef<str>>(advertised: &[S]) -> String {
-    let named = advertised.iter().map(|url| MemberUrl::new(url.as_ref()));
-    let named = named.filter(|url| url.host != "localhost" && url.ip().is_none());
-    let wildcard_ports: Vec<_> = named.filter_map(|url| Some(url.http_parts()?.2)).collect();
+    let parsed = advertised.iter().map(|url| MemberUrl::new(url.as_ref()));
+    let with_host_name = parsed.filter(|url| url.host != "localhost" && url.ip().is_none());
+    let wildcard_ports: Vec<_> =
+        with_host_name.filter_map(|url| Some(url.http_parts()?.2)).collect();
     let mut urls = Vec::new();
     for url in advertised.iter().map(S::as_ref) {
         let parts = MemberUrl::new(url).http_parts();

@@ -27,7 +27,8 @@ pub fn check_certificate(
     let info = CertificateInfo::read(chain.first().ok_or("is empty")?);
     let info = info.map_err(|error| format!("is invalid: {error}"))?;
     let now = UnixTime::now().as_secs().cast_signed();
-    let fault = match (role, info.usage, host.filter(|host| !info.is_valid_for(host))) {
+    let mismatched_host = host.filter(|host| !info.is_valid_for(host));
+    let fault = match (role, info.usage, mismatched_host) {
         _ if info.not_after < now => "has expired",
         _ if info.not_before > now => "is not valid yet",
         (_, _, Some(host)) => return Err(format!("is not valid for {host}")),
@@ -44,7 +45,7 @@ impl TrustedCas {
         let Some((leaf, others)) = chain.split_first() else { return true };
         let (provider, now) = (default_provider(), UnixTime::now());
         let all = provider.signature_verification_algorithms.all;
-        // webpki checks the usage first, so only one of the two may get as far as the issuer.
+        // Try both roles: webpki checks the usage first, so possibly only one gets as far as the issuer.
         let as_server = ParsedCertificate::try_from(leaf).and_then(|leaf| {
             verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, others, now, all)
         });

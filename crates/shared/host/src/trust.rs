@@ -53,18 +53,18 @@ impl TrustedCas {
         if !self.certificates.contains(certificate.as_ref()) {
             return None;
         }
-        let Ok(facts) = CertificateInfo::read(certificate) else {
+        let Ok(info) = CertificateInfo::read(certificate) else {
             return Some(Err(CertificateError::BadEncoding));
         };
         let now = now.as_secs().cast_signed();
-        let is_purpose = facts
+        let has_usage = info
             .usage
             .is_none_or(|usage| if is_client { usage.client_auth } else { usage.server_auth });
-        Some(if now > facts.not_after {
+        Some(if now > info.not_after {
             Err(CertificateError::Expired)
-        } else if now < facts.not_before {
+        } else if now < info.not_before {
             Err(CertificateError::NotValidYet)
-        } else if !is_purpose {
+        } else if !has_usage {
             Err(CertificateError::InvalidPurpose)
         } else {
             Ok(())
@@ -110,7 +110,7 @@ impl ServerCertVerifier for ServerTrust {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some((chain, trusted_cas)) = &self.verifier else {
+        let Some((chain_verifier, trusted_cas)) = &self.verifier else {
             return Ok(ServerCertVerified::assertion());
         };
         match trusted_cas.verify_if_listed(end_entity, now, false) {
@@ -121,7 +121,7 @@ impl ServerCertVerifier for ServerTrust {
             }
             None => {
                 let (name, ocsp) = (server_name, ocsp_response);
-                chain.verify_server_cert(end_entity, intermediates, name, ocsp, now)
+                chain_verifier.verify_server_cert(end_entity, intermediates, name, ocsp, now)
             }
         }
     }

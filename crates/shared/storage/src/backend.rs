@@ -101,6 +101,7 @@ pub(super) struct Shared {
 
 pub(super) struct Current {
     pub(super) generation: Generation,
+    /// During a defragmentation: the commits that its copy still lacks.
     pub(super) catch_up: Option<CatchUp>,
 }
 
@@ -112,7 +113,7 @@ impl Backend {
     /// if the state is damaged, unreadable, or open in another process.
     pub fn open(path: &Path, mut options: BackendOptions) -> Result<Arc<Backend>, StorageError> {
         options.flush_rows = options.flush_rows.min(options.engine.commit_rows_max());
-        let lock = generation::claim(path, &options)?;
+        let lock = generation::lock_directory(path, &options)?;
         let generation = generation::open(path, &options)?;
         let failed = |error| StorageError::engine("open", path, error);
         let engine = generation.engine.latest().map_err(failed)?;
@@ -354,7 +355,7 @@ impl Layers {
     fn find(&self, keyspace: Keyspace, key: &[u8]) -> Lookup {
         match (self.newest.get(keyspace, key), &self.frozen) {
             (Lookup::Unknown, Some(frozen)) => frozen.get(keyspace, key),
-            (finding, _) => finding,
+            (lookup, _) => lookup,
         }
     }
 

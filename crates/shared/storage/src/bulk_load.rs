@@ -20,10 +20,10 @@ const UNSYNCED_BYTES_MAX: usize = 32 << 20;
 pub(super) struct BulkLoad {
     pub(super) shared: Arc<Shared>,
     generation: Option<Generation>,
-    waiting: Vec<Change>,
-    bytes: usize,
-    /// Bytes that were committed since the last sync.
-    unsynced: usize,
+    pending: Vec<Change>,
+    pending_bytes: usize,
+    /// Committed since the last sync.
+    unsynced_bytes: usize,
     /// The commit in progress.
     writing: Option<JoinHandle<Result<(), EngineError>>>,
 }
@@ -31,16 +31,23 @@ pub(super) struct BulkLoad {
 impl BulkLoad {
     pub(super) fn new(shared: &Arc<Shared>, generation: Generation) -> Self {
         let (shared, generation) = (shared.clone(), Some(generation));
-        BulkLoad { shared, generation, waiting: Vec::new(), bytes: 0, unsynced: 0, writing: None }
+        BulkLoad {
+            shared,
+            generation,
+            pending: Vec::new(),
+            pending_bytes: 0,
+            unsynced_bytes: 0,
+            writing: None,
+        }
     }
 
     /// Adds a change. An error may come from an earlier change, and ends the load.
     pub(super) fn put(&mut self, change: Change) -> Result<(), StorageError> {
-        self.bytes += change.bytes();
-        self.waiting.push(change);
-        if self.waiting.len() >= COMMIT_ROWS_MAX || self.bytes >= COMMIT_BYTES_MAX {
-            let is_due = self.unsynced + self.bytes >= UNSYNCED_BYTES_MAX;
-            self.begin_commit(if is_due { Durability::Synced } else { Durability::Deferred })?;
+        self.pending_bytes += change.bytes();
+        self.pending.push(change);
+        if self.pending.len() >= COMMIT_ROWS_MAX || self.pending_bytes >= COMMIT_BYTES_MAX {
+            let is_sync_due = self.unsynced_bytes + self.pending_bytes >= UNSYNCED_BYTES_MAX;
+            self.begin_commit(if is_sync_due { Durability::Synced } else { Durability::Deferred })?;
         }
         Ok(())
     }
@@ -55,7 +62,7 @@ impl BulkLoad {
     /// Makes all added changes durable.
     pub(super) fn sync(&mut self) -> Result<(), StorageError> {
         self.begin_commit(Durability::Synced)?;
-        self.end_commit()?;
+        self.wait_for_commit()?;
         let generation = self.generation.as_mut().expect("taken only when the load ends");
         let sizes = generation.engine.sizes();
         // A compaction during the load lowers the packed size but not the file size, so pair the file size with the
@@ -81,7 +88,7 @@ impl BulkLoad {
     }
 
     pub(super) fn into_staged(mut self) -> Generation {
-        assert!(self.waiting.is_empty() && self.writing.is_none(), "a bulk load ends with a sync");
+        assert!(self.pending.is_empty() && self.writing.is_none(), "a bulk load ends with a sync");
         self.generation.take().expect("taken only here, which ends the load")
     }
 
@@ -92,7 +99,7 @@ impl BulkLoad {
 
     /// Starts committing the pending changes, sorted and with only the last change for each row.
     fn begin_commit(&mut self, durability: Durability) -> Result<(), StorageError> {
-        let mut changes = std::mem::take(&mut self.waiting);
+        let mut changes = std::mem::take(&mut self.pending);
         if !changes.is_sorted_by(|a, b| a.sort_key() < b.sort_key()) {
             // Reverse before the stable sort, so that among equal keys the last one added comes first and survives the
             // dedup.
@@ -100,12 +107,12 @@ impl BulkLoad {
             changes.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
             changes.dedup_by(|a, b| a.sort_key() == b.sort_key());
         }
-        let bytes = std::mem::take(&mut self.bytes);
-        self.unsynced = match durability {
+        let bytes = std::mem::take(&mut self.pending_bytes);
+        self.unsynced_bytes = match durability {
             Durability::Synced => 0,
-            Durability::Deferred => self.unsynced + bytes,
+            Durability::Deferred => self.unsynced_bytes + bytes,
         };
-        self.end_commit()?;
+        self.wait_for_commit()?;
         if self.shared.rewrites_cancelled.load(Ordering::Relaxed) {
             return Err(StorageError::Cancelled);
         }
@@ -116,7 +123,7 @@ impl BulkLoad {
         Ok(())
     }
 
-    fn end_commit(&mut self) -> Result<(), StorageError> {
+    fn wait_for_commit(&mut self) -> Result<(), StorageError> {
         let Some(writing) = self.writing.take() else { return Ok(()) };
         let panicked = |_| Err(EngineError::Other("the storage engine panicked".to_owned()));
         writing.join().unwrap_or_else(panicked).map_err(|error| self.failed(error))
@@ -134,7 +141,7 @@ impl BulkLoad {
 impl Drop for BulkLoad {
     fn drop(&mut self) {
         // The files are removed whatever the result, but only after the running commit has finished with them.
-        let _ = self.end_commit();
+        let _ = self.wait_for_commit();
         if let Some(generation) = self.generation.take() {
             generation.files.supersede();
         }

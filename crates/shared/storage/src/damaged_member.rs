@@ -6,7 +6,7 @@ use super::generation::{
     CURRENT_NEW, LOCK, VALUES, catch_panic, database_path, make_current, sole_generation,
 };
 use super::overlay_disk::OverlayDisk;
-use super::salvage::Salvage as SkippingView;
+use super::salvage::SkippingView;
 use super::stopped_member::{Outline, STATE, stage_view};
 use super::{
     Backend, BackendOptions, EngineError, Exported, StoppedError, StoppedMember, View, engine_of,
@@ -77,7 +77,7 @@ impl StoppedMember {
                 findings: salvaged.findings,
             })
         };
-        // The log is only appended to, so a reader always sees a valid prefix of it.
+        // Retry if the database changed meanwhile. The log is append-only, so a reader sees a valid prefix.
         for _ in 0..ATTEMPTS {
             let before = fingerprint(&self.data_dir().snap());
             let exported = export();
@@ -98,9 +98,9 @@ impl StoppedMember {
         let member = self.data_dir().member();
         fs::read_dir(&member).map_err(FileError::io("read", &member))?;
         let is_quorate = self.state().is_dir();
-        let lock = if is_quorate { self.state().join(LOCK) } else { self.database() };
-        let lock = (!self.ignores_lock && lock.exists())
-            .then(|| FileLock::take(&lock, Access::Shared, self.lock_timeout));
+        let lock_path = if is_quorate { self.state().join(LOCK) } else { self.database() };
+        let lock = (!self.ignores_lock && lock_path.exists())
+            .then(|| FileLock::take(&lock_path, Access::Shared, self.lock_timeout));
         let lock = lock.transpose()?;
         let temp_dir = self.temp_dir()?;
         options.scratch = temp_dir.path().to_owned();

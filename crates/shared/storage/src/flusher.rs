@@ -27,7 +27,7 @@ pub(super) struct Progress {
 
 impl Progress {
     /// Treats the first `n_batches` batches as flushed. Also used when a snapshot replaces the state.
-    pub(super) fn settle(&mut self, n_batches: u64) {
+    pub(super) fn mark_flushed(&mut self, n_batches: u64) {
         self.n_flushed = self.n_flushed.max(n_batches);
     }
 }
@@ -120,12 +120,12 @@ fn flush_once(shared: &Shared) -> Result<(), StorageError> {
     shared.unflushed.fetch_sub(frozen.bytes(), Ordering::Relaxed);
     shared.publish_durable(mark);
     drop(current);
-    shared.progress.lock().settle(n_batches);
+    shared.progress.lock().mark_flushed(n_batches);
     shared.flushed.notify_all();
     Ok(())
 }
 
-/// Freezes the newest layer and starts a new one.
+/// Freezes the newest layer and starts a new one. Returns the frozen layer, its mark and the count of batches so far.
 fn freeze(shared: &Shared) -> (Arc<Layer>, Option<AppliedMark>, u64) {
     let writer = shared.writer.lock();
     let layers = shared.layers.load_full();

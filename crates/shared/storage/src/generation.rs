@@ -123,13 +123,13 @@ pub(super) fn open(directory: &Path, options: &BackendOptions) -> Result<Generat
         .map_err(|error| StorageError::engine("open", path.clone(), error))?;
     // Only now: if the live database is missing or damaged, another one may be the only copy.
     remove_strays(directory, options, &path)?;
-    Ok(Generation { baseline, ..generation(engine, number, path, options) })
+    Ok(Generation { baseline, ..new_generation(engine, number, path, options) })
 }
 
 /// Creates the directory if necessary, and locks out other processes until the returned file is dropped.
 ///
 /// On a simulated disk there are no other processes, so nothing is locked.
-pub(super) fn claim(
+pub(super) fn lock_directory(
     directory: &Path,
     options: &BackendOptions,
 ) -> Result<Option<fs::File>, StorageError> {
@@ -202,11 +202,11 @@ pub(super) fn create(
         remove(options, &path).map_err(|error| failed(error.into()))?;
     }
     let engine = catch_panic(|| create_engine(&path, options, layout)).map_err(failed)?;
-    let generation = generation(engine, number, path, options);
+    let generation = new_generation(engine, number, path, options);
     Ok(generation)
 }
 
-fn generation(
+fn new_generation(
     engine: Arc<dyn Engine>,
     number: u64,
     path: PathBuf,
@@ -288,7 +288,7 @@ pub(super) fn switch_current(
 /// # Errors
 /// The directory was not written by Quorate, was written by a newer version, or is damaged.
 pub fn engine_of(directory: &Path) -> Result<Option<EngineKind>, StorageError> {
-    let Some(Pointer { engine, .. }) = read_text(directory, &BackendOptions::default())? else {
+    let Some(Pointer { engine, .. }) = read_file(directory, &BackendOptions::default())? else {
         return Ok(None);
     };
     let found = engine.parse::<EngineKind>();
@@ -309,12 +309,12 @@ pub(super) fn sole_generation(directory: &Path) -> Option<(EngineKind, u64)> {
     databases.next().filter(|_| databases.next().is_none())
 }
 
-/// The live generation; `None` if the directory holds no state.
+/// Like [`read_file`], but rejects a state that another engine wrote.
 fn read_current(
     directory: &Path,
     options: &BackendOptions,
 ) -> Result<Option<Pointer>, StorageError> {
-    let Some(pointer) = read_text(directory, options)? else { return Ok(None) };
+    let Some(pointer) = read_file(directory, options)? else { return Ok(None) };
     let engine = &pointer.engine;
     if engine != options.engine.name() {
         return Err(StorageError::Refused {
@@ -328,7 +328,7 @@ fn read_current(
 }
 
 /// Reads `CURRENT`; `None` if the file does not exist.
-fn read_text(directory: &Path, options: &BackendOptions) -> Result<Option<Pointer>, StorageError> {
+fn read_file(directory: &Path, options: &BackendOptions) -> Result<Option<Pointer>, StorageError> {
     let path = directory.join(CURRENT);
     if !options.disk.exists(&path) {
         return Ok(None);
@@ -393,7 +393,7 @@ fn remove_strays(
     options: &BackendOptions,
     live: &Path,
 ) -> Result<(), StorageError> {
-    let strays = || -> std::io::Result<()> {
+    let remove_all = || -> std::io::Result<()> {
         let paths = options.disk.list(directory)?;
         let databases: BTreeSet<_> =
             paths.iter().filter_map(|path| database_of(path, options.engine)).collect();
@@ -403,7 +403,7 @@ fn remove_strays(
         }
         Ok(())
     };
-    strays().map_err(|error| StorageError::engine("clean up", directory, error.into()))
+    remove_all().map_err(|error| StorageError::engine("clean up", directory, error.into()))
 }
 
 /// The database that `path` is part of, if it belongs to any generation of this engine.
@@ -430,9 +430,9 @@ fn sled_options(options: &BackendOptions) -> SledOptions {
 
 /// Turns an engine panic into an error. An engine that panics on corrupt data must not crash the process.
 pub(super) fn catch_panic<T>(
-    open: impl FnOnce() -> Result<T, EngineError>,
+    operation: impl FnOnce() -> Result<T, EngineError>,
 ) -> Result<T, EngineError> {
-    catch_unwind(AssertUnwindSafe(open)).unwrap_or_else(|panic| {
+    catch_unwind(AssertUnwindSafe(operation)).unwrap_or_else(|panic| {
         let owned = panic.downcast_ref::<String>().map(String::as_str);
         let panic_message =
             owned.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
@@ -444,7 +444,7 @@ fn open_engine(path: &Path, options: &BackendOptions) -> Result<Arc<dyn Engine>,
     Ok(match options.engine {
         EngineKind::Redb => {
             let tables = RedbEngine::open(&*options.disk, path, redb_options(options))?;
-            with_values(tables, path, options, |values| options.disk.open(values))?
+            with_value_log(tables, path, options, |values| options.disk.open(values))?
         }
         EngineKind::Sled => Arc::new(SledEngine::open(path, sled_options(options))?),
         EngineKind::Memory => Arc::new(MemoryEngine::default()),
@@ -459,7 +459,7 @@ fn create_engine(
     Ok(match options.engine {
         EngineKind::Redb => {
             let tables = RedbEngine::create(&*options.disk, path, redb_options(options), layout)?;
-            with_values(tables, path, options, |values| options.disk.create(values))?
+            with_value_log(tables, path, options, |values| options.disk.create(values))?
         }
         EngineKind::Sled => Arc::new(SledEngine::create(path, sled_options(options))?),
         EngineKind::Memory => Arc::new(MemoryEngine::default()),
@@ -467,7 +467,7 @@ fn create_engine(
 }
 
 /// Adds the value log to the redb database at `path`, if its layout has one.
-fn with_values(
+fn with_value_log(
     tables: RedbEngine,
     path: &Path,
     options: &BackendOptions,

@@ -12,37 +12,37 @@ const ROW_OVERHEAD: usize = 8;
 /// At most `1 / WASTE_DIVISOR` of a value's size may be wasted. Some waste is allowed, because each piece costs a row.
 const WASTE_DIVISOR: usize = 16;
 
-/// Length of the next piece when `rest` bytes of the value remain. `key` and `value` are the lengths of the key and of
-/// the whole value. Returns `rest` if splitting would save little.
-pub(super) fn next_piece(key: usize, rest: usize, value: usize) -> usize {
-    let pages = (PAGE_OVERHEAD + key + rest).div_ceil(PAGE);
+/// Length of the next piece when `rest` bytes of the value remain. Returns `rest` if splitting would save little.
+pub(super) fn next_piece(key_len: usize, rest: usize, value_len: usize) -> usize {
+    let pages = (PAGE_OVERHEAD + key_len + rest).div_ceil(PAGE);
     let allocated = pages.next_power_of_two();
-    if pages <= 2 || (allocated - pages) * PAGE <= value / WASTE_DIVISOR {
+    if pages <= 2 || (allocated - pages) * PAGE <= value_len / WASTE_DIVISOR {
         return rest;
     }
-    let filled = (allocated / 2 * PAGE).checked_sub(PAGE_OVERHEAD + key);
-    filled.filter(|piece| *piece > 0).unwrap_or(rest)
+    let fills_half = (allocated / 2 * PAGE).checked_sub(PAGE_OVERHEAD + key_len);
+    fills_half.filter(|piece_len| *piece_len > 0).unwrap_or(rest)
 }
 
 /// About how many bytes a row takes in addition to its key and value, among rows of the same size.
-pub(super) fn padding(key: usize, value: usize) -> usize {
-    let (mut rest, mut space) = (value, 0);
+pub(super) fn padding(key_len: usize, value_len: usize) -> usize {
+    let (mut rest, mut space) = (value_len, 0);
     loop {
-        let piece = next_piece(key, rest, value);
-        let rows_per_page = (PAGE + ROW_OVERHEAD - PAGE_OVERHEAD) / (ROW_OVERHEAD + key + piece);
-        let own_pages = (PAGE_OVERHEAD + key + piece).div_ceil(PAGE).next_power_of_two();
+        let piece_len = next_piece(key_len, rest, value_len);
+        let rows_per_page =
+            (PAGE + ROW_OVERHEAD - PAGE_OVERHEAD) / (ROW_OVERHEAD + key_len + piece_len);
+        let own_pages = (PAGE_OVERHEAD + key_len + piece_len).div_ceil(PAGE).next_power_of_two();
         space += PAGE.checked_div(rows_per_page).unwrap_or(own_pages * PAGE);
-        rest -= piece;
+        rest -= piece_len;
         if rest == 0 {
-            return space - key - value;
+            return space - key_len - value_len;
         }
     }
 }
 
 /// Whether a stored piece of this length can be followed by another. An unsplit value can have such a length by chance,
 /// but that is rare.
-pub(super) fn may_continue(key: usize, piece: usize) -> bool {
-    let size = PAGE_OVERHEAD + key + piece;
+pub(super) fn may_continue(key_len: usize, piece_len: usize) -> bool {
+    let size = PAGE_OVERHEAD + key_len + piece_len;
     size >= 2 * PAGE && size.is_power_of_two()
 }
 

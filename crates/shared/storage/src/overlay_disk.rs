@@ -135,16 +135,16 @@ impl OverlayFile {
 
 /// Splits `offset..offset + length` at block boundaries. Yields the block number, offset in the block, offset in the
 /// buffer, and length.
-fn parts(offset: u64, length: usize) -> impl Iterator<Item = (u64, usize, usize, usize)> {
+fn split_by_block(offset: u64, length: usize) -> impl Iterator<Item = (u64, usize, usize, usize)> {
     let mut done = 0;
     std::iter::from_fn(move || {
         if done == length {
             return None;
         }
         let at = offset + done as u64;
-        let inside = (at % BLOCK_BYTES) as usize;
-        let n_bytes = (BLOCK_BYTES as usize - inside).min(length - done);
-        let part = (at / BLOCK_BYTES, inside, done, n_bytes);
+        let in_block = (at % BLOCK_BYTES) as usize;
+        let n_bytes = (BLOCK_BYTES as usize - in_block).min(length - done);
+        let part = (at / BLOCK_BYTES, in_block, done, n_bytes);
         done += n_bytes;
         Some(part)
     })
@@ -157,9 +157,10 @@ impl File for OverlayFile {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         self.read_base(&state, buffer, offset)?;
-        for (number, inside, start, n_bytes) in parts(offset, buffer.len()) {
+        for (number, in_block, start, n_bytes) in split_by_block(offset, buffer.len()) {
             if let Some(block) = state.blocks.get(&number) {
-                buffer[start..start + n_bytes].copy_from_slice(&block[inside..inside + n_bytes]);
+                buffer[start..start + n_bytes]
+                    .copy_from_slice(&block[in_block..in_block + n_bytes]);
             }
         }
         Ok(())
@@ -167,7 +168,7 @@ impl File for OverlayFile {
 
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.state.lock();
-        for (number, inside, start, n_bytes) in parts(offset, data.len()) {
+        for (number, in_block, start, n_bytes) in split_by_block(offset, data.len()) {
             if !state.blocks.contains_key(&number) {
                 let mut block = vec![0; BLOCK_BYTES as usize];
                 if n_bytes < block.len() {
@@ -176,7 +177,7 @@ impl File for OverlayFile {
                 state.blocks.insert(number, block);
             }
             if let Some(block) = state.blocks.get_mut(&number) {
-                block[inside..inside + n_bytes].copy_from_slice(&data[start..start + n_bytes]);
+                block[in_block..in_block + n_bytes].copy_from_slice(&data[start..start + n_bytes]);
             }
         }
         state.length = state.length.max(offset + data.len() as u64);
@@ -192,9 +193,9 @@ impl File for OverlayFile {
         if length < state.length {
             state.base_length = state.base_length.min(length);
             state.blocks.split_off(&length.div_ceil(BLOCK_BYTES));
-            let inside = (length % BLOCK_BYTES) as usize;
+            let in_block = (length % BLOCK_BYTES) as usize;
             if let Some(block) = state.blocks.get_mut(&(length / BLOCK_BYTES)) {
-                block[inside..].fill(0);
+                block[in_block..].fill(0);
             }
         }
         state.length = length;

@@ -52,7 +52,7 @@ const PIECES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pieces")
 const WRITTEN: TableDefinition<'_, u64, u64> = TableDefinition::new("written_pages");
 
 /// How many rows `get_many` steps over before searching from the root again. Halved whenever stepping fails to reach
-/// the key. A step costs a tenth of a search.
+/// the key.
 const STEPS_MAX: usize = 8;
 
 /// Minimum number of adjacent new rows for which a cursor is faster than separate inserts. A cursor has a fixed cost:
@@ -86,14 +86,14 @@ struct Usage {
 }
 
 impl Usage {
-    fn add(&mut self, key: usize, value: usize) {
-        self.data += (key + value) as u64;
-        self.padding += padding(key, value) as u64;
+    fn add(&mut self, key_len: usize, value_len: usize) {
+        self.data += (key_len + value_len) as u64;
+        self.padding += padding(key_len, value_len) as u64;
     }
 
-    fn remove(&mut self, key: usize, value: usize) {
-        self.data -= (key + value) as u64;
-        self.padding = self.padding.saturating_sub(padding(key, value) as u64);
+    fn remove(&mut self, key_len: usize, value_len: usize) {
+        self.data -= (key_len + value_len) as u64;
+        self.padding = self.padding.saturating_sub(padding(key_len, value_len) as u64);
     }
 }
 
@@ -159,7 +159,7 @@ impl RedbEngine {
         }
         *engine.usage.get_mut() =
             Usage { data: metadata_value(IN_USE_KEY)?, padding: metadata_value(PADDING_KEY)? };
-        engine.written.load(&stored_words(&transaction)?, &*file)?;
+        engine.written.load(&read_written_pages(&transaction)?, &*file)?;
         if version == FORMAT_VERSION_WITH_VALUE_LOG {
             engine.layout = ValueLayout::Log;
         }
@@ -186,7 +186,7 @@ impl RedbEngine {
     }
 
     /// Stores the changed words of the bitmap of written pages.
-    fn store_words(&self, transaction: &redb::WriteTransaction) -> Result<(), EngineError> {
+    fn store_written_pages(&self, transaction: &redb::WriteTransaction) -> Result<(), EngineError> {
         let changes = self.written.take_changes();
         if !changes.is_empty() {
             let mut words = transaction.open_table(WRITTEN).map_err(table_error)?;
@@ -198,7 +198,7 @@ impl RedbEngine {
     }
 }
 
-fn stored_words(transaction: &redb::ReadTransaction) -> Result<Vec<(u64, u64)>, EngineError> {
+fn read_written_pages(transaction: &redb::ReadTransaction) -> Result<Vec<(u64, u64)>, EngineError> {
     let words = match transaction.open_table(WRITTEN) {
         Ok(words) => words,
         Err(redb::TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
@@ -221,7 +221,7 @@ impl Engine for RedbEngine {
         transaction.set_quick_repair(self.written.bytes() >= self.quick_repair_from);
         let usage = *self.usage.lock();
         let mut writer =
-            RowWriter { transaction: &transaction, table: None, has_split: false, usage };
+            RowWriter { transaction: &transaction, pieces: None, has_split: false, usage };
         for of_keyspace in changes.chunk_by(|a, b| a.keyspace == b.keyspace) {
             let Some(first) = of_keyspace.first() else { continue };
             let mut rows = transaction.open_table(table(first.keyspace)).map_err(table_error)?;
@@ -242,7 +242,7 @@ impl Engine for RedbEngine {
         metadata.insert(IN_USE_KEY, usage.data).map_err(storage_error)?;
         metadata.insert(PADDING_KEY, usage.padding).map_err(storage_error)?;
         drop(metadata);
-        self.store_words(&transaction)?;
+        self.store_written_pages(&transaction)?;
         transaction.commit().map_err(commit_error)?;
         *self.usage.lock() = usage;
         *self.latest.lock() = None;
@@ -277,8 +277,8 @@ impl Engine for RedbEngine {
 /// Writes the rows of one transaction, splits large values, and keeps the usage up to date.
 struct RowWriter<'a> {
     transaction: &'a redb::WriteTransaction,
-    /// The `pieces` table, opened by the first value that needs it.
-    table: Option<RowsMut<'a>>,
+    /// Opened by the first value that needs it.
+    pieces: Option<RowsMut<'a>>,
     has_split: bool,
     /// Of the whole database, with the changes so far.
     usage: Usage,
@@ -320,13 +320,13 @@ impl<'a> RowWriter<'a> {
             Some(_) => rows.insert(key.as_ref(), first),
             None => rows.remove(key.as_ref()),
         };
-        let old = old.map_err(storage_error)?.map(|old| old.value().len());
-        if let Some(old) = old {
-            let rest = if may_continue(key.len(), old) { self.remove(*keyspace, key)? } else { 0 };
-            self.usage.remove(key.len(), old + rest);
+        if let Some(old_len) = old.map_err(storage_error)?.map(|old| old.value().len()) {
+            let may_be_split = may_continue(key.len(), old_len);
+            let pieces_len = if may_be_split { self.remove_pieces(*keyspace, key)? } else { 0 };
+            self.usage.remove(key.len(), old_len + pieces_len);
         }
         if !rest.is_empty() {
-            self.insert(*keyspace, key, rest, whole.len())?;
+            self.insert_pieces(*keyspace, key, rest, whole.len())?;
         }
         if value.is_some() {
             self.usage.add(key.len(), whole.len());
@@ -345,23 +345,23 @@ impl<'a> RowWriter<'a> {
             let (first, rest) = whole.split_at(next_piece(key.len(), whole.len(), whole.len()));
             gap.insert_before(key.as_ref(), first).map_err(cursor_error)?;
             if !rest.is_empty() {
-                self.insert(*keyspace, key, rest, whole.len())?;
+                self.insert_pieces(*keyspace, key, rest, whole.len())?;
             }
             self.usage.add(key.len(), whole.len());
         }
         gap.close().map_err(storage_error)
     }
 
-    fn table(&mut self) -> Result<&mut RowsMut<'a>, EngineError> {
-        let table = match self.table.take() {
+    fn pieces(&mut self) -> Result<&mut RowsMut<'a>, EngineError> {
+        let table = match self.pieces.take() {
             Some(table) => table,
             None => self.transaction.open_table(PIECES).map_err(table_error)?,
         };
-        Ok(self.table.insert(table))
+        Ok(self.pieces.insert(table))
     }
 
     /// Inserts the remaining pieces of a value whose total length is `whole`.
-    fn insert(
+    fn insert_pieces(
         &mut self,
         of: Keyspace,
         key: &[u8],
@@ -369,7 +369,7 @@ impl<'a> RowWriter<'a> {
         whole: usize,
     ) -> Result<(), EngineError> {
         self.has_split = true;
-        let table = self.table()?;
+        let table = self.pieces()?;
         for number in 0.. {
             let at = piece_key(of, key, number);
             let (piece, later) = rest.split_at(next_piece(at.len(), rest.len(), whole));
@@ -383,8 +383,8 @@ impl<'a> RowWriter<'a> {
     }
 
     /// Removes a value's pieces after the first, and returns their total length.
-    fn remove(&mut self, of: Keyspace, key: &[u8]) -> Result<usize, EngineError> {
-        let table = self.table()?;
+    fn remove_pieces(&mut self, of: Keyspace, key: &[u8]) -> Result<usize, EngineError> {
+        let table = self.pieces()?;
         let mut bytes = 0;
         for number in 0.. {
             let at = piece_key(of, key, number);
@@ -485,7 +485,7 @@ impl RedbView {
             }
             steps /= 2;
             if steps == 0 && !position.is_multiple_of(STEPS_MAX) {
-                // The keys are far apart, and a point lookup is cheaper than creating an iterator.
+                // The keys are far apart, so a point lookup is cheaper. Only every `STEPS_MAX`th key retries stepping.
                 walk = None;
                 if let Some(value) = self.find(keyspace, key)? {
                     found(position, value);

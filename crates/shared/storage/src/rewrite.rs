@@ -187,7 +187,7 @@ impl Replacement {
         shared.unflushed.store(0, Ordering::Relaxed);
         writer.mark = Some(applied.clone());
         shared.publish_durable(Some(applied));
-        shared.progress.lock().settle(writer.n_batches);
+        shared.progress.lock().mark_flushed(writer.n_batches);
         shared.flushed.notify_all();
         drop((writer, current));
         drop(old);

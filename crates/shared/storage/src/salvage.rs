@@ -6,14 +6,14 @@ use parking_lot::Mutex;
 use quorate_etcd_files::rescue::Staged;
 use std::sync::Arc;
 
-pub(super) struct Salvage {
+pub(super) struct SkippingView {
     view: Arc<dyn View>,
     skipped: Mutex<Staged>,
 }
 
-impl Salvage {
-    pub(super) fn new(view: Arc<dyn View>) -> Salvage {
-        Salvage { view, skipped: Mutex::default() }
+impl SkippingView {
+    pub(super) fn new(view: Arc<dyn View>) -> SkippingView {
+        SkippingView { view, skipped: Mutex::default() }
     }
 
     /// What scans have skipped so far.
@@ -28,7 +28,7 @@ impl Salvage {
     }
 }
 
-impl View for Salvage {
+impl View for SkippingView {
     fn applied(&self) -> &AppliedMark {
         self.view.applied()
     }

@@ -68,6 +68,7 @@ struct Store {
     /// The number of commits so far. Locked during a commit, and briefly by code that must exclude commits.
     commits: Mutex<u64>,
     stamp: AtomicU64,
+    /// The saved old rows of each pinned view.
     undos: Mutex<Vec<Weak<Undo>>>,
 }
 
@@ -194,14 +195,14 @@ impl Engine for SledEngine {
         let mut batch = sled::Batch::default();
         let mut in_use = store.in_use.load(Ordering::Relaxed);
         for change in changes {
-            let item = item_key(change.keyspace, &change.key);
-            let old = store.database.get(&item).map_err(sled_error)?;
+            let tree_key = item_key(change.keyspace, &change.key);
+            let old = store.database.get(&tree_key).map_err(sled_error)?;
             if !undos.is_empty() {
                 let value = match &old {
                     Some(old) => Some(store.resolve(change.keyspace, &change.key, old)?),
                     None => None,
                 };
-                undos.iter().for_each(|undo| undo.keep(change, value.as_ref()));
+                undos.iter().for_each(|undo| undo.save(change, value.as_ref()));
             }
             if let Some(old) = &old {
                 in_use -= (change.key.len() + Item::read(old)?.length()) as u64;
@@ -210,9 +211,9 @@ impl Engine for SledEngine {
             match &change.value {
                 Some(value) => {
                     in_use += (change.key.len() + value.len()) as u64;
-                    store.insert(&mut batch, item, change, value);
+                    store.insert(&mut batch, tree_key, change, value);
                 }
-                None => batch.remove(item),
+                None => batch.remove(tree_key),
             }
         }
         if changes.last().is_some_and(|last| last.keyspace.is_optional()) {
@@ -251,9 +252,9 @@ impl Engine for SledEngine {
 
 impl Store {
     /// Adds a row to a batch, in chunks if it is long.
-    fn insert(&self, batch: &mut sled::Batch, item: Vec<u8>, change: &Change, value: &Bytes) {
+    fn insert(&self, batch: &mut sled::Batch, tree_key: Vec<u8>, change: &Change, value: &Bytes) {
         if value.len() <= CHUNK_BYTES {
-            batch.insert(item, Item::whole(value));
+            batch.insert(tree_key, Item::whole(value));
             return;
         }
         let stamp = self.stamp.fetch_add(1, Ordering::Relaxed) + 1;
@@ -262,7 +263,7 @@ impl Store {
             batch.insert(chunk_key(change.keyspace, &change.key, stamp, n_chunks), chunk);
             n_chunks += 1;
         }
-        batch.insert(item, Item::chunked(stamp, n_chunks, value.len()));
+        batch.insert(tree_key, Item::chunked(stamp, n_chunks, value.len()));
     }
 
     /// The latest value of a row. Safe to call during a commit.

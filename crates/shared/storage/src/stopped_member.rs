@@ -206,9 +206,9 @@ impl StoppedMember {
 
     fn open(&self, scope: Scope) -> Result<OpenMember, StoppedError> {
         let Owner::Quorate(engine) = self.owner()? else {
-            let claim = FileLock::take(&self.database(), Access::Shared, self.lock_timeout)?;
+            let lock = FileLock::take(&self.database(), Access::Shared, self.lock_timeout)?;
             let files = Survivor::open(&self.data_dir)?;
-            return Ok(OpenMember { files, _held: HeldState::Etcd(claim) });
+            return Ok(OpenMember { files, _held: HeldState::Etcd(lock) });
         };
         let export_dir = self.temp_dir()?;
         let backend = self.open_unchanged(&self.state(), engine, &export_dir.path().join(STATE))?;
@@ -240,7 +240,8 @@ impl StoppedMember {
             // sled bypasses the `Disk` interface and writes on open, so work on a copy.
             EngineKind::Sled => {
                 let options = BackendOptions::default();
-                let _lock = self.retry_while_locked(|| super::generation::claim(path, &options))?;
+                let _lock =
+                    self.retry_while_locked(|| super::generation::lock_directory(path, &options))?;
                 copy_tree(path, copy).map_err(StoppedError::Room)?;
                 self.open_state(copy, engine, Arc::new(OsDisk))
             }
@@ -318,8 +319,8 @@ pub(super) struct Outline {
 }
 
 impl Outline {
-    /// Rows are ordered by revision, which is the first eight bytes of their key. Views scan only forwards, so the
-    /// newest row is found by binary search.
+    /// Wraps `view`. Rows are ordered by revision, which is the first eight bytes of their key. Views scan only
+    /// forwards, so the newest row is found by binary search.
     pub(super) fn of(view: Arc<dyn View>) -> Result<Arc<dyn View>, StorageError> {
         let has_rows_from = |revision: u64| -> Result<bool, StorageError> {
             let mut has_any_row = false;

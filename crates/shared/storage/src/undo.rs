@@ -26,7 +26,7 @@ pub(super) struct Undo {
 
 impl Undo {
     /// Saves a row's old value, unless an older one is already saved.
-    pub(super) fn keep(&self, change: &Change, old: Option<&Bytes>) {
+    pub(super) fn save(&self, change: &Change, old: Option<&Bytes>) {
         if self.is_expired.load(Ordering::SeqCst) {
             return;
         }

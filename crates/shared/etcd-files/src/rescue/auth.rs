@@ -24,42 +24,42 @@ const BAD_HASH: Applied = Applied::Refused("password hash is not valid base64");
 /// Applies an auth request. Returns `None` for any other request.
 pub(super) fn apply(state: &mut State<'_>, request: &InternalRaftRequest) -> Option<Applied> {
     let rejection = permission::check_admin(state, request).map(Applied::Refused);
-    let authorized = |applied: &dyn Fn(&mut State<'_>) -> Applied, state: &mut State<'_>| {
-        Some(rejection.unwrap_or_else(|| applied(state)))
+    let if_authorized = |change: &dyn Fn(&mut State<'_>) -> Applied, state: &mut State<'_>| {
+        Some(rejection.unwrap_or_else(|| change(state)))
     };
     let r = request;
     if r.auth_enable.is_some() {
-        return authorized(&enable, state);
+        return if_authorized(&enable, state);
     }
     if r.auth_disable.is_some() {
-        return authorized(&disable, state);
+        return if_authorized(&disable, state);
     }
     if let Some(add) = &r.auth_user_add {
-        return authorized(&|state| add_user(state, add), state);
+        return if_authorized(&|state| add_user(state, add), state);
     }
     if let Some(delete) = &r.auth_user_delete {
-        return authorized(&|state| delete_user(state, &delete.name), state);
+        return if_authorized(&|state| delete_user(state, &delete.name), state);
     }
     if let Some(change) = &r.auth_user_change_password {
-        return authorized(&|state| change_password(state, change), state);
+        return if_authorized(&|state| change_password(state, change), state);
     }
     if let Some(grant) = &r.auth_user_grant_role {
-        return authorized(&|state| grant_role(state, grant), state);
+        return if_authorized(&|state| grant_role(state, grant), state);
     }
     if let Some(revoke) = &r.auth_user_revoke_role {
-        return authorized(&|state| revoke_role(state, revoke), state);
+        return if_authorized(&|state| revoke_role(state, revoke), state);
     }
     if let Some(add) = &r.auth_role_add {
-        return authorized(&|state| add_role(state, &add.name), state);
+        return if_authorized(&|state| add_role(state, &add.name), state);
     }
     if let Some(delete) = &r.auth_role_delete {
-        return authorized(&|state| delete_role(state, &delete.role), state);
+        return if_authorized(&|state| delete_role(state, &delete.role), state);
     }
     if let Some(grant) = &r.auth_role_grant_permission {
-        return authorized(&|state| grant_permission(state, grant), state);
+        return if_authorized(&|state| grant_permission(state, grant), state);
     }
     if let Some(revoke) = &r.auth_role_revoke_permission {
-        return authorized(&|state| revoke_permission(state, revoke), state);
+        return if_authorized(&|state| revoke_permission(state, revoke), state);
     }
     None
 }

@@ -47,14 +47,14 @@ pub fn may_write(request: &InternalRaftRequest) -> bool {
 pub(super) fn writes(request: &InternalRaftRequest) -> Vec<Request> {
     let mut found = Vec::from_iter(request.put.clone().map(Request::RequestPut));
     found.extend(request.delete_range.clone().map(Request::RequestDeleteRange));
-    request.txn.iter().for_each(|txn| collect(txn, &mut found));
+    request.txn.iter().for_each(|txn| collect_writes(txn, &mut found));
     found
 }
 
-fn collect(txn: &TxnRequest, found: &mut Vec<Request>) {
+fn collect_writes(txn: &TxnRequest, found: &mut Vec<Request>) {
     for operation in txn.success.iter().chain(&txn.failure) {
         match &operation.request {
-            Some(Request::RequestTxn(inner)) => collect(inner, found),
+            Some(Request::RequestTxn(inner)) => collect_writes(inner, found),
             Some(Request::RequestRange(_)) | None => {}
             Some(write) => found.push(write.clone()),
         }

@@ -94,9 +94,10 @@ fn read_store(salvage: &Salvage, policy: TailPolicy) -> Result<(Machine, bool)> 
             if entry.r#type() != EntryType::EntryNormal {
                 membership.apply_conf_change(&entry, survivor)?;
             }
-            // A removal deletes the member and records its ID.
-            let n_changes = u64::from(membership.index == entry.index())
-                + u64::from(membership.members.len() < n_members);
+            // An accepted change is one v2 write. A removal takes a second, to record the ID.
+            let is_accepted_change = membership.index == entry.index();
+            let is_removal = membership.members.len() < n_members;
+            let n_changes = u64::from(is_accepted_change) + u64::from(is_removal);
             apply(&mut machine, &entry, n_changes);
         }
     }

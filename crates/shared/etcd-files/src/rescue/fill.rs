@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 use crate::rows::{Revision, RevisionKey, bucket, meta, user_key};
 
 /// The end of an open-ended gap, which includes the newest revisions.
-const OPEN: Revision = Revision { main: i64::MAX, sub: 0 };
+const OPEN_END: Revision = Revision { main: i64::MAX, sub: 0 };
 /// The revision of a store's first write.
 const FIRST: Revision = Revision { main: 2, sub: 0 };
 
@@ -40,7 +40,8 @@ struct Filler<'a> {
     filled: Filled,
     /// The remaining gaps of bucket `key`, in order.
     gaps: Vec<Range<Revision>>,
-    n_files: u32,
+    /// Copies of the database made so far, which numbers their files.
+    n_copies: u32,
 }
 
 /// Tries to replay the log first, because that is exact. If gaps remain, copies rows into them and
@@ -50,13 +51,13 @@ pub(super) fn fill(salvage: &Salvage, backup: Option<&Database>) -> Result<Fille
     let revision_of = |key: &Option<Bytes>| Some(RevisionKey::decode(key.as_ref()?)?.revision);
     let gaps = salvage.gaps.get(bucket::KEY).into_iter().flatten().map(|gap| {
         let (start, end) =
-            (revision_of(&gap.from).unwrap_or(FIRST), revision_of(&gap.to).unwrap_or(OPEN));
-        start..end.max(next(start))
+            (revision_of(&gap.from).unwrap_or(FIRST), revision_of(&gap.to).unwrap_or(OPEN_END));
+        start..end.max(next_sub(start))
     });
     let gaps = merge(gaps);
-    let known =
-        gaps.iter().map(|gap| if gap.end == OPEN { gap.start.main } else { last_main(gap) });
-    let revision = known.max().unwrap_or(0);
+    let highest_known =
+        gaps.iter().map(|gap| if gap.end == OPEN_END { gap.start.main } else { last_main(gap) });
+    let revision = highest_known.max().unwrap_or(0);
     let filled = Filled {
         database,
         missing: Vec::new(),
@@ -64,7 +65,7 @@ pub(super) fn fill(salvage: &Salvage, backup: Option<&Database>) -> Result<Fille
         revision,
         lacks_leases: false,
     };
-    let mut filler = Filler { salvage, filled, gaps, n_files: 0 };
+    let mut filler = Filler { salvage, filled, gaps, n_copies: 0 };
     filler.fill_other_buckets(backup)?;
     let is_state_exact = filler.filled.missing.is_empty();
     filler.replay_log(backup, is_state_exact)?;
@@ -87,12 +88,12 @@ impl Filler<'_> {
             return Ok(());
         }
         let file_of = |number| self.salvage.options.scratch.join(format!("filled-{number}.db"));
-        let path = file_of(self.n_files + 1);
+        let path = file_of(self.n_copies + 1);
         rewrite(base, plan, File::create(&path).map_err(Error::io("create", &path))?, &path)?;
         self.filled.database = Database::open(&path)?;
         // The first call has no previous copy, and the directory is removed later in any case.
-        let _ = std::fs::remove_file(file_of(self.n_files));
-        self.n_files += 1;
+        let _ = std::fs::remove_file(file_of(self.n_copies));
+        self.n_copies += 1;
         Ok(())
     }
 
@@ -152,12 +153,12 @@ impl Filler<'_> {
         let target = rebuild::Target {
             survivor: &self.salvage.survivor,
             database: &database,
-            revision: (self.gaps[last].end != OPEN).then_some(revision),
+            revision: (self.gaps[last].end != OPEN_END).then_some(revision),
             is_state_exact,
         };
         // Each attempt is a base database, the revision up to which it is complete, and the number
         // of gaps that remain if the replay succeeds.
-        let from_gap = |first: usize| (&database, self.gaps[first].start.main - 1, first);
+        let from_gap = |n_left: usize| (&database, self.gaps[n_left].start.main - 1, n_left);
         let mut attempts = vec![from_gap(0)];
         attempts.extend(backup.map(|backup| (backup, target.revision.unwrap_or(i64::MAX), 0)));
         attempts.extend((last > 0).then(|| from_gap(last)));
@@ -186,11 +187,11 @@ impl Filler<'_> {
                 .flatten()
             {
                 let (key, value) = row?;
-                let Some(row) = self.in_gap(&key) else { continue };
-                let newest =
+                let Some(row) = self.revision_in_gap(&key) else { continue };
+                let live_at_compaction =
                     user_key(&value).and_then(|name| Some(state.live.get(&name)?.modified));
-                if row.revision.main > compacted || row.is_tombstone || newest == Some(row.revision)
-                {
+                let survives_compaction = live_at_compaction == Some(row.revision);
+                if row.revision.main > compacted || row.is_tombstone || survives_compaction {
                     found.insert(row, (value, state.revision >= compacted));
                 }
             }
@@ -202,7 +203,7 @@ impl Filler<'_> {
         }
         for (key, value) in self.salvage.file.iter().flat_map(Database::scavenge) {
             let is_valid = || check_row(database.path(), bucket::KEY, &key, &value).is_ok();
-            if let Some(row) = self.in_gap(&key).filter(|_| is_valid()) {
+            if let Some(row) = self.revision_in_gap(&key).filter(|_| is_valid()) {
                 found.entry(row).or_insert((Bytes::copy_from_slice(&value), false));
             }
         }
@@ -233,22 +234,23 @@ impl Filler<'_> {
     }
 
     fn open_gap_start(&self) -> Option<Revision> {
-        self.gaps.last().filter(|gap| gap.end == OPEN).map(|gap| gap.start)
+        self.gaps.last().filter(|gap| gap.end == OPEN_END).map(|gap| gap.start)
     }
 
-    /// Marks the newest revisions as a gap again, one per pending entry (none writes more), but
-    /// none before `gap_start`. Their copied rows may come from a later bbolt transaction than the
-    /// one in use, in which case the pending entries that wrote them are applied twice.
+    /// Copied rows may come from a later bbolt transaction than the one in use. The pending entries that
+    /// wrote them would then be applied twice. So this marks the newest revisions as a gap again: one per
+    /// pending entry (no entry writes more), and none before `gap_start`.
     fn reopen_newest_revisions(&mut self, gap_start: Revision) -> Result<()> {
         let survivor = &self.salvage.survivor;
         let n_pending = survivor.replay().last_index().saturating_sub(survivor.consistent_index());
         let newest = crate::snapfile::current_revision(&self.filled.database)?;
-        let doubtful = start_of(newest.saturating_sub_unsigned(n_pending) + 1).max(gap_start)..OPEN;
+        let doubtful =
+            start_of(newest.saturating_sub_unsigned(n_pending) + 1).max(gap_start)..OPEN_END;
         self.gaps = merge(subtract(&self.gaps, &doubtful).into_iter().chain([doubtful]));
         Ok(())
     }
 
-    fn in_gap(&self, key: &[u8]) -> Option<RevisionKey> {
+    fn revision_in_gap(&self, key: &[u8]) -> Option<RevisionKey> {
         let row = RevisionKey::decode(key)?;
         let gap = self.gaps.get(self.gaps.partition_point(|gap| gap.end <= row.revision))?;
         gap.contains(&row.revision).then_some(row)
@@ -268,7 +270,7 @@ impl Filler<'_> {
             while let Some(row) = found.next_if(|row| *row < gap.end) {
                 if row >= rest.start {
                     keep(rest.start..row);
-                    rest.start = next(row);
+                    rest.start = next_sub(row);
                 }
             }
             keep(rest);
@@ -278,13 +280,14 @@ impl Filler<'_> {
 
     fn list_gaps(&mut self) {
         let skipped = self.salvage.options.staged.iter().flat_map(|staged| &staged.skipped);
-        let keys = skipped.filter(|(row, _)| self.in_gap(row).is_some());
+        let keys = skipped.filter(|(row, _)| self.revision_in_gap(row).is_some());
         let keys: BTreeSet<_> = keys.filter_map(|(_, key)| key.as_ref()).collect();
-        let whole = |gap: &Range<Revision>| start_of(gap.start.main)..start_of(last_main(gap) + 1);
-        for gap in &merge(self.gaps.iter().map(whole)) {
+        let whole_revisions =
+            |gap: &Range<Revision>| start_of(gap.start.main)..start_of(last_main(gap) + 1);
+        for gap in &merge(self.gaps.iter().map(whole_revisions)) {
             let (first, last) = (gap.start.main, last_main(gap));
             let (revisions, count) = match last - first {
-                _ if gap.end == OPEN => (format!("revisions {first} and later"), 1),
+                _ if gap.end == OPEN_END => (format!("revisions {first} and later"), 1),
                 0 => (format!("revision {first}"), 1),
                 more => (format!("revisions {first} to {last}"), more.unsigned_abs() + 1),
             };
@@ -304,7 +307,7 @@ fn start_of(main: i64) -> Revision {
     Revision { main, sub: 0 }
 }
 
-fn next(row: Revision) -> Revision {
+fn next_sub(row: Revision) -> Revision {
     Revision { sub: row.sub.saturating_add(1), ..row }
 }
 

@@ -30,9 +30,9 @@ pub(super) fn replay_on(
         }
     }
     // Replayed writes must get their original revisions, because later transactions compare them.
-    let stored = state.revision;
-    let original = stored.max(filled.revision);
-    state.revision = original;
+    let stored_revision = state.revision;
+    let original_revision = stored_revision.max(filled.revision);
+    state.revision = original_revision;
     // A write that is a no-op here may have succeeded originally: it may compare a missing row, or
     // a revision that an earlier no-op has shifted.
     let mut noop_keys = BTreeSet::new();
@@ -59,8 +59,8 @@ pub(super) fn replay_on(
     }
     changes.finish();
     // If nothing was written, the file's newest row is still at the stored revision.
-    if state.revision == original {
-        state.revision = stored;
+    if state.revision == original_revision {
+        state.revision = stored_revision;
     }
     Ok(replayed)
 }

@@ -1,7 +1,8 @@
 //! Exports a dead member as a snapshot file, by replaying its unapplied log entries onto its
 //! database with etcd's semantics. Needs no server and does not modify the directory.
 //!
-//! Membership is not carried over: a snapshot is restored into a new cluster.
+//! [`rescue`] needs intact files; [`Salvage`] also handles damaged ones. Membership is not carried over: a snapshot
+//! is restored into a new cluster.
 
 mod apply;
 mod auth;

@@ -64,17 +64,17 @@ impl Auth {
             wanted = Interval::new(&need.key, &[]);
         }
         // Adjacent grants combine to cover a range.
-        let mut reached = wanted.start.clone();
+        let mut covered_up_to = wanted.start.clone();
         for interval in granted {
-            if interval.start > reached {
+            if interval.start > covered_up_to {
                 break;
             }
             match (&interval.end, &wanted.end) {
                 (None, _) => return true,
-                (Some(end), _) if *end > reached => reached = end.clone(),
+                (Some(end), _) if *end > covered_up_to => covered_up_to = end.clone(),
                 _ => {}
             }
-            if wanted.end.as_ref().is_some_and(|end| reached >= *end) {
+            if wanted.end.as_ref().is_some_and(|end| covered_up_to >= *end) {
                 return true;
             }
         }
@@ -110,7 +110,7 @@ pub(super) fn check(state: &State<'_>, request: &InternalRaftRequest) -> Option<
     if request.lease_revoke.is_some() && check_admin(state, request).is_none() {
         return None;
     }
-    let needs = needs(state, request);
+    let needs = required_access(state, request);
     // A request that needs no key permission is allowed even without a user. For example,
     // compactions are authorized before they are proposed, and the server proposes some itself.
     if needs.is_empty() {
@@ -148,25 +148,25 @@ pub(super) fn check_admin(state: &State<'_>, request: &InternalRaftRequest) -> O
     (!is_root).then_some("permission denied")
 }
 
-fn needs(state: &State<'_>, request: &InternalRaftRequest) -> Vec<RequiredAccess> {
+fn required_access(state: &State<'_>, request: &InternalRaftRequest) -> Vec<RequiredAccess> {
     let (mut needs, mut leases) = (Vec::new(), BTreeSet::new());
     if let Some(put) = &request.put {
-        of_put(put, &mut needs, &mut leases);
+        add_put_needs(put, &mut needs, &mut leases);
     }
     if let Some(delete) = &request.delete_range {
-        of_delete(delete, &mut needs);
+        add_delete_needs(delete, &mut needs);
     }
     if let Some(txn) = &request.txn {
-        of_txn(txn, &mut needs, &mut leases);
+        add_txn_needs(txn, &mut needs, &mut leases);
     }
     if let Some(revoke) = &request.lease_revoke {
         leases.insert(revoke.id);
     }
-    of_leases(state, leases, &mut needs);
+    add_lease_needs(state, leases, &mut needs);
     needs
 }
 
-fn of_put(put: &PutRequest, needs: &mut Vec<RequiredAccess>, leases: &mut BTreeSet<i64>) {
+fn add_put_needs(put: &PutRequest, needs: &mut Vec<RequiredAccess>, leases: &mut BTreeSet<i64>) {
     leases.insert(put.lease);
     let need =
         |is_write| RequiredAccess { key: put.key.clone(), range_end: Bytes::new(), is_write };
@@ -176,7 +176,7 @@ fn of_put(put: &PutRequest, needs: &mut Vec<RequiredAccess>, leases: &mut BTreeS
     }
 }
 
-fn of_delete(delete: &DeleteRangeRequest, needs: &mut Vec<RequiredAccess>) {
+fn add_delete_needs(delete: &DeleteRangeRequest, needs: &mut Vec<RequiredAccess>) {
     let (key, range_end) = (&delete.key, &delete.range_end);
     let need =
         |is_write| RequiredAccess { key: key.clone(), range_end: range_end.clone(), is_write };
@@ -187,7 +187,7 @@ fn of_delete(delete: &DeleteRangeRequest, needs: &mut Vec<RequiredAccess>) {
 }
 
 /// Using or revoking a lease requires write permission on all its keys.
-fn of_leases(state: &State<'_>, mut leases: BTreeSet<i64>, needs: &mut Vec<RequiredAccess>) {
+fn add_lease_needs(state: &State<'_>, mut leases: BTreeSet<i64>, needs: &mut Vec<RequiredAccess>) {
     leases.remove(&0);
     if leases.is_empty() {
         return;
@@ -201,16 +201,16 @@ fn of_leases(state: &State<'_>, mut leases: BTreeSet<i64>, needs: &mut Vec<Requi
 }
 
 /// Requires the permissions of both branches, whichever runs.
-fn of_txn(txn: &TxnRequest, needs: &mut Vec<RequiredAccess>, leases: &mut BTreeSet<i64>) {
+fn add_txn_needs(txn: &TxnRequest, needs: &mut Vec<RequiredAccess>, leases: &mut BTreeSet<i64>) {
     for compare in &txn.compare {
         let (key, range_end) = (compare.key.clone(), compare.range_end.clone());
         needs.push(RequiredAccess { key, range_end, is_write: false });
     }
     for operation in txn.success.iter().chain(&txn.failure) {
         match &operation.request {
-            Some(Request::RequestPut(put)) => of_put(put, needs, leases),
-            Some(Request::RequestDeleteRange(delete)) => of_delete(delete, needs),
-            Some(Request::RequestTxn(inner)) => of_txn(inner, needs, leases),
+            Some(Request::RequestPut(put)) => add_put_needs(put, needs, leases),
+            Some(Request::RequestDeleteRange(delete)) => add_delete_needs(delete, needs),
+            Some(Request::RequestTxn(inner)) => add_txn_needs(inner, needs, leases),
             Some(Request::RequestRange(range)) => {
                 let (key, range_end) = (range.key.clone(), range.range_end.clone());
                 needs.push(RequiredAccess { key, range_end, is_write: false });

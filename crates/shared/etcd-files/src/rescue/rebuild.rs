@@ -57,7 +57,7 @@ impl Target<'_> {
         if !is_exact && self.revision.is_none() {
             return Ok(None);
         }
-        // Auth requests must not change `state`, whose users and roles `rewind` has already set.
+        // Auth requests go to `scratch`, because `rewind` has already set the users and roles of `state`.
         let mut scratch = State::load_up_to(self.database, 0)?;
         for entry in self.survivor.range(index + 1, end) {
             let entry = entry?;
@@ -68,13 +68,13 @@ impl Target<'_> {
             }
         }
         let mut keys = state.plan.remove(bucket::KEY).unwrap_or_default();
-        // Every readable row after the anchor must equal its replayed row. Rows of `base` beyond
-        // the replay are removed.
+        // Every readable row after the anchor must equal its replayed row. The exception is `base` if it is
+        // newer than the target: its rows above the last replayed revision are removed.
         let mut n_confirmed = 0;
         for (source, limit) in [(self.database, i64::MAX), (base, state.revision)] {
             for row in rows_after(source, revision)? {
                 let (key, value) = row?;
-                if main_of(&key) > limit {
+                if main_revision_of(&key) > limit {
                     keys.changes.insert(key.to_vec(), None);
                 } else if keys
                     .changes
@@ -100,18 +100,18 @@ impl Target<'_> {
         let state = State::load_up_to(base, 0)?;
         let newest = complete_up_to.min(state.revision);
         // The state at a compacted revision cannot be reconstructed.
-        let before = (newest - ANCHOR_REVISIONS).max(state.compact_revision - 1).max(0);
+        let search_after = (newest - ANCHOR_REVISIONS).max(state.compact_revision - 1).max(0);
         // For each key and value: the revisions that hold them, and the indexes of the entries that
         // put them.
         let mut puts: HashMap<(Bytes, Bytes), (Vec<i64>, Vec<u64>)> = HashMap::new();
-        for row in rows_after(base, before)? {
+        for row in rows_after(base, search_after)? {
             let (key, value) = row?;
-            if main_of(&key) > newest {
+            if main_revision_of(&key) > newest {
                 break;
             }
             let pair = mvccpb::KeyValue::decode(value).unwrap_or_default();
             if pair.mod_revision > 0 {
-                puts.entry((pair.key, pair.value)).or_default().0.push(main_of(&key));
+                puts.entry((pair.key, pair.value)).or_default().0.push(main_revision_of(&key));
             }
         }
         for entry in self.survivor.range(0, self.survivor.consistent_index()) {
@@ -162,7 +162,8 @@ impl Target<'_> {
 
     /// Combines the keys of `base` with the target's other buckets.
     fn plan(&self, base: &Database, keys: BucketPlan, compacted: i64) -> Result<RewritePlan> {
-        let (old, target) = (State::load_up_to(base, 0)?, State::load_up_to(self.database, 0)?);
+        let (base_state, target) =
+            (State::load_up_to(base, 0)?, State::load_up_to(self.database, 0)?);
         let mut plan = RewritePlan::new();
         for (name, _) in base.buckets()?.into_iter().chain(self.database.buckets()?) {
             let name = String::from_utf8_lossy(&name).into_owned();
@@ -175,7 +176,7 @@ impl Target<'_> {
         }
         // The new rows are not compacted yet. The server does that when it starts.
         let marks = &mut plan.entry(bucket::META.to_owned()).or_default().changes;
-        let finished = old.row(bucket::META, meta::FINISHED_COMPACT)?;
+        let finished = base_state.row(bucket::META, meta::FINISHED_COMPACT)?;
         marks.insert(meta::FINISHED_COMPACT.to_vec(), finished.map(|mark| mark.to_vec()));
         let main = compacted.max(target.compact_revision);
         let scheduled = (main > 0).then(|| Revision { main, sub: 0 }.encode().to_vec());
@@ -212,6 +213,6 @@ fn rows_after(database: &Database, main: i64) -> Result<impl Iterator<Item = Res
     Ok(rows.into_iter().flatten())
 }
 
-fn main_of(key: &[u8]) -> i64 {
+fn main_revision_of(key: &[u8]) -> i64 {
     RevisionKey::decode(key).map_or(0, |row| row.revision.main)
 }

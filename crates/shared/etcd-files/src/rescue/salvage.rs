@@ -29,7 +29,7 @@ use crate::wal::SalvagedLog;
 pub struct SalvageOptions {
     /// An empty directory for temporary files, which can be twice as large as the database.
     pub scratch: PathBuf,
-    /// Leave the keys unchecked, unless something else is damaged. Not for an export.
+    /// For a quick overview, never an export: skip checking bucket `key`, unless something else is damaged.
     pub is_outline: bool,
     /// A snapshot file of the same history, from which to fill gaps.
     pub backup: Option<PathBuf>,
@@ -53,6 +53,7 @@ pub struct Salvage {
     pub(super) log: SalvagedLog,
     /// The damaged file, for its unreferenced pages.
     pub(super) file: Option<Database>,
+    /// The unreadable key ranges of the survivor's database, by bucket.
     pub(super) gaps: BTreeMap<String, Vec<Gap>>,
     pub(super) options: SalvageOptions,
     damage: Vec<String>,
@@ -188,18 +189,17 @@ fn read_database(
     log: &SalvagedLog,
     options: &SalvageOptions,
 ) -> Result<Versions> {
-    let mut found = read_file(&data_dir.database(), log, options)?;
+    let (mut versions, mut damage) = read_file(&data_dir.database(), log, options)?;
     // A database that was received from the leader may not have been moved into place yet.
     let received = log.replay_after(u64::MAX).last_snapshot().map_or(0, |record| record.index());
     let path = data_dir.received_database(received);
-    if found.0.first().is_none_or(|(_, index)| *index < received) && path.exists() {
-        let (mut versions, damage) = read_file(&path, log, options)?;
-        versions.iter_mut().for_each(|(_, index)| *index = received.max(*index));
-        versions.append(&mut found.0);
-        found = (versions, [found.1, damage].concat());
+    if versions.first().is_none_or(|(_, index)| *index < received) && path.exists() {
+        let (mut newer, newer_damage) = read_file(&path, log, options)?;
+        newer.iter_mut().for_each(|(_, index)| *index = received.max(*index));
+        newer.append(&mut versions);
+        (versions, damage) = (newer, [damage, newer_damage].concat());
     }
-    let Some(staged) = &options.staged else { return Ok(found) };
-    let (mut versions, damage) = found;
+    let Some(staged) = &options.staged else { return Ok((versions, damage)) };
     // Both meta pages of a copy describe the same rows.
     versions.truncate(1);
     if let Some((version, _)) = versions.first_mut().filter(|_| !staged.skipped.is_empty()) {
@@ -207,8 +207,9 @@ fn read_database(
             staged.skipped.keys().map(|key| Gap { from: Some(key.clone()), to: Some(key.clone()) });
         version.gaps.entry(bucket::KEY.to_owned()).or_default().extend(gaps);
     }
-    let unknown = || damage.first().map(|_| "Quorate's database is damaged or empty".to_owned());
-    Ok((versions, staged.damage.clone().or_else(unknown).into_iter().collect()))
+    let generic_damage =
+        || damage.first().map(|_| "Quorate's database is damaged or empty".to_owned());
+    Ok((versions, staged.damage.clone().or_else(generic_damage).into_iter().collect()))
 }
 
 /// Reads a database file's versions, newest first, up to the first one that is undamaged.
@@ -257,7 +258,7 @@ fn describe(path: &Path, error: &Error) -> String {
     }
 }
 
-/// Also returns the version's consistent index, and fails if that is unknown.
+/// Finds a version's readable rows and its consistent index. Fails if the index is unknown.
 fn read_version(
     database: &Database,
     unchecked_bucket: Option<&str>,

@@ -47,7 +47,7 @@ impl<'a> State<'a> {
         State::load_up_to(database, i64::MAX)
     }
 
-    /// Like [`State::load`], with the keys as of a main revision.
+    /// Like [`State::load`], with the keys as of a main revision. With 0, it indexes no keys, but loads all else.
     pub(super) fn load_up_to(database: &'a Database, revision: i64) -> Result<State<'a>> {
         let Some(keys) = database.bucket(bucket::KEY)? else {
             return Err(Error::unsupported(database.path(), "the database has no key bucket"));
@@ -65,27 +65,27 @@ impl<'a> State<'a> {
             plan: RewritePlan::new(),
         };
         // A scheduled compaction is in effect even if its rows are not deleted yet.
-        if let Some(begun) = state.row(bucket::META, meta::SCHEDULED_COMPACT)? {
-            let begun = Revision::decode(&begun).map_or(-1, |revision| revision.main);
-            state.compact_revision = state.compact_revision.max(begun);
+        if let Some(scheduled) = state.row(bucket::META, meta::SCHEDULED_COMPACT)? {
+            let scheduled = Revision::decode(&scheduled).map_or(-1, |revision| revision.main);
+            state.compact_revision = state.compact_revision.max(scheduled);
         }
         state.load_keys(revision)?;
-        state.load_others()?;
+        state.load_other_buckets()?;
         Ok(state)
     }
 
     fn load_keys(&mut self, revision: i64) -> Result<()> {
         for row in self.keys.rows()? {
             let (key, value) = row?;
-            let wrong = || {
+            let malformed = || {
                 let what = format!("row {key:?} of bucket key is not a key-value pair");
                 Error::unsupported(self.database.path(), what)
             };
-            let row = RevisionKey::decode(&key).ok_or_else(wrong)?;
+            let row = RevisionKey::decode(&key).ok_or_else(malformed)?;
             if row.revision.main > revision {
                 break;
             }
-            let pair = mvccpb::KeyValue::decode(value).map_err(|_| wrong())?;
+            let pair = mvccpb::KeyValue::decode(value).map_err(|_| malformed())?;
             if row.is_tombstone {
                 self.live.remove(&pair.key);
                 continue;
@@ -102,21 +102,22 @@ impl<'a> State<'a> {
         Ok(())
     }
 
-    fn load_others(&mut self) -> Result<()> {
+    fn load_other_buckets(&mut self) -> Result<()> {
         let path = self.database.path();
-        let wrong =
+        let malformed =
             |name: &str| Error::unsupported(path, format!("unreadable row in bucket {name}"));
         for (key, value) in self.rows(bucket::LEASE)? {
-            let id = decode_lease_key(&key).ok_or_else(|| wrong(bucket::LEASE))?;
-            let lease = leasepb::Lease::decode(value).map_err(|_| wrong(bucket::LEASE))?;
+            let id = decode_lease_key(&key).ok_or_else(|| malformed(bucket::LEASE))?;
+            let lease = leasepb::Lease::decode(value).map_err(|_| malformed(bucket::LEASE))?;
             self.leases.insert(id, lease);
         }
         for (key, _) in self.rows(bucket::ALARM)? {
-            let alarm = etcdserverpb::AlarmMember::decode(key).map_err(|_| wrong(bucket::ALARM))?;
+            let alarm =
+                etcdserverpb::AlarmMember::decode(key).map_err(|_| malformed(bucket::ALARM))?;
             self.alarms.insert((alarm.alarm, alarm.member_id));
         }
         for (key, value) in self.rows(bucket::V2)? {
-            self.v2.restore(&key, &value).map_err(|_| wrong(bucket::V2))?;
+            self.v2.restore(&key, &value).map_err(|_| malformed(bucket::V2))?;
         }
         let enabled = self.row(bucket::AUTH, meta::AUTH_ENABLED)?;
         self.auth.is_enabled = enabled.is_some_and(|value| value[..] == [1]);
@@ -124,12 +125,12 @@ impl<'a> State<'a> {
         self.auth.revision = revision.and_then(|v| meta::decode_number(&v)).unwrap_or(0);
         for (name, value) in self.rows(bucket::AUTH_USERS)? {
             if !self.auth.add_user(name, value) {
-                return Err(wrong(bucket::AUTH_USERS));
+                return Err(malformed(bucket::AUTH_USERS));
             }
         }
         for (name, value) in self.rows(bucket::AUTH_ROLES)? {
             if !self.auth.add_role(name, value) {
-                return Err(wrong(bucket::AUTH_ROLES));
+                return Err(malformed(bucket::AUTH_ROLES));
             }
         }
         Ok(())

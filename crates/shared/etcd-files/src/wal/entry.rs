@@ -36,7 +36,7 @@ impl<'a> From<&'a raftpb::Entry> for EntryParts<'a> {
 
 impl EntryParts<'_> {
     /// Encodes the `raftpb.Entry` fields that come before the data into `head`, and those after it
-    /// into `tail`. Like etcd, writes scalar fields even if they are zero.
+    /// into `tail`. Like etcd, writes scalar fields even if they are zero. The literals are protobuf tags.
     pub(super) fn encode_around(&self, head: &mut Vec<u8>, tail: &mut Vec<u8>) {
         head.clear();
         head.extend_from_slice(&[0x08, self.kind as i32 as u8, 0x10]);

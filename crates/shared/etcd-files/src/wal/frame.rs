@@ -75,6 +75,7 @@ fn varint_len(value: u64) -> usize {
 pub(super) fn push_frame(buffer: &mut Vec<u8>, kind: Kind, crc: u32, parts: &[&[u8]]) -> u32 {
     let crc = parts.iter().fold(crc, |crc, part| crc32c::crc32c_append(crc, part));
     let data_len: usize = parts.iter().map(|part| part.len()).sum();
+    // Protobuf tags of one byte precede the type (0x08), the checksum (0x10) and the data (0x1a).
     let mut record_len = 2 + 1 + varint_len(u64::from(crc));
     if kind != Kind::Crc {
         record_len += 1 + varint_len(data_len as u64) + data_len;
@@ -137,9 +138,9 @@ pub(super) fn decode(record: Bytes, previous_crc: u32) -> Result<(Record, u32), 
 /// `wal/decoder.go`) plus the length check, so that a flipped length bit never truncates the
 /// records after it.
 pub(super) fn looks_torn(body: &[u8], body_offset: u64, record_len: u64, is_cut: bool) -> bool {
-    let first = ((SECTOR - body_offset % SECTOR) as usize).min(body.len());
-    let sectors = std::iter::once(0..first).chain(
-        (first..body.len())
+    let first_sector_len = ((SECTOR - body_offset % SECTOR) as usize).min(body.len());
+    let sectors = std::iter::once(0..first_sector_len).chain(
+        (first_sector_len..body.len())
             .step_by(SECTOR as usize)
             .map(|at| at..(at + SECTOR as usize).min(body.len())),
     );
@@ -156,7 +157,7 @@ fn matches_frame_length(body: &[u8], record_len: u64) -> bool {
     let mut rest = body;
     // Reads one protobuf field. `None` means that the bytes have run out, and `Some(None)` that
     // they do not match.
-    let mut tag = |expected: u8| -> Option<Option<u64>> {
+    let mut read_field = |expected: u8| -> Option<Option<u64>> {
         match rest.split_first() {
             None => return None,
             Some((byte, _)) if *byte != expected => return Some(None),
@@ -170,13 +171,13 @@ fn matches_frame_length(body: &[u8], record_len: u64) -> bool {
     };
     // The tags of the record's type and checksum. 0x1a, below, is that of its data.
     for expected in [0x08, 0x10] {
-        match tag(expected) {
+        match read_field(expected) {
             None => return true,
             Some(None) => return false,
             Some(Some(_)) => {}
         }
     }
-    match tag(0x1a) {
+    match read_field(0x1a) {
         None => true,
         Some(None) => false,
         Some(Some(data_len)) => {

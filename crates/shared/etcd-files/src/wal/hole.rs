@@ -95,7 +95,7 @@ impl Reader {
     /// `loses_entry` means that the lost record is known to be an entry.
     pub(super) fn find_proof(&mut self, from: u64, loses_entry: bool) -> Result<Option<u64>> {
         let mut at = from.next_multiple_of(ALIGNMENT);
-        let written = self.data_ranges()?;
+        let allocated = self.data_ranges()?;
         loop {
             let chunk = self.read(at, CHUNK)?;
             if chunk.len() < HEADER {
@@ -104,17 +104,17 @@ impl Reader {
             let mut next = at + chunk.len() as u64 / ALIGNMENT * ALIGNMENT;
             if is_zero(&chunk) {
                 // Skip unallocated ranges, to avoid reading up to 64 MB of zeros on every start.
-                let Some(data) = written.iter().find(|data| data.end > next) else {
+                let Some(data) = allocated.iter().find(|data| data.end > next) else {
                     return Ok(None);
                 };
                 at = next.max(data.start / ALIGNMENT * ALIGNMENT);
                 continue;
             }
             for (word, here) in chunk.chunks_exact(HEADER).zip((at..).step_by(HEADER)) {
-                if !is_length(word) {
+                if !is_length_field(word) {
                     continue;
                 }
-                let (end, proof) = self.follow(here, loses_entry)?;
+                let (end, proof) = self.follow_chain(here, loses_entry)?;
                 if proof.is_some() {
                     return Ok(proof);
                 }
@@ -136,7 +136,7 @@ impl Reader {
             }
             let words = if is_zero(&chunk) { &[] } else { &chunk[..] };
             for (word, here) in words.chunks_exact(HEADER).zip((at..).step_by(HEADER)) {
-                if is_length(word)
+                if is_length_field(word)
                     && let Some(first) = self.record_at(here)?
                     && self
                         .record_at(here + first.frame_len)?
@@ -151,7 +151,7 @@ impl Reader {
 
     /// Follows the checksum chain that begins at `start`. Returns the offset at which the chain ends, and the
     /// offset of the record that proves a hole, if there is one.
-    fn follow(&mut self, start: u64, loses_entry: bool) -> Result<(u64, Option<u64>)> {
+    fn follow_chain(&mut self, start: u64, loses_entry: bool) -> Result<(u64, Option<u64>)> {
         let Some(first) = self.record_at(start)? else { return Ok((start + ALIGNMENT, None)) };
         let mut evidence = Evidence { has_entry: loses_entry, is_batch_over: false };
         evidence.add(first.kind);
@@ -161,7 +161,7 @@ impl Reader {
                 break;
             }
             // Any segment but the last was synced completely.
-            if evidence.is_batch_over || !self.is_last() {
+            if evidence.is_batch_over || !self.is_last_segment() {
                 return Ok((at, Some(at)));
             }
             evidence.add(seen.kind);
@@ -175,7 +175,7 @@ impl Reader {
     /// The frame at `at`, if the bytes there form a plausible one.
     pub(super) fn record_at(&mut self, at: u64) -> Result<Option<ScannedRecord>> {
         let head = self.read(at, HEAD_MAX)?;
-        let Some(parsed) = parse(&head) else { return Ok(None) };
+        let Some(parsed) = parse_head(&head) else { return Ok(None) };
         let body_len = parsed.frame_len - HEADER as u64;
         let body = self.read(at + HEADER as u64, body_len)?;
         if (body.len() as u64) < body_len {
@@ -207,7 +207,7 @@ pub(super) fn is_zero(bytes: &[u8]) -> bool {
 }
 
 /// Whether these eight bytes are a valid length field. Other data rarely is.
-fn is_length(word: &[u8]) -> bool {
+fn is_length_field(word: &[u8]) -> bool {
     let Some(field) = word.first_chunk::<HEADER>() else { return false };
     let (record_len, padding) = split_length(*field);
     let flag = if padding == 0 { 0 } else { 0x80 | padding as u8 };
@@ -217,7 +217,7 @@ fn is_length(word: &[u8]) -> bool {
         && field[HEADER - 1] == flag
 }
 
-struct Parsed {
+struct FrameHead {
     kind: u8,
     crc: u32,
     /// Offset of the data within the record.
@@ -227,9 +227,9 @@ struct Parsed {
 }
 
 /// Parses the start of a frame. Returns `None` unless all its fields are consistent.
-fn parse(head: &[u8]) -> Option<Parsed> {
+fn parse_head(head: &[u8]) -> Option<FrameHead> {
     let (field, record) = head.split_first_chunk::<HEADER>()?;
-    if !is_length(field) {
+    if !is_length_field(field) {
         return None;
     }
     let (record_len, padding) = split_length(*field);
@@ -247,5 +247,5 @@ fn parse(head: &[u8]) -> Option<Parsed> {
         return None;
     }
     let frame_len = HEADER as u64 + record_len + padding;
-    Some(Parsed { kind, crc, data_at, data_len: usize::try_from(data_len).ok()?, frame_len })
+    Some(FrameHead { kind, crc, data_at, data_len: usize::try_from(data_len).ok()?, frame_len })
 }

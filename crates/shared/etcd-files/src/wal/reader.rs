@@ -123,7 +123,7 @@ impl Reader {
                     return Ok(Some((decoded, position)));
                 }
                 Err(_)
-                    if self.is_last()
+                    if self.is_last_segment()
                         && looks_torn(&record, body_offset, record.len() as u64, false) =>
                 {
                     let is_entry = record.starts_with(&[0x08, Kind::Entry as u8]);
@@ -145,6 +145,7 @@ impl Reader {
         (self.is_done, self.is_torn, self.hole) = (false, false, None);
         let start = self.offset;
         let damaged = self.record_at(start).ok().flatten();
+        // The bound if only this one record is lost.
         let n_hidden = match damaged.as_ref().map(|record| record.kind) {
             Some(kind) if kind != Kind::Crc as u8 => u64::from(kind == Kind::Entry as u8),
             _ => UNBOUNDED,
@@ -155,16 +156,18 @@ impl Reader {
         // Skip the rest of the segment if it is another member's, has no chain, or cannot be read.
         if let Some((at, first)) = self.find_chain(start).ok().flatten().filter(|_| !is_foreign) {
             (self.offset, self.crc) = (at + first.frame_len, first.crc);
-            return (if at == start { n_hidden } else { UNBOUNDED }, at == 0);
+            let (skips_one_record, is_start_intact) = (at == start, at == 0);
+            return (if skips_one_record { n_hidden } else { UNBOUNDED }, is_start_intact);
         }
-        if !self.is_last() {
+        if !self.is_last_segment() {
             self.next_segment();
             self.crc = 0;
             return (UNBOUNDED, false);
         }
         self.is_done = true;
         let rest = damaged.and_then(|record| self.read(start + record.frame_len, CHUNK).ok());
-        (if rest.is_some_and(|rest| is_zero(&rest)) { n_hidden } else { UNBOUNDED }, false)
+        let is_last_record = rest.is_some_and(|rest| is_zero(&rest));
+        (if is_last_record { n_hidden } else { UNBOUNDED }, false)
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -183,7 +186,7 @@ impl Reader {
             return Ok(());
         }
         self.set_hole_if_proven(proof);
-        if self.hole.is_some() || self.is_last() {
+        if self.hole.is_some() || self.is_last_segment() {
             self.is_done = true;
         } else {
             self.next_segment();
@@ -234,7 +237,7 @@ impl Reader {
         })
     }
 
-    pub(super) fn is_last(&self) -> bool {
+    pub(super) fn is_last_segment(&self) -> bool {
         self.current + 1 == self.segments.len()
     }
 
@@ -253,8 +256,8 @@ impl Reader {
     fn next_frame(&mut self) -> Result<Frame> {
         let header = self.read(self.offset, HEADER as u64)?;
         if header.len() < HEADER {
-            let end = header.iter().all(|byte| *byte == 0);
-            return match (end, self.is_last()) {
+            let is_zeroed = header.iter().all(|byte| *byte == 0);
+            return match (is_zeroed, self.is_last_segment()) {
                 (true, _) => Ok(Frame::End),
                 (false, true) => Ok(Frame::Torn),
                 (false, false) => Err(self.damaged("the segment ends within a record's length")),
@@ -272,7 +275,7 @@ impl Reader {
         let body_offset = self.offset + HEADER as u64;
         let body = self.read(body_offset, record_len + padding)?;
         if (body.len() as u64) < record_len + padding {
-            return if self.is_last() && looks_torn(&body, body_offset, record_len, true) {
+            return if self.is_last_segment() && looks_torn(&body, body_offset, record_len, true) {
                 Ok(Frame::Torn)
             } else {
                 Err(self.damaged(format!("the segment ends within a record of {record_len} bytes")))

@@ -110,9 +110,8 @@ impl SalvagedLog {
             let what = match reader.next_record() {
                 Ok(Some((record, position))) => {
                     let current = reader.current();
-                    for empty in
-                        &reader.segments()[previous.map_or(0, |at| at + 1).min(current)..current]
-                    {
+                    let first_skipped = previous.map_or(0, |at| at + 1).min(current);
+                    for empty in &reader.segments()[first_skipped..current] {
                         self.add_damage(&empty.path, "it has no readable record", UNBOUNDED);
                     }
                     previous = Some(current);
@@ -251,12 +250,13 @@ impl SalvagedLog {
     /// Describes what a database that has applied `index` may lose.
     pub(crate) fn lost_after(&self, index: u64) -> Option<String> {
         let run = self.run_after(index);
-        let end = run.map_or(0, |run| run.replay.last_index());
-        let last = end.max(index);
+        let run_end = run.map_or(0, |run| run.replay.last_index());
+        // Entries up to `last` are recoverable. Entries up to `known` certainly existed.
+        let last = run_end.max(index);
         let gap = run.and_then(|run| run.gap.as_ref());
-        let written = end.saturating_add(gap.map_or(0, |(_, n_hidden)| *n_hidden));
+        let maybe_written = run_end.saturating_add(gap.map_or(0, |(_, n_hidden)| *n_hidden));
         let known = self.last.replay.last_index().max(self.hard_state.commit());
-        if run.is_some() && written == last && known <= last {
+        if run.is_some() && maybe_written == last && known <= last {
             return None;
         }
         let file = match gap.map(|(path, _)| path).or(self.damage.keys().next_back()) {

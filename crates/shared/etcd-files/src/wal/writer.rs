@@ -61,13 +61,14 @@ pub struct Writer {
     synced: u64,
     recent_syncs: RecentSyncs,
     /// The offset up to which preallocation was requested.
-    filled: u64,
+    preallocated_to: u64,
     filler: Option<Filler>,
     crc: u32,
     last_index: u64,
     buffer: Vec<u8>,
-    head: Vec<u8>,
-    tail: Vec<u8>,
+    /// Scratch space for the encoded fields before and after an entry's data. Other records use only `prefix`.
+    prefix: Vec<u8>,
+    suffix: Vec<u8>,
     is_poisoned: bool,
 }
 
@@ -174,22 +175,22 @@ impl Writer {
             write_end: WriteEnd::default(),
             synced: 0,
             recent_syncs: RecentSyncs::default(),
-            filled: 0,
+            preallocated_to: 0,
             filler: None,
             crc: 0,
             last_index: 0,
             buffer: Vec::new(),
-            head: Vec::with_capacity(64),
-            tail: Vec::new(),
+            prefix: Vec::with_capacity(64),
+            suffix: Vec::new(),
             is_poisoned: false,
         }
     }
 
     /// Buffers an entry; the result is valid for reading once [`Writer::write`] has returned.
     pub fn append(&mut self, entry: &EntryParts<'_>) -> EntryRef {
-        entry.encode_around(&mut self.head, &mut self.tail);
+        entry.encode_around(&mut self.prefix, &mut self.suffix);
         let (start, previous_crc) = (self.buffer.len(), self.crc);
-        let parts = [&self.head[..], entry.data, &self.tail[..]];
+        let parts = [&self.prefix[..], entry.data, &self.suffix[..]];
         self.crc = push_frame(&mut self.buffer, Kind::Entry, self.crc, &parts);
         self.last_index = entry.index;
         EntryRef { term: entry.term, position: self.position(start, previous_crc) }
@@ -221,9 +222,9 @@ impl Writer {
             true => snapshot.index(),
             false => self.last_index.max(snapshot.index()),
         };
-        self.head.clear();
-        snapshot.encode(&mut self.head).expect("encoding into a Vec cannot fail");
-        self.crc = push_frame(&mut self.buffer, Kind::Snapshot, self.crc, &[&self.head]);
+        self.prefix.clear();
+        snapshot.encode(&mut self.prefix).expect("encoding into a Vec cannot fail");
+        self.crc = push_frame(&mut self.buffer, Kind::Snapshot, self.crc, &[&self.prefix]);
     }
 
     /// Bytes appended and not yet written.
@@ -233,7 +234,7 @@ impl Writer {
 
     /// Writes the buffered records, without syncing. An error poisons the log.
     pub fn write(&mut self) -> Result<()> {
-        self.guard(|writer| {
+        self.poison_on_error(|writer| {
             writer.write_buffer()?;
             writer.preallocate();
             Ok(())
@@ -243,7 +244,7 @@ impl Writer {
     /// Makes everything written durable and returns the sync's duration. Then closes the segment if
     /// it is full. An error poisons the log, because the state on disk is unknown.
     pub fn sync(&mut self) -> Result<Duration> {
-        self.guard(|writer| {
+        self.poison_on_error(|writer| {
             let start = Instant::now();
             writer.file.sync_data().map_err(Error::io("sync", &writer.current().path))?;
             let took = start.elapsed();
@@ -283,7 +284,10 @@ impl Writer {
     }
 
     /// Runs `operation` unless the log is poisoned, and poisons the log if it fails.
-    fn guard<T>(&mut self, operation: impl FnOnce(&mut Writer) -> Result<T>) -> Result<T> {
+    fn poison_on_error<T>(
+        &mut self,
+        operation: impl FnOnce(&mut Writer) -> Result<T>,
+    ) -> Result<T> {
         if self.is_poisoned {
             return Err(Error::Poisoned { path: self.dir.clone() });
         }
@@ -314,9 +318,9 @@ impl Writer {
 
     fn push_hard_state(&mut self) {
         if let Some(hard_state) = &self.hard_state {
-            self.head.clear();
-            hard_state.encode(&mut self.head).expect("encoding into a Vec cannot fail");
-            self.crc = push_frame(&mut self.buffer, Kind::HardState, self.crc, &[&self.head]);
+            self.prefix.clear();
+            hard_state.encode(&mut self.prefix).expect("encoding into a Vec cannot fail");
+            self.crc = push_frame(&mut self.buffer, Kind::HardState, self.crc, &[&self.prefix]);
         }
     }
 
@@ -327,11 +331,11 @@ impl Writer {
             return Ok(());
         }
         let path = &self.segments.last().expect("a log has at least one segment").path;
-        let (first, rest) = self.buffer.split_at(HEADER);
+        let (first_length, rest) = self.buffer.split_at(HEADER);
         let mut end = self.write_end.lock().unwrap_or_else(PoisonError::into_inner);
         let put = |data, at| self.file.write_all_at(data, at).map_err(Error::io("write", path));
         put(rest, self.offset + HEADER as u64)?;
-        put(first, self.offset)?;
+        put(first_length, self.offset)?;
         self.offset += self.buffer.len() as u64;
         *end = self.offset;
         drop(end);
@@ -343,7 +347,7 @@ impl Writer {
     fn set_offset(&mut self, offset: u64) {
         self.offset = offset;
         self.synced = offset;
-        self.filled = offset;
+        self.preallocated_to = offset;
         *self.write_end.lock().unwrap_or_else(PoisonError::into_inner) = offset;
     }
 
@@ -357,13 +361,13 @@ impl Writer {
     /// Keeps preallocated space ahead of the writer.
     fn preallocate(&mut self) {
         let Some(filler) = &self.filler else { return };
-        let from = self.filled.max(self.offset);
+        let from = self.preallocated_to.max(self.offset);
         let to = (from + FILL_AHEAD).min(self.options.segment_bytes);
         if from < to && from < self.offset + FILL_AHEAD / 2 {
             let (path, write_end) = (self.current().path.clone(), self.write_end.clone());
             let how = self.recent_syncs.preallocation();
             if filler.request(Job { path, range: from..to, how, write_end }) {
-                self.filled = to;
+                self.preallocated_to = to;
             }
         }
     }
