@@ -55,13 +55,13 @@ impl Recovery {
     pub async fn run(mut self, plan: &Plan, is_verbose: bool) -> Result<Outcome> {
         let workspace = &mut self.workspace;
         if let Some(earlier) = self.earlier.take() {
-            free_volume(workspace)?;
+            delete_snapshot_in_pod(workspace)?;
             archive(&workspace.directory, &earlier)?;
         }
         create_private_dir(&workspace.directory)?;
         check_dropped(workspace).await?;
         if let Some(examined) = self.examined {
-            // If the export is on another file system, the step `rescue` repeats it.
+            // If the export is on another file system, the step `StepId::Rescue` exports the data again.
             if let Err(error) = seal_file(&examined.file(), &workspace.snapshot()) {
                 tracing::debug!(%error, "the planner's export is not used");
                 let _ = std::fs::remove_file(workspace.snapshot());
@@ -84,14 +84,14 @@ impl Recovery {
             _ => {}
         }
         let (done, report) = (result?, RecoveryReport::make(workspace, &journal, plan)?);
-        free_volume(workspace)?;
+        delete_snapshot_in_pod(workspace)?;
         Ok(Outcome { done, report_file: report.write(workspace, plan)?, report })
     }
 }
 
 /// In a pod, deletes the work directory's snapshot. It takes up the member's volume, and nobody
 /// else can delete it.
-fn free_volume(workspace: &Workspace) -> Result<()> {
+fn delete_snapshot_in_pod(workspace: &Workspace) -> Result<()> {
     if workspace.request.is_in_pod() { remove(&workspace.snapshot()) } else { Ok(()) }
 }
 

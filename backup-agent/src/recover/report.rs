@@ -84,14 +84,14 @@ impl RecoveryReport {
             (_, None, _) => {
                 format!("Created {}, but started no member.", request.data_dir.display())
             }
-            (_, Some(seconds), n) => {
+            (_, Some(seconds), n_members) => {
                 // Pods take much longer to join than members that the recovery starts itself.
                 let joined = seconds_to(StepId::Confirm).filter(|_| request.is_in_pod());
                 let seconds = joined.unwrap_or(seconds);
-                let size = if n == 1 {
+                let size = if n_members == 1 {
                     "but has only one member"
                 } else {
-                    &format!("and has {n} members")
+                    &format!("and has {n_members} members")
                 };
                 format!("Recovered in {seconds:.0} s. The cluster accepts writes, {size}.")
             }

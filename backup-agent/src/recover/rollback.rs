@@ -104,9 +104,12 @@ async fn reject_later_members(
         }
         Ok((facts, _)) => {
             for voter in facts.members.iter().filter(|member| !member.is_learner) {
-                let is_own = |member: &MemberTarget| member.shares_peer_url(&voter.peer_urls);
-                let is_given_up = request.is_fenced || request.dropped.iter().any(is_own);
-                if !request.members.iter().any(is_own) && (!is_given_up || responds(voter).await) {
+                let is_this_voter =
+                    |member: &MemberTarget| member.shares_peer_url(&voter.peer_urls);
+                let is_declared_stopped =
+                    request.is_fenced || request.dropped.iter().any(is_this_voter);
+                let is_controlled = request.members.iter().any(is_this_voter);
+                if !is_controlled && (!is_declared_stopped || responds(voter).await) {
                     let name = &voter.name;
                     return Err(AgentError::refused(
                         format!(

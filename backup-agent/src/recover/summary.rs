@@ -107,7 +107,7 @@ fn source(workspace: &Workspace, compared: Option<&Comparison>) -> String {
         None => source_name(&request.source),
     };
     let sources = compared.map_or(&[][..], |compared| &compared.sources);
-    // Only a data directory has a log, so this is a backup.
+    // The best backup: only a data directory has a log.
     let stored = sources.iter().find(|source| source.log_end.is_none());
     let is_recommended = sources.first().is_some_and(|best| best.revision == revision);
     let remark = match (&workspace.inventory, compared, stored) {

@@ -142,7 +142,7 @@ async fn execute(attempts: &Attempts<'_>, plan: &Plan) -> Result<Materialized, F
         let unusable = |error| classify_failure(&name.object, error, scratch_dir);
         for part in download_delta(request, name).await.map_err(unusable)? {
             let delta = Delta::decode(name, &part, request.keys).map_err(unusable)?;
-            let events = replay.feed(&delta).map_err(|error| rejected(name, error))?;
+            let events = replay.feed(&delta).map_err(|error| classify_replay_error(name, error))?;
             rows.extend(&events, &delta.leases);
             leases.extend(&events, &delta.leases);
             if rows.n_bytes > ROWS_MAX_BYTES {
@@ -150,7 +150,7 @@ async fn execute(attempts: &Attempts<'_>, plan: &Plan) -> Result<Materialized, F
             }
         }
         let is_done = replay.is_done(name, catalogue.latest_plausible_time());
-        if is_done.map_err(|error| rejected(name, error))? {
+        if is_done.map_err(|error| classify_replay_error(name, error))? {
             break;
         }
     }
@@ -185,7 +185,7 @@ pub(super) fn classify_failure(object: &str, error: AgentError, scratch_dir: &Pa
     }
 }
 
-pub(super) fn rejected(name: &DeltaName, error: ReplayError) -> Failure {
+pub(super) fn classify_replay_error(name: &DeltaName, error: ReplayError) -> Failure {
     match error {
         ReplayError::ClockJump(time) => Failure::Fatal(Refusal::ClockJump(time).into()),
         ReplayError::OtherHistory(_) | ReplayError::Gap(_) => Failure::Unusable {

@@ -38,8 +38,8 @@ impl Remnants {
         if self.revisions.is_empty() || delta.after > self.revisions.end() + TAIL_LENGTH as i64 {
             return None;
         }
-        // The base must have no event that the delta lacks, and must have every event that survives a compaction.
-        // So its fingerprint may differ only by having fewer events than the full revision, or more than the survivors.
+        // The base must have no event that the delta lacks, and must have every put that compaction keeps. So its
+        // fingerprint may differ only by having fewer events than the `full` revision, or more than the `kept` puts.
         let base_has_extra = |full: &Fingerprint| {
             let base = self.by_revision.get(&full.revision);
             base.is_some_and(|base| base.n_events >= full.n_events && base != full)
@@ -50,12 +50,12 @@ impl Remnants {
         };
         let differing = delta.fingerprints().find(base_has_extra);
         differing
-            .or_else(|| self.survivors(delta).into_iter().find(base_lacks))
+            .or_else(|| self.kept_puts(delta).into_iter().find(base_lacks))
             .map(|fingerprint| fingerprint.revision)
     }
 
     /// The fingerprints of the delta's puts that the compaction must have kept.
-    fn survivors(&self, delta: &Delta) -> Vec<Fingerprint> {
+    fn kept_puts(&self, delta: &Delta) -> Vec<Fingerprint> {
         // If this delta ends before the compact revision, a later delta may have overwritten any of its keys, so none
         // of its puts has to survive.
         if delta.last() < *self.revisions.end() {
@@ -64,8 +64,8 @@ impl Remnants {
         let events = delta.batches.iter().flat_map(|batch| &batch.events);
         let (mut seen, mut kept) = (BTreeSet::new(), BTreeMap::<i64, Vec<Event>>::new());
         for event in events.rev().filter(|event| self.revisions.contains(&revision(event))) {
-            let is_last = seen.insert(event.kv.as_ref().map(|kv| &kv.key[..]));
-            if is_last && event.r#type() == EventType::Put {
+            let is_last_of_key = seen.insert(event.kv.as_ref().map(|kv| &kv.key[..]));
+            if is_last_of_key && event.r#type() == EventType::Put {
                 kept.entry(revision(event)).or_default().push(event.clone());
             }
         }

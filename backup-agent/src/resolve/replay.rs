@@ -31,13 +31,14 @@ pub struct Replay {
     /// What compaction has left of the base's last revisions.
     remnants: Remnants,
     as_of: Timestamp,
-    /// The next change, once it is known to be dated after the stop time.
-    next: Option<NextChange>,
+    /// The first change that is dated after the stop time, once it has been read.
+    after_stop: Option<NextChange>,
 }
 
 #[derive(Clone, Copy)]
 struct NextChange {
     at_ms: i64,
+    /// No agent was connected when it happened, so it may be much older than `at_ms`.
     is_late: bool,
 }
 
@@ -49,7 +50,7 @@ impl Replay {
         let tail = watched.chain(base.tail()?.as_slice()).copied().collect();
         let remnants = Remnants::of(base)?;
         let (revision, as_of) = (plan.base.snapshot.revision, plan.base.captured_at());
-        Ok(Self { stop: plan.stop, revision, tail, remnants, as_of, next: None })
+        Ok(Self { stop: plan.stop, revision, tail, remnants, as_of, after_stop: None })
     }
 
     /// The last revision applied.
@@ -64,7 +65,7 @@ impl Replay {
 
     /// Whether an agent was watching at the stop time, and saw the next change only after it.
     pub fn was_watched_at_stop(&self) -> bool {
-        self.next.is_some_and(|next| !next.is_late)
+        self.after_stop.is_some_and(|next| !next.is_late)
     }
 
     /// Returns the events of one part of a delta object that are to be applied, in order.
@@ -90,10 +91,10 @@ impl Replay {
     /// Returns whether the target is reached. Call after the last part of each object. `latest` is the latest plausible
     /// time: a change dated after it indicates a wrong clock.
     pub fn is_done(&self, object: &DeltaName, latest: Timestamp) -> Result<bool, ReplayError> {
-        match (self.stop, self.next) {
+        match (self.stop, self.after_stop) {
             (Stop::Time(time), Some(next)) => {
-                let is_wrong = object.until <= time || next.at_ms > latest.as_millisecond();
-                if is_wrong { Err(ReplayError::ClockJump(time)) } else { Ok(true) }
+                let is_clock_wrong = object.until <= time || next.at_ms > latest.as_millisecond();
+                if is_clock_wrong { Err(ReplayError::ClockJump(time)) } else { Ok(true) }
             }
             _ if self.has_reached_revision() => Ok(true),
             _ if self.revision < object.last => Err(ReplayError::Gap(self.revision + 1)),
@@ -122,19 +123,22 @@ impl Replay {
         let is_next = fingerprint.revision == self.revision + 1;
         match self.stop {
             Stop::Time(time)
-                if batch.at_ms > time.as_millisecond() && (is_next || self.next.is_some()) =>
+                if batch.at_ms > time.as_millisecond()
+                    && (is_next || self.after_stop.is_some()) =>
             {
-                self.next.get_or_insert(NextChange { at_ms: batch.at_ms, is_late: batch.is_late });
+                self.after_stop
+                    .get_or_insert(NextChange { at_ms: batch.at_ms, is_late: batch.is_late });
                 return Ok(false);
             }
-            Stop::Time(time) if !is_next && self.next.is_some() => {
+            // This change is dated by the stop time, although an earlier revision is dated after it.
+            Stop::Time(time) if !is_next && self.after_stop.is_some() => {
                 return Err(ReplayError::ClockJump(time));
             }
             _ if !is_next => return Err(ReplayError::Gap(self.revision + 1)),
             _ => {}
         }
         self.tail.push(fingerprint);
-        (self.revision, self.next) = (fingerprint.revision, None);
+        (self.revision, self.after_stop) = (fingerprint.revision, None);
         self.as_of = Timestamp::from_millisecond(batch.at_ms).unwrap_or(self.as_of);
         Ok(true)
     }

@@ -95,12 +95,13 @@ pub fn resolve(
             if is_imported(timeline) {
                 return Err(Refusal::ImportsUnordered);
             }
-            let may_look_back = !names_a_timeline(scope) && *revision < catalogue.tip(timeline);
+            let may_use_earlier_timeline =
+                !names_a_timeline(scope) && *revision < catalogue.tip(timeline);
             let candidates = catalogue.unbroken_timelines(timeline).into_iter();
             candidates
-                .filter(|name| may_look_back || *name == timeline)
+                .filter(|name| may_use_earlier_timeline || *name == timeline)
                 .find_map(|name| plan_in(catalogue, name, *revision))
-                .ok_or_else(|| no_revision(catalogue, timeline, *revision))
+                .ok_or_else(|| no_such_revision(catalogue, timeline, *revision))
         }
         Target::Time(time) => at_time(catalogue, scope, *time),
     }
@@ -217,7 +218,7 @@ fn plan_from(catalogue: &Catalogue, base: &Manifest, revision: i64) -> Option<Pl
     (base.snapshot.revision..=plan.last_revision()).contains(&revision).then_some(plan)
 }
 
-fn no_revision(catalogue: &Catalogue, timeline: &str, revision: i64) -> Refusal {
+fn no_such_revision(catalogue: &Catalogue, timeline: &str, revision: i64) -> Refusal {
     let all = windows(catalogue, timeline);
     let n_before = all.partition_point(|window| window.to < revision);
     Refusal::NoSuchRevision {
@@ -269,6 +270,7 @@ fn at_time(catalogue: &Catalogue, scope: Option<&str>, time: Timestamp) -> Resul
     });
     let deltas = chain(catalogue, base, i64::MAX, time);
     let mut later = deltas.iter().skip_while(|delta| delta.until <= time);
+    // Likewise if a delta dated by `time` follows one dated after it.
     if is_base_suspect || later.any(|delta| delta.until <= time) {
         return Err(Refusal::ClockJump(time));
     }
@@ -282,16 +284,17 @@ fn at_time(catalogue: &Catalogue, scope: Option<&str>, time: Timestamp) -> Resul
 /// precise.
 fn chain(catalogue: &Catalogue, base: &Manifest, revision: i64, time: Timestamp) -> Vec<DeltaName> {
     let mut remaining = catalogue.deltas_of(&base.cluster_id).peekable();
-    let (mut at, mut chain, mut usable) = (base.snapshot.revision, Vec::new(), Vec::new());
-    while at < revision {
-        usable.extend(std::iter::from_fn(|| remaining.next_if(|delta| delta.after <= at)));
-        usable.retain(|delta| delta.last > at);
-        let by_then =
+    let (mut reached, mut chain, mut usable) = (base.snapshot.revision, Vec::new(), Vec::new());
+    while reached < revision {
+        usable.extend(std::iter::from_fn(|| remaining.next_if(|delta| delta.after <= reached)));
+        usable.retain(|delta| delta.last > reached);
+        let furthest_by_time =
             usable.iter().filter(|delta| delta.until <= time).max_by_key(|delta| delta.last);
-        let Some(next) = by_then.or_else(|| usable.iter().min_by_key(|delta| delta.until)) else {
+        let Some(next) = furthest_by_time.or_else(|| usable.iter().min_by_key(|delta| delta.until))
+        else {
             break;
         };
-        at = next.last;
+        reached = next.last;
         chain.push((*next).clone());
     }
     chain

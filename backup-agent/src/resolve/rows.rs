@@ -24,16 +24,16 @@ pub(super) struct Rows {
     keys: Changes,
     leases: Changes,
     /// The leases that the new keys are attached to.
-    used: BTreeSet<i64>,
+    used_leases: BTreeSet<i64>,
     pub(super) n_bytes: usize,
-    last: Revision,
+    last_revision: Revision,
 }
 
 impl Rows {
     pub(super) fn extend(&mut self, events: &[&Event], leases: &[LeaseFacts]) {
         events.iter().for_each(|event| self.push(event));
         // Skip leases that are used only by later events, because they did not exist yet.
-        for lease in leases.iter().filter(|lease| self.used.contains(&lease.id)) {
+        for lease in leases.iter().filter(|lease| self.used_leases.contains(&lease.id)) {
             let row = Lease { id: lease.id, ttl: lease.ttl, remaining_ttl: 0 };
             self.leases.insert(lease_key(lease.id).to_vec(), Some(row.encode_to_vec()));
         }
@@ -42,14 +42,15 @@ impl Rows {
     /// Adds the row that the member wrote for an event.
     fn push(&mut self, event: &Event) {
         let Some(kv) = &event.kv else { return };
-        let sub = if kv.mod_revision == self.last.main { self.last.sub + 1 } else { 0 };
-        self.last = Revision { main: kv.mod_revision, sub };
+        let sub =
+            if kv.mod_revision == self.last_revision.main { self.last_revision.sub + 1 } else { 0 };
+        self.last_revision = Revision { main: kv.mod_revision, sub };
         let is_tombstone = event.r#type() == EventType::Delete;
         if !is_tombstone && kv.lease != 0 {
-            self.used.insert(kv.lease);
+            self.used_leases.insert(kv.lease);
         }
         let mut key = Vec::with_capacity(Revision::BYTES + 1);
-        RevisionKey { revision: self.last, is_tombstone }.encode_to(&mut key);
+        RevisionKey { revision: self.last_revision, is_tombstone }.encode_to(&mut key);
         let value = match is_tombstone {
             true => KeyValue { key: kv.key.clone(), ..KeyValue::default() }.encode_to_vec(),
             false => kv.encode_to_vec(),
@@ -65,7 +66,7 @@ pub(super) fn apply(source: &Path, mut rows: Rows, target: &Path) -> Result<()> 
     let database = SnapshotFile::open(source).and_then(|file| file.database());
     let database = database.map_err(file_error)?;
     let known = database.bucket(bucket::LEASE).map_err(file_error)?;
-    for id in rows.used {
+    for id in rows.used_leases {
         let key = lease_key(id).to_vec();
         let is_known = match &known {
             Some(known) => known.get(&key).map_err(file_error)?.is_some(),

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use quorate_keyspace::{ChangeWriter, FileView, Selection};
 
 use super::materialize::{
-    Attempts, Failure, Request, classify_failure, download_delta, rejected, warnings,
+    Attempts, Failure, Request, classify_failure, classify_replay_error, download_delta, warnings,
 };
 use super::replay::Replay;
 use super::resolver::{Plan, extend_back};
@@ -84,22 +84,22 @@ async fn read(
         let unusable = |error| classify_failure(&name.object, error, scratch_dir);
         for part in download_delta(request, name).await.map_err(unusable)? {
             let delta = Delta::decode(name, &part, request.keys).map_err(unusable)?;
-            for event in replay.feed(&delta).map_err(|error| rejected(name, error))? {
+            for event in replay.feed(&delta).map_err(|error| classify_replay_error(name, error))? {
                 let Some(kv) = event.kv.as_ref().filter(|kv| selection.contains(&kv.key)) else {
                     continue;
                 };
                 changes.push(kv).map_err(AgentError::from)?;
                 if keeps_times {
-                    let batch =
+                    let index =
                         delta.batches.partition_point(|batch| batch.last() < revision(event));
-                    times.insert(kv.mod_revision, delta.batches[batch].at_ms);
-                    late_revisions.extend(delta.batches[batch].is_late.then_some(kv.mod_revision));
+                    times.insert(kv.mod_revision, delta.batches[index].at_ms);
+                    late_revisions.extend(delta.batches[index].is_late.then_some(kv.mod_revision));
                 }
             }
         }
         progress.add(name.size);
         let is_done = replay.is_done(name, catalogue.latest_plausible_time());
-        if is_done.map_err(|error| rejected(name, error))? {
+        if is_done.map_err(|error| classify_replay_error(name, error))? {
             break;
         }
     }

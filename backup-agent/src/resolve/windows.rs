@@ -31,6 +31,7 @@ pub fn windows(catalogue: &Catalogue, timeline: &str) -> Vec<Window> {
         }
         all.push(window);
     }
+    // An idle cluster produces no deltas. The checkpoint shows until when its last revision was still the newest.
     let confirmed = catalogue.checkpoint(timeline).and_then(|checkpoint| checkpoint.confirmed);
     if let Some((confirmed, last)) = confirmed.zip(all.last_mut())
         && (last.from..=last.to).contains(&confirmed.revision)

@@ -125,11 +125,11 @@ pub async fn restore(
     })
 }
 
-/// The new directory must match the snapshot exactly.
+/// The new directory must match the snapshot, except that a `bump` raises its revision to `bumped_revision`.
 fn compare(
     snapshot: &SnapshotContent,
     restored: &SnapshotContent,
-    revision: i64,
+    bumped_revision: i64,
     bump: Option<u64>,
 ) -> Result<()> {
     let differs = |what: &str, ours: i64, theirs: i64| {
@@ -138,7 +138,7 @@ fn compare(
             hint: "Do not start a member from it; report this.".into(),
         })
     };
-    let expected = if bump.is_some() { revision } else { snapshot.revision };
+    let expected = if bump.is_some() { bumped_revision } else { snapshot.revision };
     if restored.revision != expected {
         return differs("revision", restored.revision, expected);
     }

@@ -18,7 +18,7 @@ pub async fn merge_deltas(
     cluster_id: &str,
 ) -> Result<()> {
     for group in groups(catalogue.deltas_of(cluster_id).cloned().collect()) {
-        match replace(store, &group).await {
+        match merge_group(store, &group).await {
             // One damaged delta must not keep all later ones from being merged.
             Err(error) if error.is_unreadable_object() => {
                 tracing::warn!(%error, "cannot merge deltas")
@@ -37,26 +37,26 @@ fn groups(mut names: Vec<DeltaName>) -> Vec<Vec<DeltaName>> {
     }
     names.sort();
     let mut groups: Vec<Vec<DeltaName>> = Vec::new();
-    let (mut last, mut size) = (0, 0);
+    let (mut group_last_revision, mut group_size) = (0, 0);
     for name in names {
         let continues_group = groups.last().and_then(|group| group.first()).is_some_and(|first| {
             first.is_encrypted() == name.is_encrypted()
-                && name.after <= last
-                && size + name.size <= MERGED_MAX
+                && name.after <= group_last_revision
+                && group_size + name.size <= MERGED_MAX
         });
         if !continues_group {
             groups.push(Vec::new());
-            (last, size) = (name.last, 0);
+            (group_last_revision, group_size) = (name.last, 0);
         }
-        last = last.max(name.last);
-        size += name.size;
+        group_last_revision = group_last_revision.max(name.last);
+        group_size += name.size;
         groups.last_mut().expect("just pushed").push(name);
     }
     groups.retain(|group| group.len() > 1);
     groups
 }
 
-async fn replace(store: &dyn SnapshotStore, group: &[DeltaName]) -> Result<()> {
+async fn merge_group(store: &dyn SnapshotStore, group: &[DeltaName]) -> Result<()> {
     let mut parts = Vec::new();
     for name in group {
         parts.extend(read_parts(store, name).await?);

@@ -61,7 +61,7 @@ pub fn plan_prune(
     let timelines: Vec<_> =
         catalogue.timelines().filter(|timeline| is_selected(timeline)).collect();
     let history: Vec<_> =
-        timelines.iter().flat_map(|timeline| history(catalogue, timeline)).collect();
+        timelines.iter().flat_map(|timeline| retention_candidates(catalogue, timeline)).collect();
     let (mut decisions, mut deltas) = (plan_retention(policy, &history, now)?, Vec::new());
     // Backups to keep whatever the keep rules say, each as its ID and the reason.
     let mut needed = Vec::new();
@@ -74,7 +74,8 @@ pub fn plan_prune(
         let reference = reference_time(catalogue, timeline, age, now);
         let cutoff = reference.checked_sub(age).unwrap_or(Timestamp::MIN);
         let mut delta_plan = plan_deltas(catalogue, timeline, cutoff);
-        // A gap between backups stops deltas from expiring until enough backups follow it, so those have to survive.
+        // Ages are measured from before a gap between backups until enough backups follow it. Keep those backups, or
+        // the old deltas would never expire.
         if reference < now && catalogue.deltas().any(|delta| now.duration_since(delta.until) > age)
         {
             let backups = catalogue.valid_backups(Some(timeline));
@@ -105,7 +106,7 @@ pub fn plan_prune(
 }
 
 /// A timeline's backups as retention sees them.
-fn history(catalogue: &Catalogue, timeline: &str) -> Vec<RetentionCandidate> {
+fn retention_candidates(catalogue: &Catalogue, timeline: &str) -> Vec<RetentionCandidate> {
     let series = catalogue.series(timeline);
     let is_later =
         |other: &str| catalogue.series(other) == series && number(other) > number(timeline);
@@ -124,7 +125,7 @@ fn history(catalogue: &Catalogue, timeline: &str) -> Vec<RetentionCandidate> {
     catalogue.of_timeline(Some(timeline)).map(candidate).collect()
 }
 
-/// The time from which `--keep-deltas` counts back.
+/// The time from which `--keep-deltas` counts back: `now`, or the start of a recent gap that may be a clock jump.
 fn reference_time(
     catalogue: &Catalogue,
     timeline: &str,
@@ -203,14 +204,14 @@ pub async fn prune(
     for cluster_id in clusters {
         catalogue.refresh_index(store, cluster_id).await;
         let mut notes = catalogue.fresh_notes(store, cluster_id).await;
-        let known = notes.clone();
+        let stored_notes = notes.clone();
         // The timeline in which the last drill ran may just have lost its last backup.
         let drills = notes.proved.iter().chain(catalogue.last_drill(cluster_id));
         notes.proved = drills.max_by_key(|drill| drill.at).cloned();
-        let failure = known.pruning_fails.as_ref().or(catalogue.pruning_failure(cluster_id));
+        let failure = stored_notes.pruning_fails.as_ref().or(catalogue.pruning_failure(cluster_id));
         let since = failure.map_or_else(Timestamp::now, |failure| failure.since);
         notes.pruning_fails = error.clone().map(|error| Failure { since, error });
-        if notes != known
+        if notes != stored_notes
             && let Err(error) = notes.write(store, cluster_id).await
         {
             tracing::warn!(%error, "cannot record the pruning status in the store");

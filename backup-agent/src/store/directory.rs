@@ -62,10 +62,10 @@ impl DirectoryStore {
         &self,
         work: impl FnOnce(&AtomicU64) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let moved = Arc::new(AtomicU64::new(0));
-        let counter = Arc::clone(&moved);
+        let bytes_copied = Arc::new(AtomicU64::new(0));
+        let counter = Arc::clone(&bytes_copied);
         let mut working = tokio::task::spawn_blocking(move || work(&counter));
-        let mut seen = 0;
+        let mut bytes_at_last_check = 0;
         loop {
             match tokio::time::timeout(self.timeout, &mut working).await {
                 Ok(Ok(result)) => return result,
@@ -73,8 +73,8 @@ impl DirectoryStore {
                     Ok(panic) => std::panic::resume_unwind(panic),
                     Err(_) => return Err(AgentError::Cancelled),
                 },
-                Err(_) if moved.load(Ordering::Relaxed) > seen => {
-                    seen = moved.load(Ordering::Relaxed);
+                Err(_) if bytes_copied.load(Ordering::Relaxed) > bytes_at_last_check => {
+                    bytes_at_last_check = bytes_copied.load(Ordering::Relaxed);
                 }
                 Err(_) => {
                     let what = format!("the disk has not responded for {:?}", self.timeout);
@@ -85,11 +85,11 @@ impl DirectoryStore {
     }
 }
 
-/// Copies all of `input`, and counts the bytes in `moved`. Each side comes with its path, for error messages.
+/// Copies all of `input`, and counts the bytes in `bytes_copied`. Each side comes with its path, for error messages.
 fn copy(
     (input, input_path): (&mut File, &Path),
     (output, output_path): (&mut impl Write, &Path),
-    moved: &AtomicU64,
+    bytes_copied: &AtomicU64,
 ) -> Result<u64> {
     let total = input.metadata().map_err(AgentError::io("stat", input_path))?.len();
     let progress = Progress::bytes("copying", total);
@@ -102,7 +102,7 @@ fn copy(
         }
         output.write_all(&chunk[..n_read]).map_err(AgentError::io("write", output_path))?;
         n_copied += n_read as u64;
-        moved.store(n_copied, Ordering::Relaxed);
+        bytes_copied.store(n_copied, Ordering::Relaxed);
         progress.add(n_read as u64);
     }
 }
@@ -120,10 +120,14 @@ impl SnapshotStore for DirectoryStore {
     async fn put_file(&self, name: &str, source: &Path, facts: &ObjectFacts) -> Result<()> {
         let (target, source, size) = (self.path(name)?, source.to_owned(), facts.size);
         let root = self.root.clone();
-        self.copying(move |moved| {
+        self.copying(move |bytes_copied| {
             let mut input = File::open(&source).map_err(AgentError::io("open", &source))?;
             write_object(&root, &target, |output, part| {
-                match copy((&mut input, &source), (&mut PacedFile::new(output), part), moved)? {
+                match copy(
+                    (&mut input, &source),
+                    (&mut PacedFile::new(output), part),
+                    bytes_copied,
+                )? {
                     copied if copied == size => Ok(()),
                     copied => Err(AgentError::damaged(format!(
                         "{} has {copied} bytes, but {size} were verified",
@@ -147,14 +151,14 @@ impl SnapshotStore for DirectoryStore {
 
     async fn read_sha256(&self, name: &str) -> Result<String> {
         let path = self.path(name)?;
-        self.copying(move |moved| {
+        self.copying(move |bytes_copied| {
             let mut input = File::open(&path).map_err(AgentError::io("open", &path))?;
             // Drop the cached pages first. Otherwise a file that was just written is read from the page cache, not from
             // the disk.
             #[cfg(target_os = "linux")]
             let _ = rustix::fs::fadvise(&input, 0, None, rustix::fs::Advice::DontNeed);
             let mut hasher = Sha256::new();
-            copy((&mut input, &path), (&mut hasher, &path), moved)?;
+            copy((&mut input, &path), (&mut hasher, &path), bytes_copied)?;
             Ok(hex(&hasher.finalize()))
         })
         .await
@@ -177,10 +181,10 @@ impl SnapshotStore for DirectoryStore {
 
     async fn get_file(&self, name: &str, target: &Path) -> Result<()> {
         let (source, target) = (self.path(name)?, target.to_owned());
-        self.copying(move |moved| {
+        self.copying(move |bytes_copied| {
             let mut input = File::open(&source).map_err(AgentError::io("open", &source))?;
             let mut output = create_private_file(&target)?;
-            copy((&mut input, &source), (&mut output, &target), moved)?;
+            copy((&mut input, &source), (&mut output, &target), bytes_copied)?;
             output.sync_all().map_err(AgentError::io("sync", &target))
         })
         .await

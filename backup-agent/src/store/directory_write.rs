@@ -36,8 +36,8 @@ pub(super) fn write_object(
     filled.and_then(|()| seal_file(&part, target)).inspect_err(|_| drop(fs::remove_file(&part)))
 }
 
-/// The owner to give a new file when running as root. Files have mode 0600, so the scheduled agent could not read a
-/// root-owned file that was written under `sudo`.
+/// When running as root, the owner for a new file: that of the nearest directory, up to the store's, that root does not
+/// own. Files have mode 0600, so the scheduled agent could not read a root-owned file that was written under `sudo`.
 fn owner_to_keep(root: &Path, target: &Path) -> Option<Owner> {
     if !rustix::process::geteuid().is_root() {
         return None;

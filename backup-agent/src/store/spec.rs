@@ -119,12 +119,12 @@ impl StoreSpec {
                 "path-style" => s3.path_style = Some(parsed(name, value)?),
                 "sse" => s3.sse = text(),
                 "sse-kms-key-id" => s3.sse_kms_key_id = text(),
-                "checksum" => s3.checksum = chosen(name, value)?,
+                "checksum" => s3.checksum = parsed_enum(name, value)?,
                 "cacert" => s3.ca_file = Some(value.into()),
                 "access-key-id-file" => id_file = Some(PathBuf::from(value)),
                 "secret-access-key-file" => secret_file = Some(PathBuf::from(value)),
                 "object-lock-days" => lock_days = Some(parsed(name, value)?),
-                "object-lock-mode" => lock_mode = Some(chosen(name, value)?),
+                "object-lock-mode" => lock_mode = Some(parsed_enum(name, value)?),
                 _ => {}
             }
         }
@@ -161,7 +161,7 @@ fn parsed<T: FromStr>(name: &str, value: &str) -> Result<T> {
     value.parse().map_err(|_| invalid(format!("invalid option {name}={value}")))
 }
 
-fn chosen<T: ValueEnum>(name: &str, value: &str) -> Result<T> {
+fn parsed_enum<T: ValueEnum>(name: &str, value: &str) -> Result<T> {
     T::from_str(value, true).map_err(|_| invalid(format!("invalid option {name}={value}")))
 }
 

@@ -33,7 +33,7 @@ impl MemberSetup {
     /// Takes the member's identity from its data. Once a member has data, the server ignores the
     /// settings that name its peer URLs, so they may be stale or missing.
     pub fn identify(&mut self, facts: &mut SurvivorFacts) {
-        let is_configured = self.setting("initial-advertise-peer-urls").is_some();
+        let has_peer_url_setting = self.setting("initial-advertise-peer-urls").is_some();
         let config = &mut *self.installation;
         // The member's ID is recorded only in its log, which may be lost.
         let is_own = |member: &&MemberFacts| {
@@ -53,14 +53,15 @@ impl MemberSetup {
         let any = |urls: &[String], test: fn(&str) -> bool| urls.iter().any(|url| test(url));
         let is_reachable = |urls| any(urls, |url| !is_loopback(url));
         // A package starts its member on loopback before the operator has configured it.
-        let is_default = !is_reachable(&stored.peer_urls) && is_reachable(&config.peer_urls);
+        let is_package_default =
+            !is_reachable(&stored.peer_urls) && is_reachable(&config.peer_urls);
         // The data was moved here from another host: the configured peer URLs are local, and the
         // recorded ones are not.
         let has_changed_hosts = stored.peer_urls != config.peer_urls
-            && (is_configured || stored.name != config.name)
+            && (has_peer_url_setting || stored.name != config.name)
             && any(&config.peer_urls, is_local)
             && !any(&stored.peer_urls, is_local);
-        if !is_default && !has_changed_hosts {
+        if !is_package_default && !has_changed_hosts {
             config.peer_urls = stored.peer_urls;
         }
     }

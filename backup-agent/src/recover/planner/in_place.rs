@@ -44,9 +44,9 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
     let options = planner.options;
     let ssh_config = options.ssh_config.as_deref().map(absolute).transpose()?;
     let connections = Hosts::new(ssh_config.clone());
-    let earlier_hosts = earlier.as_ref().and_then(|journal| journal.request().in_place.as_ref());
+    let earlier_plan = earlier.as_ref().and_then(|journal| journal.request().in_place.as_ref());
     let mut surveyed =
-        survey_hosts(&connections, options, earlier_hosts.map(|old| &*old.id)).await?;
+        survey_hosts(&connections, options, earlier_plan.map(|old| &*old.id)).await?;
     disregard_other_cluster(&mut surveyed[0], options.cluster_id.as_deref());
     let local = &local_member(&surveyed[0].survey, true)?.setup;
     let survivors = survivors(&surveyed, options.names_backup())?;
@@ -63,8 +63,8 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
     let OpenStore { store, catalogue, typed } =
         usable_store(planner, needs_store.then_some(damage)).await?;
     let is_abandoned = earlier.as_ref().is_some_and(|journal| journal.phase() == Phase::Serving);
-    let is_identified = is_abandoned || options.names_backup() || local.is_pod();
-    if let Some(catalogue) = catalogue.as_ref().filter(|_| !is_identified) {
+    let is_cluster_chosen = is_abandoned || options.names_backup() || local.is_pod();
+    if let Some(catalogue) = catalogue.as_ref().filter(|_| !is_cluster_chosen) {
         reject_accidental_cluster(catalogue, &survivors)?;
     }
     let (keys, history) = (planner.operator.keys()?, store.as_deref().zip(catalogue.as_ref()));
@@ -72,6 +72,7 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
     let choice =
         Box::pin(choose(options, found, (history, planner.scratch_dir()), |_| Ok(0))).await?;
 
+    // Only a survivor has a log.
     let source_member = choice.source.log_end.map(|_| choice.source.member.clone());
     let describe = |host: &SurveyedHost| {
         Some(describe_member(host.ssh.as_ref(), host.survey.member.as_ref()?))
@@ -94,9 +95,11 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
     check_hosts(planner, &access, &surveyed, &in_place)?;
 
     let members = in_place.members().map(|(_, member)| MemberTarget::of(member)).collect();
-    let host_max = with_data(&surveyed).map(|data| data.facts.revision_max()).max().unwrap_or(0);
+    let host_revision_max =
+        with_data(&surveyed).map(|data| data.facts.revision_max()).max().unwrap_or(0);
     let target = (members, local.real_data_dir.clone());
-    let mut request = new_request(options, &choice, target, (catalogue.as_ref(), host_max))?;
+    let mut request =
+        new_request(options, &choice, target, (catalogue.as_ref(), host_revision_max))?;
     request.warnings.extend(host_warnings(&surveyed, &survivors, &choice));
     request.warnings.extend(earlier.as_ref().and_then(undone_writes));
     request.quota_bytes = options.quota_bytes.or(quota(&in_place));
@@ -106,8 +109,8 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
     Recovery::new(options, workspace, choice, earlier)
 }
 
-/// Opens and reads the store. If it is the only possible source, the operator is prompted until a
-/// store works. Only then is `damage` set: it describes any unreadable data, for the error message.
+/// Opens and reads the store. `damage` is `Some` if the store is the only possible source: the operator is then
+/// prompted until a store works. Its text describes any unreadable data, for the error message.
 async fn usable_store(planner: &Planner<'_>, damage: Option<String>) -> Result<OpenStore> {
     let (options, operator) = (planner.options, planner.operator);
     let place = on_host_or_in_pod("host", "volume");
@@ -199,12 +202,12 @@ fn old_members(
     catalogue: Option<&Catalogue>,
 ) -> Vec<MemberFacts> {
     let mut all = source.members().to_vec();
-    let is_recovered = matches!(source, Inventory::Backup(_)) && all.len() == 1;
-    let before = catalogue.filter(|_| is_recovered).and_then(|catalogue| {
+    let follows_recovery = matches!(source, Inventory::Backup(_)) && all.len() == 1;
+    let backup_before = catalogue.filter(|_| follows_recovery).and_then(|catalogue| {
         catalogue.newest_of(catalogue.origin(source.cluster_id())?.parent.as_deref()?)
     });
     let lists = with_data(surveyed).map(|data| &data.facts.members).filter(|list| list.len() > 1);
-    for member in lists.chain(before.map(|backup| &backup.members)).flatten() {
+    for member in lists.chain(backup_before.map(|backup| &backup.members)).flatten() {
         if !all.iter().flat_map(|known| &known.peer_urls).any(|url| member.peer_urls.contains(url))
         {
             all.push(member.clone());

@@ -54,19 +54,20 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Task>
 /// manual, and `None` if they leave it open. Flags that selected a manual recovery in earlier
 /// releases still do, so existing scripts never edit an installation.
 fn selects_in_place(options: &Options) -> Option<bool> {
-    let texts =
+    let manual_flags =
         [&options.start_hook, &options.name, &options.initial_cluster, &options.client_urls];
     let has_directory = !options.from_data_dir.is_empty() || options.data_dir.is_some();
     let has_hosts = !options.ssh.is_empty() || !options.leave_out.is_empty();
-    if has_directory || texts.iter().any(|flag| flag.is_some()) {
+    if has_directory || manual_flags.iter().any(|flag| flag.is_some()) {
         return Some(false);
     }
     let is_asked_for = options.in_place || options.abandon || options.member.is_some();
     if is_asked_for || has_hosts || Pod::is_inside() {
         return Some(true);
     }
-    let pending = [false, true].into_iter().find(|mode| pending_request(options, *mode).is_some());
-    pending.or(options.names_backup().then_some(false))
+    let pending_mode =
+        [false, true].into_iter().find(|in_place| pending_request(options, *in_place).is_some());
+    pending_mode.or(options.names_backup().then_some(false))
 }
 
 /// The recovery of this mode that the command would continue.

@@ -16,9 +16,9 @@ use crate::system::progress::print_line;
 
 pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Task> {
     let options = planner.options;
-    // Plans a new recovery, which replaces the `earlier` one.
-    let new = async |earlier| Ok(Task::Recovery(Box::new(Box::pin(plan(planner, earlier)).await?)));
-    let Some(journal) = earlier else { return new(None).await };
+    let start_over =
+        async |earlier| Ok(Task::Recovery(Box::new(Box::pin(plan(planner, earlier)).await?)));
+    let Some(journal) = earlier else { return start_over(None).await };
     journal.lock()?;
     let (mut request, began) = (journal.request().clone(), journal.started_at());
     match journal.phase() {
@@ -29,12 +29,14 @@ pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<
         Phase::Finished if !options.names_backup() => {
             request.is_fenced = options.others_are_off;
             let Some(text) = report_finished(&workspace(planner, request, None)?).await? else {
-                return new(Some(journal)).await;
+                return start_over(Some(journal)).await;
             };
             return Ok(Task::Nothing(format!("The recovery of {began:.0} is finished. {text}")));
         }
-        Phase::Preparing | Phase::Finished | Phase::RolledBack => return new(Some(journal)).await,
-        Phase::Serving if options.abandon => return new(Some(journal)).await,
+        Phase::Preparing | Phase::Finished | Phase::RolledBack => {
+            return start_over(Some(journal)).await;
+        }
+        Phase::Serving if options.abandon => return start_over(Some(journal)).await,
         // Until the new cluster has started, only the earlier journal knows where the survivor's data is.
         Phase::Restoring if options.abandon => {
             return Err(AgentError::refused(

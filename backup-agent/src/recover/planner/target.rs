@@ -11,13 +11,13 @@ use crate::recover::sources::{Choice, Origin};
 use crate::recover::{Inventory, MemberTarget, RecoverRequest, ServerKind, SourceRequest};
 use crate::restore::data_dir::{BUMP, quota_for, token_for};
 
-/// `members` and `data_dir` describe the new cluster. `on_hosts` is the highest revision in any old
-/// member's data. With the store's `catalogue`, it determines how far the revision is bumped.
+/// `members` and `data_dir` describe the new cluster. `host_revision_max` is the highest revision in any old member's
+/// data. If a bump is needed, the default exceeds that and all revisions in the `catalogue` by at least `BUMP / 2`.
 pub fn new_request(
     options: &Options,
     choice: &Choice,
     (members, data_dir): (Vec<MemberTarget>, PathBuf),
-    (catalogue, on_hosts): (Option<&Catalogue>, i64),
+    (catalogue, host_revision_max): (Option<&Catalogue>, i64),
 ) -> Result<RecoverRequest> {
     let Choice { source, inventory, compared, .. } = choice;
     let exported = choice.examined.as_ref().map(|examined| examined.exported.clone());
@@ -29,7 +29,7 @@ pub fn new_request(
         // the store may be a successor of this one, and too large a bump is harmless.
         _ => {
             let stored = catalogue.iter().flat_map(|all| all.timelines().map(|name| all.tip(name)));
-            let n_behind = stored.fold(on_hosts, i64::max) - source.revision_max;
+            let n_behind = stored.fold(host_revision_max, i64::max) - source.revision_max;
             (u64::try_from(n_behind).unwrap_or(0) + BUMP / 2).next_multiple_of(BUMP)
         }
     };

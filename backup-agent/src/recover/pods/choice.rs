@@ -45,12 +45,12 @@ impl Findings {
         self.reject_unsurveyed()?;
         let scope = self.cluster_id.as_deref().or(first.recorded.as_deref());
         let sources = self.surveys.iter().filter_map(|survey| survey.source.clone());
-        let (own, foreign): (Vec<_>, Vec<_>) =
+        let (wanted, foreign): (Vec<_>, Vec<_>) =
             sources.partition(|source| is_wanted(&source.cluster_id, scope));
-        reject_mixed(&own)?;
-        let ranked = Comparison::of(own, Vec::new()).sources;
-        // If no pod has the cluster's data, `None == None` prefers a pod without a source to one
-        // with another cluster's data. The recovery then needs a backup or a snapshot file.
+        reject_mixed(&wanted)?;
+        let ranked = Comparison::of(wanted, Vec::new()).sources;
+        // If no pod has the cluster's data, `ranked.first()` is `None`. That selects a pod without data rather than one
+        // with another cluster's. The recovery then needs a backup or a snapshot file.
         let is_best = |survey: &&PodSurvey| survey.source.as_ref() == ranked.first();
         let chosen = self.surveys.iter().find(is_best).unwrap_or(first);
         self.reject_scaled_away(chosen)?;
@@ -106,7 +106,8 @@ impl Findings {
             Some(format!("the data of {pod} is not used: {cause}"))
         });
         let mut lines: Vec<_> = left_out.chain(damaged).collect();
-        let n_voting = ranked.iter().filter(|own| chosen.voters.contains(&own.member)).count();
+        let n_voting =
+            ranked.iter().filter(|source| chosen.voters.contains(&source.member)).count();
         if ranked.is_empty() {
             lines.extend(foreign.iter().map(|Source { member, cluster_id, .. }| {
                 format!(

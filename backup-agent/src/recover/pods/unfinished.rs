@@ -34,6 +34,7 @@ impl Unfinished {
         let Some(in_place) = request.in_place.as_ref().filter(|_| is_pending) else {
             return Ok(None);
         };
+        // The record names the recovered cluster. Resume only if that is alive, and no later recovery has begun.
         if record.cluster_id == Some(request.cluster_id()?) {
             let is_starting = phase == Phase::Restoring
                 && read_live(&pod.data_dir()).is_ok_and(|(facts, _)| facts.members.len() == 1);

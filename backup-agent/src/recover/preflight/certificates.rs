@@ -60,9 +60,9 @@ fn check_peer_port(member: &MemberSurvey, verifier: &MemberSurvey) -> Result<()>
         return Ok(());
     };
     let urls = member.setup.installation.peer_urls.iter().filter(|url| url.starts_with("https:"));
-    let has_client_role = member.setup.setting(PEER_CLIENT).is_none();
+    let is_client_too = member.setup.setting(PEER_CLIENT).is_none();
     for url in urls {
-        for role in [Role::Server].into_iter().chain(has_client_role.then_some(Role::Client)) {
+        for role in [Role::Server].into_iter().chain(is_client_too.then_some(Role::Client)) {
             verify(&chain, role, Some(host_of(url)), (&cas, &issuer)).map_err(|reason| {
                 rejected(format!("{} of {} {reason}", path.display(), member.setup.name()))
             })?;

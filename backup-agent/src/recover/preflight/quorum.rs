@@ -34,18 +34,18 @@ pub async fn probe(access: &Access, url: &str) -> Probe {
         return Probe::default();
     }
     let Ok(client) = Client::connect(config).await else { return Probe::default() };
-    let is_rejection =
+    let is_auth_rejection =
         |error: &ClientError| is_auth_error(error) || error.etcd() == Some(EtcdError::AuthFailed);
     let (header, may_have_leader) = match client.maintenance().status().await {
         Ok(status) => (status.header, status.leader != 0),
-        Err(error) => (None, is_rejection(&error)),
+        Err(error) => (None, is_auth_rejection(&error)),
     };
     // A member remembers its leader for a while, so only a linearizable read proves a quorum. A permission error also
     // proves it, because permissions are checked after the read index.
     let request =
         RangeRequest { key: "health".into(), count_only: true, ..RangeRequest::default() };
     let has_quorum = may_have_leader
-        && client.kv().range(request).await.err().is_none_or(|error| is_rejection(&error));
+        && client.kv().range(request).await.err().is_none_or(|error| is_auth_rejection(&error));
     let cluster_id = header.map(|header| ClusterId(header.cluster_id));
     Probe { cluster_id, has_quorum, revision: header.unwrap_or_default().revision }
 }

@@ -59,10 +59,10 @@ pub struct Prepared {
 pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Prepared> {
     require_root("rejoin")?;
     let (_lock, mut findings) = ((!options.dry_run).then(lock).transpose()?, Findings::default());
-    let is_same = |saved: &Rejoin| {
+    let matches_endpoints = |saved: &Rejoin| {
         options.endpoints.is_empty() || options.endpoints.contains(&saved.endpoint)
     };
-    if let Some(saved) = Rejoin::saved().filter(is_same) {
+    if let Some(saved) = Rejoin::saved().filter(matches_endpoints) {
         let access = operator.access_to(&saved.member)?;
         if options.undo || !saved.is_stale(&access).await {
             print_line(&format!("Found the unfinished rejoin of {}.", saved.id));
@@ -181,8 +181,8 @@ async fn compare_remaining(
     let collector = Collector::start_once(client.config().clone(), &[], COMPARE_TIMEOUT);
     let cluster = Box::pin(compare_voters(&client, &collector)).await;
     let removed: Vec<_> = rejoin.removed.iter().map(|old| old.member_id()).collect();
-    let is_known = !cluster.members.is_empty();
-    match if is_known { Agreement::of(&cluster, &removed) } else { Agreement::Unknown } {
+    let is_observed = !cluster.members.is_empty();
+    match if is_observed { Agreement::of(&cluster, &removed) } else { Agreement::Unknown } {
         Agreement::Different => {
             return Err(AgentError::refused(
                 "the other voters hold different data, and this member would copy the leader's, which may be the wrong data",

@@ -63,7 +63,7 @@ impl Rejoin {
 
     /// Whether the cluster has been replaced since, or the member became a voter and lost its data.
     pub(super) async fn is_stale(&self, access: &Access) -> bool {
-        match self.added(access).await {
+        match self.added_member(access).await {
             Ok(Some(own)) => !own.is_learner && !self.member.data_dir().member().exists(),
             Ok(None) => false,
             Err(error) => matches!(error, AgentError::Refused { .. }),
@@ -94,7 +94,11 @@ impl Rejoin {
 
     pub fn steps(&self, access: &Access) -> Vec<String> {
         let run = Run { rejoin: self, access, wait: Duration::ZERO };
-        run.leave().into_iter().chain(run.join()).map(|step| step.planned.title).collect()
+        run.leave_steps()
+            .into_iter()
+            .chain(run.join_steps())
+            .map(|step| step.planned.title)
+            .collect()
     }
 
     pub fn afterwards(&self) -> Vec<String> {
@@ -106,8 +110,9 @@ impl Rejoin {
         write_atomic(&plan_file(), &serde_json::to_vec(self).expect("a plan is plain data"))?;
         let run = Run { rejoin: self, access, wait };
         // A member that an earlier run added may already be a voter, and must not be stopped again.
-        let mut steps = if self.added(access).await?.is_none() { run.leave() } else { Vec::new() };
-        steps.extend(run.join());
+        let mut steps =
+            if self.added_member(access).await?.is_none() { run.leave_steps() } else { Vec::new() };
+        steps.extend(run.join_steps());
         execute(steps, None, is_verbose).await?;
         let n_voters = count_voters(&self.members(access).await?);
         std::fs::remove_file(plan_file()).map_err(AgentError::io("remove", &plan_file()))?;
@@ -116,7 +121,7 @@ impl Rejoin {
 
     /// Removes the learner, and gives this host its old data and settings back. Removed members stay removed.
     pub async fn undo(&self, access: &Access, wait: Duration) -> Result<()> {
-        let added = match self.added(access).await {
+        let added = match self.added_member(access).await {
             // This rejoin still keeps the member stopped, so the member cannot have become a voter.
             Err(error) if held_by().as_ref() == Some(&self.id) => {
                 print_line(&format!(
@@ -173,7 +178,7 @@ impl Rejoin {
     }
 
     /// Finds the member that this rejoin has added in the member list.
-    async fn added(&self, access: &Access) -> Result<Option<MemberFacts>> {
+    async fn added_member(&self, access: &Access) -> Result<Option<MemberFacts>> {
         let own = MemberTarget::of(&self.member);
         let is_new = |listed: &MemberFacts| {
             own.shares_peer_url(&listed.peer_urls)
@@ -185,7 +190,7 @@ impl Rejoin {
 
 impl<'a> Run<'a> {
     /// The steps before the member is added.
-    fn leave(self) -> Vec<Step<'a>> {
+    fn leave_steps(self) -> Vec<Step<'a>> {
         let Rejoin { id, member, control_plane, removed, remaining, .. } = self.rejoin;
         let (name, commands) = (member.name(), member.supervisor().commands());
         let mut steps = Vec::from_iter(control_plane.iter().map(|control_plane| {
@@ -195,7 +200,9 @@ impl<'a> Run<'a> {
         let (title, stop) =
             (format!("stop {name}: {}", commands.stop), self.rejoin.apply(Action::Stop));
         steps.push(Step::new(StepId::Stop, title, "", stop).brief(format!("stopped {name}")));
-        let edit = async move { self.edits(remaining).await.map(|_| "they are ready".to_owned()) };
+        let edit = async move {
+            self.wait_for_edits(remaining).await.map(|_| "they are ready".to_owned())
+        };
         steps.push(Step::new(StepId::Edit, "wait for any edits that only you can make", "", edit));
         steps.extend(removed.iter().map(|old| {
             let title = format!("remove member {}; this cannot be undone", describe(old));
@@ -208,7 +215,7 @@ impl<'a> Run<'a> {
         steps
     }
 
-    fn join(self) -> Vec<Step<'a>> {
+    fn join_steps(self) -> Vec<Step<'a>> {
         let Rejoin { member, control_plane, .. } = self.rejoin;
         let (name, peers) = (member.name(), member.installation.peer_urls.join(","));
         let start =
@@ -251,7 +258,7 @@ impl<'a> Run<'a> {
     }
 
     /// Computes the member's edits, and waits until the operator has made the manual ones.
-    async fn edits(self, others: &[MemberFacts]) -> Result<Reconfiguration> {
+    async fn wait_for_edits(self, others: &[MemberFacts]) -> Result<Reconfiguration> {
         let edits = self.rejoin.reconfiguration(others)?;
         self.rejoin.managed().wait_for_edits(&edits, self.waiting("your edits")).await?;
         Ok(edits)
@@ -262,7 +269,7 @@ impl<'a> Run<'a> {
         let own = MemberTarget::of(&self.rejoin.member);
         let mut others = self.rejoin.members(self.access).await?;
         others.retain(|other| !own.shares_peer_url(&other.peer_urls));
-        self.rejoin.apply(Action::Configure(self.edits(&others).await?)).await?;
+        self.rejoin.apply(Action::Configure(self.wait_for_edits(&others).await?)).await?;
         self.rejoin.apply(Action::Start).await
     }
 
@@ -270,7 +277,7 @@ impl<'a> Run<'a> {
         let (member, membership) = (&self.rejoin.member, self.membership().await?);
         let name = member.name();
         let removed = || AgentError::Cluster { what: format!("{name} has been removed again") };
-        let id = self.rejoin.added(self.access).await?.ok_or_else(removed)?.member_id();
+        let id = self.rejoin.added_member(self.access).await?.ok_or_else(removed)?.member_id();
         let goal = format!("{name} to catch up (its log: {})", member.supervisor().commands().log);
         retry(self.waiting(&goal), async || Ok(membership.promote(id).await?)).await?;
         let mut waiting = self.waiting(&goal);

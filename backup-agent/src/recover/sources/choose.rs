@@ -80,9 +80,9 @@ pub async fn choose(
         (Some(history), None) => selected_backups(options, history, &mut sources, &mut warnings)?,
         (None, _) => Vec::new(),
     };
-    let is_intact = sources.iter().any(|source| source.trust == Trust::Read);
+    let has_intact_survivor = sources.iter().any(|source| source.trust == Trust::Read);
     sources.extend(stored);
-    if options.from_backup.is_none() && !is_intact {
+    if options.from_backup.is_none() && !has_intact_survivor {
         sources.extend(newest_readable(&files).await);
     }
     warnings.extend(unreadable.iter().map(Unreadable::to_string));
@@ -144,12 +144,12 @@ async fn examine_best(
     scratch: &Path,
 ) -> Result<()> {
     survivors.sort_by_key(|each| Reverse((each.facts.log_end(), each.facts.lost.is_none())));
-    let mut is_done = false;
+    let mut found_intact = false;
     for mut survivor in std::mem::take(survivors) {
         // Logs of different timelines cannot be compared, so each survivor's must be known.
         let timelines =
             history.map(|history| history.catalogue.timelines_of(&survivor.facts.cluster_id));
-        if !is_done || timelines.is_some_and(|timelines| timelines.len() > 1) {
+        if !found_intact || timelines.is_some_and(|timelines| timelines.len() > 1) {
             survivor.examined = match Box::pin(survivor.examine(tail, history, scratch)).await {
                 Err(AgentError::Integrity { what, .. }) => {
                     unreadable.push(Unreadable { path: survivor.path, reason: what });
@@ -158,7 +158,7 @@ async fn examine_best(
                 examined => Some(examined?),
             };
         }
-        is_done |= matches!(survivor.source(corrupt).trust, Trust::Read | Trust::Cut);
+        found_intact |= matches!(survivor.source(corrupt).trust, Trust::Read | Trust::Cut);
         survivors.push(survivor);
     }
     let known =

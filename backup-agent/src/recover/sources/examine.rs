@@ -35,7 +35,7 @@ pub struct Examined {
     spool: Spool,
     pub exported: Exported,
     pub inspected: Inspected,
-    /// The store's timeline that the data may belong to. The flag is true if it is known to belong
+    /// `(name, is_matched)`: the store's timeline that the data may belong to, and whether it is known to belong
     /// there. Only then is undamaged data compared with the store.
     pub timeline: Option<(String, bool)>,
     /// Why the comparison with the store failed.

@@ -93,18 +93,18 @@ impl Comparison {
 
     /// What would be lost with this source, in a few words.
     pub fn loss(&self, source: &Source, now: Timestamp) -> String {
-        let missing = self.revision_beyond(source) - source.revision_max;
+        let n_missing = self.revision_beyond(source) - source.revision_max;
         let since = match (source.log_end, source.as_of) {
             _ if source.trust == Trust::Salvaged => return "what is damaged".to_owned(),
-            _ if source.trust == Trust::Cut && missing <= 0 => {
+            _ if source.trust == Trust::Cut && n_missing <= 0 => {
                 return "the end of its log".to_owned();
             }
-            (Some(_), _) if missing <= 0 => return "no known loss".to_owned(),
-            (Some(_), _) => return revisions(missing),
+            (Some(_), _) if n_missing <= 0 => return "no known loss".to_owned(),
+            (Some(_), _) => return revisions(n_missing),
             (None, Some(at)) => format!("writes since {}", ago(at, now)),
             (None, None) => "an unknown time".to_owned(),
         };
-        if missing > 0 { format!("{since}, {}", revisions(missing)) } else { since }
+        if n_missing > 0 { format!("{since}, {}", revisions(n_missing)) } else { since }
     }
 }
 

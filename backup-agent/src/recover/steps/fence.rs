@@ -21,9 +21,9 @@ use crate::recover::{InPlace, Inventory, Workspace};
 use crate::snapshot::file_error;
 use crate::system::progress::print_line;
 
-const HEALTH: [&str; 1] = ["etcdctl endpoint health --cluster   # must fail everywhere"];
+const HEALTH_COMMAND: [&str; 1] = ["etcdctl endpoint health --cluster   # must fail everywhere"];
 
-pub fn all_stopped(workspace: &Workspace) -> Step<'_> {
+pub fn check_all_stopped(workspace: &Workspace) -> Step<'_> {
     let is_fenced = workspace.request.is_fenced;
     let title = match is_fenced {
         true => "assume that every old member is stopped (--others-are-off)",
@@ -36,7 +36,7 @@ pub fn all_stopped(workspace: &Workspace) -> Step<'_> {
             false => reject_responding(workspace.inventory.members()).await,
         }
     });
-    step.equivalent(HEALTH)
+    step.equivalent(HEALTH_COMMAND)
 }
 
 async fn reject_responding(members: &[MemberFacts]) -> Result<String> {
@@ -56,7 +56,7 @@ async fn reject_responding(members: &[MemberFacts]) -> Result<String> {
     Err(AgentError::refused(format!("old members are still running: {}", names.join(", ")), hint))
 }
 
-pub fn no_quorum<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
+pub fn check_no_quorum<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
     let step = Step::new(
         StepId::Fence,
         "check again that the cluster has no quorum",
@@ -71,10 +71,10 @@ pub fn no_quorum<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a
             check_lost(&workspace.access, in_place, workspace.request.is_fenced).await
         },
     );
-    step.equivalent(HEALTH).repeats_until(StepId::Stop)
+    step.equivalent(HEALTH_COMMAND).repeats_until(StepId::Stop)
 }
 
-pub fn old_members<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
+pub fn check_old_cluster_is_down<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
     Step::new(
         StepId::OldMembers,
         "check that the old cluster has not come back",
@@ -84,7 +84,7 @@ pub fn old_members<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<
 }
 
 pub async fn check_old_members(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
-    let (names, has_quorum) = returned(workspace, in_place).await?;
+    let (names, has_quorum) = probe_old_members(workspace, in_place).await?;
     let endpoint = workspace.request.first().endpoint();
     let remedy = format!("run `sudo quorate-backup-agent rejoin --endpoints {endpoint}`");
     if has_quorum {
@@ -107,7 +107,7 @@ pub async fn check_old_members(workspace: &Workspace, in_place: &InPlace) -> Res
 /// Fails if the old cluster is active again. For the steps before the new one accepts writes.
 pub async fn reject_old_quorum(workspace: &Workspace, in_place: &InPlace) -> Result<()> {
     let (returned, store_check) =
-        join(returned(workspace, in_place), reject_new_writes(workspace)).await;
+        join(probe_old_members(workspace, in_place), reject_new_writes(workspace)).await;
     match returned? {
         (names, true) => Err(AgentError::refused(
             format!("the old cluster is back: a majority of it runs on {names}"),
@@ -154,14 +154,14 @@ async fn reject_new_writes(workspace: &Workspace) -> Result<()> {
 }
 
 /// The names of the old members that respond, and whether they have a quorum.
-async fn returned(workspace: &Workspace, in_place: &InPlace) -> Result<(String, bool)> {
+async fn probe_old_members(workspace: &Workspace, in_place: &InPlace) -> Result<(String, bool)> {
     if workspace.request.is_fenced {
         return Ok((String::new(), false));
     }
-    let new = workspace.request.cluster_id()?;
+    let new_id = workspace.request.cluster_id()?;
     let mut found = returned_members(&workspace.access, in_place).await;
     // The operator may have rejoined the host already.
-    found.retain(|(_, probe)| probe.cluster_id != Some(new));
+    found.retain(|(_, probe)| probe.cluster_id != Some(new_id));
     // A majority that is still electing its leader counts too.
     let is_majority = in_place.is_majority(found.iter().map(|(member, _)| *member));
     let names: Vec<_> = found.iter().map(|(member, _)| member.name.as_str()).collect();

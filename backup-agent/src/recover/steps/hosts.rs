@@ -55,13 +55,14 @@ async fn stop_all(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
     let stops = (0..in_place.members().count())
         .map(async |index| workspace.member(in_place, index).change(Action::Stop).await);
     join_all(stops).await.into_iter().try_for_each(|stopped| stopped.map(drop))?;
-    let (fenced, ends) =
+    let (quorum_check, ends) =
         both(reject_old_quorum(workspace, in_place), read_log_ends(workspace, in_place)).await;
-    let ends = fenced.and(ends)?;
+    let ends = quorum_check.and(ends)?;
     let source_end = in_place.source().and_then(|(_, member)| ends.get(member.name()));
     for (host, member) in in_place.members() {
         let end = ends.get(member.name());
-        if end != host.log_end.as_ref() && end > source_end && !workspace.request.is_later_lost {
+        let has_changed_since_plan = end != host.log_end.as_ref();
+        if has_changed_since_plan && end > source_end && !workspace.request.is_later_lost {
             return Err(AgentError::refused(
                 format!("{} has received writes since the plan was made", member.name()),
                 "To recover them too, roll back with --undo and start over. To continue without \
@@ -69,6 +70,7 @@ async fn stop_all(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
             ));
         }
     }
+    // The planner's export is outdated if the source's log has changed.
     if source_end != workspace.request.log_end.as_ref() {
         source::discard(workspace).await?;
     }

@@ -109,8 +109,10 @@ async fn add(
         Ok(membership.promote(id).await?)
     })
     .await?;
-    let first = client.maintenance().status().await.map_err(cannot("read the cluster's status"))?;
-    let (applied, revision) = (first.raft_applied_index, first.header.unwrap_or_default().revision);
+    let first_status =
+        client.maintenance().status().await.map_err(cannot("read the cluster's status"))?;
+    let (applied, revision) =
+        (first_status.raft_applied_index, first_status.header.unwrap_or_default().revision);
     // Compare the revision too: a member with the log but without the restored state has the same applied index.
     wait_for(workspace, member, &goal, |status| {
         let header = status.header.unwrap_or_default();
@@ -254,7 +256,7 @@ async fn compare_hashes(workspace: &Workspace) -> Result<String> {
         return Err(AgentError::Cluster { what: "no member accepts its own auth token".into() });
     };
     // Hashes are comparable only at the same compaction revision.
-    match hashes.iter().find(|(_, other, at)| *at == compacted && *other != hash) {
+    match hashes.iter().find(|(_, other, compaction)| *compaction == compacted && *other != hash) {
         None => Ok(format!("HashKV {hash} at revision {revision} on {}", hashes.len())),
         Some((name, other, _)) => Err(AgentError::damaged(format!(
             "{name} has HashKV {other} at revision {revision}, {first} has {hash}"

@@ -16,16 +16,16 @@ pub fn steps_of(workspace: &Workspace) -> Vec<Step<'_>> {
 fn manual(workspace: &Workspace) -> Vec<Option<Step<'_>>> {
     let request = &workspace.request;
     let mut steps = vec![
-        Some(fence::all_stopped(workspace)),
+        Some(fence::check_all_stopped(workspace)),
         source::download(workspace),
-        source::rescue(workspace, None),
-        store::compare_and_keep(workspace),
-        Some(restore::new_directory(workspace)),
+        source::export_survivor(workspace, None),
+        store::compare_and_upload_export(workspace),
+        Some(restore::into_new_directory(workspace)),
     ];
     if request.is_online() {
         steps.push(Some(hook::start_first(workspace)));
         steps.extend((1..request.members.len()).map(|index| Some(hook::join(workspace, index))));
-        steps.extend([Some(join::confirm(workspace)), store::backup(workspace)]);
+        steps.extend([Some(join::confirm(workspace)), store::take_first_backup(workspace)]);
     }
     steps
 }
@@ -35,18 +35,18 @@ fn in_place<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Vec<Option<S
     let others = 1..workspace.request.members.len();
     let mut steps = vec![
         source::download(workspace),
-        Some(fence::no_quorum(workspace, in_place)),
+        Some(fence::check_no_quorum(workspace, in_place)),
         kubernetes::stop(workspace, in_place),
         Some(hosts::stop(workspace, in_place)),
-        source::rescue(workspace, in_place.source()),
-        store::compare(workspace),
+        source::export_survivor(workspace, in_place.source()),
+        store::compare_export(workspace),
         Some(hosts::set_aside(workspace, in_place)),
         Some(restore::in_place(workspace, in_place)),
         Some(hosts::start_first(workspace, in_place)),
     ];
     if in_place.first().is_pod() {
         // The backups do not wait for a pod that may never be scheduled.
-        steps.extend([store::keep(workspace), store::backup(workspace)]);
+        steps.extend([store::upload_export(workspace), store::take_first_backup(workspace)]);
         steps.push(Some(join::wait_for_pods(workspace, &in_place.pods)));
         return steps;
     }
@@ -54,21 +54,22 @@ fn in_place<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Vec<Option<S
     steps.extend([
         Some(join::confirm(workspace)),
         kubernetes::start(workspace, in_place),
-        Some(fence::old_members(workspace, in_place)),
-        store::keep(workspace),
-        store::backup(workspace),
+        Some(fence::check_old_cluster_is_down(workspace, in_place)),
+        store::upload_export(workspace),
+        store::take_first_backup(workspace),
     ]);
     steps
 }
 
+/// k3s and RKE2 manage their own members, so this starts none. The operator runs their cluster reset on the snapshot.
 fn embedded<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Vec<Option<Step<'a>>> {
     vec![
         source::download(workspace),
-        Some(fence::no_quorum(workspace, in_place)),
+        Some(fence::check_no_quorum(workspace, in_place)),
         Some(hosts::stop(workspace, in_place).recheck(hosts::reject_restart(workspace, in_place))),
-        source::rescue(workspace, in_place.source()),
-        store::compare(workspace),
+        source::export_survivor(workspace, in_place.source()),
+        store::compare_export(workspace),
         Some(restore::prepare_snapshot(workspace, in_place)),
-        store::keep(workspace),
+        store::upload_export(workspace),
     ]
 }

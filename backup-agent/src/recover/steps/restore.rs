@@ -21,7 +21,7 @@ use crate::system::mount_point::{UNDONE_PREFIX, is_volume_root};
 use crate::system::spool::Spool;
 
 /// For a manual recovery: restores into `--data-dir`, which is absent or empty.
-pub fn new_directory(workspace: &Workspace) -> Step<'_> {
+pub fn into_new_directory(workspace: &Workspace) -> Step<'_> {
     let data_dir = DataDir::new(&workspace.request.data_dir, None);
     let target = data_dir.clone();
     let step =
@@ -62,7 +62,7 @@ fn restore_step<'a>(
     let title =
         format!("create the data directory {} for {}", request.data_dir.display(), first.name);
     let step = Step::new(StepId::Restore, title, "its content matches the snapshot", async move {
-        let found = match is_ours(request, &data_dir)? {
+        let found = match is_created_by_this_recovery(request, &data_dir)? {
             true => "an earlier run has created and verified it".to_owned(),
             false => {
                 let RestoredMember { revision, hash_kv, .. } = create.await?;
@@ -90,7 +90,7 @@ async fn restore_into(workspace: &Workspace, data_dir: &DataDir) -> Result<Resto
 }
 
 /// The cluster ID shows whether this recovery created the data, because its token is unique.
-fn is_ours(request: &RecoverRequest, data_dir: &DataDir) -> Result<bool> {
+fn is_created_by_this_recovery(request: &RecoverRequest, data_dir: &DataDir) -> Result<bool> {
     if !data_dir.member().exists() || !data_dir.wal().exists() {
         return Ok(false);
     }
@@ -102,7 +102,7 @@ fn is_ours(request: &RecoverRequest, data_dir: &DataDir) -> Result<bool> {
 async fn rename_aside(request: &RecoverRequest) -> Result<String> {
     let (path, now) = (&request.data_dir, jiff::Timestamp::now().as_second());
     let data_dir = DataDir::new(path, None);
-    if !is_ours(request, &data_dir)? {
+    if !is_created_by_this_recovery(request, &data_dir)? {
         let path = path.display();
         return Ok(format!("{path} has no data of this recovery and is left unchanged"));
     }

@@ -102,7 +102,7 @@ fn summary(content: &SnapshotContent) -> String {
 }
 
 /// Applies the survivor's WAL to a copy of its database. `owner` is `None` in a manual recovery.
-pub fn rescue<'a>(
+pub fn export_survivor<'a>(
     workspace: &'a Workspace,
     owner: Option<(&'a HostPlan, &'a MemberSetup)>,
 ) -> Option<Step<'a>> {
@@ -122,7 +122,7 @@ pub fn rescue<'a>(
             path.display()
         ),
         "the snapshot is intact and has everything that this plan promises",
-        export(workspace, host, operation),
+        reuse_or_export(workspace, host, operation),
     );
     let command = format!("quoratectl snapshot export{with_tail} {} WORK/snapshot.db", quote(path));
     let step = step.equivalent([command]).brief("saved {}");
@@ -132,7 +132,11 @@ pub fn rescue<'a>(
 
 /// Reuses the planner's earlier export if the survivor's log has not changed since. Otherwise exports again, and fails
 /// if that loses more data than the plan states.
-async fn export(workspace: &Workspace, host: Host, operation: Operation) -> Result<String> {
+async fn reuse_or_export(
+    workspace: &Workspace,
+    host: Host,
+    operation: Operation,
+) -> Result<String> {
     let (request, earlier) = (&workspace.request, workspace.request.exported.as_ref());
     let is_unchanged = request.log_end == workspace.inventory.log_end();
     if earlier.is_some() && is_unchanged && workspace.snapshot().exists() {

@@ -1,9 +1,8 @@
-//! The steps that use the backup store: they compare and keep the survivor's export, take a first
+//! The steps that use the backup store: they compare and upload the survivor's export, take a first
 //! backup, and record which cluster is current.
 //!
-//! A survivor is a member whose data outlived the loss of quorum. Its export, or rescued snapshot,
-//! is built from its data directory, and may include the tail: the WAL entries that are not known
-//! to be committed.
+//! A survivor is a member whose data outlived the loss of quorum. Its export ("rescued snapshot" in messages) is
+//! built from its data directory, and may include the tail: the WAL entries that are not known to be committed.
 //!
 //! A timeline is one history of a cluster in the backup store. A cluster that was restored or
 //! recreated under the same ID has several, and their revisions cannot be compared.
@@ -24,44 +23,44 @@ use crate::system::progress::print_line;
 
 const RETAINED: &str = "the backup is kept until retention deletes it";
 
-/// The context of the steps that compare and keep a survivor's export. They run only if there is
+/// The context of the steps that compare and upload a survivor's export. They run only if there is
 /// both a store and a survivor.
 #[derive(Clone, Copy)]
-struct Rescued<'a> {
+struct SurvivorExport<'a> {
     workspace: &'a Workspace,
     store: &'a dyn SnapshotStore,
     survivor: &'a SurvivorFacts,
 }
 
-pub fn compare(workspace: &Workspace) -> Option<Step<'_>> {
+pub fn compare_export(workspace: &Workspace) -> Option<Step<'_>> {
     let step = Step::new(
         StepId::Compare,
         "compare the rescued snapshot with the store",
         "it has the newest backup's HashKV, and every write that the deltas have",
-        Rescued::of(workspace)?.compare(),
+        SurvivorExport::of(workspace)?.compare(),
     );
     Some(step.equivalent(["etcdutl hashkv --rev BACKUP-REVISION WORK/snapshot.db"]))
 }
 
-pub fn keep(workspace: &Workspace) -> Option<Step<'_>> {
-    Some(keep_step("", Rescued::of(workspace)?.keep()))
+pub fn upload_export(workspace: &Workspace) -> Option<Step<'_>> {
+    Some(upload_step("", SurvivorExport::of(workspace)?.upload()))
 }
 
-pub fn compare_and_keep(workspace: &Workspace) -> Option<Step<'_>> {
-    let rescued = Rescued::of(workspace)?;
-    Some(keep_step(", before anything is changed", async move {
-        rescued.compare().await?;
-        rescued.keep().await
+pub fn compare_and_upload_export(workspace: &Workspace) -> Option<Step<'_>> {
+    let export = SurvivorExport::of(workspace)?;
+    Some(upload_step(", before anything is changed", async move {
+        export.compare().await?;
+        export.upload().await
     }))
 }
 
-fn keep_step<'a>(when: &str, run: impl Future<Output = Result<String>> + 'a) -> Step<'a> {
+fn upload_step<'a>(when: &str, run: impl Future<Output = Result<String>> + 'a) -> Step<'a> {
     let title = format!("store the rescued snapshot as a backup{when}");
     let run = async { run.await.map_err(suggest_no_store) };
     Step::new(StepId::Keep, title, "the upload is read back", run).leaves(RETAINED)
 }
 
-pub fn backup(workspace: &Workspace) -> Option<Step<'_>> {
+pub fn take_first_backup(workspace: &Workspace) -> Option<Step<'_>> {
     let store = workspace.store.as_deref()?;
     let step = Step::new(
         StepId::Backup,
@@ -80,7 +79,7 @@ pub fn backup(workspace: &Workspace) -> Option<Step<'_>> {
     Some(step.brief("took a new backup").leaves(RETAINED))
 }
 
-impl<'a> Rescued<'a> {
+impl<'a> SurvivorExport<'a> {
     fn of(workspace: &'a Workspace) -> Option<Self> {
         let Inventory::Survivor(survivor) = &workspace.inventory else { return None };
         Some(Self { workspace, store: workspace.store.as_deref()?, survivor })
@@ -119,7 +118,7 @@ impl<'a> Rescued<'a> {
         self.workspace.request.exported.iter().all(|exported| exported.missing.is_empty())
     }
 
-    async fn keep(self) -> Result<String> {
+    async fn upload(self) -> Result<String> {
         let Self { workspace, store, survivor } = self;
         let catalogue = Catalogue::read(store).await?;
         // Deltas are applied on top of a timeline's backups, so store the export only if it is a

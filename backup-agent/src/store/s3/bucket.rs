@@ -22,7 +22,7 @@ pub struct S3Store {
     pub(super) prefix: String,
     pub(super) options: S3Options,
     /// Set once the store has rejected the automatic checksum header.
-    pub(super) refuses_checksums: Arc<AtomicBool>,
+    pub(super) rejects_checksums: Arc<AtomicBool>,
     pub(super) rejects_preconditions: Arc<AtomicBool>,
     pub(super) hidden: Arc<HiddenVersions>,
 }
@@ -33,6 +33,7 @@ pub(super) struct HiddenVersions(Mutex<VersionCache>);
 
 #[derive(Debug, Default)]
 pub(super) struct VersionCache {
+    /// Whether the bucket may have Object Lock. `None` until the first listing.
     pub(super) may_have_locks: Option<bool>,
     /// The version to read, by key.
     pub(super) versions: BTreeMap<String, String>,
@@ -64,7 +65,7 @@ impl S3Store {
             bucket: bucket.to_owned(),
             prefix: prefix.to_owned(),
             options: options.clone(),
-            refuses_checksums: Arc::default(),
+            rejects_checksums: Arc::default(),
             rejects_preconditions: Arc::default(),
             hidden: Arc::default(),
         })

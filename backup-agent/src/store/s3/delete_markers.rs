@@ -40,13 +40,13 @@ impl S3Store {
             self.hidden.cache().may_have_locks = Some(false);
             return Ok(Vec::new());
         };
-        let mut ends = Vec::new();
+        let mut lock_ends = Vec::new();
         for chunk in deleted.chunks(CONCURRENT_LOOKUPS) {
             let lookups: Vec<_> = chunk.iter().map(|deleted| self.lock_end(deleted)).collect();
-            ends.extend(try_join_all(lookups).await?);
+            lock_ends.extend(try_join_all(lookups).await?);
         }
         let (mut found, mut objects) = (VersionCache::default(), Vec::new());
-        for (Deleted { key, version, object }, end) in deleted.into_iter().zip(ends) {
+        for (Deleted { key, version, object }, end) in deleted.into_iter().zip(lock_ends) {
             if end.is_some_and(|end| end > Timestamp::now()) {
                 found.versions.insert(key.clone(), version.clone());
                 objects.push(object);
@@ -88,15 +88,16 @@ impl S3Store {
     /// `None` if the store or the credentials cannot list versions at all.
     async fn list_deleted(&self) -> Result<Option<Vec<Deleted>>> {
         let prefix = self.key_prefix();
-        let (mut markers, mut newest) = (BTreeSet::new(), BTreeMap::new());
+        let (mut deleted_keys, mut newest) = (BTreeSet::new(), BTreeMap::new());
         let (mut position, mut seen) = (Position::default(), BTreeSet::new());
         loop {
             let request = self.client.list_object_versions().bucket(&self.bucket).prefix(&prefix);
             let request = request.set_key_marker(position.0.clone());
             let page = request.set_version_id_marker(position.1.clone()).send().await;
             let page = page.map_err(|error| store_error(&self.url(), "list versions", &error));
+            let is_first_page = seen.is_empty();
             let page = match page {
-                Err(error) if seen.is_empty() && !error.is_retryable() => {
+                Err(error) if is_first_page && !error.is_retryable() => {
                     if self.options.lock.is_some() {
                         tracing::warn!(%error, "cannot look for locked backups under delete markers; that needs s3:ListBucketVersions");
                     }
@@ -106,14 +107,14 @@ impl S3Store {
             };
             for marker in page.delete_markers() {
                 if let (Some(key), Some(true)) = (marker.key(), marker.is_latest()) {
-                    markers.insert(key.to_owned());
+                    deleted_keys.insert(key.to_owned());
                 }
             }
             // The versions of a key are listed newest first.
             for version in page.versions() {
                 let (Some(key), Some(id)) = (version.key(), version.version_id()) else { continue };
                 let Some(name) = key.strip_prefix(&prefix) else { continue };
-                if is_part_of_backup(name) && markers.contains(key) {
+                if is_part_of_backup(name) && deleted_keys.contains(key) {
                     let object = stored_object(name, version.size, version.last_modified());
                     newest.entry(key.to_owned()).or_insert((id.to_owned(), object));
                 }

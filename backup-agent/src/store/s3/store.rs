@@ -116,8 +116,8 @@ impl SnapshotStore for S3Store {
     async fn put_bytes(&self, name: &str, bytes: Bytes) -> Result<()> {
         let key = self.key(name)?;
         // Only manifests are locked: notes, the index and deltas are overwritten regularly.
-        let is_locked = matches!(object_kind(name), ObjectKind::Manifest(_));
-        let put = || self.put_object(&key, bytes.clone(), None, is_locked, Precondition::None);
+        let should_lock = matches!(object_kind(name), ObjectKind::Manifest(_));
+        let put = || self.put_object(&key, bytes.clone(), None, should_lock, Precondition::None);
         Ok(self.with_accepted_checksum(put).await?)
     }
 
@@ -190,7 +190,7 @@ impl SnapshotStore for S3Store {
     }
 
     async fn required_setting(&self) -> Option<RequiredSetting> {
-        if self.refuses_checksums.load(Ordering::Relaxed) {
+        if self.rejects_checksums.load(Ordering::Relaxed) {
             let reason = "the store rejects checksum headers";
             return Some(RequiredSetting { flag: "s3-checksum", value: "none".into(), reason });
         }

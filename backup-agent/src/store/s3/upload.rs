@@ -108,13 +108,13 @@ impl S3Store {
             what.push_str("; the credentials are valid, so try --s3-checksum none");
             *cause = Some(StoreCause::NoChecksums);
         }
-        let is_refused =
+        let is_checksum_rejected =
             matches!(failed.error, AgentError::Store { cause: Some(StoreCause::NoChecksums), .. });
-        if !is_refused || self.options.checksum != S3Checksum::Auto {
+        if !is_checksum_rejected || self.options.checksum != S3Checksum::Auto {
             return Err(failed);
         }
         tracing::info!(error = %failed.error, "the store rejects checksums; set --s3-checksum none to skip this attempt");
-        self.refuses_checksums.store(true, Ordering::Relaxed);
+        self.rejects_checksums.store(true, Ordering::Relaxed);
         send().await
     }
 
@@ -126,7 +126,7 @@ impl S3Store {
     /// The checksum algorithm that the store verifies uploads with.
     fn checksum(&self) -> Option<ChecksumAlgorithm> {
         match self.options.checksum {
-            S3Checksum::Auto if self.refuses_checksums.load(Ordering::Relaxed) => None,
+            S3Checksum::Auto if self.rejects_checksums.load(Ordering::Relaxed) => None,
             S3Checksum::Auto | S3Checksum::Crc32c => Some(ChecksumAlgorithm::Crc32C),
             S3Checksum::Sha256 => Some(ChecksumAlgorithm::Sha256),
             S3Checksum::None => None,
