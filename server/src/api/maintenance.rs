@@ -3,7 +3,6 @@
 use super::context::SharedContext;
 use super::{snapshot, status};
 use crate::apply::Reply;
-use crate::tasks;
 use crate::types::{ETCD_VERSION, QUOTA_BYTES_DEFAULT};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -122,8 +121,9 @@ impl Maintenance for MaintenanceApi {
         request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
         self.context.require_root(&self.context.credentials(&request)).await?;
-        let (backend, metrics) = (self.context.state.backend.clone(), self.context.metrics.clone());
-        let defragment = move || tasks::defragment(&backend, &metrics);
+        let (state, timer) = (self.context.state.clone(), self.context.metrics.disk.defrag.clone());
+        // The work outlives a request that times out, so it measures itself.
+        let defragment = move || timer.observe_closure_duration(|| state.defragment());
         off_thread(defragment).await?.map_err(|error| status::from_storage(&error))?;
         Ok(Response::new(DefragmentResponse { header: None }))
     }

@@ -3,7 +3,6 @@
 mod auto_compaction;
 mod compactor;
 mod corruption;
-mod defragment;
 mod leases;
 mod nospace;
 mod promotion;
@@ -14,7 +13,6 @@ mod version;
 pub use auto_compaction::{AutoCompaction, RetentionError};
 pub use compactor::{COMPACTION_QUEUE, CompactorOptions, spawn_compactor};
 pub use corruption::{CorruptionCheck, HASH_REQUEST, Inconsistent, serve_hash_request};
-pub use defragment::defragment;
 pub use leases::LeaseManager;
 pub use nospace::NospaceRecovery;
 pub use promotion::promote_learners;

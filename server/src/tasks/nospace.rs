@@ -4,7 +4,6 @@
 //! etcd keeps the alarm until an operator disarms it (etcd-io/etcd #9992, #20753). To be safe, a member disarms only its own
 //! alarm, only after a tenth of the quota has stayed free for `--nospace-disarm-after`, and only through raft.
 
-use super::defragment;
 use crate::apply::{Outcome, State};
 use crate::metrics::Metrics;
 use crate::raft::Raft;
@@ -75,9 +74,9 @@ impl NospaceRecovery {
 
     async fn defragment(&self) {
         tracing::info!("reclaiming space: the quota is reached and much of the file is free");
-        let (backend, metrics) = (self.state.backend.clone(), self.metrics.clone());
+        let (state, _timer) = (self.state.clone(), self.metrics.disk.defrag.start_timer());
         // A failure is already logged, and `run` tries again.
-        let _ = quorate_threads::spawn_blocking(move || defragment(&backend, &metrics)).await;
+        let _ = quorate_threads::spawn_blocking(move || state.defragment()).await;
     }
 
     async fn disarm(&self) {

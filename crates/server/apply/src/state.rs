@@ -77,6 +77,15 @@ impl State {
         Ok(())
     }
 
+    /// Defragments this member's backend, and logs the outcome. Blocks until that ends.
+    pub fn defragment(&self) -> Result<(), StorageError> {
+        tracing::info!("starting defragment");
+        let outcome = self.backend.defragment();
+        outcome
+            .map(|report| tracing::info!(?report, "finished defragment"))
+            .inspect_err(|error| tracing::warn!(%error, "failed to defragment"))
+    }
+
     /// Changes each time a snapshot replaces the store.
     pub fn generation(&self) -> watch::Receiver<u64> {
         self.generation.subscribe()
