@@ -20,16 +20,16 @@ pub const CHART_SPACE: &str = "Enlarge the pod's volume claim, and run this comm
 
 static STORE_ARGUMENTS: OnceLock<Vec<String>> = OnceLock::new();
 static CLUSTER_ARGUMENTS: OnceLock<Vec<String>> = OnceLock::new();
-static LAUNCHER: OnceLock<String> = OnceLock::new();
+static KUBECTL_EXEC: OnceLock<String> = OnceLock::new();
 
 /// Makes each [`command`] run in this pod's sidecar. The sidecar already has the settings, so no flags are added.
 pub fn set_pod(namespace: &str, name: &str) {
-    LAUNCHER.get_or_init(|| format!("kubectl -n {namespace} exec {name} -c agent --"));
+    KUBECTL_EXEC.get_or_init(|| format!("kubectl -n {namespace} exec {name} -c agent --"));
 }
 
 /// Chooses between two hints. `in_pod` applies after [`set_pod`], where the operator has only kubectl and Helm.
 pub fn on_host_or_in_pod<'a>(on_host: &'a str, in_pod: &'a str) -> &'a str {
-    if LAUNCHER.get().is_some() { in_pod } else { on_host }
+    if KUBECTL_EXEC.get().is_some() { in_pod } else { on_host }
 }
 
 /// Records the store flags for [`command`]. Call once, after parsing the command line. The flags may name files that
@@ -45,23 +45,23 @@ pub fn set_cluster_arguments(arguments: Vec<String>) {
 
 /// Like [`command`], for a subcommand that also takes the cluster flags.
 pub fn cluster_command<S: Into<String>>(arguments: impl IntoIterator<Item = S>) -> String {
-    let cluster = CLUSTER_ARGUMENTS.get().filter(|_| LAUNCHER.get().is_none());
+    let cluster = CLUSTER_ARGUMENTS.get().filter(|_| KUBECTL_EXEC.get().is_none());
     let cluster = cluster.into_iter().flatten().cloned();
     command(arguments.into_iter().map(Into::into).chain(cluster))
 }
 
 /// A shell command for a subcommand that takes the store flags.
 pub fn command<S: AsRef<str>>(arguments: impl IntoIterator<Item = S>) -> String {
-    let own = arguments.into_iter().map(|argument| quote(argument.as_ref()));
-    if let Some(launcher) = LAUNCHER.get() {
-        return format!("{launcher} {PROGRAM} {}", own.collect::<Vec<_>>().join(" "));
+    let quoted = arguments.into_iter().map(|argument| quote(argument.as_ref()));
+    if let Some(kubectl_exec) = KUBECTL_EXEC.get() {
+        return format!("{kubectl_exec} {PROGRAM} {}", quoted.collect::<Vec<_>>().join(" "));
     }
     let store = STORE_ARGUMENTS.get().into_iter().flatten().map(|argument| quote(argument));
-    [PROGRAM.to_owned()].into_iter().chain(own).chain(store).collect::<Vec<_>>().join(" ")
+    [PROGRAM.to_owned()].into_iter().chain(quoted).chain(store).collect::<Vec<_>>().join(" ")
 }
 
-/// Like [`command`], for this host. It names the store only if this process's command line does, because a command that
-/// names one does not get the service's settings and credentials.
+/// Like [`command`], for this host. It has the store flags only if this process's command line has `--store` or
+/// `--config`: a command with either does not get the service's settings and credentials.
 pub fn rerun(arguments: impl IntoIterator<Item = String>) -> String {
     let names_store = |word: &str| matches!(word.split('=').next(), Some("--store" | "--config"));
     if std::env::args_os().any(|word| names_store(&word.to_string_lossy())) {

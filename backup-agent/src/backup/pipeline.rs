@@ -87,7 +87,8 @@ pub async fn take_with_watch(
         match context.take_from(state, &file, started_at).await {
             Ok((manifest, placement)) if manifest.is_valid_backup() => {
                 let manifest = Manifest { included, ..manifest };
-                return finish(manifest, placement, store, &file, options, spool.path()).await;
+                return pack_and_upload(manifest, placement, store, &file, options, spool.path())
+                    .await;
             }
             Ok(taken) => last_disputed = Some((taken, file)),
             // Trying another member cannot fix a local disk error.
@@ -99,7 +100,7 @@ pub async fn take_with_watch(
         }
     }
     let Some(((manifest, placement), file)) = last_disputed else { return Err(last_error) };
-    finish(manifest, placement, store, &file, options, spool.path()).await
+    pack_and_upload(manifest, placement, store, &file, options, spool.path()).await
 }
 
 /// Fails a backup that takes longer than `--deadline`.
@@ -137,7 +138,7 @@ impl Context<'_> {
         started_at: Timestamp,
     ) -> Result<(Manifest, Placement)> {
         let Self { client, survey, store, catalogue, options, watch_link } = *self;
-        let since = tokio::time::Instant::now();
+        let attempt_started = tokio::time::Instant::now();
         let (kv, source) = connect_source(client, survey, state).await.map_err(|error| {
             let what = format!("snapshot of {}: {error}", state.endpoint);
             match error {
@@ -146,8 +147,8 @@ impl Context<'_> {
             }
         })?;
         let confirmed = confirmed_revision(&kv, survey, state).await;
-        let at_least = confirmed.unwrap_or_default().max(state.revision);
-        let (streamed, content) = stream_and_verify(&source, state, at_least, file).await?;
+        let revision_min = confirmed.unwrap_or_default().max(state.revision);
+        let (streamed, content) = stream_and_verify(&source, state, revision_min, file).await?;
         let provenance = Provenance::of_stream(survey, state, file, &content)?;
         let mut manifest = seal(provenance, &content, (streamed.size, streamed.sha256), started_at);
         let rehash = |at| hash_after_compaction(file, content.revision, at).map_err(file_error);
@@ -155,6 +156,7 @@ impl Context<'_> {
             cross_check_hash(client, survey, state.member_id, &manifest.snapshot, &rehash).await;
         report_proof(&manifest);
 
+        // Gather the evidence on whether this snapshot continues the previous timeline.
         let previous = Capture::previous_timeline(catalogue, &manifest);
         let mut evidence = match previous {
             Some(timeline) => {
@@ -164,7 +166,7 @@ impl Context<'_> {
         };
         let (captured_at, has_quorum) = (streamed.captured_at, confirmed.is_some());
         if let Some(timeline) = previous.filter(|_| has_quorum)
-            && let Some(tail) = watch_link.watched_since(timeline, since).await
+            && let Some(tail) = watch_link.watched_since(timeline, attempt_started).await
         {
             evidence.add_unbroken_watch(tail);
         }
@@ -184,9 +186,10 @@ impl Context<'_> {
 /// The member's revision, or `None` if no quorum confirms it. The member can still be backed up, since it may be the
 /// only survivor.
 async fn confirmed_revision(kv: &KvClient, survey: &Survey, state: &MemberState) -> Option<i64> {
-    let can_elect = 2 * survey.states.len() > survey.members.len();
+    // With a majority, a missing leader is only an election in progress, which is worth waiting for.
+    let majority_responds = 2 * survey.states.len() > survey.members.len();
     let read = match state.has_leader {
-        _ if can_elect => read_across_election(kv).await.map_err(|error| error.to_string()),
+        _ if majority_responds => read_across_election(kv).await.map_err(|error| error.to_string()),
         true => read_header(kv).await.map_err(|error| error.to_string()),
         false => Err("the member has no leader".to_owned()),
     };
@@ -212,7 +215,7 @@ pub async fn store_snapshot(
     let manifest = seal(provenance, content, hash_file(file).await?, captured_at);
     let placement = place_file(catalogue, &manifest, file, content)?;
     let spool = Spool::open(&options.spool_dir)?;
-    finish(manifest, placement, store, file, options, spool.path()).await
+    pack_and_upload(manifest, placement, store, file, options, spool.path()).await
 }
 
 /// Stores a snapshot file that another tool wrote. The backup is pinned, so retention never deletes it.
@@ -226,7 +229,7 @@ pub async fn store_import(
     let ExternalSnapshot { file, content, manifest } = snapshot;
     let placement = place_file(catalogue, &manifest, &file, &content)?;
     Pin::Manual.set(store, &manifest).await?;
-    finish(manifest, placement, store, &file, options, spool).await
+    pack_and_upload(manifest, placement, store, &file, options, spool).await
 }
 
 /// Places a snapshot that no member has streamed, and so no quorum has confirmed, in its manifest's timeline.
@@ -243,7 +246,7 @@ fn place_file(
 }
 
 /// Packs the snapshot and uploads the backup to every store. Fails if fewer than `--stores-needed` stores accept it.
-async fn finish(
+async fn pack_and_upload(
     mut manifest: Manifest,
     placement: Placement,
     store: &dyn SnapshotStore,
@@ -255,10 +258,10 @@ async fn finish(
     let object = pack_snapshot(&mut manifest.snapshot, file, &options.packing, spool).await?;
     let replicas = store.replicas().iter().map(|Replica { store, .. }| store.as_ref());
     let replicas: Vec<_> = replicas.chain(store.replicas().is_empty().then_some(store)).collect();
-    let (mut n_good, mut last_error) = (0, None);
+    let (mut n_stored, mut last_error) = (0, None);
     for replica in &replicas {
-        match store_at(*replica, &mut manifest, &to_pin, &object, options, spool).await {
-            Ok(()) => n_good += 1,
+        match upload_to_store(*replica, &mut manifest, &to_pin, &object, options, spool).await {
+            Ok(()) => n_stored += 1,
             Err(error) => {
                 if replicas.len() > 1 {
                     tracing::error!(store = %replica.describe(), %error, "cannot upload the backup to this store");
@@ -267,7 +270,7 @@ async fn finish(
             }
         }
     }
-    if let Some(error) = last_error.filter(|_| n_good < store.n_needed()) {
+    if let Some(error) = last_error.filter(|_| n_stored < store.n_needed()) {
         return Err(error);
     }
     if let Some(origin) = manifest.history_break().filter(|_| !options.expects_new_timeline) {
@@ -295,7 +298,7 @@ async fn finish(
 
 /// Pins the backups in `to_pin`, and uploads the new backup to one store. The manifest comes last: once it exists,
 /// retention may delete older backups.
-async fn store_at(
+async fn upload_to_store(
     store: &dyn SnapshotStore,
     manifest: &mut Manifest,
     to_pin: &[Manifest],
@@ -314,23 +317,23 @@ async fn store_at(
     Ok(())
 }
 
-/// Streams and checks a snapshot. Fails if its revision is below `at_least`.
+/// Streams and checks a snapshot. Fails if its revision is below `revision_min`.
 async fn stream_and_verify(
     source: &MaintenanceClient,
     state: &MemberState,
-    at_least: i64,
+    revision_min: i64,
     file: &Path,
 ) -> Result<(Streamed, SnapshotContent)> {
     tracing::info!(endpoint = %state.endpoint, is_leader = state.is_leader, "streaming snapshot");
     if state.is_proxy() {
-        await_members(source, at_least).await;
+        await_members(source, revision_min).await;
     }
     let streamed = stream(source, &state.endpoint, file, state.size_bytes).await?;
     let content = inspect(file).await?;
-    if content.revision < at_least {
+    if content.revision < revision_min {
         return Err(AgentError::damaged(format!(
             "snapshot of {} ends at revision {}, the member had {} before",
-            state.endpoint, content.revision, at_least
+            state.endpoint, content.revision, revision_min
         )));
     }
     if content.database_sha256 != streamed.database_sha256 {

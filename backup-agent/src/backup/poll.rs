@@ -58,14 +58,15 @@ impl Survey {
         Ok(survey)
     }
 
-    /// The endpoints that are gRPC proxies, if no member can be reached in another way.
+    /// The endpoints that are gRPC proxies, if no member can be reached in another way. There is no proxy if each
+    /// member responded at a different endpoint.
     async fn proxies(&self, client: &Client) -> Option<Vec<MemberState>> {
-        let used: BTreeSet<_> = self.states.iter().map(|state| &state.endpoint).collect();
-        if !used.is_empty() && used.len() == self.members.len() {
+        let responding: BTreeSet<_> = self.states.iter().map(|state| &state.endpoint).collect();
+        if !responding.is_empty() && responding.len() == self.members.len() {
             return None;
         }
         let mut endpoints = client.endpoints();
-        endpoints.retain(|endpoint| used.is_empty() || used.contains(endpoint));
+        endpoints.retain(|endpoint| responding.is_empty() || responding.contains(endpoint));
         let proxies =
             join_all(endpoints.iter().map(|endpoint| proxy_state(client, endpoint))).await;
         let proxies: Vec<_> = proxies.into_iter().flatten().collect();
@@ -80,9 +81,9 @@ impl Survey {
     fn of(cluster: &ClusterSnapshot, endpoints: &[String]) -> Self {
         let mut survey = Self::default();
         for member in &cluster.members {
-            match state(cluster, member) {
+            match member_state(cluster, member) {
                 Some(state) => survey.states.push(state),
-                None => survey.silent.extend(member.addresses.iter().map(failure)),
+                None => survey.silent.extend(member.addresses.iter().map(url_and_reason)),
             }
             survey.members.push(MemberFacts {
                 id: member.id.to_string(),
@@ -109,7 +110,8 @@ impl Survey {
     }
 }
 
-fn state(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<MemberState> {
+/// `None` if the member has not reported its status.
+fn member_state(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<MemberState> {
     let alarms = cluster.alarms.last().map_or(&[][..], Vec::as_slice);
     Some(MemberState {
         endpoint: member.endpoint.clone()?,
@@ -127,7 +129,7 @@ fn state(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<MemberSta
     })
 }
 
-fn failure(address: &Address) -> (String, String) {
+fn url_and_reason(address: &Address) -> (String, String) {
     let reason = match &address.contact {
         Contact::Fails { reason, .. } => reason.clone(),
         Contact::Answers | Contact::NotPolled => "no answer".to_owned(),

@@ -1,7 +1,7 @@
 //! Ranks the members as snapshot sources, as a pure function of the survey.
 //!
-//! Learners and members with a CORRUPT alarm are excluded. The ranking prefers members that have caught up, then followers over the
-//! leader, then the highest revision.
+//! Learners and members with a CORRUPT alarm are excluded. The ranking prefers members that have caught up, then those
+//! that have a leader, then followers over the leader, then the highest revision.
 
 use super::survey::MemberState;
 

@@ -189,25 +189,25 @@ impl Catalogue {
         // Whether the keys were lost at a timeline switch: the backup is the last one of an earlier timeline.
         let ended_timeline = |backup: &Manifest| {
             let newest = self.newest_of(&backup.cluster_id);
-            let is_followed =
+            let has_newer_backup =
                 newest.is_some_and(|newest| newest.snapshot.revision > backup.snapshot.revision);
-            backup.cluster_id != timeline && !is_followed
+            backup.cluster_id != timeline && !has_newer_backup
         };
         // The backup to restore sorts last: one that ended its timeline if there is one, and among those the newest.
         pinned.sort_by_key(|backup| (ended_timeline(backup), backup.started_at));
-        let before = pinned.last()?;
+        let last_good = pinned.last()?;
         let mut origins = related.iter().filter_map(|timeline| self.origin(timeline));
-        let is_replaced = ended_timeline(before)
+        let ended_by_break = ended_timeline(last_good)
             && origins.any(|origin| {
-                origin.is_break() && origin.parent.as_ref() == Some(&before.cluster_id)
+                origin.is_break() && origin.parent.as_ref() == Some(&last_good.cluster_id)
             });
         Some(KeyLoss {
-            last_good_revision: is_replaced.then(|| self.recorded_until(before)),
-            last_good_backup_at: before.captured_at(),
-            timeline: before.cluster_id.clone(),
-            keys_before: before.snapshot.total_keys,
+            last_good_revision: ended_by_break.then(|| self.recorded_until(last_good)),
+            last_good_backup_at: last_good.captured_at(),
+            timeline: last_good.cluster_id.clone(),
+            keys_before: last_good.snapshot.total_keys,
             pinned: pinned.iter().map(|backup| backup.id.clone()).collect(),
-            ended_timeline: ended_timeline(before),
+            ended_timeline: ended_timeline(last_good),
             current_timeline: timeline.to_owned(),
             keys_now: self.newest_of(timeline).map_or(0, |newest| newest.snapshot.total_keys),
         })
@@ -243,17 +243,19 @@ impl Catalogue {
         let cluster_id = cluster_of(timeline);
         let own = self.timelines_of(cluster_id);
         let parent = own.first().and_then(|first| self.origin(first)?.parent.as_deref());
-        let is_source = |name: &&str| self.notes(name).successors.iter().any(|id| id == cluster_id);
-        let source = parent.or_else(|| self.timelines().find(is_source)).map(cluster_of);
-        let source = source.filter(|source| *source != cluster_id);
-        source.into_iter().flat_map(|source| self.timelines_of(source)).chain(own).collect()
+        let names_as_successor =
+            |name: &&str| self.notes(name).successors.iter().any(|id| id == cluster_id);
+        let predecessor =
+            parent.or_else(|| self.timelines().find(names_as_successor)).map(cluster_of);
+        let predecessor = predecessor.filter(|id| *id != cluster_id);
+        predecessor.into_iter().flat_map(|id| self.timelines_of(id)).chain(own).collect()
     }
 
     pub fn origin(&self, timeline: &str) -> Option<&Origin> {
         self.timelines.get(timeline)?.origin.as_ref()
     }
 
-    /// The timeline whose backups retention counts together with this one's. By default, this timeline itself.
+    /// The first timeline since the last known break, by default this one. Retention counts a series' backups together.
     pub fn series<'a>(&'a self, timeline: &'a str) -> &'a str {
         self.origin(timeline).map_or(timeline, |origin| &origin.series)
     }
@@ -276,6 +278,7 @@ impl Catalogue {
         self.origin(timeline).map(|origin| origin.began_at).or_else(oldest)
     }
 
+    /// Unlike [`Self::last_success`], includes unusable backups.
     pub fn last_backup_at(&self, timeline: &str) -> Option<Timestamp> {
         let readable = self.manifests(timeline).map(|backup| backup.started_at);
         readable.chain(self.unreadable_times(timeline)).filter(|at| !self.is_in_future(*at)).max()

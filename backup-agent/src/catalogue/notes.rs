@@ -1,5 +1,5 @@
-//! Status notes in the store, for `check` and other agents: whether pruning works, and when the last drill passed. Each cluster has
-//! one small object. A missing or damaged one is treated as empty.
+//! Status notes in the store, for `check` and other agents: whether pruning works, and when the last drill passed. Each
+//! timeline has one small object. A missing or damaged one is treated as empty.
 
 use jiff::Timestamp;
 pub use quorate_cluster::agent_json::PassedDrill;
@@ -53,7 +53,7 @@ pub fn notes_object(timeline: &str) -> String {
 }
 
 impl Notes {
-    /// Reads the notes of a cluster, whose directory is `timeline`. Call only if the store's listing contains the notes object.
+    /// Call only if the store's listing contains the notes object.
     pub async fn read(store: &dyn SnapshotStore, timeline: &str) -> Self {
         let read = store.get_bytes(&notes_object(timeline), SIZE_MAX).await;
         let notes = read.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());

@@ -35,7 +35,7 @@ pub struct KeyLoss {
     pub ended_timeline: bool,
     pub current_timeline: String,
     pub keys_now: u64,
-    /// The end of the recording, after a wipe or a rollback. In other cases the deltas may contain the deletion.
+    /// The last recorded revision before a wipe or a rollback. Otherwise `None`: the deltas may contain the deletion.
     #[serde(skip)]
     pub last_good_revision: Option<i64>,
     #[serde(skip)]

@@ -38,7 +38,7 @@ impl Catalogue {
         let sizes: Sizes<'_> =
             objects.iter().map(|object| (object.name.as_str(), object.size)).collect();
         let mut catalogue = Self { read_at: now, ..Self::default() };
-        let finished = catalogue.read_manifests(store, &objects, &sizes).await?;
+        let with_manifest = catalogue.read_manifests(store, &objects, &sizes).await?;
         for object in &objects {
             if let Some(delta) = DeltaName::parse(&object.name, object.size) {
                 let timeline = catalogue.timelines.entry(delta.timeline().to_owned()).or_default();
@@ -51,7 +51,7 @@ impl Catalogue {
                     timeline.deltas.push(delta);
                 }
             } else if let ObjectKind::Snapshot(id) = object_kind(&object.name) {
-                if !finished.contains(&id) {
+                if !with_manifest.contains(&id) {
                     catalogue.unfinished.push(object.clone());
                 }
             } else if let Some(directory) = unreadable_directory(&object.name) {
@@ -75,7 +75,7 @@ impl Catalogue {
                 catalogue.damaged.push((backup.object(), what.clone()));
             }
         }
-        for timeline in catalogue.with_orphaned_checkpoint(&sizes) {
+        for timeline in catalogue.timelines_with_orphaned_checkpoint(&sizes) {
             let checkpoint = newest_checkpoint(store, &checkpoint_object(&timeline)).await;
             catalogue
                 .orphaned_checkpoints
@@ -85,7 +85,7 @@ impl Catalogue {
     }
 
     /// The timelines that have no backups or deltas left, but hold their cluster's newest checkpoint.
-    fn with_orphaned_checkpoint(&self, sizes: &Sizes<'_>) -> Vec<String> {
+    fn timelines_with_orphaned_checkpoint(&self, sizes: &Sizes<'_>) -> Vec<String> {
         let suffix = checkpoint_object("");
         let newest = self.current_timelines().into_iter().filter_map(|current| {
             let all = sizes.keys().filter_map(|name| name.strip_suffix(&suffix));
@@ -123,9 +123,9 @@ impl Catalogue {
                 }
             })
             .buffered(CONCURRENT_READS);
-        let mut finished = BTreeSet::new();
+        let mut with_manifest = BTreeSet::new();
         while let Some((id, read, object, is_indexed)) = reads.next().await {
-            finished.insert(id.clone());
+            with_manifest.insert(id.clone());
             match read {
                 Ok(manifest) => self.add(manifest, object, is_indexed, sizes),
                 // Another agent has pruned it since the listing.
@@ -147,7 +147,7 @@ impl Catalogue {
                 Err(error) => return Err(error),
             }
         }
-        Ok(finished)
+        Ok(with_manifest)
     }
 
     /// Files a manifest under `backups`, or under `incomplete` if its snapshot is missing or truncated.
@@ -253,18 +253,18 @@ async fn read_manifest(store: &dyn SnapshotStore, name: &str) -> Result<Manifest
     };
     let manifest = Manifest::decode(name, &bytes)?;
     // A manifest that was moved or copied would lead prune and restore to the wrong objects.
-    let own = manifest.object();
-    if let Some(prefix) = name.strip_suffix(&own).and_then(|rest| rest.strip_suffix('/')) {
-        let what = format!("{own} is a backup of another store: append /{prefix} to --store");
+    let own_name = manifest.object();
+    if let Some(prefix) = name.strip_suffix(&own_name).and_then(|rest| rest.strip_suffix('/')) {
+        let what = format!("{own_name} is a backup of another store: append /{prefix} to --store");
         return Err(AgentError::damaged(what));
     }
-    if own.ends_with(&format!("/{name}")) {
+    if own_name.ends_with(&format!("/{name}")) {
         let what = format!(
             "{name} belongs to the parent store: remove the last path component from --store"
         );
         return Err(AgentError::damaged(what));
     }
-    if own != name {
+    if own_name != name {
         return Err(AgentError::damaged(format!("manifest {name} belongs to {}", manifest.id)));
     }
     Ok(manifest)

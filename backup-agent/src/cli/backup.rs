@@ -35,7 +35,7 @@ pub struct NowCommand {
     #[command(flatten)]
     store: StoreFlags,
     #[command(flatten)]
-    take: BackupFlags,
+    backup: BackupFlags,
     #[command(flatten)]
     notify: NotifyFlags,
     /// Fail if the backup, including upload and verification, takes longer than this many seconds
@@ -46,7 +46,8 @@ pub struct NowCommand {
 impl BackupCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let Self::Now(command) = self;
-        let notifier = command.notify.notifier(&command.cluster, &command.store, &command.take)?;
+        let notifier =
+            command.notify.notifier(&command.cluster, &command.store, &command.backup)?;
         let result = Box::pin(command.back_up(output)).await;
         let mut events = result.as_ref().map(Event::findings).unwrap_or_default();
         let failed = |error: &AgentError| Event::of_error(Kind::BackupFailed, error);
@@ -74,11 +75,11 @@ impl BackupCommand {
 
 impl NowCommand {
     async fn back_up(&self, output: Output) -> Result<Manifest> {
-        let heartbeat = self.take.heartbeat()?;
+        let heartbeat = self.backup.heartbeat()?;
         let client = self.cluster.connect().await?;
         let store = self.store.open().await?;
         let deadline = Duration::from_secs(self.deadline);
-        let options = self.take.options(self.store.keys()?);
+        let options = self.backup.options(self.store.keys()?);
         let manifest =
             within_deadline(deadline, Box::pin(take(&client, store.as_ref(), &options))).await?;
         match output {

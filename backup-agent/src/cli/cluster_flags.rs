@@ -106,7 +106,7 @@ impl ClusterFlags {
     /// while the server is not up yet.
     ///
     /// # Errors
-    /// Another server would be backed up instead of this host's member.
+    /// The choice is rejected, because it would back up another server instead of this host's member.
     pub async fn choose_or_keep_default(&self) -> Result<()> {
         match self.config().await {
             Err(error @ AgentError::Refused { .. }) => return Err(error),

@@ -68,7 +68,7 @@ Secrets are never passed as flags. S3 credentials come from one of:
   - the systemd credentials s3-access-key-id and s3-secret-access-key
   - the AWS provider chain (environment, profile files, instance roles)";
 
-const LOG_LEVEL: &str = "info,aws_config=warn";
+const DEFAULT_LOG_LEVEL: &str = "info,aws_config=warn";
 
 /// Back up, restore and recover etcd and Quorate clusters
 #[derive(Debug, Parser)]
@@ -87,7 +87,7 @@ pub struct CommandLine {
     #[arg(long, global = true, env = "QUORATE_BACKUP_LOG_FORMAT", value_enum, default_value_t)]
     log_format: LogFormat,
     /// Log level (error, warn, info, debug), or a filter such as quorate_backup_agent=debug
-    #[arg(long, global = true, env = "QUORATE_BACKUP_LOG_LEVEL", default_value = LOG_LEVEL)]
+    #[arg(long, global = true, env = "QUORATE_BACKUP_LOG_LEVEL", default_value = DEFAULT_LOG_LEVEL)]
     log_level: String,
     #[command(subcommand)]
     command: Command,
@@ -271,8 +271,8 @@ pub fn read_command_line() -> Result<CommandLine> {
     let mut command = CommandLine::command();
     let laid_out = with_layout(command.clone(), &arguments);
     let mut settings = Settings::resolve(&command, &arguments)?;
-    if let Some(own) = &settings
-        && adopt_settings(&command, own)?
+    if let Some(given) = &settings
+        && adopt_settings(&command, given)?
     {
         // The service's variables can name a config file, which is one more layer.
         settings = Settings::resolve(&command, &arguments)?;
@@ -290,6 +290,7 @@ pub fn read_command_line() -> Result<CommandLine> {
         print!("{}", settings.to_toml(command.find_subcommand("run").unwrap_or(&command), given));
         std::process::exit(0);
     }
+    // The commands that hints suggest repeat this run's store and cluster flags.
     let config = command.get_arguments().filter(|arg| arg.get_id() == "config").cloned();
     let store = StoreFlags::augment_args(clap::Command::new("store").args(config));
     let cluster = ClusterFlags::augment_args(clap::Command::new("cluster"));
@@ -306,7 +307,8 @@ pub fn init_logs(line: &CommandLine) {
     // These commands print their own progress, which log lines would push off the screen.
     let is_brief = matches!(line.command, Command::Recover(_) | Command::Rejoin(_))
         && matches!(line.log_format, LogFormat::Text);
-    let level = if is_brief && line.log_level == LOG_LEVEL { "warn" } else { &line.log_level };
+    let level =
+        if is_brief && line.log_level == DEFAULT_LOG_LEVEL { "warn" } else { &line.log_level };
     let filter = EnvFilter::try_new(level).unwrap_or_else(|_| EnvFilter::new("info"));
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)

@@ -57,14 +57,15 @@ impl CopyCommand {
         }
         let spool = Spool::open(&self.spool_dir)?;
         let mut copied = Vec::new();
-        for (at_source, from) in &catalogues {
-            for backup in &self.requested(at_source)? {
-                for (at_target, to) in &catalogues {
-                    let is_missing = |pin: &Pin| !at_target.pins(&backup.id).any(|has| has == *pin);
-                    for pin in at_source.pins(&backup.id).filter(is_missing) {
+        for (from_catalogue, from) in &catalogues {
+            for backup in &self.requested(from_catalogue)? {
+                for (to_catalogue, to) in &catalogues {
+                    let is_missing =
+                        |pin: &Pin| !to_catalogue.pins(&backup.id).any(|has| has == *pin);
+                    for pin in from_catalogue.pins(&backup.id).filter(is_missing) {
                         pin.set(to.as_ref(), backup).await?;
                     }
-                    let is_present = at_target.backups.iter().any(|known| known.id == backup.id)
+                    let is_present = to_catalogue.backups.iter().any(|known| known.id == backup.id)
                         || copied.iter().any(|copy: &CopiedBackup| {
                             copy.id == backup.id && copy.to == to.describe()
                         });
@@ -80,18 +81,18 @@ impl CopyCommand {
                 }
             }
         }
-        let mut n_changes = 0;
+        let mut n_deltas = 0;
         if self.id.is_none() {
-            for (at_source, from) in &catalogues {
-                for (at_target, to) in &catalogues {
-                    n_changes += self.copy_deltas(at_source, from, at_target, to).await?;
+            for (from_catalogue, from) in &catalogues {
+                for (to_catalogue, to) in &catalogues {
+                    n_deltas += self.copy_deltas(from_catalogue, from, to_catalogue, to).await?;
                 }
             }
         }
         match output {
             Output::Json => print::json(&copied),
-            Output::Table if n_changes > 0 => {
-                println!("{n_changes} objects with recorded changes copied");
+            Output::Table if n_deltas > 0 => {
+                println!("{n_deltas} objects with recorded changes copied");
             }
             Output::Table if copied.is_empty() => {
                 println!("nothing to copy: all stores are in sync")
@@ -104,15 +105,17 @@ impl CopyCommand {
     /// Copies the deltas whose revisions the store `to` lacks, and returns their number.
     async fn copy_deltas(
         &self,
-        at_source: &Catalogue,
+        from_catalogue: &Catalogue,
         from: &Arc<dyn SnapshotStore>,
-        at_target: &Catalogue,
+        to_catalogue: &Catalogue,
         to: &Arc<dyn SnapshotStore>,
     ) -> Result<usize> {
         let (scope, mut n_copied) = (self.cluster_id.as_deref(), 0);
-        for timeline in at_source.timelines().filter(|timeline| in_scope(timeline, scope)) {
-            let coverage = at_target.coverage(timeline);
-            for delta in at_source.deltas_of(timeline).filter(|delta| !coverage.includes(delta)) {
+        for timeline in from_catalogue.timelines().filter(|timeline| in_scope(timeline, scope)) {
+            let coverage = to_catalogue.coverage(timeline);
+            for delta in
+                from_catalogue.deltas_of(timeline).filter(|delta| !coverage.includes(delta))
+            {
                 let bytes = from.get_bytes(&delta.object, DELTA_SIZE_MAX).await?;
                 to.put_bytes(&delta.object, bytes).await?;
                 n_copied += 1;

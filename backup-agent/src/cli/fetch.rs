@@ -73,11 +73,11 @@ impl FetchCommand {
         }
         let state = self.state.materialize(store.as_ref(), &catalogue, &keys, spool.path()).await?;
         seal_file(&state.file, &self.file)?;
-        let size = std::fs::metadata(&self.file).map_err(AgentError::io("read", &self.file))?;
+        let metadata = std::fs::metadata(&self.file).map_err(AgentError::io("read", &self.file))?;
         let fetched = Fetched {
             id: state.base.id.to_string(),
             file: self.file.clone(),
-            size_bytes: size.len(),
+            size_bytes: metadata.len(),
             revision: state.content.revision,
             timeline: selector(&state.base.cluster_id),
             as_of: state.as_of,

@@ -66,7 +66,7 @@ impl ListCommand {
                 print_listing(&backups, &timelines, &catalogue);
                 pinned.iter().for_each(|id| println!("pinned: {id}"));
                 key_losses.iter().for_each(|loss| println!("alert: {loss}. {}", loss.hint()));
-                stores.iter().for_each(|holding| println!("{holding}"));
+                stores.iter().for_each(|summary| println!("{summary}"));
             }
         }
         Ok(())

@@ -6,7 +6,7 @@ pub use quorate_cluster::text::bytes;
 use quorate_cluster::text::is_printable;
 use serde::Serialize;
 
-const WIDTH: usize = 100;
+const WIDTH_MAX: usize = 100;
 
 pub fn json(value: &impl Serialize) {
     match serde_json::to_string_pretty(value) {
@@ -44,7 +44,7 @@ pub fn table_text<const N: usize>(header: [&str; N], rows: &[[String; N]]) -> St
 /// `label` reaches. A word is never split, so paths and URLs can be copied.
 pub fn wrap(label: &str, text: &str) -> String {
     let columns = rustix::termios::tcgetwinsize(std::io::stdout()).map_or(0, |size| size.ws_col);
-    let width = if columns == 0 { WIDTH } else { usize::from(columns).min(WIDTH) };
+    let width = if columns == 0 { WIDTH_MAX } else { usize::from(columns).min(WIDTH_MAX) };
     let indent = label.chars().count();
     let (mut wrapped, mut column) = (label.to_owned(), indent);
     for word in text.split_whitespace() {

@@ -154,13 +154,13 @@ impl TargetFlags {
 fn member_path(own: &Path, target: &Target, name: &str) -> String {
     let own = std::path::absolute(own).unwrap_or_else(|_| own.to_owned());
     let host = |name: &str| Some(MemberUrl::new(target.initial_cluster.get(name)?.first()?).host);
-    let file = own.file_name().unwrap_or_default().to_string_lossy();
+    let dir_name = own.file_name().unwrap_or_default().to_string_lossy();
     let path = match () {
         () if name == target.name => own.clone(),
-        () if file.contains(&target.name) => {
-            own.with_file_name(file.replacen(&target.name, name, 1))
+        () if dir_name.contains(&target.name) => {
+            own.with_file_name(dir_name.replacen(&target.name, name, 1))
         }
-        () if host(name) == host(&target.name) => own.with_file_name(format!("{file}-{name}")),
+        () if host(name) == host(&target.name) => own.with_file_name(format!("{dir_name}-{name}")),
         () => own.clone(),
     };
     path.display().to_string()
@@ -251,6 +251,7 @@ impl RestoreCommand {
         let source = source_arguments(base, revision);
         let mut restored = self.write(&state, &mut target, base.id.as_str(), &source).await?;
         record_restore(store.as_ref(), &catalogue, base, &target, &restored.member).await;
+        // `latest` means the newest full backup, so report any deltas that follow it.
         let newest =
             resolve(&catalogue, Some(&restored.timeline), &resolve::Target::LatestRecorded);
         if let (resolve::Target::Latest, Ok(newest)) = (self.state.target(), newest)

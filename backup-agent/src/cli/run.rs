@@ -31,7 +31,7 @@ pub struct RunCommand {
     #[command(flatten)]
     store: StoreFlags,
     #[command(flatten)]
-    take: BackupFlags,
+    backup: BackupFlags,
     #[command(flatten)]
     notify: NotifyFlags,
     #[command(flatten)]
@@ -116,7 +116,8 @@ impl RunCommand {
         self.cluster.choose_or_keep_default().await?;
         let reloader = Reloader::open(Rc::new(self)).await?;
         let connections = reloader.current();
-        let (keys, include) = (&connections.take.packing.keys, &connections.take.include);
+        let (keys, include) =
+            (&connections.backup_options.packing.keys, &connections.backup_options.include);
         if options.drill.is_some() && keys.encrypts() && !keys.decrypts() {
             tracing::error!(
                 "no drill will succeed: backups are encrypted, and --identity-file has no key to decrypt them"
@@ -162,7 +163,7 @@ impl RunCommand {
             runs_max: self.runs,
             lease_duration: self.lease_duration,
             host,
-            identity_lock: state_file("lock", &self.cluster, &self.store, &self.take),
+            identity_lock: state_file("lock", &self.cluster, &self.store, &self.backup),
         })
     }
 }
@@ -170,18 +171,18 @@ impl RunCommand {
 #[async_trait(?Send)]
 impl Connect for RunCommand {
     fn files(&self) -> Vec<PathBuf> {
-        let urls = [&self.take.heartbeat_url_file, &self.notify.notify_url_file];
+        let urls = [&self.backup.heartbeat_url_file, &self.notify.notify_url_file];
         let urls = urls.into_iter().flatten().cloned().collect();
         [self.cluster.access.files(), self.store.files(), urls, systemd_credentials()].concat()
     }
 
     async fn connect(&self) -> Result<Connections> {
         Ok(Connections {
-            heartbeat: self.take.heartbeat()?,
-            notifier: self.notify.notifier(&self.cluster, &self.store, &self.take)?,
+            heartbeat: self.backup.heartbeat()?,
+            notifier: self.notify.notifier(&self.cluster, &self.store, &self.backup)?,
             client: self.cluster.connect().await?,
             store: self.store.open().await?,
-            take: self.take.options(self.store.keys()?),
+            backup_options: self.backup.options(self.store.keys()?),
         })
     }
 }

@@ -126,7 +126,8 @@ pub fn adopt_settings(command: &Command, settings: &Settings) -> Result<bool> {
         }
     };
     let mut variables = variables(&service)?;
-    let is_other_cluster = remove_other_cluster(&mut variables, &named_endpoints(settings))?;
+    let is_other_cluster =
+        remove_cluster_settings_if_other(&mut variables, &named_endpoints(settings))?;
     if !store_flags.iter().any(|flag| variables.contains_key(&variable(flag))) {
         return Ok(false);
     }
@@ -167,14 +168,14 @@ fn named_endpoints(settings: &Settings) -> Vec<String> {
     if !settings.has_flag("endpoints") || settings.subcommand.as_deref() == Some("rejoin") {
         return Vec::new();
     }
-    let own = settings.values("endpoints").iter();
-    let own = own.map(|url| tidy(&url.to_string_lossy()).value.to_owned());
-    let own = Vec::from_iter(own.filter(|url| !url.is_empty()));
-    if own.is_empty() { EtcdctlVariables::from_env().endpoints } else { own }
+    let given = settings.values("endpoints").iter();
+    let given = given.map(|url| tidy(&url.to_string_lossy()).value.to_owned());
+    let given = Vec::from_iter(given.filter(|url| !url.is_empty()));
+    if given.is_empty() { EtcdctlVariables::from_env().endpoints } else { given }
 }
 
 /// Removes the service's endpoints, TLS files and credentials if one of the `named` endpoints is not the service's. Returns whether it did.
-fn remove_other_cluster(
+fn remove_cluster_settings_if_other(
     variables: &mut BTreeMap<String, String>,
     named: &[String],
 ) -> Result<bool> {

@@ -1,4 +1,4 @@
-//! The table of timelines that `list` and `recover` show.
+//! The table of timelines that `list` shows.
 //!
 //! A timeline is one line of a cluster's history; a rollback, for example, starts a new one. A restore window is a backup
 //! and the deltas that follow it without a missing revision.

@@ -75,10 +75,13 @@ pub fn flags(command: &Command) -> Vec<&Arg> {
 }
 
 /// Suggests a known name for an unknown one: the name with the longest common prefix, of at least three bytes.
+/// The shorter name wins a tie.
 pub fn similar<'a>(unknown: &str, known: &[&'a str]) -> Option<&'a str> {
-    let shared = |name: &str| name.bytes().zip(unknown.bytes()).take_while(|(a, b)| a == b).count();
-    let best = known.iter().copied().max_by_key(|name| (shared(name), usize::MAX - name.len()));
-    best.filter(|name| shared(name) >= 3)
+    let common_prefix_len =
+        |name: &str| name.bytes().zip(unknown.bytes()).take_while(|(a, b)| a == b).count();
+    let best =
+        known.iter().copied().max_by_key(|name| (common_prefix_len(name), usize::MAX - name.len()));
+    best.filter(|name| common_prefix_len(name) >= 3)
 }
 
 /// The spelling that clap accepts, for a setting that has a fixed set of values.

@@ -35,7 +35,7 @@ pub struct Progress {
 }
 
 /// Backfills the stores periodically and after each missed delta, and publishes which of them are behind. Runs until it
-/// is dropped. A shortfall is reported once fewer than `--stores-needed` stores have been complete for `outage_max`.
+/// is dropped. Reports a shortfall after `outage_max` with fewer complete stores than `--stores-needed`.
 pub(super) async fn keep_stores_complete(
     all: Arc<dyn SnapshotStore>,
     mut progress: watch::Receiver<Progress>,
@@ -114,7 +114,7 @@ async fn copy_missing(
     let mut n_copied = 0;
     for timeline in catalogue.timelines_of(cluster_of(&stored.timeline)) {
         for (source, offered) in sources {
-            for delta in missing(catalogue, offered, timeline) {
+            for delta in to_copy(catalogue, offered, timeline) {
                 let read = source.get_bytes(&delta.object, DELTA_SIZE_MAX);
                 match while_responsive(*source, read).await {
                     Ok(bytes) => {
@@ -138,12 +138,12 @@ async fn copy_missing(
 
 /// The deltas in `offered` with revisions that `own` lacks. Revisions that precede `own`'s deltas and newest backup do not count:
 /// they have expired there, or predate that store.
-fn missing<'a>(own: &Catalogue, offered: &'a Catalogue, timeline: &str) -> Vec<&'a DeltaName> {
+fn to_copy<'a>(own: &Catalogue, offered: &'a Catalogue, timeline: &str) -> Vec<&'a DeltaName> {
     let Some(newest) = own.newest_of(timeline) else { return Vec::new() };
     let coverage = own.coverage(timeline);
-    let start = coverage.start().unwrap_or(i64::MAX).min(newest.snapshot.revision);
+    let needed_after = coverage.start().unwrap_or(i64::MAX).min(newest.snapshot.revision);
     let is_marked_damaged =
         |delta: &DeltaName| own.damaged.iter().any(|(name, _)| *name == delta.object);
     let lacking = offered.deltas_of(timeline).filter(|delta| !coverage.includes(delta));
-    lacking.filter(|delta| delta.last > start && !is_marked_damaged(delta)).collect()
+    lacking.filter(|delta| delta.last > needed_after && !is_marked_damaged(delta)).collect()
 }

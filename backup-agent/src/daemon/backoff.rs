@@ -19,6 +19,7 @@ pub(super) fn retry_pause(n_failures: u32) -> SignedDuration {
 /// Completes when the cluster regains its quorum, because the backoff that an outage has built up
 /// should not outlast it. A flapping cluster still gets the initial pause.
 pub(super) async fn outage_ends(mut decisions: watch::Receiver<Decision>) {
+    // The pause starts now, and runs during the outage.
     let pause = tokio::time::sleep(RETRY_PAUSE.unsigned_abs());
     let mut wait_for_quorum = async |has_quorum: bool| {
         let is_wanted = |now: &Decision| (now.reach == Reachability::Quorum) == has_quorum;

@@ -73,9 +73,9 @@ impl Daemon {
             Some(manifest) => self.resume_upload(manifest).await?,
             None => {
                 Box::pin(self.report_lost_backups()).await;
-                // `connections.take` holds the backup options. The recorder's watch, if it stays open during the
-                // snapshot, proves that the cluster was not restored in the meantime.
-                let (client, options) = (&self.connections.client, &self.connections.take);
+                // If the recorder's watch stays open during the snapshot, the cluster was not restored meanwhile.
+                let (client, options) =
+                    (&self.connections.client, &self.connections.backup_options);
                 take_with_watch(client, &*self.store, options, &self.requests.watch_link).await?
             }
         };
@@ -100,11 +100,11 @@ impl Daemon {
             self.last_failure = Some(error);
             return;
         }
-        (self.cluster_id, self.partial_upload) = (Some(manifest.cluster_id.clone()), None);
+        (self.timeline, self.partial_upload) = (Some(manifest.cluster_id.clone()), None);
         self.requests.backup_stored(manifest);
         // Fails if a file of `--include` could not be read.
-        let included = require_complete(manifest);
-        match (manifest.has_quorum(), &included) {
+        let included_files_check = require_complete(manifest);
+        match (manifest.has_quorum(), &included_files_check) {
             (false, _) => {
                 self.note_failure(&no_quorum(manifest), Some(manifest), Retry::WithQuorum)
             }
@@ -117,7 +117,7 @@ impl Daemon {
                 self.note_failure(error, Some(manifest), Retry::AfterPause);
             }
         }
-        self.last_failure = included.err();
+        self.last_failure = included_files_check.err();
         // Pruning and the drill are safe to interrupt, and are repeated after the next backup.
         let maintenance = async {
             self.expect_next_backup(manifest, "pruning");

@@ -23,21 +23,24 @@ pub(super) async fn put_to_each(
     bytes: &Bytes,
 ) -> Result<Option<String>> {
     let replicas = replicas(stores);
-    let write = async |at: usize| (at, replicas[at].store.put_bytes(name, bytes.clone()).await);
+    let write =
+        async |index: usize| (index, replicas[index].store.put_bytes(name, bytes.clone()).await);
     // An unavailable store is only tried if there is no other.
-    let has_choice = replicas.iter().any(|replica| !replica.is_unavailable());
-    let chosen = (0..replicas.len()).filter(|at| !has_choice || !replicas[*at].is_unavailable());
+    let any_available = replicas.iter().any(|replica| !replica.is_unavailable());
+    let chosen =
+        (0..replicas.len()).filter(|index| !any_available || !replicas[*index].is_unavailable());
     let mut writing: FuturesUnordered<_> = chosen.map(write).collect();
     let mut outcomes: Vec<Option<Result<()>>> = replicas.iter().map(|_| None).collect();
     let mut is_stored = false;
     loop {
         // Wait without a limit until one store has the object. After that, do not wait long for the others.
         let wait_limit = if is_stored { RESPONSE_TIMEOUT } else { Duration::MAX };
-        let Ok(Some((at, outcome))) = tokio::time::timeout(wait_limit, writing.next()).await else {
+        let Ok(Some((index, outcome))) = tokio::time::timeout(wait_limit, writing.next()).await
+        else {
             break;
         };
         is_stored |= outcome.is_ok();
-        outcomes[at] = Some(outcome);
+        outcomes[index] = Some(outcome);
     }
     let (mut failures, mut last_error) = (Vec::new(), None);
     for (replica, outcome) in replicas.iter().zip(outcomes) {

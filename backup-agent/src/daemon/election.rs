@@ -49,9 +49,9 @@ pub(super) struct Election {
     status: StatusFile,
     duration: Duration,
     /// The lease that this agent writes when it wins.
-    own: Lease,
+    own_lease: Lease,
     cluster_id: Option<u64>,
-    /// One for each store.
+    /// One for each store, in the order of [`Self::stores`].
     candidates: Vec<Candidate>,
     failing_since: Option<Instant>,
     /// Keeps the identity file locked.
@@ -66,7 +66,7 @@ impl Election {
     ) -> Self {
         let (host, duration) = (&options.host, options.lease_duration);
         let identity = Identity::claim(&options.identity_lock, host);
-        let own = Lease {
+        let own_lease = Lease {
             holder: format!("{host} (pid {})", std::process::id()),
             agent: identity.agent.clone(),
             process: format!("{:016x}", rand::random::<u64>()),
@@ -77,7 +77,7 @@ impl Election {
             connections,
             status,
             duration,
-            own,
+            own_lease,
             cluster_id: None,
             candidates: Vec::new(),
             failing_since: None,
@@ -108,12 +108,14 @@ impl Election {
             let (contact, last) =
                 (contacts.borrow().unwrap_or_default(), decisions.borrow().clone());
             let report = self.status.status().report();
-            let has_news = (contact.reach, contact.cluster_id) != (self.own.reach, self.cluster_id)
-                || report.problem != self.own.report.problem
-                || report.is_defragmenting() != self.own.report.is_defragmenting();
-            if last.role != Role::Active || has_news || last.at.elapsed() >= self.duration / 3 {
-                (self.own.reach, self.own.report) = (contact.reach, report);
-                self.own.sequence += 1;
+            let state_changed = (contact.reach, contact.cluster_id)
+                != (self.own_lease.reach, self.cluster_id)
+                || report.problem != self.own_lease.report.problem
+                || report.is_defragmenting() != self.own_lease.report.is_defragmenting();
+            if last.role != Role::Active || state_changed || last.at.elapsed() >= self.duration / 3
+            {
+                (self.own_lease.reach, self.own_lease.report) = (contact.reach, report);
+                self.own_lease.sequence += 1;
                 let decision =
                     Decision { reach: contact.reach, ..self.decide(contact, last.role).await };
                 if decision.role != last.role {
@@ -156,7 +158,7 @@ impl Election {
         }
         let mut errors = Vec::new();
         for (candidate, Replica { store, .. }) in self.candidates.iter_mut().zip(&stores) {
-            match timeout(STORE_TIMEOUT, candidate.claim(store.as_ref(), &self.own)).await {
+            match timeout(STORE_TIMEOUT, candidate.claim(store.as_ref(), &self.own_lease)).await {
                 Ok(Ok(claim)) => return Ok(claim),
                 Ok(Err(error)) => errors.push(error.to_string()),
                 Err(_) => errors.push(format!("{}: timed out", store.describe())),
@@ -168,7 +170,8 @@ impl Election {
     async fn release(&self) {
         let stores = self.stores();
         for (candidate, Replica { store, .. }) in self.candidates.iter().zip(&stores) {
-            let released = timeout(STORE_TIMEOUT, candidate.release(store.as_ref(), &self.own));
+            let released =
+                timeout(STORE_TIMEOUT, candidate.release(store.as_ref(), &self.own_lease));
             if !matches!(released.await, Ok(Ok(()))) {
                 tracing::warn!(store = %store.describe(), "cannot release the lease; it will expire");
             }
@@ -176,7 +179,7 @@ impl Election {
     }
 
     /// The stores in a fixed order, so that all agents use the same lease even if they list the stores differently.
-    /// Buckets come first, because a directory may be local to each host.
+    /// Reverse order puts `s3://` buckets first, because a directory may be local to each host.
     fn stores(&self) -> Vec<Replica> {
         let mut stores = replicas(&self.connections.borrow().store);
         stores.sort_by_key(|replica| std::cmp::Reverse(replica.store.describe()));

@@ -83,11 +83,11 @@ impl Metric<'_> {
         registry.register(Box::new(gauge)).expect("names differ");
     }
 
-    fn flag(self, is_so: bool) {
-        self.set(f64::from(is_so));
+    fn set_bool(self, value: bool) {
+        self.set(f64::from(value));
     }
 
-    fn time(self, at: Option<Timestamp>) {
+    fn set_time(self, at: Option<Timestamp>) {
         self.set(at.map(|at| at.as_duration().as_secs_f64()));
     }
 }
@@ -95,39 +95,40 @@ impl Metric<'_> {
 fn backup_metrics(page: &Page, status: &Status) {
     let last = status.last_backup.as_ref();
     page.gauge("last_success_timestamp_seconds", "Start of the newest valid backup.")
-        .time(status.last_success_at);
-    page.gauge("next_run_timestamp_seconds", "When the next run is due.").time(status.next_run_at);
+        .set_time(status.last_success_at);
+    page.gauge("next_run_timestamp_seconds", "When the next run is due.")
+        .set_time(status.next_run_at);
     page.gauge("running", "1 while a backup is running.")
-        .flag(status.state == DaemonState::Running);
-    page.gauge("failing", "1 while the last run has failed.").flag(status.is_failing());
+        .set_bool(status.state == DaemonState::Running);
+    page.gauge("failing", "1 while the last run has failed.").set_bool(status.is_failing());
     page.gauge("failures", "Failed runs since the last success.").set(f64::from(status.n_failures));
     page.gauge("prune_failing", "1 while old backups cannot be deleted.")
-        .flag(status.last_prune_error.is_some());
+        .set_bool(status.last_prune_error.is_some());
     page.gauge("corrupt_members", "Members whose data differs from the majority.")
         .set(status.corrupt_members.len() as f64);
     page.gauge(
         "last_proved_timestamp_seconds",
         "When a backup was last restored, booted and compared.",
     )
-    .time(status.last_proved_at);
+    .set_time(status.last_proved_at);
     page.gauge("drill_failing", "1 while the last drill has failed.")
-        .flag(status.last_drill_error.is_some());
+        .set_bool(status.last_drill_error.is_some());
     page.gauge("heartbeat_failing", "1 while the heartbeat URL is unreachable.")
-        .flag(status.last_heartbeat_error.is_some());
+        .set_bool(status.last_heartbeat_error.is_some());
     page.gauge(
         "recorded_timestamp_seconds",
         "Time up to which all changes are stored (--delta-every).",
     )
-    .time(status.recorded_at);
+    .set_time(status.recorded_at);
     page.gauge("recorded_revision", "The last revision whose changes are stored.")
         .set(status.recorded_revision.map(|revision| revision as f64));
     page.gauge("recording_failing", "1 while no store accepts deltas.")
-        .flag(status.recording_error.is_some());
+        .set_bool(status.recording_error.is_some());
     page.gauge(
         "recording_incomplete",
         "1 while a store lacks the newest changes that another one has.",
     )
-    .flag(status.recording_lacks.is_some());
+    .set_bool(status.recording_lacks.is_some());
     page.gauge("stored_total", "Backups stored since the start.").set(status.n_stored as f64);
     page.gauge("failed_total", "Runs that failed since the start.").set(status.n_failed as f64);
     page.gauge("last_revision", "Revision of the newest backup.")
@@ -143,17 +144,17 @@ fn backup_metrics(page: &Page, status: &Status) {
 fn health_metrics(page: &Page, status: &Status) {
     let changed_at = status.timeline_changed_at.map_or(0.0, |at| at.as_duration().as_secs_f64());
     let timeline = status.timeline.as_deref();
-    page.gauge("healthy", "1 while /health reports true.").flag(problem(status).is_none());
+    page.gauge("healthy", "1 while /health reports true.").set_bool(problem(status).is_none());
     page.gauge(
         "starting",
         "1 until the agent has read its store and a backup exists, or something fails.",
     )
-    .flag(status.starting);
+    .set_bool(status.starting);
     page.gauge("active", "1 while this agent does the work, 0 on a standby.")
-        .flag(status.role.is_working());
-    page.gauge("overdue", "1 while a backup is late.").flag(status.overdue.is_some());
+        .set_bool(status.role.is_working());
+    page.gauge("overdue", "1 while a backup is late.").set_bool(status.overdue.is_some());
     page.gauge("key_loss", "1 from the loss of most keys until it is acknowledged with unpin.")
-        .flag(status.key_loss.is_some());
+        .set_bool(status.key_loss.is_some());
     page.gauge("timeline", "Number of the cluster's current timeline.")
         .set(timeline.map(|name| f64::from(number(name))));
     page.gauge(
@@ -165,18 +166,19 @@ fn health_metrics(page: &Page, status: &Status) {
         "notification_failing",
         "1 while the last webhook call or notification command has failed.",
     )
-    .flag(status.last_notification_error.is_some());
+    .set_bool(status.last_notification_error.is_some());
     let Some(defrag) = &status.defrag else { return };
-    page.gauge("defrag_running", "1 while members are being defragmented.").flag(defrag.running);
+    page.gauge("defrag_running", "1 while members are being defragmented.")
+        .set_bool(defrag.running);
     page.gauge("defrag_failing", "1 while the last defragmentation has failed.")
-        .flag(defrag.outcome() == Some(DefragOutcome::Failed));
+        .set_bool(defrag.outcome() == Some(DefragOutcome::Failed));
     page.gauge("defrag_skipped", "1 while the last defragmentation was skipped.")
-        .flag(defrag.outcome() == Some(DefragOutcome::Skipped));
+        .set_bool(defrag.outcome() == Some(DefragOutcome::Skipped));
     page.gauge(
         "defrag_last_run_timestamp_seconds",
         "End of the last scheduled defragmentation, whatever its outcome.",
     )
-    .time(defrag.last_run.as_ref().map(|run| run.at));
+    .set_time(defrag.last_run.as_ref().map(|run| run.at));
 }
 
 fn metrics_text(status: &Status) -> Vec<u8> {

@@ -10,7 +10,7 @@ use crate::format::timeline_name::{cluster_of, selector};
 
 impl Daemon {
     pub(super) fn report_timeline(&mut self, catalogue: &Catalogue) {
-        let cluster_id = self.cluster_id.as_deref().map(cluster_of);
+        let cluster_id = self.timeline.as_deref().map(cluster_of);
         // The cluster ID is unknown while the cluster is down. If the store has only one live cluster, use that one.
         let only_live = || Some(live_clusters(catalogue)).filter(|live| live.len() == 1)?.pop();
         let timeline = cluster_id.map_or_else(only_live, |id| catalogue.current_timeline(id));
@@ -19,11 +19,11 @@ impl Daemon {
         let is_pinned = |id| loss.as_ref().is_some_and(|loss| loss.pinned.contains(id));
         let pinned = catalogue.backups.iter().filter(|backup| is_pinned(&backup.id));
         self.key_loss_pins = pinned.map(|backup| Pin::KeyLoss.object(backup)).collect();
-        let origin =
+        let last_break =
             catalogue.origin(catalogue.series(timeline)).filter(|origin| origin.is_break());
         self.status.update_if_changed(|status| {
             status.timeline = Some(selector(timeline));
-            status.timeline_changed_at = origin.map(|origin| origin.began_at);
+            status.timeline_changed_at = last_break.map(|origin| origin.began_at);
             status.key_loss = loss.as_ref().map(KeyLoss::with_hint);
         });
     }

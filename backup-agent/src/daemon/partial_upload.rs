@@ -13,11 +13,10 @@ use crate::system::spool::Spool;
 impl Daemon {
     /// Remembers a backup that the failed run stored in some of the stores.
     pub(super) async fn note_partial_upload(&mut self, started_at: Timestamp) {
-        let cluster_id = self.cluster_id.as_deref().filter(|_| self.store.replicas().len() > 1);
-        let Some(cluster_id) = cluster_id else { return };
+        let timeline = self.timeline.as_deref().filter(|_| self.store.replicas().len() > 1);
+        let Some(timeline) = timeline else { return };
         let Ok(catalogue) = Catalogue::read(&*self.store).await else { return };
-        let newest =
-            catalogue.newest_of(cluster_id).filter(|backup| backup.started_at >= started_at);
+        let newest = catalogue.newest_of(timeline).filter(|backup| backup.started_at >= started_at);
         self.partial_upload = newest.cloned().or(self.partial_upload.take());
     }
 
@@ -46,16 +45,16 @@ impl Daemon {
                 what: format!("backup {} no longer exists", backup.id),
             }));
         };
-        let spool = Spool::open(&self.connections.take.spool_dir)?;
-        let mut n_good = having.len();
+        let spool = Spool::open(&self.connections.backup_options.spool_dir)?;
+        let mut n_stored = having.len();
         for to in lacking {
             match copy_backup(backup, from.as_ref(), to.as_ref(), spool.path()).await {
-                Ok(()) => n_good += 1,
+                Ok(()) => n_stored += 1,
                 Err(error) => failed = Some(error),
             }
         }
         match failed {
-            Some(error) if n_good < self.store.n_needed() => Err(error),
+            Some(error) if n_stored < self.store.n_needed() => Err(error),
             _ => Ok(backup.clone()),
         }
     }

@@ -48,7 +48,7 @@ impl ProxiedWatch {
         let now = position(proxy).await?;
         if now.revision < last
             || recording.is_log_restarted(now)
-            || !replays(proxy, &expected).await?
+            || !replay_matches(proxy, &expected).await?
         {
             return Err(broken("the cluster behind the proxy has another history"));
         }
@@ -58,7 +58,8 @@ impl ProxiedWatch {
 }
 
 /// Whether a new watch replays the `expected` revisions with the same content. Compacted revisions are skipped.
-async fn replays(proxy: &Client, expected: &[Fingerprint]) -> Result<bool, Interruption> {
+async fn replay_matches(proxy: &Client, expected: &[Fingerprint]) -> Result<bool, Interruption> {
+    // Start one revision early or, if that is compacted, at the compact revision. Only later revisions are compared.
     let before = expected.first().map_or(0, |fingerprint| fingerprint.revision - 1).max(1);
     let start = compacted_at(proxy, before).await?.unwrap_or(before);
     let mut remaining =

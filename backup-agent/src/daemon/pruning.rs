@@ -17,11 +17,11 @@ use crate::store::{Replica, SnapshotStore, replicas};
 impl Daemon {
     /// A failed prune is reported and retried after the next backup. It does not fail the backup or block pruning of other stores.
     pub(super) async fn prune(&mut self) {
-        let cluster_id = self.cluster_id.clone().unwrap_or_default();
+        let own_timeline = self.timeline.clone().unwrap_or_default();
         let (mut total, mut failed) = (Pruned::default(), None);
         let (replicas, deadline) = (replicas(&self.store), self.options.deadline);
         for (index, replica) in replicas.iter().enumerate() {
-            let pruned = Box::pin(self.prune_replica(&replicas, index, &cluster_id));
+            let pruned = Box::pin(self.prune_replica(&replicas, index, &own_timeline));
             let timed_out = |_| {
                 let what = format!("pruning was not finished within {deadline:?}");
                 Err(AgentError::store_outage(replica.store.describe(), what))
@@ -60,26 +60,26 @@ impl Daemon {
         &mut self,
         replicas: &[Replica],
         index: usize,
-        cluster_id: &str,
+        own_timeline: &str,
     ) -> Result<Pruned> {
         let replica = &replicas[index];
         let (store, rules) = (&*replica.store, replica.retention(&self.options.retention));
         let mut catalogue = Catalogue::read(store).await?;
         if self.options.delta_every.is_some()
-            && let Err(error) = merge_deltas(store, &catalogue, cluster_id).await
+            && let Err(error) = merge_deltas(store, &catalogue, own_timeline).await
         {
             tracing::warn!(%error, "cannot merge small deltas");
         }
         if self.options.delta_every.is_none() {
-            note_recording_is_off(store, &catalogue, cluster_id).await;
+            note_recording_is_off(store, &catalogue, own_timeline).await;
         }
         if rules.is_empty() {
-            catalogue.refresh_index(store, cluster_id).await;
+            catalogue.refresh_index(store, own_timeline).await;
             return Ok(Pruned::default());
         }
         catalogue.add_pins(self.pins.of_others(replicas, index).await?);
         // Other clusters in the store have separate agents and retention rules.
-        let ours = own_clusters(&catalogue, cluster_id);
+        let ours = own_clusters(&catalogue, own_timeline);
         let is_ours = |timeline: &str| ours.contains(&cluster_of(timeline));
         let plan = plan_prune(&catalogue, &rules, Timestamp::now(), is_ours)?;
         prune(&plan, &catalogue, store).await

@@ -26,7 +26,7 @@ const BLOCKED_RETRY: Duration = Duration::from_secs(30);
 const REQUEST_PAUSE: Duration = Duration::from_secs(2);
 const REQUEST_PAUSE_MAX: Duration = Duration::from_secs(15 * 60);
 /// Recording counts as failing once `recorded_at` has not advanced for `--delta-every` plus this long.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+const STALL_MARGIN: Duration = Duration::from_secs(30);
 
 pub struct Recorder {
     pub client: Client,
@@ -44,7 +44,7 @@ pub struct Recorder {
 impl Recorder {
     /// Records until `stop` is cancelled, and then stores what it has received.
     pub async fn run(mut self, stop: CancellationToken) {
-        let watchdog = watchdog(self.status.clone(), self.every + SILENCE_MAX);
+        let watchdog = watchdog(self.status.clone(), self.every + STALL_MARGIN);
         let (store, status) = (Arc::clone(&self.store), self.status.clone());
         let backfill =
             keep_stores_complete(store, self.progress.subscribe(), status, self.outage_max);
@@ -60,14 +60,15 @@ impl Recorder {
     async fn record(&mut self, stop: &CancellationToken) {
         let endpoints = self.client.endpoints();
         let mut state = SessionState::new(self.requests.subscribe());
-        let (mut n_failures, mut n_requests, mut is_requested) = (0, 0, false);
+        // Both counts restart when a session confirms a recording.
+        let (mut n_failures, mut n_backup_requests, mut awaits_backup) = (0, 0, false);
         for endpoint in endpoints.iter().cycle() {
             if state.backups.has_changed().unwrap_or_default() {
-                is_requested = false;
+                awaits_backup = false;
             }
             let interruption = Box::pin(Session::run(self, &mut state, endpoint, stop)).await;
             if std::mem::take(&mut state.has_confirmed) {
-                (n_failures, n_requests, is_requested) = (0, 0, false);
+                (n_failures, n_backup_requests, awaits_backup) = (0, 0, false);
             }
             let pause = match interruption {
                 Interruption::Stopped => return,
@@ -90,16 +91,16 @@ impl Recorder {
                         }
                         _ => tracing::warn!(%reason, "recording needs a full backup"),
                     }
-                    if n_requests > 0 {
+                    if n_backup_requests > 0 {
                         let error = format!("recording is waiting for a full backup: {reason}");
                         self.status.update(|status| status.recording_error = Some(error));
                     }
-                    if !is_requested && !state.backups.has_changed().unwrap_or_default() {
-                        if stop.run_until_cancelled(back_off(n_requests)).await.is_none() {
+                    if !awaits_backup && !state.backups.has_changed().unwrap_or_default() {
+                        if stop.run_until_cancelled(back_off(n_backup_requests)).await.is_none() {
                             return;
                         }
                         self.requests.request_to_resume();
-                        (n_requests, is_requested) = (n_requests + 1, true);
+                        (n_backup_requests, awaits_backup) = (n_backup_requests + 1, true);
                     }
                     BLOCKED_RETRY
                 }
@@ -115,8 +116,8 @@ impl Recorder {
     }
 }
 
-async fn back_off(n_requests: u32) {
-    let factor = 2_u32.saturating_pow(n_requests) - 1;
+async fn back_off(n_backup_requests: u32) {
+    let factor = 2_u32.saturating_pow(n_backup_requests) - 1;
     tokio::time::sleep(REQUEST_PAUSE.saturating_mul(factor).min(REQUEST_PAUSE_MAX)).await;
 }
 

@@ -24,7 +24,7 @@ pub struct Connections {
     pub client: Client,
     pub store: Arc<dyn SnapshotStore>,
     /// The options for taking a backup, including the encryption keys.
-    pub take: BackupOptions,
+    pub backup_options: BackupOptions,
     pub heartbeat: Option<Webhook>,
     pub notifier: Notifier,
 }

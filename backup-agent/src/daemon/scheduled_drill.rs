@@ -26,7 +26,7 @@ pub async fn drill_if_due(
     connections: &Connections,
     manifest: &Manifest,
 ) -> Result<Option<PassedDrill>> {
-    let (store, backup_options) = (connections.store.as_ref(), &connections.take);
+    let (store, backup_options) = (connections.store.as_ref(), &connections.backup_options);
     let catalogue = Catalogue::read(store).await?;
     let last = catalogue.last_drill(&manifest.cluster_id).map(|passed| passed.at);
     let due = next_due(&options.schedule, Jitter::default(), last, Timestamp::now())?;

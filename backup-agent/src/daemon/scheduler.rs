@@ -32,27 +32,27 @@ impl Daemon {
         self.options.runs_max.is_some_and(|max| self.n_runs >= max.max(1))
     }
 
-    /// Takes backups and records changes until `term` is cancelled, or the given number of runs is done. `term` is this
-    /// agent's period as the active one, which ends on shutdown or when another agent has the lease.
-    pub(super) async fn work(&mut self, term: &CancellationToken) -> Result<()> {
+    /// Takes backups and records changes until `tenure` is cancelled, or the given number of runs is done. `tenure` is
+    /// this agent's period as the active one, which ends on shutdown or when another agent has the lease.
+    pub(super) async fn work(&mut self, tenure: &CancellationToken) -> Result<()> {
         // Discard the cached state, because another agent may have taken backups while this one was a standby.
-        (self.cluster_id, self.last_run_at, self.partial_upload) = (None, None, None);
+        (self.timeline, self.last_run_at, self.partial_upload) = (None, None, None);
         (self.retry, self.requests) = (Retry::OnSchedule, BackupRequests::default());
         self.store_watch = StoreWatch::default();
         self.schedule_defrag();
-        self.adopt_reload(term).await;
-        term.run_until_cancelled(mark_unresponsive(self.store.as_ref())).await;
-        self.start_recorder(term);
+        self.adopt_reload(tenure).await;
+        tenure.run_until_cancelled(mark_unresponsive(self.store.as_ref())).await;
+        self.start_recorder(tenure);
         let result = loop {
             let now = Timestamp::now();
             self.set_watchdog_deadline(now, STILL_READING.to_owned());
-            let due_at = match term.run_until_cancelled(Box::pin(self.due(now))).await {
+            let due_at = match tenure.run_until_cancelled(Box::pin(self.next_due_at(now))).await {
                 None => break Ok(()),
                 Some(Ok(due_at)) => due_at,
                 Some(Err(error)) => {
                     self.note_failure(&error, None, Retry::AfterPause);
-                    let is_transient = error.is_retryable() || self.has_started;
-                    if !is_transient || self.options.runs_max.is_some() {
+                    let may_retry = error.is_retryable() || self.has_started;
+                    if !may_retry || self.options.runs_max.is_some() {
                         break Err(error);
                     }
                     now + retry_pause(self.status.status().n_failures)
@@ -63,11 +63,11 @@ impl Daemon {
                 (status.next_run_at, status.is_reading_store) = (Some(due_at), false)
             });
             self.expect_backup_at(due_at);
-            match Box::pin(self.wait(due_at, term)).await {
+            match Box::pin(self.await_run(due_at, tenure)).await {
                 WakeReason::Stopped => break Ok(()),
                 WakeReason::ClockJumpedBack => self.forget_times(),
                 WakeReason::Due => {
-                    Box::pin(self.run_once(term)).await;
+                    Box::pin(self.run_once(tenure)).await;
                     self.n_runs += 1;
                 }
             }
@@ -75,7 +75,7 @@ impl Daemon {
                 break self.last_failure.take().map_or(Ok(()), Err);
             }
             // If backups follow each other without a pause, this is the only chance to defragment.
-            Box::pin(self.defragment_if_due(term)).await;
+            Box::pin(self.defragment_if_due(tenure)).await;
         };
         self.watchdog_deadline.send_replace(None);
         self.stop_recorder().await;
@@ -88,7 +88,7 @@ impl Daemon {
     }
 
     /// Waits until a backup is due, is requested, or is worth retrying early. Defragments on schedule meanwhile.
-    async fn wait(&mut self, due_at: Timestamp, term: &CancellationToken) -> WakeReason {
+    async fn await_run(&mut self, due_at: Timestamp, tenure: &CancellationToken) -> WakeReason {
         let (requests, mut decisions) = (self.requests.clone(), self.decisions.clone());
         let (retry, mut reloads) = (self.retry, self.reloader.subscribe());
         let pause = retry_pause(self.status.status().n_failures).unsigned_abs();
@@ -96,7 +96,7 @@ impl Daemon {
         let mut outage_ends = Box::pin(outage_ends(self.decisions.clone()));
         let woken = loop {
             // The last backup may have failed because of the old credentials, so retry at once.
-            if self.adopt_reload(term).await && retry == Retry::AfterPause {
+            if self.adopt_reload(tenure).await && retry == Retry::AfterPause {
                 break WakeReason::Due;
             }
             let has_quorum = async {
@@ -105,11 +105,11 @@ impl Daemon {
             };
             let wake_at = self.next_defrag_at().map_or(due_at, |at| at.min(due_at));
             tokio::select! {
-                woken = wait_until(wake_at, term) => {
+                woken = wait_until(wake_at, tenure) => {
                     if woken != WakeReason::Due || Timestamp::now() >= due_at {
                         break woken;
                     }
-                    Box::pin(self.defragment_if_due(term)).await;
+                    Box::pin(self.defragment_if_due(tenure)).await;
                     self.expect_backup_at(due_at);
                 }
                 () = has_quorum, if retry == Retry::WithQuorum => break WakeReason::Due,
@@ -126,21 +126,21 @@ impl Daemon {
             return woken;
         }
         self.reloader.reload(false).await;
-        self.adopt_reload(term).await;
+        self.adopt_reload(tenure).await;
         // If this process was suspended, another agent may have taken the lease in the meantime.
         let (age_max, has_no_lease) =
             (self.options.lease_duration, self.options.runs_max.is_some());
         let is_current = |decision: &Decision| {
             decision.role.is_working() && (has_no_lease || decision.at.elapsed() < age_max)
         };
-        match term.run_until_cancelled(decisions.wait_for(is_current)).await {
+        match tenure.run_until_cancelled(decisions.wait_for(is_current)).await {
             Some(_) => WakeReason::Due,
             None => WakeReason::Stopped,
         }
     }
 
-    /// Switches to reloaded connections, if there are any. A running recorder reconnects.
-    async fn adopt_reload(&mut self, term: &CancellationToken) -> bool {
+    /// Switches to reloaded connections, and returns whether there were any. A running recorder reconnects.
+    async fn adopt_reload(&mut self, tenure: &CancellationToken) -> bool {
         let current = self.reloader.current();
         if Arc::ptr_eq(&current, &self.connections) {
             return false;
@@ -150,7 +150,7 @@ impl Daemon {
         (self.store, self.connections) = (Arc::clone(&current.store), current);
         if self.recorder.is_some() {
             self.stop_recorder().await;
-            self.start_recorder(term);
+            self.start_recorder(tenure);
             // A new password means that a user has changed. Deltas do not record that, and the restarted recorder may
             // not detect it, so request a full backup.
             if has_new_password {
@@ -169,19 +169,19 @@ impl Daemon {
         self.schedule_defrag();
     }
 
-    fn start_recorder(&mut self, term: &CancellationToken) {
+    fn start_recorder(&mut self, tenure: &CancellationToken) {
         let Some(every) = self.options.delta_every else { return };
         let recorder = Recorder {
             client: self.connections.client.clone(),
             store: Arc::clone(&self.store),
             progress: watch::Sender::default(),
             status: self.status.clone(),
-            keys: self.connections.take.packing.keys.clone(),
+            keys: self.connections.backup_options.packing.keys.clone(),
             every,
             outage_max: self.outage_max(),
             requests: self.requests.clone(),
         };
-        let (stop, mut task) = (term.child_token(), JoinSet::new());
+        let (stop, mut task) = (tenure.child_token(), JoinSet::new());
         task.spawn(recorder.run(stop.clone()));
         self.recorder = Some((stop, task));
     }
@@ -195,7 +195,7 @@ impl Daemon {
     }
 
     /// When the next run is due, taking missed runs and retries into account.
-    async fn due(&mut self, now: Timestamp) -> Result<Timestamp> {
+    async fn next_due_at(&mut self, now: Timestamp) -> Result<Timestamp> {
         if self.retry == Retry::AfterPause {
             return Ok(now + retry_pause(self.status.status().n_failures));
         }
@@ -241,12 +241,11 @@ impl Daemon {
     /// and the next run reports the outage.
     async fn load_history(&mut self) -> Result<()> {
         let catalogue = self.read_through_outage().await?;
-        if self.cluster_id.is_none() {
+        if self.timeline.is_none() {
             match Survey::make(&self.connections.client).await {
                 Ok(survey) => {
                     let id = survey.states.first().map(|state| state.cluster_id.to_string());
-                    // `cluster_id` holds the current timeline, if the store has one.
-                    self.cluster_id =
+                    self.timeline =
                         id.map(|id| catalogue.current_timeline(&id).unwrap_or(&id).to_owned());
                 }
                 Err(
@@ -259,8 +258,8 @@ impl Daemon {
                 Err(error) => return Err(error),
             }
         }
-        self.last_run_at = catalogue.last_success(self.cluster_id.as_deref());
-        let timeline = self.cluster_id.as_deref().filter(|_| self.options.drill.is_some());
+        self.last_run_at = catalogue.last_success(self.timeline.as_deref());
+        let timeline = self.timeline.as_deref().filter(|_| self.options.drill.is_some());
         let proved = timeline.and_then(|timeline| catalogue.last_drill(timeline));
         self.status.update(|status| {
             status.last_success_at = self.last_run_at;
@@ -268,7 +267,7 @@ impl Daemon {
         });
         self.report_health(&catalogue).await;
         // This comes last, because it waits for every store.
-        if let Some(newest) = self.cluster_id.as_deref().and_then(|id| catalogue.newest_of(id)) {
+        if let Some(newest) = self.timeline.as_deref().and_then(|id| catalogue.newest_of(id)) {
             self.empty_store_guard.note(&self.store, newest).await;
         }
         Ok(())

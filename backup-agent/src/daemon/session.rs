@@ -192,6 +192,7 @@ impl<'a> Session<'a> {
         let (timeline, tail) =
             (self.recording.timeline().to_owned(), self.recording.tail().clone());
         let watched = Watched { timeline, since: self.opened_at, until: read_start, tail };
+        // A proxy hides interruptions, so its watch proves nothing to a running backup.
         self.recorder.requests.watch_link.report(self.proxied.is_none().then_some(watched));
         Ok(())
     }
@@ -218,6 +219,7 @@ impl<'a> Session<'a> {
         }
         if self.recording.pending_bytes() >= DELTA_MAX_BYTES {
             let stored = self.recording.stored_revision();
+            // Changes that are not proved to continue the timeline cannot be stored, and must not pile up.
             self.recording.pending().ok_or(NeedsBackup::Unproved(stored))?;
             self.flush().await?;
         }
@@ -245,8 +247,8 @@ impl<'a> Session<'a> {
         let Some(delta) = self.recording.pending() else { return Ok(()) };
         // Look up the leases through any member, because this session's member may just have failed.
         let cluster = self.recorder.client.with_timeout(Some(REQUEST_TIMEOUT));
-        delta.leases = leases(&cluster, delta).await;
-        while let Err(error) = self.write().await {
+        delta.leases = lease_ttls(&cluster, delta).await;
+        while let Err(error) = self.write_delta().await {
             tracing::error!(%error, "cannot store changes");
             self.recorder.status.update(|status| status.recording_error = Some(error.to_string()));
             let pause = tokio::time::sleep(STORE_RETRY_PAUSE);
@@ -260,7 +262,7 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    async fn write(&mut self) -> Result<(), AgentError> {
+    async fn write_delta(&mut self) -> Result<(), AgentError> {
         // The checkpoint comes first, so that after a crash it covers every stored revision.
         self.write_checkpoint().await?;
         let timeline = self.recording.timeline().to_owned();
@@ -360,7 +362,7 @@ async fn resume(recorder: &Recorder, cluster_id: &str) -> Result<Recording, Inte
 
 /// The TTLs of the leases that a delta's keys are attached to. A lease that has already expired or been revoked is
 /// omitted: a later event deletes its keys.
-async fn leases(cluster: &Client, delta: &Delta) -> Vec<LeaseFacts> {
+async fn lease_ttls(cluster: &Client, delta: &Delta) -> Vec<LeaseFacts> {
     let events = delta.batches.iter().flat_map(|batch| &batch.events);
     let ids = events.filter_map(|event| event.kv.as_ref()).map(|kv| kv.lease);
     let ids: BTreeSet<_> = ids.filter(|id| *id != 0).collect();

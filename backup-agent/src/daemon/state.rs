@@ -64,6 +64,7 @@ pub struct DefragOptions {
 pub(super) struct StoreWatch {
     pub(super) read_at: Option<Instant>,
     pub(super) newest: Option<Manifest>,
+    /// The start of the last backup that is known to have been up to date.
     pub(super) taken_at: Option<Timestamp>,
     /// How many of several stores had no backup.
     pub(super) n_empty: usize,
@@ -97,8 +98,8 @@ pub struct Daemon {
     pub(super) decisions: watch::Receiver<Decision>,
     /// The watchdog's current deadline. `None` while this agent is a standby.
     pub(super) watchdog_deadline: watch::Sender<Option<WatchdogDeadline>>,
-    /// The cluster's timeline (one unbroken history): its ID, plus `.N` from the second timeline on.
-    pub(super) cluster_id: Option<String>,
+    /// The cluster's current timeline (one unbroken history): the cluster ID, plus `.N` from the second timeline on.
+    pub(super) timeline: Option<String>,
     pub(super) last_run_at: Option<Timestamp>,
     pub(super) retry: Retry,
     pub(super) n_runs: u32,
@@ -139,7 +140,7 @@ impl Daemon {
             notifications,
             decisions,
             watchdog_deadline: watch::Sender::new(None),
-            cluster_id: None,
+            timeline: None,
             last_run_at: None,
             retry: Retry::OnSchedule,
             n_runs: 0,

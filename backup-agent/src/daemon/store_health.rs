@@ -101,7 +101,7 @@ impl Daemon {
         self.store_watch.activity = self.activity();
         match Catalogue::read(self.store.as_ref()).await {
             Ok(catalogue) => self.report_health(&catalogue).await,
-            Err(error) => self.publish(vec![(Cause::Unreadable, error)]),
+            Err(error) => self.publish_problem(vec![(Cause::Unreadable, error)]),
         }
     }
 
@@ -129,7 +129,7 @@ impl Daemon {
             // Several clusters share the store, and this agent's cluster has not responded yet.
             Err(_) => Vec::new(),
         };
-        self.publish(problems);
+        self.publish_problem(problems);
     }
 
     async fn assess(&self, catalogue: &Catalogue) -> Result<Health> {
@@ -140,7 +140,7 @@ impl Daemon {
             max_recording_age: None,
             ignore_recording: self.options.delta_every.is_none(),
         };
-        let scope = self.cluster_id.as_deref().map(cluster_of);
+        let scope = self.timeline.as_deref().map(cluster_of);
         Box::pin(Health::assess(&self.store, catalogue, scope, limits)).await
     }
 
@@ -162,11 +162,12 @@ impl Daemon {
         }
         let empty = stores.iter().filter(|summary| summary.n_backups == 0);
         let empty: Vec<_> = empty.map(|summary| summary.store.as_str()).collect();
-        let more_empty = empty.len() > watch.n_empty;
+        let has_more_empty = empty.len() > watch.n_empty;
         let is_gone =
             |old: &Manifest| catalogue.valid_backups(None).all(|backup| backup.id != old.id);
         // The store was emptied, and has received a new backup since.
         let is_refilled = previous.as_ref().is_some_and(|old| has_started_over(catalogue, old));
+        // Pruning also removes `previous`, but only after a later backup.
         let lost =
             previous.filter(|old| (is_refilled || taken_at < watch.taken_at) && is_gone(old));
         (watch.taken_at, watch.n_empty) = (taken_at, empty.len());
@@ -183,7 +184,9 @@ impl Daemon {
                     _ => format!("the backups in {} have disappeared", self.store.describe()),
                 }
             }
-            None if more_empty => format!("{} no longer has a current backup", empty.join(", ")),
+            None if has_more_empty => {
+                format!("{} no longer has a current backup", empty.join(", "))
+            }
             None => return,
         };
         tracing::error!("{message}; taking a new backup");
@@ -193,7 +196,7 @@ impl Daemon {
     }
 
     /// Writes the most serious problem into the status. Skips those that are reported elsewhere or may be transient.
-    fn publish(&mut self, mut problems: Vec<(Cause, AgentError)>) {
+    fn publish_problem(&mut self, mut problems: Vec<(Cause, AgentError)>) {
         let (status, outage_max) = (self.status.status(), self.outage_max());
         let rules = &self.options.retention;
         problems.retain(|(cause, _)| match cause {

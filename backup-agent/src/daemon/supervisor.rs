@@ -25,7 +25,7 @@ use crate::error::Result;
 const DELIVERY_GRACE: Duration = Duration::from_secs(10);
 
 impl Daemon {
-    /// Runs until `stop` is cancelled, or the number of backups that `--runs` sets has run.
+    /// Runs until `stop` is cancelled, or the `--runs` backups are done.
     pub async fn run(
         reloader: Reloader,
         options: DaemonOptions,
@@ -86,10 +86,10 @@ impl Daemon {
     /// Alternates between standing by and working as the active agent, until the agent stops.
     async fn alternate(&mut self, stop: &CancellationToken) -> Result<()> {
         while stop.run_until_cancelled(self.stand_by()).await.is_some() {
-            let term = stop.child_token();
+            let tenure = stop.child_token();
             let mut tracker = JoinSet::new();
-            tracker.spawn(track_role(self.decisions.clone(), self.status.clone(), term.clone()));
-            let result = self.work(&term).await;
+            tracker.spawn(track_role(self.decisions.clone(), self.status.clone(), tenure.clone()));
+            let result = self.work(&tenure).await;
             tracker.shutdown().await;
             if result.is_err() || self.has_done_all_runs() {
                 return result;
@@ -133,7 +133,7 @@ impl Daemon {
                     starting_since.is_some_and(|at| at.elapsed() < self.options.lease_duration);
                 self.status.update_if_changed(|status| {
                     if !(is_restart && status.healthy && status.role == Role::Standby) {
-                        mirror(status, &decision);
+                        mirror_active_agent(status, &decision);
                     }
                 });
             }
@@ -147,12 +147,12 @@ impl Daemon {
 async fn track_role(
     mut decisions: watch::Receiver<Decision>,
     status: StatusFile,
-    term: CancellationToken,
+    tenure: CancellationToken,
 ) {
     while decisions.changed().await.is_ok() {
         let Decision { role, error, .. } = decisions.borrow_and_update().clone();
         if !role.is_working() {
-            return term.cancel();
+            return tenure.cancel();
         }
         status.update_if_changed(|status| (status.role, status.lease_error) = (role, error));
     }
@@ -160,7 +160,7 @@ async fn track_role(
 
 /// Copies the active agent's timestamps into this standby's status, so that alerts on their age stay correct. Clears
 /// the failures from when this agent was active.
-fn mirror(status: &mut Status, decision: &Decision) {
+fn mirror_active_agent(status: &mut Status, decision: &Decision) {
     let holder = decision.holder.as_deref();
     let report = holder.map_or_else(|| status.report(), |lease| lease.report.clone());
     let problem = match (&decision.error, holder) {
@@ -214,7 +214,7 @@ mod tests {
             let decision =
                 Decision { holder: Some(lease), is_renewed: true, ..Decision::new(Role::Standby) };
             let mut status = Status { healthy: true, ..Status::default() };
-            mirror(&mut status, &decision);
+            mirror_active_agent(&mut status, &decision);
             status.standby_problem.is_some()
         };
         assert_eq!([true, false].map(has_problem), [false, true]);

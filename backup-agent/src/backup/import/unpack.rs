@@ -1,4 +1,4 @@
-//! Turns a file, recognised by its content, into a private snapshot file that ends with a digest. Memory use is one buffer.
+//! Streams a snapshot or a bare database, which may be compressed, into a private snapshot file.
 
 use std::fs::{File, TryLockError};
 use std::io::{self, Read, Write};
@@ -49,6 +49,7 @@ pub(crate) fn unpack(source: &Path, target: &Path) -> Result<Unpacked> {
         size_bytes += chunk.len() as u64;
         output.write_all(&chunk).map_err(AgentError::io("write", target))?;
     }
+    // A snapshot is a database followed by its digest. A bare database gets the digest here.
     let is_bare_database = match size_bytes % SECTOR_BYTES {
         0 => true,
         DIGEST_BYTES => false,

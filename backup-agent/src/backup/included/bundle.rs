@@ -12,9 +12,9 @@ use crate::snapshot::{blocking, check_file};
 use crate::store::{ObjectFacts, SnapshotStore, healthy_first};
 use crate::system::durable::write_atomic;
 
-/// The encrypted archive in a spool directory.
-const PACKED: &str = "included.packed";
+const PACKED_ARCHIVE: &str = "included.packed";
 
+/// The archive's name in the store.
 pub fn object(backup: &Manifest) -> String {
     let Manifest { cluster_id, id, .. } = backup;
     format!("{cluster_id}/{id}{OBJECT_SUFFIX}{}{ENCRYPTED_SUFFIX}", Compression::Zstd.suffix())
@@ -37,7 +37,8 @@ pub async fn pack(paths: &[PathBuf], keys: &Keys, spool: &Path) -> Result<Option
         return Ok(None);
     }
     let packing = Packing { compression: Compression::Zstd, keys: keys.clone() };
-    let (paths, plain, packed) = (paths.to_vec(), spool.join("included.tar"), spool.join(PACKED));
+    let (paths, plain, packed) =
+        (paths.to_vec(), spool.join("included.tar"), spool.join(PACKED_ARCHIVE));
     blocking(move || {
         let archive = Archive::of(&paths);
         write_atomic(&plain, archive.tar.get_ref())?;
@@ -63,7 +64,7 @@ pub fn require_complete(backup: &Manifest) -> Result<()> {
 pub async fn upload(store: &dyn SnapshotStore, backup: &Manifest, spool: &Path) -> Result<()> {
     let Some(IncludedFacts { stored, .. }) = &backup.included else { return Ok(()) };
     let facts = ObjectFacts { size: stored.size_bytes, sha256: stored.sha256.clone() };
-    store.put_file(&object(backup), &spool.join(PACKED), &facts).await?;
+    store.put_file(&object(backup), &spool.join(PACKED_ARCHIVE), &facts).await?;
     download(store, backup, stored, &spool.join("included.read-back")).await
 }
 
@@ -75,7 +76,7 @@ pub async fn copy(
     spool: &Path,
 ) -> Result<()> {
     let Some(included) = &backup.included else { return Ok(()) };
-    match download(from, backup, &included.stored, &spool.join(PACKED)).await {
+    match download(from, backup, &included.stored, &spool.join(PACKED_ARCHIVE)).await {
         Ok(()) => upload(to, backup, spool).await,
         Err(error @ AgentError::Integrity { .. }) => {
             tracing::error!(id = %backup.id, %error, "copying the backup without its included files");
@@ -96,7 +97,7 @@ pub async fn fetch<'a>(
         let what = format!("backup {} has no included files", backup.id);
         return Err(AgentError::NotFound { what });
     };
-    let packed = target.with_file_name(PACKED);
+    let packed = target.with_file_name(PACKED_ARCHIVE);
     let mut outcome = download(store, backup, &included.stored, &packed).await;
     for replica in healthy_first(store) {
         if outcome.is_err() {

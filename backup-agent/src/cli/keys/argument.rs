@@ -34,6 +34,7 @@ impl KeyArgument {
             if self.exact { exact_key(bytes.clone())? } else { Selection::Prefix(bytes.clone()) };
         match self.namespace.namespace() {
             None => Ok(keys),
+            // A prefix of the root, such as the empty one, does not narrow the selection.
             Some(namespace) if namespace.root().starts_with(&bytes) && !self.exact => {
                 Ok(Selection::namespace(namespace))
             }

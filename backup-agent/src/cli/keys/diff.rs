@@ -94,6 +94,7 @@ impl Side {
         Ok(Some(Self { entry, value: Some(value) }))
     }
 
+    /// The value as text. `label` marks the hidden data that differs from `other`'s.
     fn lines(&self, other: Option<&Self>, label: &str) -> Vec<String> {
         let versus = other.and_then(|other| other.value.as_ref()).zip(Some(label));
         self.value.as_ref().map(|value| value.lines(versus)).unwrap_or_default()

@@ -92,11 +92,11 @@ impl Listing {
 impl HistoryCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let (selection, point) = (self.keys.selection()?, &self.source_flags.point);
-        let default = || point.time.unwrap_or_else(Timestamp::now) - DEFAULT_REACH;
+        let default_since = || point.time.unwrap_or_else(Timestamp::now) - DEFAULT_REACH;
         let since = match point.from_backup {
             // Keep the backup that the operator named as the base, instead of extending back to an older one.
             Some(_) => Timestamp::MAX,
-            None => self.since.unwrap_or_else(default),
+            None => self.since.unwrap_or_else(default_since),
         };
         let reach = Reach { since: Some(since), until: None };
         let source = self.source_flags.open(point, &selection, reach).await?;
@@ -163,17 +163,19 @@ impl HistoryCommand {
         drop(progress);
         listing.extend_range(history.complete_after.max(overlap_end), source.view.revision());
 
-        let mut ranges = Vec::new();
+        let mut namespace_deletions = Vec::new();
         if let Some(namespace) = &self.keys.namespace.namespace() {
-            ranges = deletion_ranges(&source.view, namespace, source.encryption.clone()).await?;
+            namespace_deletions =
+                deletion_ranges(&source.view, namespace, source.encryption.clone()).await?;
             let exists = !source.entries(&Selection::key(namespace.key())).await?.is_empty();
             // The advice from a newer window takes precedence.
             if listing.namespace_note.is_none() {
-                listing.namespace_note = self.namespace_note(ranges.last(), exists, source);
+                listing.namespace_note =
+                    self.namespace_note(namespace_deletions.last(), exists, source);
             }
         }
 
-        let undo = |event: &Event| self.undo_command(event, &ranges, source);
+        let undo = |event: &Event| self.undo_command(event, &namespace_deletions, source);
         let added = listing.prepend_events(&history, self.limit, undo);
         let revisions = added.iter().map(|event| event.first_revision);
         let last_misdated = revisions.filter(|at| source.late_revisions.contains(at)).max();
@@ -181,12 +183,12 @@ impl HistoryCommand {
         Ok(())
     }
 
-    /// The command that returns the event's keys, and no others, to their state before the event. `ranges` holds
+    /// The command that returns the event's keys, and no others, to their state before the event. `deletions` holds
     /// the revisions of each deletion of the namespace. An event in such a range is undone with the whole deletion.
     fn undo_command(
         &self,
         event: &Event,
-        ranges: &[RangeInclusive<i64>],
+        deletions: &[RangeInclusive<i64>],
         source: &Source,
     ) -> String {
         let undo_until = |last: i64| {
@@ -200,16 +202,17 @@ impl HistoryCommand {
             });
             self.command_before(event.first_revision, words, source)
         };
-        let Some(deletion) = ranges.iter().find(|range| range.contains(&event.last_revision))
+        let Some(deletion) = deletions.iter().find(|range| range.contains(&event.last_revision))
         else {
             return undo_until(event.last_revision);
         };
-        let whole = self.command_before(*deletion.start(), vec!["restore-keys".into()], source);
+        let undo_deletion =
+            self.command_before(*deletion.start(), vec!["restore-keys".into()], source);
         match event.first_revision < *deletion.start() {
-            // The event also groups keys that were deleted before the namespace's deletion was requested. `whole`
-            // restores the state just before that request, which lacks them.
-            true => format!("{whole} && {}", undo_until(deletion.start() - 1)),
-            false => whole,
+            // The event also groups keys that were deleted before the namespace's deletion was requested.
+            // `undo_deletion` restores the state just before that request, which lacks them.
+            true => format!("{undo_deletion} && {}", undo_until(deletion.start() - 1)),
+            false => undo_deletion,
         }
     }
 
@@ -221,6 +224,7 @@ impl HistoryCommand {
         exists: bool,
         source: &Source,
     ) -> Option<String> {
+        // A deletion that has not finished has an open-ended range.
         let is_terminating = last_deletion.is_some_and(|range| *range.end() == i64::MAX);
         let (revision, text) = if exists && !is_terminating {
             if self.source_flags.point.live {

@@ -85,7 +85,8 @@ pub async fn deletion_ranges(
     let fold = |(deletions, encryption): &mut State, change: Change<'_>| {
         let object = decode(change.key, change.value, encryption);
         let is_terminating = object.is_some_and(|object| object.deletion_time().is_some());
-        match deletions.last_mut().filter(|last| *last.end() == i64::MAX) {
+        let unfinished = deletions.last_mut().filter(|last| *last.end() == i64::MAX);
+        match unfinished {
             Some(last) if !is_terminating => *last = *last.start()..=change.revision,
             None if is_terminating => deletions.push(change.revision..=i64::MAX),
             _ => {}

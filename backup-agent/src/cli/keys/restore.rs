@@ -24,7 +24,7 @@ use crate::cli::flags::Output;
 use crate::cli::{print, prompt};
 use crate::error::{AgentError, Result};
 
-/// The arguments that describe a new restore.
+/// The arguments that describe a new restore, and so conflict with `--resume` and `--undo`.
 const NEW_RESTORE: [&str; 9] = [
     "namespace",
     "prefix",
@@ -134,14 +134,15 @@ impl RestoreKeysCommand {
             }
         }
         enforce_review(review, &mut document, output)?;
+        // An undo that skips keys ends with an error, after it has written the others.
         let n_unreverted =
             if self.undo.is_some() && !self.dry_run { plan.skipped.len() } else { 0 };
         if plan.steps.is_empty() {
             finish_unchanged(output, &document, "There is nothing to write.");
         } else if self.is_confirmed(output, &document)? {
-            let name =
+            let default_name =
                 || Timestamp::now().strftime("restore-keys-%Y%m%dT%H%M%S%.3fZ.undo").to_string();
-            let path = self.undo_file.clone().unwrap_or_else(|| name().into());
+            let path = self.undo_file.clone().unwrap_or_else(|| default_name().into());
             let progress = display::progress("saving the undo file");
             let journal = Box::pin(Journal::create(&path, &plan, &progress)).await?;
             drop((progress, plan, source));

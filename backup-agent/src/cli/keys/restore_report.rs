@@ -40,7 +40,8 @@ pub fn print_plan(plan: &Plan, source: Option<&Source>, endpoint: &str, shows_al
         println!("\nThis adds at least {} to the database.", print::bytes(plan.added_bytes()));
     }
     print_skipped("Skip", &plan.skipped, limit);
-    match (plan.unchanged, plan.steps.len() + plan.skipped.len()) {
+    let n_differing = plan.steps.len() + plan.skipped.len();
+    match (plan.unchanged, n_differing) {
         (0, 0) if source.is_some_and(|source| !source.facts.warnings.is_empty()) => {
             println!("\nNo key matches, but the source may be incomplete. See the warning above.");
         }

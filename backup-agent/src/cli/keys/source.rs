@@ -221,8 +221,10 @@ impl SourceFlags {
             related.take_while(|name| !unbroken.contains(name)).last().map(selector);
         let current = catalogue.current_timeline(cluster_of(timeline)).unwrap_or(timeline);
         // Timelines share a series if they were split only because continuity could not be verified. If this timeline
-        // and the current one do, other revisions may lie in either, so the scope is the whole cluster.
-        let spans_timelines = catalogue.series(current) != current
+        // is in the current one's series, other revisions may lie in any of them, so the scope is the whole cluster,
+        // unless keys were lost or the operator has named this timeline.
+        let series_has_several_timelines = catalogue.series(current) != current;
+        let spans_timelines = series_has_several_timelines
             && catalogue.series(current) == catalogue.series(timeline)
             && catalogue.key_loss(current).is_none()
             && point.cluster_id != Some(selector(timeline));

@@ -11,7 +11,7 @@ use quorate_kubernetes::{
 use serde_json::{Value, json};
 
 /// Bytes per line of a binary value.
-const BINARY_LINE: usize = 48;
+const BINARY_LINE_BYTES: usize = 48;
 
 #[derive(Args, Clone, Copy, Debug)]
 pub struct ValueFlags {
@@ -111,6 +111,6 @@ fn escaped_lines(value: &[u8]) -> Vec<String> {
     let is_safe = |letter| is_printable(letter) || matches!(letter, '\n' | '\t');
     match std::str::from_utf8(value) {
         Ok(text) if text.chars().all(is_safe) => text.split('\n').map(str::to_owned).collect(),
-        _ => value.chunks(BINARY_LINE).map(printable).collect(),
+        _ => value.chunks(BINARY_LINE_BYTES).map(printable).collect(),
     }
 }

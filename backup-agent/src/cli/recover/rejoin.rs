@@ -96,8 +96,8 @@ impl RejoinCommand {
             (Output::Json, _) => print::json(&printed),
             (Output::Table, None) => {}
             (Output::Table, Some(n_voters)) => {
-                let odd = if n_voters == 2 { " Add a third to tolerate a failure." } else { "" };
-                println!("This host is one of {n_voters} voting members.{odd}");
+                let hint = if n_voters == 2 { " Add a third to tolerate a failure." } else { "" };
+                println!("This host is one of {n_voters} voting members.{hint}");
                 printed.afterwards.iter().for_each(|line| print!("{}", print::wrap("", line)));
             }
         }

@@ -107,18 +107,18 @@ impl Changes {
 
     /// One line for each file. The short form only counts the new files, and omits the diffs.
     pub fn describe(&self, is_verbose: bool) -> Vec<String> {
-        let (counted, named): (Vec<_>, Vec<_>) =
+        let (summarized, named): (Vec<_>, Vec<_>) =
             self.0.iter().partition(|change| change.old.is_none() && !is_verbose);
         let mut lines = Vec::new();
         for change in named {
             lines.push(format!("{} {}", change.action, change.path.display()));
             lines.extend(change.diff.iter().filter(|_| is_verbose).map(|line| format!("  {line}")));
         }
-        match counted[..] {
+        match summarized[..] {
             [] if lines.is_empty() => lines.push("the service's files need no changes".to_owned()),
             [] => {}
             [change] => lines.push(format!("create {}", change.path.display())),
-            _ => lines.push(format!("create {} files in /etc (-v shows them)", counted.len())),
+            _ => lines.push(format!("create {} files in /etc (-v shows them)", summarized.len())),
         }
         lines
     }

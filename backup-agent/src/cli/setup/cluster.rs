@@ -68,8 +68,8 @@ async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
             choice.iter().for_each(|note| dialogue.report.detail(note));
             doubts.iter().for_each(|note| dialogue.report.line(note));
             let mounts = target.member.iter().flat_map(|member| &member.mounts);
-            let image = mounts.filter(|mount| mount.container == Path::new("/"));
-            container_dirs.extend(image.map(|mount| mount.host.clone()));
+            let container_roots = mounts.filter(|mount| mount.container == Path::new("/"));
+            container_dirs.extend(container_roots.map(|mount| mount.host.clone()));
             target.apply(flags.own_config()?)
         }
     };

@@ -57,7 +57,7 @@ impl Args for SetupCommand {
 
 impl FromArgMatches for SetupCommand {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given = Settings::given(&definition(), matches);
+        let given = Settings::given(&flag_definitions(), matches);
         Ok(Self { flags: SetupFlags::from_arg_matches(matches)?, given })
     }
 
@@ -66,7 +66,7 @@ impl FromArgMatches for SetupCommand {
     }
 }
 
-fn definition() -> Command {
+fn flag_definitions() -> Command {
     SetupFlags::augment_args(Command::new("setup"))
 }
 
@@ -74,7 +74,7 @@ impl SetupCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let SetupCommand { flags, given } = self;
         flags.check()?;
-        let mut settings = Settings::of_service(&definition())?;
+        let mut settings = Settings::of_service(&flag_definitions())?;
         given.iter().for_each(|(flag, value)| settings.set(flag, value));
         let mut dialogue = Dialogue {
             settings,
@@ -85,17 +85,17 @@ impl SetupCommand {
             scratch: Spool::open(&std::env::temp_dir())?,
         };
         Box::pin(cluster::configure(&mut dialogue)).await?;
-        let directories = Box::pin(store::configure(&mut dialogue)).await?;
+        let store_dirs = Box::pin(store::configure(&mut dialogue)).await?;
         let Dialogue { settings, report, is_interactive, .. } = &mut dialogue;
-        report.changes = files::plan(settings, &definition(), &directories)?;
-        show_plan(report, settings, &directories)?;
+        report.changes = files::plan(settings, &flag_definitions(), &store_dirs)?;
+        show_plan(report, settings, &store_dirs)?;
         if flags.dry_run {
             report.line("Dry run: nothing was changed.");
         } else {
             if *is_interactive {
                 confirm(flags.no_enable)?;
             }
-            install(report, &directories, settings)?;
+            install(report, &store_dirs, settings)?;
             start_service(report, flags.no_enable).await?;
             show_next_steps(report, settings);
         }
@@ -104,14 +104,13 @@ impl SetupCommand {
     }
 }
 
-fn show_plan(report: &Report, settings: &Settings, directories: &[PathBuf]) -> Result<()> {
+fn show_plan(report: &Report, settings: &Settings, store_dirs: &[PathBuf]) -> Result<()> {
     report.line("");
     report.item("Store", [&report.store]);
     for (label, text) in files::describe_policy(settings)? {
         report.item(label, [text]);
     }
-    let not_owned =
-        directories.iter().filter(|directory| !systemd::is_service_directory(directory));
+    let not_owned = store_dirs.iter().filter(|directory| !systemd::is_service_directory(directory));
     let chowns = not_owned.map(|directory| {
         format!("give {} to the account {}", directory.display(), systemd::ACCOUNT)
     });
@@ -171,10 +170,10 @@ impl SetupFlags {
 }
 
 fn confirm(no_enable: bool) -> Result<()> {
-    let last =
+    let rest =
         if no_enable { " and take a backup" } else { ", take a backup and start the service" };
     loop {
-        match ask(&format!("Save the settings{last}? (yes/no)"), None)?.to_lowercase().as_str() {
+        match ask(&format!("Save the settings{rest}? (yes/no)"), None)?.to_lowercase().as_str() {
             "y" | "yes" => return Ok(()),
             "n" | "no" => return Err(AgentError::Cancelled),
             _ => {}
@@ -183,13 +182,13 @@ fn confirm(no_enable: bool) -> Result<()> {
 }
 
 /// Writes the files and tests them by taking a backup. If that fails, the previous files are restored.
-fn install(report: &mut Report, directories: &[PathBuf], settings: &Settings) -> Result<()> {
+fn install(report: &mut Report, store_dirs: &[PathBuf], settings: &Settings) -> Result<()> {
     let installed = report.changes.apply().and_then(|copies| {
         for copy in &copies {
             report.detail(format!("kept the previous file as {}", copy.display()));
         }
         report.previous_files = copies;
-        directories.iter().try_for_each(|directory| systemd::give_to_service(directory))?;
+        store_dirs.iter().try_for_each(|directory| systemd::give_to_service(directory))?;
         report.backup_id = Some(first_backup(report, settings)?);
         Ok(())
     });

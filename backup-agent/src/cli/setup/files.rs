@@ -60,7 +60,7 @@ pub(super) fn plan(
     }
     let unit_file = |name: &str| on_host("/etc/systemd/system").join(name);
     if matches!(read_service(&host_root(), UNIT), Ok(None)) {
-        changes.write_generated_from(unit_file(UNIT), UNIT_TEXT, unit()?)?;
+        changes.write_generated_from(unit_file(UNIT), UNIT_TEXT, standalone_unit()?)?;
     }
     let tls = TLS_FILES.map(|(flag, name)| settings.get(flag).map(|file| (name, host_path(file))));
     let tls: Vec<_> = tls.into_iter().flatten().collect();
@@ -87,14 +87,14 @@ pub(super) fn describe_policy(settings: &Settings) -> Result<[(&'static str, Str
             variables.get(&variable(&format!("keep-{rule}"))).filter(|count| *count != "0")?;
         Some(format!("{rule} {value}"))
     });
-    let (rules, deltas) = (Vec::from_iter(rules).join(", "), variable("delta-every"));
+    let (rules, delta_variable) = (Vec::from_iter(rules).join(", "), variable("delta-every"));
     let retention = match rules.as_str() {
         "" => "keep all backups".to_owned(),
         _ => format!("keep {rules}, and delete the store's other backups"),
     };
-    let deltas = match variables.get(&deltas) {
+    let deltas = match variables.get(&delta_variable) {
         Some(interval) => format!("every {interval}"),
-        None => format!("off (for point-in-time restore, set {deltas})"),
+        None => format!("off (for point-in-time restore, set {delta_variable})"),
     };
     let saved = variables.get(&variable("schedule")).map(String::as_str);
     let schedule = match settings.get("schedule").or(saved).unwrap_or("none") {
@@ -122,7 +122,7 @@ fn with_settings(mut text: String, settings: &Settings, command: &Command) -> St
 }
 
 /// The packaged unit, for a host where the agent was installed without its package.
-fn unit() -> Result<String> {
+fn standalone_unit() -> Result<String> {
     let program = own_program()?;
     if let Some(hidden) = systemd::hidden_parent(&program).filter(|_| systemd::is_running()) {
         return Err(AgentError::refused(

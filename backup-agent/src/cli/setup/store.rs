@@ -112,11 +112,12 @@ fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
 async fn check_buckets(dialogue: &mut Dialogue, n_buckets: usize, may_write: bool) -> Result<()> {
     let may_write = may_write && !dialogue.is_dry_run;
     let (mut settings, mut adopted) = (dialogue.settings.clone(), Vec::<RequiredSetting>::new());
+    // Each round adopts one more setting, until the provider requires nothing new.
     let store = loop {
         let store = settings.parse::<StoreFlags>()?.open().await?;
-        let tried = try_access(store.as_ref(), may_write).await;
+        let access = try_access(store.as_ref(), may_write).await;
         // The flags apply to all buckets, so one provider's needs must not change them for another.
-        if n_buckets == 1 && !tried.as_ref().is_err_and(AgentError::is_retryable) {
+        if n_buckets == 1 && !access.as_ref().is_err_and(AgentError::is_retryable) {
             let all = replicas(&store);
             let required =
                 join_all(all.iter().map(|replica| replica.store.required_setting())).await;
@@ -127,7 +128,7 @@ async fn check_buckets(dialogue: &mut Dialogue, n_buckets: usize, may_write: boo
                 continue;
             }
         }
-        break tried.map(|()| store)?;
+        break access.map(|()| store)?;
     };
     dialogue.settings = settings;
     for RequiredSetting { flag, value, reason } in adopted {
