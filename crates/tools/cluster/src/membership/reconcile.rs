@@ -21,8 +21,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Enough for a probe to time out, and for the peers to report on that member afterwards.
 const STATE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A peer needs two rounds of polling to show that it still reaches a member that seems to be down.
-const SILENCE_MIN: Duration = ONCE_INTERVAL.saturating_mul(2);
+/// Two polling rounds. A peer needs that long to show that it still reaches a member that seems to be down.
+const DOWN_CONFIRMED_AFTER: Duration = ONCE_INTERVAL.saturating_mul(2);
 
 /// Used if the client has no timeout, because a request hangs while the cluster has no quorum.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,7 +61,7 @@ impl Membership {
         Self { client }
     }
 
-    /// A fresh snapshot in which every member's state is decided. It has no members if no endpoint
+    /// A fresh snapshot in which every member's state is final. It has no members if no endpoint
     /// responds. Takes a few seconds if a member is down, and 16 at most.
     pub async fn observe(&self) -> ClusterSnapshot {
         Self::wait_for_states(&self.collector()).await
@@ -74,16 +74,17 @@ impl Membership {
         compare_voters(&self.client, &collector).await
     }
 
-    /// Polls until every member's state is decided, or `STATE_TIMEOUT` has passed.
+    /// Polls until every member has a state (`settle`), and then, for up to `STATE_TIMEOUT`, until each state is final:
+    /// a member that seems down must stay silent for `DOWN_CONFIRMED_AFTER`.
     async fn wait_for_states(collector: &Collector) -> ClusterSnapshot {
-        let is_decided = |member: &MemberSnapshot| match member.state.silence() {
-            Some(silence) if member.state.is_removable() => silence >= SILENCE_MIN,
+        let has_final_state = |member: &MemberSnapshot| match member.state.silence() {
+            Some(silence) if member.state.is_removable() => silence >= DOWN_CONFIRMED_AFTER,
             _ => !member.state.is_undecided(),
         };
         collector.settle().await;
-        let decided =
-            collector.wait_until(STATE_TIMEOUT, |cluster| cluster.members.iter().all(is_decided));
-        Arc::unwrap_or_clone(decided.await)
+        let snapshot = collector
+            .wait_until(STATE_TIMEOUT, |cluster| cluster.members.iter().all(has_final_state));
+        Arc::unwrap_or_clone(snapshot.await)
     }
 
     /// Adds a learner unless a member has one of these peer URLs, and returns that member's ID.
@@ -172,15 +173,15 @@ impl Membership {
     /// causes no delay.
     async fn locate(&self, learner: Option<MemberId>) -> Arc<ClusterSnapshot> {
         let n_endpoints = self.client.config().endpoints.len();
-        let is_polled = |member: &MemberSnapshot| !member.state.is_undecided();
+        let has_known_state = |member: &MemberSnapshot| !member.state.is_undecided();
         let is_located = |cluster: &ClusterSnapshot| {
             if cluster.members.is_empty() {
                 return cluster.unmatched_endpoints.len() >= n_endpoints;
             }
             let has_leader =
                 cluster.leader_member().is_some_and(|leader| leader.state.is_reached());
-            (has_leader || cluster.members.iter().all(is_polled))
-                && learner.and_then(|id| cluster.member(id)).is_none_or(is_polled)
+            (has_leader || cluster.members.iter().all(has_known_state))
+                && learner.and_then(|id| cluster.member(id)).is_none_or(has_known_state)
         };
         self.collector().wait_until(STATE_TIMEOUT, is_located).await
     }
@@ -224,7 +225,7 @@ fn check_leader(cluster: &ClusterSnapshot) -> Result<(), Interruption> {
     if !cluster.members.is_empty() {
         return Ok(());
     }
-    let mut waiting = "no member responds".to_owned();
+    let mut wait_reason = "no member responds".to_owned();
     for unmatched in &cluster.unmatched_endpoints {
         let endpoint = unmatched.endpoint.clone();
         match unmatched.state.clone() {
@@ -232,12 +233,12 @@ fn check_leader(cluster: &ClusterSnapshot) -> Result<(), Interruption> {
                 return Err(MembershipError::AccessDenied { endpoint, reason, refusal }.into());
             }
             UnmatchedState::Refused { reason, .. } | UnmatchedState::Silent { reason } => {
-                waiting = format!("no member responds ({endpoint}: {reason})");
+                wait_reason = format!("no member responds ({endpoint}: {reason})");
             }
             _ => {}
         }
     }
-    Err(Interruption::Wait(waiting))
+    Err(Interruption::Wait(wait_reason))
 }
 
 /// Whether the request failed on its way. If it took effect, the next attempt sees that.

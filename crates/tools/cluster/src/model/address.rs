@@ -9,7 +9,7 @@ use super::{Address, ClusterSnapshot, Contact, MemberSnapshot, Origin};
 /// All candidate addresses of a member: its advertised client URLs, then its peer hosts combined with the client ports.
 /// Client URLs are often unreachable from here (`localhost`, an internal network), while peer hosts are usually
 /// reachable.
-pub(crate) fn of(client_urls: &[String], peer_urls: &[String]) -> Vec<(String, Origin)> {
+pub(crate) fn candidates(client_urls: &[String], peer_urls: &[String]) -> Vec<(String, Origin)> {
     let mut known: Vec<(String, Origin)> = Vec::new();
     let mut add = |url: String, origin: Origin| {
         if !known.iter().any(|(other, _)| is_same(other, &url)) {
@@ -34,7 +34,7 @@ impl ClusterSnapshot {
     /// it could lead to either.
     pub(crate) fn own_addresses(&self, member: &MemberSnapshot) -> Vec<String> {
         let addresses = |member: &MemberSnapshot| {
-            of(&member.client_urls, &member.peer_urls).into_iter().map(|(url, _)| url)
+            candidates(&member.client_urls, &member.peer_urls).into_iter().map(|(url, _)| url)
         };
         let others = self.members.iter().filter(|other| other.id != member.id);
         let claimed: Vec<String> = others.flat_map(addresses).collect();
@@ -71,7 +71,7 @@ fn normalise(url: &str) -> String {
 pub(super) fn leads_to(endpoint: &EndpointCache, member: &ListedMember) -> bool {
     match endpoint.pinned_to.or(endpoint.last_status().map(|status| status.member_id)) {
         Some(id) => id == member.id,
-        None => of(&member.client_urls, &member.peer_urls)
+        None => candidates(&member.client_urls, &member.peer_urls)
             .iter()
             .any(|(url, _)| is_same(url, &endpoint.endpoint)),
     }
@@ -79,7 +79,7 @@ pub(super) fn leads_to(endpoint: &EndpointCache, member: &ListedMember) -> bool 
 
 /// Summarises the last contact with an endpoint as evidence about its member.
 pub(super) fn evidence(endpoint: &EndpointCache, member: &ListedMember, time: PollTime) -> Address {
-    let known = of(&member.client_urls, &member.peer_urls);
+    let known = candidates(&member.client_urls, &member.peer_urls);
     let own = known.iter().find(|(url, _)| is_same(url, &endpoint.endpoint));
     let contact = match endpoint.status.failure(time.now) {
         Some((error, since)) => {
@@ -96,19 +96,19 @@ pub(super) fn evidence(endpoint: &EndpointCache, member: &ListedMember, time: Po
 mod tests {
     use super::*;
 
-    fn of(client_urls: &[&str], peer_urls: &[&str]) -> Vec<(String, Origin)> {
+    fn candidates(client_urls: &[&str], peer_urls: &[&str]) -> Vec<(String, Origin)> {
         let owned = |urls: &[&str]| urls.iter().map(|url| (*url).to_owned()).collect::<Vec<_>>();
-        super::of(&owned(client_urls), &owned(peer_urls))
+        super::candidates(&owned(client_urls), &owned(peer_urls))
     }
 
     /// A member that advertises `localhost` is also tried at its peer host. No address is tried twice.
     #[test]
     fn peer_hosts_are_candidate_addresses() {
-        let known = of(&["https://localhost:2379"], &["https://10.0.0.5:2380"]);
+        let known = candidates(&["https://localhost:2379"], &["https://10.0.0.5:2380"]);
         assert_eq!(known[1], ("https://10.0.0.5:2379".to_owned(), Origin::PeerHost));
         assert_eq!(known.len(), 2);
-        let plain = of(&["http://[::1]:2379"], &["http://127.0.0.1:2380"]);
+        let plain = candidates(&["http://[::1]:2379"], &["http://127.0.0.1:2380"]);
         assert_eq!(plain.len(), 1, "the same address in two spellings");
-        assert!(of(&[], &["http://10.0.0.5:2380"]).is_empty());
+        assert!(candidates(&[], &["http://10.0.0.5:2380"]).is_empty());
     }
 }

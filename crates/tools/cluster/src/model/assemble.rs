@@ -20,8 +20,8 @@ use super::{
 };
 
 /// Cluster-wide context for building each member's row.
-pub(super) struct Frame<'a> {
-    pub moment: PollTime,
+pub(super) struct ClusterContext<'a> {
+    pub time: PollTime,
     pub leader_commit_index: Option<u64>,
     pub alarms: &'a Value<Vec<Alarm>>,
     pub listed: &'a [ListedMember],
@@ -37,31 +37,31 @@ pub(super) struct Frame<'a> {
 /// member. `history` records any leader change.
 pub(super) fn assemble(
     endpoints: &[EndpointCache],
-    moment: PollTime,
+    time: PollTime,
     round: u64,
     access: &Access,
     history: &mut LeaderHistory,
 ) -> ClusterSnapshot {
     let Some(cluster_id) = main_cluster(endpoints) else {
         let mut snapshot = ClusterSnapshot::empty();
-        (snapshot.at, snapshot.access, snapshot.round) = (moment.at, access.clone(), round);
+        (snapshot.at, snapshot.access, snapshot.round) = (time.at, access.clone(), round);
         snapshot.unmatched_endpoints =
-            endpoints.iter().filter_map(|e| failing_endpoint(e, moment)).collect();
+            endpoints.iter().filter_map(|e| failing_endpoint(e, time)).collect();
         return snapshot;
     };
-    let ours: Vec<_> = endpoints.iter().filter(|e| belongs(e, cluster_id)).collect();
+    let ours: Vec<_> = endpoints.iter().filter(|e| is_in_cluster(e, cluster_id)).collect();
     let statuses: Vec<Value<&StatusReply>> =
-        ours.iter().map(|e| e.status.value(moment).map(|(status, _)| status)).collect();
+        ours.iter().map(|e| e.status.value(time).map(|(status, _)| status)).collect();
 
     let (term, leader) = term_and_leader(&statuses);
-    let leader_changes = history.note(moment.now, &term, &leader);
+    let leader_changes = history.note(time.now, &term, &leader);
     let alarms = alarms(&statuses);
-    let list = member_list(&ours, moment);
+    let list = member_list(&ours, time);
     let listed: &[ListedMember] = list.last().map_or(&[], |list| &list.members);
-    let owners = owners(listed, endpoints, cluster_id, moment);
-    let member_endpoints: Vec<_> = owners.iter().map(|(id, at)| (*id, &endpoints[*at])).collect();
-    let frame = Frame {
-        moment,
+    let chosen = choose_endpoints(listed, endpoints, cluster_id, time);
+    let member_endpoints: Vec<_> = chosen.iter().map(|(id, at)| (*id, &endpoints[*at])).collect();
+    let context = ClusterContext {
+        time,
         leader_commit_index: leader_commit_index(&statuses, &leader),
         alarms: &alarms,
         listed,
@@ -69,23 +69,27 @@ pub(super) fn assemble(
         member_endpoints: &member_endpoints,
         members_are_local: members_are_local(listed, endpoints),
     };
-    let endpoint_of = |id: MemberId| owners.get(&id).map(|&at| &endpoints[at]);
-    let members: Vec<_> =
-        listed.iter().map(|entry| member_snapshot(entry, endpoint_of(entry.id), &frame)).collect();
-    let leading = leader.last().copied().flatten().and_then(endpoint_of);
+    let endpoint_of = |id: MemberId| chosen.get(&id).map(|&at| &endpoints[at]);
+    let members: Vec<_> = listed
+        .iter()
+        .map(|entry| member_snapshot(entry, endpoint_of(entry.id), &context))
+        .collect();
+    let leader_endpoint = leader.last().copied().flatten().and_then(endpoint_of);
     let mut snapshot = ClusterSnapshot {
-        at: moment.at,
+        at: time.at,
         access: access.clone(),
         round,
         cluster_id: newest(&statuses).map(|_| cluster_id),
         revision: highest_of(&statuses, |status| status.revision),
-        is_serving: is_serving(&ours, moment),
-        puts_per_second: leader_rate(leading, moment, |e| {
+        is_serving: is_serving(&ours, time),
+        puts_per_second: leader_rate(leader_endpoint, time, |e| {
             (!e.metrics.never_succeeded()).then(|| e.puts.per_second())
         }),
-        revisions_per_second: leader_rate(leading, moment, |e| Some(e.revisions.per_second())),
-        unmatched_endpoints: unmatched_endpoints(endpoints, &owners, listed, cluster_id, moment),
-        dissenting_member_lists: disagreeing_endpoints(&ours, list.last().copied(), moment),
+        revisions_per_second: leader_rate(leader_endpoint, time, |e| {
+            Some(e.revisions.per_second())
+        }),
+        unmatched_endpoints: unmatched_endpoints(endpoints, &chosen, listed, cluster_id, time),
+        dissenting_member_lists: disagreeing_endpoints(&ours, list.last().copied(), time),
         term,
         leader,
         alarms,
@@ -93,13 +97,13 @@ pub(super) fn assemble(
         members,
         ..ClusterSnapshot::empty()
     };
-    snapshot.quorum = list.map(|_| votes(&snapshot));
+    snapshot.quorum = list.map(|_| count_voters(&snapshot));
     snapshot
 }
 
 /// Counts the voters, and those that are up. A voter that has only just stopped responding counts as up until its peers
 /// have reported on it.
-fn votes(snapshot: &ClusterSnapshot) -> Quorum {
+fn count_voters(snapshot: &ClusterSnapshot) -> Quorum {
     let Quorum { voters, up } = snapshot.reachability().votes();
     let all = snapshot.members.iter().filter(|member| !member.is_learner);
     let silent = all.filter(|voter| matches!(voter.state, MemberState::Silent { .. }));
@@ -111,7 +115,7 @@ fn votes(snapshot: &ClusterSnapshot) -> Quorum {
 /// highest revision, and finally to the endpoint that is listed first.
 fn main_cluster(endpoints: &[EndpointCache]) -> Option<ClusterId> {
     let weight = |id: ClusterId| {
-        let own = || endpoints.iter().filter(move |endpoint| belongs(endpoint, id));
+        let own = || endpoints.iter().filter(move |endpoint| is_in_cluster(endpoint, id));
         let revision = own().filter_map(|e| Some(e.last_status()?.revision)).max();
         let given = own().filter(|endpoint| endpoint.origin == Origin::Given);
         let given: BTreeSet<_> = given.filter_map(|e| Some(e.last_status()?.member_id)).collect();
@@ -129,7 +133,7 @@ fn cluster_of(endpoint: &EndpointCache) -> Option<ClusterId> {
     by_status.or(endpoint.last_members().map(|list| list.cluster_id))
 }
 
-fn belongs(endpoint: &EndpointCache, cluster_id: ClusterId) -> bool {
+fn is_in_cluster(endpoint: &EndpointCache, cluster_id: ClusterId) -> bool {
     cluster_of(endpoint) == Some(cluster_id)
 }
 
@@ -208,12 +212,12 @@ fn alarms(statuses: &[Value<&StatusReply>]) -> Value<Vec<Alarm>> {
 }
 
 /// The member list of the member with the highest applied index, preferring fresh lists.
-fn member_list<'a>(ours: &[&'a EndpointCache], moment: PollTime) -> Value<&'a MemberListReply> {
+fn member_list<'a>(ours: &[&'a EndpointCache], time: PollTime) -> Value<&'a MemberListReply> {
     let applied = |e: &EndpointCache| e.last_status().and_then(|status| status.applied_index);
     let mut known: Vec<_> = ours.iter().filter(|e| e.last_members().is_some()).collect();
-    known.sort_by_key(|e| (e.members.value(moment).is_stale(), Reverse(applied(e))));
+    known.sort_by_key(|e| (e.members.value(time).is_stale(), Reverse(applied(e))));
     match known.first().or(ours.first().as_ref()) {
-        Some(endpoint) => endpoint.members.value(moment),
+        Some(endpoint) => endpoint.members.value(time),
         None => Value::unknown(NO_RESPONSE_YET),
     }
 }
@@ -222,25 +226,25 @@ fn member_list<'a>(ours: &[&'a EndpointCache], moment: PollTime) -> Value<&'a Me
 fn disagreeing_endpoints(
     ours: &[&EndpointCache],
     shown: Option<&MemberListReply>,
-    moment: PollTime,
+    time: PollTime,
 ) -> Vec<String> {
     ours.iter()
         .filter(|e| {
-            let list = e.members.value(moment);
+            let list = e.members.value(time);
             matches!((list.known(), shown), (Some(list), Some(shown)) if *list != shown)
         })
         .map(|e| e.endpoint.clone())
         .collect()
 }
 
-fn is_serving(ours: &[&EndpointCache], moment: PollTime) -> Value<bool> {
-    let reads: Vec<_> = ours.iter().map(|e| e.read.value(moment)).collect();
+fn is_serving(ours: &[&EndpointCache], time: PollTime) -> Value<bool> {
+    let reads: Vec<_> = ours.iter().map(|e| e.read.value(time)).collect();
     if reads.iter().any(|read| read.known().is_some()) {
         return Value::Known(true);
     }
     // An auth failure or a learner's rejection says nothing about quorum.
     let is_voter = |e: &EndpointCache| e.last_status().is_none_or(|status| !status.is_learner);
-    let failures = ours.iter().filter(|e| is_voter(e)).filter_map(|e| e.read.failure(moment.now));
+    let failures = ours.iter().filter(|e| is_voter(e)).filter_map(|e| e.read.failure(time.now));
     let mut reason = None;
     for (error, _) in failures {
         if !error.is_denial() {
@@ -252,14 +256,14 @@ fn is_serving(ours: &[&EndpointCache], moment: PollTime) -> Value<bool> {
 }
 
 fn leader_rate(
-    leading: Option<&EndpointCache>,
-    moment: PollTime,
+    leader_endpoint: Option<&EndpointCache>,
+    time: PollTime,
     per_second: impl Fn(&EndpointCache) -> Option<Result<f64, String>>,
 ) -> Value<f64> {
-    let Some(endpoint) = leading else {
+    let Some(endpoint) = leader_endpoint else {
         return Value::unknown("leader unknown");
     };
-    if endpoint.status.value(moment).known().is_none() {
+    if endpoint.status.value(time).known().is_none() {
         return Value::unknown("leader not responding");
     }
     match per_second(endpoint) {
@@ -271,15 +275,15 @@ fn leader_rate(
 
 /// Picks the endpoint that represents each member, as an index into `endpoints`. An endpoint is matched by the ID it
 /// reported, or by its URL if it never responded. A fresh response is preferred to a stale one.
-fn owners(
+fn choose_endpoints(
     listed: &[ListedMember],
     endpoints: &[EndpointCache],
     cluster_id: ClusterId,
-    moment: PollTime,
+    time: PollTime,
 ) -> BTreeMap<MemberId, usize> {
     let rank = |endpoint: &EndpointCache, member: &ListedMember| match endpoint.last_status() {
         Some(status) if status.cluster_id != cluster_id || status.member_id != member.id => None,
-        Some(_) if endpoint.status.value(moment).known().is_some() => Some(0),
+        Some(_) if endpoint.status.value(time).known().is_some() => Some(0),
         Some(_) => Some(1),
         None => (leads_to(endpoint, member) && !endpoint.is_speculative()).then_some(2),
     };
@@ -308,18 +312,18 @@ fn members_are_local(listed: &[ListedMember], endpoints: &[EndpointCache]) -> bo
 /// The endpoints that lead to no listed member: they fail, belong to another cluster, or report an unlisted member ID.
 fn unmatched_endpoints(
     endpoints: &[EndpointCache],
-    owners: &BTreeMap<MemberId, usize>,
+    chosen: &BTreeMap<MemberId, usize>,
     listed: &[ListedMember],
     cluster_id: ClusterId,
-    moment: PollTime,
+    time: PollTime,
 ) -> Vec<UnmatchedEndpoint> {
     let unused =
-        endpoints.iter().enumerate().filter(|(at, _)| !owners.values().any(|used| used == at));
+        endpoints.iter().enumerate().filter(|(at, _)| !chosen.values().any(|used| used == at));
     unused
         .filter_map(|(_, endpoint)| match endpoint.last_status() {
             _ if endpoint.pinned_to.is_some() => None,
             None if listed.iter().any(|member| leads_to(endpoint, member)) => None,
-            None => failing_endpoint(endpoint, moment),
+            None => failing_endpoint(endpoint, time),
             Some(status) if status.cluster_id != cluster_id => Some(UnmatchedEndpoint {
                 endpoint: endpoint.endpoint.clone(),
                 state: UnmatchedState::OtherCluster { cluster_id: status.cluster_id },
@@ -332,7 +336,7 @@ fn unmatched_endpoints(
                 endpoint: endpoint.endpoint.clone(),
                 state: UnmatchedState::NotListed {
                     member_id: status.member_id,
-                    is_serving: endpoint.read.value(moment).known().is_some(),
+                    is_serving: endpoint.read.value(time).known().is_some(),
                 },
                 failure: None,
             }),
@@ -341,8 +345,8 @@ fn unmatched_endpoints(
 }
 
 /// Describes an endpoint whose Status probe fails. `None` if it does not fail.
-fn failing_endpoint(endpoint: &EndpointCache, moment: PollTime) -> Option<UnmatchedEndpoint> {
-    let (error, _) = endpoint.status.failure(moment.now)?;
+fn failing_endpoint(endpoint: &EndpointCache, time: PollTime) -> Option<UnmatchedEndpoint> {
+    let (error, _) = endpoint.status.failure(time.now)?;
     let reason = error.reason.clone();
     let state = match error.failure {
         Failure::Refused(refusal) => UnmatchedState::Refused { reason, refusal },

@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use quorate_client::{Client, Config, Endpoint};
 
 use super::access::without_user;
-use super::address::{is_same, of};
+use super::address::{candidates, is_same};
 use super::assemble::assemble;
 use super::endpoint_cache::{EndpointCache, PollTime};
 use super::history::LeaderHistory;
@@ -220,7 +220,7 @@ impl CollectorTask {
                 },
                 Some(observation) = self.observations.recv() => self.note(observation),
                 Ok(()) = audits.changed() => {
-                    self.recorder.audit(&audits.borrow_and_update());
+                    self.recorder.record_audit(&audits.borrow_and_update());
                     self.publish_at.get_or_insert_with(|| tokio::time::Instant::now() + LATE_GRACE);
                 }
                 _ = ticks.tick() => self.begin_round(self.due_probes()),
@@ -268,7 +268,7 @@ impl CollectorTask {
     fn note(&mut self, observation: Observation) {
         let is_current = observation.round == self.rounds.borrow().number;
         if let Some(cache) = self.endpoints.iter_mut().find(|e| e.name == observation.endpoint) {
-            self.recorder.answer(&observation);
+            self.recorder.record_result(&observation);
             cache.note(observation);
         }
         if is_current {
@@ -285,21 +285,20 @@ impl CollectorTask {
         self.publish_at = None;
         let now = self.began.elapsed();
         let fresh_for = self.options.interval * 2 + self.options.timeout;
-        let moment = PollTime { now, fresh_for, at: Timestamp::now() };
+        let time = PollTime { now, fresh_for, at: Timestamp::now() };
         let round = self.rounds.borrow().number;
-        let mut snapshot =
-            assemble(&self.endpoints, moment, round, &self.access, &mut self.history);
+        let mut snapshot = assemble(&self.endpoints, time, round, &self.access, &mut self.history);
         let found_more = self.follow_member_list(&snapshot);
         // Newly discovered members must be polled before the snapshot is complete.
         if !found_more {
             snapshot.audit = self.audit.borrow().clone();
-            self.recorder.snapshot(round, moment);
+            self.recorder.record_snapshot(round, time);
             self.snapshot_tx.send_replace(Arc::new(snapshot));
         }
     }
 
     /// Adds and drops endpoints, so that a responding member is polled at one address, and an unresponsive one at
-    /// every known address. Returns whether an endpoint was added.
+    /// every known address. Does nothing until all configured endpoints were polled. Returns whether it added any.
     fn follow_member_list(&mut self, snapshot: &ClusterSnapshot) -> bool {
         let is_given = |endpoint: &EndpointCache| {
             endpoint.origin == Origin::Given && endpoint.pinned_to.is_none()
@@ -309,7 +308,7 @@ impl CollectorTask {
         }
         let discovered_urls: Vec<(String, Origin)> =
             snapshot.members.iter().flat_map(urls_to_poll).collect();
-        let needed = |member| pinned::needed(snapshot, member, &self.endpoints);
+        let needed = |member| pinned::needed_connections(snapshot, member, &self.endpoints);
         let pinned: Vec<String> = snapshot.members.iter().flat_map(needed).collect();
         if !snapshot.members.is_empty() {
             self.retain_endpoints(|e| match e.pinned_to {
@@ -335,7 +334,7 @@ impl CollectorTask {
 
     fn retain_endpoints(&mut self, is_wanted: impl Fn(&EndpointCache) -> bool) {
         for gone in self.endpoints.extract_if(.., |endpoint| !is_wanted(endpoint)) {
-            self.recorder.endpoint_gone(&gone.name);
+            self.recorder.record_endpoint_gone(&gone.name);
             self.probe_tasks.remove(&gone.name);
         }
     }
@@ -360,7 +359,7 @@ impl CollectorTask {
                 observation_tx: self.observation_tx.clone(),
             }));
         }
-        self.recorder.endpoint(endpoint, origin);
+        self.recorder.record_endpoint(endpoint, origin);
         self.endpoints.push(EndpointCache::new(endpoint, origin));
         self.probe_tasks.insert(endpoint.to_owned(), tasks);
     }
@@ -368,10 +367,10 @@ impl CollectorTask {
 
 /// The address at which a member responds, or else all its addresses.
 fn urls_to_poll(member: &MemberSnapshot) -> Vec<(String, Origin)> {
-    let all = of(&member.client_urls, &member.peer_urls);
+    let all = candidates(&member.client_urls, &member.peer_urls);
     let responds = |url: &str| {
-        let mut open = member.addresses.iter().filter(|a| a.contact == Contact::Answers);
-        open.any(|address| is_same(&address.url, url))
+        let mut working = member.addresses.iter().filter(|a| a.contact == Contact::Answers);
+        working.any(|address| is_same(&address.url, url))
     };
     match &member.endpoint {
         Some(polled) if responds(polled) => {

@@ -27,49 +27,49 @@ const UNCOMPACTED_MAX: i64 = 1_000;
 #[derive(Debug)]
 pub(super) struct ProbeState<T> {
     /// The last successful response, and when it arrived.
-    pub good: Option<(Duration, T)>,
+    pub last_success: Option<(Duration, T)>,
     /// When the current run of successes began. `None` unless the last attempt succeeded.
-    pub answering_since: Option<Duration>,
-    failure: Option<Failure>,
+    pub succeeding_since: Option<Duration>,
+    failure: Option<FailureStreak>,
 }
 
 #[derive(Debug)]
-struct Failure {
+struct FailureStreak {
     since: Duration,
     error: ProbeError,
 }
 
 impl<T> Default for ProbeState<T> {
     fn default() -> Self {
-        Self { good: None, answering_since: None, failure: None }
+        Self { last_success: None, succeeding_since: None, failure: None }
     }
 }
 
 impl<T> ProbeState<T> {
     fn note(&mut self, at: Duration, result: Result<T, ProbeError>) {
         match result {
-            Ok(answer) => {
-                self.good = Some((at, answer));
-                self.answering_since.get_or_insert(at);
+            Ok(response) => {
+                self.last_success = Some((at, response));
+                self.succeeding_since.get_or_insert(at);
                 self.failure = None;
             }
             Err(error) => {
                 let since = self.failure.as_ref().map_or(at, |failure| failure.since);
-                self.answering_since = None;
-                self.failure = Some(Failure { since, error });
+                self.succeeding_since = None;
+                self.failure = Some(FailureStreak { since, error });
             }
         }
     }
 
     /// The last successful response. It is stale if an attempt has failed since, or if it is too old.
-    pub(super) fn value(&self, moment: PollTime) -> Value<&T> {
-        match (&self.good, &self.failure) {
-            (Some((at, answer)), failure) => {
-                let age = moment.now.saturating_sub(*at);
-                if failure.is_none() && age <= moment.fresh_for {
-                    Value::Known(answer)
+    pub(super) fn value(&self, time: PollTime) -> Value<&T> {
+        match (&self.last_success, &self.failure) {
+            (Some((at, response)), failure) => {
+                let age = time.now.saturating_sub(*at);
+                if failure.is_none() && age <= time.fresh_for {
+                    Value::Known(response)
                 } else {
-                    Value::Stale { value: answer, age }
+                    Value::Stale { value: response, age }
                 }
             }
             (None, Some(failure)) => Value::unknown(&failure.error.reason),
@@ -83,18 +83,18 @@ impl<T> ProbeState<T> {
     }
 
     /// Whether the newest attempt succeeded.
-    fn answers(&self) -> bool {
-        self.good.is_some() && self.failure.is_none()
+    fn is_succeeding(&self) -> bool {
+        self.last_success.is_some() && self.failure.is_none()
     }
 
     /// Whether no attempt ever succeeded.
     pub(super) fn never_succeeded(&self) -> bool {
-        self.good.is_none()
+        self.last_success.is_none()
     }
 
     /// Whether any attempt has completed, successfully or not.
     pub(super) fn was_polled(&self) -> bool {
-        self.good.is_some() || self.failure.is_some()
+        self.last_success.is_some() || self.failure.is_some()
     }
 }
 
@@ -171,8 +171,8 @@ impl EndpointCache {
     pub(super) fn note(&mut self, observation: Observation) {
         let Observation { at, question, result, .. } = observation;
         match (question, result) {
-            (_, Ok(ProbeResponse::Status(answer, took))) => self.note_status(at, answer, took),
-            (_, Ok(ProbeResponse::Members(answer))) => self.members.note(at, Ok(answer)),
+            (_, Ok(ProbeResponse::Status(response, took))) => self.note_status(at, response, took),
+            (_, Ok(ProbeResponse::Members(response))) => self.members.note(at, Ok(response)),
             (_, Ok(ProbeResponse::Metrics(scrape))) => self.note_scrape(at, *scrape),
             (_, Ok(ProbeResponse::Read(took))) => {
                 self.applied.note_read();
@@ -186,22 +186,22 @@ impl EndpointCache {
         }
     }
 
-    fn note_status(&mut self, at: Duration, mut answer: StatusReply, took: Duration) {
-        if let Some((_, (before, _))) = &self.status.good
-            && before.member_id != answer.member_id
+    fn note_status(&mut self, at: Duration, mut response: StatusReply, took: Duration) {
+        if let Some((_, (before, _))) = &self.status.last_success
+            && before.member_id != response.member_id
         {
             // A different member now responds at this URL, so its predecessor's counters are meaningless.
             *self = Self::new(&self.name, self.origin);
         }
-        self.applied.correct(&mut answer);
-        self.progress.note_status(at, &answer);
+        self.applied.correct(&mut response);
+        self.progress.note_status(at, &response);
         self.consensus.note_status(took);
-        self.revisions.push(at, answer.revision as f64);
+        self.revisions.push(at, response.revision as f64);
         if self.defragmented_at.is_some_and(|since| at >= since + SIZE_SETTLE_TIME) {
-            let size = self.live_size.map_or(answer.db_size, |size| size.min(answer.db_size));
+            let size = self.live_size.map_or(response.db_size, |size| size.min(response.db_size));
             self.live_size = Some(size);
         }
-        self.status.note(at, Ok((answer, took)));
+        self.status.note(at, Ok((response, took)));
     }
 
     fn note_scrape(&mut self, at: Duration, scrape: Scrape) {
@@ -218,7 +218,7 @@ impl EndpointCache {
         self.progress.note_scrape(at, scrape.pending_proposals, fsyncs);
         self.load.note_scrape(at, &scrape);
         self.note_defragmentation(at, &scrape);
-        let before = self.metrics.good.as_ref().map(|(_, scrape)| scrape);
+        let before = self.metrics.last_success.as_ref().map(|(_, scrape)| scrape);
         self.stored_hash_revision = stored_hash_revision(before, &scrape);
         let traffic =
             |peer: &Peer| (peer.id, PeerTraffic::next(self.traffic.get(&peer.id), peer, at));
@@ -229,25 +229,26 @@ impl EndpointCache {
 
     /// Detects a defragmentation since the last scrape, and whether it left only live data.
     fn note_defragmentation(&mut self, at: Duration, scrape: &Scrape) {
-        let before = self.metrics.good.as_ref().and_then(|(_, scrape)| scrape.defragmentations);
+        let before =
+            self.metrics.last_success.as_ref().and_then(|(_, scrape)| scrape.defragmentations);
         if before.zip(scrape.defragmentations).is_none_or(|(before, now)| now <= before) {
             return;
         }
         let revision = self.last_status().map(|status| status.revision);
-        let history = revision.zip(scrape.compact_revision).map(|(now, to)| now - to as i64);
-        self.defragmented_at = history.filter(|history| *history <= UNCOMPACTED_MAX).map(|_| at);
+        let n_uncompacted = revision.zip(scrape.compact_revision).map(|(now, to)| now - to as i64);
+        self.defragmented_at = n_uncompacted.filter(|n| *n <= UNCOMPACTED_MAX).map(|_| at);
         self.live_size = None;
     }
 
     /// Whether all probes except the metrics scrape succeed. The scrape is left out, because some deployments never
     /// serve metrics on this endpoint.
     pub(super) fn is_healthy(&self) -> bool {
-        self.status.answers() && self.members.answers() && self.read.answers()
+        self.status.is_succeeding() && self.members.is_succeeding() && self.read.is_succeeding()
     }
 
     /// The member that responded to the newest Status request.
     pub(super) fn responding_member(&self) -> Option<MemberId> {
-        self.last_status().filter(|_| self.status.answers()).map(|status| status.member_id)
+        self.last_status().filter(|_| self.status.is_succeeding()).map(|status| status.member_id)
     }
 
     /// Whether this is a pinned connection that has never reached its member. The endpoint may not be a balancer at all.
@@ -257,12 +258,12 @@ impl EndpointCache {
 
     /// The last successful Status response.
     pub(super) fn last_status(&self) -> Option<&StatusReply> {
-        self.status.good.as_ref().map(|(_, (answer, _))| answer)
+        self.status.last_success.as_ref().map(|(_, (response, _))| response)
     }
 
     /// The last member list received from this endpoint.
     pub(super) fn last_members(&self) -> Option<&MemberListReply> {
-        self.members.good.as_ref().map(|(_, answer)| answer)
+        self.members.last_success.as_ref().map(|(_, response)| response)
     }
 }
 

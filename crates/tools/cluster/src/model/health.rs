@@ -65,6 +65,7 @@ pub(super) fn classify(facts: &FailureEvidence<'_>) -> MemberState {
     }) {
         return MemberState::AccessDenied { refusal, reason };
     }
+    // A configured address may be a tunnel or a balancer, and so may a loopback address of a remote cluster.
     let is_own_address = |address: &Address| {
         address.origin != Origin::Given && (!is_loopback(&address.url) || facts.members_are_local)
     };

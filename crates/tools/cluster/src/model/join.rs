@@ -2,28 +2,28 @@
 
 use jiff::Timestamp;
 
-use super::assemble::Frame;
+use super::assemble::ClusterContext;
 use super::endpoint_cache::EndpointCache;
-use super::liveness::{Liveness, health, member_liveness};
+use super::liveness::{Liveness, legacy_health, member_liveness};
 use super::observation::{ListedMember, StatusReply};
 use super::peer_report::inactive_peers;
 use super::{Alarm, AlarmKind, MemberId, MemberSnapshot, Origin, Role, Scrape, Totals, Value};
 
-/// `endpoint` has the responses of the member's endpoint, if it has one. `frame` has the cluster-wide inputs.
+/// `endpoint` has the responses of the member's endpoint, if it has one. `context` has the cluster-wide inputs.
 pub(super) fn member_snapshot(
     entry: &ListedMember,
     endpoint: Option<&EndpointCache>,
-    frame: &Frame<'_>,
+    context: &ClusterContext<'_>,
 ) -> MemberSnapshot {
     let unpolled = EndpointCache::new("", Origin::Given);
     let polled = endpoint.unwrap_or(&unpolled);
-    let status = polled.status.value(frame.moment).map(|(answer, _)| answer);
-    let metrics = polled.metrics.value(frame.moment);
-    let measured = |result| metrics.clone().try_map(|_| result);
+    let status = polled.status.value(context.time).map(|(answer, _)| answer);
+    let metrics = polled.metrics.value(context.time);
+    let if_scraped = |result| metrics.clone().try_map(|_| result);
     let scraped = ScrapeValues(metrics.clone());
     let count = |pick| scraped.number(pick).map(|value| value as u64);
-    let Liveness { state, addresses, peer_reports } = member_liveness(entry, endpoint, frame);
-    let trackers = frame.member_endpoints.iter().map(|(_, cache)| &cache.progress);
+    let Liveness { state, addresses, peer_reports } = member_liveness(entry, endpoint, context);
+    let trackers = context.member_endpoints.iter().map(|(_, cache)| &cache.progress);
     MemberSnapshot {
         id: entry.id,
         name: entry.name.clone(),
@@ -31,13 +31,13 @@ pub(super) fn member_snapshot(
         peer_urls: entry.peer_urls.clone(),
         client_urls: entry.client_urls.clone(),
         endpoint: endpoint.map(|e| e.endpoint.clone()),
-        health: health(&state, &addresses),
+        health: legacy_health(&state, &addresses),
         state,
         addresses,
         peer_reports,
-        inactive_peers: inactive_peers(polled, entry.id, frame),
+        inactive_peers: inactive_peers(polled, entry.id, context),
         n_unproven_peers: polled.heartbeats.n_unproven(polled.last_status()),
-        has_other_data: has_other_data(entry, frame),
+        has_other_data: has_other_data(entry, context),
         role: status.clone().map(|status| role(status, entry)),
         leader: status.clone().map(|status| status.leader),
         version: status.clone().map(|status| status.version.clone()),
@@ -46,15 +46,15 @@ pub(super) fn member_snapshot(
         term: status.clone().map(|status| status.term),
         commit_index: status.clone().map(|status| status.commit_index),
         applied_index: gated(&status, "applied index", "3.4", |status| status.applied_index),
-        lag: lag(&status, frame),
+        lag: lag(&status, context),
         revision: status.clone().map(|status| status.revision),
         db_size: status.clone().map(|status| status.db_size),
         db_in_use: gated(&status, "size in use", "3.4", |status| status.db_in_use),
-        db_quota: quota(polled, &status, frame),
+        db_quota: quota(polled, &status, context),
         live_size: live_size(polled),
-        alarms: frame.alarms.as_ref().map(|alarms| alarms_of(entry.id, alarms)),
-        fsync_p99: measured(polled.fsync.quantile(0.99)),
-        commit_p99: measured(polled.commit.quantile(0.99)),
+        alarms: context.alarms.as_ref().map(|alarms| alarms_of(entry.id, alarms)),
+        fsync_p99: if_scraped(polled.fsync.quantile(0.99)),
+        commit_p99: if_scraped(polled.commit.quantile(0.99)),
         puts_per_second: metrics.clone().try_map(|_| polled.puts.per_second()),
         load: metrics.clone().try_map(|scrape| polled.load.load(scrape)),
         memory: count(|scrape| scrape.memory),
@@ -75,9 +75,9 @@ pub(super) fn member_snapshot(
         since_start: metrics.clone().map(Totals::of),
         features: metrics.clone().map(|scrape| scrape.features.clone()),
         clock_ahead_seconds: metrics.try_map(clock_ahead),
-        round_trip: polled.status.value(frame.moment).map(|(_, took)| *took),
-        linearizable_read: polled.read.value(frame.moment).map(|took| *took),
-        consensus_delay: polled.read.value(frame.moment).try_map(|_| polled.consensus.delay()),
+        round_trip: polled.status.value(context.time).map(|(_, took)| *took),
+        linearizable_read: polled.read.value(context.time).map(|took| *took),
+        consensus_delay: polled.read.value(context.time).try_map(|_| polled.consensus.delay()),
     }
 }
 
@@ -131,8 +131,8 @@ fn role(status: &StatusReply, entry: &ListedMember) -> Role {
 }
 
 /// The leader's commit index minus the member's applied index.
-fn lag(status: &Value<&StatusReply>, frame: &Frame<'_>) -> Value<u64> {
-    let (Some(status), Some(leader)) = (status.known(), frame.leader_commit_index) else {
+fn lag(status: &Value<&StatusReply>, context: &ClusterContext<'_>) -> Value<u64> {
+    let (Some(status), Some(leader)) = (status.known(), context.leader_commit_index) else {
         return Value::unknown(status.reason().unwrap_or("member not responding"));
     };
     Value::Known(leader.saturating_sub(status.applied_index.unwrap_or(status.commit_index)))
@@ -148,11 +148,15 @@ impl MemberSnapshot {
 }
 
 /// The quota from Status (etcd 3.6 and newer), otherwise from the metrics.
-fn quota(endpoint: &EndpointCache, status: &Value<&StatusReply>, frame: &Frame<'_>) -> Value<u64> {
+fn quota(
+    endpoint: &EndpointCache,
+    status: &Value<&StatusReply>,
+    context: &ClusterContext<'_>,
+) -> Value<u64> {
     let by_status = gated(status, "quota", "3.6", |status| status.db_quota);
     by_status.or(|| {
         let by_metrics =
-            endpoint.metrics.value(frame.moment).try_map(|scrape| match scrape.quota {
+            endpoint.metrics.value(context.time).try_map(|scrape| match scrape.quota {
                 Some(bytes) if bytes > 0.0 => Ok(bytes as u64),
                 Some(_) => Err(NO_QUOTA.into()),
                 None => Err("not reported by Status or in the metrics".to_owned()),
@@ -180,9 +184,9 @@ fn not_reported(what: &str, since: &str, status: &StatusReply) -> String {
     format!("reporting the {what} needs etcd {since}; this is {}", status.version)
 }
 
-fn has_other_data(entry: &ListedMember, frame: &Frame<'_>) -> bool {
-    frame.member_endpoints.iter().any(|(_, peer)| {
-        let metrics = peer.metrics.value(frame.moment);
+fn has_other_data(entry: &ListedMember, context: &ClusterContext<'_>) -> bool {
+    context.member_endpoints.iter().any(|(_, peer)| {
+        let metrics = peer.metrics.value(context.time);
         metrics.known().is_some_and(|scrape| scrape.peers_with_other_data.contains(&entry.id))
     })
 }

@@ -81,7 +81,7 @@ fn n_disconnected(cluster: &ClusterSnapshot, member: &MemberSnapshot, duration: 
 
 /// Classifies both directions between every two members. `members` has the state of each of the cluster's members, in
 /// the same order.
-pub(super) fn all(
+pub(super) fn classify_all(
     cluster: &ClusterSnapshot,
     members: &[MemberReach],
     transport: Transport,
@@ -123,10 +123,10 @@ fn classify(
         Connection::Inactive(_) => {}
     }
     let is_mutual = Connection::of(to, from).is_inactive_for(STALL_AFTER);
+    // Only Quorate uses `BothDirections`. etcd's report needs the reverse direction, a second peer or the peer port.
+    let is_conclusive = transport == Transport::BothDirections || is_mutual;
     match (n_disconnected(cluster, to, STALL_AFTER), cluster.audit.ports.of(to)) {
-        _ if transport == Transport::BothDirections || is_mutual => {
-            (Reach::Broken, Evidence::Metrics)
-        }
+        _ if is_conclusive => (Reach::Broken, Evidence::Metrics),
         (2.., _) => (Reach::Broken, Evidence::Peers),
         (1, Some(Port::Refused | Port::Unreachable)) => (Reach::Broken, Evidence::PeerPort),
         _ => (Reach::Unknown, Evidence::Unconfirmed),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::assemble::Frame;
+use super::assemble::ClusterContext;
 use super::endpoint_cache::EndpointCache;
 use super::health::{FailureEvidence, PeerVerdict, classify};
 use super::observation::ListedMember;
@@ -23,10 +23,10 @@ pub(super) struct Liveness {
 pub(super) fn member_liveness(
     entry: &ListedMember,
     polled: Option<&EndpointCache>,
-    frame: &Frame<'_>,
+    context: &ClusterContext<'_>,
 ) -> Liveness {
-    let moment = frame.moment;
-    let endpoints = frame.endpoints.iter().filter(|endpoint| address::leads_to(endpoint, entry));
+    let time = context.time;
+    let endpoints = context.endpoints.iter().filter(|endpoint| address::leads_to(endpoint, entry));
     // A search is an attempt to reach the member through a load balancer. Its connection is *speculative*
     // until it has reached the member.
     let is_searching = endpoints
@@ -35,19 +35,19 @@ pub(super) fn member_liveness(
     // Report a failed search only if the member has no other endpoint.
     let has_others = endpoints.clone().any(|endpoint| !endpoint.is_speculative());
     let endpoints = endpoints.filter(|endpoint| !(has_others && endpoint.is_speculative()));
-    let addresses = addresses(entry, endpoints.clone(), frame);
-    let others = frame.member_endpoints.iter().filter(|(id, _)| *id != entry.id);
+    let addresses = addresses(entry, endpoints.clone(), context);
+    let others = context.member_endpoints.iter().filter(|(id, _)| *id != entry.id);
     if let Some(polled) = polled.filter(|polled| polled.responding_member().is_some()) {
-        let state = match fault(entry, polled, frame) {
+        let state = match fault(entry, polled, context) {
             Some(fault) => MemberState::Impaired { fault },
             None => MemberState::Healthy,
         };
-        return Liveness { state, addresses, peer_reports: lost_connections(entry, frame) };
+        return Liveness { state, addresses, peer_reports: lost_connections(entry, context) };
     }
-    let since = silence(endpoints, frame);
+    let since = silence(endpoints, context);
     let verdicts: Vec<_> = others
         .clone()
-        .map(|(id, endpoint)| (*id, peer_report::ask(endpoint, entry.id, since, moment)))
+        .map(|(id, endpoint)| (*id, peer_report::verdict(endpoint, entry.id, since, time)))
         .collect();
     let reports = verdicts.iter().filter_map(|(peer, verdict)| match verdict {
         PeerVerdict::Reported(PeerContact::CannotTell) | PeerVerdict::NotYet => None,
@@ -57,13 +57,13 @@ pub(super) fn member_liveness(
     let is_in_contact =
         |peer| reports.contains(&PeerReport { peer, contact: PeerContact::InContact });
     let is_connected =
-        others.clone().any(|(_, endpoint)| peer_report::is_connected(endpoint, entry.id, moment));
+        others.clone().any(|(_, endpoint)| peer_report::is_connected(endpoint, entry.id, time));
     let has_just_reconnected = others
         .filter(|(id, _)| is_in_contact(*id))
-        .any(|(_, endpoint)| peer_report::was_interrupted(endpoint, entry.id, moment));
+        .any(|(_, endpoint)| peer_report::was_interrupted(endpoint, entry.id, time));
     let peers: Vec<PeerVerdict> = verdicts.into_iter().map(|(_, verdict)| verdict).collect();
     let was_polled = addresses.iter().any(|address| address.contact != Contact::NotPolled)
-        || (addresses.is_empty() && is_displaced(entry, frame));
+        || (addresses.is_empty() && is_displaced(entry, context));
     let has_peer_contact = reports.iter().any(|report| report.contact == PeerContact::InContact);
     let state = match was_polled {
         _ if is_searching => MemberState::Silent { since },
@@ -73,7 +73,7 @@ pub(super) fn member_liveness(
             has_just_reconnected,
             is_connected,
             since,
-            members_are_local: frame.members_are_local,
+            members_are_local: context.members_are_local,
         }),
         // A member publishes its URLs when it starts for the first time.
         false if entry.client_urls.is_empty() && !has_peer_contact => MemberState::NeverStarted,
@@ -89,13 +89,13 @@ pub(super) fn member_liveness(
 fn addresses<'a>(
     entry: &ListedMember,
     endpoints: impl Iterator<Item = &'a EndpointCache>,
-    frame: &Frame<'_>,
+    context: &ClusterContext<'_>,
 ) -> Vec<Address> {
     let mut addresses: Vec<Address> =
-        endpoints.map(|endpoint| address::evidence(endpoint, entry, frame.moment)).collect();
+        endpoints.map(|endpoint| address::evidence(endpoint, entry, context.time)).collect();
     // If a balancer refuses connections, that says nothing about a member, even if the member advertises it. So
     // treat its address like one that the user gave, which is not known to be the member's own.
-    let pinned = frame.endpoints.iter().filter(|endpoint| endpoint.pinned_to.is_some());
+    let pinned = context.endpoints.iter().filter(|endpoint| endpoint.pinned_to.is_some());
     let balancers = pinned.filter(|endpoint| !endpoint.is_speculative());
     for address in &mut addresses {
         if balancers.clone().any(|balancer| address::is_same(&balancer.endpoint, &address.url)) {
@@ -107,9 +107,9 @@ fn addresses<'a>(
 }
 
 /// The reports of the peers that have no connection to a responding member.
-fn lost_connections(entry: &ListedMember, frame: &Frame<'_>) -> Vec<PeerReport> {
-    let lost = frame.member_endpoints.iter().filter_map(|(peer, endpoint)| {
-        let inactive = peer_report::inactive_peers(endpoint, *peer, frame);
+fn lost_connections(entry: &ListedMember, context: &ClusterContext<'_>) -> Vec<PeerReport> {
+    let lost = context.member_endpoints.iter().filter_map(|(peer, endpoint)| {
+        let inactive = peer_report::inactive_peers(endpoint, *peer, context);
         let since = inactive.known()?.iter().find(|lost| lost.peer == entry.id)?.since;
         Some(PeerReport { peer: *peer, contact: PeerContact::HasLost { since } })
     });
@@ -117,21 +117,21 @@ fn lost_connections(entry: &ListedMember, frame: &Frame<'_>) -> Vec<PeerReport> 
 }
 
 /// Whether a server that is not a member responds at the member's address, as on a reinstalled host.
-fn is_displaced(entry: &ListedMember, frame: &Frame<'_>) -> bool {
-    let own = address::of(&entry.client_urls, &entry.peer_urls);
-    let at_own_address = frame
+fn is_displaced(entry: &ListedMember, context: &ClusterContext<'_>) -> bool {
+    let own = address::candidates(&entry.client_urls, &entry.peer_urls);
+    let at_own_address = context
         .endpoints
         .iter()
         .filter(|endpoint| own.iter().any(|(url, _)| address::is_same(url, &endpoint.endpoint)));
     at_own_address
         .filter_map(EndpointCache::responding_member)
-        .any(|responder| frame.member_endpoints.iter().all(|(id, _)| *id != responder))
+        .any(|responder| context.member_endpoints.iter().all(|(id, _)| *id != responder))
 }
 
 /// How long the member has been unresponsive: the time since its last working endpoint failed.
 fn silence<'a>(
     endpoints: impl Iterator<Item = &'a EndpointCache> + Clone,
-    frame: &Frame<'_>,
+    context: &ClusterContext<'_>,
 ) -> Duration {
     // Addresses that have never worked count only if no other address has failed.
     let failures = |has_worked: bool| {
@@ -139,17 +139,21 @@ fn silence<'a>(
             .clone()
             .filter(move |endpoint| endpoint.status.never_succeeded() != has_worked);
         chosen.filter_map(|endpoint| {
-            endpoint.status.failure(frame.moment.now).map(|(_, since)| since)
+            endpoint.status.failure(context.time.now).map(|(_, since)| since)
         })
     };
     let since = failures(true).min().or_else(|| failures(false).max());
     // A member without any endpoint has been unresponsive for the whole session.
-    since.unwrap_or(frame.moment.now)
+    since.unwrap_or(context.time.now)
 }
 
 /// The problem of a responding member, if any.
-fn fault(entry: &ListedMember, polled: &EndpointCache, frame: &Frame<'_>) -> Option<Fault> {
-    let status = polled.status.value(frame.moment);
+fn fault(
+    entry: &ListedMember,
+    polled: &EndpointCache,
+    context: &ClusterContext<'_>,
+) -> Option<Fault> {
+    let status = polled.status.value(context.time);
     let (status, _) = status.last()?;
     if status.leader.is_none() {
         return Some(Fault::NoLeader);
@@ -157,7 +161,7 @@ fn fault(entry: &ListedMember, polled: &EndpointCache, frame: &Frame<'_>) -> Opt
     if let Some(alarm) = status.alarms.iter().find(|alarm| alarm.member == entry.id) {
         return Some(Fault::Alarm { alarm: alarm.kind.clone() });
     }
-    match polled.read.failure(frame.moment.now) {
+    match polled.read.failure(context.time.now) {
         // Two failures are not faults. Learners never serve linearizable reads, and a permission error means that the
         // read index was confirmed.
         Some((error, _)) if !entry.is_learner && !error.is_denial() => {
@@ -168,7 +172,7 @@ fn fault(entry: &ListedMember, polled: &EndpointCache, frame: &Frame<'_>) -> Opt
 }
 
 /// Maps the state to the `health` field that earlier releases reported.
-pub(super) fn health(state: &MemberState, addresses: &[Address]) -> Health {
+pub(super) fn legacy_health(state: &MemberState, addresses: &[Address]) -> Health {
     let reason = || {
         let mut failures = addresses.iter().filter_map(|address| match &address.contact {
             Contact::Fails { reason, .. } => Some(reason.clone()),

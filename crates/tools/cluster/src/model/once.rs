@@ -47,24 +47,24 @@ impl Collector {
     /// Like [`Collector::settle`], without waiting for the member `except`.
     pub(crate) async fn settle_except(&self, except: Option<MemberId>) -> Arc<ClusterSnapshot> {
         let is_excepted = |member: &MemberSnapshot| Some(member.id) == except;
-        let is_all_classified = |cluster: &ClusterSnapshot| {
+        let is_fully_probed = |cluster: &ClusterSnapshot| {
             !cluster.members.is_empty()
-                && cluster.members.iter().all(|m| is_excepted(m) || is_classified(m))
+                && cluster.members.iter().all(|m| is_excepted(m) || is_probed(m))
                 && cluster.is_serving.known().is_some()
                 && !needs_second_round(cluster)
         };
-        let cluster = self.wait_until(self.options().timeout, is_all_classified).await;
-        let is_decided = |now: &ClusterSnapshot| {
+        let cluster = self.wait_until(self.options().timeout, is_fully_probed).await;
+        let has_all_states = |cluster: &ClusterSnapshot| {
             // Without a member list, the reason is only known once the probes have timed out.
-            let has_outcome = !now.members.is_empty()
-                || now.cluster_id.last().is_some()
-                || !now.unmatched_endpoints.is_empty();
-            has_outcome && now.members.iter().all(|m| is_excepted(m) || !m.state.is_undecided())
+            let has_outcome = !cluster.members.is_empty()
+                || cluster.cluster_id.last().is_some()
+                || !cluster.unmatched_endpoints.is_empty();
+            has_outcome && cluster.members.iter().all(|m| is_excepted(m) || !m.state.is_undecided())
         };
-        if is_decided(&cluster) {
+        if has_all_states(&cluster) {
             return cluster;
         }
-        self.wait_until(PEER_REPORT_TIME, is_decided).await
+        self.wait_until(PEER_REPORT_TIME, has_all_states).await
     }
 
     /// Waits until the snapshot holds the data that every finding rule needs, as far as the cluster provides it.
@@ -76,7 +76,7 @@ impl Collector {
                 cluster
                     .members
                     .iter()
-                    .all(|m| is_classified(m) && !needs_more_time(m) && is_measured(m))
+                    .all(|m| is_probed(m) && !needs_more_time(m) && has_two_scrapes(m))
                     && cluster.leader_changes.window >= options.interval
                     && !needs_longer_observation(cluster, &Thresholds::default())
                     && (options.audit.is_none() || cluster.audit.is_complete())
@@ -120,7 +120,7 @@ impl Collector {
 }
 
 /// Whether further polling would reveal nothing new about the member's state.
-fn is_classified(member: &MemberSnapshot) -> bool {
+fn is_probed(member: &MemberSnapshot) -> bool {
     // A responding voter may still lag. Only its linearizable read shows that it keeps up with the log.
     let is_reading = !member.is_learner && member.linearizable_read.is_pending();
     let is_incomplete = member.state.is_reached() && (member.memory.is_pending() || is_reading);
@@ -134,7 +134,7 @@ fn needs_second_round(cluster: &ClusterSnapshot) -> bool {
 }
 
 /// Whether the member's metrics have been read twice, if they can be read at all.
-fn is_measured(member: &MemberSnapshot) -> bool {
+fn has_two_scrapes(member: &MemberSnapshot) -> bool {
     member.since_start.known().is_none() || member.latency_window >= WINDOW_MIN
 }
 

@@ -4,11 +4,11 @@
 //! is weaker evidence: etcd can report a connection as active for minutes after the peer stops.
 //!
 //! `subject` is the member in question, and `peer` the member that reports on it. Points in time, such as `grew_at`
-//! and `began`, are `Duration`s on the clock of `PollTime::now`.
+//! and `failed_at`, are `Duration`s on the clock of `PollTime::now`.
 
 use std::time::Duration;
 
-use super::assemble::Frame;
+use super::assemble::ClusterContext;
 use super::endpoint_cache::{EndpointCache, PollTime};
 use super::health::PeerVerdict;
 use super::metrics::Peer;
@@ -41,8 +41,8 @@ pub(super) struct PeerTraffic {
     /// The last scrape at which the byte count grew, or initially the first scrape.
     grew_at: Duration,
     /// The times of the last two scrapes.
-    read_at: Duration,
-    read_before: Option<Duration>,
+    scraped_at: Duration,
+    previous_scrape_at: Option<Duration>,
 }
 
 impl PeerTraffic {
@@ -61,16 +61,16 @@ impl PeerTraffic {
             inactive_since: (peer.is_active == Some(false))
                 .then(|| before.and_then(|before| before.inactive_since).unwrap_or(at)),
             grew_at: before.filter(|_| !has_grown).map_or(at, |before| before.grew_at),
-            read_at: at,
-            read_before: before.map(|before| before.read_at),
+            scraped_at: at,
+            previous_scrape_at: before.map(|before| before.scraped_at),
         }
     }
 }
 
 /// Whether `peer` lost its connection to `subject` a moment ago, as it does whenever `subject` restarts.
-pub(super) fn was_interrupted(peer: &EndpointCache, subject: MemberId, moment: PollTime) -> bool {
+pub(super) fn was_interrupted(peer: &EndpointCache, subject: MemberId, time: PollTime) -> bool {
     let interrupted_at = peer.traffic.get(&subject).and_then(|traffic| traffic.interrupted_at);
-    interrupted_at.is_some_and(|at| moment.now.saturating_sub(at) < CONTACT_STABLE_AFTER)
+    interrupted_at.is_some_and(|at| time.now.saturating_sub(at) < CONTACT_STABLE_AFTER)
 }
 
 /// The members that `observer`, whose ID is `own`, reports no connection to. That includes members without a metric,
@@ -78,28 +78,28 @@ pub(super) fn was_interrupted(peer: &EndpointCache, subject: MemberId, moment: P
 pub(super) fn inactive_peers(
     observer: &EndpointCache,
     own: MemberId,
-    frame: &Frame<'_>,
+    context: &ClusterContext<'_>,
 ) -> Value<Vec<InactivePeer>> {
-    let read_at = observer.metrics.good.as_ref().map(|(at, _)| *at).unwrap_or_default();
+    let scraped_at = observer.metrics.last_success.as_ref().map(|(at, _)| *at).unwrap_or_default();
     let inactive = |peer: MemberId| {
         let traffic = observer.traffic.get(&peer).filter(|traffic| traffic.is_active.is_some());
-        let began = match traffic {
+        let inactive_since = match traffic {
             Some(traffic) => traffic.inactive_since?,
-            None => observer.metrics.answering_since.unwrap_or(read_at),
+            None => observer.metrics.succeeding_since.unwrap_or(scraped_at),
         };
         // A scrape from before the peer's restart must not count against it afterwards.
-        let polled = frame.member_endpoints.iter().find(|(id, _)| *id == peer);
-        let back_since = polled.and_then(|(_, endpoint)| endpoint.status.answering_since);
-        let since = read_at.saturating_sub(began.max(back_since.unwrap_or_default()));
+        let polled = context.member_endpoints.iter().find(|(id, _)| *id == peer);
+        let back_since = polled.and_then(|(_, endpoint)| endpoint.status.succeeding_since);
+        let since = scraped_at.saturating_sub(inactive_since.max(back_since.unwrap_or_default()));
         Some(InactivePeer { peer, since })
     };
-    let others = || frame.listed.iter().map(|member| member.id).filter(|id| *id != own);
+    let others = || context.listed.iter().map(|member| member.id).filter(|id| *id != own);
     let leader = observer.last_status().and_then(|status| status.leader);
-    observer.metrics.value(frame.moment).try_map(|page| {
-        // A member that has a leader must have peer metrics. If its page has none, something has filtered the page.
+    observer.metrics.value(context.time).try_map(|page| {
+        // A page without peer metrics was filtered if it also lacks the server's ID, or if the member has a leader.
         let lacks_peers = page.peers.iter().all(|peer| peer.is_active.is_none());
-        let is_filtered = page.member_id.is_none() || leader.is_some();
-        match lacks_peers && is_filtered && others().next().is_some() {
+        let may_be_filtered = page.member_id.is_none() || leader.is_some();
+        match lacks_peers && may_be_filtered && others().next().is_some() {
             true => Err("not reported by the member".into()),
             false => Ok(others().filter_map(inactive).collect()),
         }
@@ -107,41 +107,40 @@ pub(super) fn inactive_peers(
 }
 
 /// Whether `peer` reports its connection to `subject` as active.
-pub(super) fn is_connected(peer: &EndpointCache, subject: MemberId, moment: PollTime) -> bool {
-    peer.metrics.value(moment).known().is_some()
+pub(super) fn is_connected(peer: &EndpointCache, subject: MemberId, time: PollTime) -> bool {
+    peer.metrics.value(time).known().is_some()
         && peer.traffic.get(&subject).is_some_and(|traffic| traffic.is_active == Some(true))
 }
 
 /// What `peer`'s cached responses show about `subject`, which has not responded to us for `silence`.
-pub(super) fn ask(
+pub(super) fn verdict(
     peer: &EndpointCache,
     subject: MemberId,
     silence: Duration,
-    moment: PollTime,
+    time: PollTime,
 ) -> PeerVerdict {
-    let status = peer.status.value(moment);
+    let status = peer.status.value(time);
     let Some((status, _)) = status.known() else {
         return PeerVerdict::Reported(PeerContact::CannotTell);
     };
-    let began = moment.now.saturating_sub(silence);
-    let (follows, leads) =
+    let failed_at = time.now.saturating_sub(silence);
+    let (follows_subject, is_leader) =
         (status.leader == Some(subject), status.leader == Some(status.member_id));
-    let expects_traffic = follows || leads || status.leader.is_none();
-    let traffic =
-        peer.traffic.get(&subject).filter(|_| peer.metrics.value(moment).known().is_some());
+    let expects_traffic = follows_subject || is_leader || status.leader.is_none();
+    let traffic = peer.traffic.get(&subject).filter(|_| peer.metrics.value(time).known().is_some());
     let Some(traffic) =
         traffic.filter(|traffic| traffic.received.is_some() || traffic.is_active.is_some())
     else {
-        return match follows {
+        return match follows_subject {
             true if silence >= LEADER_STABLE_AFTER => PeerVerdict::Reported(PeerContact::InContact),
             true => PeerVerdict::NotYet,
-            false => never_connected(peer, began, moment),
+            false => never_connected(peer, failed_at, time),
         };
     };
     // How long the peer has received nothing from `subject`. Zero if the last scrape showed new traffic.
-    let quiet_for = traffic.read_at.saturating_sub(traffic.grew_at);
+    let quiet_for = traffic.scraped_at.saturating_sub(traffic.grew_at);
     let lost = PeerVerdict::Reported(PeerContact::HasLost {
-        since: moment.now.saturating_sub(traffic.grew_at),
+        since: time.now.saturating_sub(traffic.grew_at),
     });
     let undecided = match expects_traffic {
         true => PeerVerdict::NotYet,
@@ -152,27 +151,26 @@ pub(super) fn ask(
         return PeerVerdict::Reported(PeerContact::InContact);
     }
     // The last scrape is from before `subject` stopped responding.
-    if traffic.read_at < began {
+    if traffic.scraped_at < failed_at {
         return undecided;
     }
     if traffic.is_active == Some(false) {
         return lost;
     }
     // Both scrapes must postdate the failure, or traffic from just before a crash would count as a sign of life.
-    if quiet_for.is_zero() && traffic.read_before.is_some_and(|before| before >= began) {
+    if quiet_for.is_zero() && traffic.previous_scrape_at.is_some_and(|before| before >= failed_at) {
         return PeerVerdict::Reported(PeerContact::InContact);
     }
     let threshold = if status.leader.is_some() { LOST_AFTER } else { LOST_WITHOUT_LEADER };
     if expects_traffic && quiet_for >= threshold { lost } else { undecided }
 }
 
-/// The report of a peer that has no metrics about a member that stopped responding at `began`. etcd creates them on the
-/// first connection, so a peer that has restarted since the member went down has none.
-fn never_connected(peer: &EndpointCache, began: Duration, moment: PollTime) -> PeerVerdict {
+/// The report of a peer that has no metrics about a member that stopped responding at `failed_at`. etcd creates them on
+/// the first connection, so a peer that has restarted since the member went down has none.
+fn never_connected(peer: &EndpointCache, failed_at: Duration, time: PollTime) -> PeerVerdict {
     // A page without the server's ID may have been filtered, or may be a proxy's.
-    let is_complete =
-        peer.metrics.value(moment).known().is_some_and(|page| page.member_id.is_some());
-    match peer.metrics.good.as_ref().map(|(read_at, _)| read_at.saturating_sub(began)) {
+    let is_complete = peer.metrics.value(time).known().is_some_and(|page| page.member_id.is_some());
+    match peer.metrics.last_success.as_ref().map(|(at, _)| at.saturating_sub(failed_at)) {
         Some(since) if is_complete && since >= LOST_AFTER => {
             PeerVerdict::Reported(PeerContact::HasLost { since })
         }

@@ -30,7 +30,7 @@ pub(super) fn parse_name(name: &str) -> (&str, Option<MemberId>) {
 }
 
 /// The names of the pinned connections that `member` needs.
-pub(super) fn needed(
+pub(super) fn needed_connections(
     cluster: &ClusterSnapshot,
     member: &MemberSnapshot,
     endpoints: &[EndpointCache],

@@ -102,23 +102,25 @@ impl Probe {
         };
         if kind != ProbeKind::Status {
             // The first Status probe may replace the connection.
-            self.reported_member().await;
+            self.wait_for_first_status().await;
         }
         let client = self.client.borrow().clone()?;
-        if self.member.borrow().is_some() {
+        let has_first_status_finished = self.member.borrow().is_some();
+        if has_first_status_finished {
             return request(&client).await;
         }
         // Only the first Status probe gets here. A load balancer may have picked a hung member for the first connection.
-        let others = (0..EXTRA_CONNECTIONS).map(async |_| {
+        let extra_attempts = (0..EXTRA_CONNECTIONS).map(async |_| {
             tokio::time::sleep(EXTRA_CONNECTIONS_AFTER).await;
             let other = client.reconnected_at(&self.endpoint).ok()?;
             request(&other).await.ok().map(|response| (other, response))
         });
-        let mut others = others.collect::<FuturesUnordered<_>>().filter_map(future::ready);
+        let mut extra_attempts =
+            extra_attempts.collect::<FuturesUnordered<_>>().filter_map(future::ready);
         tokio::select! {
             biased;
             result = request(&client) => result,
-            Some((other, response)) = others.next() => {
+            Some((other, response)) = extra_attempts.next() => {
                 let _replaced = self.client.send_replace(Ok(other));
                 Ok(response)
             }
@@ -173,7 +175,9 @@ impl Probe {
         match tokio::time::timeout(self.timeout, answer).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(RequestError::Call(error))) => Err(self.explain(kind, &error).await),
-            Ok(Err(RequestError::Page(reason))) => Err(ProbeError { failure: OTHER, reason }),
+            Ok(Err(RequestError::Page(reason))) => {
+                Err(ProbeError { failure: OTHER_FAILURE, reason })
+            }
             Err(_) => Err(self.classify_timeout(kind).await),
         }
     }
@@ -211,15 +215,15 @@ impl Probe {
         Ok(ProbeResponse::Read(start.elapsed()))
     }
 
-    /// Waits until the first Status probe has finished.
-    async fn reported_member(&self) -> Option<MemberId> {
+    /// Returns the member ID that the endpoint last reported, if any.
+    async fn wait_for_first_status(&self) -> Option<MemberId> {
         let mut member = self.member.subscribe();
         member.wait_for(Option::is_some).await.ok().and_then(|id| id.flatten())
     }
 
     async fn scrape(&self) -> Result<ProbeResponse, RequestError> {
         // A metrics page can only be matched to a member once Status has reported this endpoint's member ID.
-        let scrape = self.scraper.scrape(self.reported_member().await).await?;
+        let scrape = self.scraper.scrape(self.wait_for_first_status().await).await?;
         Ok(ProbeResponse::Metrics(Box::new(scrape)))
     }
 
@@ -240,7 +244,7 @@ impl Probe {
     /// for Status, which decides the member's state, and the result is cached.
     async fn explain(&self, kind: ProbeKind, error: &ClientError) -> ProbeError {
         let reason = reason(error);
-        if let Some(refusal) = refusal(error) {
+        if let Some(refusal) = refusal_of(error) {
             return ProbeError { failure: Failure::Refused(refusal), reason };
         }
         let obstacle = match error {
@@ -256,7 +260,7 @@ impl Probe {
             }
             known => known,
         };
-        ProbeError { failure: failure(obstacle), reason }
+        ProbeError { failure: failure_of(obstacle), reason }
     }
 
     async fn diagnose_connection(&self, reason: &str) -> Option<Obstacle> {
@@ -276,16 +280,16 @@ impl Probe {
 /// Diagnoses why a server rejects requests, using a few extra connections. Returns `None` if the cause has no known
 /// fix.
 pub async fn diagnose_rejection(config: &Config, endpoint: &str) -> Option<Refusal> {
-    match failure(diagnose(config, endpoint, DIAGNOSIS_TIMEOUT).await?) {
+    match failure_of(diagnose(config, endpoint, DIAGNOSIS_TIMEOUT).await?) {
         Failure::Refused(refusal) => Some(refusal),
         _ => None,
     }
 }
 
-const OTHER: Failure = Failure::Refused(Refusal::Other);
+const OTHER_FAILURE: Failure = Failure::Refused(Refusal::Other);
 
 /// Classifies an error that the server itself returned.
-fn refusal(error: &ClientError) -> Option<Refusal> {
+fn refusal_of(error: &ClientError) -> Option<Refusal> {
     match error.etcd() {
         Some(EtcdError::UserNameIsEmpty) => return Some(Refusal::LoginNeeded),
         Some(EtcdError::AuthFailed) => return Some(Refusal::WrongPassword),
@@ -304,7 +308,7 @@ fn refusal(error: &ClientError) -> Option<Refusal> {
     }
 }
 
-fn failure(obstacle: Obstacle) -> Failure {
+fn failure_of(obstacle: Obstacle) -> Failure {
     Failure::Refused(match obstacle {
         Obstacle::ConnectionRefused => return Failure::ConnectionRefused,
         Obstacle::NoConnection => return Failure::NoConnection,
@@ -326,7 +330,7 @@ fn failure(obstacle: Obstacle) -> Failure {
 impl ProbeError {
     /// An invalid configuration or endpoint.
     pub(super) fn unusable(error: &ClientError) -> Self {
-        Self { failure: OTHER, reason: reason(error) }
+        Self { failure: OTHER_FAILURE, reason: reason(error) }
     }
 
     /// The placeholder before the first attempt.
@@ -344,6 +348,7 @@ fn reason(error: &ClientError) -> String {
     // Drop the errno from messages such as "Connection refused (os error 111)".
     let text = text.split(" (os error").next().unwrap_or(&text);
     let text = text.strip_prefix("etcdserver: ").unwrap_or(text);
+    // Lower-case the first word, unless it is an acronym such as "TLS".
     let mut letters = text.chars();
     match letters.next() {
         Some(first) if letters.clone().next().is_some_and(char::is_lowercase) => {

@@ -37,7 +37,7 @@ pub(super) struct ProgressTracker {
     last: Option<Position>,
     polled_at: Duration,
     /// When the applied index last changed.
-    applied_since: Duration,
+    applied_changed_at: Duration,
     is_at_rest: bool,
     is_disk_stalled: bool,
     pending: Option<Pending>,
@@ -94,7 +94,7 @@ impl ProgressTracker {
         let applied = status.applied_index.unwrap_or(committed);
         let position = Position { committed, applied, revision: status.revision };
         if self.last.is_none_or(|last| last.applied != applied) {
-            self.applied_since = at;
+            self.applied_changed_at = at;
         }
         if self.last.is_some_and(|last| committed < last.committed) {
             self.commits.clear();
@@ -122,18 +122,20 @@ impl ProgressTracker {
     /// learn of new commits itself.
     pub(super) fn progress<'a>(&self, cluster: impl Iterator<Item = &'a Self>) -> Progress {
         let Some(Position { applied, .. }) = self.last else { return Progress::default() };
-        let first_ahead = |member: &Self| {
+        let first_unapplied_commit_at = |member: &Self| {
             member.commits.iter().find(|(_, index)| *index > applied).map(|(at, _)| *at)
         };
-        let waited = |from: Duration, to: Duration| to.saturating_sub(from.max(self.applied_since));
-        let behind_since = cluster.filter_map(first_ahead).min();
+        let stall_between =
+            |from: Duration, to: Duration| to.saturating_sub(from.max(self.applied_changed_at));
+        let behind_since = cluster.filter_map(first_unapplied_commit_at).min();
         Progress {
             is_at_rest: self.is_at_rest,
             is_disk_stalled: self.is_disk_stalled,
-            apply_stalled: behind_since.map_or(Duration::ZERO, |at| waited(at, self.polled_at)),
+            apply_stalled: behind_since
+                .map_or(Duration::ZERO, |at| stall_between(at, self.polled_at)),
             proposals_stalled: self
                 .pending
-                .map_or(Duration::ZERO, |pending| waited(pending.from, pending.to)),
+                .map_or(Duration::ZERO, |pending| stall_between(pending.from, pending.to)),
         }
     }
 }

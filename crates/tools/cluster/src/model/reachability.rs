@@ -97,7 +97,7 @@ impl ClusterSnapshot {
             Some(_) => Transport::EitherDirection,
             None => Transport::Unknown,
         };
-        let links = links::all(self, &members, transport);
+        let links = links::classify_all(self, &members, transport);
         let mut model = Reachability { members, links, transport, ..Reachability::default() };
         let is_serving = self.is_serving.known().copied();
         model.quorum = match is_serving {

@@ -92,7 +92,7 @@ struct RecorderState {
     part_began: Option<Duration>,
     endpoints: BTreeMap<String, Origin>,
     /// The last response and the failures since, which are repeated at the start of each minute.
-    answers: BTreeMap<(String, ProbeKind), ProbeHistory>,
+    probes: BTreeMap<(String, ProbeKind), ProbeHistory>,
     audit: Option<Box<Audit>>,
     file: Option<Output>,
     write_error: Option<String>,
@@ -101,7 +101,7 @@ struct RecorderState {
 /// The recent results of one probe of one endpoint.
 #[derive(Debug, Default)]
 struct ProbeHistory {
-    good: Option<Observation>,
+    last_success: Option<Observation>,
     first_failure: Option<Observation>,
     last_failure: Option<Observation>,
     /// The last response written, which the next patch is based on.
@@ -125,7 +125,7 @@ impl Recorder {
             part: gzip_encoder(),
             part_began: None,
             endpoints: BTreeMap::new(),
-            answers: BTreeMap::new(),
+            probes: BTreeMap::new(),
             audit: None,
             file: None,
             write_error: None,
@@ -146,7 +146,7 @@ impl Recorder {
         inner.file = Some(Output { file, limit_bytes, written_bytes: header.len() as u64 });
         // The minutes already in memory are part of the incident.
         for minute in inner.minutes.clone() {
-            inner.append(&minute);
+            inner.append_to_file(&minute);
         }
         Ok(())
     }
@@ -178,45 +178,50 @@ impl Recorder {
         self.lock_state().write_error.clone()
     }
 
+    /// Records an action that this session ran on the cluster.
     pub fn act(&self, act: &AuditRecord) {
-        self.lock_state().line(&Line::Operation { act: Box::new(act.clone()) });
+        self.lock_state().write_line(&Line::Operation { act: Box::new(act.clone()) });
     }
 
     /// Records data that a screen has read. `name` identifies the kind of data.
     pub fn note(&self, name: &str, note: Json) {
-        self.lock_state().line(&Line::Note { at: Timestamp::now(), name: name.to_owned(), note });
+        self.lock_state().write_line(&Line::Note {
+            at: Timestamp::now(),
+            name: name.to_owned(),
+            note,
+        });
     }
 
-    pub(super) fn endpoint(&self, url: &str, origin: Origin) {
+    pub(super) fn record_endpoint(&self, url: &str, origin: Origin) {
         let mut inner = self.lock_state();
         inner.endpoints.insert(url.to_owned(), origin);
-        inner.line(&Line::Endpoint { url: url.to_owned(), origin });
+        inner.write_line(&Line::Endpoint { url: url.to_owned(), origin });
     }
 
-    pub(super) fn endpoint_gone(&self, url: &str) {
+    pub(super) fn record_endpoint_gone(&self, url: &str) {
         let mut inner = self.lock_state();
         inner.endpoints.remove(url);
-        inner.answers.retain(|(endpoint, _), _| endpoint != url);
-        inner.line(&Line::EndpointGone { url: url.to_owned() });
+        inner.probes.retain(|(endpoint, _), _| endpoint != url);
+        inner.write_line(&Line::EndpointGone { url: url.to_owned() });
     }
 
-    pub(super) fn answer(&self, observation: &Observation) {
-        self.lock_state().answer(observation);
+    pub(super) fn record_result(&self, observation: &Observation) {
+        self.lock_state().record_result(observation);
     }
 
-    pub(super) fn audit(&self, audit: &Audit) {
+    pub(super) fn record_audit(&self, audit: &Audit) {
         let mut inner = self.lock_state();
         inner.audit = Some(Box::new(audit.clone()));
-        inner.line(&Line::Audit { audit: Box::new(audit.clone()) });
+        inner.write_line(&Line::Audit { audit: Box::new(audit.clone()) });
     }
 
-    pub(super) fn snapshot(&self, round: u64, moment: PollTime) {
+    pub(super) fn record_snapshot(&self, round: u64, time: PollTime) {
         let mut inner = self.lock_state();
-        let PollTime { now, fresh_for, at } = moment;
-        inner.line(&Line::Snapshot { round, now, fresh_for, at });
-        let is_over =
+        let PollTime { now, fresh_for, at } = time;
+        inner.write_line(&Line::Snapshot { round, now, fresh_for, at });
+        let needs_new_part =
             inner.part_began.is_none_or(|began| now.saturating_sub(began) >= PART_DURATION);
-        if is_over {
+        if needs_new_part {
             inner.begin_part(now, at);
         }
     }
@@ -227,7 +232,7 @@ impl Recorder {
 }
 
 impl RecorderState {
-    fn line<T: Serialize>(&mut self, line: &T) {
+    fn write_line<T: Serialize>(&mut self, line: &T) {
         let written = serde_json::to_vec(line).map_err(io::Error::from).and_then(|mut text| {
             text.push(b'\n');
             self.part.write_all(&text)
@@ -241,27 +246,27 @@ impl RecorderState {
         }
     }
 
-    fn answer(&mut self, observation: &Observation) {
+    fn record_result(&mut self, observation: &Observation) {
         let key = (observation.endpoint.clone(), observation.question);
-        let history = self.answers.entry(key).or_default();
+        let history = self.probes.entry(key).or_default();
         let Ok(json) = serde_json::to_value(observation) else { return };
         let line = match &history.written {
             Some(before) => Line::Change {
                 endpoint: observation.endpoint.clone(),
                 question: observation.question,
-                patch: difference(before, &json),
+                patch: merge_patch(before, &json),
             },
             None => Line::Answer { answer: json.clone() },
         };
         history.written = Some(json);
         if observation.result.is_ok() {
-            history.good = Some(observation.clone());
+            history.last_success = Some(observation.clone());
             (history.first_failure, history.last_failure) = (None, None);
         } else {
             history.first_failure.get_or_insert_with(|| observation.clone());
             history.last_failure = Some(observation.clone());
         }
-        self.line(&line);
+        self.write_line(&line);
     }
 
     /// Finishes the current gzip member and starts the next with the full known state.
@@ -269,13 +274,13 @@ impl RecorderState {
         let ended = self.end_part();
         self.note_error(ended);
         self.part_began = Some(now);
-        self.line(&Line::Minute { at });
+        self.write_line(&Line::Minute { at });
         for (url, origin) in self.endpoints.clone() {
-            self.line(&Line::Endpoint { url, origin });
+            self.write_line(&Line::Endpoint { url, origin });
         }
         let mut lines = Vec::from_iter(self.audit.clone().map(|audit| Line::Audit { audit }));
-        for history in self.answers.values_mut() {
-            let results = [&history.good, &history.first_failure, &history.last_failure];
+        for history in self.probes.values_mut() {
+            let results = [&history.last_success, &history.first_failure, &history.last_failure];
             for observation in results.into_iter().flatten() {
                 if let Ok(answer) = serde_json::to_value(observation) {
                     history.written = Some(answer.clone());
@@ -284,7 +289,7 @@ impl RecorderState {
             }
         }
         for line in lines {
-            self.line(&line);
+            self.write_line(&line);
         }
     }
 
@@ -292,11 +297,11 @@ impl RecorderState {
         let part = std::mem::replace(&mut self.part, gzip_encoder()).finish()?;
         // The next gzip member must be readable without this one.
         self.part_began = None;
-        for history in self.answers.values_mut() {
+        for history in self.probes.values_mut() {
             history.written = None;
         }
         let part = Arc::new(part);
-        self.append(&part);
+        self.append_to_file(&part);
         self.minutes.push_back(part);
         if self.minutes.len() > MINUTES_MAX {
             self.minutes.pop_front();
@@ -305,7 +310,7 @@ impl RecorderState {
     }
 
     /// A full or failing file is closed without stopping the program.
-    fn append(&mut self, part: &[u8]) {
+    fn append_to_file(&mut self, part: &[u8]) {
         let Some(output) = &mut self.file else { return };
         let total = output.written_bytes + part.len() as u64;
         let result = if total > output.limit_bytes {
@@ -335,7 +340,7 @@ fn compress<T: Serialize>(line: &T) -> io::Result<Vec<u8>> {
 }
 
 /// The merge patch that turns `before` into `after`.
-fn difference(before: &Json, after: &Json) -> Json {
+fn merge_patch(before: &Json, after: &Json) -> Json {
     let (Json::Object(before), Json::Object(after)) = (before, after) else { return after.clone() };
     let mut patch = serde_json::Map::new();
     for name in before.keys().filter(|name| !after.contains_key(*name)) {
@@ -344,7 +349,7 @@ fn difference(before: &Json, after: &Json) -> Json {
     for (name, new) in after {
         match before.get(name) {
             Some(old) if old == new => {}
-            Some(old) => drop(patch.insert(name.clone(), difference(old, new))),
+            Some(old) => drop(patch.insert(name.clone(), merge_patch(old, new))),
             None => drop(patch.insert(name.clone(), new.clone())),
         }
     }

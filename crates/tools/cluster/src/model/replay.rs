@@ -61,7 +61,7 @@ pub struct Replay {
     /// The time of the newest response played, for each probe of each endpoint.
     newest: BTreeMap<(String, ProbeKind), Duration>,
     history: LeaderHistory,
-    /// `history` at the start of each minute played, for `seek`: it spans more time than a caller replays.
+    /// `history` at the start of each minute played. `seek` restores it, to keep the earlier leader changes.
     history_by_minute: BTreeMap<usize, LeaderHistory>,
     audit: Audit,
     n_skipped: usize,
@@ -155,9 +155,9 @@ impl Replay {
                 }
             }
             Line::Snapshot { round, now, fresh_for, at } => {
-                let (moment, access) = (PollTime { now, fresh_for, at }, &self.header.access);
+                let (time, access) = (PollTime { now, fresh_for, at }, &self.header.access);
                 let mut snapshot =
-                    assemble(&self.endpoints, moment, round, access, &mut self.history);
+                    assemble(&self.endpoints, time, round, access, &mut self.history);
                 snapshot.audit = self.audit.clone();
                 return Some(Played::Snapshot(Arc::new(snapshot)));
             }
@@ -229,7 +229,7 @@ mod tests {
     fn seek_restores_the_leader_changes_of_that_time() {
         let (recorder, now, at) =
             (Recorder::new(Access::default()), Duration::ZERO, samples::moment());
-        recorder.snapshot(1, PollTime { now, fresh_for: now, at });
+        recorder.record_snapshot(1, PollTime { now, fresh_for: now, at });
         let mut replay = Replay::new(recorder.last_hour().unwrap()).unwrap();
         let leader = Value::Known(Some(samples::IDS[0]));
         let changes = |replay: &mut Replay, term| {

@@ -72,36 +72,40 @@ impl Scraper {
         }
     }
 
-    /// `member` is the ID that the endpoint reports over gRPC, if it has responded.
+    /// Tries the source that worked last, then the `--metrics-urls`, then the endpoint itself. `member` is the ID that
+    /// the endpoint reports over gRPC, if it has responded.
     pub(super) async fn scrape(&self, member: Option<MemberId>) -> Result<Scrape, RequestError> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let State::Found(source) = &state {
             match self.fetch(source).await {
                 Ok(scrape) if may_belong_to(&scrape, member) => return Ok(scrape),
-                Ok(_) => self.set(State::Searching),
+                Ok(_) => self.set_state(State::Searching),
                 Err(error) => {
-                    self.set(State::Searching);
+                    self.set_state(State::Searching);
                     return Err(error);
                 }
             }
         }
-        let is_pausing = matches!(state, State::NotListed(at) if at.elapsed() < SEARCH_PAUSE);
-        let mut listed_error = None;
+        let has_just_searched =
+            matches!(state, State::NotListed(at) if at.elapsed() < SEARCH_PAUSE);
+        let mut metrics_urls_error = None;
         if member.is_some() && !self.metrics_urls.is_empty() {
-            if !is_pausing {
+            if !has_just_searched {
                 // Set the state before searching, because a URL that hangs makes the whole scrape time out. The next
                 // scrape then skips the search, and gets to try the endpoint itself.
-                self.set(State::NotListed(Instant::now()));
+                self.set_state(State::NotListed(Instant::now()));
                 let searches =
                     self.metrics_urls.iter().map(|url| self.search(url, member, 1).boxed());
                 if let Ok((scrape, _)) = select_ok(searches).await {
                     return Ok(scrape);
                 }
             }
-            listed_error = Some("none of the --metrics-urls serves this member's metrics");
+            metrics_urls_error = Some("none of the --metrics-urls serves this member's metrics");
         }
         let direct = self.search(&self.endpoint, member, RECONNECTS_MAX).await;
-        direct.map_err(|error| listed_error.map_or(error, |text| RequestError::Page(text.into())))
+        direct.map_err(|error| {
+            metrics_urls_error.map_or(error, |text| RequestError::Page(text.into()))
+        })
     }
 
     /// Opens connections to `url` until one leads to `member`, and keeps that one.
@@ -119,7 +123,7 @@ impl Scraper {
             if may_belong_to(&scrape, member)
                 && (scrape.member_id.is_some() || url == self.endpoint)
             {
-                self.set(State::Found(Arc::new(source)));
+                self.set_state(State::Found(Arc::new(source)));
                 return Ok(scrape);
             }
         }
@@ -164,7 +168,7 @@ impl Scraper {
         Top::fetch(&source.http, &self.auth_client, timeout).await
     }
 
-    fn set(&self, state: State) {
+    fn set_state(&self, state: State) {
         *self.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
     }
 }

@@ -154,45 +154,46 @@ impl Series {
         (from, to): (Timestamp, Timestamp),
         columns: usize,
     ) -> Vec<Option<f64>> {
-        let mut found: Vec<Option<f64>> = vec![None; columns];
+        let mut maxima: Vec<Option<f64>> = vec![None; columns];
         let (from, to) = (from.as_millisecond(), to.as_millisecond());
         let Some(line) = self.lines.get(&(member, measure)).filter(|_| to > from && columns > 0)
         else {
-            return found;
+            return maxima;
         };
         let column_of =
             |at: i64| ((at - from) as usize * columns / (to - from) as usize).min(columns - 1);
         // The previous point: its time, its value, and its distance in time from the point before it.
-        let mut before: Option<(i64, f64, i64)> = None;
+        let mut previous: Option<(i64, f64, i64)> = None;
         // Repeats a point's value in the following columns, up to the column `end` or until the value expires.
-        let repeat =
-            |found: &mut [Option<f64>], (last, held, interval): (i64, f64, i64), end: usize| {
-                let first = column_of(last) + 1;
-                if first >= end {
-                    return;
-                }
-                let until = self.held_until(last, interval);
-                let end = if until < to { end.min(column_of(until)) } else { end };
-                found[first.min(end)..end].fill(Some(held));
-            };
+        let repeat = |maxima: &mut [Option<f64>],
+                      (point_at, value, interval): (i64, f64, i64),
+                      end: usize| {
+            let first = column_of(point_at) + 1;
+            if first >= end {
+                return;
+            }
+            let until = self.expires_at(point_at, interval);
+            let end = if until < to { end.min(column_of(until)) } else { end };
+            maxima[first.min(end)..end].fill(Some(value));
+        };
         for (at, value) in line.between(from, to) {
             let (column, value) = (column_of(at), f64::from(value));
-            if let Some(before) = before {
-                repeat(&mut found, before, column);
+            if let Some(previous) = previous {
+                repeat(&mut maxima, previous, column);
             }
-            found[column] = Some(found[column].map_or(value, |highest| highest.max(value)));
-            before = Some((at, value, before.map_or(i64::MAX, |(last, ..)| at - last)));
+            maxima[column] = Some(maxima[column].map_or(value, |highest| highest.max(value)));
+            previous = Some((at, value, previous.map_or(i64::MAX, |(last, ..)| at - last)));
         }
-        if let Some(before) = before {
+        if let Some(previous) = previous {
             // The newest column may have started after the last round.
-            repeat(&mut found, before, columns);
+            repeat(&mut maxima, previous, columns);
         }
-        found
+        maxima
     }
 
     /// When the value of the round at `at` stops being current: at the next round, or when polling paused. `interval`
     /// is the time since the point before. All times are in milliseconds.
-    fn held_until(&self, at: i64, interval: i64) -> i64 {
+    fn expires_at(&self, at: i64, interval: i64) -> i64 {
         let next = self.rounds.partition_point(|round| *round <= at);
         let next = self.rounds.get(next).copied().unwrap_or(i64::MAX);
         next.min(at.saturating_add(interval.saturating_mul(PAUSE_FACTOR)))
@@ -208,12 +209,12 @@ impl Series {
         self.columns(measure, member, span, 1).pop().flatten()
     }
 
-    /// Growth per second over the recorded period, or `None` if that period is shorter than `least`.
-    pub fn growth(&self, measure: Measure, member: MemberId, least: Duration) -> Option<f64> {
+    /// Growth per second over the recorded period, or `None` if that period is shorter than `min_period`.
+    pub fn growth(&self, measure: Measure, member: MemberId, min_period: Duration) -> Option<f64> {
         let line = self.lines.get(&(member, measure))?;
         let (first, last) = (line.coarse.front()?, line.fine.back()?);
         let seconds = (last.0 - first.0) as f64 / 1e3;
-        (seconds >= least.as_secs_f64() && seconds > 0.0)
+        (seconds >= min_period.as_secs_f64() && seconds > 0.0)
             .then(|| f64::from(last.1 - first.1) / seconds)
     }
 }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use quorate_client::EtcdError;
 use quorate_proto::etcdserverpb as pb;
 
-use super::run::PAUSE;
+use super::run::RETRY_PAUSE;
 use super::{Runner, StepError, Target, runs_quorate};
 use crate::model::MemberSnapshot;
 
@@ -24,6 +24,7 @@ pub(super) async fn compact(
 ) -> Result<(), StepError> {
     let (request, began) = (pb::CompactionRequest { revision, physical: true }, Timestamp::now());
     runner.client().with_timeout(None).kv().compact(request).await?;
+    // The request has waited for the member that received it, which is enough if there is no other.
     if wait_for.len() < 2 {
         return Ok(());
     }
@@ -46,7 +47,7 @@ pub(super) async fn compact(
                 let reason = format!("{} has not finished compacting", slow.label());
                 return Err(StepError::Refused(reason));
             }
-            Some(_) => tokio::time::sleep(PAUSE).await,
+            Some(_) => tokio::time::sleep(RETRY_PAUSE).await,
         }
     }
 }

@@ -10,7 +10,7 @@ use quorate_client::{ClientError, EtcdError, MemberClient};
 
 use super::checks::voters;
 use super::execute::{StepError, StepOutput};
-use super::run::{PAUSE, Runner};
+use super::run::{RETRY_PAUSE, Runner};
 use super::target::Target;
 use crate::audit::{hash_data, simultaneous_revisions};
 use crate::model::MemberId;
@@ -58,7 +58,7 @@ pub(super) async fn compare(
         if !spans_a_compaction(&fingerprints) {
             break;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_PAUSE).await;
         (revision, fingerprints) = fingerprint_all(&targets, &members).await?;
     }
     if spans_a_compaction(&fingerprints) {

@@ -23,16 +23,16 @@ pub fn defragment(
         let is_at = |url: &String| member.addresses.iter().any(|own| is_same(&own.url, url));
         endpoints.is_none_or(|endpoints| endpoints.iter().any(is_at))
     };
-    of_chosen(cluster, cluster.members.iter().filter(is_chosen).collect(), min_gain)
+    plan_for_members(cluster, cluster.members.iter().filter(is_chosen).collect(), min_gain)
 }
 
 /// The plan for these members, or for all if `ids` is empty.
-pub(super) fn of_members(cluster: &ClusterSnapshot, ids: &[MemberId]) -> Plan {
+pub(super) fn plan_for_ids(cluster: &ClusterSnapshot, ids: &[MemberId]) -> Plan {
     let is_chosen = |member: &&MemberSnapshot| ids.is_empty() || ids.contains(&member.id);
-    of_chosen(cluster, cluster.members.iter().filter(is_chosen).collect(), None)
+    plan_for_members(cluster, cluster.members.iter().filter(is_chosen).collect(), None)
 }
 
-fn of_chosen(
+fn plan_for_members(
     cluster: &ClusterSnapshot,
     mut chosen: Vec<&MemberSnapshot>,
     min_gain: Option<MinGain>,

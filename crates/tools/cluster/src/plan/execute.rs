@@ -49,8 +49,8 @@ impl std::fmt::Display for StepOutput {
             }
             Self::Defragmented(_, None) => out.write_str("defragmented"),
             Self::LeaderMoved(_) => out.write_str("leadership transferred"),
-            Self::Added(answer) => {
-                let id = answer.member.as_ref().map_or(0, |member| member.id);
+            Self::Added(response) => {
+                let id = response.member.as_ref().map_or(0, |member| member.id);
                 write!(out, "added as {id:x}")
             }
             Self::Removed(_) => out.write_str("removed"),
@@ -97,7 +97,7 @@ pub(super) async fn execute(
 ) -> Result<StepOutput, StepError> {
     let client = runner.client();
     let cluster = client.cluster();
-    let other = |text: &str| Ok(StepOutput::Other(text.to_owned()));
+    let summary = |text: &str| Ok(StepOutput::Other(text.to_owned()));
     match action {
         Action::Defragment { target, may_lead } => defragment(client, target, *may_lead).await,
         Action::MoveLeader { leader, to } => {
@@ -122,7 +122,7 @@ pub(super) async fn execute(
         }
         Action::Compact { revision, wait_for } => {
             compaction::compact(runner, *revision, wait_for).await?;
-            other("compacted")
+            summary("compacted")
         }
         Action::Disarm { member, alarm } => disarm(client, member.0, alarm).await,
         Action::DisarmCorrupt => disarm_corrupt(client).await,
@@ -130,7 +130,7 @@ pub(super) async fn execute(
         Action::VerifyWrite => {
             let lease = client.lease().grant(TEST_LEASE_TTL_S, 0).await?.id;
             client.lease().revoke(lease).await?;
-            other("writes succeed")
+            summary("writes succeed")
         }
         Action::SaveSnapshot { source, file } => {
             let source = source.connect(client).await?;
@@ -156,9 +156,9 @@ pub(super) async fn execute(
 
 /// Revokes a lease unless it now has more keys than the plan counted.
 async fn revoke(client: &Client, lease: i64, n_keys: u64) -> Result<StepOutput, StepError> {
-    let there = client.lease().time_to_live(lease, true).await?.keys.len();
-    if there as u64 > n_keys {
-        let why = format!("more keys are attached to the lease now ({there}, was {n_keys})");
+    let n_attached = client.lease().time_to_live(lease, true).await?.keys.len();
+    if n_attached as u64 > n_keys {
+        let why = format!("more keys are attached to the lease now ({n_attached}, was {n_keys})");
         return Err(StepError::Refused(format!("{why}. Nothing was deleted")));
     }
     client.lease().revoke(lease).await?;
@@ -243,8 +243,8 @@ async fn put(
         ..Default::default()
     };
     let is_unchanged = compare(key, KeyScope::One, pb::compare::CompareResult::Equal, read_at);
-    let answer = transact(client, is_unchanged, pb::request_op::Request::RequestPut(put)).await?;
-    let revision = answer.header.unwrap_or_default().revision;
+    let response = transact(client, is_unchanged, pb::request_op::Request::RequestPut(put)).await?;
+    let revision = response.header.unwrap_or_default().revision;
     Ok(StepOutput::Written { text: format!("written at revision {revision}"), revision })
 }
 
@@ -257,8 +257,8 @@ async fn delete(
 ) -> Result<StepOutput, StepError> {
     use pb::compare::CompareResult::{Equal, Less};
     let delete = pb::DeleteRangeRequest {
-        key: first(key),
-        range_end: end(key, reach),
+        key: range_start(key),
+        range_end: range_end(key, reach),
         ..Default::default()
     };
     let is_unchanged = match reach {
@@ -266,25 +266,25 @@ async fn delete(
         KeyScope::Prefix => compare(key, reach, Less, read_at.saturating_add(1)),
     };
     let request = pb::request_op::Request::RequestDeleteRange(delete);
-    let answer = transact(client, is_unchanged, request).await?;
-    let deleted = answer.responses.iter().find_map(|response| match &response.response {
-        Some(pb::response_op::Response::ResponseDeleteRange(answer)) => Some(answer.deleted),
+    let response = transact(client, is_unchanged, request).await?;
+    let deleted = response.responses.iter().find_map(|op| match &op.response {
+        Some(pb::response_op::Response::ResponseDeleteRange(range)) => Some(range.deleted),
         _ => None,
     });
     let text = match deleted.unwrap_or_default() {
         1 => "1 key deleted".to_owned(),
         n_keys => format!("{n_keys} keys deleted"),
     };
-    Ok(StepOutput::Written { text, revision: answer.header.unwrap_or_default().revision })
+    Ok(StepOutput::Written { text, revision: response.header.unwrap_or_default().revision })
 }
 
 /// The start of a key range. An empty prefix means all keys, which etcd encodes as a zero byte.
-pub(super) fn first(key: &[u8]) -> bytes::Bytes {
+pub(super) fn range_start(key: &[u8]) -> bytes::Bytes {
     if key.is_empty() { bytes::Bytes::from_static(b"\0") } else { key.to_vec().into() }
 }
 
 /// The `range_end` of a key or prefix.
-pub(super) fn end(key: &[u8], reach: KeyScope) -> bytes::Bytes {
+pub(super) fn range_end(key: &[u8], reach: KeyScope) -> bytes::Bytes {
     match reach {
         KeyScope::One => bytes::Bytes::new(),
         KeyScope::Prefix => prefix_end(key),
@@ -300,8 +300,8 @@ fn compare(
     pb::Compare {
         result: result as i32,
         target: pb::compare::CompareTarget::Mod as i32,
-        key: first(key),
-        range_end: end(key, reach),
+        key: range_start(key),
+        range_end: range_end(key, reach),
         target_union: Some(pb::compare::TargetUnion::ModRevision(revision)),
     }
 }
@@ -316,9 +316,9 @@ async fn transact(
         success: vec![pb::RequestOp { request: Some(request) }],
         failure: Vec::new(),
     };
-    let answer = client.kv().txn(request).await?;
-    if answer.succeeded {
-        return Ok(answer);
+    let response = client.kv().txn(request).await?;
+    if response.succeeded {
+        return Ok(response);
     }
     Err(StepError::Refused(
         "another client changed the data since it was read. Nothing was written".into(),

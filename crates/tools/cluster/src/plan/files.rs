@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
 
-use super::execute::{StepError, first};
+use super::execute::{StepError, range_start};
 
 /// Keys per range request.
 const PAGE_KEYS: i64 = 500;
@@ -48,7 +48,8 @@ pub(super) async fn save_keys(
     path: &Path,
 ) -> Result<String, StepError> {
     let mut file = PartialFile::create(path).await?;
-    let (mut from, end, mut revision, mut n_saved) = (first(prefix), prefix_end(prefix), 0, 0);
+    let (mut from, end, mut revision, mut n_saved) =
+        (range_start(prefix), prefix_end(prefix), 0, 0);
     loop {
         let request = pb::RangeRequest {
             key: from,

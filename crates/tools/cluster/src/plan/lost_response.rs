@@ -2,7 +2,7 @@
 //!
 //! A missing effect proves nothing: the request may be in the log, and be committed once a quorum is available.
 
-use super::preconditions::added;
+use super::preconditions::added_member;
 use super::run::Runner;
 use super::{Action, execute};
 use crate::model::ClusterSnapshot;
@@ -11,7 +11,7 @@ use crate::model::ClusterSnapshot;
 pub(super) async fn has_taken_effect(runner: &Runner, action: &Action) -> bool {
     match action {
         Action::Put { key, value, read_at, .. } => {
-            let response = runner.client().kv().get(execute::first(key)).await;
+            let response = runner.client().kv().get(execute::range_start(key)).await;
             let pair = response.ok().and_then(|response| response.kvs.into_iter().next());
             pair.is_some_and(|pair| pair.value[..] == value[..] && pair.mod_revision != *read_at)
         }
@@ -29,7 +29,7 @@ pub(super) async fn has_taken_effect(runner: &Runner, action: &Action) -> bool {
 fn is_visible(cluster: &ClusterSnapshot, action: &Action) -> bool {
     match action {
         Action::MoveLeader { to, .. } => cluster.leader.known() == Some(&Some(*to)),
-        Action::AddMember { peer_urls, .. } => added(cluster, peer_urls).is_some(),
+        Action::AddMember { peer_urls, .. } => added_member(cluster, peer_urls).is_some(),
         Action::RemoveMember { id } => cluster.member(*id).is_none(),
         Action::PromoteMember { id } => {
             cluster.member(*id).is_some_and(|member| !member.is_learner)

@@ -23,7 +23,7 @@ pub fn add(
         let found = "the member votes immediately: it is safer to add a learner and promote it once it has caught up";
         checks.push(Check::new("member joins as a learner", found, false, Verdict::Warns));
     }
-    let effect = majorities(quorum(cluster), with_unstarted(cluster, is_learner));
+    let effect = quorum_effect(quorum(cluster), quorum_before_start(cluster, is_learner));
     let step = add_step(&Etcdctl::of(cluster), name, peer_urls, is_learner);
     single_step_plan(cluster, step, checks, &[&effect], "Remove the new member by its ID.")
 }
@@ -40,7 +40,7 @@ pub(super) fn add_checks(
         new_peer_urls(cluster, peer_urls, None),
         one_change_at_a_time(cluster),
     ];
-    let (before, after) = (quorum(cluster), with_unstarted(cluster, is_learner));
+    let (before, after) = (quorum(cluster), quorum_before_start(cluster, is_learner));
     // A voter that is down has its own check, with different advice.
     if !is_learner && after.margin().is_none() && no_voter_down(cluster).verdict == Verdict::Holds {
         // Growing a single voter to two cannot avoid the outage.
@@ -62,7 +62,7 @@ pub(super) fn add_checks(
 }
 
 /// The voter counts between adding a member and starting it.
-fn with_unstarted(cluster: &ClusterSnapshot, is_learner: bool) -> Quorum {
+fn quorum_before_start(cluster: &ClusterSnapshot, is_learner: bool) -> Quorum {
     let before = quorum(cluster);
     Quorum { voters: before.voters + usize::from(!is_learner), up: before.up }
 }
@@ -100,7 +100,7 @@ pub fn remove(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
         checks.push(Check::new("member is not the leader", found, false, Verdict::Warns));
     }
     let effects =
-        [&majorities(before, after), "The member's process exits, and its ID can never rejoin."];
+        [&quorum_effect(before, after), "The member's process exits, and its ID can never rejoin."];
     let undo = "Add a new member with an empty data directory.";
     let plan = single_step_plan(cluster, remove_step(cluster, id), checks, &effects, undo);
     Plan { confirmation: Confirmation::Typed, ..plan }
@@ -239,12 +239,12 @@ pub(super) fn single_step_plan(
 }
 
 /// Describes the quorum before and after a membership change.
-pub(super) fn majorities(before: Quorum, after: Quorum) -> String {
-    majorities_at(before, after, "afterwards")
+pub(super) fn quorum_effect(before: Quorum, after: Quorum) -> String {
+    quorum_effect_at(before, after, "afterwards")
 }
 
-/// Like [`majorities`], for a state that is reached at `when` instead of at the end of the plan.
-pub(super) fn majorities_at(before: Quorum, after: Quorum, when: &str) -> String {
+/// Like [`quorum_effect`], for a state that is reached at `when` instead of at the end of the plan.
+pub(super) fn quorum_effect_at(before: Quorum, after: Quorum, when: &str) -> String {
     let spare = |quorum: Quorum| match quorum.margin() {
         Some(margin) => format!("can lose {margin}"),
         None => "no quorum".to_owned(),
@@ -264,7 +264,7 @@ pub(super) fn majorities_at(before: Quorum, after: Quorum, when: &str) -> String
 pub(super) mod tests {
     use super::*;
     use crate::model::{Value, samples};
-    use crate::plan::preconditions::blocking;
+    use crate::plan::preconditions::blocking_reason;
     use std::time::Duration;
 
     pub(in crate::plan) fn found(plan: &Plan, verdict: Verdict) -> Vec<&str> {
@@ -309,7 +309,7 @@ pub(super) mod tests {
         assert!(add(&cluster, "n9", urls(), false).is_blocked());
         assert!(!add(&cluster, "n9", urls(), true).is_blocked());
         let planned_earlier = add(&samples::healthy(), "n9", urls(), false);
-        assert!(blocking(&planned_earlier.steps[0].action, &cluster).is_some());
+        assert!(blocking_reason(&planned_earlier.steps[0].action, &cluster).is_some());
         assert!(move_leader(&cluster, cluster.members[2].id).is_blocked());
         assert_eq!(all_healthy(&cluster).found, "unhealthy members: n3");
     }
@@ -354,7 +354,10 @@ pub(super) mod tests {
             cluster.members[2].is_learner = is_learner;
             let plan =
                 update_peer_urls(&cluster, cluster.members[2].id, &["http://new:2380".into()]);
-            assert_eq!(blocking(&plan.steps[0].action, &cluster).is_some(), plan.is_blocked());
+            assert_eq!(
+                blocking_reason(&plan.steps[0].action, &cluster).is_some(),
+                plan.is_blocked()
+            );
             plan.is_blocked()
         };
         assert!(

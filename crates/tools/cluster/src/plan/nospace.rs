@@ -76,7 +76,7 @@ pub(super) fn recover(cluster: &ClusterSnapshot) -> Plan {
 /// Compacts, then defragments `members` in order.
 fn reclaim_steps(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) -> Vec<Step> {
     let revision = cluster.revision.last().copied().unwrap_or_default();
-    let compact = (uncompacted(cluster) != Some(0))
+    let compact = (n_uncompacted_revisions(cluster) != Some(0))
         .then(|| compact_step(cluster, revision, targets(cluster, members)));
     compact.into_iter().chain(defragment::steps(cluster, members)).collect()
 }
@@ -129,8 +129,8 @@ fn voters_healthy(cluster: &ClusterSnapshot) -> Check {
 /// Warns about the members that miss the recovery. Defragmenting their data directories would not help, because they
 /// have not applied the compaction.
 pub(crate) fn returning_members(cluster: &ClusterSnapshot) -> Option<Check> {
-    let can_raise = |member: &&MemberSnapshot| !(member.is_learner && runs_quorate(member));
-    let down = names(down_members(cluster).filter(can_raise));
+    let can_raise_alarm = |member: &&MemberSnapshot| !(member.is_learner && runs_quorate(member));
+    let down = names(down_members(cluster).filter(can_raise_alarm));
     let found = format!(
         "a member that is down or cut off ({down}) may still be full, and can raise the alarm again when it returns. To prevent that, \
          restart it with a larger --quota-backend-bytes, defragment it once it has caught up, and restore the flag. \
@@ -152,7 +152,7 @@ fn targets(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) -> Vec<Target
 }
 
 /// How many revisions a compaction would discard, if the members report it.
-fn uncompacted(cluster: &ClusterSnapshot) -> Option<i64> {
+fn n_uncompacted_revisions(cluster: &ClusterSnapshot) -> Option<i64> {
     let compacted = cluster.members.iter().filter_map(|m| m.compact_revision.known().copied());
     // A store that was never compacted reports -1.
     Some(cluster.revision.known()? - compacted.max()?.max(0))
@@ -174,7 +174,7 @@ pub(crate) fn reclaimable_space(cluster: &ClusterSnapshot) -> Check {
             format!("space can be reclaimed: at most {percent:.0}% of the quota is in use ({who})");
         return Check::new(wanted, found, true, Verdict::Blocks);
     }
-    match uncompacted(cluster) {
+    match n_uncompacted_revisions(cluster) {
         Some(0) if !may_overstate_use(cluster) => {
             let found = format!(
                 "no space to reclaim: live data uses {percent:.0}% of the quota on {who}. Delete keys or raise the quota"
@@ -246,7 +246,7 @@ pub(super) fn below_quota(cluster: &ClusterSnapshot) -> Check {
         "a voter is down, so follow the NOSPACE finding of `quoratectl doctor`"
     } else if !full.iter().any(|voter| is_full(voter, defragmented_size(voter))) {
         "defragment to release the free space"
-    } else if uncompacted(cluster).is_some_and(|revisions| revisions > 0) {
+    } else if n_uncompacted_revisions(cluster).is_some_and(|revisions| revisions > 0) {
         "compact and defragment first"
     } else {
         "if compaction and defragmentation have freed too little, delete keys or raise the quota"

@@ -170,7 +170,7 @@ pub(super) fn command(cluster: &ClusterSnapshot, act: &Operation) -> Option<Stri
 /// Plans an action against a snapshot. Sends no requests and changes nothing.
 pub fn plan(cluster: &ClusterSnapshot, act: &Operation) -> Plan {
     let mut plan = match act {
-        Operation::Defragment { members } => defragment::of_members(cluster, members),
+        Operation::Defragment { members } => defragment::plan_for_ids(cluster, members),
         Operation::Compact { revision } => space::compact(cluster, *revision),
         Operation::RecoverNospace => nospace::recover(cluster),
         Operation::Disarm { member } => space::disarm(cluster, *member),

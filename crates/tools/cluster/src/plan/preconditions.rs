@@ -6,7 +6,7 @@ use super::{Action, Check, Verdict, checks, members, nospace, promote, space};
 use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, MemberState};
 
 /// The checks for one step. Empty for a step that verifies its own condition.
-pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Check> {
+pub(super) fn step_checks(action: &Action, cluster: &ClusterSnapshot) -> Vec<Check> {
     match action {
         Action::Defragment { target, .. } => vec![
             checks::serving(cluster),
@@ -25,22 +25,22 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
         }
         Action::RemoveMember { id } => members::remove_checks(cluster, *id),
         Action::PromoteMember { id } => {
-            let found = [checks::serving(cluster), checks::is_listed(cluster.member(*id), id)];
-            found.into_iter().chain(promote::fitness(cluster, *id)).collect()
+            let basic = [checks::serving(cluster), checks::is_listed(cluster.member(*id), id)];
+            basic.into_iter().chain(promote::fitness(cluster, *id)).collect()
         }
         Action::PromoteAdded { peer_urls } => {
-            let member = added(cluster, peer_urls);
-            let mut found =
+            let member = added_member(cluster, peer_urls);
+            let mut all =
                 vec![checks::serving(cluster), checks::is_listed(member, "the new member")];
             let learner = member.filter(|member| member.is_learner);
-            found.extend(
+            all.extend(
                 learner.into_iter().flat_map(|learner| promote::fitness_of_added(cluster, learner)),
             );
-            found
+            all
         }
         Action::UpdatePeerUrls { id, .. } => {
-            let found = [checks::serving(cluster), checks::is_listed(cluster.member(*id), id)];
-            found.into_iter().chain(members::stays_a_learner(cluster, *id)).collect()
+            let basic = [checks::serving(cluster), checks::is_listed(cluster.member(*id), id)];
+            basic.into_iter().chain(members::stays_a_learner(cluster, *id)).collect()
         }
         Action::Disarm { alarm: AlarmKind::Nospace, .. } => vec![
             checks::serving(cluster),
@@ -66,8 +66,8 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
 }
 
 /// Why the step must not run now.
-pub(super) fn blocking(action: &Action, cluster: &ClusterSnapshot) -> Option<String> {
-    let mut checks = conditions(action, cluster).into_iter();
+pub(super) fn blocking_reason(action: &Action, cluster: &ClusterSnapshot) -> Option<String> {
+    let mut checks = step_checks(action, cluster).into_iter();
     checks.find(|check| check.verdict == Verdict::Blocks).map(|check| check.found)
 }
 
@@ -86,8 +86,8 @@ pub(super) fn retry_timeout(action: &Action) -> Duration {
     }
 }
 
-/// The member that an earlier step has added.
-pub(super) fn added<'a>(
+/// The member that an earlier step has added, recognised by its peer URLs.
+pub(super) fn added_member<'a>(
     cluster: &'a ClusterSnapshot,
     peer_urls: &[String],
 ) -> Option<&'a MemberSnapshot> {

@@ -3,7 +3,7 @@
 
 use super::checks::{is_listed, quorum, same_data, serving};
 use super::command::Etcdctl;
-use super::members::{majorities, single_step_plan};
+use super::members::{quorum_effect, single_step_plan};
 use super::nospace::{below_quota, learner_has_room};
 use super::{Action, Check, Plan, Step, Verdict};
 use crate::findings::{Agreement, differs_from_a_voter};
@@ -25,7 +25,7 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
         Check::required("member is a learner", is_learner, "the member is already a voter"),
     ];
     checks.extend(fitness(cluster, id));
-    checks.extend(progress(cluster, member));
+    checks.extend(catch_up_checks(cluster, member));
     checks.extend(same_data(cluster, &[]));
     let step = Step {
         what: format!("promote learner {label} ({id})"),
@@ -34,7 +34,7 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
     };
     let undo = "A voter cannot be demoted. Remove the member, then add it again as a learner.";
     let unhashed = "A learner cannot be hashed. Run `quoratectl doctor` after the promotion to compare its data.";
-    single_step_plan(cluster, step, checks, &[&majorities(before, after), unhashed], undo)
+    single_step_plan(cluster, step, checks, &[&quorum_effect(before, after), unhashed], undo)
 }
 
 /// The conditions on the learner's database and replication, which the server does not check. The runner repeats them.
@@ -44,7 +44,7 @@ pub(super) fn fitness(cluster: &ClusterSnapshot, id: MemberId) -> impl Iterator<
         Check::new("learner's data is not in doubt", found, false, Verdict::Blocks)
     });
     let learner = cluster.member(id);
-    let replication = learner.and_then(|learner| replication(cluster, learner));
+    let replication = learner.and_then(|learner| replication_check(cluster, learner));
     data.into_iter()
         .chain(learner.and_then(|learner| learner_has_room(cluster, learner)))
         .chain(replication)
@@ -56,12 +56,12 @@ pub(super) fn fitness_of_added(cluster: &ClusterSnapshot, learner: &MemberSnapsh
     // A nearly full cluster must still be able to replace a member.
     let voters_have_room = below_quota(cluster).verdict == Verdict::Holds;
     let room = learner_has_room(cluster, learner).filter(|_| voters_have_room);
-    room.into_iter().chain(replication(cluster, learner)).collect()
+    room.into_iter().chain(replication_check(cluster, learner)).collect()
 }
 
 /// A blocking check if the learner is cut off or has stopped applying entries. The new quorum may need the learner at
 /// once, and the 90% rule does not notice: with a long log, a learner stays above 90% long after it was cut off.
-fn replication(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Option<Check> {
+fn replication_check(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Option<Check> {
     let problem = if learner.leader.known() == Some(&None) {
         "has no leader"
     } else if cluster
@@ -96,7 +96,7 @@ pub(crate) fn doubt_about_learner(cluster: &ClusterSnapshot, id: MemberId) -> Op
 }
 
 /// Checks that the learner responds and has caught up.
-fn progress(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> [Check; 2] {
+fn catch_up_checks(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> [Check; 2] {
     let responds = member.is_some_and(|member| member.state.is_reached());
     let silent = "the learner is not responding: check that it is running";
     let (found, verdict) = match ready_share(cluster, member) {
@@ -125,8 +125,9 @@ pub(crate) fn ready_share(
 ) -> Option<f64> {
     let leader = *cluster.leader_member()?.commit_index.last()?;
     let received = *member?.commit_index.last()?;
-    let own = member?.applied_index.last().map_or(received, |&applied| applied.min(received));
-    (leader > 0).then(|| own as f64 / leader as f64)
+    let replicated =
+        member?.applied_index.last().map_or(received, |&applied| applied.min(received));
+    (leader > 0).then(|| replicated as f64 / leader as f64)
 }
 
 #[cfg(test)]
@@ -134,13 +135,13 @@ mod tests {
     use super::*;
     use crate::model::{Progress, Value, samples};
     use crate::plan::members::tests::found;
-    use crate::plan::preconditions::blocking;
+    use crate::plan::preconditions::blocking_reason;
     use std::time::Duration;
 
     /// Whether a plan that has added `n3` refuses to promote it.
     fn is_added_blocked(cluster: &ClusterSnapshot) -> bool {
         let peer_urls = cluster.members[2].peer_urls.clone();
-        blocking(&Action::PromoteAdded { peer_urls }, cluster).is_some()
+        blocking_reason(&Action::PromoteAdded { peer_urls }, cluster).is_some()
     }
 
     #[test]

@@ -3,7 +3,9 @@
 
 use super::checks::{new_peer_urls, no_voter_down, quorum, quorum_without, same_data, serving};
 use super::command::Etcdctl;
-use super::members::{add_checks, add_step, majorities, majorities_at, remove_checks, remove_step};
+use super::members::{
+    add_checks, add_step, quorum_effect, quorum_effect_at, remove_checks, remove_step,
+};
 use super::promote::promote;
 use super::start_command::NewMember;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
@@ -22,7 +24,7 @@ pub(super) fn join(cluster: &ClusterSnapshot, name: &str, peer_urls: &[String]) 
         title: format!("add {name} at {}", peer_urls.join(",")),
         checks,
         steps: join_steps(&new),
-        effects: vec![majorities(before, after), new.unobservable_settings()],
+        effects: vec![quorum_effect(before, after), new.unobservable_settings()],
         undo: "Remove the new member by its ID. It does not vote until it is promoted.".into(),
         confirmation: Confirmation::Simple,
         cluster: cluster.cluster_id.last().copied(),
@@ -105,7 +107,7 @@ pub(super) fn replace_even_if_running(
     let missing = names(others.filter(|m| !m.is_learner && !m.state.is_alive()));
     let problem = format!("other voters are also down: {missing}");
     checks.push(Check::required("all other voters are alive", missing.is_empty(), problem));
-    let (before, between) = (quorum(cluster), quorum_without(cluster, member));
+    let (before, after_removal) = (quorum(cluster), quorum_without(cluster, member));
     let label = cluster.label_of(id);
     let mut steps = vec![remove_step(cluster, id)];
     let new = NewMember { cluster, replaces: Some(id), name, peer_urls };
@@ -115,7 +117,7 @@ pub(super) fn replace_even_if_running(
         checks,
         steps,
         effects: vec![
-            majorities_at(before, between, "after the removal"),
+            quorum_effect_at(before, after_removal, "after the removal"),
             "The new member counts toward quorum once it has caught up and is promoted.".into(),
             format!("{label} cannot rejoin with its old data directory."),
             new.unobservable_settings(),

@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::checks::{is_dependable, voters};
 use super::execute::{StepError, StepOutput, execute};
-use super::preconditions::{blocking, conditions, retry_timeout};
+use super::preconditions::{blocking_reason, retry_timeout, step_checks};
 use super::progress::{AuditRecord, Outcome, Progress, StepRecord};
 use super::{Action, Plan, Step, lost_response, wait};
 use crate::membership::is_transient;
@@ -22,8 +22,8 @@ const PLAN_FRESH_FOR: Duration = Duration::from_secs(2);
 /// Timeout for taking a snapshot between two steps.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Delay between retries while a check fails.
-pub(super) const PAUSE: Duration = Duration::from_millis(500);
+/// Delay before a step polls the cluster again or repeats a request.
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Why a plan did not start or did not finish.
 #[derive(Debug, thiserror::Error)]
@@ -320,26 +320,26 @@ impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
     async fn wait_for_preconditions(&mut self) -> Result<(), PlanError> {
         let deadline = Instant::now() + retry_timeout(&self.step.action);
         loop {
-            if self.is_stopped() {
-                return Err(self.stopped("stopped by the operator".into()));
+            if self.is_stop_requested() {
+                return Err(self.stopped_error("stopped by the operator".into()));
             }
-            let Some(reason) = self.blocking().await? else { return Ok(()) };
+            let Some(reason) = self.blocking_reason().await? else { return Ok(()) };
             if Instant::now() >= deadline {
-                return Err(self.stopped(reason));
+                return Err(self.stopped_error(reason));
             }
             self.listener.report_progress(Progress::Doing { step: self.at, text: reason }).await;
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
     /// The first check that currently fails. A change whose checks are not repeated gets a health read instead.
-    async fn blocking(&self) -> Result<Option<String>, PlanError> {
+    async fn blocking_reason(&self) -> Result<Option<String>, PlanError> {
         let age = Timestamp::now().duration_since(self.plan.looked_at);
         let is_fresh = self.at == 0 && age.unsigned_abs() <= PLAN_FRESH_FOR;
         // An empty snapshot is enough to learn whether the action has any checks.
-        let needs_snapshot = !conditions(&self.step.action, &ClusterSnapshot::empty()).is_empty();
+        let needs_snapshot = !step_checks(&self.step.action, &ClusterSnapshot::empty()).is_empty();
         if needs_snapshot && !is_fresh {
-            return Ok(blocking(&self.step.action, &*self.runner.poll().await));
+            return Ok(blocking_reason(&self.step.action, &*self.runner.poll().await));
         }
         if !self.step.action.changes_cluster() {
             return Ok(None);
@@ -362,7 +362,7 @@ impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
             let _ = progress_tx.as_ref().map(|progress_tx| progress_tx.try_send(progress));
         };
         let action = &self.step.action;
-        if wait::is_for(action) {
+        if wait::handles(action) {
             let stop = self.stop.clone();
             return wait::run(self.runner, action, at, stop, &mut report_progress).await;
         }
@@ -374,7 +374,7 @@ impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
                     if is_transient(&error) && Instant::now() < deadline =>
                 {
                     doing(error.message());
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 result => return result,
             }
@@ -400,11 +400,11 @@ impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
         (outcome, text, Err(PlanError::Failed { number, what, cause: Box::new(error), outcome }))
     }
 
-    fn is_stopped(&self) -> bool {
+    fn is_stop_requested(&self) -> bool {
         self.stop.as_ref().is_some_and(|stop| *stop.borrow())
     }
 
-    fn stopped(&self, reason: String) -> PlanError {
+    fn stopped_error(&self, reason: String) -> PlanError {
         PlanError::Stopped { number: self.at + 1, what: self.step.what.clone(), reason }
     }
 }

@@ -138,11 +138,11 @@ impl NewMember<'_> {
         if let Some(old) = self.replaced().filter(is_in_place) {
             return old.client_urls.clone();
         }
-        let known = self.cluster.members.iter().find_map(|member| {
+        let scheme_and_offset = self.cluster.members.iter().find_map(|member| {
             let (scheme, _, client_port) = url_parts(member.client_urls.first()?)?;
             Some((scheme, client_port - url_parts(member.peer_urls.first()?)?.2))
         });
-        let (scheme, offset) = known.unwrap_or(("http", -1));
+        let (scheme, offset) = scheme_and_offset.unwrap_or(("http", -1));
         let urls = self.peer_urls.iter().filter_map(|url| url_parts(url));
         urls.map(|(_, host, port)| format!("{scheme}://{host}:{}", port + offset)).collect()
     }

@@ -7,10 +7,10 @@ use tokio::sync::watch;
 use super::checks::voters;
 use super::execute::{StepError, StepOutput};
 use super::nospace::{below_quota, full_learner_check};
-use super::preconditions::{added, blocking, has_started};
+use super::preconditions::{added_member, blocking_reason, has_started};
 use super::progress::Progress;
 use super::promote::{READY_SHARE, ready_share};
-use super::run::{PAUSE, Runner};
+use super::run::{RETRY_PAUSE, Runner};
 use super::{Action, Check, Verdict};
 use crate::membership::{self, Attempt, is_transient};
 use crate::model::{ClusterSnapshot, MemberSnapshot};
@@ -22,7 +22,7 @@ const SIZE_SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Whether this module handles the step.
-pub(super) fn is_for(action: &Action) -> bool {
+pub(super) fn handles(action: &Action) -> bool {
     matches!(
         action,
         Action::WaitForStart { .. }
@@ -62,7 +62,7 @@ pub(super) async fn run(
             State::Doing(text) => report_progress(Progress::Doing { step, text }),
             State::WaitingForOperator(text) => report_progress(Progress::Waits { step, text }),
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 
@@ -81,7 +81,7 @@ fn check_state(
 ) -> Result<State, StepError> {
     let done = |text: &str| Ok(State::Done(StepOutput::Other(text.to_owned())));
     match action {
-        Action::WaitForStart { peer_urls } => match added(cluster, peer_urls) {
+        Action::WaitForStart { peer_urls } => match added_member(cluster, peer_urls) {
             Some(member) if has_started(member) => done("started"),
             Some(_) => {
                 Ok(State::WaitingForOperator("start it with an empty data directory".into()))
@@ -92,7 +92,7 @@ fn check_state(
             None => Err(StepError::Refused("the new member was removed by another client".into())),
         },
         Action::WaitForLog { peer_urls } => {
-            let member = added(cluster, peer_urls);
+            let member = added_member(cluster, peer_urls);
             match ready_share(cluster, member) {
                 Some(share) if share >= READY_SHARE => done("caught up"),
                 Some(share) => {
@@ -130,10 +130,10 @@ async fn promote(
     action: &Action,
     peer_urls: &[String],
 ) -> Result<State, StepError> {
-    if let Some(reason) = blocking(action, cluster) {
+    if let Some(reason) = blocking_reason(action, cluster) {
         return Ok(State::Doing(reason));
     }
-    let Some(learner) = added(cluster, peer_urls).filter(|member| member.is_learner) else {
+    let Some(learner) = added_member(cluster, peer_urls).filter(|member| member.is_learner) else {
         return Ok(State::Done(StepOutput::Other("promoted".into())));
     };
     match membership::promote(runner.client(), cluster, learner.id).await {

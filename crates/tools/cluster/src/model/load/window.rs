@@ -22,8 +22,8 @@ const PEAK_WINDOW: Duration = Duration::from_secs(60);
 /// etcd and Quorate send snapshots in chunks of this size.
 const SNAPSHOT_CHUNK_BYTES: f64 = 32.0 * 1024.0;
 
-/// The assumed size of a key and its value if the member has seen no put.
-const PAIR_BYTES_MIN: f64 = 1024.0;
+/// A floor for the estimated size of a key and its value. The estimate is the mean size of a put.
+const KEY_VALUE_BYTES_MIN: f64 = 1024.0;
 
 const WAITING: &str = "waiting for a second sample";
 
@@ -172,24 +172,26 @@ impl Interval<'_> {
     /// size of events and snapshots is estimated and subtracted. The estimate errs on the high side, so that neither is
     /// mistaken for large reads.
     fn response_bytes_per_second(&self) -> Option<f64> {
-        let pair = self.mean(|c| c.put_bytes, |c| c.puts).unwrap_or_default().max(PAIR_BYTES_MIN);
+        let key_value_bytes =
+            self.mean(|c| c.put_bytes, |c| c.puts).unwrap_or_default().max(KEY_VALUE_BYTES_MIN);
         // An event can include the previous value.
-        let events = self.rate(|c| c.events).unwrap_or_default() * 2.0 * pair;
+        let events = self.rate(|c| c.events).unwrap_or_default() * 2.0 * key_value_bytes;
         let snapshots = self.rate(|c| Some(c.snapshot_chunks))? * SNAPSHOT_CHUNK_BYTES;
         Some((self.rate(|c| c.client_sent)? - events - snapshots).max(0.0))
     }
 
     fn leases(&self) -> Option<LeaseLoad> {
         let now = &self.last.counters;
-        let overall = now.lease_ttls.unwrap_or_default() / now.leases_granted?.max(1.0);
+        let ttl_since_start = now.lease_ttls.unwrap_or_default() / now.leases_granted?.max(1.0);
         Some(LeaseLoad {
             granted_per_second: self.rate(|c| c.leases_granted)?,
             ended_per_second: self.rate(|c| c.leases_revoked)?,
             renewed_per_second: self.rate(|c| c.leases_renewed)?,
             added_since_start: (now.leases_granted? - now.leases_revoked?) as u64,
+            // The higher mean, so that a few recent short leases do not hide a leak of long ones.
             mean_ttl_seconds: self
                 .mean(|c| c.lease_ttls, |c| c.leases_granted)
-                .map(|recent| recent.max(overall)),
+                .map(|ttl_in_window| ttl_in_window.max(ttl_since_start)),
         })
     }
 
@@ -204,10 +206,11 @@ impl Interval<'_> {
         let never_called = MethodCounters::default();
         let before = self.first.counters.methods.get(name).unwrap_or(&never_called);
         let own = |sample: &Sample| sample.counters.own.get(name).copied().unwrap_or_default();
-        let (first, last) = (own(self.first), own(self.last));
-        // Subtract upper bounds, so that no own request is attributed to another client.
-        let own_sent = last.max.saturating_sub(first.min) as f64;
-        let own_failed = last.failed_max.saturating_sub(first.failed_min) as f64;
+        let (own_before, own_now) = (own(self.first), own(self.last));
+        // A scrape may or may not count an own request that overlaps it, so each sample has a `min` and a `max`.
+        // Take the largest possible increase, so that no own request is attributed to another client.
+        let own_sent = own_now.max.saturating_sub(own_before.min) as f64;
+        let own_failed = own_now.failed_max.saturating_sub(own_before.failed_min) as f64;
         let requests = without_own(now.requests - before.requests, own_sent)?;
         let errors = now.errors.iter().filter_map(|(code, count)| {
             let count = without_own(count - before.errors.get(code).unwrap_or(&0.0), own_failed)?;
