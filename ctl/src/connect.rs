@@ -30,7 +30,7 @@ impl Session {
         let printer = Printer::from_flags(&flags, program)?;
         let endpoints = crate::discovery::endpoints(&flags).await?;
         let config = config(&flags, endpoints)?;
-        let target = target(&flags, &config).await?;
+        let target = choose_target(&flags, &config).await?;
         if flags.metrics_urls.is_empty() {
             flags.metrics_urls = target.metrics_urls().to_vec();
         }
@@ -62,7 +62,7 @@ pub async fn connect(config: Config) -> Outcome<Client> {
 
 /// With `--local`, selects this host's member. Without endpoints, `doctor` and `du` may select it
 /// too. The default `Target` leaves the connection flags as they are.
-async fn target(flags: &Global, config: &Config) -> Outcome<Target> {
+async fn choose_target(flags: &Global, config: &Config) -> Outcome<Target> {
     let chosen = match (flags.local, flags.has_endpoints) {
         (true, true) => {
             return Err(Failure::bad_args(
@@ -114,7 +114,7 @@ fn tls(flags: &Global, endpoints: &[String]) -> Outcome<Option<Tls>> {
         let text = format!("KeyFile and CertFile must both be present[key: {key}, cert: {cert}]");
         return Err(Failure::bad_args(text));
     }
-    [cert, key, ca].into_iter().flatten().try_for_each(|path| readable(Path::new(path)))?;
+    [cert, key, ca].into_iter().flatten().try_for_each(|path| check_readable(Path::new(path)))?;
     // An endpoint without a scheme uses TLS if and only if TLS is configured. Skipping verification
     // does not count as configuring it.
     let is_https = endpoints.iter().any(|text| text.starts_with("https:"));
@@ -122,12 +122,12 @@ fn tls(flags: &Global, endpoints: &[String]) -> Outcome<Option<Tls>> {
     // record, not the domain. The same holds for etcdctl: it sets the domain as the TLS server
     // name, but the host name of each address overrides that setting.
     let is_secure_domain = !flags.insecure_discovery && !flags.discovery_srv.is_empty();
-    let wanted = cert.is_some()
+    let uses_tls = cert.is_some()
         || ca.is_some()
         || is_secure_domain
         || !flags.insecure_transport
         || (flags.insecure_skip_tls_verify && is_https);
-    Ok(wanted.then(|| Tls {
+    Ok(uses_tls.then(|| Tls {
         ca: ca.clone().map(PathBuf::from),
         cert: cert.clone().map(PathBuf::from),
         key: key.clone().map(PathBuf::from),
@@ -137,7 +137,7 @@ fn tls(flags: &Global, endpoints: &[String]) -> Outcome<Option<Tls>> {
 }
 
 /// Fails with Go's error message if the file cannot be opened.
-fn readable(path: &Path) -> Outcome {
+fn check_readable(path: &Path) -> Outcome {
     match std::fs::File::open(path) {
         Ok(_) => Ok(()),
         // Under `kubectl quorate`, the file may exist only in the plugin's memory.

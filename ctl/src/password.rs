@@ -19,9 +19,9 @@ pub fn read_from_user(prompt: &str) -> Outcome<String> {
 }
 
 /// Leaves raw mode on drop. Raw mode disables echo and delivers Ctrl-C as a key.
-struct Raw;
+struct RawModeGuard;
 
-impl Drop for Raw {
+impl Drop for RawModeGuard {
     fn drop(&mut self) {
         // If the terminal is gone, there is nothing to restore.
         let _ = disable_raw_mode();
@@ -31,7 +31,7 @@ impl Drop for Raw {
 /// Reads a line without echo. Returns `None` if interrupted.
 fn read_hidden() -> io::Result<Option<String>> {
     enable_raw_mode()?;
-    let _raw = Raw;
+    let _raw = RawModeGuard;
     let mut text = String::new();
     loop {
         match event::read()? {

@@ -50,20 +50,20 @@ pub fn read_all() -> Outcome<Vec<u8>> {
 /// Reads a line from stdin, including its newline. Like Go's reader, returns `None` at the end of
 /// input even if a partial line remains.
 pub fn read_line() -> Option<String> {
-    whole_line().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+    read_complete_line().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Like [`read_line`], for data to be stored: invalid UTF-8 is an error rather than replaced.
 pub fn read_text_line() -> Option<Outcome<String>> {
-    Some(text_of(whole_line()?))
+    Some(decode_utf8(read_complete_line()?))
 }
 
 /// Reads a password from stdin. The newline is optional, because `printf` writes none.
 pub fn read_password() -> Outcome<String> {
-    Ok(text_of(read_line_bytes())?.trim_end_matches(['\r', '\n']).to_owned())
+    Ok(decode_utf8(read_line_bytes())?.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-fn text_of(bytes: Vec<u8>) -> Outcome<String> {
+fn decode_utf8(bytes: Vec<u8>) -> Outcome<String> {
     let refused = |text: &str| Err(Failure::new(exit::INVALID_INPUT, text));
     match String::from_utf8(bytes) {
         Ok(text) if text.contains('\0') => refused(UTF16_ERROR),
@@ -77,7 +77,7 @@ fn text_of(bytes: Vec<u8>) -> Outcome<String> {
 
 const UTF16_ERROR: &str = "input is UTF-16, which some Windows tools write. Save the file as UTF-8";
 
-fn whole_line() -> Option<Vec<u8>> {
+fn read_complete_line() -> Option<Vec<u8>> {
     Some(read_line_bytes()).filter(|bytes| bytes.ends_with(b"\n"))
 }
 

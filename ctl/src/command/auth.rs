@@ -39,12 +39,12 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         Action::Enable { rest } => {
             no_arguments(&rest, "auth enable command does not accept any arguments")?;
             enable(session).await?;
-            done(true, session)
+            print_new_state(true, session)
         }
         Action::Disable { rest } => {
             no_arguments(&rest, "auth disable command does not accept any arguments")?;
             auth.disable().await?;
-            done(false, session)
+            print_new_state(false, session)
         }
         Action::Status { rest } => {
             no_arguments(&rest, "auth status command does not accept any arguments")?;
@@ -53,7 +53,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     }
 }
 
-fn done(is_enabled: bool, session: &Session) -> Outcome {
+fn print_new_state(is_enabled: bool, session: &Session) -> Outcome {
     let word = if is_enabled { "Enabled" } else { "Disabled" };
     session.printer.print(&Output::Plain {
         lines: vec![format!("Authentication {word}")],

@@ -157,8 +157,8 @@ pub async fn wait_for(kind: EventType, client: &Client, options: WatchOptions) -
     Ok(())
 }
 
-/// Requests the winner's key, which is the oldest under `<name>/`.
-pub fn winner(name: &[u8]) -> pb::RangeRequest {
+/// A request for the winner's key, which is the oldest under `<name>/`.
+pub fn winner_request(name: &[u8]) -> pb::RangeRequest {
     let prefix = prefix(name);
     pb::RangeRequest {
         range_end: prefix_end(&prefix),

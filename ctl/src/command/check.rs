@@ -110,13 +110,13 @@ async fn perf(common: &Common, prefix: &str, session: &Session) -> Outcome {
     let presets = [(50, 150), (200, 1000), (500, 8000), (1000, 15000)];
     let (clients, rate) = preset(&common.load, presets)?;
     require_empty_prefix(prefix, session).await?;
-    let work = Work::new(rate * PERF_TIME.as_secs(), Some(rate));
-    let stats = work.run(clients, prefix, session, Some(PERF_TIME)).await?;
-    clean_up_after(&stats, common, prefix, session).await?;
+    let workload = Workload::new(rate * PERF_TIME.as_secs(), Some(rate));
+    let stats = workload.run(clients, prefix, session, Some(PERF_TIME)).await?;
+    clean_up_interruptibly(&stats, common, prefix, session).await?;
     let verdict = Verdict::of(&stats, rate);
     let (lines, fields) = (verdict.lines(&stats), verdict.fields());
     session.printer.print(&Output::Plain { lines, fields })?;
-    if verdict.is_good() { Ok(()) } else { Err(Failure::silent(exit::ERROR)) }
+    if verdict.is_pass() { Ok(()) } else { Err(Failure::silent(exit::ERROR)) }
 }
 
 /// The measurements of `perf` and the throughput that it requires.
@@ -139,13 +139,13 @@ impl Verdict {
         }
     }
 
-    fn is_fast(&self) -> bool {
+    fn is_fast_enough(&self) -> bool {
         self.throughput > self.min_throughput
     }
 
-    fn is_good(&self) -> bool {
+    fn is_pass(&self) -> bool {
         let is_steady = self.slowest <= SLOWEST_MAX && self.deviation <= DEVIATION_MAX;
-        self.errors == 0 && self.is_fast() && is_steady
+        self.errors == 0 && self.is_fast_enough() && is_steady
     }
 
     fn lines(&self, stats: &Stats) -> Vec<String> {
@@ -156,7 +156,7 @@ impl Verdict {
         };
         let (rate, slowest, deviation) = (self.throughput as u64, self.slowest, self.deviation);
         lines.push(line(
-            self.is_fast(),
+            self.is_fast_enough(),
             format!("Throughput is {rate} writes/s"),
             format!("Throughput too low: {rate} writes/s"),
         ));
@@ -170,13 +170,13 @@ impl Verdict {
             format!("Stddev is {deviation:.6}s"),
             format!("Stddev too high: {deviation:.6}s"),
         ));
-        lines.push(if self.is_good() { "PASS" } else { "FAIL" }.to_owned());
+        lines.push(if self.is_pass() { "PASS" } else { "FAIL" }.to_owned());
         lines
     }
 
     fn fields(&self) -> Vec<(&'static str, serde_json::Value)> {
         vec![
-            ("pass", self.is_good().into()),
+            ("pass", self.is_pass().into()),
             ("writesPerSecond", self.throughput.into()),
             ("slowestSeconds", self.slowest.into()),
             ("deviationSeconds", self.deviation.into()),
@@ -210,9 +210,9 @@ async fn data_scale(common: &Common, prefix: &str, session: &Session) -> Outcome
              key-value, {clients} concurrent clients]."
         ));
     }
-    let stats = Work::new(keys, None).run(clients, prefix, session, None).await?;
+    let stats = Workload::new(keys, None).run(clients, prefix, session, None).await?;
     let after = resident_bytes(session).await;
-    clean_up_after(&stats, common, prefix, session).await?;
+    clean_up_interruptibly(&stats, common, prefix, session).await?;
     let after = after?;
     let used = (after - before).max(0.0);
     let megabytes = used / 1024.0 / 1024.0;
@@ -232,8 +232,8 @@ async fn data_scale(common: &Common, prefix: &str, session: &Session) -> Outcome
 /// Resident memory of the first endpoint's process, from its metrics.
 async fn resident_bytes(session: &Session) -> Outcome<f64> {
     let endpoint = session.endpoints().into_iter().next().unwrap_or_default();
-    let limit = session.flags.command_timeout();
-    let response = http_get(session.client.config(), &endpoint, "/metrics", limit).await?;
+    let timeout = session.flags.command_timeout();
+    let response = http_get(session.client.config(), &endpoint, "/metrics", timeout).await?;
     let text = response.text();
     let line = text.lines().find(|line| line.starts_with("process_resident_memory_bytes"));
     let value = line.and_then(|line| line.split(' ').nth(1)).and_then(|value| value.parse().ok());
@@ -242,7 +242,7 @@ async fn resident_bytes(session: &Session) -> Outcome<f64> {
 }
 
 /// Deletes the test keys, even after an interrupt. A second interrupt leaves them in place.
-async fn clean_up_after(
+async fn clean_up_interruptibly(
     stats: &Stats,
     common: &Common,
     prefix: &str,
@@ -302,7 +302,7 @@ async fn clean_up(common: &Common, prefix: &str, session: &Session) -> Outcome {
 }
 
 /// A queue of numbered puts. Each idle client takes the next number, rate-limited if requested.
-struct Work {
+struct Workload {
     next: AtomicU64,
     count: u64,
     /// The time between the starts of two puts, if the rate is limited.
@@ -321,10 +321,10 @@ struct Stats {
     is_interrupted: bool,
 }
 
-impl Work {
-    fn new(count: u64, rate: Option<u64>) -> Arc<Work> {
+impl Workload {
+    fn new(count: u64, rate: Option<u64>) -> Arc<Workload> {
         let interval = rate.map(|rate| Duration::from_secs(1) / u32::try_from(rate).unwrap_or(1));
-        Arc::new(Work { next: AtomicU64::new(0), count, interval, start: Instant::now() })
+        Arc::new(Workload { next: AtomicU64::new(0), count, interval, start: Instant::now() })
     }
 
     async fn run(
@@ -332,13 +332,13 @@ impl Work {
         clients: u64,
         prefix: &str,
         session: &Session,
-        limit: Option<Duration>,
+        time_limit: Option<Duration>,
     ) -> Outcome<Stats> {
         let mut tasks = tokio::task::JoinSet::new();
         for _ in 0..clients {
-            let (work, prefix) = (self.clone(), Bytes::from(prefix.to_owned()));
+            let (workload, prefix) = (self.clone(), Bytes::from(prefix.to_owned()));
             let client = Client::connect(session.client.config().clone()).await?;
-            tasks.spawn(async move { work.put_all(&client, &prefix, limit).await });
+            tasks.spawn(async move { workload.put_all(&client, &prefix, time_limit).await });
         }
         let mut merged = Stats::default();
         let stop = interrupted();
@@ -365,12 +365,12 @@ impl Work {
         Ok(merged)
     }
 
-    async fn put_all(&self, client: &Client, prefix: &[u8], limit: Option<Duration>) -> Stats {
+    async fn put_all(&self, client: &Client, prefix: &[u8], time_limit: Option<Duration>) -> Stats {
         let mut stats = Stats::default();
         let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
         loop {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
-            let is_late = limit.is_some_and(|limit| self.start.elapsed() >= limit);
+            let is_late = time_limit.is_some_and(|limit| self.start.elapsed() >= limit);
             if number >= self.count || is_late {
                 return stats;
             }

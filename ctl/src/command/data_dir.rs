@@ -35,7 +35,7 @@ pub struct MigrateArgs {
 
 /// Defragments a stopped member's database.
 pub fn run_defrag(args: &DefragArgs, offline: &OfflineContext) -> Outcome {
-    let Some(data_dir) = &args.data_dir else { return Err(missing(&["data-dir"])) };
+    let Some(data_dir) = &args.data_dir else { return Err(missing_flags(&["data-dir"])) };
     let stopped = StoppedMember::new(data_dir, None, offline.lock_timeout);
     let in_context = |failure: Failure| {
         failure.within(&format!("Failed to defragment etcd data[{}] (", data_dir.display()), ")")
@@ -56,9 +56,9 @@ pub fn run_defrag(args: &DefragArgs, offline: &OfflineContext) -> Outcome {
 pub fn run_migrate(args: &MigrateArgs, offline: &OfflineContext) -> Outcome {
     let (data_dir, target) = match (&args.data_dir, &args.target_version) {
         (Some(data_dir), Some(target)) => (data_dir, target),
-        (None, None) => return Err(missing(&["data-dir", "target-version"])),
-        (None, _) => return Err(missing(&["data-dir"])),
-        (_, None) => return Err(missing(&["target-version"])),
+        (None, None) => return Err(missing_flags(&["data-dir", "target-version"])),
+        (None, _) => return Err(missing_flags(&["data-dir"])),
+        (_, None) => return Err(missing_flags(&["target-version"])),
     };
     let target = target_schema(target)?;
     let stopped = StoppedMember::new(data_dir, None, offline.lock_timeout);
@@ -91,7 +91,7 @@ pub fn run_migrate(args: &MigrateArgs, offline: &OfflineContext) -> Outcome {
     Ok(())
 }
 
-fn missing(flags: &[&str]) -> Failure {
+fn missing_flags(flags: &[&str]) -> Failure {
     let names: Vec<String> = flags.iter().map(|flag| format!("\"{flag}\"")).collect();
     Failure::new(exit::ERROR, format!("required flag(s) {} not set", names.join(", ")))
 }

@@ -48,7 +48,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         return Err(Failure::bad_args("--min-percent and --min-mib need --guarded or --dry-run"));
     }
     let mut outcome = Ok(());
-    let mut done = Vec::new();
+    let mut reports = Vec::new();
     for endpoint in super::endpoint::endpoints(args.cluster, session).await? {
         let start = Instant::now();
         let result = async { session.client.at(&endpoint)?.maintenance().defragment().await };
@@ -71,10 +71,10 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
                 outcome = Err(Failure::silent(exit::ERROR));
             }
         }
-        done.push(fields);
+        reports.push(fields);
     }
     if session.printer.is_structured() {
-        let fields = vec![("defragmented", serde_json::Value::from(done))];
+        let fields = vec![("defragmented", serde_json::Value::from(reports))];
         session.printer.print(&Output::Plain { lines: Vec::new(), fields })?;
     }
     outcome

@@ -29,6 +29,7 @@ pub fn run(printer: &Printer) -> Outcome {
             return Err(Failure::new(exit::BAD_FEATURE, "detect prints only simple and json"));
         }
     }
+    // Without a member, `single` supplies the error and its hint.
     match detection.installations.is_empty().then(|| detection.single()) {
         Some(Err(error)) => {
             Err(Failure::new(exit::ERROR, format!("{error}\nhint: {}", error.hint())))
@@ -64,7 +65,7 @@ fn rows(member: &Installation) -> Vec<(&'static str, String)> {
     let default_quota = if member.has_unknown_settings { "" } else { "2 GiB (default)" };
     let unknown = "unknown until the member runs, because its start-up is not understood";
     let owner = member.owner.map(|owner| format!("user {}, group {}", owner.uid, owner.gid));
-    let (stop, start) = commands(member);
+    let (stop, start) = control_commands(member);
     vec![
         ("server", server.to_owned()),
         ("found in", member.evidence.join(", ")),
@@ -78,13 +79,13 @@ fn rows(member: &Installation) -> Vec<(&'static str, String)> {
         ("quota", quota.unwrap_or_else(|| default_quota.to_owned())),
         ("stop", stop),
         ("start", start),
-        ("connect", flags(member)),
+        ("connect", connection_flags(member)),
     ]
 }
 
 /// The shell commands that stop and start the member, in that order.
-fn commands(member: &Installation) -> (String, String) {
-    let both = |program: &str, name: &str| {
+fn control_commands(member: &Installation) -> (String, String) {
+    let stop_and_start = |program: &str, name: &str| {
         let name = shell_word(name.as_bytes());
         (format!("{program} stop {name}"), format!("{program} start {name}"))
     };
@@ -92,17 +93,19 @@ fn commands(member: &Installation) -> (String, String) {
         Control::StaticPod { manifest } => {
             // The kubelet stops a static pod when its manifest is moved (parked) outside the
             // manifest directory.
-            let beside = manifest.parent().unwrap_or(manifest).with_file_name("etcd.yaml");
-            let parked = quote(member.parked_manifest.as_ref().unwrap_or(&beside));
+            let default_parked = manifest.parent().unwrap_or(manifest).with_file_name("etcd.yaml");
+            let parked = quote(member.parked_manifest.as_ref().unwrap_or(&default_parked));
             let manifest = quote(manifest);
             (format!("mv {manifest} {parked}"), format!("mv {parked} {manifest}"))
         }
         Control::Embedded { unit, .. } if member.kind == quorate_installation::Kind::Rke2 => {
-            let (stop, start) = both("systemctl", unit);
+            let (stop, start) = stop_and_start("systemctl", unit);
             (format!("{stop}   # etcd's container keeps running"), start)
         }
-        Control::Systemd { unit } | Control::Embedded { unit, .. } => both("systemctl", unit),
-        Control::Container { runtime, name } => both(runtime, name),
+        Control::Systemd { unit } | Control::Embedded { unit, .. } => {
+            stop_and_start("systemctl", unit)
+        }
+        Control::Container { runtime, name } => stop_and_start(runtime, name),
         Control::Pod { .. } | Control::Unmanaged => {
             let stop = member.pid.map(|pid| format!("kill {pid}")).unwrap_or_default();
             (stop, "unknown: no unit, manifest or container started this process".to_owned())
@@ -111,7 +114,7 @@ fn commands(member: &Installation) -> (String, String) {
 }
 
 /// The flags that select this member in every tool.
-fn flags(member: &Installation) -> String {
+fn connection_flags(member: &Installation) -> String {
     let Some(endpoint) = member.endpoints.first() else { return String::new() };
     let mut flags = format!("--endpoints {}", shell_word(endpoint.as_bytes()));
     let files = member.tls.iter().flat_map(|tls| [&tls.ca, &tls.cert, &tls.key]);

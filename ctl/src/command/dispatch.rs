@@ -21,12 +21,12 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 pub fn run_utl(utl: Utl, program: &'static str) -> Outcome {
     let printer = Printer { format: Format::parse(&utl.write_out)?, hex: false, is_compat: true };
     let lock_timeout = (!utl.timeout.is_zero()).then_some(utl.timeout);
-    let files = OfflineContext { printer, lock_timeout };
+    let offline = OfflineContext { printer, lock_timeout };
     match utl.command {
-        UtlCommand::Snapshot { action } => snapshot_file::run(action, &files),
-        UtlCommand::Hashkv(args) => snapshot_file::run_hash(args, &files),
-        UtlCommand::Defrag(args) => data_dir::run_defrag(&args, &files),
-        UtlCommand::Migrate(args) => data_dir::run_migrate(&args, &files),
+        UtlCommand::Snapshot { action } => snapshot_file::run(action, &offline),
+        UtlCommand::Hashkv(args) => snapshot_file::run_hash(args, &offline),
+        UtlCommand::Defrag(args) => data_dir::run_defrag(&args, &offline),
+        UtlCommand::Migrate(args) => data_dir::run_migrate(&args, &offline),
         UtlCommand::Version(_) => version::run(program, &printer),
         UtlCommand::Completion(args) => completion::run(&args, program),
     }
@@ -36,7 +36,7 @@ pub fn run_utl(utl: Utl, program: &'static str) -> Outcome {
 pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Outcome {
     let Cli { global, command } = cli;
     let printer = Printer::from_flags(&global, program);
-    let files = |printer| OfflineContext { printer, lock_timeout: Some(LOCK_TIMEOUT) };
+    let offline = |printer| OfflineContext { printer, lock_timeout: Some(LOCK_TIMEOUT) };
     // Commands that need no cluster must work even if the connection flags are invalid.
     match command {
         Command::Version(_) => {
@@ -50,16 +50,16 @@ pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Out
         Command::Generate(args) => generate::run(&args, program),
         Command::PrintPem(args) => print_pem::run(&args),
         Command::Snapshot(snapshot::Args { action: snapshot::Action::File(action) }) => {
-            snapshot_file::run(action, &files(printer?))
+            snapshot_file::run(action, &offline(printer?))
         }
         Command::Defrag(args) if args.offline.data_dir.is_some() => {
-            data_dir::run_defrag(&args.offline, &files(printer?))
+            data_dir::run_defrag(&args.offline, &offline(printer?))
         }
         Command::Du(ref args @ du::Args { file: Some(ref path), .. }) => {
             du::run_on_file(args, path, &printer?)
         }
-        Command::Hashkv(args) => snapshot_file::run_hash(args, &files(printer?)),
-        Command::Migrate(args) => data_dir::run_migrate(&args, &files(printer?)),
+        Command::Hashkv(args) => snapshot_file::run_hash(args, &offline(printer?)),
+        Command::Migrate(args) => data_dir::run_migrate(&args, &offline(printer?)),
         // `doctor` has its own exit codes, also for invalid connection flags.
         Command::Doctor(args) => doctor::run(&args, global, program).await,
         command => Box::pin(connect_and_run(command, global, program, arguments)).await,
@@ -131,6 +131,7 @@ async fn run_on_cluster(command: Command, session: &Session, arguments: &[OsStri
         Command::User(args) => user::run(args, session).await,
         Command::Role(args) => role::run(args, session).await,
         Command::Downgrade(args) => downgrade::run(args, session).await,
+        // `run` handles these without a session.
         Command::Version(_)
         | Command::Completion(_)
         | Command::Options(_)

@@ -1,7 +1,7 @@
 //! `elect`: campaigns in an application-level election, or observes one.
 
 use super::candidate::{
-    Candidate, cancelled, interrupted, prefix, wait_for, wait_for_delete, winner,
+    Candidate, cancelled, interrupted, prefix, wait_for, wait_for_delete, winner_request,
 };
 use super::key::bytes;
 use crate::connect::Session;
@@ -46,11 +46,11 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
 }
 
 async fn campaign(name: &[u8], proposal: OsString, session: &Session) -> Outcome {
-    let elected = tokio::select! {
-        elected = Candidate::join(session, name, bytes(proposal), SESSION_TTL) => elected?,
+    let candidate = tokio::select! {
+        joined = Candidate::join(session, name, bytes(proposal), SESSION_TTL) => joined?,
         () = interrupted() => return Err(cancelled()),
     };
-    let elected = elected.win(name).await?;
+    let elected = candidate.win(name).await?;
     let response = session.client.kv().get(elected.key().clone()).await?;
     session.printer.print(&Output::Get { response, value_only: false })?;
     tokio::select! {
@@ -63,7 +63,7 @@ async fn campaign(name: &[u8], proposal: OsString, session: &Session) -> Outcome
 async fn observe(name: &[u8], session: &Session) -> Outcome {
     let client = &session.client;
     loop {
-        let reply = client.kv().range(winner(name)).await?;
+        let reply = client.kv().range(winner_request(name)).await?;
         let revision = reply.header.unwrap_or_default().revision;
         let Some(leader) = reply.kvs.into_iter().next() else {
             wait_for_leader(name, revision + 1, session).await?;

@@ -72,7 +72,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         return Err(Failure::bad_args("print-value-only is only for `--write-out=simple`"));
     }
     let response = if stream && can_stream(&request) {
-        collect(session, request).await?
+        read_streamed(session, request).await?
     } else {
         session.client.kv().range(request).await?
     };
@@ -174,7 +174,7 @@ fn can_stream(request: &pb::RangeRequest) -> bool {
         && request.max_create_revision == 0
 }
 
-async fn collect(session: &Session, request: pb::RangeRequest) -> Outcome<pb::RangeResponse> {
+async fn read_streamed(session: &Session, request: pb::RangeRequest) -> Outcome<pb::RangeResponse> {
     let mut stream = session.client.kv().range_stream(request).await?;
     let mut whole = pb::RangeResponse::default();
     while let Some(piece) = stream.next().await? {

@@ -55,7 +55,7 @@ impl Guard {
     /// Like [`Guard::confirm`], for a plan that is already built. Prints no warnings.
     pub fn confirm_plan(self, session: &Session, plan: Plan) -> Outcome<Option<ConfirmedPlan>> {
         if self.dry_run {
-            show(&plan, session)?;
+            print_dry_run(&plan, session)?;
             return match plan.is_blocked() {
                 true => Err(Failure::new(exit::ERROR, "the plan is blocked")),
                 false => Ok(None),
@@ -138,18 +138,18 @@ pub fn describe(plan: &Plan) -> Vec<String> {
         lines.push(format!("  {:<8} {}", check.verdict.label(), check.found));
     }
     lines.push("Steps".to_owned());
-    for (at, step) in plan.steps.iter().enumerate() {
-        lines.push(format!("  {}. {}", at + 1, step.what));
+    for (index, step) in plan.steps.iter().enumerate() {
+        lines.push(format!("  {}. {}", index + 1, step.what));
         lines.push(format!("     {}", step.command));
     }
     lines
 }
 
-fn show(plan: &Plan, session: &Session) -> Outcome {
+fn print_dry_run(plan: &Plan, session: &Session) -> Outcome {
     let mut lines = describe(plan);
     lines.push("Nothing was changed.".to_owned());
-    let whole = serde_json::to_value(plan).unwrap_or_default();
-    let field = |name: &'static str| (name, whole[name].clone());
+    let json = serde_json::to_value(plan).unwrap_or_default();
+    let field = |name: &'static str| (name, json[name].clone());
     let mut fields: Vec<_> = ["title", "checks", "steps", "effects", "undo"].map(field).to_vec();
     fields.insert(1, ("blocked", plan.is_blocked().into()));
     session.printer.print(&Output::Plain { lines, fields })

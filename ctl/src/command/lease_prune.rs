@@ -35,14 +35,14 @@ pub struct Args {
 pub async fn run(args: &Args, session: &Session) -> Outcome {
     let client = &session.client;
     let leases = client.lease().list().await?.leases;
-    let empty = stream::iter(&leases).map(|lease| if_empty(client, lease.id));
+    let empty = stream::iter(&leases).map(|lease| fetch_if_empty(client, lease.id));
     let empty: Vec<_> = empty.buffer_unordered(REQUESTS_AT_ONCE).try_collect().await?;
-    let (due, recent): (Vec<_>, Vec<_>) =
+    let (candidates, recent): (Vec<_>, Vec<_>) =
         empty.into_iter().flatten().partition(|lease| args.include_recent || is_overdue(lease));
-    if !due.is_empty() {
+    if !candidates.is_empty() {
         tokio::time::sleep(OBSERVATION).await;
     }
-    let pruned = stream::iter(&due)
+    let pruned = stream::iter(&candidates)
         .map(|lease| prune(client, lease, args.dry_run))
         .buffer_unordered(REQUESTS_AT_ONCE)
         .try_fold(0, |count, is_pruned| async move { Ok(count + usize::from(is_pruned)) });
@@ -59,9 +59,10 @@ pub async fn run(args: &Args, session: &Session) -> Outcome {
 
 /// Revokes the lease if it is still empty and has not been renewed. Returns whether it was unused.
 async fn prune(client: &Client, earlier: &Lease, is_dry_run: bool) -> Outcome<bool> {
-    // TTLs are whole seconds, so one second of the wait may not show.
-    let unrenewed_ttl = earlier.ttl - OBSERVATION.as_secs().cast_signed() + 1;
-    let is_unused = if_empty(client, earlier.id).await?.is_some_and(|now| now.ttl <= unrenewed_ttl);
+    // Without a renewal, the TTL has dropped by `OBSERVATION`. Allow one second for rounding.
+    let unrenewed_ttl_max = earlier.ttl - OBSERVATION.as_secs().cast_signed() + 1;
+    let is_unused =
+        fetch_if_empty(client, earlier.id).await?.is_some_and(|now| now.ttl <= unrenewed_ttl_max);
     if is_unused
         && !is_dry_run
         && let Err(error) = client.lease().revoke(earlier.id).await
@@ -73,7 +74,7 @@ async fn prune(client: &Client, earlier: &Lease, is_dry_run: bool) -> Outcome<bo
 }
 
 /// Fetches a lease. `None` if it has keys or has expired.
-async fn if_empty(client: &Client, id: i64) -> Outcome<Option<Lease>> {
+async fn fetch_if_empty(client: &Client, id: i64) -> Outcome<Option<Lease>> {
     let lease = client.lease().time_to_live(id, true).await?;
     Ok((lease.keys.is_empty() && lease.ttl > 0).then_some(lease))
 }

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 const PAGE_KEYS: i64 = 1000;
 
 /// TTL of the lease that detects whether source and destination are the same cluster.
-const PROBE_SECONDS: i64 = 30;
+const PROBE_LEASE_TTL: i64 = 30;
 
 /// How often the number of copied changes is printed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
@@ -136,7 +136,7 @@ impl Mirror {
         if !self.renaming.to.starts_with(&self.renaming.from) {
             return Ok(false);
         }
-        let granted = self.target.lease().grant(PROBE_SECONDS, 0).await?;
+        let granted = self.target.lease().grant(PROBE_LEASE_TTL, 0).await?;
         let found = self.source.lease().time_to_live(granted.id, false).await?;
         self.target.lease().revoke(granted.id).await?;
         Ok(found.ttl >= 0)
@@ -144,8 +144,9 @@ impl Mirror {
 
     async fn run(&self, revision: i64, max_txn_ops: usize) -> Outcome {
         let mut copied = 0;
-        let revision = if revision == 0 { self.copy(&mut copied).await? } else { revision };
-        let (key, range_end) = self.interval()?;
+        let revision =
+            if revision == 0 { self.copy_existing(&mut copied).await? } else { revision };
+        let (key, range_end) = self.key_range()?;
         let options =
             WatchOptions { key, range_end, start_revision: revision + 1, ..Default::default() };
         let mut watcher = self.source.watch().start(options);
@@ -160,17 +161,17 @@ impl Mirror {
                 }
             };
             let Some(message) = message else { return Ok(()) };
-            self.write(message?.events, max_txn_ops, &mut copied).await?;
+            self.write_events(message?.events, max_txn_ops, &mut copied).await?;
         }
     }
 
-    fn interval(&self) -> Outcome<(Bytes, Bytes)> {
+    fn key_range(&self) -> Outcome<(Bytes, Bytes)> {
         RangeKind::Prefix.interval(self.renaming.from.clone(), None)
     }
 
     /// Copies the existing keys at a single revision, and returns that revision.
-    async fn copy(&self, copied: &mut u64) -> Outcome<i64> {
-        let (mut key, range_end) = self.interval()?;
+    async fn copy_existing(&self, copied: &mut u64) -> Outcome<i64> {
+        let (mut key, range_end) = self.key_range()?;
         let (mut revision, mut total) = (0, 0);
         let progress = Progress::new("copying", Unit::Keys);
         loop {
@@ -204,7 +205,12 @@ impl Mirror {
     }
 
     /// Writes changes in order, one transaction per revision unless that exceeds `max_txn_ops`.
-    async fn write(&self, events: Vec<Event>, max_txn_ops: usize, copied: &mut u64) -> Outcome {
+    async fn write_events(
+        &self,
+        events: Vec<Event>,
+        max_txn_ops: usize,
+        copied: &mut u64,
+    ) -> Outcome {
         let mut batch: Vec<pb::RequestOp> = Vec::new();
         let mut batch_revision = 0;
         for event in events {

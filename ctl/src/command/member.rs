@@ -197,7 +197,7 @@ fn print_added(
     response: pb::MemberAddResponse,
     session: &Session,
 ) -> Outcome {
-    let settings = settings(name, peer_urls, &response);
+    let settings = start_settings(name, peer_urls, &response);
     session.printer.print(&Output::MemberAdd(response))?;
     if session.printer.format == Format::Simple {
         print_line("");
@@ -240,7 +240,7 @@ async fn apply(
 }
 
 /// The environment variables to start the new member with.
-fn settings(name: &str, peer_urls: &str, response: &pb::MemberAddResponse) -> String {
+fn start_settings(name: &str, peer_urls: &str, response: &pb::MemberAddResponse) -> String {
     let id = response.member.as_ref().map(|member| member.id);
     let mut pairs = Vec::new();
     for member in &response.members {

@@ -51,6 +51,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     // With `--lost`, the remaining voters' data is compared before planning.
     let cluster = guard::inspect(session, |_| args.lost).await?;
     let member = find_member(&cluster, args.member.trim())?;
+    // Without peer URLs, the replacement keeps those of the old member.
     let (name, peer_urls) = (args.name, Vec::new());
     let operation = match args.lost {
         true if cluster.member(member).is_some_and(|found| found.state.is_reached()) => {
@@ -75,7 +76,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     let runner = Runner::new(&session.client).with_metrics_urls(session.flags.metrics_urls.clone());
     let ((record, result), ()) = tokio::join!(
         runner.run(confirmed, progress_tx, stop),
-        report(progress, &plan.steps, print)
+        print_progress(progress, &plan.steps, print)
     );
     if let Err(error) = result {
         let n_done = record.steps.iter().filter(|step| step.outcome == plan::Outcome::Done).count();
@@ -107,15 +108,15 @@ fn how_to_resume(done: &[Step]) -> &'static str {
 }
 
 fn find_member(cluster: &ClusterSnapshot, wanted: &str) -> Outcome<MemberId> {
-    let id = wanted.parse().ok().and_then(|id| cluster.member(id));
-    let named: Vec<_> = cluster.members.iter().filter(|member| member.name == wanted).collect();
-    match (id, &named[..]) {
+    let by_id = wanted.parse().ok().and_then(|id| cluster.member(id));
+    let by_name: Vec<_> = cluster.members.iter().filter(|member| member.name == wanted).collect();
+    match (by_id, &by_name[..]) {
         (Some(member), _) | (None, &[member]) => Ok(member.id),
         _ => {
             let describe = |member: &MemberSnapshot| format!("{} ({})", member.label(), member.id);
             let members: Vec<String> = cluster.members.iter().map(describe).collect();
             let members = members.join(", ");
-            Err(Failure::bad_args(match named.is_empty() {
+            Err(Failure::bad_args(match by_name.is_empty() {
                 true => format!(
                     "there is no member {wanted:?}. The members are {members}. To resume an \
                      interrupted repair, see `quoratectl repair --help`"
@@ -127,7 +128,11 @@ fn find_member(cluster: &ClusterSnapshot, wanted: &str) -> Outcome<MemberId> {
 }
 
 /// Prints each finished step, what a step is waiting for, and the command for a step that the operator has to run.
-async fn report(mut progress: mpsc::Receiver<Progress>, steps: &[Step], print: impl Fn(String)) {
+async fn print_progress(
+    mut progress: mpsc::Receiver<Progress>,
+    steps: &[Step],
+    print: impl Fn(String),
+) {
     let mut waiting_for = String::new();
     while let Some(progress) = progress.recv().await {
         match progress {

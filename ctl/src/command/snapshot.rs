@@ -89,7 +89,7 @@ async fn save(target: &Path, endpoint: &str, session: &Session) -> Outcome<(Stri
         ("etcd-version", &version),
     ];
     log("info", "fetched snapshot", &fields);
-    part.keep(target)?;
+    part.persist(target)?;
     log("info", "saved", &[("path", &target.display().to_string())]);
     Ok((version, bytes))
 }
@@ -120,7 +120,7 @@ async fn receive(part: &PartFile, endpoint: &str, session: &Session) -> Outcome<
 struct PartFile {
     path: PathBuf,
     file: File,
-    is_kept: bool,
+    is_persisted: bool,
 }
 
 impl PartFile {
@@ -132,7 +132,7 @@ impl PartFile {
             let name = path.display();
             save_failure(format!("could not open {name} (open {name}: {})", io_text(&error)))
         })?;
-        Ok(PartFile { path, file, is_kept: false })
+        Ok(PartFile { path, file, is_persisted: false })
     }
 
     fn failed(&self, verb: &str, error: &std::io::Error) -> Failure {
@@ -140,13 +140,13 @@ impl PartFile {
     }
 
     /// Syncs the file and durably renames it to `target`.
-    fn keep(mut self, target: &Path) -> Outcome {
+    fn persist(mut self, target: &Path) -> Outcome {
         self.file.sync_all().map_err(|error| self.failed("fsync", &error))?;
         std::fs::rename(&self.path, target).map_err(|error| {
             let (from, to) = (self.path.display(), target.display());
             save_failure(format!("could not rename {from} to {to} ({})", io_text(&error)))
         })?;
-        self.is_kept = true;
+        self.is_persisted = true;
         let dir = target.parent().unwrap_or(Path::new("."));
         quorate_files::sync_directory(dir).map_err(|error| self.failed("sync directory of", &error))
     }
@@ -154,7 +154,7 @@ impl PartFile {
 
 impl Drop for PartFile {
     fn drop(&mut self) {
-        if !self.is_kept {
+        if !self.is_persisted {
             let _ = std::fs::remove_file(&self.path);
         }
     }

@@ -122,7 +122,7 @@ pub fn run(action: Action, context: &OfflineContext) -> Outcome {
             let [file] = file.as_slice() else {
                 return Err(Failure::bad_args("snapshot status requires exactly one argument"));
             };
-            let opened = Opened::open(Path::new(file), context)?;
+            let opened = LockedSnapshot::open(Path::new(file), context)?;
             let status = opened.file.status().map_err(files_failure)?;
             context.printer.print(&Output::SnapshotStatus(status))
         }
@@ -137,7 +137,7 @@ pub fn run_hash(args: HashArgs, context: &OfflineContext) -> Outcome {
         let text = format!("accepts 1 arg(s), received {}", args.file.len());
         return Err(Failure::new(exit::ERROR, text));
     };
-    let opened = Opened::open(Path::new(file), context)?;
+    let opened = LockedSnapshot::open(Path::new(file), context)?;
     let hash = opened.file.hash_kv(args.rev).map_err(files_failure)?;
     context.printer.print(&Output::FileHash(hash))
 }
@@ -178,7 +178,8 @@ fn export_or_salvage(
     args: &ExportArgs,
 ) -> Result<Exported, Failure> {
     if args.skip_damaged {
-        return member.salvage(policy, None, false, &args.file).map_err(stopped_failure);
+        let (backup, keeps_v2) = (None, false);
+        return member.salvage(policy, backup, keeps_v2, &args.file).map_err(stopped_failure);
     }
     member.export(policy, &args.file).map_err(|error| {
         let may_salvage = match &error {
@@ -268,14 +269,14 @@ fn run_restore(args: RestoreArgs) -> Outcome {
 
 /// A snapshot or database file, locked against writers. A data directory is first exported to a
 /// temporary file.
-struct Opened {
+struct LockedSnapshot {
     file: SnapshotFile,
     _lock: FileLock,
     _export: Option<tempfile::TempDir>,
 }
 
-impl Opened {
-    fn open(path: &Path, context: &OfflineContext) -> Outcome<Opened> {
+impl LockedSnapshot {
+    fn open(path: &Path, context: &OfflineContext) -> Outcome<LockedSnapshot> {
         if path.is_dir() {
             let dir = tempfile::Builder::new().prefix("quorate-export-").tempdir();
             let dir = dir.map_err(|error| Failure::new(exit::IO, error.to_string()))?;
@@ -283,13 +284,13 @@ impl Opened {
             let stopped = StoppedMember::new(path, None, context.lock_timeout);
             let exported = stopped.export(TailPolicy::CommittedOnly, &state);
             warn_of_lost_entries(&exported.map_err(stopped_failure)?);
-            let opened = Opened::open_file(&state, context.lock_timeout)?;
-            return Ok(Opened { _export: Some(dir), ..opened });
+            let opened = LockedSnapshot::open_file(&state, context.lock_timeout)?;
+            return Ok(LockedSnapshot { _export: Some(dir), ..opened });
         }
-        Opened::open_file(path, context.lock_timeout)
+        LockedSnapshot::open_file(path, context.lock_timeout)
     }
 
-    fn open_file(path: &Path, lock_timeout: Option<Duration>) -> Outcome<Opened> {
+    fn open_file(path: &Path, lock_timeout: Option<Duration>) -> Outcome<LockedSnapshot> {
         let failed = |error: quorate_etcd_files::Error| match error {
             error if error.is_not_found() => {
                 let text = format!("stat {}: no such file or directory", path.display());
@@ -299,6 +300,6 @@ impl Opened {
         };
         let lock = FileLock::take(path, Access::Shared, lock_timeout).map_err(failed)?;
         let file = SnapshotFile::open(path).map_err(failed)?;
-        Ok(Opened { file, _lock: lock, _export: None })
+        Ok(LockedSnapshot { file, _lock: lock, _export: None })
     }
 }

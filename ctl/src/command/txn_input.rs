@@ -11,7 +11,7 @@ use std::ffi::OsString;
 
 /// The parts of a comparison that could be parsed.
 #[derive(Default)]
-struct Pieces {
+struct ScannedCompare {
     key: Vec<u8>,
     operator: String,
     value: Vec<u8>,
@@ -26,13 +26,13 @@ pub fn parse_compare(line: &str) -> Outcome<pb::Compare> {
     let Some((target, rest)) = line.split_once('(') else {
         return Err(malformed(line.to_owned()));
     };
-    let pieces = scan(rest);
-    if !pieces.is_complete {
-        let (key, value) = (quote(&pieces.key), quote(&pieces.value));
-        let got = format!("{target}({key}) {} {value}", pieces.operator);
+    let scanned = scan_compare(rest);
+    if !scanned.is_complete {
+        let (key, value) = (quote(&scanned.key), quote(&scanned.value));
+        let got = format!("{target}({key}) {} {value}", scanned.operator);
         return Err(malformed(format!("{line}; got {got}")));
     }
-    let value = String::from_utf8_lossy(&pieces.value).into_owned();
+    let value = String::from_utf8_lossy(&scanned.value).into_owned();
     let number = |radix| parse_int(&value, radix);
     let parsed = match target {
         "ver" | "version" => number(10).map(|n| (CompareTarget::Version, TargetUnion::Version(n))),
@@ -41,7 +41,7 @@ pub fn parse_compare(line: &str) -> Outcome<pb::Compare> {
         }
         "m" | "mod" => number(10).map(|n| (CompareTarget::Mod, TargetUnion::ModRevision(n))),
         "val" | "value" => {
-            Ok((CompareTarget::Value, TargetUnion::Value(pieces.value.clone().into())))
+            Ok((CompareTarget::Value, TargetUnion::Value(scanned.value.clone().into())))
         }
         // As in etcdctl, a lease that is not a number is treated as no lease.
         "lease" => Ok((CompareTarget::Lease, TargetUnion::Lease(number(16).unwrap_or_default()))),
@@ -50,7 +50,7 @@ pub fn parse_compare(line: &str) -> Outcome<pb::Compare> {
     let (target, union) = parsed.map_err(|_| {
         Failure::new(exit::INVALID_INPUT, format!("invalid txn compare request: {line}"))
     })?;
-    let result = match pieces.operator.as_str() {
+    let result = match scanned.operator.as_str() {
         "=" => CompareResult::Equal,
         "!=" => CompareResult::NotEqual,
         ">" => CompareResult::Greater,
@@ -64,25 +64,25 @@ pub fn parse_compare(line: &str) -> Outcome<pb::Compare> {
     Ok(pb::Compare {
         result: result as i32,
         target: target as i32,
-        key: pieces.key.into(),
+        key: scanned.key.into(),
         range_end: Default::default(),
         target_union: Some(union),
     })
 }
 
 /// Scans `"key") operator "value"` like Go's `Sscanf` with `%q) %s %q`. The spaces are required.
-fn scan(text: &str) -> Pieces {
-    let mut pieces = Pieces::default();
-    let Some((key, rest)) = unquote_prefix(text) else { return pieces };
-    pieces.key = key;
-    let Some(rest) = rest.strip_prefix(')').and_then(after_spaces) else { return pieces };
+fn scan_compare(text: &str) -> ScannedCompare {
+    let mut scanned = ScannedCompare::default();
+    let Some((key, rest)) = unquote_prefix(text) else { return scanned };
+    scanned.key = key;
+    let Some(rest) = rest.strip_prefix(')').and_then(after_spaces) else { return scanned };
     let end = rest.find(char::is_whitespace).unwrap_or(rest.len());
-    pieces.operator = rest[..end].to_owned();
-    let Some(rest) = after_spaces(&rest[end..]) else { return pieces };
-    let Some((value, _)) = unquote_prefix(rest) else { return pieces };
-    pieces.value = value;
-    pieces.is_complete = true;
-    pieces
+    scanned.operator = rest[..end].to_owned();
+    let Some(rest) = after_spaces(&rest[end..]) else { return scanned };
+    let Some((value, _)) = unquote_prefix(rest) else { return scanned };
+    scanned.value = value;
+    scanned.is_complete = true;
+    scanned
 }
 
 fn after_spaces(text: &str) -> Option<&str> {
@@ -149,20 +149,20 @@ pub fn split_words(line: &str) -> Outcome<Vec<OsString>> {
                 (rest.as_bytes()[..end].to_vec(), &rest[end..])
             }
         };
-        words.push(argument(word));
+        words.push(to_os_string(word));
         rest = after.trim_start();
     }
     Ok(words)
 }
 
 #[cfg(unix)]
-fn argument(bytes: Vec<u8>) -> OsString {
+fn to_os_string(bytes: Vec<u8>) -> OsString {
     std::os::unix::ffi::OsStringExt::from_vec(bytes)
 }
 
 /// Windows arguments cannot hold arbitrary bytes, so invalid UTF-8 is replaced.
 #[cfg(windows)]
-fn argument(bytes: Vec<u8>) -> OsString {
+fn to_os_string(bytes: Vec<u8>) -> OsString {
     String::from_utf8_lossy(&bytes).into_owned().into()
 }
 

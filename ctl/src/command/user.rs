@@ -128,14 +128,14 @@ fn two_names(arguments: &[OsString], missing: &str) -> Outcome<(String, String)>
 fn new_user(
     argument: &str,
     interactive: bool,
-    given: &str,
+    given_password: &str,
     no_password: bool,
 ) -> Outcome<(String, Option<String>)> {
     if no_password {
         return Ok((argument.to_owned(), None));
     }
-    if !given.is_empty() {
-        return Ok((argument.to_owned(), Some(given.to_owned())));
+    if !given_password.is_empty() {
+        return Ok((argument.to_owned(), Some(given_password.to_owned())));
     }
     match argument.split_once(':') {
         Some(("", _)) => Err(Failure::bad_args("empty user name is not allowed")),

@@ -77,13 +77,14 @@ fn positionals(
     arguments: &[OsString],
 ) -> Outcome<(OsString, Option<OsString>, Vec<OsString>)> {
     let mut words = args.words.clone();
-    let n_after = arguments.iter().position(|word| word == "--").map(|at| arguments.len() - at - 1);
-    let command = match n_after {
+    let n_command_words =
+        arguments.iter().position(|word| word == "--").map(|at| arguments.len() - at - 1);
+    let command = match n_command_words {
         Some(0) => {
             let text = "bad number of arguments (found separator --, but no commands)";
             return Err(Failure::bad_args(text));
         }
-        Some(n_after) => words.split_off(words.len().saturating_sub(n_after)),
+        Some(n_command_words) => words.split_off(words.len().saturating_sub(n_command_words)),
         None => Vec::new(),
     };
     if let Some(key) = variable(KEY_VARIABLES) {
@@ -138,7 +139,7 @@ async fn print_all(
                 continue;
             }
             Ok(message) => message,
-            Err(error) => return Err(canceled(watcher, &error, session)),
+            Err(error) => return Err(report_failure(watcher, &error, session)),
         };
         let revision = message.header.unwrap_or_default().revision;
         let events = if command.is_empty() { Vec::new() } else { message.events.clone() };
@@ -150,8 +151,8 @@ async fn print_all(
     Ok(())
 }
 
-/// Reports a watch that the server canceled.
-fn canceled(watcher: &Watcher, error: &ClientError, session: &Session) -> Failure {
+/// The failure for a watch that ended with `error`. If the server canceled it, first prints the last message.
+fn report_failure(watcher: &Watcher, error: &ClientError, session: &Session) -> Failure {
     if !matches!(error, ClientError::Compacted { .. } | ClientError::WatchCanceled { .. }) {
         return Failure::of_request(exit::INTERRUPTED, error);
     }
@@ -204,10 +205,10 @@ async fn interactive(session: &Session) -> Outcome {
     let handles: Rc<RefCell<Vec<Progress>>> = Rc::default();
     // etcdctl blocks until a watch is created before it reads the next line. To match that, an
     // early `progress` sets this flag, and is sent once the watch exists.
-    let is_deferred: Rc<Cell<bool>> = Rc::default();
+    let is_progress_pending: Rc<Cell<bool>> = Rc::default();
     let mut n_started = 0;
     let mut watches = futures::stream::FuturesUnordered::new();
-    let mut lines = lines();
+    let mut lines = spawn_stdin_reader();
     loop {
         use futures::StreamExt;
         let line = tokio::select! {
@@ -232,7 +233,7 @@ async fn interactive(session: &Session) -> Outcome {
         };
         match words.first().and_then(|word| word.to_str()) {
             Some("progress") => {
-                is_deferred.set(handles.borrow().len() < n_started);
+                is_progress_pending.set(handles.borrow().len() < n_started);
                 handles.borrow_mut().retain(Progress::request);
             }
             Some("watch") => {
@@ -240,11 +241,11 @@ async fn interactive(session: &Session) -> Outcome {
                     continue;
                 };
                 n_started += 1;
-                let (handles, is_deferred) = (handles.clone(), is_deferred.clone());
+                let (handles, is_progress_pending) = (handles.clone(), is_progress_pending.clone());
                 watches.push(async move {
                     let mut watcher = start(&session.client, options);
                     let on_open = |handle: Progress| {
-                        if is_deferred.take() {
+                        if is_progress_pending.take() {
                             handle.request();
                         }
                         handles.borrow_mut().push(handle);
@@ -278,7 +279,7 @@ fn parse_watch(
                     Ok(options) => return Ok(Some((options, command))),
                     Err(failure) => failure,
                 },
-                // A wrong number of arguments is fatal too.
+                // A wrong number of arguments is fatal too, unless a command follows `--`.
                 Err(failure) if !has_command(words) => return Err(failure),
                 Err(failure) => failure,
             };
@@ -301,7 +302,7 @@ fn has_command(words: &[OsString]) -> bool {
 const LINE_QUEUE: usize = 16;
 
 /// Reads stdin on a dedicated thread. The channel closes at the end of input.
-fn lines() -> tokio::sync::mpsc::Receiver<String> {
+fn spawn_stdin_reader() -> tokio::sync::mpsc::Receiver<String> {
     let (sender, receiver) = tokio::sync::mpsc::channel(LINE_QUEUE);
     std::thread::spawn(move || {
         while let Some(line) = read_line() {

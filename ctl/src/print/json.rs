@@ -21,7 +21,7 @@ pub(super) fn encode(output: &Output, hex: bool) -> String {
         Output::LeaseRevoke { response, .. } => only_header(response.header.as_ref()),
         Output::Alarm(response) => alarm(response),
         Output::MemberAdd(response) => {
-            let object = headed(response.header.as_ref(), hex);
+            let object = with_header(response.header.as_ref(), hex);
             let object =
                 object.optional("member", response.member.as_ref().map(|m| member(m, hex)));
             object.list("members", members(&response.members, hex)).finish()
@@ -43,9 +43,9 @@ pub(super) fn encode(output: &Output, hex: bool) -> String {
         Output::HashKv(items) => list_or_null(items.iter().map(hash)),
         Output::MoveLeader { response, .. } => only_header(response.header.as_ref()),
         Output::Downgrade { response, .. } => {
-            headed(response.header.as_ref(), false).text("version", &response.version).finish()
+            with_header(response.header.as_ref(), false).text("version", &response.version).finish()
         }
-        Output::AuthStatus(response) => headed(response.header.as_ref(), false)
+        Output::AuthStatus(response) => with_header(response.header.as_ref(), false)
             .flag("enabled", response.enabled)
             .number("authRevision", response.auth_revision)
             .finish(),
@@ -71,13 +71,13 @@ pub(super) fn encode(output: &Output, hex: bool) -> String {
             .always_plain("hashRevision", hash.hash_revision)
             .always_plain("compactRevision", hash.compact_revision)
             .finish(),
-        Output::RoleGet { response, .. } => headed(response.header.as_ref(), false)
+        Output::RoleGet { response, .. } => with_header(response.header.as_ref(), false)
             .list("perm", response.perm.iter().map(permission))
             .finish(),
     }
 }
 
-/// An object that starts with the header's fields.
+/// An object that starts with the header's fields, inlined.
 fn header_fields(header: &pb::ResponseHeader, hex: bool) -> Object {
     let object = Object::new();
     let object = if hex {
@@ -90,17 +90,17 @@ fn header_fields(header: &pb::ResponseHeader, hex: bool) -> Object {
     object.number("revision", header.revision).number("raft_term", header.raft_term)
 }
 
-/// An object that starts with field `header`.
-fn headed(header: Option<&pb::ResponseHeader>, hex: bool) -> Object {
+/// An object that starts with the header, nested in the field `header`.
+fn with_header(header: Option<&pb::ResponseHeader>, hex: bool) -> Object {
     Object::new().optional("header", header.map(|header| header_fields(header, hex).finish()))
 }
 
 fn only_header(header: Option<&pb::ResponseHeader>) -> String {
-    headed(header, false).finish()
+    with_header(header, false).finish()
 }
 
 fn names(header: Option<&pb::ResponseHeader>, field: &str, names: &[String]) -> String {
-    headed(header, false).list(field, names.iter().map(|name| string(name))).finish()
+    with_header(header, false).list(field, names.iter().map(|name| string(name))).finish()
 }
 
 /// Go writes a list that was never appended to as null.
@@ -121,7 +121,7 @@ fn key_value(kv: &KeyValue) -> String {
 }
 
 fn range(response: &pb::RangeResponse) -> String {
-    headed(response.header.as_ref(), false)
+    with_header(response.header.as_ref(), false)
         .list("kvs", response.kvs.iter().map(key_value))
         .flag("more", response.more)
         .number("count", response.count)
@@ -129,20 +129,20 @@ fn range(response: &pb::RangeResponse) -> String {
 }
 
 fn put(response: &pb::PutResponse) -> String {
-    headed(response.header.as_ref(), false)
+    with_header(response.header.as_ref(), false)
         .optional("prev_kv", response.prev_kv.as_ref().map(key_value))
         .finish()
 }
 
 fn delete(response: &pb::DeleteRangeResponse) -> String {
-    headed(response.header.as_ref(), false)
+    with_header(response.header.as_ref(), false)
         .number("deleted", response.deleted)
         .list("prev_kvs", response.prev_kvs.iter().map(key_value))
         .finish()
 }
 
 fn txn(response: &pb::TxnResponse) -> String {
-    headed(response.header.as_ref(), false)
+    with_header(response.header.as_ref(), false)
         .flag("succeeded", response.succeeded)
         .list("responses", response.responses.iter().map(txn_part))
         .finish()
@@ -221,7 +221,7 @@ fn alarm(response: &pb::AlarmResponse) -> String {
     let item = |alarm: &pb::AlarmMember| {
         Object::new().number("memberID", alarm.member_id).number("alarm", alarm.alarm).finish()
     };
-    headed(response.header.as_ref(), false)
+    with_header(response.header.as_ref(), false)
         .list("alarms", response.alarms.iter().map(item))
         .finish()
 }
@@ -245,7 +245,7 @@ fn members(members: &[pb::Member], hex: bool) -> Vec<String> {
 }
 
 fn member_list(header: Option<&pb::ResponseHeader>, list: &[pb::Member], hex: bool) -> String {
-    headed(header, hex).list("members", members(list, hex)).finish()
+    with_header(header, hex).list("members", members(list, hex)).finish()
 }
 
 fn health(item: &EndpointHealth) -> String {
@@ -265,7 +265,7 @@ fn status(item: &EndpointStatus) -> String {
             .text("targetVersion", &info.target_version)
             .finish()
     });
-    let inside = headed(status.header.as_ref(), false)
+    let inside = with_header(status.header.as_ref(), false)
         .text("version", &status.version)
         .number("dbSize", status.db_size)
         .number("leader", status.leader)
@@ -284,7 +284,7 @@ fn status(item: &EndpointStatus) -> String {
 
 fn hash(item: &EndpointHash) -> String {
     let hash = &item.response;
-    let inside = headed(hash.header.as_ref(), false)
+    let inside = with_header(hash.header.as_ref(), false)
         .number("hash", hash.hash)
         .number("compact_revision", hash.compact_revision)
         .number("hash_revision", hash.hash_revision)

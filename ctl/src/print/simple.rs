@@ -41,7 +41,7 @@ pub(super) fn print(output: &Output, hex: bool) {
             lines.member_change(*id, "promoted in", response.header.as_ref());
         }
         Output::MemberList(response) => lines.rows(&member_rows(response)),
-        Output::Health(list) => list.iter().for_each(health),
+        Output::Health(list) => list.iter().for_each(print_health),
         Output::Status(list) => lines.rows(&status_rows(list)),
         Output::HashKv(list) => lines.rows(&hash_rows(list)),
         Output::MoveLeader { from, to, .. } => {
@@ -201,8 +201,8 @@ impl Lines {
         for (title, kind) in kinds {
             self.line(title);
             for item in &response.perm {
-                let has = permission::Type::try_from(item.perm_type).unwrap_or_default();
-                if has == kind || has == permission::Type::Readwrite {
+                let granted = permission::Type::try_from(item.perm_type).unwrap_or_default();
+                if granted == kind || granted == permission::Type::Readwrite {
                     self.permission(item);
                 }
             }
@@ -233,7 +233,7 @@ pub fn interval(key: &[u8], range_end: &[u8]) -> Vec<u8> {
 }
 
 /// Healthy endpoints go to stdout, the others to stderr.
-fn health(item: &EndpointHealth) {
+fn print_health(item: &EndpointHealth) {
     if item.is_healthy {
         let took = format_duration(item.took);
         let text = "is healthy: successfully committed proposal: took =";

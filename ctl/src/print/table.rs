@@ -48,8 +48,8 @@ const STATUS_COLUMNS: [&str; 16] = [
 
 /// Renders a table, including the trailing newline.
 pub fn draw(columns: &[&str], rows: &[Vec<String>]) -> String {
-    let width = |(number, name): (usize, &&str)| {
-        rows.iter().map(|row| row[number].width()).fold(name.width(), usize::max)
+    let width = |(column, name): (usize, &&str)| {
+        rows.iter().map(|row| row[column].width()).fold(name.width(), usize::max)
     };
     let widths: Vec<usize> = columns.iter().enumerate().map(width).collect();
     let rule = |left: char, middle: char, right: char| {

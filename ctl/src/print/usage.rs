@@ -89,10 +89,10 @@ pub fn json(usage: &Usage, source: &str) -> String {
     let largest = usage
         .largest_keys
         .iter()
-        .map(|entry| named("key", &entry.key, json!({"bytes": entry.bytes})));
+        .map(|entry| with_key("key", &entry.key, json!({"bytes": entry.bytes})));
     let versions = usage.most_versions.iter();
     let versions = versions.map(|entry| {
-        named("key", &entry.key, json!({"versions": entry.versions, "bytes": entry.bytes}))
+        with_key("key", &entry.key, json!({"versions": entry.versions, "bytes": entry.bytes}))
     });
     let document = json!({
         "source": source,
@@ -114,11 +114,11 @@ fn node_json(node: &Node, has_history: bool) -> Value {
         "history_bytes": has_history.then_some(node.size.history_bytes),
         "children": Value::from_iter(children),
     });
-    named("prefix", &node.prefix, fields)
+    with_key("prefix", &node.prefix, fields)
 }
 
 /// Adds a key to `object` twice: escaped for people, and exactly in base64.
-fn named(field: &str, key: &[u8], mut object: Value) -> Value {
+fn with_key(field: &str, key: &[u8], mut object: Value) -> Value {
     object[field] = printable(key).into();
     object[format!("{field}_base64")] = STANDARD.encode(key).into();
     object

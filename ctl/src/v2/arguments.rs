@@ -50,8 +50,8 @@ impl ParsedArgs {
 
     /// All values of a flag that may be given more than once.
     pub fn texts(&self, name: &str) -> Vec<&str> {
-        let given = self.flags.iter().filter(|(flag, _)| flag.is(name));
-        given.map(|(_, value)| value.as_str()).collect()
+        let matching = self.flags.iter().filter(|(flag, _)| flag.is(name));
+        matching.map(|(_, value)| value.as_str()).collect()
     }
 
     /// The positional argument at index `at`, as text.
@@ -74,17 +74,17 @@ pub fn read(
         FlagType::Text(default) | FlagType::Duration(default) => Some((flag, default.to_owned())),
         FlagType::Bool | FlagType::Number | FlagType::Texts => None,
     });
-    let mut given = ParsedArgs { flags: defaults.collect(), ..ParsedArgs::default() };
+    let mut parsed = ParsedArgs { flags: defaults.collect(), ..ParsedArgs::default() };
     let mut used: Vec<(&'static Flag, String)> = Vec::new();
     let mut rest = words.iter();
     while let Some(word) = rest.next() {
         let text = word.to_string_lossy();
         if text == "--" {
-            given.before_dashes = Some(given.words.len());
+            parsed.before_dashes = Some(parsed.words.len());
             break;
         }
         if text.len() < 2 || !text.starts_with('-') {
-            given.words.push(word.clone());
+            parsed.words.push(word.clone());
             if order == Order::First {
                 break;
             }
@@ -94,16 +94,16 @@ pub fn read(
             Ok(matched) => {
                 let next = || rest.next().map(|word| word.to_string_lossy().into_owned());
                 let value = matched.value(next)?;
-                given.flags.push((matched.flag, value));
+                parsed.flags.push((matched.flag, value));
                 used.push((matched.flag, matched.name));
             }
-            Err(_) if !given.words.is_empty() => given.words.push(word.clone()),
+            Err(_) if !parsed.words.is_empty() => parsed.words.push(word.clone()),
             Err(reason) => return Err(reason),
         }
     }
-    given.words.extend(rest.cloned());
+    parsed.words.extend(rest.cloned());
     check_aliases(&used)?;
-    Ok(given)
+    Ok(parsed)
 }
 
 /// A flag, the alias that was used for it, and the value after `=`.

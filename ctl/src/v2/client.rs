@@ -5,7 +5,7 @@
 
 use super::endpoint::Endpoint;
 use super::error::RequestError;
-use super::transport::{Transport, read};
+use super::transport::{Transport, read_body};
 use crate::go::quote;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -50,7 +50,7 @@ impl HttpRequest {
 
 pub struct HttpResponse {
     pub status: StatusCode,
-    /// The store's index.
+    /// The v2 store's current index, from the `X-Etcd-Index` header.
     pub index: u64,
     pub body: Bytes,
     /// The endpoint that responded.
@@ -95,8 +95,9 @@ impl Client {
         limits: Limits,
         is_debug: bool,
     ) -> Client {
-        let authorization =
-            user.map(|(name, word)| format!("Basic {}", STANDARD.encode(format!("{name}:{word}"))));
+        let authorization = user.map(|(name, password)| {
+            format!("Basic {}", STANDARD.encode(format!("{name}:{password}")))
+        });
         Client { transport, endpoints, authorization, limits, is_debug }
     }
 
@@ -169,12 +170,12 @@ impl Client {
 
     async fn try_endpoints(&mut self, request: &HttpRequest) -> Result<HttpResponse, RequestError> {
         let mut errors = Vec::new();
-        for at in 0..self.endpoints.len() {
-            let endpoint = self.endpoints[at].clone();
+        for position in 0..self.endpoints.len() {
+            let endpoint = self.endpoints[position].clone();
             let error = match self.attempt(&endpoint, request).await {
                 Ok(response) => {
                     // Try this endpoint first next time.
-                    self.endpoints.rotate_left(at);
+                    self.endpoints.rotate_left(position);
                     return Ok(response);
                 }
                 Err(error) => error,
@@ -205,7 +206,7 @@ impl Client {
             }
             status if status.is_server_error() => {
                 let reason = status.canonical_reason().unwrap_or_default();
-                Err(RequestError::Failed(url, reason.to_owned()))
+                Err(RequestError::ServerError(url, reason.to_owned()))
             }
             _ => Ok(response),
         }
@@ -221,22 +222,22 @@ impl Client {
         if self.is_debug {
             print_curl(request, &url);
         }
-        let message = self.build(request, &url)?;
-        let head = self.transport.send(endpoint, message);
-        let head = match self.limits.member {
-            limit if request.is_watch || limit.is_zero() => head.await?,
-            limit => tokio::time::timeout(limit, head)
+        let message = self.build_request(request, &url)?;
+        let sending = self.transport.send(endpoint, message);
+        let response = match self.limits.member {
+            limit if request.is_watch || limit.is_zero() => sending.await?,
+            limit => tokio::time::timeout(limit, sending)
                 .await
                 .unwrap_or_else(|_| Err(RequestError::HeaderTimeout(endpoint.text.clone())))?,
         };
-        let status = head.status();
-        let index = head.headers().get("x-etcd-index").and_then(|value| value.to_str().ok());
+        let status = response.status();
+        let index = response.headers().get("x-etcd-index").and_then(|value| value.to_str().ok());
         let index = index.and_then(|value| value.parse().ok()).unwrap_or_default();
-        let body = read(head.into_body()).await?;
+        let body = read_body(response.into_body()).await?;
         Ok(HttpResponse { status, index, body, endpoint: endpoint.text.clone() })
     }
 
-    fn build(
+    fn build_request(
         &self,
         request: &HttpRequest,
         url: &Url,

@@ -18,16 +18,16 @@ impl Endpoint {
     pub fn parse(text: &str, is_secure: bool) -> Result<Endpoint, String> {
         let text = quorate_input::tidy(text).value;
         let scheme = if is_secure { "https" } else { "http" };
-        let whole = match text.contains("://") {
+        let with_scheme = match text.contains("://") {
             true => text.to_owned(),
             false => format!("{scheme}://{text}"),
         };
         let bad = |why: &str| format!("invalid endpoint {text:?}: {why}");
-        let url = Url::parse(&whole).map_err(|error| bad(&error.to_string()))?;
+        let url = Url::parse(&with_scheme).map_err(|error| bad(&error.to_string()))?;
         let socket = match url.scheme() {
             "http" | "https" => None,
             "unix" | "unixs" => {
-                Some(whole.split_once("://").map_or("", |(_, path)| path).to_owned())
+                Some(with_scheme.split_once("://").map_or("", |(_, path)| path).to_owned())
             }
             _ => return Err(bad("the scheme must be http, https, unix or unixs")),
         };
@@ -39,7 +39,7 @@ impl Endpoint {
                     .map_err(|error| bad(&error.to_string()))?
             }
         };
-        let text = if whole.len() == text.len() { text } else { whole.as_str() };
+        let text = if with_scheme.len() == text.len() { text } else { with_scheme.as_str() };
         Ok(Endpoint { text: text.to_owned(), base, socket })
     }
 

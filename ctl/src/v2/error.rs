@@ -33,7 +33,7 @@ pub enum RequestError {
     #[error("client: etcd member {0} has no leader")]
     NoLeader(String),
     #[error("client: etcd member {0} returns server error [{1}]")]
-    Failed(String, String),
+    ServerError(String, String),
     #[error("context deadline exceeded")]
     Deadline,
     #[error("client: no endpoints available")]
@@ -49,7 +49,7 @@ pub enum RequestError {
         "the server at {0} does not serve the v2 API. Start it with --enable-v2=true, or unset ETCDCTL_API to use the v3 API"
     )]
     NoV2(String),
-    /// The server rejected the request.
+    /// Any other error, with its complete message: the server rejected the request, or a URL is invalid.
     #[error("{0}")]
     Refused(String),
     #[error("unexpected status code {0}")]
@@ -98,7 +98,7 @@ impl Failure {
 
     /// A key command's failed request.
     pub fn server(error: RequestError) -> Failure {
-        Failure::failed(exit::SERVER, &error)
+        Failure::of_request(exit::SERVER, &error)
     }
 
     /// Invalid arguments to a key command.
@@ -107,7 +107,7 @@ impl Failure {
     }
 
     /// A failed request in the format of the key commands, which repeats each endpoint's error.
-    pub fn failed(code: u8, error: &RequestError) -> Failure {
+    pub fn of_request(code: u8, error: &RequestError) -> Failure {
         let details = match error {
             RequestError::AllFailed(errors) => format!("\n{}", numbered("", errors)),
             _ => String::new(),

@@ -50,12 +50,12 @@ const EXAMPLES: &[&str] = &[
 
 pub fn program_help(program: &str) -> String {
     let mut text =
-        head(program, ABOUT, "[global options] command [command options] [arguments...]");
+        name_and_usage(program, ABOUT, "[global options] command [command options] [arguments...]");
     let commands =
         COMMANDS.iter().map(|command| (command.name.to_owned(), command.about.to_owned()));
     let help = ("help, h".to_owned(), "lists commands, or shows help for one".to_owned());
-    text.push_str(&list("COMMANDS", commands.chain([help])));
-    text.push_str(&list("GLOBAL OPTIONS", GLOBAL.iter().map(row)));
+    text.push_str(&section("COMMANDS", commands.chain([help])));
+    text.push_str(&section("GLOBAL OPTIONS", GLOBAL.iter().map(flag_row)));
     text.push_str(&examples(&format!("{program} set")));
     text.push_str("\nUnset ETCDCTL_API to use the v3 commands.\n");
     text
@@ -64,17 +64,18 @@ pub fn program_help(program: &str) -> String {
 /// `path` is the full command name, such as `etcdctl member add`.
 pub fn command_help(path: &str, command: &Command) -> String {
     if let Action::Group(subcommands) = command.action {
-        let mut text = head(path, command.about, "command [command options] [arguments...]");
+        let mut text =
+            name_and_usage(path, command.about, "command [command options] [arguments...]");
         let rows = subcommands.iter().map(|sub| (sub.name.to_owned(), sub.about.to_owned()));
-        text.push_str(&list("COMMANDS", rows));
-        text.push_str(&list("OPTIONS", [row(&HELP)]));
+        text.push_str(&section("COMMANDS", rows));
+        text.push_str(&section("OPTIONS", [flag_row(&HELP)]));
         text.push_str(&examples(path));
         return text;
     }
     let options = if command.flags.is_empty() { "" } else { "[command options] " };
-    let mut text = head(path, command.about, &format!("{options}{}", command.arguments));
+    let mut text = name_and_usage(path, command.about, &format!("{options}{}", command.arguments));
     if !command.flags.is_empty() {
-        text.push_str(&list("OPTIONS", command.flags.iter().map(row)));
+        text.push_str(&section("OPTIONS", command.flags.iter().map(flag_row)));
     }
     text.push_str(&examples(path));
     text
@@ -94,20 +95,20 @@ fn examples_of(name: &str) -> Vec<&'static str> {
     all.filter(|example| *example == name || example.starts_with(&prefix)).collect()
 }
 
-fn head(path: &str, about: &str, usage: &str) -> String {
+fn name_and_usage(path: &str, about: &str, usage: &str) -> String {
     let usage = format!("{path} {usage}");
     format!("NAME:\n   {path} - {about}\n\nUSAGE:\n   {}\n", usage.trim_end())
 }
 
 /// Two columns under a title.
-fn list(title: &str, rows: impl IntoIterator<Item = (String, String)>) -> String {
+fn section(title: &str, rows: impl IntoIterator<Item = (String, String)>) -> String {
     let rows: Vec<(String, String)> = rows.into_iter().collect();
     let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or_default();
     let lines = rows.iter().map(|(name, about)| format!("   {name:width$}  {about}\n"));
     format!("\n{title}:\n{}", lines.collect::<String>())
 }
 
-fn row(flag: &Flag) -> (String, String) {
+fn flag_row(flag: &Flag) -> (String, String) {
     let value = if flag.kind == FlagType::Bool { "" } else { " value" };
     let names = flag.names.iter().map(|name| {
         let dashes = if name.len() == 1 { "-" } else { "--" };

@@ -72,7 +72,7 @@ pub struct Removal<'a> {
 pub async fn get(client: &mut Client, key: &str, read: Read) -> Result<Response, RequestError> {
     let Read { is_recursive, is_sorted, is_quorum } = read;
     let query = format!("quorum={is_quorum}&recursive={is_recursive}&sorted={is_sorted}");
-    response(client.call(&HttpRequest { query, ..key_request(Method::GET, key) }).await?)
+    parse_response(client.call(&HttpRequest { query, ..key_request(Method::GET, key) }).await?)
 }
 
 /// Writes a key or directory.
@@ -94,7 +94,11 @@ pub async fn put(
     let body = Some(Body::Form(form(write.value, write.ttl)));
     let request = HttpRequest { query: query.join("&"), body, ..key_request(Method::PUT, key) };
     let reply = client.call(&request).await;
-    response(if write.presence == Presence::Absent { reply.map_err(last_error)? } else { reply? })
+    parse_response(if write.presence == Presence::Absent {
+        reply.map_err(last_error)?
+    } else {
+        reply?
+    })
 }
 
 /// Creates a numbered key in a directory.
@@ -105,7 +109,9 @@ pub async fn append(
     ttl: i64,
 ) -> Result<Response, RequestError> {
     let body = Some(Body::Form(form(Some(value), ttl)));
-    response(client.call(&HttpRequest { body, ..key_request(Method::POST, directory) }).await?)
+    parse_response(
+        client.call(&HttpRequest { body, ..key_request(Method::POST, directory) }).await?,
+    )
 }
 
 /// Removes a key or directory.
@@ -123,7 +129,7 @@ pub async fn remove(
         query.push("recursive=true".to_owned());
     }
     let request = HttpRequest { query: query.join("&"), ..key_request(Method::DELETE, key) };
-    response(client.call(&request).await.map_err(last_error)?)
+    parse_response(client.call(&request).await.map_err(last_error)?)
 }
 
 /// Yields every event of a key, in order.
@@ -131,15 +137,15 @@ pub struct Watcher {
     key: String,
     is_recursive: bool,
     /// The first index to return. 0 means the next event.
-    from: u64,
+    wait_index: u64,
 }
 
 impl Watcher {
     /// Watches for events after index `after`, or from now if it is 0.
     pub fn new(key: &str, after: i64, is_recursive: bool) -> Watcher {
         // etcdctl converts the index to unsigned, so a negative one becomes very large.
-        let from = if after == 0 { 0 } else { after.cast_unsigned().wrapping_add(1) };
-        Watcher { key: key.to_owned(), is_recursive, from }
+        let wait_index = if after == 0 { 0 } else { after.cast_unsigned().wrapping_add(1) };
+        Watcher { key: key.to_owned(), is_recursive, wait_index }
     }
 
     /// Waits for the next event.
@@ -149,7 +155,7 @@ impl Watcher {
     pub async fn next(&mut self, client: &mut Client) -> Result<Response, RequestError> {
         loop {
             let query =
-                format!("recursive={}&wait=true&waitIndex={}", self.is_recursive, self.from);
+                format!("recursive={}&wait=true&waitIndex={}", self.is_recursive, self.wait_index);
             let request =
                 HttpRequest { query, is_watch: true, ..key_request(Method::GET, &self.key) };
             let reply = client.call(&request).await?;
@@ -157,8 +163,8 @@ impl Watcher {
             if reply.status.is_success() && reply.body.is_empty() {
                 continue;
             }
-            let event = response(reply)?;
-            self.from = event.node.modified_index + 1;
+            let event = parse_response(reply)?;
+            self.wait_index = event.node.modified_index + 1;
             return Ok(event);
         }
     }
@@ -217,7 +223,7 @@ fn last_error(error: RequestError) -> RequestError {
     }
 }
 
-fn response(reply: HttpResponse) -> Result<Response, RequestError> {
+fn parse_response(reply: HttpResponse) -> Result<Response, RequestError> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct ErrorBody {

@@ -20,7 +20,7 @@ pub fn is_selected() -> bool {
 
 /// Runs a command line of the v2 etcdctl; the first argument is the program.
 pub fn run(program: &'static str, arguments: &[OsString]) -> ExitCode {
-    let outcome = match find(program, arguments.get(1..).unwrap_or_default()) {
+    let outcome = match resolve_command(program, arguments.get(1..).unwrap_or_default()) {
         Ok(Some((session, command))) => execute(&session, command),
         Ok(None) => Ok(()),
         Err(failure) => Err(failure),
@@ -33,7 +33,10 @@ pub fn run(program: &'static str, arguments: &[OsString]) -> ExitCode {
 }
 
 /// Resolves the command. Returns `None` after printing help or the version.
-fn find(program: &'static str, words: &[OsString]) -> Outcome<Option<(Session, &'static Command)>> {
+fn resolve_command(
+    program: &'static str,
+    words: &[OsString],
+) -> Outcome<Option<(Session, &'static Command)>> {
     let usage =
         |reason: &str| usage_error("Incorrect Usage.", reason, &help::program_help(program));
     let mut global = read(GLOBAL, words, Order::First).map_err(|reason| usage(&reason))?;
@@ -60,24 +63,24 @@ fn find(program: &'static str, words: &[OsString]) -> Outcome<Option<(Session, &
             return Ok(None);
         }
         let command = commands.iter().find(|command| command.name == name);
-        let command = command.ok_or_else(|| unknown(program, &name))?;
+        let command = command.ok_or_else(|| unknown_command(program, &name))?;
         path = format!("{path} {name}");
-        let (order, mark) = match command.action {
+        let (order, prefix) = match command.action {
             Action::Group(_) => (Order::First, "Incorrect Usage."),
             _ => (Order::Anywhere, "Incorrect Usage:"),
         };
         let help_text = || help::command_help(&path, command);
-        let given = read(command.flags, rest, order);
-        let given = given.map_err(|reason| usage_error(mark, &reason, &help_text()))?;
-        let is_bare_group = order == Order::First && given.words.is_empty();
-        if given.is_on("help") || is_bare_group {
+        let args = read(command.flags, rest, order);
+        let args = args.map_err(|reason| usage_error(prefix, &reason, &help_text()))?;
+        let is_bare_group = order == Order::First && args.words.is_empty();
+        if args.is_on("help") || is_bare_group {
             print_text(help_text());
             return Ok(None);
         }
         let Action::Group(subcommands) = command.action else {
-            return Ok(Some((Session { program, global, given }, command)));
+            return Ok(Some((Session { program, global, args }, command)));
         };
-        (commands, words) = (subcommands, &rest[rest.len() - given.words.len()..]);
+        (commands, words) = (subcommands, &rest[rest.len() - args.words.len()..]);
     }
 }
 
@@ -101,7 +104,7 @@ fn no_topic(name: &str) -> Failure {
 }
 
 /// The error for an unknown command, with a hint if it exists in v3.
-fn unknown(program: &'static str, name: &str) -> Failure {
+fn unknown_command(program: &'static str, name: &str) -> Failure {
     let mut failure = no_topic(name);
     if crate::cli::definition(program).find_subcommand(name).is_some() {
         failure.text.push_str(&format!(
@@ -112,9 +115,9 @@ fn unknown(program: &'static str, name: &str) -> Failure {
 }
 
 /// Like etcdctl, reports a usage error twice: above the help on stdout, and on stderr. The punctuation
-/// of `mark`, the prefix on stdout, differs between groups and commands.
-fn usage_error(mark: &str, reason: &str, help: &str) -> Failure {
-    print_text(format!("{mark} {reason}\n\n{help}"));
+/// of `prefix`, which is printed only on stdout, differs between groups and commands.
+fn usage_error(prefix: &str, reason: &str, help: &str) -> Failure {
+    print_text(format!("{prefix} {reason}\n\n{help}"));
     Failure::general(reason)
 }
 
@@ -129,7 +132,7 @@ fn execute(session: &Session, command: &Command) -> Outcome {
 
 async fn dispatch(session: &Session, action: &Action) -> Outcome {
     match action {
-        // `find` never returns a group.
+        // `resolve_command` never returns a group.
         Action::Group(_) => Ok(()),
         Action::Backup => c::backup::run(session),
         Action::ClusterHealth => c::cluster_health::run(session).await,

@@ -19,7 +19,7 @@ pub struct Session {
     pub program: &'static str,
     pub global: ParsedArgs,
     /// The command's own flags and arguments.
-    pub given: ParsedArgs,
+    pub args: ParsedArgs,
 }
 
 impl Session {
@@ -29,7 +29,7 @@ impl Session {
 
     /// Returns the positional arguments, or fails with `usage` unless there are exactly `count`.
     pub fn expect_args(&self, count: usize, usage: &str) -> Outcome<Vec<String>> {
-        let words = &self.given.words;
+        let words = &self.args.words;
         match words.len() == count {
             true => Ok(words.iter().map(|word| word.to_string_lossy().into_owned()).collect()),
             false => Err(Failure::general(usage)),
@@ -53,10 +53,10 @@ impl Session {
                         client.endpoints(",")
                     );
                     print_error(hint);
-                    return Err(Failure::failed(exit::SERVER, &error));
+                    return Err(Failure::of_request(exit::SERVER, &error));
                 }
                 Err(error) if error.is_connection() => {
-                    return Err(Failure::failed(exit::CONNECTION, &error));
+                    return Err(Failure::of_request(exit::CONNECTION, &error));
                 }
                 // A member that fails to list members may still serve the command.
                 Ok(()) | Err(_) => {}
@@ -111,8 +111,8 @@ impl Session {
     /// The value of `--endpoints`, of one of its aliases, or of their variables.
     fn endpoints(&self) -> String {
         let names = ["endpoints", "endpoint", "peers"];
-        let given = names.iter().map(|name| self.setting(name)).find(|value| !value.is_empty());
-        given.unwrap_or_else(|| ENDPOINTS.to_owned())
+        let value = names.iter().map(|name| self.setting(name)).find(|value| !value.is_empty());
+        value.unwrap_or_else(|| ENDPOINTS.to_owned())
     }
 
     fn user(&self) -> Outcome<Option<(String, String)>> {

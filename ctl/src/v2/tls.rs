@@ -33,7 +33,8 @@ impl Tls {
         Ok(tls)
     }
 
-    /// Whether any TLS file was given, which makes endpoints without a scheme use TLS.
+    /// Whether any TLS file was given, which makes endpoints without a scheme use TLS. `new` fills
+    /// `cached` only in that case, so call this before the first connection.
     pub fn is_enabled(&self) -> bool {
         self.cached.get().is_some()
     }

@@ -48,19 +48,19 @@ impl Transport {
         endpoint: &Endpoint,
         request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, RequestError> {
-        let mut idle = self.idle.take().filter(|open| open.endpoint == *endpoint);
+        let mut idle = self.idle.take().filter(|connection| connection.endpoint == *endpoint);
         // The server may have closed the idle connection, which is detected only on use.
-        if let Some(open) = &mut idle
-            && open.sender.ready().await.is_err()
+        if let Some(connection) = &mut idle
+            && connection.sender.ready().await.is_err()
         {
             idle = None;
         }
-        let mut open = match idle {
-            Some(open) => open,
+        let mut connection = match idle {
+            Some(connection) => connection,
             None => self.open(endpoint).await?,
         };
-        let response = open.sender.send_request(request).await.map_err(broken)?;
-        self.idle = Some(open);
+        let response = connection.sender.send_request(request).await.map_err(broken)?;
+        self.idle = Some(connection);
         Ok(response)
     }
 
@@ -85,10 +85,10 @@ impl Transport {
                         io_text(&error)
                     ))
                 };
-                socket_file(path).await.map_err(refused)?
+                connect_unix(path).await.map_err(refused)?
             }
             None => {
-                let attempt = connect(&host, port);
+                let attempt = connect_tcp(&host, port);
                 let timeout =
                     |_| RequestError::Unreachable(format!("dial tcp {host}:{port}: i/o timeout"));
                 Box::new(tokio::time::timeout(self.dial_timeout, attempt).await.map_err(timeout)??)
@@ -111,7 +111,7 @@ impl Transport {
 }
 
 /// Tries each address of the host. If all fail, returns the first error.
-async fn connect(host: &str, port: u16) -> Result<TcpStream, RequestError> {
+async fn connect_tcp(host: &str, port: u16) -> Result<TcpStream, RequestError> {
     let no_such_host =
         || RequestError::Unreachable(format!("dial tcp: lookup {host}: no such host"));
     let addresses = tokio::net::lookup_host((host, port)).await.map_err(|_| no_such_host())?;
@@ -129,17 +129,16 @@ async fn connect(host: &str, port: u16) -> Result<TcpStream, RequestError> {
 }
 
 #[cfg(unix)]
-async fn socket_file(path: &str) -> io::Result<Box<dyn Stream>> {
+async fn connect_unix(path: &str) -> io::Result<Box<dyn Stream>> {
     Ok(Box::new(tokio::net::UnixStream::connect(path).await?))
 }
 
 #[cfg(windows)]
-async fn socket_file(_path: &str) -> io::Result<Box<dyn Stream>> {
+async fn connect_unix(_path: &str) -> io::Result<Box<dyn Stream>> {
     Err(io::Error::other("Unix sockets are not supported on Windows: use http://"))
 }
 
-/// Reads the whole response body.
-pub async fn read(body: Incoming) -> Result<Bytes, RequestError> {
+pub async fn read_body(body: Incoming) -> Result<Bytes, RequestError> {
     Ok(body.collect().await.map_err(broken)?.to_bytes())
 }
 

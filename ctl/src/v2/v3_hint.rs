@@ -14,8 +14,8 @@ pub fn suggest_v3_command(program: &str, words: &[OsString], at: usize) -> Optio
     let command = COMMANDS.iter().find(|command| command.name == name)?;
     let mut invocation = vec![program.to_owned()];
     invocation.extend(safe_to_echo(words.get(1..at).unwrap_or_default()));
-    let given = read(command.flags, &words[at + 1..], Order::Anywhere).unwrap_or_default();
-    let advice = Advice { invocation, given }.for_command(&name);
+    let args = read(command.flags, &words[at + 1..], Order::Anywhere).unwrap_or_default();
+    let advice = Advice { invocation, args }.for_command(&name);
     Some(format!(
         "`{name}` is a v2 command. {advice}\nTo use the v2 API, if the server supports it, set ETCDCTL_API=2."
     ))
@@ -32,14 +32,14 @@ struct Advice {
     /// The program and its global flags.
     invocation: Vec<String>,
     /// The v2 command's flags and arguments.
-    given: ParsedArgs,
+    args: ParsedArgs,
 }
 
 impl Advice {
     /// The advice for the v2 command `name`: its v3 equivalent, or a note that v3 has no
     /// directories.
     fn for_command(&self, name: &str) -> String {
-        let (key, given) = (self.word(0, "KEY"), &self.given);
+        let (key, args) = (self.word(0, "KEY"), &self.args);
         let dir_prefix = format!("{}/", key.trim_end_matches('/'));
         let value = self.word(1, "VALUE");
         let quoted = quote(key.as_bytes());
@@ -51,26 +51,26 @@ impl Advice {
             }
             "mk" => self.transaction(&format!("create({quoted}) = \"0\""), &put),
             "update" => self.transaction(&format!("create({quoted}) > \"0\""), &put),
-            "set" if given.number("ttl") > 0 => {
-                let ttl = given.number("ttl").to_string();
+            "set" if args.number("ttl") > 0 => {
+                let ttl = args.number("ttl").to_string();
                 let lease = self.render(&["lease", "grant", &ttl]);
                 let put = self.render(&["put", &key, &value, "--lease=ID"]);
                 format!("In v3, grant a lease and pass its ID to put:\n\t{lease}\n\t{put}")
             }
             "set" => self.suggest("put", &[&key, &value], &[]),
-            "rm" if given.is_on("recursive") => self.suggest("del", &[&dir_prefix], &["--prefix"]),
+            "rm" if args.is_on("recursive") => self.suggest("del", &[&dir_prefix], &["--prefix"]),
             "rm" => self.suggest("del", &[&key], &[]),
-            "ls" if given.words.is_empty() || key == "/" => {
+            "ls" if args.words.is_empty() || key == "/" => {
                 self.suggest("get", &[""], &["--prefix", "--keys-only"])
             }
             "ls" => self.suggest("get", &[&dir_prefix], &["--prefix", "--keys-only"]),
-            "exec-watch" => match given.is_on("recursive") {
+            "exec-watch" => match args.is_on("recursive") {
                 true => self.suggest("watch", &[&dir_prefix], &["--prefix", "--"]),
                 false => self.suggest("watch", &[&key], &["--"]),
             },
             "cluster-health" => self.suggest("endpoint", &["health"], &["--cluster"]),
             "backup" => {
-                let directory = Some(given.text("data-dir")).filter(|text| !text.is_empty());
+                let directory = Some(args.text("data-dir")).filter(|text| !text.is_empty());
                 let running = self.render(&["snapshot", "save", "FILE"]);
                 let stopped =
                     self.render(&["snapshot", "export", directory.unwrap_or("DATA_DIR"), "FILE"]);
@@ -82,14 +82,14 @@ impl Advice {
     }
 
     fn word(&self, at: usize, placeholder: &str) -> String {
-        self.given.word(at).map_or_else(|| placeholder.to_owned(), String::from)
+        self.args.word(at).map_or_else(|| placeholder.to_owned(), String::from)
     }
 
     /// The command's precondition as a txn comparison, or empty if it has none.
     fn condition(&self, key: &str) -> String {
-        let text = |name: &str| self.given.text(name).to_owned();
+        let text = |name: &str| self.args.text(name).to_owned();
         let value = [text("swap-with-value"), text("with-value")].concat();
-        let index = self.given.number("swap-with-index") + self.given.number("with-index");
+        let index = self.args.number("swap-with-index") + self.args.number("with-index");
         match (value.is_empty(), index) {
             (false, _) => format!("value({key}) = {}", quote(value.as_bytes())),
             (true, 0) => String::new(),
@@ -99,7 +99,7 @@ impl Advice {
 
     /// Suggests `command` with these arguments and flags, followed by the user's remaining ones.
     fn suggest(&self, command: &str, words: &[&str], flags: &[&str]) -> String {
-        let more = safe_to_echo(self.given.words.get(words.len()..).unwrap_or_default());
+        let more = safe_to_echo(self.args.words.get(words.len()..).unwrap_or_default());
         let more: Vec<&str> = more.iter().map(String::as_str).collect();
         let line = match words.iter().any(|word| word.starts_with('-')) {
             true => [&[command], flags, &["--"], words].concat(),

@@ -54,10 +54,11 @@ impl Bundle {
             ("report.json".to_owned(), json),
             ("version.txt".to_owned(), format!("quoratectl {}\n", env!("CARGO_PKG_VERSION"))),
         ];
-        let pages = join_all(cluster.members.iter().map(|member| metrics(config, member))).await;
+        let pages =
+            join_all(cluster.members.iter().map(|member| fetch_metrics(config, member))).await;
         files.extend(pages.into_iter().flatten());
         let Self { path, file } = self;
-        let written = archive(&file, &files, cluster.at.as_second().unsigned_abs())
+        let written = write_archive(&file, &files, cluster.at.as_second().unsigned_abs())
             .and_then(|()| file.persist_noclobber(&path).map_err(io::Error::from));
         written.map_err(|error| failure(&path, &error))?;
         Ok(path)
@@ -79,17 +80,17 @@ fn without_key_names(cluster: &ClusterSnapshot) -> ClusterSnapshot {
 }
 
 /// The file name and contents of a member's metrics, if they can be read and really come from that member.
-async fn metrics(config: &Config, member: &MemberSnapshot) -> Option<(String, String)> {
+async fn fetch_metrics(config: &Config, member: &MemberSnapshot) -> Option<(String, String)> {
     let page = http_get(config, member.metrics_url.known()?, "/metrics", METRICS_TIMEOUT).await;
     let page = page.ok()?;
     let is_kept = |line: &&str| METRIC_PREFIXES.iter().any(|prefix| line.starts_with(prefix));
     let kept: String = page.text().lines().filter(is_kept).flat_map(|line| [line, "\n"]).collect();
     // A load balancer may have picked another member.
-    let is_own = kept.contains(&format!("server_id=\"{}\"", member.id));
-    is_own.then(|| (format!("metrics/{}.txt", member.id), kept))
+    let is_from_member = kept.contains(&format!("server_id=\"{}\"", member.id));
+    is_from_member.then(|| (format!("metrics/{}.txt", member.id), kept))
 }
 
-fn archive(file: &NamedTempFile, files: &[(String, String)], mtime: u64) -> io::Result<()> {
+fn write_archive(file: &NamedTempFile, files: &[(String, String)], mtime: u64) -> io::Result<()> {
     let mut archive = tar::Builder::new(GzEncoder::new(file.as_file(), Compression::default()));
     for (name, contents) in files {
         let mut header = tar::Header::new_ustar();

@@ -33,7 +33,7 @@ pub(super) fn render(diagnosis: &Diagnosis<'_>, width: usize, is_verbose: bool) 
     if !cluster.members.is_empty() {
         page.paragraph("", &tally(report, is_verbose));
     }
-    if let Some(description) = describe(cluster).filter(|_| is_verbose) {
+    if let Some(description) = describe_cluster(cluster).filter(|_| is_verbose) {
         page.paragraph("", &description);
     }
     let is_shown = |finding: &&Finding| is_verbose || finding.severity < Severity::Info;
@@ -44,8 +44,8 @@ pub(super) fn render(diagnosis: &Diagnosis<'_>, width: usize, is_verbose: bool) 
             "No endpoint returned the member list in time. Retry with --command-timeout=30s.",
         ),
         (true, _) => {}
-        (false, true) => page.every_check(report),
-        (false, false) => page.remarks(report, diagnosis.exit_code == 0),
+        (false, true) => page.add_every_check(report),
+        (false, false) => page.add_remarks(report, diagnosis.exit_code == 0),
     }
     page.lines.join("\n")
 }
@@ -73,10 +73,10 @@ pub(super) fn render_upgrade(
 
 /// The members, the release and the size of the database.
 fn headline(cluster: &ClusterSnapshot) -> String {
-    let Some(votes) = cluster.reachability().headline() else {
+    let Some(quorum) = cluster.reachability().headline() else {
         return "the cluster could not be checked".into();
     };
-    let mut parts = vec![votes];
+    let mut parts = vec![quorum];
     let members = || cluster.members.iter();
     let versions: BTreeSet<&str> =
         members().filter_map(|member| Some(member.version.last()?.as_str())).collect();
@@ -111,8 +111,8 @@ fn counted(n: usize, noun: &str) -> String {
     format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }
 
-/// Says which cluster was checked.
-fn describe(cluster: &ClusterSnapshot) -> Option<String> {
+/// The cluster's ID, revision and members.
+fn describe_cluster(cluster: &ClusterSnapshot) -> Option<String> {
     let member = |member: &MemberSnapshot| {
         let state = member.role.known().map_or(member.state.label(), |role| role.label());
         format!("{} ({state})", member.label())
@@ -139,7 +139,7 @@ impl Page {
 
     /// Lists the skipped checks that could change the verdict, and the titles of the notes. For a
     /// healthy cluster, the list is cut to `HEALTHY_LINES_MAX`.
-    fn remarks(&mut self, report: &Report, is_healthy: bool) {
+    fn add_remarks(&mut self, report: &Report, is_healthy: bool) {
         // A gap is a group of rules that could not run for the same cause. Those that a warning explains are left out.
         let gaps = report.unexplained_gaps().into_iter().map(|(rules, cause)| match rules.len() {
             ..=RULES_NAMED_MAX => format!("{}: {}", rules.join(", "), cause.reason),
@@ -151,18 +151,18 @@ impl Page {
         if !remarks.is_empty() {
             self.lines.push(String::new());
         }
-        for (at, (label, text)) in remarks.iter().enumerate() {
-            let (before, n_left) = (self.lines.len(), remarks.len() - at);
+        for (index, (label, text)) in remarks.iter().enumerate() {
+            let (n_lines_before, n_left) = (self.lines.len(), remarks.len() - index);
             self.paragraph(label, text);
             // Unless this is the last remark, reserve a line for "and N more".
             if is_healthy && self.lines.len() + usize::from(n_left > 1) > HEALTHY_LINES_MAX {
-                self.lines.truncate(before);
+                self.lines.truncate(n_lines_before);
                 return self.lines.push(format!("and {n_left} more"));
             }
         }
     }
 
-    fn every_check(&mut self, report: &Report) {
+    fn add_every_check(&mut self, report: &Report) {
         if !report.not_checked.is_empty() {
             self.heading("Not checked");
         }
@@ -195,7 +195,8 @@ impl Page {
         self.paragraph(label, &format!("{}{rule}", finding.title));
         self.paragraph("  ", &finding.evidence);
         let mut members = finding.members.iter().filter_map(|id| cluster.member(*id));
-        if finding.reports_silent_member() && members.all(|member| member.term.known().is_none()) {
+        let has_no_status = |member: &MemberSnapshot| member.term.known().is_none();
+        if finding.reports_silent_member() && members.all(has_no_status) {
             self.paragraph("  ", "Its disk, certificates and data could not be fully checked.");
         }
         self.paragraph("  Fix: ", &finding.advice);
@@ -227,10 +228,10 @@ impl Page {
     fn paragraph(&mut self, label: &str, text: &str) {
         let text = text.replace(|letter| !is_printable(letter), " ");
         let mut line = label.to_owned();
-        for (at, word) in text.split_whitespace().enumerate() {
-            if at > 0 && line.width() + 1 + word.width() > self.width {
+        for (index, word) in text.split_whitespace().enumerate() {
+            if index > 0 && line.width() + 1 + word.width() > self.width {
                 self.lines.push(std::mem::replace(&mut line, " ".repeat(label.width())));
-            } else if at > 0 {
+            } else if index > 0 {
                 line.push(' ');
             }
             line.push_str(word);

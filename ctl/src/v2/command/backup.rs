@@ -27,12 +27,12 @@ use std::time::{Duration, SystemTime};
 const UNFINISHED: &str = "member.tmp";
 
 pub fn run(session: &Session) -> Outcome {
-    let given = &session.given;
+    let args = &session.args;
     let directory = |root: &str, wal: &str| {
-        let (root, wal) = (given.text(root), given.text(wal));
+        let (root, wal) = (args.text(root), args.text(wal));
         DataDir::new(Path::new(root), Some(Path::new(wal)).filter(|_| !wal.is_empty()))
     };
-    if given.text("data-dir").is_empty() || given.text("backup-dir").is_empty() {
+    if args.text("data-dir").is_empty() || args.text("backup-dir").is_empty() {
         return Err(Failure::general("--data-dir and --backup-dir are required"));
     }
     let source = directory("data-dir", "wal-dir");
@@ -50,7 +50,7 @@ pub fn run(session: &Session) -> Outcome {
     }
     let is_new = !target.root().exists();
     let staging = target.root().join(UNFINISHED);
-    let copied = copy(&source, &target, &staging, given.is_on("with-v3"));
+    let copied = create_backup(&source, &target, &staging, args.is_on("with-v3"));
     if copied.is_err() {
         // Best effort: report the original error.
         let _ = fs::remove_dir_all(&staging);
@@ -84,28 +84,33 @@ fn reject_quorate(source: &DataDir, program: &str) -> Outcome {
 
 /// Builds the copy in the directory `staging`, and renames it into place. Returns the number of log
 /// entries.
-fn copy(source: &DataDir, target: &DataDir, staging: &Path, with_v3: bool) -> Result<usize, Error> {
+fn create_backup(
+    source: &DataDir,
+    target: &DataDir,
+    staging: &Path,
+    with_v3: bool,
+) -> Result<usize, Error> {
     // Copying the database requires a stopped server, so that log and database are consistent.
     let _lock = with_v3.then(|| lock_database(&source.database())).transpose()?;
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let mut reader = Reader::open(&disk, &source.wal())?;
     let replay = Replay::read(&mut reader)?;
     let snapshot = newest_snapshot(&source.snap(), &replay)?;
-    let log = Log::read(&disk, source, &replay, snapshot.as_ref(), with_v3)?;
+    let log = BackupLog::read(&disk, source, &replay, snapshot.as_ref(), with_v3)?;
 
-    let dir = staging.join("snap");
-    fs::create_dir_all(&dir).map_err(Error::io("create", &dir))?;
+    let snap_dir = staging.join("snap");
+    fs::create_dir_all(&snap_dir).map_err(Error::io("create", &snap_dir))?;
     if let Some((_, path)) = &snapshot {
-        let copy = dir.join(path.file_name().unwrap_or_default());
+        let copy = snap_dir.join(path.file_name().unwrap_or_default());
         fs::copy(path, &copy).map_err(Error::io("copy", path))?;
         sync(&copy)?;
     }
-    let database = dir.join("db");
+    let database = snap_dir.join("db");
     match with_v3 {
         true => log.copy_database(&Database::open(&source.database())?, &database)?,
-        false => log.write_database(&database)?,
+        false => log.write_empty_database(&database)?,
     }
-    sync(&dir)?;
+    sync(&snap_dir)?;
     let wal = match target.wal_in_member() {
         Some(below) => staging.join(below),
         None => target.wal(),
@@ -113,7 +118,7 @@ fn copy(source: &DataDir, target: &DataDir, staging: &Path, with_v3: bool) -> Re
     if let Some(parent) = wal.parent() {
         fs::create_dir_all(parent).map_err(Error::io("create", parent))?;
     }
-    log.write(disk, &wal, source)?;
+    log.write_wal(disk, &wal, source)?;
     sync(staging)?;
     let member = target.member();
     fs::rename(staging, &member).map_err(Error::io("rename", staging))?;
@@ -152,7 +157,7 @@ fn newest_snapshot(dir: &Path, replay: &Replay) -> Result<Option<(u64, PathBuf)>
 
 /// The copy's log, held in memory. It has only the entries after the last snapshot, which are at
 /// most 100,000 with etcd's default settings.
-struct Log {
+struct BackupLog {
     start: walpb::Snapshot,
     hard_state: raftpb::HardState,
     entries: Vec<raftpb::Entry>,
@@ -160,7 +165,7 @@ struct Log {
     old_indexes: Vec<u64>,
 }
 
-impl Log {
+impl BackupLog {
     /// Reads the entries after the snapshot, drops those that [`is_kept`] rejects, and renumbers
     /// the rest.
     fn read(
@@ -169,7 +174,7 @@ impl Log {
         replay: &Replay,
         snapshot: Option<&(u64, PathBuf)>,
         with_v3: bool,
-    ) -> Result<Log, Error> {
+    ) -> Result<BackupLog, Error> {
         let start = match snapshot {
             Some((_, path)) => snap::read(path)?.metadata.unwrap_or_default(),
             None => raftpb::SnapshotMetadata::default(),
@@ -178,7 +183,7 @@ impl Log {
         let skipped =
             usize::try_from(first.saturating_sub(replay.first_index)).unwrap_or(usize::MAX);
         let wanted = replay.entries.get(skipped..).unwrap_or_default();
-        let mut log = Log {
+        let mut log = BackupLog {
             start: walpb::Snapshot {
                 index: start.index,
                 term: start.term,
@@ -206,7 +211,7 @@ impl Log {
         if index <= start { index } else { start + kept }
     }
 
-    fn write(&self, disk: Arc<dyn Disk>, wal: &Path, source: &DataDir) -> Result<(), Error> {
+    fn write_wal(&self, disk: Arc<dyn Disk>, wal: &Path, source: &DataDir) -> Result<(), Error> {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let name = source.root().to_string_lossy();
         let member = ids::member_id(&[name], &now.as_nanos().to_string());
@@ -224,7 +229,7 @@ impl Log {
     }
 
     /// Writes an empty database whose consistent index marks all committed entries as applied.
-    fn write_database(&self, path: &Path) -> Result<(), Error> {
+    fn write_empty_database(&self, path: &Path) -> Result<(), Error> {
         let file = File::create_new(path).map_err(Error::io("create", path))?;
         let index = self.hard_state.commit().to_be_bytes();
         write_file(&file, path, |image| {
@@ -256,7 +261,7 @@ impl Log {
 
 /// The fields that identify a v2 request.
 #[derive(Clone, PartialEq, Message)]
-struct Request {
+struct V2Request {
     #[prost(string, tag = "2")]
     method: String,
     #[prost(string, tag = "3")]
@@ -272,11 +277,12 @@ fn is_kept(entry: &raftpb::Entry, with_v3: bool) -> Result<bool, String> {
     // A v2 request fails to decode as a v3 request: its path is a string, and in v3 the same field
     // number holds a nested message.
     if let Ok(request) = etcdserverpb::InternalRaftRequest::decode(entry.data()) {
+        // An entry without a request header, such as a new leader's empty one, is always kept.
         return Ok(with_v3 || request.header.is_none());
     }
-    let request = Request::decode(entry.data())
+    let request = V2Request::decode(entry.data())
         .map_err(|error| format!("entry {} is not a valid request: {error}", entry.index()))?;
-    let is_about_member =
+    let is_member_attributes =
         request.path.starts_with("/0/members/") && request.path.ends_with("/attributes");
-    Ok(request.method != "PUT" || !is_about_member)
+    Ok(request.method != "PUT" || !is_member_attributes)
 }

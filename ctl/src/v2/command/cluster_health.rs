@@ -14,9 +14,9 @@ pub async fn run(session: &Session) -> Outcome {
     let mut client = session.client_as_given().await?;
     let members = client.members().await.map_err(|error| {
         print_line("cluster may be unhealthy: failed to list members");
-        Failure::failed(exit::SERVER, &error)
+        Failure::of_request(exit::SERVER, &error)
     })?;
-    if !session.given.is_on("forever") {
+    if !session.args.is_on("forever") {
         return match check_all(&mut client, &members).await {
             true => Ok(()),
             false => Err(Failure::new(exit::UNHEALTHY, "")),
@@ -36,7 +36,7 @@ pub async fn run(session: &Session) -> Outcome {
 async fn check_all(client: &mut Client, members: &[Member]) -> bool {
     let mut healthy = 0;
     for member in members {
-        healthy += usize::from(is_healthy(client, member).await);
+        healthy += usize::from(check_member(client, member).await);
     }
     print_line(match healthy {
         healthy if healthy == members.len() => "cluster is healthy",
@@ -46,8 +46,8 @@ async fn check_all(client: &mut Client, members: &[Member]) -> bool {
     healthy == members.len()
 }
 
-/// Uses the first of the member's URLs that responds.
-async fn is_healthy(client: &mut Client, member: &Member) -> bool {
+/// Prints the member's health, from the first of its URLs that responds. Returns whether it is healthy.
+async fn check_member(client: &mut Client, member: &Member) -> bool {
     let id = &member.id;
     if member.client_urls.is_empty() {
         print_line(format!("member {id} is unreachable: no available published client urls"));

@@ -7,10 +7,10 @@ use crate::v2::session::Session;
 
 /// Creates or updates a directory. Prints nothing in the simple format.
 pub async fn run(session: &Session, presence: Presence) -> Outcome {
-    let given = &session.given;
+    let args = &session.args;
     let mut client = session.client().await?;
-    let key = given.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
-    let ttl = given.number("ttl");
+    let key = args.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
+    let ttl = args.number("ttl");
     let write = Write { value: None, ttl, presence, previous_value: "", previous_index: 0 };
     let response = keys::put(&mut client, &key, &write).await.map_err(Failure::server)?;
     if session.format() != "simple" {

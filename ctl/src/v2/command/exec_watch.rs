@@ -12,12 +12,12 @@ use tokio::task::JoinSet;
 
 /// Watches until interrupted, which is not an error. Commands run concurrently.
 pub async fn run(session: &Session) -> Outcome {
-    let given = &session.given;
+    let args = &session.args;
     let mut client = session.client().await?;
-    let (key, command) = key_and_command(&given.words, given.before_dashes)
+    let (key, command) = key_and_command(&args.words, args.before_dashes)
         .ok_or_else(|| Failure::bad_args("key and command to exec required"))?;
     let mut watcher =
-        Watcher::new(&key.to_string_lossy(), given.number("after-index"), given.is_on("recursive"));
+        Watcher::new(&key.to_string_lossy(), args.number("after-index"), args.is_on("recursive"));
     let watch = async {
         let mut running = JoinSet::new();
         loop {
@@ -26,8 +26,9 @@ pub async fn run(session: &Session) -> Outcome {
                 print_error(format!("Ignored dir {} change", event.node.key));
                 continue;
             }
-            let mut child = start(command, &event)?;
+            let mut child = spawn_command(command, &event)?;
             running.spawn(async move { child.wait().await.is_ok() });
+            // Discard the results of finished commands, so that they do not accumulate.
             while running.try_join_next().is_some() {}
         }
     };
@@ -47,7 +48,7 @@ fn key_and_command(
     }
 }
 
-fn start(words: &[OsString], event: &Response) -> Outcome<Child> {
+fn spawn_command(words: &[OsString], event: &Response) -> Outcome<Child> {
     let Some((program, arguments)) = words.split_first() else {
         return Err(Failure::bad_args("key and command to exec required"));
     };

@@ -6,13 +6,13 @@ use crate::v2::print;
 use crate::v2::session::Session;
 
 pub async fn run(session: &Session) -> Outcome {
-    let given = &session.given;
+    let args = &session.args;
     let mut client = session.client().await?;
-    let key = given.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
+    let key = args.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
     let read = Read {
         is_recursive: false,
-        is_sorted: given.is_on("sort"),
-        is_quorum: given.is_on("quorum"),
+        is_sorted: args.is_on("sort"),
+        is_quorum: args.is_on("quorum"),
     };
     let response = keys::get(&mut client, &key, read).await.map_err(Failure::server)?;
     if response.node.dir {

@@ -7,13 +7,13 @@ use crate::v2::print;
 use crate::v2::session::Session;
 
 pub async fn run(session: &Session) -> Outcome {
-    let given = &session.given;
+    let args = &session.args;
     let mut client = session.client().await?;
-    let key = given.word(0).unwrap_or("/".into());
+    let key = args.word(0).unwrap_or("/".into());
     let read = Read {
-        is_recursive: given.is_on("recursive"),
-        is_sorted: given.is_on("sort"),
-        is_quorum: given.is_on("quorum"),
+        is_recursive: args.is_on("recursive"),
+        is_sorted: args.is_on("sort"),
+        is_quorum: args.is_on("quorum"),
     };
     let response = keys::get(&mut client, &key, read).await.map_err(Failure::server)?;
     if session.format() != "simple" {
@@ -24,7 +24,7 @@ pub async fn run(session: &Session) -> Outcome {
     if !response.node.dir {
         text.push_str(&format!("{}\n", response.node.key));
     }
-    list(&response.node, given.is_on("p"), &mut text);
+    list(&response.node, args.is_on("p"), &mut text);
     if !text.is_empty() {
         print_text(text);
     }

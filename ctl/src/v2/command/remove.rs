@@ -6,14 +6,14 @@ use crate::v2::print;
 use crate::v2::session::Session;
 
 pub async fn run(session: &Session, is_rmdir: bool) -> Outcome {
-    let given = &session.given;
+    let args = &session.args;
     let mut client = session.client().await?;
-    let key = given.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
+    let key = args.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
     let removal = Removal {
-        is_directory: is_rmdir || given.is_on("dir"),
-        is_recursive: given.is_on("recursive"),
-        previous_value: given.text("with-value"),
-        previous_index: given.number("with-index"),
+        is_directory: is_rmdir || args.is_on("dir"),
+        is_recursive: args.is_on("recursive"),
+        previous_value: args.text("with-value"),
+        previous_index: args.number("with-index"),
     };
     let response = keys::remove(&mut client, &key, &removal).await.map_err(Failure::server)?;
     if !response.node.dir || session.format() != "simple" {

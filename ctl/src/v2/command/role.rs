@@ -80,9 +80,9 @@ pub async fn remove(session: &Session) -> Outcome {
 
 /// Grants or revokes access to a path.
 pub async fn change(session: &Session, is_grant: bool) -> Outcome {
-    let given = &session.given;
-    let paths = Some(vec![canonical_path(given.text("path"))?]);
-    let kv = match ["read", "write", "readwrite"].map(|name| given.is_on(name)) {
+    let args = &session.args;
+    let paths = Some(vec![canonical_path(args.text("path"))?]);
+    let kv = match ["read", "write", "readwrite"].map(|name| args.is_on(name)) {
         [true, false, false] => Paths { read: paths, write: None },
         [false, true, false] => Paths { read: None, write: paths },
         [false, false, true] => Paths { read: paths.clone(), write: paths },

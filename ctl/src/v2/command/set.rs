@@ -6,27 +6,27 @@ use crate::v2::print;
 use crate::v2::session::Session;
 
 pub async fn run(session: &Session, presence: Presence) -> Outcome {
-    let given = &session.given;
+    let args = &session.args;
     let mut client = session.client().await?;
-    let key = given.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
-    let value = match given.words.get(1) {
+    let key = args.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
+    let value = match args.words.get(1) {
         Some(value) => value.as_encoded_bytes().to_vec(),
         // Keep a trailing newline as part of the value.
         None => crate::terminal::read_all().unwrap_or_default(),
     };
-    if value.is_empty() && given.words.len() < 2 {
+    if value.is_empty() && args.words.len() < 2 {
         return Err(Failure::bad_args("value required"));
     }
-    let ttl = given.number("ttl");
-    let response = match given.is_on("in-order") {
+    let ttl = args.number("ttl");
+    let response = match args.is_on("in-order") {
         true => keys::append(&mut client, &key, &value, ttl).await,
         false => {
             let write = Write {
                 value: Some(&value),
                 ttl,
                 presence,
-                previous_value: given.text("swap-with-value"),
-                previous_index: given.number("swap-with-index"),
+                previous_value: args.text("swap-with-value"),
+                previous_index: args.number("swap-with-index"),
             };
             keys::put(&mut client, &key, &write).await
         }

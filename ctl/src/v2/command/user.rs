@@ -78,7 +78,7 @@ pub async fn remove(session: &Session) -> Outcome {
 /// Grants or revokes roles.
 pub async fn change_roles(session: &Session, is_grant: bool) -> Outcome {
     // etcdctl treats `a,b` as one role name, which breaks `user get` for that user.
-    let roles = session.given.texts("roles");
+    let roles = session.args.texts("roles");
     let roles: Vec<&str> = roles.iter().flat_map(|text| quorate_input::split_list(text)).collect();
     if roles.is_empty() {
         return Err(Failure::general("No roles specified; please use `--roles`"));

@@ -9,11 +9,11 @@ use crate::v2::session::Session;
 
 /// Returns after the first event, or on an interrupt, which is not an error.
 pub async fn run(session: &Session) -> Outcome {
-    let given = &session.given;
+    let args = &session.args;
     let mut client = session.client().await?;
-    let key = given.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
-    let is_recursive = given.is_on("recursive");
-    let mut watcher = Watcher::new(&key, given.number("after-index"), is_recursive);
+    let key = args.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
+    let is_recursive = args.is_on("recursive");
+    let mut watcher = Watcher::new(&key, args.number("after-index"), is_recursive);
     let watch = async {
         loop {
             let event = watcher.next(&mut client).await.map_err(Failure::server)?;
@@ -24,7 +24,7 @@ pub async fn run(session: &Session) -> Outcome {
                 print_line(format!("[{}] {}", event.action, event.node.key));
             }
             print::response(&event, session.format());
-            if !given.is_on("forever") {
+            if !args.is_on("forever") {
                 return Ok(());
             }
         }

@@ -57,7 +57,7 @@ pub async fn run(target: Target, mut diagnosis: Diagnosis<'_>, session: &Session
         locals: Vec::new(),
     };
     if !check.pending.is_empty() {
-        let health = cluster::health(&diagnosis.report);
+        let health = cluster::check_health(&diagnosis.report);
         check.add(cluster::HEALTH, "the cluster is healthy", health);
         match cluster::unsupported_path(target, &check.pending) {
             Some(finding) => check.add(cluster::VERSION, "", [finding]),
@@ -67,14 +67,14 @@ pub async fn run(target: Target, mut diagnosis: Diagnosis<'_>, session: &Session
             }
         }
     }
-    let (exit_code, word, headline) = check.verdict();
+    let (exit_code, label, headline) = check.verdict();
     let verdict = ["healthy", "warning", "critical", "unknown"][usize::from(exit_code)];
     let next_step = check.next_step();
     (diagnosis.exit_code, diagnosis.verdict, diagnosis.report) = (exit_code, verdict, check.report);
     terminal::print_line(match session.printer.format {
         Format::Json => serde_json::to_string(&Output { upgrade_to: target, next_step, diagnosis })
             .map_err(|error| Failure::new(UNKNOWN, format!("cannot encode the report: {error}")))?,
-        _ => text::render_upgrade(&diagnosis, (word, &headline), &next_step, text::width()),
+        _ => text::render_upgrade(&diagnosis, (label, &headline), &next_step, text::width()),
     });
     Ok(exit_code)
 }
@@ -116,13 +116,14 @@ impl<'a> Check<'a> {
     /// The rules are in the order in which their fixes must be made.
     async fn evaluate(&mut self, client: &Client) {
         let target = self.target;
-        let silent = self.pending.iter().copied().filter(|member| member.version.last().is_none());
-        let silent = names(silent);
-        if !silent.is_empty() {
+        let unknown_release =
+            self.pending.iter().copied().filter(|member| member.version.last().is_none());
+        let unknown_release = names(unknown_release);
+        if !unknown_release.is_empty() {
             let remedy = "Check again from a host that reaches every member.";
-            self.skip(cluster::VERSION, &format!("the release of {silent}"), remedy);
+            self.skip(cluster::VERSION, &format!("the release of {unknown_release}"), remedy);
         }
-        let patch = cluster::patch_release(target, &self.pending, &self.locals);
+        let patch = cluster::check_patch_release(target, &self.pending, &self.locals);
         self.add(cluster::VERSION, "every member's release can be upgraded", patch);
         match target {
             Target::V3_5 if self.cluster.members.len() > 1 => {
@@ -139,9 +140,9 @@ impl<'a> Check<'a> {
             }
             Target::V3_5 | Target::V3_7 => {}
             Target::V3_6 => {
-                let members = cluster::members(self.cluster, &self.locals);
+                let members = cluster::check_member_lists(self.cluster, &self.locals);
                 self.add(cluster::MEMBERS, "the databases list the current members", members);
-                let servers = v2::servers(client.config(), &self.pending).await;
+                let servers = v2::serving_members(client.config(), &self.pending).await;
                 let finding = v2::check_for_3_6(&self.locals, &servers);
                 self.add(v2::RULE, "there is no v2 data", finding);
             }
@@ -157,19 +158,18 @@ impl<'a> Check<'a> {
         self.report.findings.sort_by_key(|finding| finding.severity);
     }
 
-    /// Records a rule's findings. If it has none and was not skipped, `passed` is listed as its
-    /// result.
+    /// Records a rule's findings. If it has none and was not skipped, lists it as passed, with `statement`.
     fn add(
         &mut self,
         rule: &'static str,
-        passed: &str,
+        statement: &str,
         findings: impl IntoIterator<Item = Finding>,
     ) {
         let n_before = self.report.findings.len();
         self.report.findings.extend(findings);
         self.report.n_checked += 1;
         if self.report.findings.len() == n_before && !self.is_skipped(rule) {
-            self.report.passed.push(Passed { rule, statement: passed.to_owned() });
+            self.report.passed.push(Passed { rule, statement: statement.to_owned() });
         }
     }
 
@@ -239,6 +239,7 @@ impl<'a> Check<'a> {
     /// How to restart the members on the target release, as the end of a sentence.
     fn rollout(&self) -> String {
         let minor = self.target.minor();
+        // Recommend a patch release from which the next upgrade is possible. 0 means that none is known.
         let release = match patch_for_next_minor(minor) {
             0 => format!("the latest 3.{minor} release"),
             _ if self.target == Target::V3_6 && self.locals.iter().any(v2::skips_check) => {

@@ -15,7 +15,7 @@ pub(super) const AUTH: &str = "upgrade-auth";
 pub(super) const MEMBERS: &str = "upgrade-members";
 
 /// The rules whose warnings mean that restarting a member could lose quorum.
-const AVAILABILITY: [&str; 7] = [
+const AVAILABILITY_RULES: [&str; 7] = [
     "member-up",
     "member-started",
     "member-lag",
@@ -25,10 +25,10 @@ const AVAILABILITY: [&str; 7] = [
     "stall",
 ];
 
-pub(super) fn health(report: &Report) -> Option<Finding> {
+pub(super) fn check_health(report: &Report) -> Option<Finding> {
     let blocks = |finding: &&Finding| match finding.severity {
         Severity::Critical => true,
-        Severity::Warning => AVAILABILITY.contains(&finding.rule),
+        Severity::Warning => AVAILABILITY_RULES.contains(&finding.rule),
         Severity::Info => false,
     };
     let titles = Vec::from_iter(report.findings.iter().filter(blocks).map(|found| &*found.title));
@@ -44,7 +44,8 @@ fn with_release<'a>(
     members: &[&'a MemberSnapshot],
     fits: impl Fn(u32, u32) -> bool,
 ) -> Vec<&'a MemberSnapshot> {
-    let fits = |member: &&MemberSnapshot| release(member).is_some_and(|(x, y)| fits(x, y));
+    let fits =
+        |member: &&MemberSnapshot| release(member).is_some_and(|(minor, patch)| fits(minor, patch));
     members.iter().copied().filter(fits).collect()
 }
 
@@ -88,7 +89,7 @@ pub(super) fn unsupported_path(target: Target, pending: &[&MemberSnapshot]) -> O
 }
 
 /// Reports members whose patch release is too old for the upgrade.
-pub(super) fn patch_release(
+pub(super) fn check_patch_release(
     target: Target,
     pending: &[&MemberSnapshot],
     locals: &[Local<'_>],
@@ -131,17 +132,20 @@ pub(super) fn auth_finding() -> Finding {
 /// Reports databases whose member list is out of date, because etcd 3.6 relies on that list. etcd
 /// 3.5 takes its members from the v2 store, and so does not notice the difference. `locals` holds
 /// the members on this host whose files were read.
-pub(super) fn members(cluster: &ClusterSnapshot, locals: &[Local<'_>]) -> Option<Finding> {
-    let (mut affected, mut all) = (Vec::new(), BTreeSet::new());
+pub(super) fn check_member_lists(
+    cluster: &ClusterSnapshot,
+    locals: &[Local<'_>],
+) -> Option<Finding> {
+    let (mut affected, mut all_differences) = (Vec::new(), BTreeSet::new());
     for local in locals {
         let found = differences(cluster, local.stored_members.as_deref()?);
         affected.extend((!found.is_empty()).then_some(local.member));
-        all.extend(found);
+        all_differences.extend(found);
     }
     let title = format!("etcd 3.6 would use a wrong member list on {}", names(affected.clone()));
     let finding = Finding::new(MEMBERS, Severity::Critical, title)
         .about(affected.iter().map(|member| member.id))
-        .evidence(format!("in the database, {}", Vec::from_iter(all).join("; ")))
+        .evidence(format!("in the database, {}", Vec::from_iter(all_differences).join("; ")))
         // A restarting member republishes its row, but members on early 3.5 releases do not store it.
         .advice(format!(
             "Once all members run 3.5.{} or later, restart each of them in turn. That corrects the list.",

@@ -67,16 +67,16 @@ enum Change<'a> {
     /// This feature gate replaces the setting.
     Gate(&'static str),
     /// The name stays, but the value is rejected. This value replaces it.
-    Value(String),
+    NewValue(String),
     /// The name stays, but the value is rejected, and only the default suits both releases.
     Invalid,
 }
 
 /// How a setting must change for `target`. `None` if this rule needs no edit.
-fn change(target: Target, setting: &Setting) -> Option<Change<'_>> {
+fn required_change(target: Target, setting: &Setting) -> Option<Change<'_>> {
     use Target::{Quorate, V3_5, V3_6, V3_7};
     let is_flag_or_var = matches!(setting.form, Form::Flag | Form::Variable);
-    let value = |value: &str| Change::Value(value.to_owned());
+    let value = |value: &str| Change::NewValue(value.to_owned());
     Some(match (target, setting.name.as_str(), setting.value.as_str()) {
         (V3_5 | Quorate, "log-output", _) => Change::Renamed("log-outputs"),
         (V3_5 | Quorate, "logger", "capnslog") => value("zap"),
@@ -103,7 +103,7 @@ fn change(target: Target, setting: &Setting) -> Option<Change<'_>> {
                 option.split_once('=').is_none_or(|(name, _)| JWT_OPTIONS.contains(&name))
             };
             let known = Vec::from_iter(token.split(',').filter(is_known)).join(",");
-            (known != token).then_some(Change::Value(known))?
+            (known != token).then_some(Change::NewValue(known))?
         }
         _ => return None,
     })
@@ -116,12 +116,14 @@ pub(super) fn check(target: Target, local: &Local<'_>) -> Option<Finding> {
     let mut edits: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for setting in &local.settings {
         let is_generated = local.is_embedded() && GENERATED.contains(&setting.name.as_str());
-        let Some(change) = change(target, setting).filter(|_| !is_generated) else { continue };
+        let Some(change) = required_change(target, setting).filter(|_| !is_generated) else {
+            continue;
+        };
         let (form, name) = (setting.form, setting.spelling());
         // An invalid value or an unknown flag stops the server. An unknown variable or key is only
         // ignored, which matters only if another setting replaces it.
         match &change {
-            Change::Value(_) | Change::Invalid => rejected.push(name.clone()),
+            Change::NewValue(_) | Change::Invalid => rejected.push(name.clone()),
             _ if form == Form::Flag => rejected.push(name.clone()),
             Change::Removed => continue,
             _ => ignored.push(name.clone()),
@@ -133,7 +135,7 @@ pub(super) fn check(target: Target, local: &Local<'_>) -> Option<Finding> {
                 let form = local.setting(new).map_or(form, |existing| existing.form);
                 format!("remove {name}; set {}", form.assignment(new, value))
             }
-            Change::Value(value) => format!("set {}", form.assignment(&setting.name, &value)),
+            Change::NewValue(value) => format!("set {}", form.assignment(&setting.name, &value)),
             Change::Gate(gate) => {
                 gates.push((setting, format!("{gate}={}", setting.is_on())));
                 format!("remove {name}")

@@ -19,19 +19,18 @@ pub(super) fn check(local: &Local<'_>) -> Option<Finding> {
 
 /// The evidence and the advice for the first obstacle to the migration.
 fn obstacle(local: &Local<'_>) -> Option<(String, &'static str)> {
-    // `member` is the directory DATA_DIR/member.
-    let (member, wal) = (local.data_dir.member(), local.data_dir.wal());
+    let (member_dir, wal) = (local.data_dir.member(), local.data_dir.wal());
     if local.is_embedded() {
         return Some((
             format!("{} runs its own etcd, which cannot be replaced", local.installation.kind),
             "Restore a snapshot into a separate Quorate cluster, and use that as the external datastore.",
         ));
     }
-    // The WAL needs a dedicated directory. It must not be `member` itself, be in `member/snap`, or
-    // contain `member`.
+    // The WAL needs a dedicated directory. It must not be DATA_DIR/member itself, be in
+    // DATA_DIR/member/snap, or contain DATA_DIR/member.
     let wal_is_shared = match local.data_dir.wal_in_member() {
         Some(below) => below.as_os_str().is_empty() || below.starts_with("snap"),
-        None => resolve(&member).starts_with(resolve(&wal)),
+        None => resolve(&member_dir).starts_with(resolve(&wal)),
     };
     if wal_is_shared {
         return Some((
@@ -41,7 +40,7 @@ fn obstacle(local: &Local<'_>) -> Option<(String, &'static str)> {
     }
     let is_volume = |path: &Path| local.installation.mounts.iter().any(|mount| mount.host == path);
     if let Some(path) =
-        [&member, &wal].into_iter().find(|dir| is_volume(dir) || is_mount_point(dir))
+        [&member_dir, &wal].into_iter().find(|dir| is_volume(dir) || is_mount_point(dir))
     {
         return Some((
             format!("{} is a mount point, and the migration has to rename it", path.display()),
@@ -49,7 +48,7 @@ fn obstacle(local: &Local<'_>) -> Option<(String, &'static str)> {
              --data-dir or --wal-dir for which neither `member` nor the WAL is the mount point.",
         ));
     }
-    let (needed, free) = (space_needed(local), OsDisk.free_bytes(&member).ok()?);
+    let (needed, free) = (space_needed(local), OsDisk.free_bytes(&member_dir).ok()?);
     (free < needed).then(|| {
         let (needed, free, dir) = (bytes(needed), bytes(free), local.data_dir.root().display());
         let evidence =

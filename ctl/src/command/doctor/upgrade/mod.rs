@@ -1,7 +1,7 @@
 //! `doctor --upgrade-to`: whether an upgrade will work, and what to do first.
 //!
 //! `check` runs the rules and gives the verdict. `local` finds the members on this host, for the rules that need their
-//! files. The facts are from etcd's upgrade guides and source, and `ctl/tests/own/upgrade` stages them on real releases.
+//! files. The rules follow etcd's upgrade guides and source. `ctl/tests/own/upgrade` tests them on real releases.
 
 mod check;
 mod cluster;

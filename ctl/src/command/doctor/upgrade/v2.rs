@@ -21,7 +21,7 @@ const KEYS_SHOWN: usize = 3;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The members that serve the v2 API. The request adds nothing to their logs.
-pub(super) async fn servers<'a>(
+pub(super) async fn serving_members<'a>(
     config: &Config,
     members: &[&'a MemberSnapshot],
 ) -> Vec<&'a MemberSnapshot> {
@@ -37,7 +37,7 @@ pub(super) fn skips_check(local: &Local<'_>) -> bool {
 }
 
 /// The member's `enable-v2` setting, if it is on.
-fn enable_v2<'a>(local: &'a Local<'_>) -> Option<&'a Setting> {
+fn enable_v2_setting<'a>(local: &'a Local<'_>) -> Option<&'a Setting> {
     local.settings.iter().find(|setting| setting.name == "enable-v2" && setting.is_on())
 }
 
@@ -49,7 +49,7 @@ fn is_rejected(local: &Local<'_>) -> bool {
 }
 
 /// For example `/a, /b, /c and 2 more`. `None` if there are no keys.
-fn listed(keys: &BTreeSet<String>) -> Option<String> {
+fn summarize_keys(keys: &BTreeSet<String>) -> Option<String> {
     let shown = keys.iter().take(KEYS_SHOWN).map(|key| printable(key.as_bytes()));
     let shown = Vec::from_iter(shown).join(", ");
     match keys.len() {
@@ -60,27 +60,28 @@ fn listed(keys: &BTreeSet<String>) -> Option<String> {
 }
 
 /// For example `v2 keys in /a, /b`. `None` if there is no data.
-fn contents(locals: &[Local<'_>]) -> Option<String> {
+fn describe_data(locals: &[Local<'_>]) -> Option<String> {
     let keys = locals.iter().flat_map(|local| &local.v2.keys).map(|key| format!("/{key}"));
     let has_accounts = locals.iter().any(|local| !local.v2.accounts.is_empty());
-    let keys = listed(&keys.collect()).map(|keys| format!("v2 keys in {keys}"));
+    let keys = summarize_keys(&keys.collect()).map(|keys| format!("v2 keys in {keys}"));
     keys.or_else(|| has_accounts.then(|| "v2 users or roles".to_owned()))
 }
 
 /// One finding for the whole cluster: the data is replicated, and a v2 request to any member
 /// reaches every member's Raft log. `servers` holds the members that serve the v2 API.
 pub(super) fn check_for_3_6(locals: &[Local<'_>], servers: &[&MemberSnapshot]) -> Option<Finding> {
-    let enabled = locals.iter().find_map(|local| Some((local, enable_v2(local)?)));
+    let enabled = locals.iter().find_map(|local| Some((local, enable_v2_setting(local)?)));
     let is_served = enabled.is_some() || !servers.is_empty();
-    let has_data = locals.iter().any(is_rejected);
+    let has_rejected_data = locals.iter().any(is_rejected);
+    // The v2 requests in the Raft log, which etcd 3.6 cannot replay.
     let n_requests = locals.iter().map(|local| local.v2.n_requests).max().unwrap_or(0);
     let ttls = || locals.iter().flat_map(|local| &local.v2.ttls);
     let ttl_left = ttls().map(|(_, left)| *left).max();
     // Nothing blocks the upgrade. Any v2 data that remains only gets a note.
-    if !is_served && !has_data && n_requests == 0 && ttl_left.is_none() {
+    if !is_served && !has_rejected_data && n_requests == 0 && ttl_left.is_none() {
         let finding = Finding::new(RULE, Severity::Info, "etcd 3.6 will discard the v2 data");
         let advice = "Copy anything that you still need before you upgrade.";
-        return Some(finding.evidence(contents(locals)?).advice(advice));
+        return Some(finding.evidence(describe_data(locals)?).advice(advice));
     }
     let assign = |name: &str, value: &str| {
         locals.first().map_or(Form::Flag, |local| local.form_for(name)).assignment(name, value)
@@ -88,16 +89,19 @@ pub(super) fn check_for_3_6(locals: &[Local<'_>], servers: &[&MemberSnapshot]) -
     let evidence = [
         (!servers.is_empty())
             .then(|| format!("v2 is served by {}", names(servers.iter().copied()))),
-        enabled.map(|(local, on)| format!("{} is set in {}", on.spelling(), local.place(on))),
-        contents(locals),
-        listed(&ttls().map(|(key, _)| key.clone()).collect())
+        enabled.map(|(local, setting)| {
+            format!("{} is set in {}", setting.spelling(), local.place(setting))
+        }),
+        describe_data(locals),
+        summarize_keys(&ttls().map(|(key, _)| key.clone()).collect())
             .map(|keys| format!("with a TTL: {keys}")),
         (n_requests > 0).then(|| format!("v2 requests in the log: {n_requests}")),
     ];
-    let switch = enabled.map_or_else(|| "--enable-v2".to_owned(), |(_, on)| on.spelling());
+    let switch =
+        enabled.map_or_else(|| "--enable-v2".to_owned(), |(_, setting)| setting.spelling());
     let edits = [
         is_served.then(|| format!("without {switch}")),
-        has_data.then(|| {
+        has_rejected_data.then(|| {
             let flag = assign("v2-deprecation", SKIP_CHECK);
             format!("with {flag} (etcd 3.6 will then discard the v2 data)")
         }),
@@ -135,15 +139,15 @@ pub(super) fn check_for_3_6(locals: &[Local<'_>], servers: &[&MemberSnapshot]) -
 /// other v2 data only gets a note.
 pub(super) fn check_for_quorate(locals: &[Local<'_>]) -> Option<Finding> {
     let with_keys = locals.iter().filter(|local| local.v2.had_keys);
-    let Some(switch) = with_keys.filter_map(enable_v2).next() else {
+    let Some(switch) = with_keys.filter_map(enable_v2_setting).next() else {
         let finding = Finding::new(RULE, Severity::Info, "Quorate does not migrate the v2 data");
         let advice = "It stays in etcd's directory, which the migration keeps.";
-        return Some(finding.evidence(contents(locals)?).advice(advice));
+        return Some(finding.evidence(describe_data(locals)?).advice(advice));
     };
     let switch = switch.spelling();
     let title = format!("Quorate does not migrate v2 keys, and so does not start with {switch}");
     let finding = Finding::new(RULE, Severity::Critical, title)
-        .evidence(contents(locals).unwrap_or_else(|| "deleted v2 keys in the log".to_owned()))
+        .evidence(describe_data(locals).unwrap_or_else(|| "deleted v2 keys in the log".to_owned()))
         .advice(format!(
             "Stop the applications that use v2, and save their keys (GET /v2/keys/?recursive=true). Restart each \
              member in turn without {switch}. After the migration, set it again and write the keys back."
