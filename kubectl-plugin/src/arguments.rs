@@ -26,8 +26,8 @@ pub struct Arguments {
     pub image: Option<String>,
     /// Passed on unchanged.
     pub tool: Vec<OsString>,
-    /// The indexes in `tool` of the command, the subcommand and the operands.
-    positions: Vec<usize>,
+    /// Where the operands are in `tool`. The command and the subcommand count as operands.
+    operand_indexes: Vec<usize>,
 }
 
 impl Arguments {
@@ -47,11 +47,11 @@ impl Arguments {
                 }
                 awaits_value = split(&text).1.is_none() && !is_among(TOOL_SWITCHES, &text);
             } else if !std::mem::take(&mut awaits_value) {
-                if parsed.positions.is_empty() && text.contains('/') {
+                if parsed.operand_indexes.is_empty() && text.contains('/') {
                     parsed.selection.target = Some(text);
                     continue;
                 }
-                parsed.positions.push(parsed.tool.len());
+                parsed.operand_indexes.push(parsed.tool.len());
             }
             parsed.tool.push(word);
         }
@@ -103,12 +103,12 @@ impl Arguments {
 
     /// The command is operand 0.
     pub fn operand(&self, index: usize) -> Option<&OsString> {
-        self.tool.get(*self.positions.get(index)?)
+        self.tool.get(*self.operand_indexes.get(index)?)
     }
 
     /// The tool's arguments without the first `count` operands.
     pub fn without_operands(&self, count: usize) -> Vec<OsString> {
-        let skipped = &self.positions[..count.min(self.positions.len())];
+        let skipped = &self.operand_indexes[..count.min(self.operand_indexes.len())];
         let kept = self.tool.iter().enumerate().filter(|(index, _)| !skipped.contains(index));
         kept.map(|(_, word)| word.clone()).collect()
     }

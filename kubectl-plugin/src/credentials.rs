@@ -55,7 +55,7 @@ impl Credentials {
             found.flags.push(("insecure-skip-tls-verify", "true".into()));
             return Ok(found);
         }
-        for (flag, file) in search.tls().await? {
+        for (flag, file) in search.tls_files().await? {
             found.flags.push((flag, file.name.clone()));
             found.files.push(file);
         }
@@ -84,9 +84,10 @@ impl Search<'_> {
             Some(("root", self.read(path).await?.text.trim_end_matches('\n').to_owned()))
         } else {
             let root = settings.variable("ETCD_ROOT_PASSWORD").map(|password| ("root", password));
-            let own = settings.variable("ETCDCTL_PASSWORD").map(|password| (user, password));
+            let separate = settings.variable("ETCDCTL_PASSWORD").map(|password| (user, password));
+            // `ETCDCTL_USER` may be NAME:PASSWORD. If a Secret is unreadable, it may hold a raw `$(VARIABLE)`.
             let joined = user.split_once(':').filter(|_| failure.is_none());
-            root.or(own).or(joined).map(|(user, password)| (user, password.to_owned()))
+            root.or(separate).or(joined).map(|(user, password)| (user, password.to_owned()))
         };
         match (user_password, failure) {
             (Some((user, password)), _) => Ok(vec![("user", user.into()), ("password", password)]),
@@ -97,7 +98,7 @@ impl Search<'_> {
 
     /// The TLS files that the user has not passed, by flag. They are read from Secrets and
     /// ConfigMaps if all are stored there, and otherwise with `kubectl exec`.
-    async fn tls(&mut self) -> Result<Vec<(&'static str, File)>> {
+    async fn tls_files(&mut self) -> Result<Vec<(&'static str, File)>> {
         let mut paths = tls_paths(self.pod, self.settings);
         paths.retain(|(flag, _)| !self.arguments.has(&format!("--{flag}")));
         if !paths.iter().all(|(_, path)| matches!(source(self.pod, path), Source::Object(..))) {
@@ -110,7 +111,7 @@ impl Search<'_> {
             files.push(("cacert", self.server_ca(path).await.map_err(with_hint)?));
         }
         if paths.iter().any(|(flag, _)| *flag == "cert") {
-            let pair = self.key_pair().await.map_err(with_hint)?;
+            let pair = self.accepted_key_pair().await.map_err(with_hint)?;
             files.extend(["cert", "key"].into_iter().zip(pair));
         }
         Ok(files)
@@ -131,7 +132,7 @@ impl Search<'_> {
 
     /// A client certificate and key that the member accepts. Other Secrets are searched too,
     /// because a member's own certificates do not always allow client authentication.
-    async fn key_pair(&mut self) -> Result<[File; 2]> {
+    async fn accepted_key_pair(&mut self) -> Result<[File; 2]> {
         let settings = self.settings;
         let ca = match settings.get("trusted-ca-file") {
             Some(path) => self.read(path).await.ok(),
@@ -143,11 +144,13 @@ impl Search<'_> {
                 && ca.as_ref().is_none_or(|ca| has_issued(ca, cert))
         };
         // If none is accepted, the tools report what is wrong with the first one.
-        let mut first = None;
-        for [cert, key] in key_pairs(settings) {
+        let mut first_pair = None;
+        for [cert, key] in key_pair_paths(settings) {
             match (self.read(cert).await, self.read(key).await) {
                 (Ok(cert), Ok(key)) if is_accepted(&cert) => return Ok([cert, key]),
-                (cert, key) => first = first.or(Some(cert.and_then(|cert| Ok([cert, key?])))),
+                (cert, key) => {
+                    first_pair = first_pair.or(Some(cert.and_then(|cert| Ok([cert, key?]))))
+                }
             }
         }
         let others = if ca.is_some() { self.other_secrets().await } else { Vec::new() };
@@ -163,7 +166,7 @@ impl Search<'_> {
                 }
             }
         }
-        first.unwrap_or_else(|| Err(Error::new("found no client certificate")))
+        first_pair.unwrap_or_else(|| Err(Error::new("found no client certificate")))
     }
 
     /// Loads the pod's Secrets, followed by the namespace's TLS Secrets if the user may list them.
@@ -206,13 +209,13 @@ pub fn tls_paths(pod: &Pod, settings: &Settings) -> Vec<(&'static str, String)> 
             Some(["crt", "key"].map(|end| sibling(ca, &format!("healthcheck-client.{end}"))))
         }
         None if settings.get("cert").is_none() => None,
-        _ => key_pairs(settings).next().map(|pair| pair.map(str::to_owned)),
+        _ => key_pair_paths(settings).next().map(|pair| pair.map(str::to_owned)),
     };
     let pair = ["cert", "key"].into_iter().zip(pair.into_iter().flatten());
     ca.map(|path| ("cacert", path.to_owned())).into_iter().chain(pair).collect()
 }
 
-fn key_pairs(settings: &Settings) -> impl Iterator<Item = [&str; 2]> {
+fn key_pair_paths(settings: &Settings) -> impl Iterator<Item = [&str; 2]> {
     KEY_PAIRS.iter().filter_map(|[cert, key]| Some([settings.get(cert)?, settings.get(key)?]))
 }
 

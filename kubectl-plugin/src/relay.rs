@@ -43,7 +43,7 @@ pub struct Relay {
     members: watch::Sender<Vec<Member>>,
     /// By pod and port.
     tunnels: Mutex<BTreeMap<(String, u16), Tunnel>>,
-    /// Wakes `follow`, which lists the pods again.
+    /// Wakes `refresh_pods`.
     unknown_address: Notify,
 }
 
@@ -74,28 +74,30 @@ impl Relay {
         for member in self.members.borrow().iter() {
             let peer_port = is_audit.then_some(member.peer_port);
             for port in peer_port.into_iter().chain([member.client_port]) {
-                let (tunnel, is_client) = (self.tunnel(member, port), port == member.client_port);
+                let (tunnel, is_client_port) =
+                    (self.tunnel(member, port), port == member.client_port);
                 let local_port = async { tunnel?.local_port().await };
-                starting.push(async move { (is_client, local_port.await) });
+                starting.push(async move { (is_client_port, local_port.await) });
             }
         }
-        let (mut deadline, mut is_open, mut broken) = (Instant::now() + START_TIMEOUT, false, None);
+        let (mut deadline, mut has_client_tunnel, mut broken) =
+            (Instant::now() + START_TIMEOUT, false, None);
         while let Ok(Some(started)) = timeout_at(deadline, starting.next()).await {
             match started {
-                (true, Ok(_)) if !is_open => {
-                    (deadline, is_open) = (Instant::now() + START_GRACE, true)
+                (true, Ok(_)) if !has_client_tunnel => {
+                    (deadline, has_client_tunnel) = (Instant::now() + START_GRACE, true)
                 }
                 (true, Err(Failure::Broken(error))) => broken = Some(error),
                 _ => {}
             }
         }
         let expired = (!starting.is_empty()).then(|| Error::new("kubectl port-forward timed out"));
-        let failure = broken.or(expired).filter(|_| !is_open);
+        let failure = broken.or(expired).filter(|_| !has_client_tunnel);
         failure.map_or(Ok(()), |error| Err(error.context("cannot open a tunnel to any member")))
     }
 
     /// Lists the pods again after a request for an unknown address, which may be a new member's.
-    pub async fn follow(self: Arc<Self>, objects: Objects) {
+    pub async fn refresh_pods(self: Arc<Self>, objects: Objects) {
         loop {
             self.unknown_address.notified().await;
             let list = self.kubectl.get(&["pods"]).await.unwrap_or_default();

@@ -43,7 +43,8 @@ impl Session {
             Error::new(format!("cannot create a socket for the tools: {error}"))
                 .hint("set TMPDIR to a writable directory with a short path")
         })?;
-        let relay = Arc::new(Relay::new(&kubectl, cluster, &members, &group, outside(arguments)));
+        let tool_args = args_if_dialling_outside(arguments);
+        let relay = Arc::new(Relay::new(&kubectl, cluster, &members, &group, tool_args));
         // The dashboard and `doctor` also probe the peer ports and the backup agent.
         let is_audit = matches!(arguments.command(), None | Some("doctor"));
         let credentials = Credentials::find(&kubectl, &members[0], objects.clone(), arguments);
@@ -51,7 +52,7 @@ impl Session {
         let Credentials { mut flags, files } = credentials?;
         opened?;
         tokio::spawn(relay.clone().serve(listener, files.into()));
-        tokio::spawn(relay.follow(objects));
+        tokio::spawn(relay.refresh_pods(objects));
 
         let endpoints = Vec::from_iter(members.iter().map(|member| member.endpoint.url()));
         flags.push(("endpoints", endpoints.join(",")));
@@ -97,7 +98,7 @@ fn listen() -> std::io::Result<(TempDir, PathBuf, UnixListener, Group)> {
 }
 
 /// The tool's arguments if it also connects to an address outside the cluster, and otherwise none.
-fn outside(arguments: &Arguments) -> Vec<String> {
+fn args_if_dialling_outside(arguments: &Arguments) -> Vec<String> {
     let dials_outside =
         arguments.command() == Some("make-mirror") || arguments.has("--backup-status");
     let words = arguments.tool.iter().filter(|_| dials_outside);

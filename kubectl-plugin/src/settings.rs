@@ -23,7 +23,7 @@ impl Settings {
     pub fn of(pod: &Pod, objects: &Objects) -> Self {
         let mut settings = Self::default();
         settings.read_environment(pod, objects);
-        let file = |path: &str| match source(pod, path) {
+        let read_file = |path: &str| match source(pod, path) {
             Source::Object(object, key) => objects.text(&object, &key),
             Source::Host(_) | Source::Container => None,
         };
@@ -33,11 +33,12 @@ impl Settings {
         {
             let words = Vec::from_iter(command_line(command).map(|word| settings.expand(word)));
             settings.read_flags(&words);
+            // A word may be the path of a mounted script, or an inline script (`sh -c`).
             for word in command_line(command).filter(|word| !word.starts_with('-')) {
-                settings.read_script(file(word).as_deref().unwrap_or(word));
+                settings.read_script(read_file(word).as_deref().unwrap_or(word));
             }
         }
-        if let Some(config) = settings.get("config-file").and_then(file) {
+        if let Some(config) = settings.get("config-file").and_then(read_file) {
             settings.read_config(&serde_yaml_ng::from_str(&config).unwrap_or_default(), "");
         }
         settings

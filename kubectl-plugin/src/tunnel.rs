@@ -144,19 +144,18 @@ impl Forwarder {
         };
         let (stdout, stderr) =
             child.stdout.take().zip(child.stderr.take()).expect("both are piped");
-        let is_doubtful = !is_ready || matches!(*self.state.borrow(), Some(Err(Failure::Refused)));
-        tokio::join!(self.publish(stdout, is_doubtful), cause_of_exit(stderr)).1
+        let may_be_down = !is_ready || matches!(*self.state.borrow(), Some(Err(Failure::Refused)));
+        tokio::join!(self.publish_port(stdout, may_be_down), cause_of_exit(stderr)).1
     }
 
-    /// Publishes the local port that kubectl prints. If the member may be down (`is_doubtful`),
-    /// probes the port first. Reads stdout to the end, because kubectl prints a line for every
-    /// connection.
-    async fn publish(&self, stdout: ChildStdout, is_doubtful: bool) {
+    /// Publishes the local port that kubectl prints, after probing it if the member `may_be_down`. Reads stdout to the
+    /// end, because kubectl prints a line for every connection.
+    async fn publish_port(&self, stdout: ChildStdout, may_be_down: bool) {
         let mut lines = BufReader::new(stdout).lines();
         while let Ok(Some(line)) = lines.next_line().await {
             let ports = line.strip_prefix("Forwarding from 127.0.0.1:");
             if let Some(port) = ports.and_then(|ports| ports.split(' ').next()?.parse().ok()) {
-                if is_doubtful && is_closed(port).await {
+                if may_be_down && is_closed(port).await {
                     // kubectl is about to exit, and to print the cause.
                     let exit = async { while let Ok(Some(_)) = lines.next_line().await {} };
                     if timeout(RETRY_PAUSE, exit).await.is_ok() {

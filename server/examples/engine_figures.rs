@@ -29,6 +29,7 @@ fn open(engine: EngineKind, path: &Path) -> anyhow::Result<Arc<Backend>> {
     Ok(Backend::open(path, BackendOptions { engine, ..BackendOptions::default() })?)
 }
 
+/// A row's key, as etcd encodes a revision: the main revision, `_`, and a sub revision of 0.
 fn key(main: u64) -> Bytes {
     Bytes::from([&main.to_be_bytes()[..], b"_", &[0; 8]].concat())
 }
@@ -124,6 +125,7 @@ fn measure_open_after_crash(engine: EngineKind, path: &Path) -> anyhow::Result<(
     Ok(())
 }
 
+/// Returns the total time including the flush, and the time of the slowest batch.
 fn load(backend: &Backend, first: u64, n_rows: u64) -> anyhow::Result<(Duration, Duration)> {
     let value = Bytes::from(vec![7; VALUE_BYTES]);
     let mut longest = Duration::ZERO;
@@ -164,7 +166,7 @@ fn measure_reads(backend: &Backend, n_rows: u64) -> anyhow::Result<()> {
     backend.flush()?;
 
     let rounds = 100;
-    let many = |what: &str, pick: &dyn Fn(u64, u64) -> u64| -> anyhow::Result<()> {
+    let measure_get_many = |what: &str, pick: &dyn Fn(u64, u64) -> u64| -> anyhow::Result<()> {
         let picks: Vec<Vec<_>> = (0..rounds)
             .map(|round| (0..1_000).map(|number| key(pick(round, number) % n_rows)).collect())
             .collect();
@@ -176,9 +178,13 @@ fn measure_reads(backend: &Backend, n_rows: u64) -> anyhow::Result<()> {
         print_row(what, format!("{:.0} us", start.elapsed().as_secs_f64() * 1e6 / rounds as f64));
         Ok(())
     };
-    many("get_many of 1,000 neighbours", &|round, number| round * 1_000 + number)?;
-    many("get_many of 1,000, every 5th row", &|round, number| round * 1_000 + number * 5)?;
-    many("get_many of 1,000 at random", &|round, number| spread(round * 1_000 + number, n_rows))?;
+    measure_get_many("get_many of 1,000 neighbours", &|round, number| round * 1_000 + number)?;
+    measure_get_many("get_many of 1,000, every 5th row", &|round, number| {
+        round * 1_000 + number * 5
+    })?;
+    measure_get_many("get_many of 1,000 at random", &|round, number| {
+        spread(round * 1_000 + number, n_rows)
+    })?;
     Ok(())
 }
 

@@ -63,7 +63,7 @@ struct Flags {
 
 impl Flags {
     /// `uploaded` is the path of `--from-file` in the pod.
-    fn for_agent(self, uploaded: Option<String>) -> impl Iterator<Item = String> {
+    fn into_agent_args(self, uploaded: Option<String>) -> impl Iterator<Item = String> {
         let values = [
             ("from-backup", self.from_backup),
             ("from-file", uploaded),
@@ -111,6 +111,7 @@ async fn recover(kubectl: &Kubectl, release: &str, flags: Flags) -> Result<(), F
     let mut findings = findings(kubectl, release, &flags.leave_out).await?;
     findings["cluster_id"] = flags.cluster_id.clone().into();
     let any_pod = text(&findings["surveys"][0]["pod"]);
+    // Any pod's agent can choose the pod that runs the recovery.
     let pod = sidecar::query(kubectl, any_pod, &["choose", &findings.to_string()], None).await?;
     let mut uploaded = None;
     if let Some((file, [name, size, time])) = snapshot {
@@ -122,7 +123,7 @@ async fn recover(kubectl: &Kubectl, release: &str, flags: Flags) -> Result<(), F
     let has_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
     let terminal = has_terminal.then_some("-it");
     let mut command = kubectl.command(&sidecar::exec(&pod, terminal.as_slice()));
-    command.arg("recover").args(flags.for_agent(uploaded)).stdin(Stdio::inherit());
+    command.arg("recover").args(flags.into_agent_args(uploaded)).stdin(Stdio::inherit());
     sidecar::run(&mut command, &pod).await.map(drop)
 }
 

@@ -56,7 +56,11 @@ impl AuthApi {
     }
 
     /// Returns the password's hash in base64. Requires root, because hashing is expensive and only root may set passwords.
-    async fn hashed(&self, credentials: &Credentials, password: String) -> Result<String, Status> {
+    async fn hash_password(
+        &self,
+        credentials: &Credentials,
+        password: String,
+    ) -> Result<String, Status> {
         self.context.require_root(credentials).await?;
         let hash = self.context.passwords.hash(password).await?;
         Ok(base64::engine::general_purpose::STANDARD.encode(hash))
@@ -213,7 +217,7 @@ impl Auth for AuthApi {
         let no_password = matches!(add.options, Some(UserAddOptions { no_password: true }));
         add.hashed_password = match no_password {
             true => String::new(),
-            false => self.hashed(&credentials, password).await?,
+            false => self.hash_password(&credentials, password).await?,
         };
         let request =
             InternalRaftRequest { auth_user_add: Some(Box::new(add)), ..Default::default() };
@@ -264,7 +268,7 @@ impl Auth for AuthApi {
         let mut change = request.into_inner();
         let password = std::mem::take(&mut change.password);
         if !password.is_empty() {
-            change.hashed_password = self.hashed(&credentials, password).await?;
+            change.hashed_password = self.hash_password(&credentials, password).await?;
         }
         let auth_user_change_password = Some(Box::new(change));
         let request = InternalRaftRequest { auth_user_change_password, ..Default::default() };

@@ -36,11 +36,14 @@ pub struct LoginOptions {
 /// The credentials sent with a request.
 #[derive(Clone, Default)]
 pub struct Credentials {
+    /// From the v2 API's basic auth, whose password is already verified.
     verified: Option<Caller>,
     token: Option<String>,
+    /// The client certificate's common name.
     certificate: Option<Arc<str>>,
-    /// The token's user, once it has been looked up. Only the request statistics read this field and `shared_user`.
+    /// The token's user, once it has been looked up. Only the request statistics read it.
     user: OnceLock<Arc<str>>,
+    /// Takes the place of `user` if the router, not the handler, records the request's statistics.
     shared_user: Option<SharedUser>,
 }
 
@@ -205,8 +208,8 @@ impl Context {
     ) -> impl Future<Output = Result<Reply, Status>> + Send + use<'a> {
         // Record the certificate's name even if authentication looks disabled, because this member may not have applied the
         // entry that enables it yet.
-        let is_named = credentials.certificate.is_some() && self.login.by_certificate;
-        if is_named || self.state.auth.is_enabled() {
+        let has_certificate_user = credentials.certificate.is_some() && self.login.by_certificate;
+        if has_certificate_user || self.state.auth.is_enabled() {
             // Boxed, so that anonymous writes do not have to carry this large future.
             Either::Right(Box::pin(self.propose_with_user(credentials, proposal)))
         } else {

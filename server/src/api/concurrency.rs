@@ -98,12 +98,12 @@ pub(super) struct QueueEntry {
     /// Header of the transaction.
     pub(super) header: Option<ResponseHeader>,
     /// Create revision of the oldest key when this one was enqueued; 0 if there was none.
-    pub(super) oldest: i64,
+    pub(super) oldest_revision: i64,
 }
 
 impl QueueEntry {
     pub(super) fn is_first(&self) -> bool {
-        self.oldest == 0 || self.oldest == self.revision
+        self.oldest_revision == 0 || self.oldest_revision == self.revision
     }
 }
 
@@ -112,7 +112,7 @@ pub(super) fn prefix(name: &[u8]) -> Bytes {
     [name, b"/"].concat().into()
 }
 
-/// The end of a prefix that ends with a slash.
+/// The range end of a prefix that ends with a slash. `0` is the byte after `/`.
 fn prefix_end(prefix: &[u8]) -> Bytes {
     let (_, body) = prefix.split_last().unwrap_or((&0, &[]));
     [body, b"0"].concat().into()
@@ -235,7 +235,7 @@ impl Caller {
     }
 
     /// Returns `lease`, or grants a new one if it is 0.
-    pub(super) async fn lease(&self, lease: i64) -> Result<i64, Status> {
+    pub(super) async fn lease_or_grant(&self, lease: i64) -> Result<i64, Status> {
         if lease != 0 {
             return Ok(lease);
         }
@@ -262,13 +262,13 @@ impl Caller {
             failure: ops(vec![Op::RequestRange(own), Op::RequestRange(first)]),
         };
         let response = self.txn(request).await?;
-        let oldest = pairs(&response, 1).first().map_or(0, |pair| pair.create_revision);
+        let oldest_revision = pairs(&response, 1).first().map_or(0, |pair| pair.create_revision);
         let header = response.header;
         let found = pairs(&response, 0).first().filter(|_| !response.succeeded);
         let txn_revision = header.as_ref().map_or(0, |header| header.revision);
         let revision = found.map_or(txn_revision, |pair| pair.create_revision);
         let found_value = found.map(|pair| pair.value.clone());
-        Ok(QueueEntry { key, revision, found_value, header, oldest })
+        Ok(QueueEntry { key, revision, found_value, header, oldest_revision })
     }
 
     /// Waits until no key of the prefix is older than `revision`.
@@ -300,8 +300,8 @@ impl Caller {
         }
     }
 
-    /// Reads the caller's key again, because its lease may have expired during the wait. Returns the header of that read if
-    /// the key is still in the queue.
+    /// Reads the caller's key again, because its lease may have expired during the wait. Returns `None` if the key is
+    /// gone, and otherwise that read's header, which protobuf makes optional.
     pub(super) async fn still_holds(
         &self,
         queue_entry: &QueueEntry,

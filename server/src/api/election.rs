@@ -49,7 +49,7 @@ async fn campaign(
     cancellation: CancellationToken,
 ) -> Result<CampaignResponse, Status> {
     let prefix = prefix(&request.name);
-    let lease = caller.lease(request.lease).await?;
+    let lease = caller.lease_or_grant(request.lease).await?;
     let entry = caller.enqueue(&prefix, lease, request.value.clone()).await?;
     let outcome = tokio::select! {
         outcome = wait(&caller, &prefix, &entry, lease, &request.value) => outcome,
@@ -197,7 +197,7 @@ impl Election for ElectionApi {
         let caller = Caller::of(&self.context, &request);
         let ProclaimRequest { leader, value } = request.into_inner();
         let leader = leader.ok_or_else(missing_leader)?;
-        let lease = caller.lease(leader.lease).await?;
+        let lease = caller.lease_or_grant(leader.lease).await?;
         let header = caller.replace(&leader.key, leader.rev, lease, value).await?;
         let header = header.ok_or_else(not_leader)?;
         Ok(Response::new(ProclaimResponse { header }))

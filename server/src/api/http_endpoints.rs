@@ -34,7 +34,7 @@ pub async fn handle(context: &SharedContext, request: &Parts) -> Response<Bytes>
 }
 
 /// Go's response to an HTTP/1.1 request without exactly one `Host` header. It closes the connection.
-pub fn without_host<B>(request: &Request<B>) -> Option<Response<Bytes>> {
+pub fn reject_without_host<B>(request: &Request<B>) -> Option<Response<Bytes>> {
     let n_hosts = request.headers().get_all(HOST).iter().count();
     let text = match n_hosts {
         _ if request.version() != http::Version::HTTP_11 => return None,
@@ -184,6 +184,7 @@ fn version(context: &Context) -> Response<Bytes> {
 struct Probe {
     name: &'static str,
     checks: &'static [&'static str],
+    /// The single check that the path names, as in `/readyz/non_learner`.
     only: Option<&'static str>,
 }
 

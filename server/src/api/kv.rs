@@ -1,4 +1,6 @@
 //! The KV service. Reads are served locally, and writes go through raft.
+//!
+//! A large response needs a `Share` of the response memory budget. A `ReadPermit` limits how many are built at a time.
 
 use super::auth_caller::Credentials;
 use super::context::SharedContext;
@@ -70,7 +72,7 @@ impl KvApi {
                     return Ok(Response::new(response));
                 }
                 // Boxed, so that the few puts with `prev_kv` do not enlarge the future of all others.
-                Box::pin(self.with_reservation(response, None)).await
+                Box::pin(self.with_share(response, None)).await
             }
             other => Err(status::unexpected_reply(&other)),
         }
@@ -121,7 +123,7 @@ impl KvApi {
             Reply::Txn(mut response) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
                 response.header = self.context.header(revision);
-                self.with_reservation(response, permit).await
+                self.with_share(response, permit).await
             }
             other => Err(status::unexpected_reply(&other)),
         }
@@ -225,7 +227,7 @@ impl KvApi {
     }
 
     /// Reserves memory for the response of a completed write.
-    async fn with_reservation<T: Message>(
+    async fn with_share<T: Message>(
         &self,
         response: T,
         permit: Option<ReadPermit>,
@@ -324,6 +326,7 @@ fn returned_values(request: &TxnRequest) -> usize {
     ops(request).map(of).sum()
 }
 
+/// The bytes that count against the quota and the request memory budget.
 fn put_cost(request: &PutRequest) -> usize {
     KEY_OVERHEAD_BYTES + request.key.len() + request.value.len()
 }
@@ -419,7 +422,7 @@ impl Kv for KvApi {
                 response.header = self.context.header(revision);
                 stats.set_response(response.deleted, &response);
                 meter.succeed(&response);
-                self.with_reservation(response, permit).await
+                self.with_share(response, permit).await
             }
             other => Err(status::unexpected_reply(&other)),
         }

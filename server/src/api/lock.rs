@@ -26,7 +26,7 @@ async fn lock(
     cancellation: CancellationToken,
 ) -> Result<LockResponse, Status> {
     let prefix = prefix(&request.name);
-    let lease = caller.lease(request.lease).await?;
+    let lease = caller.lease_or_grant(request.lease).await?;
     let entry = caller.enqueue(&prefix, lease, Bytes::new()).await?;
     if entry.is_first() {
         if cancellation.is_cancelled() && entry.found_value.is_none() {

@@ -57,7 +57,7 @@ struct Inner {
     services: Services,
     /// The services for gzip-compressed requests.
     gzip: Services,
-    fast_path: Handlers,
+    fast_handlers: Handlers,
     methods: HashMap<&'static str, Arc<Route>>,
     access: Access,
     /// None with `--enable-grpc-gateway=false`.
@@ -81,7 +81,7 @@ impl Router {
         let methods = METHODS.iter().map(route).collect();
         let services = Services::new(&context, Encoding::Identity);
         let gzip = Services::new(&context, Encoding::Gzip);
-        let fast_path = Handlers::new(&context);
+        let fast_handlers = Handlers::new(&context);
         let limits = &context.limits;
         let message_max = limits.request_bytes_max + GRPC_OVERHEAD_BYTES;
         let gateway = match context.http.has_gateway {
@@ -94,7 +94,7 @@ impl Router {
         };
         let access = Access::new(&context.http);
         let inner =
-            Arc::new(Inner { context, services, gzip, fast_path, methods, access, gateway });
+            Arc::new(Inner { context, services, gzip, fast_handlers, methods, access, gateway });
         Ok(Router {
             inner,
             serves: Serves::All,
@@ -119,7 +119,8 @@ impl ClientService for Router {
         Router { remote, ..self }
     }
 
-    /// Routes synchronously and returns a small future, because a large one would be copied when it is boxed.
+    /// The regular path, for every request that does not take the fast path (`reply`). Routes synchronously and
+    /// returns a small future, because a large one would be copied when it is boxed.
     fn call(&self, mut request: Request<IncomingBody>) -> ResponseFuture {
         let inner = Arc::clone(&self.inner);
         let (serves, is_tls, remote) = (self.serves, self.is_tls, self.remote);
@@ -134,10 +135,11 @@ impl ClientService for Router {
             *response.status_mut() = code;
             return Box::pin(ready(response));
         }
-        let known = inner.methods.get(request.uri().path()).filter(|_| is_rpc);
-        match known.cloned() {
+        let route = inner.methods.get(request.uri().path()).filter(|_| is_rpc);
+        match route.cloned() {
             Some(route) => inner.serve_grpc(route, request.map(RequestBody::incoming), remote),
             None if is_rpc => reject_unknown(request.uri().path()),
+            // The rest is plain HTTP, without or with a request body.
             None if request.body().is_end_stream() => Box::pin(async move {
                 inner.serve_http(request.map(RequestBody::incoming), serves, is_tls, remote).await
             }),
@@ -185,7 +187,7 @@ impl ClientService for Router {
         let meter = RouterMeter::start(&inner.context, rpc, &mut caller.extensions, bytes);
         Box::pin(async move {
             let _stats = stats;
-            let reply = method.handle(&inner.fast_path, caller, message).await;
+            let reply = method.handle(&inner.fast_handlers, caller, message).await;
             if let Some(meter) = meter {
                 meter.finish(reply.as_ref().ok().map(Reply::message_bytes));
             }
@@ -281,13 +283,13 @@ impl Inner {
         remote: Option<SocketAddr>,
     ) -> Response<ResponseBody> {
         let is_rpc_path = self.methods.contains_key(request.uri().path());
-        let refused = http_endpoints::without_host(&request)
+        let refused = http_endpoints::reject_without_host(&request)
             .or_else(|| http_endpoints::reject_unserved(&request, serves, is_rpc_path));
         if let Some(page) = refused {
             return page.map(ResponseBody::page);
         }
         if serves == Serves::Metrics {
-            return self.page(request).await;
+            return self.serve_endpoint(request).await;
         }
         let has_auth = self.context.state.auth.is_enabled();
         let cors = match self.access.admit(&mut request, is_tls, has_auth) {
@@ -304,13 +306,13 @@ impl Inner {
                 // Boxed, so that this rare path does not enlarge every request's future.
                 Box::pin(v2::handle(&self.context, request)).await
             }
-            _ => self.page(request).await,
+            _ => self.serve_endpoint(request).await,
         };
         cors.write(response.headers_mut());
         response
     }
 
-    async fn page(&self, request: Request<RequestBody>) -> Response<ResponseBody> {
+    async fn serve_endpoint(&self, request: Request<RequestBody>) -> Response<ResponseBody> {
         let (parts, _) = request.into_parts();
         http_endpoints::handle(&self.context, &parts).await.map(ResponseBody::page)
     }

@@ -59,27 +59,27 @@ macro_rules! encoded {
 
 impl Services {
     pub fn new(context: &SharedContext, encoding: Encoding) -> Services {
-        let receive = context.limits.request_bytes_max + GRPC_OVERHEAD_BYTES;
+        let message_max = context.limits.request_bytes_max + GRPC_OVERHEAD_BYTES;
         let maintenance = MaintenanceServer::new(MaintenanceApi::new(context.clone()))
-            .max_decoding_message_size(receive);
+            .max_decoding_message_size(message_max);
         let kv = KvServer::new(KvApi::new(context.clone()))
-            .max_decoding_message_size(receive)
+            .max_decoding_message_size(message_max)
             .max_encoding_message_size(RESPONSE_BYTES_MAX);
         let lease = LeaseServer::new(LeaseApi::new(context.clone()))
-            .max_decoding_message_size(receive)
+            .max_decoding_message_size(message_max)
             .max_encoding_message_size(RESPONSE_BYTES_MAX);
-        let cluster =
-            ClusterServer::new(ClusterApi::new(context.clone())).max_decoding_message_size(receive);
+        let cluster = ClusterServer::new(ClusterApi::new(context.clone()))
+            .max_decoding_message_size(message_max);
         let auth =
-            AuthServer::new(AuthApi::new(context.clone())).max_decoding_message_size(receive);
+            AuthServer::new(AuthApi::new(context.clone())).max_decoding_message_size(message_max);
         let lock =
-            LockServer::new(LockApi::new(context.clone())).max_decoding_message_size(receive);
+            LockServer::new(LockApi::new(context.clone())).max_decoding_message_size(message_max);
         let election = ElectionServer::new(ElectionApi::new(context.clone()))
-            .max_decoding_message_size(receive)
+            .max_decoding_message_size(message_max)
             .max_encoding_message_size(RESPONSE_BYTES_MAX);
         Services {
             kv: encoded!(encoding, kv),
-            watch: WatchApi::new(context.clone(), receive, encoding),
+            watch: WatchApi::new(context.clone(), message_max, encoding),
             lease: encoded!(encoding, lease),
             cluster: encoded!(encoding, cluster),
             maintenance: encoded!(encoding, maintenance),

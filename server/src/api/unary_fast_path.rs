@@ -60,6 +60,7 @@ impl CallerParts {
         self.build_request(T::decode(prefixed))
     }
 
+    /// Like `request`, and keeps the wire bytes for the log entry.
     fn received<T: Message + Default>(
         self,
         prefixed: Bytes,

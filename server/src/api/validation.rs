@@ -71,8 +71,8 @@ pub fn check_txn(request: &TxnRequest, ops_max: usize) -> Result<(), EtcdError> 
     Ok(())
 }
 
-/// Rejects a put with an `ignore_*` option if an earlier open-ended delete removes its key. The duplicate check
-/// overlooks such deletes, as etcd's does, and the put would then fail after the delete has been applied.
+/// Rejects a put with an `ignore_*` option if an earlier open-ended delete (`range_end` is `\0`) removes its key. The
+/// duplicate check overlooks such deletes, as etcd's does, and the put would fail after the delete has been applied.
 ///
 /// `deleted_from` is the lowest start of the open-ended deletes before `ops`. Returns the lowest start after them.
 fn check_open_deletes<'a>(
@@ -194,10 +194,11 @@ impl<'a> WriteSet<'a> {
     }
 }
 
-/// Collects the keys that a branch writes, nested branches included.
+/// Collects the keys that a branch writes, nested branches included. Fails if it puts a key twice, or puts and deletes
+/// it.
 fn written_keys(ops: &[RequestOp]) -> Result<WriteSet<'_>, EtcdError> {
     let mut written = WriteSet::default();
-    // A single operation that is not a transaction cannot conflict with anything.
+    // A single put or range cannot conflict with anything.
     if let [RequestOp { request: Some(Op::RequestPut(_) | Op::RequestRange(_)) }] = ops {
         if let Some(Op::RequestPut(put)) = &ops[0].request {
             written.puts.insert(&put.key);

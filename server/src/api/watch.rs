@@ -162,6 +162,7 @@ impl Session {
                 share.into_iter().for_each(|share| self.shares.push(share));
                 let frame = self.outbox.pop_front();
                 if self.outbox.is_empty() {
+                    // The response budget now counts these bytes, so the watch queue no longer has to.
                     self.stream.release_in_transit();
                 }
                 return frame.map(Ok);

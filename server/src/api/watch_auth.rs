@@ -16,7 +16,7 @@ use tokio::sync::watch;
 /// The user of a stream, recorded at the first permission check.
 struct Owner {
     name: Arc<str>,
-    /// Detects a password change, or a user recreated under the same name. Both require a new login.
+    /// Detects a password change, or a user recreated under the same name. Both invalidate a token. `None` without one.
     password_hash: Option<Bytes>,
 }
 
@@ -25,7 +25,7 @@ pub struct WatchAuth {
     context: SharedContext,
     credentials: Credentials,
     owner: Option<Owner>,
-    /// When all watches were last checked.
+    /// The auth store's generation (its change counter) when all watches were last checked.
     checked_generation: u64,
     changed: watch::Receiver<u64>,
     /// Watches that are being cancelled, with the reason.

@@ -52,7 +52,7 @@ impl Drop for Meter<'_> {
     fn drop(&mut self) {
         let Some(rpc) = &self.rpc else { return };
         let client = client(rpc, self.credentials);
-        let call = unary(rpc, client, self.request_bytes, self.response_bytes);
+        let call = unary_call(rpc, client, self.request_bytes, self.response_bytes);
         self.tracker.record(&Call { key: self.key, ..call });
     }
 }
@@ -62,7 +62,7 @@ pub(super) fn client(rpc: &Rpc, credentials: &Credentials) -> Client {
 }
 
 /// The record of a finished unary request that has no key. `response_bytes` is `None` if the request failed.
-pub(super) fn unary(
+pub(super) fn unary_call(
     rpc: &Rpc,
     client: Client,
     request_bytes: usize,
@@ -82,9 +82,9 @@ pub(super) fn unary(
     }
 }
 
-/// A message that was just sent on a stream.
-pub(super) fn message(rpc: &Rpc, client: Client, key: Text, bytes: usize) -> Call {
-    Call { key, is_request: false, took: None, ..unary(rpc, client, 0, Some(bytes)) }
+/// The record of a message that was just sent on a stream.
+pub(super) fn stream_message(rpc: &Rpc, client: Client, key: Text, bytes: usize) -> Call {
+    Call { key, is_request: false, took: None, ..unary_call(rpc, client, 0, Some(bytes)) }
 }
 
 /// A request extension through which a handler tells the router whom it has authenticated.
@@ -143,7 +143,7 @@ impl Drop for RouterMeter {
         let name = user.or(self.certificate.as_ref().map(|name| &name.0));
         let user = name.map(|name| Text::new(name.as_bytes())).unwrap_or_default();
         let client = Client { remote: self.rpc.remote, user };
-        let mut call = unary(&self.rpc, client, self.request_bytes, self.response_bytes);
+        let mut call = unary_call(&self.rpc, client, self.request_bytes, self.response_bytes);
         // These methods wait for another client, so their duration says nothing about the server.
         if matches!(call.method, "/v3lockpb.Lock/Lock" | "/v3electionpb.Election/Campaign") {
             call.took = None;
@@ -171,7 +171,7 @@ impl Meter<'_> {
 impl StreamMeter {
     pub fn sent(&self, chunk: &impl Message) {
         if let Some((rpc, client)) = &self.source {
-            self.context.load.record(&message(rpc, *client, self.key, chunk.encoded_len()));
+            self.context.load.record(&stream_message(rpc, *client, self.key, chunk.encoded_len()));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Measures a watch stream: the watchers that it creates, the events that it is sent, and how far its client lags.
 
-use super::meter::{client, message, unary};
+use super::meter::{client, stream_message, unary_call};
 use super::{Call, Client, Text};
 use crate::api::auth_caller::Credentials;
 use crate::api::context::SharedContext;
@@ -81,7 +81,7 @@ pub struct WatchMeter {
     /// The watchers with another prefix, by watch ID.
     other_prefixes: HashMap<i64, Text>,
     /// The bytes sent under `prefix` since `recorded_at`.
-    unrecorded: usize,
+    unrecorded_bytes: usize,
     recorded_at: Option<Instant>,
 }
 
@@ -94,7 +94,7 @@ impl WatchMeter {
             id: None,
             prefix: Text::default(),
             other_prefixes: HashMap::new(),
-            unrecorded: 0,
+            unrecorded_bytes: 0,
             recorded_at: None,
         }
     }
@@ -109,7 +109,7 @@ impl WatchMeter {
     ) {
         self.client = client(&self.rpc, credentials);
         let (client, prefix) = (self.client, Text::new(&request.key).prefix());
-        let call = unary(&self.rpc, client, request.encoded_len(), watch_id.map(|_| 0));
+        let call = unary_call(&self.rpc, client, request.encoded_len(), watch_id.map(|_| 0));
         self.context.load.record(&Call { key: prefix, took: None, ..call });
         let Some(watch_id) = watch_id else { return };
         let mut registry = self.context.load.watch_streams.0.lock();
@@ -131,7 +131,7 @@ impl WatchMeter {
             DeliveryBody::Events { events, .. } => {
                 match self.other_prefixes.get(&delivery.watch_id) {
                     Some(prefix) => self.record(*prefix, events.encoded_len()),
-                    None => self.add(events.encoded_len(), now),
+                    None => self.add_to_batch(events.encoded_len(), now),
                 }
             }
             DeliveryBody::Canceled | DeliveryBody::Compacted { .. } => {
@@ -141,24 +141,24 @@ impl WatchMeter {
         }
     }
 
-    fn add(&mut self, bytes: usize, now: Instant) {
-        self.unrecorded += bytes;
+    fn add_to_batch(&mut self, bytes: usize, now: Instant) {
+        self.unrecorded_bytes += bytes;
         let is_due = self.recorded_at.is_none_or(|at| now >= at + BATCH_TIME);
-        if is_due || self.unrecorded >= BATCH_BYTES {
-            self.record(self.prefix, self.unrecorded);
-            (self.unrecorded, self.recorded_at) = (0, Some(now));
+        if is_due || self.unrecorded_bytes >= BATCH_BYTES {
+            self.record(self.prefix, self.unrecorded_bytes);
+            (self.unrecorded_bytes, self.recorded_at) = (0, Some(now));
         }
     }
 
     fn record(&self, prefix: Text, bytes: usize) {
-        self.context.load.record(&message(&self.rpc, self.client, prefix, bytes));
+        self.context.load.record(&stream_message(&self.rpc, self.client, prefix, bytes));
     }
 }
 
 impl Drop for WatchMeter {
     fn drop(&mut self) {
         if let Some(id) = self.id {
-            self.record(self.prefix, self.unrecorded);
+            self.record(self.prefix, self.unrecorded_bytes);
             self.context.load.watch_streams.0.lock().streams.remove(&id);
         }
     }

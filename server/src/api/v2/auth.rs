@@ -13,7 +13,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
 /// Builds a request for the v3 handlers that carries the caller's credentials.
-pub fn call<T>(parts: &Parts, message: T) -> Request<T> {
+pub fn grpc_request<T>(parts: &Parts, message: T) -> Request<T> {
     let metadata = MetadataMap::from_headers(parts.headers.clone());
     Request::from_parts(metadata, parts.extensions.clone(), message)
 }
@@ -22,7 +22,7 @@ pub fn call<T>(parts: &Parts, message: T) -> Request<T> {
 ///
 /// # Errors
 /// The credentials are wrong or malformed.
-pub async fn identify(context: &Context, parts: &mut Parts) -> Result<(), Status> {
+pub async fn verify_basic_auth(context: &Context, parts: &mut Parts) -> Result<(), Status> {
     let header = parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     let basic = header.and_then(|header| header.split_once(' '));
     let basic = basic.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("Basic"));

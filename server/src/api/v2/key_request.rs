@@ -6,7 +6,7 @@ use http::Method;
 use quorate_v2::{Code, Path, Request, V2Error, WatchOptions};
 
 /// Limits on a path's depth and length. Each implicitly created directory stores a row with its full path.
-const NAMES_MAX: usize = 256;
+const PATH_DEPTH_MAX: usize = 256;
 const PATH_BYTES_MAX: usize = 8 * 1024;
 /// One second in nanoseconds.
 const SECOND: i64 = 1_000_000_000;
@@ -69,7 +69,7 @@ impl Parameters<'_> {
 ///
 /// # Errors
 /// The first invalid parameter.
-pub fn read(method: &Method, path: &[u8], form: &Form, now: i64) -> Result<KeyRequest, V2Error> {
+pub fn parse(method: &Method, path: &[u8], form: &Form, now: i64) -> Result<KeyRequest, V2Error> {
     let params = Parameters(form);
     let prev_index = params.number("prevIndex", Code::IndexIsNoNumber)?.unwrap_or(0);
     let since = params.number("waitIndex", Code::IndexIsNoNumber)?.unwrap_or(0);
@@ -141,8 +141,8 @@ fn expiry_time(now: i64, ttl: u64) -> i64 {
 }
 
 fn check_size(path: &Path) -> Result<(), V2Error> {
-    let cause = if path.depth() > NAMES_MAX {
-        format!("the key has more than {NAMES_MAX} path segments")
+    let cause = if path.depth() > PATH_DEPTH_MAX {
+        format!("the key has more than {PATH_DEPTH_MAX} path segments")
     } else if path.bytes().len() > PATH_BYTES_MAX {
         format!("the key is longer than {PATH_BYTES_MAX} bytes")
     } else {
@@ -158,7 +158,7 @@ mod tests {
     fn parsed(method: Method, text: &str) -> Result<KeyRequest, V2Error> {
         let mut form = Form::default();
         form.read(text.as_bytes()).unwrap();
-        read(&method, b"/a", &form, SECOND)
+        parse(&method, b"/a", &form, SECOND)
     }
 
     /// With several invalid parameters, the error is the one that etcd reports.
@@ -196,11 +196,11 @@ mod tests {
     /// Writing a path that would create too many rows is rejected, but reading it is not.
     #[test]
     fn deep_paths_are_rejected() {
-        let deep = "/a".repeat(NAMES_MAX + 1);
+        let deep = "/a".repeat(PATH_DEPTH_MAX + 1);
         let form = Form::default();
-        assert!(read(&Method::PUT, deep.as_bytes(), &form, 0).is_err());
-        assert!(read(&Method::GET, deep.as_bytes(), &form, 0).is_ok());
-        assert!(read(&Method::PUT, &deep.as_bytes()[2..], &form, 0).is_ok());
-        assert!(read(&Method::PUT, &[b'a'; PATH_BYTES_MAX], &form, 0).is_err());
+        assert!(parse(&Method::PUT, deep.as_bytes(), &form, 0).is_err());
+        assert!(parse(&Method::GET, deep.as_bytes(), &form, 0).is_ok());
+        assert!(parse(&Method::PUT, &deep.as_bytes()[2..], &form, 0).is_ok());
+        assert!(parse(&Method::PUT, &[b'a'; PATH_BYTES_MAX], &form, 0).is_err());
     }
 }

@@ -2,7 +2,7 @@
 
 use super::first_use::check_first_use;
 use super::form::{Form, is_form, read_form};
-use super::key_request::{KeyRequest, read};
+use super::key_request::{KeyRequest, parse};
 use super::response::{HttpResponse, from_status, refusal, success};
 use super::{auth, json, watch};
 use crate::api::auth_caller::Credentials;
@@ -42,11 +42,11 @@ async fn try_handle(
     body: RequestBody,
     path: &[u8],
 ) -> Result<HttpResponse, V2Error> {
-    let form = form(context, parts, body).await?;
-    let parsed = read(&parts.method, path, &form, now(context))?;
+    let form = collect_parameters(context, parts, body).await?;
+    let parsed = parse(&parts.method, path, &form, now(context))?;
     drop(form);
-    auth::identify(context, parts).await.map_err(|status| from_status(&status))?;
-    let credentials = context.credentials(&auth::call(parts, ()));
+    auth::verify_basic_auth(context, parts).await.map_err(|status| from_status(&status))?;
+    let credentials = context.credentials(&auth::grpc_request(parts, ()));
     context.require_root(&credentials).await.map_err(|status| from_status(&status))?;
     match parsed {
         KeyRequest::Read { path, is_recursive, is_quorum } => {
@@ -62,8 +62,12 @@ async fn try_handle(
     }
 }
 
-/// Collects the parameters. The body takes precedence over the query, and is read only for a PUT or POST with a form.
-async fn form(context: &Context, parts: &Parts, body: RequestBody) -> Result<Form, V2Error> {
+/// The body takes precedence over the query, and is read only for a PUT or POST with a form.
+async fn collect_parameters(
+    context: &Context,
+    parts: &Parts,
+    body: RequestBody,
+) -> Result<Form, V2Error> {
     let mut form = Form::default();
     let kind = parts.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes).unwrap_or_default();
     if matches!(parts.method, Method::PUT | Method::POST) && is_form(kind)? {
@@ -109,7 +113,7 @@ async fn write(
     let failed = |status: tonic::Status| from_status(&status);
     // The value is stored twice: in the key and in its event.
     let cost = KEY_OVERHEAD_BYTES + 2 * (request.path.len() + request.value.len());
-    let _held = context.request_budget.reserve_write(cost).map_err(failed)?;
+    let _reservation = context.request_budget.reserve_write(cost).map_err(failed)?;
     if !matches!(action_of(&request), Action::Delete | Action::CompareAndDelete) {
         context.admit(cost).await.map_err(failed)?;
     }

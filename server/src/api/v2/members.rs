@@ -54,22 +54,22 @@ pub fn machines(context: &SharedContext) -> HttpResponse {
     page(context, StatusCode::OK, "text/plain; charset=utf-8", urls.join(", ").into())
 }
 
-/// Serves `/v2/members` and its subpaths. `name`, here and below, is the subpath: a member ID in hex, `leader`, or empty.
+/// Serves `/v2/members` and its subpaths. A subpath is a member ID in hex, `leader`, or empty.
 pub async fn handle(
     context: &SharedContext,
     parts: &mut Parts,
     body: RequestBody,
     rest: &[u8],
 ) -> HttpResponse {
-    let name = String::from_utf8_lossy(rest.strip_prefix(b"/").unwrap_or_default()).into_owned();
+    let subpath = String::from_utf8_lossy(rest.strip_prefix(b"/").unwrap_or_default()).into_owned();
     let result = match parts.method {
-        Method::GET => read(context, parts, &name).await,
+        Method::GET => read(context, parts, &subpath).await,
         Method::POST => add(context, parts, body).await,
-        Method::PUT | Method::DELETE if name.is_empty() => {
+        Method::PUT | Method::DELETE if subpath.is_empty() => {
             return with_cluster_id(context, route::not_allowed(""));
         }
-        Method::PUT => update(context, parts, body, &name).await,
-        Method::DELETE => remove(context, parts, &name).await,
+        Method::PUT => update(context, parts, body, &subpath).await,
+        Method::DELETE => remove(context, parts, &subpath).await,
         _ => return route::not_allowed("GET,POST,DELETE,PUT"),
     };
     let (status, body) = result.unwrap_or_else(|ApiError(status, message)| {
@@ -88,13 +88,13 @@ pub async fn handle(
 
 type ApiResult = Result<(StatusCode, String), ApiError>;
 
-async fn read(context: &SharedContext, parts: &mut Parts, name: &str) -> ApiResult {
-    identify(context, parts).await?;
-    let credentials = context.credentials(&auth::call(parts, ()));
+async fn read(context: &SharedContext, parts: &mut Parts, subpath: &str) -> ApiResult {
+    verify_basic_auth(context, parts).await?;
+    let credentials = context.credentials(&auth::grpc_request(parts, ()));
     context.require_user(&credentials).await.map_err(|status| api_error(&status))?;
     let cluster = &context.state.cluster;
     let mut out = String::new();
-    match name {
+    match subpath {
         "" => {
             out.push_str("{\"members\":[");
             for (n, member) in cluster.members().iter().enumerate() {
@@ -116,8 +116,8 @@ async fn read(context: &SharedContext, parts: &mut Parts, name: &str) -> ApiResu
     Ok((StatusCode::OK, out))
 }
 
-async fn identify(context: &SharedContext, parts: &mut Parts) -> Result<(), ApiError> {
-    auth::identify(context, parts).await.map_err(|status| api_error(&status))
+async fn verify_basic_auth(context: &SharedContext, parts: &mut Parts) -> Result<(), ApiError> {
+    auth::verify_basic_auth(context, parts).await.map_err(|status| api_error(&status))
 }
 
 /// Returns the validated and sorted peer URLs from the request body.
@@ -148,9 +148,9 @@ async fn requested_urls(
 }
 
 async fn add(context: &SharedContext, parts: &mut Parts, body: RequestBody) -> ApiResult {
-    identify(context, parts).await?;
+    verify_basic_auth(context, parts).await?;
     let peer_ur_ls = requested_urls(context, parts, body).await?;
-    let request = auth::call(parts, MemberAddRequest { peer_ur_ls, is_learner: false });
+    let request = auth::grpc_request(parts, MemberAddRequest { peer_ur_ls, is_learner: false });
     let added = ClusterApi::new(context.clone()).member_add(request).await;
     let member =
         added.map_err(|status| api_error(&status))?.into_inner().member.unwrap_or_default();
@@ -160,30 +160,30 @@ async fn add(context: &SharedContext, parts: &mut Parts, body: RequestBody) -> A
     Ok((StatusCode::CREATED, out))
 }
 
-fn id_of(name: &str) -> Result<u64, ApiError> {
-    let unknown = || ApiError(StatusCode::NOT_FOUND, format!("No such member: {name}"));
-    u64::from_str_radix(name, 16).map_err(|_| unknown())
+fn parse_id(hex_id: &str) -> Result<u64, ApiError> {
+    let unknown = || ApiError(StatusCode::NOT_FOUND, format!("No such member: {hex_id}"));
+    u64::from_str_radix(hex_id, 16).map_err(|_| unknown())
 }
 
 async fn update(
     context: &SharedContext,
     parts: &mut Parts,
     body: RequestBody,
-    name: &str,
+    hex_id: &str,
 ) -> ApiResult {
-    identify(context, parts).await?;
-    let id = id_of(name)?;
+    verify_basic_auth(context, parts).await?;
+    let id = parse_id(hex_id)?;
     let peer_ur_ls = requested_urls(context, parts, body).await?;
-    let request = auth::call(parts, MemberUpdateRequest { id, peer_ur_ls });
+    let request = auth::grpc_request(parts, MemberUpdateRequest { id, peer_ur_ls });
     let updated = ClusterApi::new(context.clone()).member_update(request).await;
     updated.map_err(|status| member_error(context, id, &status))?;
     Ok((StatusCode::NO_CONTENT, String::new()))
 }
 
-async fn remove(context: &SharedContext, parts: &mut Parts, name: &str) -> ApiResult {
-    identify(context, parts).await?;
-    let id = id_of(name)?;
-    let request = auth::call(parts, MemberRemoveRequest { id });
+async fn remove(context: &SharedContext, parts: &mut Parts, hex_id: &str) -> ApiResult {
+    verify_basic_auth(context, parts).await?;
+    let id = parse_id(hex_id)?;
+    let request = auth::grpc_request(parts, MemberRemoveRequest { id });
     let removed = ClusterApi::new(context.clone()).member_remove(request).await;
     removed.map_err(|status| member_error(context, id, &status))?;
     Ok((StatusCode::NO_CONTENT, String::new()))

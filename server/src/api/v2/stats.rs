@@ -35,21 +35,23 @@ pub fn self_stats(context: &SharedContext) -> HttpResponse {
     let id = cluster.local_id();
     let info = *context.raft.watch_leader().borrow();
     let state = if info.role == Role::Leader { "StateLeader" } else { "StateFollower" };
-    let uptime = info.elected_at.map_or(Duration::ZERO, |since| since.elapsed());
+    let leader_uptime = info.elected_at.map_or(Duration::ZERO, |since| since.elapsed());
     let mut out = String::from("{\"name\":");
     let name = cluster.member(id).map(|member| member.name.clone()).unwrap_or_default();
     write_text(name.as_bytes(), &mut out);
     out.push_str(&format!(",\"id\":\"{id:x}\",\"state\":\"{state}\",\"startTime\":"));
-    write_time(ago(context, context.clock.now()), &mut out);
+    let member_uptime = context.clock.now();
+    write_time(ago(context, member_uptime), &mut out);
     let leader = info.leader.map(|leader| format!("{leader:x}")).unwrap_or_default();
     out.push_str(&format!(",\"leaderInfo\":{{\"leader\":\"{leader}\""));
-    out.push_str(&format!(",\"uptime\":\"{}\",\"startTime\":", duration(uptime)));
-    write_time(ago(context, uptime), &mut out);
+    out.push_str(&format!(",\"uptime\":\"{}\",\"startTime\":", duration(leader_uptime)));
+    write_time(ago(context, leader_uptime), &mut out);
     out.push_str("},\"recvAppendRequestCnt\":0,\"sendAppendRequestCnt\":0}");
     page(context, StatusCode::OK, JSON, out.into())
 }
 
-/// `/v2/stats/leader`: round trips of heartbeats, in milliseconds.
+/// `/v2/stats/leader`: round trips of heartbeats, in milliseconds. The extremes are not tracked, so the minimum and
+/// maximum cover only the last and the average value.
 pub fn leader_stats(context: &SharedContext) -> HttpResponse {
     let cluster = &context.state.cluster;
     let id = cluster.local_id();
