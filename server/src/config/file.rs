@@ -5,7 +5,7 @@
 //! wrong type is an error, because ignoring it could disable a security setting.
 
 use super::deprecated::{DEPRECATED_FLAGS, Replacement};
-use super::parse::{Source, Values, switch_gate};
+use super::parse::{Source, Values, set_gate};
 use super::{ConfigError, FLAGS, Kind, normalize, yaml};
 use serde_yaml_ng::Value;
 use std::path::Path;
@@ -180,7 +180,8 @@ impl ConfigLoader<'_> {
         Ok(())
     }
 
-    /// `key` is a flag name, a deprecated flag name, or else a key that is ignored.
+    /// Loads a flag by its current or deprecated name, and ignores other keys. `discovery-fallback` is still a flag,
+    /// but it is retired as a key.
     fn load_top_level_key(&mut self, key: &str, value: &Value) -> Result<(), ConfigError> {
         if let Some(flag) =
             FLAGS.iter().find(|flag| flag.name == key && key != "discovery-fallback")
@@ -194,12 +195,12 @@ impl ConfigLoader<'_> {
                 Replacement::Gate(name) => {
                     let is_on =
                         value.as_bool().ok_or_else(|| self.wrong_type(key, "true or false"));
-                    switch_gate(self.values, name, is_on?, Source::File);
+                    set_gate(self.values, name, is_on?, Source::File);
                     Ok(())
                 }
             };
         }
-        let has_value = value.is_mapping() || text(value).is_some_and(|text| !text.is_empty());
+        let has_value = value.is_mapping() || flag_text(value).is_some_and(|text| !text.is_empty());
         if is_retired(key) && has_value {
             self.warnings.push(format!("{key} in the configuration file has no effect"));
         } else if has_value && !is_retired(key) {
@@ -225,7 +226,8 @@ impl ConfigLoader<'_> {
         if value.is_mapping() {
             return Err(self.wrong_type(name, "a single value, not a section"));
         }
-        let Some(text) = text(value).filter(|text| !text.is_empty() || !empty_means_default(name))
+        let Some(text) =
+            flag_text(value).filter(|text| !text.is_empty() || !empty_means_default(name))
         else {
             return Ok(());
         };
@@ -281,14 +283,14 @@ fn as_yaml_1_1(value: &Value, kind: Kind) -> Value {
 }
 
 /// Formats a scalar or a list of scalars as a flag value.
-fn text(value: &Value) -> Option<String> {
+fn flag_text(value: &Value) -> Option<String> {
     match value {
         Value::Null => None,
         Value::Bool(value) => Some(value.to_string()),
         Value::Number(value) => Some(value.to_string()),
         Value::String(value) => Some(value.clone()),
         Value::Sequence(values) => {
-            Some(values.iter().filter_map(text).collect::<Vec<_>>().join(","))
+            Some(values.iter().filter_map(flag_text).collect::<Vec<_>>().join(","))
         }
         Value::Mapping(_) | Value::Tagged(_) => None,
     }

@@ -68,18 +68,23 @@ impl FeatureGates {
             }
             settings.push((name.to_owned(), is_on));
         }
-        let last = |requested: &str| {
+        let last_setting = |requested: &str| {
             settings.iter().rev().find(|(name, _)| name == requested).map(|(_, on)| *on)
         };
         let state = |gate: &Gate| {
-            let group = last(if gate.is_alpha { ALL_ALPHA } else { ALL_BETA });
-            (gate.name, last(gate.name).or(group).unwrap_or(gate.default))
+            let group = last_setting(if gate.is_alpha { ALL_ALPHA } else { ALL_BETA });
+            (gate.name, last_setting(gate.name).or(group).unwrap_or(gate.default))
         };
         let states: Vec<_> = GATES.iter().map(state).collect();
-        let given: Vec<_> =
-            GATES.iter().map(|gate| gate.name).filter(|name| last(name).is_some()).collect();
+        let given: Vec<_> = GATES
+            .iter()
+            .map(|gate| gate.name)
+            .filter(|name| last_setting(name).is_some())
+            .collect();
         let gates = FeatureGates { states, given };
-        if last("LeaseCheckpointPersist") == Some(true) && last("LeaseCheckpoint") != Some(true) {
+        if last_setting("LeaseCheckpointPersist") == Some(true)
+            && last_setting("LeaseCheckpoint") != Some(true)
+        {
             let text = "enabling feature gate LeaseCheckpointPersist requires enabling feature gate LeaseCheckpoint";
             return Err(ConfigError::Invalid(text.to_owned()));
         }
@@ -100,7 +105,7 @@ impl FeatureGates {
         self.given.iter().copied().filter(|name| NO_OP_GATES.contains(name))
     }
 
-    /// All gates with their states and stages, for the log and the metrics.
+    /// Each gate's name, stage and whether it is on, for the log and the metrics.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &'static str, bool)> + '_ {
         self.states
             .iter()

@@ -64,7 +64,7 @@ pub fn parse(
     args: impl IntoIterator<Item = String>,
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Invocation, ConfigError> {
-    let args: Vec<String> = args.into_iter().map(double_dash).collect();
+    let args: Vec<String> = args.into_iter().map(with_two_dashes).collect();
     if args.first().is_some_and(|first| first == "restore") {
         return restore::parse(args);
     }
@@ -99,7 +99,7 @@ pub fn parse(
 }
 
 /// Go's flag package accepts one dash in place of two.
-fn double_dash(arg: String) -> String {
+fn with_two_dashes(arg: String) -> String {
     let is_long = arg.starts_with('-') && !arg.starts_with("--") && arg.len() > 2;
     if is_long { format!("-{arg}") } else { arg }
 }
@@ -247,7 +247,7 @@ fn from_flags_and_env(
             }
             // The current name takes precedence.
             Replacement::Flag(_) => {}
-            Replacement::Gate(name) => switch_gate(&mut values, name, is_true(&value), source),
+            Replacement::Gate(name) => set_gate(&mut values, name, is_true(&value), source),
         }
     }
     let names =
@@ -269,7 +269,7 @@ fn is_true(value: &str) -> bool {
 }
 
 /// Sets a feature gate, unless `--feature-gates` already names it.
-pub(super) fn switch_gate(values: &mut Values, name: &str, is_on: bool, source: Source) {
+pub(super) fn set_gate(values: &mut Values, name: &str, is_on: bool, source: Source) {
     let Some(gates) = values.get_mut("feature-gates") else { return };
     if gates.0.split(',').any(|gate| gate.split('=').next() == Some(name)) {
         return;
@@ -282,7 +282,7 @@ pub(super) fn switch_gate(values: &mut Values, name: &str, is_on: bool, source: 
 pub(super) fn deprecation_warning(old: &DeprecatedFlag) -> String {
     let name = old.name;
     match old.replacement {
-        Replacement::Flag(now) => format!("--{name} is deprecated. Use --{now} instead."),
+        Replacement::Flag(current) => format!("--{name} is deprecated. Use --{current} instead."),
         Replacement::Gate(gate) => {
             format!("--{name} is deprecated. Use --feature-gates={gate}=true instead.")
         }

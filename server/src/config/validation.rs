@@ -155,7 +155,7 @@ impl Config {
         let advertise_peer = read.urls("initial-advertise-peer-urls")?;
         let initial_cluster = initial_cluster(&read, &name, &advertise_peer)?;
         check_advertised(&read)?;
-        let (heartbeat, election) = timers(&read)?;
+        let (heartbeat, election) = heartbeat_and_election(&read)?;
         let progress = read.time_or("watch-progress-notify-interval", Duration::from_secs(600))?;
         let feature_gates = FeatureGates::read(&read)?;
         let defrag_megabytes: u64 = read.number("bootstrap-defrag-threshold-megabytes")?;
@@ -198,7 +198,7 @@ impl Config {
             // etcd treats any other value as basic.
             metrics_extensive: read.text("metrics") == "extensive",
             log: LogConfig::read(&read)?,
-            warning_unary_request_duration: slow_request(&read)?,
+            warning_unary_request_duration: slow_request_threshold(&read)?,
             warning_apply_duration: read.time("warning-apply-duration")?,
             compaction_batch_limit: read.number_or("compaction-batch-limit", 1000)?,
             compaction_sleep_interval: read
@@ -265,7 +265,7 @@ fn storage_layout(read: &Reader<'_>) -> Result<String, ConfigError> {
     Ok(layout)
 }
 
-fn slow_request(read: &Reader<'_>) -> Result<Duration, ConfigError> {
+fn slow_request_threshold(read: &Reader<'_>) -> Result<Duration, ConfigError> {
     read.time_or("warning-unary-request-duration", Duration::from_millis(300))
 }
 
@@ -275,7 +275,7 @@ fn streams_max(read: &Reader<'_>) -> Result<u32, ConfigError> {
     Ok(if streams == 0 { u32::MAX } else { streams })
 }
 
-fn timers(read: &Reader<'_>) -> Result<(Duration, Duration), ConfigError> {
+fn heartbeat_and_election(read: &Reader<'_>) -> Result<(Duration, Duration), ConfigError> {
     let heartbeat: u64 = read.number("heartbeat-interval")?;
     let election: u64 = read.number("election-timeout")?;
     if heartbeat == 0 || election == 0 {

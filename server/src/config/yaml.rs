@@ -37,29 +37,29 @@ impl Node {
             Node::List(items) => {
                 Value::Sequence(items.into_iter().map(|item| item.into_value(notes)).collect())
             }
-            Node::Map(entries) => Value::Mapping(merge(entries, notes)),
+            Node::Map(entries) => Value::Mapping(deduplicate_keys(entries, notes)),
         }
     }
 }
 
 /// Lowercases the keys and keeps one entry for each. If a key appears in different letter cases, the lowercase one wins.
 /// That matches etcd, which sorts the keys before it reads them, so that the lowercase one comes last.
-fn merge(entries: Vec<(String, Node)>, notes: &mut Vec<String>) -> Mapping {
+fn deduplicate_keys(entries: Vec<(String, Node)>, notes: &mut Vec<String>) -> Mapping {
     let mut groups: Vec<(String, Vec<(String, Node)>)> = Vec::new();
     for (written, node) in entries {
         let key = written.to_lowercase();
         match groups.iter_mut().find(|(known, _)| *known == key) {
-            Some((_, same)) => same.push((written, node)),
+            Some((_, duplicates)) => duplicates.push((written, node)),
             None => groups.push((key, vec![(written, node)])),
         }
     }
     let mut map = Mapping::new();
-    for (key, mut same) in groups {
-        if same.len() > 1 {
-            notes.push(format!("{key} appears {} times; the last value is used", same.len()));
+    for (key, mut duplicates) in groups {
+        if duplicates.len() > 1 {
+            notes.push(format!("{key} appears {} times; the last value is used", duplicates.len()));
         }
-        same.sort_by(|a, b| a.0.cmp(&b.0));
-        if let Some((_, node)) = same.pop() {
+        duplicates.sort_by(|a, b| a.0.cmp(&b.0));
+        if let Some((_, node)) = duplicates.pop() {
             map.insert(Value::String(key), node.into_value(notes));
         }
     }

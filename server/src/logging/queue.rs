@@ -23,7 +23,7 @@ pub(super) struct LogQueue {
 #[derive(Default)]
 struct State {
     lines: Vec<Vec<u8>>,
-    /// Includes the lines that are being written.
+    /// Size of the unwritten lines, including those that the thread has already taken.
     bytes: usize,
     /// Set when a caller's wait times out, and cleared once the queue is empty. Callers do not wait meanwhile.
     is_writer_behind: bool,

@@ -74,10 +74,10 @@ async fn count_leader_changes(raft: Raft<Outcome>, metrics: Metrics) {
     let mut leader = raft.watch_leader();
     let mut last = None;
     loop {
-        let now = leader.borrow_and_update().leader;
-        if now.is_some() && now != last {
+        let current = leader.borrow_and_update().leader;
+        if current.is_some() && current != last {
             metrics.server.leader_changes.inc();
-            last = now;
+            last = current;
         }
         if leader.changed().await.is_err() {
             return;

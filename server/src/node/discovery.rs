@@ -47,7 +47,7 @@ pub(super) async fn initial_cluster(
 ) -> Result<InitialUrls> {
     let mut registry = Registry { service, channel: connect(service)?, auth_token: None };
     let pairs: Vec<String> = advertised.iter().map(|url| format!("{name}={url}")).collect();
-    let (key, own) = (registry.key(&format!("members/{member_id:x}")), pairs.join(","));
+    let (key, value) = (registry.key(&format!("members/{member_id:x}")), pairs.join(","));
     if !service.user.is_empty() {
         registry
             .with_retries("authenticate", async |registry| registry.authenticate().await)
@@ -56,7 +56,10 @@ pub(super) async fn initial_cluster(
     let size = registry.size().await?;
     tracing::info!(size, "found the discovery registry");
     registry.check_not_full(&key, size).await?;
-    registry.with_retries("register", async |registry| registry.register(&key, &own).await).await?;
+    registry
+        .with_retries("register", async |registry| registry.register(&key, &value).await)
+        .await?;
+    // Other members may have taken the last places since the first check.
     registry.check_not_full(&key, size).await?;
     let mut n_seen = 0;
     loop {

@@ -50,7 +50,7 @@ pub(super) fn remove_others(
     }
     ids.extend(cluster.members().iter().map(|member| member.id));
     let peer_urls: Vec<String> = peer_urls.iter().map(ToString::to_string).collect();
-    let changes = changes(cluster, ids, &peer_urls)?;
+    let changes = single_member_changes(cluster, ids, &peer_urls)?;
     let (first, last) = (replay.last_index() + 1, replay.last_index() + changes.len() as u64);
     let term = last_term(&replay);
     for (index, change) in (first..).zip(&changes) {
@@ -79,8 +79,8 @@ fn last_term(replay: &Replay) -> u64 {
     replay.entries.last().map_or(0, |entry| entry.term).max(replay.hard_state.term())
 }
 
-/// Removes all other members, and makes this member a voter if it is not one.
-fn changes(
+/// Returns the changes that remove all other members, and make this member a voter if it is not one.
+fn single_member_changes(
     cluster: &ClusterState,
     ids: BTreeSet<u64>,
     peer_urls: &[String],
@@ -122,7 +122,7 @@ mod tests {
             cluster.put_member(Member { id, is_learner: id == 5, ..Member::default() });
         }
         cluster.remove_member(7);
-        let changes = changes(&cluster, [5, 6, 7, 8].into(), &[]).unwrap();
+        let changes = single_member_changes(&cluster, [5, 6, 7, 8].into(), &[]).unwrap();
         let ids: Vec<_> =
             changes.iter().map(|change| (change.r#type(), change.node_id())).collect();
         let (add, remove) =

@@ -33,6 +33,7 @@ const BOOTSTRAP_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 struct MemberList {
     cluster_id: u64,
     members: Vec<Member>,
+    /// `None` if the member's release is too old to report it.
     is_from_leader: Option<bool>,
 }
 
@@ -96,7 +97,7 @@ pub(super) async fn find_cluster(
         match fetch_members(dialer, peer_url).await {
             Ok(MemberList { cluster_id, members, .. }) => {
                 let (urls, own_urls) = (urls.clone(), own_urls.to_vec());
-                let check = move || check(cluster_id, members, &urls, &own_urls);
+                let check = move || match_members(cluster_id, members, &urls, &own_urls);
                 return tokio::task::spawn_blocking(check)
                     .await
                     .context("cannot match peer URLs")?;
@@ -110,8 +111,8 @@ pub(super) async fn find_cluster(
     )
 }
 
-/// Pairs each entry of `urls` with a different member. Blocks while it resolves names.
-fn check(
+/// Pairs each entry of `urls` with a different member, and returns the cluster and this member's ID. Blocks on DNS.
+fn match_members(
     cluster_id: u64,
     mut members: Vec<Member>,
     urls: &InitialUrls,
@@ -204,7 +205,7 @@ pub(super) async fn require_leader_if_data_is_lost(
 ) -> Result<()> {
     let voters =
         Vec::from_iter(cluster.members.iter().filter(|member| !member.is_learner).cloned());
-    // Of two voters, each has every acknowledged write.
+    // With fewer than three voters, every voter has all acknowledged writes, so no vote can discard any.
     if voters.len() < 3 || !has_started(&voters, id) {
         return Ok(());
     }
@@ -247,10 +248,10 @@ mod tests {
             .into();
         let own = vec!["http://h:2".to_owned()];
         let members = vec![member(9, "http://h:2"), member(3, "http://h:1")];
-        let (cluster, id) = check(7, members.clone(), &urls, &own).unwrap();
+        let (cluster, id) = match_members(7, members.clone(), &urls, &own).unwrap();
         assert_eq!((id, cluster.cluster_id, cluster.members[0].id), (9, 7, 3));
-        assert!(check(7, members[..1].to_vec(), &urls, &own).is_err());
+        assert!(match_members(7, members[..1].to_vec(), &urls, &own).is_err());
         let other = vec![member(9, "http://h:2"), member(3, "http://h:4")];
-        assert!(check(7, other, &urls, &own).is_err());
+        assert!(match_members(7, other, &urls, &own).is_err());
     }
 }

@@ -101,7 +101,8 @@ impl Member {
             .context("failed to start raft")?;
         tasks.spawn(watch_fatal(raft.fatal(), state.backend.fatal(), fatal_sender));
         background::spawn(&mut tasks, &config, retention, &raft, &state, &platform.metrics);
-        let context = context(&config, platform, raft, state, login, stop.subscribe(), compacted);
+        let context =
+            api_context(&config, platform, raft, state, login, stop.subscribe(), compacted);
         let calls = Forwarded::new(context.clone());
         context
             .raft
@@ -137,7 +138,8 @@ impl Member {
                 publish_attributes(&raft, &state.cluster, &name, &urls).await;
                 times.observe(RequestKind::ClusterMemberAttrSet, true, started.elapsed());
             };
-            tokio::join!(published, checked).1
+            let ((), consistency) = tokio::join!(published, checked);
+            consistency
         }
     }
 
@@ -228,7 +230,7 @@ async fn watch_fatal(
     }
 }
 
-fn context(
+fn api_context(
     config: &Config,
     platform: Platform,
     raft: Raft<Outcome>,

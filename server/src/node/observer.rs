@@ -96,7 +96,7 @@ fn hex(id: MemberId) -> String {
 }
 
 /// Records peer round-trip times. Samples are rare, so looking up the label each time is cheap enough.
-pub(super) fn round_trips(metrics: &Metrics) -> RoundTripObserver {
+pub(super) fn round_trip_observer(metrics: &Metrics) -> RoundTripObserver {
     let times = metrics.network.peer_round_trip.clone();
     Box::new(move |peer, took| {
         times.with_label_values(&[hex(peer)]).observe(took.as_secs_f64());
@@ -107,13 +107,13 @@ pub(super) fn round_trips(metrics: &Metrics) -> RoundTripObserver {
 pub(super) struct ApplyTimes {
     metrics: Metrics,
     /// `--warning-apply-duration`.
-    warning: Duration,
+    slow_threshold: Duration,
     started: Instant,
 }
 
 impl ApplyTimes {
-    pub(super) fn new(metrics: Metrics, warning: Duration) -> ApplyTimes {
-        ApplyTimes { metrics, warning, started: Instant::now() }
+    pub(super) fn new(metrics: Metrics, slow_threshold: Duration) -> ApplyTimes {
+        ApplyTimes { metrics, slow_threshold, started: Instant::now() }
     }
 
     fn count_leases(&self, kind: RequestKind, outcome: &Outcome) {
@@ -151,11 +151,11 @@ impl ApplyObserver for ApplyTimes {
         let is_success = matches!(outcome, Ok(_) | Err(EtcdError::Compacted));
         self.metrics.server.apply_times.observe(kind, is_success, took);
         self.count_leases(kind, outcome);
-        if took > self.warning && !self.warning.is_zero() {
+        if took > self.slow_threshold && !self.slow_threshold.is_zero() {
             self.metrics.server.slow_apply.inc();
             let outcome = outcome.as_ref().map(describe).map_err(|error| error.text());
             let request = &request.summary();
-            SlowApply { took, expected: self.warning, prefix: "", request, outcome }.log();
+            SlowApply { took, expected: self.slow_threshold, prefix: "", request, outcome }.log();
         }
     }
 

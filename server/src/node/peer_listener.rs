@@ -113,15 +113,15 @@ impl hyper::service::Service<Request<Incoming>> for PeerRouter {
                 let response = router.service.call(request).await;
                 return response.map(|response| response.map(BodyExt::boxed_unsync));
             }
-            Ok(router.page(&request))
+            Ok(router.serve_http(&request))
         })
     }
 }
 
 impl PeerRouter {
-    fn page(&self, request: &Request<Incoming>) -> Response<Body> {
+    fn serve_http(&self, request: &Request<Incoming>) -> Response<Body> {
         let (status, body) = match request.uri().path() {
-            "/members" => (StatusCode::OK, self.members()),
+            "/members" => (StatusCode::OK, self.members_json()),
             _ => (StatusCode::NOT_FOUND, Bytes::from_static(b"404 page not found\n")),
         };
         let body = Full::new(body).map_err(|never: Infallible| match never {}).boxed_unsync();
@@ -135,7 +135,7 @@ impl PeerRouter {
         response
     }
 
-    fn members(&self) -> Bytes {
+    fn members_json(&self) -> Bytes {
         let members: Vec<Member> =
             self.cluster.members().iter().map(|member| Member::clone(member)).collect();
         serde_json::to_vec(&members).unwrap_or_default().into()

@@ -5,7 +5,7 @@ use super::error::{Context as _, Result, refuse};
 use super::listeners::{self, ClientPort, Tls};
 use super::login;
 use super::member::{Member, Platform};
-use super::observer::round_trips;
+use super::observer::round_trip_observer;
 use super::peer_listener;
 use super::signals::{StopSignal, StopSignals};
 use super::state::backend_options;
@@ -125,15 +125,15 @@ async fn run_member(config: Config) -> Result<Option<StopSignal>> {
     let serving = Arc::new(serving);
     let (early_ports, client_ports): (Vec<_>, Vec<_>) =
         client_ports.into_iter().partition(ClientPort::opens_early);
-    server.open(&serving, &router, early_ports);
-    let ended = tokio::select! {
+    server.serve_ports(&serving, &router, early_ports);
+    let reason = tokio::select! {
         checked = server.member.joined() => checked.err().map(|error| StopReason::Fatal(Fatal::new(error))),
-        ended = wait_for_stop(&server.member, &mut signals) => Some(ended),
+        reason = wait_for_stop(&server.member, &mut signals) => Some(reason),
     };
-    if let Some(ended) = ended {
-        return server.stop(serving, ended).await;
+    if let Some(reason) = reason {
+        return server.stop(serving, reason).await;
     }
-    server.open(&serving, &router, client_ports);
+    server.serve_ports(&serving, &router, client_ports);
     tracing::info!("ready to serve client requests");
     super::systemd::notify_ready();
     let (raft, fault) = (context.raft.clone(), server.member.fatal.clone());
@@ -141,8 +141,8 @@ async fn run_member(config: Config) -> Result<Option<StopSignal>> {
         // The watchdog is not pinged if the runtime is blocked, or if the member has a fatal error and is about to exit.
         raft.wait_applied(raft.applied_index()).await && fault.borrow().is_none()
     }));
-    let ended = wait_for_stop(&server.member, &mut signals).await;
-    server.stop(serving, ended).await
+    let reason = wait_for_stop(&server.member, &mut signals).await;
+    server.stop(serving, reason).await
 }
 
 async fn start(
@@ -164,7 +164,7 @@ async fn start(
     let identity = Identity { cluster_id, member_id };
     let dialer = Arc::new(tls.dialer());
     let transport = GrpcTransport::new(identity, dialer, config.heartbeat, config.election);
-    transport.observe_round_trips(round_trips(&metrics));
+    transport.observe_round_trips(round_trip_observer(&metrics));
     let platform = Platform {
         cluster_id,
         member_id,
@@ -189,8 +189,7 @@ async fn start(
 }
 
 impl Server {
-    /// Starts serving the ports.
-    fn open(
+    fn serve_ports(
         &mut self,
         serving: &Arc<ServingThreads<Router>>,
         router: &Router,
@@ -209,9 +208,9 @@ impl Server {
     async fn stop(
         mut self,
         serving: Arc<ServingThreads<Router>>,
-        ended: StopReason,
+        reason: StopReason,
     ) -> Result<Option<StopSignal>> {
-        let (fault, signal) = match ended {
+        let (fault, signal) = match reason {
             StopReason::Signal(signal) => {
                 tracing::info!(%signal, "received signal; shutting down");
                 transfer_leadership(&self.member.context.raft).await;
@@ -233,6 +232,7 @@ impl Server {
             drain_requests(&self.member.context.raft).await;
         }
         self.member.halt().await;
+        // `halt` ended the accept tasks, which held the other references to `serving`.
         let threads =
             tokio::task::spawn_blocking(move || Arc::into_inner(serving).map(ServingThreads::join));
         threads.await.context("failed to stop the serving threads")?;

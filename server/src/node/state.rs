@@ -90,7 +90,7 @@ fn convert_layout(config: &Config, backend: &Backend) -> Result<()> {
     Ok(())
 }
 
-/// Defragments if that frees at least `--bootstrap-defrag-threshold-megabytes`.
+/// Defragments if that frees at least `--bootstrap-defrag-threshold-megabytes`, unless the flag is 0.
 fn defragment_at_start(config: &Config, backend: &Backend) -> Result<()> {
     if backend.sizes().total_bytes.saturating_sub(backend.sizes().in_use_bytes)
         < config.bootstrap_defrag_threshold_bytes

@@ -132,7 +132,7 @@ impl CorruptionCheck {
                 revision = first.hash_revision,
                 "found hash mismatch between two local hashes of the same revision"
             );
-            self.raise(self.state.cluster.local_id()).await;
+            self.raise_alarm(self.state.cluster.local_id()).await;
         }
         for (id, reply) in &responses {
             let revision = reply.header.as_ref().map_or(0, |header| header.revision);
@@ -140,7 +140,7 @@ impl CorruptionCheck {
             // ahead of it.
             if revision > second.hash_revision || reply.compact_revision > second.compact_revision {
                 tracing::warn!(member = format_args!("{id:x}"), "member is ahead of the leader");
-                self.raise(*id).await;
+                self.raise_alarm(*id).await;
             }
         }
         self.flag_minority(&first, &responses).await;
@@ -188,7 +188,7 @@ impl CorruptionCheck {
         matched.unwrap_or(checked)
     }
 
-    /// Raises alarms for the members in the minority. Returns false on a mismatch.
+    /// Raises alarms for the members in the minority. Returns whether all comparable hashes match.
     async fn flag_minority(&self, own: &KvHash, responses: &[(MemberId, HashKvResponse)]) -> bool {
         let comparable = responses.iter().filter(|(_, hash)| is_comparable(own, hash));
         let mut votes = vec![(self.state.cluster.local_id(), own.hash)];
@@ -200,7 +200,7 @@ impl CorruptionCheck {
                 member = format_args!("{id:x}"),
                 "found data inconsistency with peers"
             );
-            self.raise(*id).await;
+            self.raise_alarm(*id).await;
         }
         corrupt.is_empty()
     }
@@ -234,7 +234,7 @@ impl CorruptionCheck {
         join_all(self.others().into_iter().map(fetch_one)).await.into_iter().flatten().collect()
     }
 
-    async fn raise(&self, member_id: MemberId) {
+    async fn raise_alarm(&self, member_id: MemberId) {
         let alarm = AlarmMember { member_id, alarm: AlarmType::Corrupt as i32 };
         if self.state.alarms.list(AlarmType::Corrupt).contains(&alarm) {
             return;

@@ -44,19 +44,19 @@ impl LeaseManager {
                 tokio::time::sleep(EXPIRY_INTERVAL).await;
                 continue;
             };
-            self.set_term(Some(term)).await;
+            self.set_leader_term(Some(term)).await;
             tokio::select! {
                 () = self.expire(term) => {}
                 () = self.checkpoint(term) => {}
                 _ = leadership.wait_for(|now| now.leader != local || now.term != term) => {}
             }
-            self.set_term(None).await;
+            self.set_leader_term(None).await;
         }
     }
 
-    /// Starts or stops tracking deadlines. That visits every lease, so it runs on the blocking pool instead of raft's
-    /// thread.
-    async fn set_term(&self, term: Option<u64>) {
+    /// Starts tracking deadlines, or stops if `term` is `None`. That visits every lease, so it runs on the blocking
+    /// pool instead of raft's thread.
+    async fn set_leader_term(&self, term: Option<u64>) {
         let (lessor, extension) = (self.state.lessor.clone(), self.election);
         let set = quorate_threads::spawn_blocking(move || match term {
             Some(term) => lessor.lead(term, extension),

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 /// Polls per `--nospace-disarm-after`.
 const POLLS: u32 = 10;
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
-/// Minimum time between defragmentations, each of which copies the whole database.
+/// Each defragmentation copies the whole database, so the next waits this long, or 10 × `disarm_after` if that is less.
 const DEFRAGMENT_PAUSE: Duration = Duration::from_secs(300);
 
 pub struct NospaceRecovery {
@@ -33,28 +33,28 @@ impl NospaceRecovery {
     /// Runs until the task is dropped.
     pub async fn run(self) {
         let pause = (self.disarm_after / POLLS).min(POLL_INTERVAL_MAX);
-        let mut defragmented: Option<Instant> = None;
-        let mut free_since: Option<Instant> = None;
+        let mut defragmented_at: Option<Instant> = None;
+        let mut below_quota_since: Option<Instant> = None;
         loop {
             tokio::time::sleep(pause).await;
-            if !self.has_raised() {
-                free_since = None;
+            if !self.is_own_alarm_raised() {
+                below_quota_since = None;
                 continue;
             }
             let sizes = self.state.backend.sizes();
             if self.is_well_below_quota(sizes.quota_bytes()) {
-                let since = *free_since.get_or_insert_with(Instant::now);
+                let since = *below_quota_since.get_or_insert_with(Instant::now);
                 if since.elapsed() >= self.disarm_after {
                     self.disarm().await;
                 }
                 continue;
             }
-            free_since = None;
-            let may_defragment = defragmented
+            below_quota_since = None;
+            let may_defragment = defragmented_at
                 .is_none_or(|last| last.elapsed() >= DEFRAGMENT_PAUSE.min(10 * self.disarm_after));
             if self.is_well_below_quota(sizes.in_use_bytes) && may_defragment {
                 self.defragment().await;
-                defragmented = Some(Instant::now());
+                defragmented_at = Some(Instant::now());
             }
         }
     }
@@ -64,7 +64,7 @@ impl NospaceRecovery {
         AlarmMember { member_id, alarm: AlarmType::Nospace as i32 }
     }
 
-    fn has_raised(&self) -> bool {
+    fn is_own_alarm_raised(&self) -> bool {
         self.state.alarms.list(AlarmType::Nospace).contains(&self.own_alarm())
     }
 

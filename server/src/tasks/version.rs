@@ -22,8 +22,8 @@ pub async fn monitor_cluster_version(
     let local = state.cluster.local_id();
     let mut leadership = raft.watch_leader();
     loop {
-        let leads = leadership.borrow_and_update().leader == Some(local);
-        if leads {
+        let is_leader = leadership.borrow_and_update().leader == Some(local);
+        if is_leader {
             update_cluster_version(&raft, &state).await;
         }
         update_storage_version(&state).await;
@@ -57,7 +57,10 @@ async fn update_cluster_version(raft: &Raft<Outcome>, state: &State) {
     let request = InternalRaftRequest { cluster_version_set, ..Default::default() };
     match raft.propose_as_leader(term, request.into()).await {
         Ok(_) => {
-            tracing::info!(cluster_version = short(&new_version), "cluster version is updated")
+            tracing::info!(
+                cluster_version = major_minor(&new_version),
+                "cluster version is updated"
+            )
         }
         Err(error) => tracing::warn!(%error, "failed to set cluster version"),
     }
@@ -81,7 +84,6 @@ async fn update_storage_version(state: &Arc<State>) {
     }
 }
 
-/// `X.Y` of `X.Y.Z`.
-fn short(version: &str) -> &str {
+fn major_minor(version: &str) -> &str {
     version.rsplit_once('.').map_or(version, |(short, _)| short)
 }

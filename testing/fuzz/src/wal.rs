@@ -16,9 +16,9 @@ use quorate_etcd_files::wal::{EntryReader, Reader, Replay};
 use quorate_proto::walpb;
 
 fuzz_target!(|data: &[u8]| {
+    // In `mode`, bit 0 leaves the CRCs unfixed, bit 1 adds a second segment, and the rest say where it starts.
     let Some((mode, data)) = data.split_first() else { return };
     let bytes = if mode & 1 == 0 { fix_checksums(data) } else { data.to_vec() };
-    // The mode decides whether and where a second segment starts.
     let cut = if mode & 2 == 0 { bytes.len() } else { bytes.len() * usize::from(mode >> 2) / 64 };
     let (first, second) = bytes.split_at(cut.min(bytes.len()));
     let dir = Path::new("wal");
@@ -48,6 +48,7 @@ fuzz_target!(|data: &[u8]| {
 fn fix_checksums(data: &[u8]) -> Vec<u8> {
     let (mut out, mut rest, mut crc) = (Vec::new(), data, 0);
     while let Some((header, tail)) = rest.split_first_chunk::<8>() {
+        // The low 56 bits are the length. If the top bit is set, bits 56 to 58 are the padding to a multiple of 8.
         let header = u64::from_le_bytes(*header);
         let length = usize::try_from(header & 0x00ff_ffff_ffff_ffff).unwrap_or(usize::MAX);
         let padding = if header >> 63 == 1 { (header >> 56 & 7) as usize } else { 0 };

@@ -5,7 +5,7 @@ use tower::Service;
 
 use crate::check::HISTORY;
 use crate::cluster::{Channel, Cluster, ELECTION, Machine};
-use crate::faults::{Active, BACKEND, Fault, WAL};
+use crate::faults::{ActiveFault, BACKEND, Fault, WAL};
 use crate::scenario::SHORT_TIMEOUT;
 use crate::workload::{self, Lease};
 use crate::world::disk::DiskFault;
@@ -39,7 +39,7 @@ pub async fn survives_one_fault(cluster: &Cluster, voters: &[&'static Machine]) 
     let follower = random::pick(&others);
     let Ok(lease) = Lease::grant(follower, LONG_TTL).await else { return Ok(()) };
     let fault = random::pick(&LEADER_FAULTS);
-    let _active = Active::inject(fault, leader);
+    let _active = ActiveFault::inject(fault, leader);
     let deadline = world::now() + FAILOVER;
 
     let (renewed, ()) = tokio::join!(lease.renew(follower, LONG_TIMEOUT), async {

@@ -52,25 +52,25 @@ const ALL: [Fault; 15] = [
     Fault::Disk(DiskFault::Full, BACKEND),
 ];
 
-/// An active fault. Dropping it repairs what it broke.
+/// Dropping it repairs what it broke.
 #[must_use]
-pub struct Active {
+pub struct ActiveFault {
     description: String,
     repairs: Vec<Box<dyn FnOnce() + Send>>,
 }
 
-impl Drop for Active {
+impl Drop for ActiveFault {
     fn drop(&mut self) {
         trace::milestone(format!("{} ends", self.description));
         self.repairs.drain(..).for_each(|repair| repair());
     }
 }
 
-impl Active {
-    pub fn inject(fault: Fault, target: &'static Machine) -> Active {
+impl ActiveFault {
+    pub fn inject(fault: Fault, target: &'static Machine) -> ActiveFault {
         let description = format!("{fault:?} on m{}", target.number);
         trace::milestone(description.clone());
-        let mut active = Active { description, repairs: Vec::new() };
+        let mut active = ActiveFault { description, repairs: Vec::new() };
         let machines = CLUSTER.wait().machines();
         let own = target.number;
         let others = machines.iter().map(|machine| machine.number).filter(|other| *other != own);
@@ -161,7 +161,11 @@ impl Nemesis {
         loop {
             world::sleep(between(50..=1500)).await;
             let leader = CLUSTER.wait().leader().filter(|_| chance(60));
-            self.inject_after(pick(&self.kinds), leader.unwrap_or_else(|| CLUSTER.wait().any()), 0);
+            self.inject_after(
+                pick(&self.kinds),
+                leader.unwrap_or_else(|| CLUSTER.wait().any_machine()),
+                0,
+            );
         }
     }
 
@@ -176,7 +180,7 @@ impl Nemesis {
         let duration = between(pick(&[10..=300, 300..=1200, 1200..=3000]));
         self.active.spawn(self.healed.clone().run_until_cancelled_owned(async move {
             world::sleep(delay).await;
-            let _active = Active::inject(fault, target);
+            let _active = ActiveFault::inject(fault, target);
             world::sleep(duration).await;
         }));
     }

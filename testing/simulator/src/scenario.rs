@@ -31,7 +31,7 @@ pub async fn run() {
     if let Err(error) = result {
         trace::fail(&format!("{error:#}"));
     }
-    check::history();
+    check::check_history();
 }
 
 /// Starts a cluster, and waits until all members serve.
@@ -103,7 +103,7 @@ async fn members(cluster: &Cluster) -> Result<Vec<(&'static Machine, bool)>> {
 async fn serving_voters(cluster: &Cluster) -> Result<Vec<&'static Machine>> {
     let members = members(cluster).await?;
     let voters: Vec<_> =
-        members.iter().filter(|(_, votes)| *votes).map(|(voter, _)| *voter).collect();
+        members.iter().filter(|(_, is_voter)| *is_voter).map(|(voter, _)| *voter).collect();
     for voter in &voters {
         let name = format!("m{}", voter.number);
         workload::write_and_read(voter).await.context(name.clone())?;

@@ -54,10 +54,10 @@ impl Origin {
         if let (Some(wal), Some(kept)) = (layout.separate_wal(), layout.kept_wal(&self.stamp)) {
             // The copied WAL is identical to the original. If a crash follows this swap, etcd can therefore still
             // start on the directory.
-            exchange(disk, wal, &kept, &layout.staged_wal())?;
+            replace_dir(disk, wal, &kept, &layout.staged_wal())?;
         }
         let kept = layout.kept_member(&self.stamp);
-        exchange(disk, &layout.member(), &kept, &layout.staging())
+        replace_dir(disk, &layout.member(), &kept, &layout.staging())
     }
 
     /// Whether the original is unchanged since it was read, that is, etcd has not run on it since.
@@ -79,7 +79,7 @@ impl Origin {
 }
 
 /// Renames `live` to `kept` and `built` to `live`, skipping the steps that are already done.
-fn exchange(disk: &dyn Disk, live: &Path, kept: &Path, built: &Path) -> Result<()> {
+fn replace_dir(disk: &dyn Disk, live: &Path, kept: &Path, built: &Path) -> Result<()> {
     if !disk.exists(built) {
         return Ok(());
     }

@@ -49,14 +49,14 @@ pub(in crate::node) fn migrate(layout: &Layout, options: &BackendOptions) -> Res
             layout.root.display()
         );
     };
-    let origin = match build(layout, options, stamp(layout)) {
+    let origin = match build(layout, options, unused_stamp(layout)) {
         Ok(origin) => origin,
         Err(error) => {
             // Return the original error, not the cleanup's.
             if let Err(cleanup) = remove_leftovers(disk, layout) {
                 tracing::warn!(error = %cleanup, "failed to remove the partial migration; the next start will retry");
             }
-            return Err(unchanged(error));
+            return Err(note_unchanged(error));
         }
     };
     finish(&origin, layout, options)
@@ -76,7 +76,7 @@ fn reject_snapshot_file(path: &Path) -> Result<()> {
 }
 
 /// Adds to the error that the directory is unchanged, for operators who read only the last log line.
-fn unchanged(error: NodeError) -> NodeError {
+fn note_unchanged(error: NodeError) -> NodeError {
     match error {
         NodeError::Refused(text) => NodeError::Refused(text),
         error => NodeError::Failed {
@@ -122,7 +122,7 @@ fn remove_leftovers(disk: &dyn Disk, layout: &Layout) -> Result<()> {
 }
 
 /// The UTC timestamp for the name of the kept directory, with a numeric suffix if that name is taken.
-fn stamp(layout: &Layout) -> String {
+fn unused_stamp(layout: &Layout) -> String {
     let now = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
     let is_free = |stamp: &String| {
         !layout.kept_member(stamp).exists() && !layout.kept_wal(stamp).is_some_and(|p| p.exists())

@@ -27,7 +27,7 @@ pub struct History {
 }
 
 /// Fails the run if a correct server could not have produced the history.
-pub fn check() {
+pub fn check_history() {
     let history = HISTORY.lock();
     history.check_kv();
     history.check_watches();

@@ -51,6 +51,7 @@ impl KvRequest {
 pub struct KvOutcome {
     pub revision: i64,
     pub has_written: bool,
+    /// The keys that a read returned.
     pub pairs: Option<Vec<KeyValue>>,
 }
 
@@ -95,7 +96,9 @@ impl History {
             let Some((time, outcome)) = &operation.outcome else { continue };
             let revision = outcome.revision;
             let is_explained = match outcome.has_written {
-                true => self.could_create(id, revision) && authors.insert(revision, id).is_none(),
+                true => {
+                    self.could_have_created(id, revision) && authors.insert(revision, id).is_none()
+                }
                 false => self.explains_read(operation.request, outcome),
             };
             if !is_explained {
@@ -117,7 +120,8 @@ impl History {
             {
                 continue;
             }
-            let Some(index) = pending.iter().position(|id| self.could_create(*id, number)) else {
+            let Some(index) = pending.iter().position(|id| self.could_have_created(*id, number))
+            else {
                 let reason = format!("revision {number} was not requested, or repeats a write");
                 trace::fail_at(revision.applied_at, &reason);
             };
@@ -126,7 +130,7 @@ impl History {
     }
 
     /// Whether `revision` is exactly the effect of request `id`.
-    fn could_create(&self, id: usize, revision: i64) -> bool {
+    fn could_have_created(&self, id: usize, revision: i64) -> bool {
         let KvOperation { request, floor, .. } = self.kv[id];
         let Some(created) = self.revision(revision).filter(|_| revision > floor) else {
             return false;

@@ -10,7 +10,7 @@ mod leases;
 mod revisions;
 mod watches;
 
-pub use history::{HISTORY, check as history};
+pub use history::{HISTORY, check_history};
 pub use kv::{KEYS, KvOutcome, KvRequest, key_range, value_of};
 pub use leases::{LOCK_NAME, LockKind, lease_key};
 pub use revisions::record_revisions;

@@ -103,6 +103,7 @@ impl History {
         for event in events {
             let pair = pair_of(event);
             let old = pairs.remove(&pair.key);
+            // The create revision and version that the event must have. Deleting a missing key is never valid.
             let expected = match (event.r#type(), old) {
                 (EventType::Put, None) => Some((revision, 1)),
                 (EventType::Put, Some(old)) => Some((old.create_revision, old.version + 1)),

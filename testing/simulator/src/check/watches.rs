@@ -21,8 +21,8 @@ impl History {
         self.deliveries.push(Delivery { time: now(), revisions, events });
     }
 
-    /// Only checks that a compaction justifies cancelling a watch at `next`. Returns the revision to resume at.
-    pub fn record_watch_compacted(&self, next: i64, compact_revision: i64) -> i64 {
+    /// Checks that a compaction justifies cancelling a watch that awaited `next`. Returns the revision to resume at.
+    pub fn check_watch_compacted(&self, next: i64, compact_revision: i64) -> i64 {
         if compact_revision <= next || compact_revision > self.compacted {
             trace::fail(&format!(
                 "a watch from revision {next} was cancelled as compacted at {compact_revision}"

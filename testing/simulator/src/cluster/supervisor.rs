@@ -49,7 +49,7 @@ impl Cluster {
         self.machines.lock().iter().copied().filter(|machine| !machine.is_removed()).collect()
     }
 
-    pub fn any(&self) -> &'static Machine {
+    pub fn any_machine(&self) -> &'static Machine {
         random::pick(&self.machines())
     }
 

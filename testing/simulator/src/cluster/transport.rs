@@ -36,10 +36,11 @@ pub(super) struct Transport {
     watch_removed: watch::Sender<bool>,
 }
 
-/// The caller of a stream. `founding` tells apart clusters that were bootstrapped with the same IDs.
+/// The caller of a stream.
 #[derive(Clone)]
 struct Origin {
     member_id: u64,
+    /// Identifies the bootstrap that created the caller's cluster, since two bootstraps can produce the same IDs.
     founding: Arc<OnceLock<FoundingSource>>,
 }
 

@@ -9,7 +9,7 @@ use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
 use super::new_member;
 use super::sick_minority::keep_serving;
 use crate::cluster::{Channel, Cluster, Machine, Settings, call};
-use crate::faults::{Active, Fault};
+use crate::faults::{ActiveFault, Fault};
 use crate::scenario::{self, SHORT_TIMEOUT};
 use crate::workload::{self, Clients};
 use crate::world::random::{between, chance, pick};
@@ -24,7 +24,7 @@ pub async fn run() -> Result<()> {
 
     let mut healthy = cluster.machines();
     let victim = healthy.remove(between(0..=2) as usize);
-    let down = Active::inject(pick(&[Fault::Kill, Fault::PowerLoss]), victim);
+    let down = ActiveFault::inject(pick(&[Fault::Kill, Fault::PowerLoss]), victim);
     // Raft is not safe if a member that has forgotten its log takes part in an election, so wait for a leader first.
     for machine in &healthy {
         scenario::eventually("the majority did not serve", || async {

@@ -15,7 +15,7 @@ use crate::world::net::{self, NetFault};
 use crate::world::random::{between, chance, pick};
 use crate::world::{self, now, trace};
 
-/// Milliseconds. Several times as long as it takes to send the snapshot and the entries after it.
+/// Milliseconds allowed for catching up: several times what the snapshot and the entries after it take to send.
 const CATCH_UP: u64 = 25_000;
 /// A member has caught up when it is at most this far behind.
 const LAG_MAX_MS: u64 = 300;

@@ -5,7 +5,7 @@
 use anyhow::{Context, Result, ensure};
 
 use crate::cluster::{ELECTION, Machine, Settings};
-use crate::faults::{Active, Fault};
+use crate::faults::{ActiveFault, Fault};
 use crate::world::random::{between, pick};
 use crate::{scenario, workload, world};
 
@@ -19,9 +19,9 @@ pub async fn run() -> Result<()> {
     world::sleep(FLUSH_WAIT_MS).await;
     let survivor = wiped.remove(between(0..=2) as usize);
     let before = last_index_and_revision(survivor)?;
-    let survivor_down = Active::inject(Fault::Kill, survivor);
+    let survivor_down = ActiveFault::inject(Fault::Kill, survivor);
     for machine in &wiped {
-        let _down = Active::inject(Fault::Kill, machine);
+        let _down = ActiveFault::inject(Fault::Kill, machine);
         machine.refound()?;
     }
     for machine in &wiped {

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::cluster::{Cluster, Machine, Settings};
 use crate::failover::{FAILOVER, LEADER_FAULTS};
-use crate::faults::{Active, BACKEND, BOTH, Fault, WAL};
+use crate::faults::{ActiveFault, BACKEND, BOTH, Fault, WAL};
 use crate::scenario;
 use crate::workload::{self, Clients};
 use crate::world::disk::DiskFault;
@@ -60,7 +60,7 @@ pub async fn run() -> Result<()> {
     clients.add_bulk_writer(&healthy, BYTES_PER_SECOND);
     world::sleep(between(0..=500)).await;
 
-    let faults: Vec<_> = sick.iter().map(|machine| Active::inject(fault, machine)).collect();
+    let faults: Vec<_> = sick.iter().map(|machine| ActiveFault::inject(fault, machine)).collect();
     let bytes_max = if has_small_disks { WAL_CAPACITY } else { WAL_BYTES_MAX };
     tokio::select! {
         () = world::sleep(FAULT_MS) => {}

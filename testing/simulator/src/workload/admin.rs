@@ -23,26 +23,31 @@ pub async fn maintain(nemesis: &Nemesis) {
     let cluster = CLUSTER.wait();
     loop {
         world::sleep(between(300..=2500)).await;
-        let (machine, leader) = (cluster.any(), cluster.leader().unwrap_or_else(|| cluster.any()));
+        let (machine, leader) =
+            (cluster.any_machine(), cluster.leader().unwrap_or_else(|| cluster.any_machine()));
         nemesis.maybe_inject(pick(&[machine, leader]));
         match between(0..=4) {
             0..=1 => {
                 let revision = HISTORY.lock().choose_compaction();
                 let mut client = KvClient::new(Channel(machine));
                 let compact = client.compact(CompactionRequest { revision, physical: chance(30) });
-                announce(machine, format!("compact at {revision}"), call(SHORT_TIMEOUT, compact))
-                    .await;
+                run_and_trace(
+                    machine,
+                    format!("compact at {revision}"),
+                    call(SHORT_TIMEOUT, compact),
+                )
+                .await;
             }
             2 => {
                 let mut client = MaintenanceClient::new(Channel(machine));
                 let defragment = call(SHORT_TIMEOUT, client.defragment(DefragmentRequest {}));
-                announce(machine, "defragment".to_owned(), defragment).await;
+                run_and_trace(machine, "defragment".to_owned(), defragment).await;
             }
             _ => {
                 let mut client = MaintenanceClient::new(Channel(leader));
                 let transfer =
                     client.move_leader(MoveLeaderRequest { target_id: machine.member_id });
-                announce(
+                run_and_trace(
                     leader,
                     format!("move-leader to m{}", machine.number),
                     call(SHORT_TIMEOUT, transfer),
@@ -58,7 +63,7 @@ pub async fn reconfigure(nemesis: &Nemesis) {
     let mut target_size = 1;
     loop {
         world::sleep(between(20..=600)).await;
-        let machine = CLUSTER.wait().any();
+        let machine = CLUSTER.wait().any_machine();
         let mut client = ClusterClient::new(Channel(machine));
         let list =
             call(SHORT_TIMEOUT, client.member_list(MemberListRequest { linearizable: true }));
@@ -67,17 +72,21 @@ pub async fn reconfigure(nemesis: &Nemesis) {
             target_size = pick(&[1, 1, 2, 3, 4, MEMBERS_MAX]);
         }
         if let Some(learner) = members.iter().find(|member| member.is_learner && chance(70)) {
-            nemesis.maybe_inject(CLUSTER.wait().any());
+            nemesis.maybe_inject(CLUSTER.wait().any_machine());
             let promote = client.member_promote(MemberPromoteRequest { id: learner.id });
-            announce(machine, format!("promote {:x}", learner.id), call(SHORT_TIMEOUT, promote))
-                .await;
+            run_and_trace(
+                machine,
+                format!("promote {:x}", learner.id),
+                call(SHORT_TIMEOUT, promote),
+            )
+            .await;
         } else if members.len() < target_size {
-            nemesis.maybe_inject(CLUSTER.wait().any());
+            nemesis.maybe_inject(CLUSTER.wait().any_machine());
             let (urls, is_learner) =
                 (vec![format!("http://added-at-{}:2380", world::now())], chance(40));
             let add = client.member_add(MemberAddRequest { peer_ur_ls: urls, is_learner });
             let what = if is_learner { "add a learner" } else { "add a voter" };
-            announce(machine, what.to_owned(), call(SHORT_TIMEOUT, add)).await;
+            run_and_trace(machine, what.to_owned(), call(SHORT_TIMEOUT, add)).await;
         } else {
             remove(machine, &members, nemesis).await;
         }
@@ -92,10 +101,10 @@ async fn remove(through: &'static Machine, members: &[Member], nemesis: &Nemesis
     }
     let mut client = ClusterClient::new(Channel(through));
     let remove = client.member_remove(MemberRemoveRequest { id });
-    announce(through, format!("remove {id:x}"), call(SHORT_TIMEOUT, remove)).await;
+    run_and_trace(through, format!("remove {id:x}"), call(SHORT_TIMEOUT, remove)).await;
 }
 
-async fn announce<T>(
+async fn run_and_trace<T>(
     machine: &Machine,
     what: String,
     request: impl Future<Output = Result<T, Status>>,

@@ -26,7 +26,7 @@ pub(super) async fn run() {
             6 => KvRequest::Delete(key),
             _ => KvRequest::Swap { key, expected: HISTORY.lock().mod_revision(key) },
         };
-        let result = perform(CLUSTER.wait().any(), request, random_timeout()).await;
+        let result = perform(CLUSTER.wait().any_machine(), request, random_timeout()).await;
         // A stale read is most likely right after a write, so some writes are followed by a
         // background read on every member.
         if result.is_ok() && request != KvRequest::Read && chance(30) {

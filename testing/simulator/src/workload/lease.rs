@@ -22,7 +22,7 @@ use crate::world::random::{between, chance};
 use crate::world::{self, now};
 
 pub(super) async fn run() {
-    let any = || CLUSTER.wait().any();
+    let any = || CLUSTER.wait().any_machine();
     loop {
         world::sleep(between(20..=200)).await;
         let ttl = between(1..=3);

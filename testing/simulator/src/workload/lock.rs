@@ -22,7 +22,7 @@ pub(super) async fn run(kind: LockKind) {
     loop {
         world::sleep(between(50..=500)).await;
         let ttl = between(1..=2);
-        let Ok(lease) = Lease::grant(CLUSTER.wait().any(), ttl.cast_signed()).await else {
+        let Ok(lease) = Lease::grant(CLUSTER.wait().any_machine(), ttl.cast_signed()).await else {
             continue;
         };
         tokio::select! {
@@ -36,24 +36,24 @@ pub(super) async fn run(kind: LockKind) {
 /// client does not notice an expiry at once either.
 async fn keep_alive(lease: Lease, ttl: u64) {
     // Like a real client, keep using one member until a request to it fails.
-    let mut machine = CLUSTER.wait().any();
+    let mut machine = CLUSTER.wait().any_machine();
     while chance(95) {
         world::sleep(ttl * 1000 / 3).await;
         if lease.renew(machine, SHORT_TIMEOUT).await.is_err() {
-            machine = CLUSTER.wait().any();
+            machine = CLUSTER.wait().any_machine();
         }
     }
     std::future::pending().await
 }
 
 async fn contend(kind: LockKind, lease: Lease) -> Result<(), Status> {
-    let machine = CLUSTER.wait().any();
+    let machine = CLUSTER.wait().any_machine();
     let what = format!("{kind:?} with lease {}", lease.id);
     let won = traced(machine, what, acquire(kind, machine, lease), |_| "acquired").await?;
     HISTORY.lock().record_acquired(lease.id, won.key.clone());
     world::sleep(between(50..=1500)).await;
     HISTORY.lock().record_released(lease.id);
-    let machine = CLUSTER.wait().any();
+    let machine = CLUSTER.wait().any_machine();
     let what = format!("release with lease {}", lease.id);
     traced(machine, what, release(kind, machine, won), |_| "ok").await
 }

@@ -18,7 +18,7 @@ pub(super) async fn run() {
     let mut next = 1;
     loop {
         let stay = Duration::from_millis(between(300..=2500));
-        let machine = CLUSTER.wait().any();
+        let machine = CLUSTER.wait().any_machine();
         let ended = tokio::time::timeout(stay, follow(machine, &mut next)).await;
         // A simulated member never shuts down gracefully, so this error means that installing a snapshot wrongly ended the stream.
         if matches!(ended, Ok(Err(status)) if status.message() == "etcdserver: server stopped") {
@@ -42,7 +42,7 @@ async fn follow(machine: &'static Machine, next: &mut i64) -> Result<(), Status>
     let mut responses = WatchClient::new(Channel(machine)).watch(requests).await?.into_inner();
     while let Some(response) = responses.message().await? {
         if response.compact_revision > 0 {
-            *next = HISTORY.lock().record_watch_compacted(*next, response.compact_revision);
+            *next = HISTORY.lock().check_watch_compacted(*next, response.compact_revision);
             break;
         }
         if response.created || response.canceled {

@@ -48,7 +48,7 @@ pub fn repair(fault: NetFault) {
         faults.remove(index);
     }
     drop(faults);
-    changed();
+    wake_all_streams();
 }
 
 pub fn has(fault: NetFault) -> bool {
@@ -74,12 +74,12 @@ pub fn throttled<T: Send + 'static>(
     let next = move |(mut messages, mut unsent): (BoxStream<'static, T>, u64)| async move {
         let message = messages.next().await?;
         unsent += size(&message) as u64;
-        while let Some(share) = bandwidth(to).map(|rate| rate * THROTTLE_STEP / 1000) {
-            if unsent < share {
+        while let Some(bytes_per_step) = bandwidth(to).map(|rate| rate * THROTTLE_STEP / 1000) {
+            if unsent < bytes_per_step {
                 return Some((message, (messages, unsent)));
             }
             sleep(THROTTLE_STEP).await;
-            unsent -= share;
+            unsent -= bytes_per_step;
         }
         Some((message, (messages, 0)))
     };
@@ -105,8 +105,8 @@ pub fn reset(one: usize, other: usize) {
     }
 }
 
-/// Wakes every waiting stream, so that it rechecks the faults and its peer.
-pub(super) fn changed() {
+/// Makes every waiting stream recheck the faults and its peer.
+pub(super) fn wake_all_streams() {
     links().into_iter().for_each(Wake::wake);
 }
 
@@ -291,10 +291,10 @@ where
     let (is_reset, directions) = Default::default();
     let link = Arc::new(Link { caller, callee, is_reset, directions });
     STREAMS.lock().push(Arc::downgrade(&link));
-    let (outbound, inbound) = (Pipe::new(&link, 0), Pipe::new(&link, 1));
-    let received = Receiver { pipe: outbound.clone(), has_ended: false };
-    let responses = Receiver { pipe: inbound.clone(), has_ended: false };
-    tokio::spawn(outbound.send_all(requests));
-    callee.spawn(async move { inbound.send_all(serve(received)).await });
+    let (request_pipe, response_pipe) = (Pipe::new(&link, 0), Pipe::new(&link, 1));
+    let received = Receiver { pipe: request_pipe.clone(), has_ended: false };
+    let responses = Receiver { pipe: response_pipe.clone(), has_ended: false };
+    tokio::spawn(request_pipe.send_all(requests));
+    callee.spawn(async move { response_pipe.send_all(serve(received)).await });
     responses
 }

@@ -29,7 +29,8 @@ pub struct Process {
     /// The speed of the process's clock in thousandths: 1000 keeps true time.
     rate: u64,
     /// The true time to which the runtime's clock has been advanced.
-    stepped: AtomicU64,
+    stepped_to: AtomicU64,
+    /// The number of active pauses, which can overlap.
     pauses: AtomicU64,
     is_dead: AtomicBool,
 }
@@ -40,8 +41,8 @@ impl Process {
         unstable::seed(&mut builder);
         let runtime = builder.enable_time().start_paused(true).build().expect("needs no I/O");
         let (started, pauses, is_dead) = (now(), AtomicU64::new(0), AtomicBool::new(false));
-        let stepped = AtomicU64::new(started);
-        let process = Process { machine, runtime, started, rate, stepped, pauses, is_dead };
+        let stepped_to = AtomicU64::new(started);
+        let process = Process { machine, runtime, started, rate, stepped_to, pauses, is_dead };
         let process = &*Box::leak(Box::new(process));
         LIVE.lock().push(process);
         process
@@ -60,7 +61,7 @@ impl Process {
     pub fn kill(&self) {
         self.is_dead.store(true, Relaxed);
         LIVE.lock().retain(|process| !process.is_dead());
-        net::changed();
+        net::wake_all_streams();
     }
 
     /// Like SIGSTOP. The clock keeps running.
@@ -82,7 +83,7 @@ impl Process {
 
     /// The reading of its monotonic clock.
     pub fn uptime(&self) -> Duration {
-        self.uptime_at(self.stepped.load(Relaxed))
+        self.uptime_at(self.stepped_to.load(Relaxed))
     }
 
     fn uptime_at(&self, time: u64) -> Duration {
@@ -102,14 +103,14 @@ impl Process {
 
     /// Advances the clock and runs the ready tasks, if the clock is behind the true time.
     pub(super) fn catch_up(&'static self) {
-        if self.stepped.load(Relaxed) < now() {
+        if self.stepped_to.load(Relaxed) < now() {
             self.step();
         }
     }
 
     /// Advances the clock to the present and runs tasks until all of them wait.
     fn step(&'static self) {
-        let elapsed = self.uptime_at(now()) - self.uptime_at(self.stepped.swap(now(), Relaxed));
+        let elapsed = self.uptime_at(now()) - self.uptime_at(self.stepped_to.swap(now(), Relaxed));
         let metrics = self.runtime.metrics();
         CURRENT.set(Some(self));
         self.runtime.block_on(async {
@@ -128,7 +129,7 @@ pub(super) fn run_ready() -> bool {
     // Iterate by index, because a step can start and kill processes.
     for index in 0.. {
         let Some(process) = LIVE.lock().get(index).copied() else { break };
-        let has_work = process.stepped.load(Relaxed) + TIMER_RESOLUTION <= now()
+        let has_work = process.stepped_to.load(Relaxed) + TIMER_RESOLUTION <= now()
             || process.runtime.metrics().global_queue_depth() > 0;
         if has_work && process.may_run() {
             process.step();

@@ -23,6 +23,7 @@ thread_local! {
 struct Thread {
     process: &'static Process,
     native: OnceLock<std::thread::Thread>,
+    /// The simulated time from which it may run, or `NEVER` until something wakes it.
     ready_at: AtomicU64,
     has_turn: AtomicBool,
     has_ended: AtomicBool,
