@@ -92,7 +92,8 @@ async fn transfer_leadership(clients: &[Client]) -> Result<()> {
     }
     let leader = clients[0].maintenance().status().await?.leader;
     let leader_index = ids.iter().position(|id| *id == leader).context("there is no leader")?;
-    clients[leader_index].maintenance().move_leader(ids[usize::from(leader_index == 0)]).await?;
+    let first_follower = ids[usize::from(leader_index == 0)];
+    clients[leader_index].maintenance().move_leader(first_follower).await?;
     Ok(())
 }
 

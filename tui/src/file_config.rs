@@ -105,9 +105,10 @@ pub fn from_home(path: &Path) -> PathBuf {
 
 /// `$XDG_CONFIG_HOME/quorate/dashboard.yaml`, falling back to `~/.config`.
 pub fn default_path() -> Option<PathBuf> {
-    let of = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let config =
-        of("XDG_CONFIG_HOME").or_else(|| of(system::HOME).map(|home| home.join(".config")));
+    let env_path =
+        |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let config = env_path("XDG_CONFIG_HOME")
+        .or_else(|| env_path(system::HOME).map(|home| home.join(".config")));
     config.map(|config| config.join("quorate/dashboard.yaml"))
 }
 

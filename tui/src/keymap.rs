@@ -207,10 +207,10 @@ pub enum KeymapError {
     )]
     UnknownKey(String),
     #[error("keys: {0:?} cannot be bound, because it deletes in other tools.")]
-    Unbound(String),
+    Reserved(String),
     /// Two actions share a key.
     #[error("keys: {0} and {1} are bound to the same key.")]
-    Twice(&'static str, &'static str),
+    BoundTwice(&'static str, &'static str),
 }
 
 #[derive(Debug, Clone)]
@@ -255,7 +255,7 @@ impl Keymap {
         for (at, one) in keymap.bindings.iter().enumerate() {
             let is_shared = |other: &&Binding| other.keys.iter().any(|key| one.keys.contains(key));
             if let Some(other) = keymap.bindings[at + 1..].iter().find(is_shared) {
-                return Err(KeymapError::Twice(one.name, other.name));
+                return Err(KeymapError::BoundTwice(one.name, other.name));
             }
         }
         Ok(keymap)
@@ -328,7 +328,7 @@ fn parse_key(text: &str) -> Result<Key, KeymapError> {
         },
     };
     if RESERVED.contains(&(code, is_control)) {
-        return Err(KeymapError::Unbound(text.to_owned()));
+        return Err(KeymapError::Reserved(text.to_owned()));
     }
     Ok((code, is_control))
 }
@@ -364,8 +364,8 @@ mod tests {
         assert_eq!(keymap.action(press('o')), Some(Action::Menu));
         assert_eq!(keymap.action(press('a')), None);
         assert_eq!(keymap.label(Action::Menu, true), "o Ctrl-O");
-        assert_eq!(with("menu", "q").unwrap_err(), KeymapError::Twice("menu", "quit"));
-        assert_eq!(with("menu", "d").unwrap_err(), KeymapError::Unbound("d".into()));
+        assert_eq!(with("menu", "q").unwrap_err(), KeymapError::BoundTwice("menu", "quit"));
+        assert_eq!(with("menu", "d").unwrap_err(), KeymapError::Reserved("d".into()));
         assert_eq!(with("fly", "f").unwrap_err(), KeymapError::UnknownAction("fly".into()));
         assert_eq!(with("menu", "u").unwrap().action(press('u')), Some(Action::Menu));
         let quit = with("quit", "Q").unwrap();

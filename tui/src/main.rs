@@ -96,7 +96,7 @@ impl Launcher {
     }
 
     /// How the cluster was chosen, if the flags did not name it.
-    fn notes(&self) -> &[String] {
+    fn detection_notes(&self) -> &[String] {
         self.target.get().map_or(&[], |target| &target.notes)
     }
 
@@ -136,21 +136,21 @@ impl Launcher {
             .context("cannot start the runtime")?;
         let code = runtime.block_on(async {
             if let Some(record) = &flags.replay {
-                return self.play(record, &file).await;
+                return self.run_replay(record, &file).await;
             }
             if let Some(path) = &flags.open {
-                return self.browse(path, &file).await;
+                return self.run_file_browser(path, &file).await;
             }
             if flags.check || flags.once || flags.output.is_some() {
                 let session = self.connect(&file, flags.profile.as_deref(), None).await?;
                 // --check must print only one line, and monitoring systems merge stderr into stdout, so it omits the
                 // notes.
-                for note in self.notes().iter().filter(|_| !flags.check) {
+                for note in self.detection_notes().iter().filter(|_| !flags.check) {
                     let _ = writeln!(std::io::stderr(), "quorate-tui: {note}");
                 }
                 return print_once(session, flags).await;
             }
-            Box::pin(self.show(&file)).await
+            Box::pin(self.run_dashboard(&file)).await
         });
         // Cancelled tasks still have to remove their temporary files, but a hung DNS lookup must not block the exit.
         runtime.shutdown_timeout(SHUTDOWN_LIMIT);
@@ -173,7 +173,7 @@ impl Launcher {
     }
 
     /// Browses a snapshot or a stopped member.
-    async fn browse(&self, path: &Path, file: &FileConfig) -> anyhow::Result<ExitCode> {
+    async fn run_file_browser(&self, path: &Path, file: &FileConfig) -> anyhow::Result<ExitCode> {
         anyhow::ensure!(
             !self.is_typed("endpoints"),
             "--open uses no cluster. To compare a file with a cluster, connect to it and enter :open --from-file FILE."
@@ -185,57 +185,58 @@ impl Launcher {
     }
 
     /// Replays a recording interactively, or prints one snapshot from it.
-    async fn play(&self, record: &Path, file: &FileConfig) -> anyhow::Result<ExitCode> {
+    async fn run_replay(&self, record: &Path, file: &FileConfig) -> anyhow::Result<ExitCode> {
         let flags = &self.flags;
         let mut world = self.offline_world(file)?;
         let zone = world.settings.zone.clone();
         let named = || format!("cannot replay {}", record.display());
         let mut player = Player::open(record, &mut world).with_context(named)?;
         let last = world.playing.map_or(world.now, |playing| playing.span.1);
-        let at = flags.at.as_ref().map(|at| replay::moment(at, last, &zone)).transpose()?;
+        let at = flags.at.as_ref().map(|at| replay::parse_time(at, last, &zone)).transpose()?;
         if flags.check || flags.once || flags.output.is_some() {
             let snapshot = player
                 .seek(at.unwrap_or(last))
                 .context("the recording does not cover that time")?;
             world.now = snapshot.at;
-            return print(&once::state(world, snapshot), flags);
+            return print(&once::app_with_snapshot(world, snapshot), flags);
         }
         let mut signals = run::signals()?;
         let mut screen = Screen::take()?;
         match replay::run(player, world, at, &mut screen, &mut signals).await? {
             End::Quit(code) => Ok(code),
-            End::Choose | End::Login(..) => Ok(ExitCode::SUCCESS),
+            End::PickProfile | End::Login(..) => Ok(ExitCode::SUCCESS),
         }
     }
 
     /// Runs the dashboard, switching clusters as the operator chooses.
-    async fn show(&self, file: &FileConfig) -> anyhow::Result<ExitCode> {
+    async fn run_dashboard(&self, file: &FileConfig) -> anyhow::Result<ExitCode> {
         let flags = &self.flags;
-        let (mut login, mut kept) = (None::<Login>, None::<Box<run::RetainedState>>);
-        let mut name = flags.profile.clone();
-        let mut is_choosing = name.is_none() && !self.has_endpoints() && !file.profiles.is_empty();
+        let (mut login, mut retained) = (None::<Login>, None::<Box<run::RetainedState>>);
+        let mut profile = flags.profile.clone();
+        let mut is_choosing =
+            profile.is_none() && !self.has_endpoints() && !file.profiles.is_empty();
         // Report invalid endpoints and TLS files before switching to the alternate screen.
         let mut first_session = match is_choosing {
             true => None,
-            false => Some(self.connect(file, name.as_deref(), None).await?),
+            false => Some(self.connect(file, profile.as_deref(), None).await?),
         };
-        let mut status_message = self.notes().first().cloned();
+        let mut status_message = self.detection_notes().first().cloned();
         let keymap = Keymap::with(&file.keys)?;
         let mut signals = run::signals()?;
         let mut screen = Screen::take()?;
         loop {
             if is_choosing {
                 let look = appearance(flags, file);
-                name =
+                profile =
                     choose(&mut screen, &file.profiles, &keymap, &look, status_message.as_deref())
                         .await?;
-                if name.is_none() {
+                if profile.is_none() {
                     return Ok(ExitCode::SUCCESS);
                 }
             }
             let mut session = match first_session.take() {
                 Some(session) => session,
-                None => match self.connect(file, name.as_deref(), login.clone()).await {
+                None => match self.connect(file, profile.as_deref(), login.clone()).await {
                     Ok(session) => session,
                     Err(error) if file.profiles.is_empty() => return Err(error),
                     Err(error) => {
@@ -244,17 +245,17 @@ impl Launcher {
                     }
                 },
             };
-            if let Some(kept) = kept.take() {
-                kept.restore_into(&mut session.world);
+            if let Some(retained) = retained.take() {
+                retained.restore_into(&mut session.world);
             }
             session.status_message = status_message.take();
             match run::run(session, &mut screen, &mut signals).await? {
                 End::Quit(code) => return Ok(code),
-                End::Choose => (login, is_choosing) = (None, true),
-                End::Login(as_user, retained) => {
-                    (kept, is_choosing) = (Some(retained), false);
+                End::PickProfile => (login, is_choosing) = (None, true),
+                End::Login(as_user, state) => {
+                    (retained, is_choosing) = (Some(state), false);
                     // A mistyped password must not replace working credentials.
-                    match self.try_login(file, name.as_deref(), &as_user).await {
+                    match self.try_login(file, profile.as_deref(), &as_user).await {
                         Ok(()) => login = Some(as_user),
                         Err(error) => status_message = Some(format!("login failed: {error:#}")),
                     }
@@ -267,10 +268,10 @@ impl Launcher {
     async fn try_login(
         &self,
         file: &FileConfig,
-        name: Option<&str>,
+        profile: Option<&str>,
         login: &Login,
     ) -> anyhow::Result<()> {
-        let session = self.connect(file, name, None).await?;
+        let session = self.connect(file, profile, None).await?;
         let answer = session.client.auth().authenticate(&login.user, &login.password).await;
         answer.map(drop).map_err(|error| match error.etcd() {
             Some(EtcdError::AuthFailed) => anyhow::anyhow!("wrong user or password"),
@@ -353,7 +354,7 @@ async fn print_once(mut session: Session, flags: &Flags) -> anyhow::Result<ExitC
     let snapshot = Box::pin(examination).await;
     let mut world = session.world;
     world.now = Timestamp::now();
-    print(&once::state(world, snapshot), flags)
+    print(&once::app_with_snapshot(world, snapshot), flags)
 }
 
 fn print(app: &App, flags: &Flags) -> anyhow::Result<ExitCode> {

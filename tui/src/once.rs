@@ -22,8 +22,7 @@ const CHECK_BYTES_MAX: usize = 159;
 /// The most rule names that the "not checked" field lists for one cause. With more rules, it shows the cause instead.
 const RULE_NAMES_MAX: usize = 2;
 
-/// An app whose state holds only this snapshot.
-pub fn state(world: World, snapshot: Arc<ClusterSnapshot>) -> App {
+pub fn app_with_snapshot(world: World, snapshot: Arc<ClusterSnapshot>) -> App {
     let mut app = App::new(world);
     update(&mut app, Message::Snapshot(snapshot));
     app

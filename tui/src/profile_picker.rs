@@ -28,7 +28,7 @@ pub async fn choose(
     let rows = rows(profiles, look);
     let mut list = List::default();
     let mut input = EventStream::new();
-    let (mut status_message, mut is_typing) = (status_message, false);
+    let (mut status_message, mut is_discarding_command) = (status_message, false);
     loop {
         screen.draw(|buffer| draw(profiles, &list, look, status_message, buffer))?;
         let Some(event) = input.next().await else { return Ok(None) };
@@ -40,15 +40,15 @@ pub async fn choose(
         }
         match keymap.action(key) {
             _ if is_interrupt => return Ok(None),
-            Some(Action::Back | Action::Open) if is_typing => {
-                (status_message, is_typing) = (None, false)
+            Some(Action::Back | Action::Open) if is_discarding_command => {
+                (status_message, is_discarding_command) = (None, false)
             }
-            // Ignore the rest of a command that was meant for a cluster.
-            _ if is_typing => {}
+            // The operator pressed `:` out of habit. The letters that follow must not act as key bindings.
+            _ if is_discarding_command => {}
             Some(Action::Palette) => {
                 status_message =
                     Some("no cluster is open: press Esc and choose one before typing a command");
-                is_typing = true;
+                is_discarding_command = true;
             }
             Some(Action::Quit) => return Ok(None),
             Some(Action::Open) => {

@@ -15,7 +15,7 @@ use crate::value::Rendered;
 /// A read request. It gets the same kind of reply from a cluster as from a recording.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Query {
-    /// The direct children of a prefix, within a key range.
+    /// The direct children of a prefix (a folder in the key tree), within a key range.
     Folder {
         prefix: Vec<u8>,
         /// The inclusive start of the range.

@@ -94,7 +94,7 @@ impl Player {
 
     /// Seeks to the last snapshot at or before `at`.
     pub fn seek(&mut self, at: Timestamp) -> Option<Arc<ClusterSnapshot>> {
-        let after = self.snapshot_times.partition_point(|moment| *moment <= at);
+        let after = self.snapshot_times.partition_point(|time| *time <= at);
         self.position = after.saturating_sub(1);
         self.snapshot()
     }
@@ -102,7 +102,7 @@ impl Player {
     /// The snapshot at the current position.
     pub fn snapshot(&mut self) -> Option<Arc<ClusterSnapshot>> {
         let wanted = *self.snapshot_times.get(self.position)?;
-        // Start over a minute earlier, because rates and percentiles need history.
+        // Replay the preceding 70 seconds too, because rates and percentiles need history.
         self.replay.seek(wanted.saturating_sub(SignedDuration::from_secs(70)).unwrap_or(wanted));
         let mut found = None;
         for played in self.replay.by_ref() {
@@ -127,7 +127,7 @@ impl Player {
 }
 
 /// Parses a full timestamp, or a time of day as its last occurrence up to `last`.
-pub fn moment(text: &str, last: Timestamp, zone: &TimeZone) -> Result<Timestamp, PlayError> {
+pub fn parse_time(text: &str, last: Timestamp, zone: &TimeZone) -> Result<Timestamp, PlayError> {
     if let Ok(at) = text.parse() {
         return Ok(at);
     }
@@ -163,7 +163,7 @@ pub async fn run(
             for effect in update(&mut app, message) {
                 match effect {
                     Effect::Quit => return Ok(End::Quit(ExitCode::SUCCESS)),
-                    Effect::Choose => return Ok(End::Choose),
+                    Effect::PickProfile => return Ok(End::PickProfile),
                     Effect::Report { path, text } => {
                         waiting.push(Message::Notice(files::write_new(&path, text.as_bytes())));
                     }
@@ -205,10 +205,10 @@ mod tests {
     #[test]
     fn times_are_parsed() {
         let last: Timestamp = "2026-03-14T03:40:00Z".parse().unwrap();
-        let at = |text| moment(text, last, &TimeZone::UTC).unwrap().to_string();
+        let at = |text| parse_time(text, last, &TimeZone::UTC).unwrap().to_string();
         assert_eq!(at("03:12:07"), "2026-03-14T03:12:07Z");
         assert_eq!(at("23:50"), "2026-03-13T23:50:00Z");
         assert_eq!(at("2026-03-14T01:00:00Z"), "2026-03-14T01:00:00Z");
-        assert!(moment("noon", last, &TimeZone::UTC).is_err());
+        assert!(parse_time("noon", last, &TimeZone::UTC).is_err());
     }
 }

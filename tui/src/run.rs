@@ -31,7 +31,7 @@ use crate::workers::{PastWorker, QueryWorker, Runner, render};
 pub(crate) const ANSWERS_MAX: usize = 64;
 
 /// The minimum time between redraws not caused by a key, so that a slow terminal keeps up.
-const DRAWING_PAUSE: Duration = Duration::from_millis(100);
+const REDRAW_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// How long the loop gets to exit after a signal. A terminal that accepts no output could block it forever.
 const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -64,14 +64,14 @@ impl Drop for FlushOnDrop {
 
 /// The state that survives a `:login`: the palette history and the cluster's timeline.
 pub struct RetainedState {
-    commands: Vec<String>,
+    command_history: Vec<String>,
     timeline: Timeline,
 }
 
 impl RetainedState {
     /// Moves the state into the next session.
     pub fn restore_into(self, world: &mut World) {
-        (world.commands, world.timeline) = (self.commands, self.timeline);
+        (world.command_history, world.timeline) = (self.command_history, self.timeline);
         world.report = world.timeline.report().clone();
     }
 }
@@ -81,7 +81,7 @@ pub enum End {
     /// Exit with this code.
     Quit(ExitCode),
     /// Return to the profile picker.
-    Choose,
+    PickProfile,
     /// Reconnect to the same cluster as another user, keeping this state.
     Login(Login, Box<RetainedState>),
 }
@@ -109,7 +109,7 @@ pub async fn run(
     let mut effect_runner = EffectRunner::new(client, sender, collector, screen);
     let mut input = EventStream::new();
     effect_runner.screen.draw(|buffer| screens::draw(&app, buffer))?;
-    planted_panic();
+    panic_for_tests();
     let (mut drawn_at, mut is_draw_deferred) = (Instant::now(), false);
     loop {
         let message = tokio::select! {
@@ -124,7 +124,7 @@ pub async fn run(
                 Ok(()) => Some(Message::Snapshot(snapshots.borrow_and_update().clone())),
                 Err(_) => return Err(io::Error::other("the collector has stopped")),
             },
-            () = tokio::time::sleep_until((drawn_at + DRAWING_PAUSE).into()), if is_draw_deferred => None,
+            () = tokio::time::sleep_until((drawn_at + REDRAW_INTERVAL_MIN).into()), if is_draw_deferred => None,
         };
         // Keys redraw immediately. Other updates can arrive by the thousand, so they are batched.
         let is_user_input = matches!(message, Some(Message::Key(_) | Message::Resized(..)));
@@ -153,7 +153,7 @@ pub async fn run(
             effect_runner.run_external(external, &mut app)?;
             input = EventStream::new();
         }
-        is_draw_deferred = !is_user_input && drawn_at.elapsed() < DRAWING_PAUSE;
+        is_draw_deferred = !is_user_input && drawn_at.elapsed() < REDRAW_INTERVAL_MIN;
         if !is_draw_deferred {
             effect_runner.screen.draw(|buffer| screens::draw(&app, buffer))?;
             drawn_at = Instant::now();
@@ -263,10 +263,12 @@ impl<'a> EffectRunner<'a> {
     fn perform_effect(&mut self, effect: Effect, world: &World) -> io::Result<Option<End>> {
         match effect {
             Effect::Quit => return Ok(Some(End::Quit(ExitCode::SUCCESS))),
-            Effect::Choose => return Ok(Some(End::Choose)),
+            Effect::PickProfile => return Ok(Some(End::PickProfile)),
             Effect::Login(login) => {
-                let (commands, timeline) = (world.commands.clone(), world.timeline.clone());
-                return Ok(Some(End::Login(login, Box::new(RetainedState { commands, timeline }))));
+                let (command_history, timeline) =
+                    (world.command_history.clone(), world.timeline.clone());
+                let retained = RetainedState { command_history, timeline };
+                return Ok(Some(End::Login(login, Box::new(retained))));
             }
             Effect::RunExternal(program) => self.external = Some(ExternalProgram::Program(program)),
             Effect::Edit(draft) => self.external = Some(ExternalProgram::Editor(draft)),
@@ -366,7 +368,7 @@ pub fn signals() -> io::Result<mpsc::Receiver<u8>> {
 }
 
 /// A deliberate panic, to test that the terminal is restored. Debug builds only.
-fn planted_panic() {
+fn panic_for_tests() {
     #[cfg(debug_assertions)]
     match std::env::var("QUORATE_TUI_TEST_PANIC").as_deref() {
         Ok("loop") => panic!("planted in the loop"),

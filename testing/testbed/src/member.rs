@@ -8,8 +8,8 @@ use rustix::process::Signal;
 
 use super::{Process, free_url};
 
-/// How long a member may take to start or stop. Generous, because the host may be busy.
-const LIMIT: Duration = Duration::from_secs(90);
+/// Generous, because the host may be busy.
+const START_STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A server that accepts etcd's flags. It is killed on drop.
 pub struct Member {
@@ -101,14 +101,14 @@ impl Member {
     #[track_caller]
     pub fn restart(&mut self) {
         self.stop();
-        self.process.start_and_wait(LIMIT).expect("the server becomes ready");
+        self.process.start_and_wait(START_STOP_TIMEOUT).expect("the server becomes ready");
     }
 
     /// Stops the member with SIGTERM if it is running.
     #[track_caller]
     pub fn stop(&mut self) {
         if self.process.is_running() {
-            self.process.stop(LIMIT).expect("the server stops");
+            self.process.stop(START_STOP_TIMEOUT).expect("the server stops");
         }
     }
 

@@ -25,7 +25,7 @@ impl Usage {
             let path = format!("/proc/{pid}/{name}");
             fs::read_to_string(&path).with_context(|| format!("{path}: has the process exited?"))
         };
-        let cpu = cpu(&read("stat")?, rustix::param::clock_ticks_per_second());
+        let cpu = cpu_time(&read("stat")?, rustix::param::clock_ticks_per_second());
         let status = read("status")?;
         let memory = |name| resident_bytes(&status, name);
         Ok(Self {
@@ -59,8 +59,8 @@ impl Sub for Usage {
     }
 }
 
-/// User plus system time. Fields are counted from the end of the process name, which may contain spaces.
-fn cpu(stat: &str, ticks_per_second: u64) -> Option<Duration> {
+fn cpu_time(stat: &str, ticks_per_second: u64) -> Option<Duration> {
+    // `utime` and `stime` are the 12th and 13th fields after the name, which may contain spaces.
     let after_name = &stat[stat.rfind(')')? + 1..];
     let mut fields = after_name.split_whitespace().skip(11);
     let user: u64 = fields.next()?.parse().ok()?;
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn proc_is_read() {
         let stat = "7 (a (b) c) S 1 7 7 0 -1 4 1 0 0 0 150 50 0 0 20 0 9 0 100 200 300";
-        assert_eq!(cpu(stat, 100), Some(Duration::from_secs(2)));
+        assert_eq!(cpu_time(stat, 100), Some(Duration::from_secs(2)));
         assert_eq!(resident_bytes("Name:\tx\nVmHWM:\t    2048 kB\n", "VmHWM:"), Some(2 << 20));
         assert!(Usage::of(std::process::id()).unwrap().peak_rss_bytes > 0);
     }

@@ -46,9 +46,10 @@ pub struct Audit {
 
 /// `$XDG_STATE_HOME/quorate`, falling back to `~/.local/state/quorate`.
 pub fn state_dir() -> Option<PathBuf> {
-    let of =
+    let env_path =
         |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let state = of("XDG_STATE_HOME").or_else(|| Some(of(system::HOME)?.join(".local/state")));
+    let state =
+        env_path("XDG_STATE_HOME").or_else(|| Some(env_path(system::HOME)?.join(".local/state")));
     state.map(|state| state.join("quorate"))
 }
 

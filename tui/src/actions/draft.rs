@@ -19,7 +19,7 @@ pub struct Draft {
 impl Draft {
     /// Opens the editor on the value, or on an earlier unsaved draft of it. Fails for binary values, which an editor
     /// would corrupt.
-    pub fn begin(was: KeyValue, world: &mut World) -> Result<Vec<Request>, String> {
+    pub fn open_editor(was: KeyValue, world: &mut World) -> Result<Vec<Request>, String> {
         if std::str::from_utf8(&was.value).is_err() {
             return Err(
                 "cannot edit a binary value. Export it with e on the key screen, and store it with quoratectl put KEY <FILE"
@@ -45,7 +45,7 @@ impl Draft {
     }
 
     /// Opens the plan that stores the edited value.
-    pub fn end(mut self, world: &mut World) -> Vec<Request> {
+    pub fn plan_put(mut self, world: &mut World) -> Vec<Request> {
         // Editors append a final newline even if the value had none.
         if !self.was.value.ends_with(b"\n") && self.text.ends_with(b"\n") {
             self.text.pop();
@@ -94,7 +94,7 @@ mod tests {
         let world = &mut world;
         let edit = |was: &str, text: &str, world: &mut World| {
             let draft = Draft { was: value(was, 7), text: text.into() };
-            draft.end(world)
+            draft.plan_put(world)
         };
         for (was, text) in [("one", "one\n"), ("one", "one\r\n"), ("one\n", "one\n"), ("", "\n")] {
             let requests = edit(was, text, world);
@@ -103,12 +103,12 @@ mod tests {
         assert!(matches!(edit("one", "two\n", world)[..], [Request::OpenOverlay(_)]));
         // The draft survives editing another key, and exiting the editor without saving.
         let other = KeyValue { key: b"/b".to_vec(), ..value("", 3) };
-        Draft { was: other, text: b"b".to_vec() }.end(world);
+        Draft { was: other, text: b"b".to_vec() }.plan_put(world);
         for _ in 0..2 {
-            assert_eq!(text_of(&Draft::begin(value("one", 7), world).unwrap()), b"two");
+            assert_eq!(text_of(&Draft::open_editor(value("one", 7), world).unwrap()), b"two");
         }
         edit("one", "two\n", world);
-        let requests = Draft::begin(value("newer", 8), world).unwrap();
+        let requests = Draft::open_editor(value("newer", 8), world).unwrap();
         assert_eq!(text_of(&requests), b"newer");
         let kept = Effect::Write {
             path: "quorate-edit-19700101T000000Z.txt".into(),
@@ -116,7 +116,11 @@ mod tests {
         };
         assert!(matches!(&requests[0], Request::Do(effect) if *effect == kept), "{requests:?}");
         edit("one", "two\n", world);
-        assert_eq!(text_of(&Draft::begin(value("two", 9), world).unwrap()), b"two", "it is stored");
-        assert!(Draft::begin(KeyValue { value: vec![0xff], ..value("", 9) }, world).is_err());
+        assert_eq!(
+            text_of(&Draft::open_editor(value("two", 9), world).unwrap()),
+            b"two",
+            "it is stored"
+        );
+        assert!(Draft::open_editor(KeyValue { value: vec![0xff], ..value("", 9) }, world).is_err());
     }
 }

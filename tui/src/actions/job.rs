@@ -97,7 +97,7 @@ impl Job {
     pub fn undo_operation(&self) -> Option<(Operation, Replaced)> {
         let is_done = matches!(self.ended, Some((_, JobOutcome::Done)));
         let undo = self.undo.as_ref().filter(|_| is_done)?;
-        Some((undo.act()?, undo.now()))
+        Some((undo.operation()?, undo.state_after()))
     }
 
     /// A restore can be undone even if it stopped halfway.

@@ -35,7 +35,7 @@ impl Undo {
     }
 
     /// The action that restores the old state, on condition that the key has not changed again.
-    pub fn act(&self) -> Option<Operation> {
+    pub fn operation(&self) -> Option<Operation> {
         let (revision, key) = (self.revision?, self.replaced.key.clone());
         match (&self.replaced.was, &self.written) {
             (Some(was), written) => Some(Operation::Put {
@@ -59,17 +59,17 @@ impl Undo {
     }
 
     /// The key's state after the change. The undo replaces this state, so it is needed to undo the undo.
-    pub fn now(&self) -> Replaced {
+    pub fn state_after(&self) -> Replaced {
         let lease = self.replaced.was.as_ref().map_or(0, |was| was.lease);
         let key = self.replaced.key.clone();
-        let now = |value: &Vec<u8>| KeyValue {
+        let key_value = |value: &Vec<u8>| KeyValue {
             key: key.clone(),
             value: value.clone(),
             size: value.len() as u64,
             lease,
             ..KeyValue::default()
         };
-        Replaced { was: self.written.as_ref().map(now), key }
+        Replaced { was: self.written.as_ref().map(key_value), key }
     }
 }
 
@@ -93,9 +93,9 @@ mod tests {
         };
         let undo_of = |act: &Operation, was| {
             let mut rollback = Undo::of(act, replaced(was)).unwrap();
-            assert_eq!(rollback.act(), None, "it is not done yet");
+            assert_eq!(rollback.operation(), None, "it is not done yet");
             rollback.revision = Some(12);
-            rollback.act().unwrap()
+            rollback.operation().unwrap()
         };
         let delete =
             |reach, read_at| Operation::Delete { key: b"k".to_vec(), reach, read_at, n_keys: 1 };

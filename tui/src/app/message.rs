@@ -98,7 +98,7 @@ pub enum Effect {
     /// Reconnect as another user.
     Login(Login),
     /// Return to the profile picker.
-    Choose,
+    PickProfile,
     /// Suspend to the shell until it resumes us.
     Suspend,
     /// Run an external program in the terminal.

@@ -12,7 +12,7 @@ use super::{App, Effect, Location, Message, Mode, Request};
 use crate::actions::{Intent, JobOutcome, Undo};
 use crate::keymap::Action;
 use crate::overlays::{
-    FilterField, Help, Leave, NotCheckedDialog, Palette, ProgressDialog, Running,
+    ConfirmQuit, FilterField, Help, NotCheckedDialog, Palette, ProgressDialog, Running,
 };
 use crate::past::Origin;
 use crate::widgets::{Clicked, Filter};
@@ -92,7 +92,7 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
             vec![Request::Do(Effect::Refresh)]
         }
         Message::OpenFile(path) => ProgressDialog::open_file(path, &mut app.world),
-        Message::Edited(Ok(draft)) => draft.end(&mut app.world),
+        Message::Edited(Ok(draft)) => draft.plan_put(&mut app.world),
         Message::Edited(Err(reason)) => vec![Request::ShowMessage(reason)],
     };
     [process_requests(app, requests), prepare(app)].into_iter().flatten().collect()
@@ -131,7 +131,7 @@ fn note_progress(app: &mut App, id: u64, progress: &Progress) -> Vec<Request> {
         Some((_, JobOutcome::Stopped { reason })) => reason.lines().next().unwrap_or_default(),
     };
     let text = format!("{}: {outcome}", job.title);
-    if world.is_leaving {
+    if world.quit_after_action {
         return vec![Request::Do(Effect::Quit)];
     }
     let mut requests = vec![Request::ShowMessage(text), Request::Do(Effect::Refresh)];
@@ -169,7 +169,7 @@ fn start_action(app: &mut App, intent: &Intent, plan: Box<Plan>) -> Vec<Request>
 
 fn quit(app: &App) -> Vec<Request> {
     match app.world.jobs.running() {
-        Some(_) => vec![Request::open(Leave)],
+        Some(_) => vec![Request::open(ConfirmQuit)],
         None => vec![Request::Do(Effect::Quit)],
     }
 }
@@ -360,7 +360,7 @@ fn back(app: &mut App) -> Vec<Request> {
     } else if app.world.settings.has_profiles && app.world.jobs.running().is_none() {
         // Require a second Esc, because it is easy to press one too many.
         if std::mem::replace(&mut app.is_picker_pending, true) {
-            return vec![Request::Do(Effect::Choose)];
+            return vec![Request::Do(Effect::PickProfile)];
         }
         let text = "press Esc again to leave this cluster; this discards the undo history";
         vec![Request::ShowMessage(text.into())]

@@ -20,8 +20,7 @@ use crate::style::{Appearance, printable_path, short_age};
 /// Write mode ends after this long without a key press.
 const WRITE_IDLE_MAX: Duration = Duration::from_mins(30);
 
-/// The length of the palette history.
-const COMMANDS_MAX: usize = 200;
+const COMMAND_HISTORY_MAX: usize = 200;
 
 /// The state of a replay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,7 +54,7 @@ pub struct World {
     /// The displayed snapshot.
     pub cluster: Arc<ClusterSnapshot>,
     /// When the snapshot was received.
-    pub taken: Timestamp,
+    pub received_at: Timestamp,
     /// The findings for the snapshot.
     pub report: Report,
     /// Events and time series. These keep updating while the display is paused.
@@ -89,11 +88,11 @@ pub struct World {
     /// backup.
     pub last_backup: Option<Result<Option<Timestamp>, String>>,
     /// Whether to quit when the running action ends.
-    pub is_leaving: bool,
+    pub quit_after_action: bool,
     /// The current line from `--notes`.
     pub note: Option<String>,
     /// The palette history, newest last.
-    pub commands: Vec<String>,
+    pub command_history: Vec<String>,
     n_queries: u64,
 }
 
@@ -107,7 +106,7 @@ impl World {
             now,
             size: (80, 24),
             cluster: Arc::new(ClusterSnapshot::empty()),
-            taken: now,
+            received_at: now,
             report: timeline.report().clone(),
             timeline,
             member: None,
@@ -124,9 +123,9 @@ impl World {
             drafts: BTreeMap::new(),
             interrupted: Vec::new(),
             last_backup: None,
-            is_leaving: false,
+            quit_after_action: false,
             note: None,
-            commands: Vec::new(),
+            command_history: Vec::new(),
             n_queries: 0,
             settings,
         }
@@ -137,7 +136,7 @@ impl World {
         if self.playing.is_some() {
             // The timeline already covers the whole recording.
             self.report = evaluate(&cluster, &self.settings.thresholds);
-            (self.cluster, self.taken) = (cluster, self.now);
+            (self.cluster, self.received_at) = (cluster, self.now);
             return;
         }
         // There is nothing to evaluate before the first poll.
@@ -149,7 +148,7 @@ impl World {
         }
         match &mut self.frozen {
             Some((_, newest)) => *newest = cluster,
-            None => (self.cluster, self.taken) = (cluster, self.now),
+            None => (self.cluster, self.received_at) = (cluster, self.now),
         }
     }
 
@@ -163,7 +162,7 @@ impl World {
         match self.frozen.take() {
             Some((_, newest)) => {
                 self.update_findings(&newest);
-                (self.cluster, self.taken) = (newest, self.now);
+                (self.cluster, self.received_at) = (newest, self.now);
             }
             None => self.frozen = Some((self.now, Arc::clone(&self.cluster))),
         }
@@ -177,8 +176,8 @@ impl World {
             let status = backup.result.as_ref().map_err(|gap| gap.reason.clone());
             self.note_backup(status.map(|status| status.last_success));
         }
-        let Some(cluster) = cluster.cluster_id.last().map(ToString::to_string) else { return };
-        let interrupted = self.interrupted.iter().filter(|act| act.head.cluster == cluster);
+        let Some(cluster_id) = cluster.cluster_id.last().map(ToString::to_string) else { return };
+        let interrupted = self.interrupted.iter().filter(|act| act.head.cluster == cluster_id);
         self.report.findings.extend(interrupted.map(Interrupted::finding));
         self.report.sort();
     }
@@ -247,15 +246,15 @@ impl World {
     }
 
     /// Adds a command to the palette history. The value of a `put` is omitted.
-    pub fn remember(&mut self, line: &str) {
+    pub fn add_to_history(&mut self, line: &str) {
         let kept = match line.split_whitespace().next() {
             Some("put") => line.split_whitespace().take(2).collect::<Vec<_>>().join(" "),
             _ => line.to_owned(),
         };
-        self.commands.retain(|other| *other != kept);
-        self.commands.push(kept);
-        if self.commands.len() > COMMANDS_MAX {
-            self.commands.remove(0);
+        self.command_history.retain(|other| *other != kept);
+        self.command_history.push(kept);
+        if self.command_history.len() > COMMAND_HISTORY_MAX {
+            self.command_history.remove(0);
         }
     }
 

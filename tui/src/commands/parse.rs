@@ -29,11 +29,11 @@ pub struct Completion {
     /// The whole line after accepting it.
     pub line: String,
     pub shown: String,
-    /// The argument synopsis.
-    pub arguments: String,
+    /// The arguments, such as `FILE [MEMBER]`.
+    pub synopsis: String,
     pub help: String,
-    /// The confirmation that the command needs.
-    pub asks: &'static str,
+    /// `y`, `typed` (the cluster's name), or empty for none.
+    pub confirmation: &'static str,
 }
 
 /// The completions for a line, in table order.
@@ -48,12 +48,12 @@ pub fn complete(line: &str, world: &World) -> Vec<Completion> {
                 line: format!(
                     "{}{}",
                     command.name,
-                    if command.arguments.is_empty() { "" } else { " " }
+                    if command.synopsis.is_empty() { "" } else { " " }
                 ),
                 shown: command.name.into(),
-                arguments: command.arguments.into(),
+                synopsis: command.synopsis.into(),
                 help: command.help.into(),
-                asks: command.asks,
+                confirmation: command.confirmation,
             })
             .collect();
     };
@@ -68,9 +68,9 @@ pub fn complete(line: &str, world: &World) -> Vec<Completion> {
         .map(|(candidate, help)| Completion {
             line: format!("{name} {before}{gap}{candidate}"),
             shown: candidate,
-            arguments: String::new(),
+            synopsis: String::new(),
             help,
-            asks: "",
+            confirmation: "",
         })
         .collect()
 }
@@ -207,12 +207,12 @@ fn run_text_command(
             let text = report::text(world);
             return Ok(vec![Request::Do(Effect::Report { path, text })]);
         }
-        "theme" => return theme(first, world),
+        "theme" => return set_theme(first, world),
         "write" => return Ok(toggle_write_mode(world)),
         "help" => return help(first),
         "compare" => return Ok(compare_data()),
         "quit" | "q" => return Ok(vec![Request::Press(Action::Quit)]),
-        _ => return Err(unknown(name)),
+        _ => return Err(unknown_command(name)),
     };
     Ok(vec![Request::Go(location)])
 }
@@ -253,7 +253,7 @@ fn restore_version(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Reque
 /// Parses the single member argument of a command.
 fn single_member(name: &str, arguments: &[String], world: &World) -> Result<MemberId, String> {
     match arguments {
-        [] => Err(format!("{name} needs a member, for example: {name} {}", example(world))),
+        [] => Err(format!("{name} needs a member, for example: {name} {}", example_member(world))),
         [member] => world.find_member(member),
         _ => Err(format!("{name} takes one member")),
     }
@@ -285,6 +285,7 @@ fn maintenance_action(
             }
         }
         "move-leader" => Operation::MoveLeader { to: single_member(name, arguments, world)? },
+        // `snapshot`
         _ => {
             let (file, member) = match arguments {
                 [file] => (file, None),
@@ -329,7 +330,12 @@ fn member_action(name: &str, arguments: &[String], world: &World) -> Result<Oper
             name: rest.first().cloned(),
             peer_urls: urls(rest.get(1..).unwrap_or_default()),
         },
-        _ => return Err(format!("{name} needs a member, for example: {name} {}", example(world))),
+        _ => {
+            return Err(format!(
+                "{name} needs a member, for example: {name} {}",
+                example_member(world)
+            ));
+        }
     })
 }
 
@@ -364,8 +370,8 @@ fn dismiss_interrupted(world: &mut World) -> Result<Vec<Request>, String> {
     if gone.is_empty() {
         return Err("no interrupted actions on this cluster".into());
     }
-    let newest = Arc::clone(&world.cluster);
-    world.update_findings(&newest);
+    let displayed = Arc::clone(&world.cluster);
+    world.update_findings(&displayed);
     let paths = gone.into_iter().map(|act| act.path).collect();
     Ok(vec![
         Request::Do(Effect::DeleteJournals(paths)),
@@ -393,7 +399,7 @@ fn change_key(
         ("edit", [key]) => KeyChange::Edit { key: key.to_vec() },
         ("edit", _) => return Err("edit needs a key: edit /a/b".into()),
         ("put", _) => return Err("put needs a key and a value: put /a/b 'text'".into()),
-        // The plan's shell commands can only name a prefix that is text.
+        // The rest is `del`. The plan's shell commands can only name a prefix that is text.
         (_, [key]) if is_prefix && std::str::from_utf8(key).is_err() => {
             return Err(
                 "this prefix is not valid UTF-8: delete it with quoratectl del --prefix".into()
@@ -406,7 +412,7 @@ fn change_key(
 }
 
 /// A member name for the example in an error message.
-fn example(world: &World) -> String {
+fn example_member(world: &World) -> String {
     world.selected().map_or_else(|| "n1".into(), |member| quoted(&member.label()))
 }
 
@@ -415,7 +421,7 @@ fn compare_data() -> Vec<Request> {
     vec![Request::Do(Effect::CompareData), Request::ShowMessage(text)]
 }
 
-fn unknown(name: &str) -> String {
+fn unknown_command(name: &str) -> String {
     let similar = COMMANDS.iter().find(|command| {
         name.len() >= 2 && (command.name.starts_with(name) || name.starts_with(command.name))
     });
@@ -425,7 +431,7 @@ fn unknown(name: &str) -> String {
     }
 }
 
-fn theme(word: Option<&str>, world: &mut World) -> Result<Vec<Request>, String> {
+fn set_theme(word: Option<&str>, world: &mut World) -> Result<Vec<Request>, String> {
     let name = word.and_then(ThemeName::of).ok_or(ThemeName::CHOICES)?;
     world.look.change(name);
     Ok(vec![Request::Do(Effect::Redraw)])
@@ -445,6 +451,7 @@ fn toggle_write_mode(world: &mut World) -> Vec<Request> {
 
 fn help(word: Option<&str>) -> Result<Vec<Request>, String> {
     let Some(name) = word else { return Ok(vec![Request::Press(Action::Help)]) };
-    let found = COMMANDS.iter().find(|known| known.name == name).ok_or_else(|| unknown(name))?;
-    Ok(vec![Request::ShowMessage(format!("{} {}: {}", found.name, found.arguments, found.help))])
+    let found =
+        COMMANDS.iter().find(|known| known.name == name).ok_or_else(|| unknown_command(name))?;
+    Ok(vec![Request::ShowMessage(format!("{} {}: {}", found.name, found.synopsis, found.help))])
 }

@@ -91,7 +91,7 @@ fn with_zone(time: &str, world: &World) -> String {
     let is_time_of_day =
         time.contains(':') && time.chars().all(|letter| letter.is_ascii_digit() || letter == ':');
     let latest =
-        replay::moment(time, world.now, &world.settings.zone).ok().filter(|_| is_time_of_day);
+        replay::parse_time(time, world.now, &world.settings.zone).ok().filter(|_| is_time_of_day);
     latest.map_or_else(|| time.to_owned(), |at| at.to_string())
 }
 
@@ -100,33 +100,38 @@ pub(super) fn restore_keys(
     screen: &dyn Screen,
     world: &mut World,
 ) -> Result<Vec<Request>, String> {
-    let (restarted, watch) = ("--controllers-restarted", "--watch-seconds");
+    let (restarted_flag, watch_flag) = ("--controllers-restarted", "--watch-seconds");
     let switches = [
         "--overwrite",
         "--delete-extra",
         "--exact",
         "--all-keys",
         "--allow-other-cluster",
-        restarted,
+        restarted_flag,
     ];
-    let options = ["--leases", "--revision", "--undo-file", "--undo", "--resume", watch];
+    let options = ["--leases", "--revision", "--undo-file", "--undo", "--resume", watch_flag];
     let arguments = Arguments::parse(arguments, &switches, &options)?;
     let restore = match (arguments.value("--undo"), arguments.value("--resume")) {
         (Some(path), _)
-            if !arguments.has_other_than(&["--undo", "--undo-file", restarted, watch]) =>
+            if !arguments.has_other_than(&[
+                "--undo",
+                "--undo-file",
+                restarted_flag,
+                watch_flag,
+            ]) =>
         {
             Restore::Undo(file(path))
         }
-        (_, Some(path)) if !arguments.has_other_than(&["--resume", restarted, watch]) => {
+        (_, Some(path)) if !arguments.has_other_than(&["--resume", restarted_flag, watch_flag]) => {
             Restore::Resume(file(path))
         }
         (None, None) => Restore::Keys(Box::new(key_restore(&arguments, screen, world)?)),
         _ => return Err("--undo and --resume take the keys and options from the undo file".into()),
     };
-    let seconds = arguments.value(watch).map(str::parse::<u32>).transpose();
-    let seconds = seconds.map_err(|_| format!("{watch} needs a number"))?;
+    let seconds = arguments.value(watch_flag).map(str::parse::<u32>).transpose();
+    let seconds = seconds.map_err(|_| format!("{watch_flag} needs a number"))?;
     let safeguards = Safeguards {
-        controllers_restarted: arguments.has(restarted),
+        controllers_restarted: arguments.has(restarted_flag),
         watch: seconds.map(|seconds| Duration::from_secs(seconds.into())),
         ..Safeguards::default()
     };

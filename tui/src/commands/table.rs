@@ -13,22 +13,22 @@ pub(super) enum Argument {
 
 pub(super) struct Command {
     pub(super) name: &'static str,
-    /// The argument synopsis.
-    pub(super) arguments: &'static str,
+    /// The arguments, such as `FILE [MEMBER]`.
+    pub(super) synopsis: &'static str,
     pub(super) help: &'static str,
     /// The confirmation that the command needs: `y`, `typed` (the cluster's name), or empty for none.
-    pub(super) asks: &'static str,
+    pub(super) confirmation: &'static str,
     pub(super) argument: Argument,
 }
 
 const fn command(
     name: &'static str,
-    arguments: &'static str,
+    synopsis: &'static str,
     help: &'static str,
-    asks: &'static str,
+    confirmation: &'static str,
     argument: Argument,
 ) -> Command {
-    Command { name, arguments, help, asks, argument }
+    Command { name, synopsis, help, confirmation, argument }
 }
 
 /// The commands that work while only a file is browsed.

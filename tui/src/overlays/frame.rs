@@ -82,8 +82,8 @@ impl<'a> Dialog<'a> {
         let scroll = self.scroll.unwrap_or(&at_top);
         let window = match self.selected {
             Some(at) => {
-                let n_through = self.lines.iter().take(at + 1).flat_map(wrapped).count();
-                scroll.window_at(n_through.saturating_sub(1), lines.len(), room)
+                let n_through_selected = self.lines.iter().take(at + 1).flat_map(wrapped).count();
+                scroll.window_at(n_through_selected.saturating_sub(1), lines.len(), room)
             }
             None => scroll.text_window(lines.len(), room),
         };
@@ -136,6 +136,7 @@ pub fn confirmation(input: Option<&Input>, world: &World) -> Vec<Span<'static>> 
     ]
 }
 
+/// A line with a label column and a value.
 pub fn field(label: &str, value: Span<'static>, look: &Appearance) -> Line<'static> {
     Line::from(vec![Span::styled(format!("{label:<19}"), look.theme.quiet), value])
 }

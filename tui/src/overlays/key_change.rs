@@ -131,7 +131,7 @@ impl KeyChangeDialog {
     }
 
     /// Tells the operator what happened to the key's old lease.
-    fn warning(&self) -> Option<Request> {
+    fn lease_notice(&self) -> Option<Request> {
         let KeyChange::PutBack { was: Some(was), .. } = &self.change else { return None };
         let lease = was.lease;
         Some(Request::ShowMessage(match self.is_lease_alive? {
@@ -220,13 +220,13 @@ impl Overlay for KeyChangeDialog {
         };
         let next = match (&self.change, reply) {
             (KeyChange::Edit { .. }, Ok(Reply::Value(Found::Value(value)))) => {
-                Draft::begin(value.clone(), world)
+                Draft::open_editor(value.clone(), world)
             }
-            _ => reply.clone().and_then(|reply| self.operation(&reply)).map(|act| {
+            _ => reply.clone().and_then(|reply| self.operation(&reply)).map(|operation| {
                 world.replaced = self.replaced(reply);
-                let warning = self.warning();
-                let plan = PlanDialog::open(act, world);
-                std::iter::once(plan).chain(warning).collect()
+                let notice = self.lease_notice();
+                let plan = PlanDialog::open(operation, world);
+                std::iter::once(plan).chain(notice).collect()
             }),
         };
         match next {

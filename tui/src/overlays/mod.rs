@@ -26,6 +26,6 @@ pub use not_checked::NotCheckedDialog;
 pub use palette::Palette;
 pub use plan::PlanDialog;
 pub use progress::{ProgressDialog, activity_line};
-pub use running::{Leave, Running, open_undo};
+pub use running::{ConfirmQuit, Running, open_undo};
 pub use time_picker::TimePicker;
 pub use unlock::AllowWrite;

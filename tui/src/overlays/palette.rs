@@ -19,40 +19,40 @@ const SHOWN_MAX: usize = 10;
 pub struct Palette {
     input: Input,
     /// The completion that Tab accepts.
-    at: usize,
-    /// Whether that completion was selected with the arrow keys.
-    is_chosen: bool,
+    selected: usize,
+    /// Enter accepts that completion too, but only if the arrow keys selected it.
+    has_used_arrows: bool,
     /// The position in the history, counted from the end.
     history_depth: usize,
 }
 
 impl Palette {
     pub fn new(text: &str) -> Self {
-        Self { input: Input::new(text), at: 0, is_chosen: false, history_depth: 0 }
+        Self { input: Input::new(text), selected: 0, has_used_arrows: false, history_depth: 0 }
     }
 
     fn accept(&mut self, completion: &Completion) {
         self.input.set(completion.line.clone());
-        (self.at, self.is_chosen, self.history_depth) = (0, false, 0);
+        (self.selected, self.has_used_arrows, self.history_depth) = (0, false, 0);
     }
 
     fn move_selection(&mut self, world: &World, is_up: bool) {
-        let commands = &world.commands;
+        let history = &world.command_history;
         // On an empty line, or one recalled from the history, the arrow keys browse the history.
         if self.input.text().is_empty() || self.history_depth > 0 {
             self.history_depth = if is_up {
-                (self.history_depth + 1).min(commands.len())
+                (self.history_depth + 1).min(history.len())
             } else {
                 self.history_depth.saturating_sub(1)
             };
-            let line =
-                commands.len().checked_sub(self.history_depth).and_then(|at| commands.get(at));
+            let line = history.len().checked_sub(self.history_depth).and_then(|at| history.get(at));
             self.input.set(line.cloned().unwrap_or_default());
             return;
         }
         let last = commands::complete(self.input.text(), world).len().saturating_sub(1);
-        self.at = if is_up { self.at.saturating_sub(1) } else { (self.at + 1).min(last) };
-        self.is_chosen = true;
+        self.selected =
+            if is_up { self.selected.saturating_sub(1) } else { (self.selected + 1).min(last) };
+        self.has_used_arrows = true;
     }
 }
 
@@ -60,8 +60,9 @@ impl Overlay for Palette {
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
         match key.code {
             KeyCode::Enter => {
-                let chosen = commands::complete(self.input.text(), world).into_iter().nth(self.at);
-                if let Some(chosen) = chosen.filter(|_| self.is_chosen) {
+                let chosen =
+                    commands::complete(self.input.text(), world).into_iter().nth(self.selected);
+                if let Some(chosen) = chosen.filter(|_| self.has_used_arrows) {
                     self.accept(&chosen);
                     // The command takes arguments, so let the operator add them.
                     if chosen.line.ends_with(' ') {
@@ -72,7 +73,7 @@ impl Overlay for Palette {
                 if line.is_empty() {
                     return Some(vec![Request::Close]);
                 }
-                world.remember(&line);
+                world.add_to_history(&line);
                 return Some(vec![Request::Close, Request::Run(line)]);
             }
             KeyCode::Esc => return Some(vec![Request::Close]),
@@ -80,13 +81,13 @@ impl Overlay for Palette {
             KeyCode::Down => self.move_selection(world, false),
             KeyCode::Tab => {
                 let completions = commands::complete(self.input.text(), world);
-                if let Some(completion) = completions.get(self.at) {
+                if let Some(completion) = completions.get(self.selected) {
                     self.accept(completion);
                 }
             }
             _ => {
                 if self.input.press(key) {
-                    (self.at, self.is_chosen, self.history_depth) = (0, false, 0);
+                    (self.selected, self.has_used_arrows, self.history_depth) = (0, false, 0);
                 }
             }
         }
@@ -118,7 +119,7 @@ impl Overlay for Palette {
         let (symbols, theme, whole) = (&world.look.symbols, &world.look.theme, buffer.area);
         let completions = commands::complete(self.input.text(), world);
         let n_shown = completions.len().min(SHOWN_MAX).min(usize::from(whole.height) / 2);
-        let first = (self.at + 1).saturating_sub(n_shown.max(1));
+        let first = (self.selected + 1).saturating_sub(n_shown.max(1));
         let height = n_shown as u16 + 2;
         let y = whole.bottom().saturating_sub(height + 1);
         buffer.set_style(Rect { height: y, ..whole }, theme.behind);
@@ -127,7 +128,7 @@ impl Overlay for Palette {
         let mut area = Area::new(buffer, rect, symbols);
         area.line(&Line::styled(symbols.rule.repeat(area.width()), theme.quiet));
         for (at, completion) in completions.iter().enumerate().skip(first).take(n_shown) {
-            let is_current = at == self.at && self.history_depth == 0;
+            let is_current = at == self.selected && self.history_depth == 0;
             if is_current {
                 area.cell(1, 1, Align::Left, symbols.selected, theme.title);
             }
@@ -144,14 +145,20 @@ impl Overlay for Palette {
 fn draw_row(completion: &Completion, is_current: bool, world: &World, area: &mut Area<'_>) {
     let theme = &world.look.theme;
     let width = area.width();
-    // `asks`, `name` and `arguments` are column widths. The `asks` column shows the confirmation that a command needs.
-    let (wide, asks) = (width >= 100, 7);
-    let (name, arguments) = (18, if wide { 26 } else { 18 });
-    area.cell(3, name, Align::Left, &completion.shown, theme.text);
-    area.cell(3 + name + 1, arguments, Align::Left, &completion.arguments, theme.quiet);
-    let x = 3 + name + 1 + arguments + 1;
-    area.cell(x, width.saturating_sub(x + asks + 2), Align::Left, &completion.help, theme.quiet);
-    area.cell(width.saturating_sub(asks + 1), asks, Align::Right, completion.asks, theme.quiet);
+    let (name_width, synopsis_width) = (18, if width >= 100 { 26 } else { 18 });
+    let confirmation_width = 7;
+    area.cell(3, name_width, Align::Left, &completion.shown, theme.text);
+    area.cell(3 + name_width + 1, synopsis_width, Align::Left, &completion.synopsis, theme.quiet);
+    let x = 3 + name_width + 1 + synopsis_width + 1;
+    area.cell(
+        x,
+        width.saturating_sub(x + confirmation_width + 2),
+        Align::Left,
+        &completion.help,
+        theme.quiet,
+    );
+    let x = width.saturating_sub(confirmation_width + 1);
+    area.cell(x, confirmation_width, Align::Right, completion.confirmation, theme.quiet);
     if is_current {
         area.highlight(theme);
     }

@@ -43,7 +43,7 @@ pub struct PlanDialog {
     /// Whether the plan writes a hidden value. Finding out decodes the value, so it is done once.
     is_value_hidden: bool,
     /// When a new snapshot last changed the plan enough to need another review.
-    changed: Option<Timestamp>,
+    changed_at: Option<Timestamp>,
     input: Input,
     scroll: Scroll,
     /// Whether these exact steps have been drawn. Only a plan that was displayed can be confirmed.
@@ -65,7 +65,7 @@ impl PlanDialog {
             plan,
             is_value_hidden,
             intent,
-            changed: None,
+            changed_at: None,
             input: Input::default(),
             scroll: Scroll::default(),
             was_displayed: Cell::new(false),
@@ -87,7 +87,7 @@ impl PlanDialog {
     }
 
     fn has_just_changed(&self, world: &World) -> bool {
-        self.changed.is_some_and(|at| world.now.duration_since(at).unsigned_abs() < CHANGE_PAUSE)
+        self.changed_at.is_some_and(|at| world.now.duration_since(at).unsigned_abs() < CHANGE_PAUSE)
     }
 
     /// Whether the key belongs to a confirmation of the plan as it was before a change. The rest of a typed name must
@@ -100,7 +100,7 @@ impl PlanDialog {
             (KeyCode::Char(letter), Confirmation::Typed) => world.name().contains(letter),
             _ => false,
         };
-        let is_unseen = self.changed.is_some() && !self.was_displayed.get();
+        let is_unseen = self.changed_at.is_some() && !self.was_displayed.get();
         confirms && (is_unseen || self.has_just_changed(world))
     }
 
@@ -278,7 +278,11 @@ impl Overlay for PlanDialog {
     fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
         let mut plan = self.replanned(world);
         let same_steps = plan.steps.len() == self.plan.steps.len()
-            && plan.steps.iter().zip(&self.plan.steps).all(|(a, b)| is_same(&a.action, &b.action));
+            && plan
+                .steps
+                .iter()
+                .zip(&self.plan.steps)
+                .all(|(a, b)| is_equivalent(&a.action, &b.action));
         if same_steps {
             // Execute exactly the steps that the operator read.
             plan.steps.clone_from(&self.plan.steps);
@@ -288,7 +292,7 @@ impl Overlay for PlanDialog {
             || plan.is_blocked() != self.plan.is_blocked()
             || has_new_failure(&self.plan.checks, &plan.checks)
         {
-            self.changed = Some(world.now);
+            self.changed_at = Some(world.now);
             self.was_displayed.set(false);
             self.input = Input::default();
         }
@@ -304,10 +308,12 @@ impl Overlay for PlanDialog {
     }
 
     fn hints(&self, world: &World) -> Vec<(String, &'static str)> {
-        let is_in_name = |label: &String| {
+        // A letter that starts the cluster's name is typed into the field, so the other copy key is offered instead.
+        let starts_name = |label: &String| {
             self.plan.confirmation == Confirmation::Typed && world.name().starts_with(label)
         };
-        let copy = Some(world.keymap.label(Action::Copy, false)).filter(|label| !is_in_name(label));
+        let copy =
+            Some(world.keymap.label(Action::Copy, false)).filter(|label| !starts_name(label));
         let copy = copy.unwrap_or_else(|| world.keymap.label(Action::CopyRow, false));
         let mut hints = vec![("Esc".into(), "cancel")];
         let can_copy = self.input.text().is_empty() && !world.name().starts_with(&copy);
@@ -325,7 +331,7 @@ impl Overlay for PlanDialog {
         let width = text_width(buffer.area, WIDTH);
         let lines = self.lines(world, width);
         let symbols = &world.look.symbols;
-        let changed = if self.changed.is_some() { " (changed)" } else { "" };
+        let changed = if self.changed_at.is_some() { " (changed)" } else { "" };
         let cluster = format!(" {} {}{changed}", symbols.dot, world.name());
         let room = width.saturating_sub(cluster.width());
         let title = clip(&format!("Plan: {}", self.plan.title), room, symbols.cut) + &cluster;
@@ -345,9 +351,8 @@ fn abridged(command: &str) -> String {
     }
 }
 
-/// Whether two steps are equivalent, ignoring the current revision and the timestamp in a file name, which change with
-/// every poll.
-fn is_same(one: &StepAction, other: &StepAction) -> bool {
+/// Compares two steps, ignoring what changes with every poll: the current revision, and the timestamp in a file name.
+fn is_equivalent(one: &StepAction, other: &StepAction) -> bool {
     match (one, other) {
         (StepAction::Compact { .. }, StepAction::Compact { .. })
         | (StepAction::SaveKeys { .. }, StepAction::SaveKeys { .. }) => true,

@@ -1,4 +1,4 @@
-//! The progress dialog of a running action, and the confirmation for quitting while it runs. Esc does not stop it.
+//! The progress dialog of a running action, and the confirmation for quitting. Esc leaves the action running.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use quorate_cluster::plan::Operation;
@@ -51,9 +51,10 @@ impl Running {
                     (symbols.unsure, theme.info, format!("outcome unknown: {reason}"))
                 }
             };
-            let text = if matches!(state, StepState::Waiting) { theme.quiet } else { theme.text };
+            let text_style =
+                if matches!(state, StepState::Waiting) { theme.quiet } else { theme.text };
             let sign = Span::styled(format!("{sign} "), style);
-            lines.push(Line::from(vec![sign, Span::styled(what.clone(), text)]));
+            lines.push(Line::from(vec![sign, Span::styled(what.clone(), text_style)]));
             if !detail.trim().is_empty() {
                 let parts = wrap(detail.trim(), width.saturating_sub(4), symbols).into_iter();
                 lines.extend(parts.map(|part| Line::styled(format!("    {part}"), theme.quiet)));
@@ -125,7 +126,8 @@ impl Overlay for Running {
             return undo.into_iter().chain([("Esc".into(), "close")]).collect();
         };
         let copy = pending_manual_step(job).map(|_| (key(Action::Copy), "copy command"));
-        let stop = if job.undo_file.is_some() { "stop" } else { "stop after this step" };
+        let is_restore = job.undo_file.is_some();
+        let stop = if is_restore { "stop" } else { "stop after this step" };
         let always = [("Esc".into(), "run in background"), (key(Action::Menu), stop)];
         copy.into_iter().chain(always).collect()
     }
@@ -167,14 +169,14 @@ impl Overlay for Running {
 
 /// Asks for confirmation before quitting while an action runs. *Stay* is the default.
 #[derive(Debug)]
-pub struct Leave;
+pub struct ConfirmQuit;
 
-impl Overlay for Leave {
+impl Overlay for ConfirmQuit {
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
         Some(match key.code {
             KeyCode::Enter | KeyCode::Esc => vec![Request::Close],
             KeyCode::Char('s') => {
-                world.is_leaving = true;
+                world.quit_after_action = true;
                 let status_message = Request::ShowMessage("quitting after this step".into());
                 // A restore is a single step, which stopping would leave half done.
                 let stop = world.jobs.running().filter(|job| job.undo_file.is_none());

@@ -15,6 +15,7 @@ const WIDTH: u16 = 72;
 
 #[derive(Debug)]
 pub struct TimePicker {
+    /// The ID of the backup timeline: one unbroken history of a cluster.
     timeline: String,
     window: Window,
     at: Timestamp,
@@ -26,7 +27,7 @@ impl TimePicker {
         Self { timeline, at: window.until, window }
     }
 
-    /// Moves to a whole second, or to either end of the window.
+    /// Moves by `seconds`, dropping any fraction of a second, and stays within the window.
     fn step(&mut self, seconds: i64) {
         let at = Timestamp::from_second(self.at.as_second() + seconds).unwrap_or(self.at);
         self.at = at.max(self.window.since).min(self.window.until);

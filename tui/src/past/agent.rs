@@ -33,7 +33,7 @@ impl Agent {
         Self { backup: [self.program(), &words].concat() }
     }
 
-    /// The words before the subcommand.
+    /// The words before the subcommand: the agent's path, after any wrapper.
     fn program(&self) -> &[String] {
         let at = self.backup.windows(2).position(|words| words == ["backup", "now"]);
         &self.backup[..at.unwrap_or(0)]

@@ -13,7 +13,7 @@ use crate::style::{count, printable, several};
 
 pub type Backups = Listing<Backup, KeyLoss>;
 
-/// A part of a full backup's manifest.
+/// The fields of a full backup's manifest that the dashboard uses.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Backup {
     pub id: String,

@@ -109,6 +109,7 @@ pub struct Impact {
     /// The size of the keys and values to write.
     pub n_bytes: u64,
     pub n_unchanged: u64,
+    /// The results of the safety checks: blockers, warnings, and keys whose history cannot be verified.
     pub review: Review,
     /// An absolute path.
     pub undo_file: PathBuf,

@@ -13,7 +13,7 @@ use crate::app::World;
 use crate::style::{bytes, count, is_printable, printable_path, several};
 use crate::workers::backup_of;
 
-/// The number of example keys shown for creations and skips. The plan shows more examples where data would be replaced.
+/// How many example keys are shown for creations and skips. Overwrites and deletions show the whole sample.
 const FEW_KEYS: usize = 2;
 
 /// A restore that a worker has planned and is ready to execute.

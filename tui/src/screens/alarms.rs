@@ -85,12 +85,12 @@ impl Screen for Alarms {
     fn menu(&self, world: &World) -> Option<Menu> {
         let alarm = self.selected(world)?;
         let name = world.cluster.label_of(alarm.member);
-        let word = quoted(&name);
+        let quoted_name = quoted(&name);
         let disarm = match alarm.kind {
             AlarmKind::Nospace => MenuEntry::new("reclaim space and disarm", "y", "disarm"),
-            _ => MenuEntry::new("disarm", "y", format!("disarm {word}")),
+            _ => MenuEntry::new("disarm", "y", format!("disarm {quoted_name}")),
         };
-        let open = MenuEntry::new("show member details", "", format!("members {word}"));
+        let open = MenuEntry::new("show member details", "", format!("members {quoted_name}"));
         Some(Menu::new(format!("{} on {name}", alarm.kind.label()), vec![disarm, open]))
     }
 

@@ -11,8 +11,8 @@ use crate::query::{Auth, Grant, Query, Reply, Response, User};
 use crate::style::{Align, printable};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
-/// The tabs of the screen.
 const TABS: [&str; 3] = ["permissions", "users", "roles"];
+/// Each tab's part of the exported file's name.
 const EXPORT_TITLES: [&str; 3] = ["who-may-what", "users", "roles"];
 
 const ROOT_ACCESS: &str = "read, write, admin";

@@ -23,7 +23,7 @@ pub struct Host {
     dir: PathBuf,
     /// The `lowerdir` option of the host's overlay.
     lower_dirs: String,
-    port: Port,
+    bridge_port: Port,
     running: Option<Running>,
 }
 
@@ -40,10 +40,19 @@ impl Host {
         scheme: &'static str,
         lab_dir: &Path,
         lower_dirs: String,
-        port: Port,
+        bridge_port: Port,
     ) -> Self {
-        let (dir, address) = (lab_dir.join(&name), port.address);
-        Self { name, address, has_api_server: false, scheme, dir, lower_dirs, port, running: None }
+        let (dir, address) = (lab_dir.join(&name), bridge_port.address);
+        Self {
+            name,
+            address,
+            has_api_server: false,
+            scheme,
+            dir,
+            lower_dirs,
+            bridge_port,
+            running: None,
+        }
     }
 
     pub fn client_url(&self) -> String {
@@ -79,7 +88,7 @@ impl Host {
         // `boot.sh` waits for its stdin to close, so the network is connected before systemd starts.
         let boot_gate = unshare.stdin.take();
         self.running = Some(Running { unshare, systemd });
-        self.port.connect(systemd.as_raw_pid())?;
+        self.bridge_port.connect(systemd.as_raw_pid())?;
         drop(boot_gate);
         // Until the host has switched its root, a command would see the real host's files.
         let comm = format!("/proc/{}/comm", systemd.as_raw_pid());
@@ -95,7 +104,7 @@ impl Host {
     /// failure, writes that were not synced survive. Does nothing if the host is off.
     pub fn power_off(&mut self) -> Result<()> {
         let Some(mut running) = self.running.take() else { return Ok(()) };
-        let disconnected = self.port.disconnect();
+        let disconnected = self.bridge_port.disconnect();
         kill_process(running.systemd, Signal::KILL)?;
         running.unshare.wait()?;
         wait_for("the host's cgroups to be empty", || remove_cgroups(&self.dir))?;
@@ -104,7 +113,7 @@ impl Host {
 
     /// Unplugs or plugs in the network cable. The host keeps running, and [`Host::run`] keeps working.
     pub fn set_link(&self, is_up: bool) -> Result<()> {
-        self.port.set_link(is_up)
+        self.bridge_port.set_link(is_up)
     }
 
     pub(super) fn erase_disk(&mut self) -> Result<()> {

@@ -25,10 +25,10 @@ impl Network {
             routes.lines().skip(1).all(|route| route.starts_with(BRIDGE_PREFIX)),
             "test hosts need a private network namespace. Run this test with `cargo xtask test NAME`."
         );
-        let is_new =
+        let try_create =
             |number: &u8| ip(&format!("link add {BRIDGE_PREFIX}{number} type bridge")).is_ok();
         let network =
-            Self { number: (0..=u8::MAX).find(is_new).context("cannot create a bridge")? };
+            Self { number: (0..=u8::MAX).find(try_create).context("cannot create a bridge")? };
         let (bridge, gateway) = (network.bridge(), network.gateway());
         ip(&format!("link set {bridge} address {} up", mac(gateway)))?;
         ip(&format!("address add {gateway}/24 dev {bridge}"))?;

@@ -70,7 +70,7 @@ pub(super) fn host_name(index: usize) -> String {
     format!("node{}", index + 1)
 }
 
-/// A hard link is safe, because an overlay never writes to a lower layer.
+/// Hard-links a file, or else copies it. A link is safe, because an overlay never writes to a lower layer.
 pub(super) fn link(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to.parent().context("path has no parent")?)?;
     if fs::hard_link(from, to).is_err() {
