@@ -14,12 +14,12 @@ use super::Source;
 use super::source::ReadError;
 use crate::query::{Entry, KeyRow};
 
-/// Entries per reply: a few screens' worth.
-const ENTRIES_MAX: usize = 200;
-/// Keys per request: many within a run of direct children, and few after a branch, since the next branch is skipped
-/// too.
-const PAGE_LARGE: i64 = 200;
-const PAGE_SMALL: i64 = 4;
+/// A page is the entries of one reply: a few screens' worth.
+const PAGE_ENTRIES: usize = 200;
+/// Keys per request within a run of direct children.
+const LIMIT_LARGE: i64 = 200;
+/// Keys per request after a branch: another branch is likely to follow, and only its first key is needed.
+const LIMIT_SMALL: i64 = 4;
 /// Any range not yet read after this long becomes a gap, which the screen requests again if it is visible.
 const TIME_MAX: Duration = Duration::from_millis(700);
 /// The maximum search depth, in bytes beyond the prefix. etcd itself only limits keys by the request size.
@@ -44,7 +44,7 @@ pub async fn folder(
     let mut reader = Reader { source, to, revision: 0 };
     let from = if from.is_empty() { vec![0] } else { from };
     if !is_from_end {
-        return reader.forward(prefix, from).await;
+        return reader.list_from(prefix, from).await;
     }
     let (n_all, first) = reader.read(from.clone(), 1).await?;
     let Some(first) = first.into_iter().next() else { return Ok(Vec::new()) };
@@ -60,7 +60,7 @@ pub async fn folder(
     if n_all > n_rest {
         entries.push(Entry::Gap { from, to: start.clone(), n_keys: n_all - n_rest });
     }
-    entries.extend(reader.forward(prefix, start).await?);
+    entries.extend(reader.list_from(prefix, start).await?);
     Ok(entries)
 }
 
@@ -74,6 +74,7 @@ pub fn branch_of(prefix: &[u8], key: &[u8]) -> Option<Vec<u8>> {
 
 struct Reader<'a> {
     source: KeySource<'a>,
+    /// The exclusive end of every read. As in etcd, a zero byte means no end.
     to: Vec<u8>,
     /// All reads use the revision of the first, so that the counts are consistent.
     revision: i64,
@@ -121,19 +122,19 @@ impl Reader<'_> {
 
     /// Lists the children of `prefix` from `from` on. It skips over each branch with one read, and ends with a gap if
     /// it runs out of time or entries.
-    async fn forward(&mut self, prefix: &[u8], from: Vec<u8>) -> Result<Vec<Entry>, ReadError> {
+    async fn list_from(&mut self, prefix: &[u8], from: Vec<u8>) -> Result<Vec<Entry>, ReadError> {
         let begun = Instant::now();
         let mut entries = Vec::new();
-        let mut limit = PAGE_SMALL;
+        let mut limit = LIMIT_SMALL;
         let (mut n_left, mut keys) = self.read(from, limit).await?;
         while let Some(first) = keys.first() {
-            if entries.len() >= ENTRIES_MAX || begun.elapsed() > TIME_MAX {
+            if entries.len() >= PAGE_ENTRIES || begun.elapsed() > TIME_MAX {
                 let (from, to) = (first.key.clone(), self.to.clone());
                 entries.push(Entry::Gap { from, to, n_keys: n_left });
                 break;
             }
             let next = if let Some(branch) = branch_of(prefix, &first.key) {
-                limit = PAGE_SMALL;
+                limit = LIMIT_SMALL;
                 let end = prefix_end(&branch).to_vec();
                 // A zero byte means the end of the key space, so nothing follows.
                 if end == [0] {
@@ -153,7 +154,7 @@ impl Reader<'_> {
                 let last = keys.last().map(|row| row.key.clone()).unwrap_or_default();
                 entries.extend(keys.into_iter().map(Entry::Key));
                 if rest.is_empty() && n_left > 0 {
-                    limit = PAGE_LARGE;
+                    limit = LIMIT_LARGE;
                     (n_left, rest) = self.read(key_after(last), limit).await?;
                 }
                 rest
@@ -171,13 +172,16 @@ impl Reader<'_> {
         first: Vec<u8>,
         n_all: u64,
     ) -> Result<Vec<u8>, ReadError> {
-        let wanted = ENTRIES_MAX as u64;
+        let page_size = PAGE_ENTRIES as u64;
         // The search extends `base` byte by byte. The candidates for the start key are the keys that begin with `base`.
         // `first` is the lowest candidate, `n_left` counts the keys from `first` to the end of the range, and
         // `n_after` counts the keys after the last candidate.
         let (mut base, mut first, mut n_left, mut n_after) = (prefix.to_vec(), first, n_all, 0);
-        while n_left > wanted && base.len() < prefix.len() + DEPTH_MAX && first.starts_with(&base) {
-            let Some(next) = first.get(base.len()).copied() else {
+        while n_left > page_size
+            && base.len() < prefix.len() + DEPTH_MAX
+            && first.starts_with(&base)
+        {
+            let Some(first_byte) = first.get(base.len()).copied() else {
                 // The base is itself a key, and the others follow it.
                 let from = joined(&base, 0);
                 let (n_keys, keys) = self.read(from, 1).await?;
@@ -185,31 +189,33 @@ impl Reader<'_> {
                 (n_left, first) = (n_keys, key.key);
                 continue;
             };
-            let lowest = u16::from(next) + 1;
-            let n_lowest = self.count_from(&base, lowest).await?;
-            if n_lowest == n_after {
+            let above_first = u16::from(first_byte) + 1;
+            let n_above_first = self.count_from(&base, above_first).await?;
+            if n_above_first == n_after {
                 // All candidates continue with the same byte.
-                base.push(next);
+                base.push(first_byte);
                 continue;
             }
             // Find the highest next byte of any candidate. If more than a page of keys start there, descend into it.
             // Otherwise find `page_byte`, the lowest byte from which at most a page of keys remain.
             let highest =
-                self.last_byte_where(&base, (lowest, 256), |n_keys| n_keys > n_after).await?;
+                self.last_byte_where(&base, (above_first, 256), |n_keys| n_keys > n_after).await?;
             let n_highest = self.count_from(&base, highest).await?;
-            let next_byte = if n_highest > wanted {
+            let next_byte = if n_highest > page_size {
                 highest
             } else {
-                let is_more = |n_keys| n_keys > wanted;
-                let page_byte = match is_more(n_lowest) {
-                    true => self.last_byte_where(&base, (lowest, highest), is_more).await? + 1,
-                    false => lowest,
+                let exceeds_page = |n_keys| n_keys > page_size;
+                let page_byte = match exceeds_page(n_above_first) {
+                    true => {
+                        self.last_byte_where(&base, (above_first, highest), exceeds_page).await? + 1
+                    }
+                    false => above_first,
                 };
                 let n_page = self.count_from(&base, page_byte).await?;
-                if n_page * 4 >= wanted {
+                if n_page * 4 >= page_size {
                     return Ok(joined(&base, page_byte));
                 }
-                // Too few keys follow, so descend into the preceding byte.
+                // That is less than a quarter of a page, so descend into the preceding byte.
                 n_after = n_page;
                 page_byte - 1
             };
@@ -266,6 +272,7 @@ pub fn in_range<'a>(
     &rest[..rest.partition_point(|entry| to == [0] || &entry.key[..] < to)]
 }
 
+/// `base` followed by `byte`. For 256, the first key after all that start with `base`.
 fn joined(base: &[u8], byte: u16) -> Vec<u8> {
     match u8::try_from(byte) {
         Ok(byte) => [base, &[byte]].concat(),

@@ -125,7 +125,7 @@ async fn answer(source: &mut Source, query: Query, replier: &Replier) -> Respons
             let member = source.best().await?;
             Ok(Reply::Auth(leases_and_auth::auth(&member).await.map_err(|error| error.message())?))
         }
-        // Answered by `watch`.
+        // Not reached: `ask` passes watches to `watch`.
         Query::Watch { .. } => Ok(Reply::Watch(WatchUpdate::Begun)),
     }
 }

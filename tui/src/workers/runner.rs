@@ -61,7 +61,7 @@ impl Runner {
     /// Starts an action. In read-only mode, plans that change the cluster are rejected here too.
     pub fn begin(&mut self, id: u64, plan: Plan, world: &World) {
         let RunContext { config, is_read_only, progress, stopped, sink } =
-            self.prepare(id, &plan, world);
+            self.start_reporting(id, &plan, world);
         let metrics_urls = self.metrics_urls.clone();
         tokio::spawn(async move {
             let failed = |reason: String| Progress::Stopped { step: 0, reason };
@@ -88,7 +88,7 @@ impl Runner {
     /// Like [`Runner::begin`], for the single step of a restore.
     pub fn restore(&mut self, id: u64, plan: Plan, writes: Option<PlannedWrites>, world: &World) {
         let RunContext { config, is_read_only, progress, stopped, sink } =
-            self.prepare(id, &plan, world);
+            self.start_reporting(id, &plan, world);
         tokio::spawn(async move {
             let began = Timestamp::now();
             let sender = progress.clone();
@@ -114,11 +114,11 @@ impl Runner {
     }
 
     /// Starts the task that logs and forwards an action's progress.
-    fn prepare(&mut self, id: u64, plan: &Plan, world: &World) -> RunContext {
+    fn start_reporting(&mut self, id: u64, plan: &Plan, world: &World) -> RunContext {
         let (stop, stopped) = watch::channel(false);
         self.stop = stop;
         let mut audit_writer = AuditWriter {
-            journal: self.journal(plan, world),
+            journal: self.begin_journal(plan, world),
             audit: self.audit.clone(),
             plan: plan.clone(),
             line: AuditLine {
@@ -138,7 +138,7 @@ impl Runner {
                 line: String::new(),
                 error: None,
             },
-            begun: None,
+            step_begun_at: None,
             n_done: 0,
             in_flight: Arc::clone(&self.in_flight),
         };
@@ -161,7 +161,7 @@ impl Runner {
     }
 
     /// Creates the journal that reveals an interrupted action. A write error must not block a repair.
-    fn journal(&self, plan: &Plan, world: &World) -> Option<Journal> {
+    fn begin_journal(&self, plan: &Plan, world: &World) -> Option<Journal> {
         let dir = self.audit.journal_dir()?;
         let step = |step: &plan::Step| {
             let line = match &step.action {
@@ -234,8 +234,7 @@ struct AuditWriter {
     plan: Plan,
     /// The latest audit line, which is the template for the next.
     line: AuditLine,
-    /// When the current step began.
-    begun: Option<Timestamp>,
+    step_begun_at: Option<Timestamp>,
     n_done: usize,
     in_flight: InFlight,
 }
@@ -249,8 +248,8 @@ impl AuditWriter {
         self.n_done < self.plan.steps.len() && self.plan.steps[..self.n_done].iter().any(changes)
     }
 
-    /// Deletes the journal, so that nothing is reported at the next start.
-    fn close(&mut self) {
+    /// Without a journal, the next start reports no interrupted action.
+    fn delete_journal(&mut self) {
         if let Some(journal) = self.journal.take() {
             journal.end();
         }
@@ -269,7 +268,7 @@ impl AuditWriter {
                 (*step, LoggedState::Failed, Some(reason.clone()))
             }
             Progress::Doing { .. } | Progress::Waits { .. } => return,
-            Progress::Ended => return self.close(),
+            Progress::Ended => return self.delete_journal(),
         };
         if let Some(journal) = &mut self.journal {
             // As with the audit log, a write error must not block the action.
@@ -280,25 +279,25 @@ impl AuditWriter {
                 // Leave the journal on disk, so that the next start reports the remaining steps.
                 self.journal = None;
             } else {
-                self.close();
+                self.delete_journal();
             }
         }
         let Some(planned) = self.plan.steps.get(step) else { return };
         let now = Timestamp::now();
         let is_begun = state == LoggedState::Begun;
-        let since = if is_begun { None } else { self.begun };
+        let since = if is_begun { None } else { self.step_begun_at };
         self.line = AuditLine {
             time: now,
             step: format!("{}/{}", step + 1, self.plan.steps.len()),
             state,
             ms: since.map(|since| now.duration_since(since).as_millis().unsigned_abs() as u64),
             what: planned.what.clone(),
-            line: without_value(planned),
+            line: command_without_value(planned),
             error,
             ..self.line.clone()
         };
         if is_begun {
-            self.begun = Some(now);
+            self.step_begun_at = Some(now);
         }
         let in_flight = is_begun.then(|| self.line.clone());
         *self.in_flight.lock().unwrap_or_else(PoisonError::into_inner) = in_flight;
@@ -308,7 +307,7 @@ impl AuditWriter {
 }
 
 /// A step's command for the audit log. The value of a put is never logged.
-fn without_value(step: &plan::Step) -> String {
+fn command_without_value(step: &plan::Step) -> String {
     match &step.action {
         plan::Action::Put { key, .. } => format!("etcdctl put -- {}", shell_word(key)),
         _ => step.command.clone(),

@@ -68,9 +68,9 @@ impl Source {
         let mut running = FuturesUnordered::new();
         let mut failure: Option<ClientError> = None;
         loop {
-            if let Some((at, member)) = untried.next() {
+            if let Some((index, member)) = untried.next() {
                 let answer = ask(member);
-                running.push(async move { (at, answer.await) });
+                running.push(async move { (index, answer.await) });
             }
             let answered = if untried.len() == 0 {
                 running.next().await
@@ -81,8 +81,8 @@ impl Source {
                 }
             };
             match answered {
-                Some((at, Ok(answer))) => {
-                    let member = self.members.remove(at);
+                Some((index, Ok(answer))) => {
+                    let member = self.members.remove(index);
                     self.members.insert(0, member);
                     return Ok(answer);
                 }

@@ -33,16 +33,16 @@ pub(super) async fn watch(client: &Client, prefix: Vec<u8>, revision: i64, repli
             ..WatchOptions::default()
         };
         let mut watcher = client.watch().start(options);
-        // A watch that starts in the past may need a long time for its first message.
+        // A watch that starts in the past may be slow to send its first events, so it stays on its member until then.
         let mut may_switch = start_at == 0;
         while let Some(message) =
             next_message(&mut watcher, replier, &mut is_silent, may_switch).await
         {
-            let is_first = std::mem::take(&mut is_silent);
+            let was_silent = std::mem::take(&mut is_silent);
             may_switch |= message.as_ref().is_ok_and(|message| !message.created);
             let reply = match message {
                 Ok(message) if message.events.is_empty() => {
-                    if is_first && !replier.send(Ok(Reply::Watch(WatchUpdate::Begun))).await {
+                    if was_silent && !replier.send(Ok(Reply::Watch(WatchUpdate::Begun))).await {
                         return;
                     }
                     Ok(Reply::Watch(WatchUpdate::Reached(watcher.next_revision())))

@@ -30,7 +30,7 @@ const PUT_INTERVAL: Duration = Duration::from_millis(5);
 /// How long the baseline put latency is measured.
 const BASELINE_TIME: Duration = Duration::from_secs(10);
 /// Without the baseline, how long the member may finish its background work after the fill.
-const SETTLE: Duration = Duration::from_secs(3);
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -71,9 +71,9 @@ impl Options {
 pub fn run(options: &Options) -> Result<()> {
     let server = options.servers.needs_build().then_some("quorate-server");
     let agent = options.agent.is_none().then_some("quorate-backup-agent");
-    let missing: Vec<&str> = server.into_iter().chain(agent).collect();
-    if !options.built && !missing.is_empty() {
-        return run_optimised(&missing);
+    let to_build: Vec<&str> = server.into_iter().chain(agent).collect();
+    if !options.built && !to_build.is_empty() {
+        return run_optimised(&to_build);
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     for server in options.servers.selected()? {
@@ -97,11 +97,11 @@ async fn measure(options: &Options, server: &Server) -> Result<()> {
     fill(&urls, options.gib * GIB).await?;
 
     if options.selects(Step::Baseline) {
-        let puts = Puts::start(&urls).await?;
+        let puts = BackgroundPuts::start(&urls).await?;
         tokio::time::sleep(BASELINE_TIME).await;
         println!("  baseline with a single client: {}", puts.stop().await?);
     } else {
-        tokio::time::sleep(SETTLE).await;
+        tokio::time::sleep(SETTLE_TIME).await;
     }
     let mut backup_size = None;
     // The backup's throughput is computed from the snapshot's size, so the backup step needs the snapshot too.
@@ -153,7 +153,7 @@ fn restore_and_clean_up(dir: &Path, agent: &Path, size: u64) -> Result<()> {
     let store = store_url(dir);
     let data_dir = dir.join("restored");
     let args = ["restore", "latest", "--store", &store, "--data-dir", utf8(&data_dir)?];
-    let restored = timed(dir, agent, &args.map(str::to_owned))?;
+    let restored = run_timed(dir, agent, &args.map(str::to_owned))?;
     println!("  restore: {}", restored.report(size));
     fs::remove_dir_all(&data_dir)?;
     Ok(fs::remove_dir_all(dir.join("store"))?)
@@ -208,12 +208,12 @@ fn corpus() -> Vec<u8> {
 
 /// A background writer that records its latencies. It does not wait for responses, because a stall of any length would
 /// then count as one slow put.
-struct Puts {
+struct BackgroundPuts {
     is_over: Arc<AtomicBool>,
     task: tokio::task::JoinHandle<Result<Histogram>>,
 }
 
-impl Puts {
+impl BackgroundPuts {
     async fn start(urls: &[String]) -> Result<Self> {
         let channel = connect(urls, 1).await?.remove(0);
         let is_over = Arc::new(AtomicBool::new(false));
@@ -264,12 +264,12 @@ impl Cost {
 }
 
 async fn with_puts(urls: &[String], dir: &Path, program: &Path, args: &[String]) -> Result<Cost> {
-    let puts = Puts::start(urls).await?;
-    let cost = tokio::task::block_in_place(|| timed(dir, program, args))?;
+    let puts = BackgroundPuts::start(urls).await?;
+    let cost = tokio::task::block_in_place(|| run_timed(dir, program, args))?;
     Ok(Cost { puts: Some(puts.stop().await?), ..cost })
 }
 
-fn timed(dir: &Path, program: &Path, args: &[String]) -> Result<Cost> {
+fn run_timed(dir: &Path, program: &Path, args: &[String]) -> Result<Cost> {
     let mut process = Process::new("measured", dir, program, args);
     let start = Instant::now();
     process.start()?;

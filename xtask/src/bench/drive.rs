@@ -53,7 +53,7 @@ impl Phase {
     }
 
     /// Warms up, measures for `window` and stops the clients. Returns the actual duration and the CPU time used in it.
-    pub async fn pass(
+    pub async fn measure(
         &self,
         window: Duration,
         cpu: &dyn Fn() -> Result<Duration>,
@@ -78,9 +78,9 @@ pub async fn drive(
     let phase = Phase::new();
     let mut tasks = JoinSet::new();
     for (n, channel) in channels.iter().cycle().take(case.clients).enumerate() {
-        tasks.spawn(client(Client::new(channel.clone(), n), case, phase.clone()));
+        tasks.spawn(run_client(Client::new(channel.clone(), n), case, phase.clone()));
     }
-    let (elapsed, server_cpu) = phase.pass(window, cpu).await?;
+    let (elapsed, server_cpu) = phase.measure(window, cpu).await?;
     let (mut latencies, mut last_error) = (Histogram::default(), None);
     while let Some(ended) = tasks.join_next().await {
         let (client_latencies, error) = ended?;
@@ -97,7 +97,7 @@ pub async fn drive(
     Ok(Sample { operations: latencies.count(), latencies, errors, elapsed, server_cpu })
 }
 
-async fn client(
+async fn run_client(
     mut client: Client,
     case: Case,
     phase: Arc<Phase>,
@@ -105,7 +105,7 @@ async fn client(
     let (mut latencies, mut last_error) = (Histogram::default(), None);
     while !phase.is_over() {
         let start = Instant::now();
-        match client.once(case.work).await {
+        match client.perform(case.work).await {
             Ok(()) if phase.is_counting() => {
                 latencies.record(start.elapsed().as_micros().try_into().unwrap_or(u64::MAX));
             }

@@ -42,7 +42,8 @@ pub async fn fan_out(
             range_end: "bench/watch0".into(),
             ..WatchCreateRequest::default()
         };
-        let (sender, stream) = open(channel, vec![create; WATCHERS_PER_STREAM]).await?;
+        let (sender, stream) =
+            open_watch_stream(channel, vec![create; WATCHERS_PER_STREAM]).await?;
         senders.push(sender);
         readers.spawn(read(stream, phase.clone(), epoch));
     }
@@ -52,7 +53,7 @@ pub async fn fan_out(
     {
         writers.spawn(write(KvClient::new(channel.clone()), n, phase.clone(), epoch));
     }
-    let (elapsed, server_cpu) = phase.pass(window, cpu).await?;
+    let (elapsed, server_cpu) = phase.measure(window, cpu).await?;
     while let Some(ended) = writers.join_next().await {
         ended??;
     }
@@ -71,7 +72,7 @@ pub async fn fan_out(
 }
 
 /// Opens a stream, and waits until the server has confirmed all its watchers.
-pub async fn open(
+pub async fn open_watch_stream(
     channel: &Channel,
     watchers: Vec<WatchCreateRequest>,
 ) -> Result<(mpsc::Sender<WatchRequest>, Streaming<WatchResponse>)> {

@@ -49,6 +49,7 @@ impl Histogram {
     }
 }
 
+/// Keeps the six highest significant bits of `value`. Each lower bit that is dropped adds one doubling to the index.
 fn bucket(value: u64) -> usize {
     let shift = u64::from(63 - (value | 1).leading_zeros()).saturating_sub(5);
     let index = shift * PER_DOUBLING + (value >> shift);

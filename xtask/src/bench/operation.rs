@@ -119,7 +119,7 @@ impl Client {
     }
 
     /// Performs one operation and waits for its response.
-    pub async fn once(&mut self, work: Work) -> Result<()> {
+    pub async fn perform(&mut self, work: Work) -> Result<()> {
         match work {
             Work::Put => self.put_one(self.value.clone(), 0).await,
             Work::Get => self.get(false).await,

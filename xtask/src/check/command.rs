@@ -46,7 +46,7 @@ pub fn run(options: &Options) -> Result<()> {
         let start = Instant::now();
         step("released interfaces", interface::check(), start);
         let start = Instant::now();
-        step("fuzzer lock file", fuzz_lock(), start);
+        step("fuzzer lock file", check_fuzz_lock_file(), start);
     }
     if !failures.is_empty() {
         bail!("check failed: {}", failures.join(", "));
@@ -55,7 +55,7 @@ pub fn run(options: &Options) -> Result<()> {
 }
 
 /// The fuzzers are a separate workspace, so a new dependency of a fuzzed crate must also be added to their lock file.
-fn fuzz_lock() -> Result<()> {
+fn check_fuzz_lock_file() -> Result<()> {
     let mut metadata = repo::cargo();
     metadata.args([
         "metadata",
@@ -89,7 +89,7 @@ pub fn house_rules() -> Result<Vec<Violation>> {
         found.extend(rule(&sources));
     }
     found.extend(manifests::check(&crates));
-    found.extend(manifests::plan(&text("docs/ARCHITECTURE.md")?, &crates));
+    found.extend(manifests::crate_table(&text("docs/ARCHITECTURE.md")?, &crates));
     found.extend(docs::dependencies(&text("Cargo.toml")?, &text("docs/dependencies.md")?));
     found.extend(docs::invariants(&text("docs/ARCHITECTURE.md")?, &sources));
     let (flags, old) = (text(flag_page::FLAGS)?, text(flag_page::OLD_SPELLINGS)?);

@@ -33,6 +33,7 @@ const SERVER: &[&str] = &[
     "crates/server/apply/src/",
     "crates/server/http/src/",
 ];
+/// The server and the tools, as opposed to xtask and the test crates.
 const PRODUCT: &[&str] = &[
     "server/src/",
     "crates/shared/storage/src/",

@@ -71,15 +71,16 @@ pub fn changelog(text: &str) -> Vec<Violation> {
 /// Checks that the last cell of each invariant in `docs/ARCHITECTURE.md` cites, in backticks, tests that exist.
 pub fn invariants(page: &str, sources: &[Source]) -> Vec<Violation> {
     let path = "docs/ARCHITECTURE.md";
-    let part = page.lines().enumerate().skip_while(|(_, line)| *line != "## Invariants").skip(1);
-    let part = part.take_while(|(_, line)| !line.starts_with("## "));
-    let rows = part.filter(|(_, line)| line.starts_with("| ") && !line.starts_with("| #"));
+    let section = page.lines().enumerate().skip_while(|(_, line)| *line != "## Invariants").skip(1);
+    let section = section.take_while(|(_, line)| !line.starts_with("## "));
+    let rows = section.filter(|(_, line)| line.starts_with("| ") && !line.starts_with("| #"));
     let mut found = Vec::new();
     let mut n_rows = 0;
     for (n, row) in rows {
         n_rows += 1;
         let cell = row.trim_end_matches(['|', ' ']).rsplit('|').next().unwrap_or_default();
-        let names: Vec<&str> = cell.split('`').skip(1).step_by(2).filter(|w| is_name(w)).collect();
+        let names: Vec<&str> =
+            cell.split('`').skip(1).step_by(2).filter(|w| looks_like_test_name(w)).collect();
         if names.is_empty() {
             found.push(Violation::new(path, n + 1, "this invariant cites no test. Add one."));
         }
@@ -100,7 +101,7 @@ pub fn invariants(page: &str, sources: &[Source]) -> Vec<Violation> {
     found
 }
 
-fn is_name(word: &str) -> bool {
+fn looks_like_test_name(word: &str) -> bool {
     word.contains('_')
         && word.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
 }
@@ -112,14 +113,14 @@ mod tests {
     #[test]
     fn invariants_name_tests() {
         let sources = [Source::new("a.rs", "fn rows_are_etcds() {}")];
-        let plan = |cell: &str| {
+        let page = |cell: &str| {
             format!(
                 "## Invariants\n\n| # | always | held by |\n|---|---|---|\n| 1 | x | {cell} |\n"
             )
         };
-        assert!(invariants(&plan("`rows_are_etcds` in `a/b`"), &sources).is_empty());
-        assert_eq!(invariants(&plan(""), &sources).len(), 1);
-        assert_eq!(invariants(&plan("`rows_are_ours`"), &sources).len(), 1);
+        assert!(invariants(&page("`rows_are_etcds` in `a/b`"), &sources).is_empty());
+        assert_eq!(invariants(&page(""), &sources).len(), 1);
+        assert_eq!(invariants(&page("`rows_are_ours`"), &sources).len(), 1);
         assert_eq!(invariants("# Plan\n", &sources).len(), 1);
     }
 

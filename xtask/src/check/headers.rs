@@ -28,8 +28,9 @@ fn header(source: &Source) -> Option<Violation> {
 }
 
 fn logic(source: &Source) -> Vec<Violation> {
-    let is_interface = source.path.ends_with("/mod.rs") || layers::is_interface(&source.path);
-    if !is_interface || source.path.contains("/tests/") {
+    let is_exports_only =
+        source.path.ends_with("/mod.rs") || layers::is_server_crate_root(&source.path);
+    if !is_exports_only || source.path.contains("/tests/") {
         return Vec::new();
     }
     let without_tests = strip::test_items(&source.code);

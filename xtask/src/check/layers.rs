@@ -1,4 +1,4 @@
-//! Checks imports between the server's components ("parts") against the layering in `docs/ARCHITECTURE.md`.
+//! Checks imports between the server's components against the layering in `docs/ARCHITECTURE.md`.
 //!
 //! `manifests` checks dependencies between crates. This rule also covers components that share a crate.
 
@@ -39,29 +39,30 @@ const ALLOWED: [(&str, &[&str]); 21] = [
 ];
 
 /// Crates that contain several components, one per top-level module.
-const COMPOUND: [&str; 2] = ["server", "state"];
+const COMPOUND_CRATES: [&str; 2] = ["server", "state"];
 /// Components that are whole crates. The server also imports `quorate_metrics` as `crate::metrics`.
-const CRATES: [&str; 8] = ["metrics", "storage", "tls", "mvcc", "v2", "raft", "apply", "http"];
+const COMPONENT_CRATES: [&str; 8] =
+    ["metrics", "storage", "tls", "mvcc", "v2", "raft", "apply", "http"];
 
 pub fn check(sources: &[Source]) -> Vec<Violation> {
     sources.iter().flat_map(violations).collect()
 }
 
 fn violations(source: &Source) -> Vec<Violation> {
-    let Some(part) = part_of(&source.path) else { return Vec::new() };
+    let Some(component) = component_of(&source.path) else { return Vec::new() };
     let mut found = Vec::new();
-    if !is_part(part) {
+    if !is_component(component) {
         let message = format!(
-            "`{part}` is not a server component listed in docs/ARCHITECTURE.md. Move the file into one, or add the component \
+            "`{component}` is not a server component listed in docs/ARCHITECTURE.md. Move the file into one, or add the component \
              there and in xtask/src/check/layers.rs."
         );
         found.push(Violation::new(&source.path, 0, message));
         return found;
     }
     for (line, target) in imports(source) {
-        if target != part && is_part(&target) && !may_import(part, &target) {
+        if target != component && is_component(&target) && !may_import(component, &target) {
             let message = format!(
-                "`{part}` imports `{target}`, which docs/ARCHITECTURE.md does not allow. Move the code to a lower layer, or let \
+                "`{component}` imports `{target}`, which docs/ARCHITECTURE.md does not allow. Move the code to a lower layer, or let \
                  the caller pass it in."
             );
             found.push(Violation::new(&source.path, line, message));
@@ -70,15 +71,15 @@ fn violations(source: &Source) -> Vec<Violation> {
     found
 }
 
-fn is_part(name: &str) -> bool {
-    LEAVES.contains(&name) || ALLOWED.iter().any(|(part, _)| *part == name)
+fn is_component(name: &str) -> bool {
+    LEAVES.contains(&name) || ALLOWED.iter().any(|(component, _)| *component == name)
 }
 
-fn may_import(part: &str, target: &str) -> bool {
-    if LEAVES.contains(&part) {
+fn may_import(component: &str, target: &str) -> bool {
+    if LEAVES.contains(&component) {
         return false;
     }
-    let row = ALLOWED.iter().find(|(name, _)| *name == part).map_or(&[][..], |(_, row)| *row);
+    let row = ALLOWED.iter().find(|(name, _)| *name == component).map_or(&[][..], |(_, row)| *row);
     LEAVES.contains(&target)
         || row.contains(&target)
         || (row.contains(&"STATE") && STATE.contains(&target))
@@ -86,14 +87,15 @@ fn may_import(part: &str, target: &str) -> bool {
 
 /// `server/src/api/kv.rs` → `api`, `server/src/main.rs` → `main`, `crates/server/metrics/src/set.rs` → `metrics`. The `lib.rs` of a
 /// crate with several components belongs to none.
-fn part_of(path: &str) -> Option<&str> {
+fn component_of(path: &str) -> Option<&str> {
     let (dir, inside) = split_at_src(path)?;
-    if CRATES.contains(&dir) {
+    if COMPONENT_CRATES.contains(&dir) {
         return Some(dir);
     }
     let first = inside.split('/').next()?;
-    let part = first.trim_end_matches(".rs");
-    (COMPOUND.contains(&dir) && part != "lib" && part != "bin").then_some(part)
+    let component = first.trim_end_matches(".rs");
+    (COMPOUND_CRATES.contains(&dir) && component != "lib" && component != "bin")
+        .then_some(component)
 }
 
 /// `crates/server/raft/src/log/mod.rs` → (`raft`, `log/mod.rs`).
@@ -103,8 +105,8 @@ fn split_at_src(path: &str) -> Option<(&str, &str)> {
 }
 
 /// Whether the file is the `lib.rs` of one of the server's crates.
-pub fn is_interface(path: &str) -> bool {
-    matches!(split_at_src(path), Some((name, "lib.rs")) if CRATES.contains(&name) || COMPOUND.contains(&name))
+pub fn is_server_crate_root(path: &str) -> bool {
+    matches!(split_at_src(path), Some((name, "lib.rs")) if COMPONENT_CRATES.contains(&name) || COMPOUND_CRATES.contains(&name))
 }
 
 /// The directory that holds a file's submodules.
@@ -117,9 +119,10 @@ pub fn module_dir(path: &str) -> &str {
 /// chain of `super::` that leaves the file's component.
 fn imports(source: &Source) -> Vec<(usize, String)> {
     let mut found = Vec::new();
-    let mut roots: Vec<String> = COMPOUND.iter().map(|name| format!("quorate_{name}::")).collect();
+    let mut roots: Vec<String> =
+        COMPOUND_CRATES.iter().map(|name| format!("quorate_{name}::")).collect();
     let (dir, inside) = split_at_src(&source.path).unwrap_or_default();
-    if COMPOUND.contains(&dir) {
+    if COMPOUND_CRATES.contains(&dir) {
         roots.push("crate::".to_owned());
         let depth = module_dir(inside).split('/').count();
         roots.push("super::".repeat(depth));
@@ -130,9 +133,9 @@ fn imports(source: &Source) -> Vec<(usize, String)> {
             found.extend(names.into_iter().map(|name| (line, name)));
         }
     }
-    for part in CRATES {
-        let lines = find_paths(source, &format!("quorate_{part}"));
-        found.extend(lines.into_iter().map(|(_, line)| (line, part.to_owned())));
+    for component in COMPONENT_CRATES {
+        let lines = find_paths(source, &format!("quorate_{component}"));
+        found.extend(lines.into_iter().map(|(_, line)| (line, component.to_owned())));
     }
     found
 }

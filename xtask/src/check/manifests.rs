@@ -68,24 +68,24 @@ fn crate_manifest(path: &str, text: &str, manifests: &[(String, String)]) -> Vec
 }
 
 /// Checks the dependency column of the crate table in `docs/ARCHITECTURE.md` against each `Cargo.toml`.
-pub fn plan(architecture: &str, manifests: &[(String, String)]) -> Vec<Violation> {
+pub fn crate_table(architecture: &str, manifests: &[(String, String)]) -> Vec<Violation> {
     let short = |name: &str| name.trim_start_matches("quorate-").to_owned();
     let is_ours = |name: &String| name.starts_with("quorate-") || name == "testbed";
     let row = |dir: &str| {
-        let begin = format!("| `{dir}` |");
-        architecture.lines().enumerate().find(|(_, line)| line.starts_with(&begin))
+        let row_start = format!("| `{dir}` |");
+        architecture.lines().enumerate().find(|(_, line)| line.starts_with(&row_start))
     };
     let mut found = Vec::new();
     for (path, text) in manifests.iter().filter(|(path, _)| !path.starts_with(THIRD_PARTY)) {
         let dir = path.trim_end_matches("/Cargo.toml");
         let entries = entries(text, "[dependencies]").into_iter().map(|(_, name)| name);
-        let real: BTreeSet<String> = entries.filter(is_ours).map(|name| short(&name)).collect();
+        let actual: BTreeSet<String> = entries.filter(is_ours).map(|name| short(&name)).collect();
         let (n, line) = row(dir).unwrap_or_default();
         let cell = line.split('|').nth(3).unwrap_or_default();
         let documented: BTreeSet<String> = cell.split('`').skip(1).step_by(2).map(short).collect();
-        if line.is_empty() || documented != real {
-            let real = Vec::from_iter(real).join(", ");
-            let message = format!("`{dir}` depends on: {real}. Update its row.");
+        if line.is_empty() || documented != actual {
+            let actual = Vec::from_iter(actual).join(", ");
+            let message = format!("`{dir}` depends on: {actual}. Update its row.");
             found.push(Violation::new("docs/ARCHITECTURE.md", n + 1, message));
         }
     }
@@ -138,7 +138,8 @@ mod tests {
     fn documented_dependencies_match_the_manifests() {
         let text = "[dependencies]\nquorate-proto.workspace = true\nbytes.workspace = true\n";
         let found = |table: &str| {
-            plan(table, &[("crates/server/tls/Cargo.toml".to_owned(), text.to_owned())]).len()
+            crate_table(table, &[("crates/server/tls/Cargo.toml".to_owned(), text.to_owned())])
+                .len()
         };
         assert_eq!(found("| `crates/server/tls` | `quorate-tls` | `proto` | certificates |"), 0);
         assert_eq!(found("| `crates/server/tls` | `quorate-tls` | – | certificates |"), 1);

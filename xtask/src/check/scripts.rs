@@ -30,7 +30,7 @@ pub fn check() -> Result<()> {
         println!("check: pip3 is not installed; skipping the linters");
         return Ok(());
     }
-    let tools = tools()?;
+    let tools = ensure_tools()?;
     let mut python: BTreeMap<PathBuf, Vec<String>> = BTreeMap::new();
     let (mut shell, mut go) = (Vec::new(), Vec::new());
     // Files from past releases must not change.
@@ -89,7 +89,7 @@ fn language(path: &str, text: impl Fn() -> String) -> Option<Language> {
 }
 
 /// Returns the linters' directory, installing them if needed.
-fn tools() -> Result<PathBuf> {
+fn ensure_tools() -> Result<PathBuf> {
     let versions = TOOLS.join("-").replace("==", "-");
     let dir = repo::cache_dir().join("lint").join(versions);
     if !dir.exists() {

@@ -41,7 +41,7 @@ pub fn ensure(client: Client, force: bool) -> Result<()> {
     let (cached, target) = (repo::cache_dir().join("clients").join(&name), client.dir()?);
     if force || !cached.join("client").exists() {
         eprintln!("client {}: building ({})", client.name(), make::recipe(client));
-        reference::replace(&cached, |fresh| make::into(client, fresh))?;
+        reference::replace(&cached, |fresh| make::build_into(client, fresh))?;
     }
     reference::symlink(&cached, &target)
 }

@@ -41,7 +41,7 @@ pub fn toolchain(client: Client) -> &'static str {
 }
 
 /// Fills the empty `dir` with an executable named `client` and its dependencies.
-pub fn into(client: Client, dir: &Path) -> Result<()> {
+pub fn build_into(client: Client, dir: &Path) -> Result<()> {
     match client {
         Client::Go37
         | Client::Informer

@@ -61,9 +61,9 @@ async fn run_demo(programs: Programs, headless: Option<u64>, with_tour: bool) ->
         None => dashboard(&mut env, with_tour).await,
     };
     let count = env.ledger.count();
-    let cleared = env.clear().await;
+    let shutdown = env.shut_down().await;
     outcome?;
-    cleared?;
+    shutdown?;
     println!(
         "demo: {} writes were acknowledged; stopped all processes and removed the data",
         count.acknowledged

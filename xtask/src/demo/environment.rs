@@ -17,7 +17,7 @@ use testbed::{Cluster, Plan, Process};
 
 const MEMBERS: usize = 3;
 /// About 40 puts per second: visible on the dashboard, but light on the host.
-const LIGHT_LOAD: Pace = Pace { writers: 4, rest: Duration::from_millis(100), first: 0 };
+const LIGHT_LOAD: Pace = Pace { writers: 4, pause: Duration::from_millis(100), counter_base: 0 };
 /// Small enough to fill up during the demo.
 const QUOTA_BYTES: u64 = 64 << 20;
 /// How long the agent may take to exit after SIGTERM.
@@ -135,7 +135,7 @@ impl Environment {
     }
 
     /// Stops everything in dependency order, and removes the directory.
-    pub async fn clear(mut self) -> Result<()> {
+    pub async fn shut_down(mut self) -> Result<()> {
         self.stop_load().await;
         let agent = if self.agent.is_running() {
             self.agent.stop(AGENT_STOP_MAX).map(drop)

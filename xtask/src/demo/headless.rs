@@ -48,20 +48,20 @@ async fn kill_leader(env: &mut Environment) -> Result<()> {
     member.process.kill()?;
     let others: Vec<String> = urls.iter().filter(|url| **url != old).cloned().collect();
     let new = reads::leader(&others, ELECTION_MAX).await?;
-    let elected = start.elapsed();
+    let election_time = start.elapsed();
     let before = env.ledger.count().acknowledged;
     while env.ledger.count().acknowledged < before + 20 {
-        if start.elapsed() > ELECTION_MAX + elected {
+        if start.elapsed() > ELECTION_MAX + election_time {
             bail!("no writes were acknowledged after the leader was killed");
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let member = env.cluster.by_url(&old)?;
     member.process.start()?;
-    let back = member.process.wait_ready(READY_MAX)?;
+    let restart_time = member.process.wait_ready(READY_MAX)?;
     println!(
-        "demo: step 2: killed the leader {name}; {new} was elected after {elected:.1?}, writes continued, and {name} \
-         restarted in {back:.1?}"
+        "demo: step 2: killed the leader {name}; {new} was elected after {election_time:.1?}, writes continued, and {name} \
+         restarted in {restart_time:.1?}"
     );
     Ok(())
 }

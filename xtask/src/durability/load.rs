@@ -22,9 +22,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
     pub writers: usize,
-    pub rest: Duration,
+    pub pause: Duration,
     /// Counters start above this. A second load on the same ledger must start above the first one's counters.
-    pub first: u64,
+    pub counter_base: u64,
 }
 
 pub struct Load {
@@ -63,7 +63,7 @@ async fn write(
     pace: Pace,
     stopping: Arc<AtomicBool>,
 ) {
-    let mut counter = pace.first;
+    let mut counter = pace.counter_base;
     while !stopping.load(Ordering::Relaxed) {
         counter += 1;
         let key = format!("{PREFIX}{n}/{:03}", counter % KEYS_PER_WRITER);
@@ -79,6 +79,6 @@ async fn write(
                 clients.rotate_left(1);
             }
         }
-        tokio::time::sleep(pace.rest).await;
+        tokio::time::sleep(pace.pause).await;
     }
 }

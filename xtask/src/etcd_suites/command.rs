@@ -14,7 +14,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, anyhow, bail};
 use parking_lot::Mutex;
 
-use super::outcome::{Outcome, Summary, known};
+use super::outcome::{Outcome, Summary, known_failures};
 use crate::test::network;
 use crate::{reference, repo};
 
@@ -49,7 +49,8 @@ pub fn run(options: &Options) -> Result<()> {
     let home = repo::target_dir().join("etcd-suites");
     let programs = link_programs(options, &home)?;
     let page = repo::root().join("docs/etcd-suites.md");
-    let known = known(&fs::read_to_string(&page).with_context(|| page.display().to_string())?);
+    let known =
+        known_failures(&fs::read_to_string(&page).with_context(|| page.display().to_string())?);
     let selected = |suite: &str| options.suite.as_deref().is_none_or(|only| only == suite);
     let suites: Vec<_> = SUITES.into_iter().filter(|suite| selected(suite)).collect();
     if suites.is_empty() {

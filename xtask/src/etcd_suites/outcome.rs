@@ -35,7 +35,7 @@ impl fmt::Display for Outcome {
 }
 
 /// The known failures and their reasons, from the table rows in `docs/etcd-suites.md` that start with a test name.
-pub fn known(page: &str) -> BTreeMap<String, String> {
+pub fn known_failures(page: &str) -> BTreeMap<String, String> {
     let row = |line: &str| {
         let (name, reason) = line.strip_prefix("| `Test")?.split_once("` | ")?;
         let reason = reason.trim_end().trim_end_matches('|').trim_end();
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn known_failures_are_read_from_the_table() {
         let page = "# x\n| test | why |\n|---|---|\n| `TestA` | it opens bbolt |\n| `flag` | no |\n`TestB`\n";
-        let known = known(page);
+        let known = known_failures(page);
         assert_eq!(known.len(), 1);
         assert_eq!(known["TestA"], "it opens bbolt");
     }

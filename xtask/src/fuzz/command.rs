@@ -18,10 +18,10 @@ const TARGETS: [(&str, u32); 5] = [
     ("trailer", 48 << 10),
     ("http2", 4 << 10),
 ];
-/// In MiB. Exceeding it is a finding.
-const MEMORY_MAX: u32 = 512;
-/// In seconds per input. Exceeding it is a finding. The limit is generous because the host may be busy.
-const INPUT_TIME_MAX: u32 = 20;
+/// Exceeding it is a finding.
+const MEMORY_MAX_MIB: u32 = 512;
+/// Exceeding it is a finding. The limit is generous because the host may be busy.
+const SECONDS_PER_INPUT_MAX: u32 = 20;
 const COVERAGE_FLAGS: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
     -Cllvm-args=-sanitizer-coverage-trace-compares -Ccodegen-units=1";
@@ -54,8 +54,8 @@ pub fn run(options: &Options) -> Result<()> {
         std::thread::scope(|scope| {
             let running: Vec<_> = batch
                 .iter()
-                .map(|(name, longest)| {
-                    scope.spawn(|| fuzz(options, &dir, &programs, name, *longest))
+                .map(|(name, input_bytes_max)| {
+                    scope.spawn(|| fuzz(options, &dir, &programs, name, *input_bytes_max))
                 })
                 .collect();
             for fuzzer in running {
@@ -78,7 +78,7 @@ fn fuzz(
     dir: &Path,
     programs: &Path,
     name: &str,
-    longest: u32,
+    input_bytes_max: u32,
 ) -> Result<Option<String>> {
     println!("fuzz: {name} for {} s", options.seconds);
     let corpus_dir = match &options.corpus {
@@ -92,9 +92,9 @@ fn fuzz(
     let mut fuzzer = Command::new(programs.join(name));
     fuzzer
         .arg(format!("-max_total_time={}", options.seconds))
-        .arg(format!("-max_len={longest}"))
-        .arg(format!("-rss_limit_mb={MEMORY_MAX}"))
-        .arg(format!("-timeout={INPUT_TIME_MAX}"))
+        .arg(format!("-max_len={input_bytes_max}"))
+        .arg(format!("-rss_limit_mb={MEMORY_MAX_MIB}"))
+        .arg(format!("-timeout={SECONDS_PER_INPUT_MAX}"))
         .arg(format!("-artifact_prefix={}/", artifacts.display()))
         .args(["-print_final_stats=1", "-verbosity=0"])
         .args([&corpus_dir, &dir.join("corpus").join(name)]);
@@ -117,7 +117,7 @@ fn was_starved(fuzzer: &Path, artifacts: &Path) -> Result<bool> {
     }
     for path in &slow {
         let mut isolated = Command::new(fuzzer);
-        isolated.arg(format!("-timeout={INPUT_TIME_MAX}")).arg(path);
+        isolated.arg(format!("-timeout={SECONDS_PER_INPUT_MAX}")).arg(path);
         if repo::run(&mut isolated).is_err() {
             return Ok(false);
         }

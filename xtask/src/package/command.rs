@@ -38,15 +38,15 @@ pub fn run(options: &Options) -> Result<()> {
     };
     let dir = options.to.clone().unwrap_or_else(|| repo::root().join("target/package"));
     let scratch = tempfile::Builder::new().prefix("quorate-package-").tempdir()?;
-    let pages = scratch.path().join("pages");
-    generated::write(&programs, &pages)?;
+    let generated_dir = scratch.path().join("pages");
+    generated::write(&programs, &generated_dir)?;
     let Split { programs, symbols } = symbols::split(&programs, scratch.path())?;
     let is_quick = options.dev || options.programs.is_some();
     let release = &Release::of_this_tree(&options.maintainer)?;
     let licences = &Licences::of_this_tree()?;
     let built = Built {
         programs: &programs,
-        pages: &pages,
+        generated_dir: &generated_dir,
         release,
         licences,
         symbols: &symbols,
@@ -94,19 +94,19 @@ mod tests {
         for name in PACKAGES.iter().flat_map(|package| package.programs()) {
             fs::copy("/bin/true", programs.join(name)).unwrap();
         }
-        let pages = dir.path().join("pages");
+        let generated_dir = dir.path().join("pages");
         for name in PACKAGES.iter().flat_map(|package| package.programs()) {
-            write_stub_pages(&pages.join(name), name);
+            write_stub_pages(&generated_dir.join(name), name);
         }
         let Split { programs, symbols } = symbols::split(&programs, dir.path()).unwrap();
         let release = &Release {
             version: "0.1.0+1.abc".to_owned(),
             maintainer: "Somebody <somebody@localhost>".to_owned(),
-            seconds: 1_800_000_000,
+            unix_time: 1_800_000_000,
         };
         let built = Built {
             programs: &programs,
-            pages: &pages,
+            generated_dir: &generated_dir,
             release,
             licences: &Licences::of_this_tree().unwrap(),
             symbols: &symbols,

@@ -61,7 +61,7 @@ pub struct Package {
     /// The package contains only debug symbols.
     pub is_symbols: bool,
     /// The data directory, if the package has a service. Such a package needs systemd and `packaging/scripts`.
-    pub service: Option<&'static str>,
+    pub service_data_dir: Option<&'static str>,
 }
 
 const fn program(name: &'static str, to: &'static str) -> Item {
@@ -152,7 +152,7 @@ pub const PACKAGES: [Package; 5] = [
         needs: &[],
         replaces: &[],
         is_symbols: false,
-        service: Some("/var/lib/quorate"),
+        service_data_dir: Some("/var/lib/quorate"),
     },
     Package {
         name: "quorate-tools",
@@ -163,7 +163,7 @@ pub const PACKAGES: [Package; 5] = [
         needs: &[],
         replaces: &[],
         is_symbols: false,
-        service: None,
+        service_data_dir: None,
     },
     Package {
         name: "quorate-backup-agent",
@@ -174,7 +174,7 @@ pub const PACKAGES: [Package; 5] = [
         needs: &["quorate-tools"],
         replaces: &[],
         is_symbols: false,
-        service: Some("/var/lib/private/quorate-backup-agent"),
+        service_data_dir: Some("/var/lib/private/quorate-backup-agent"),
     },
     Package {
         name: "quorate-as-etcd",
@@ -185,7 +185,7 @@ pub const PACKAGES: [Package; 5] = [
         needs: &["quorate-server", "quorate-tools"],
         replaces: &["etcd", "etcd-server", "etcd-client"],
         is_symbols: false,
-        service: None,
+        service_data_dir: None,
     },
     Package {
         name: "quorate-dbgsym",
@@ -195,7 +195,7 @@ pub const PACKAGES: [Package; 5] = [
         needs: &[],
         replaces: &[],
         is_symbols: true,
-        service: None,
+        service_data_dir: None,
     },
 ];
 
@@ -205,7 +205,7 @@ pub struct Built<'a> {
     /// The directory with the binaries.
     pub programs: &'a Path,
     /// The output directory of [`generated::write`].
-    pub pages: &'a Path,
+    pub generated_dir: &'a Path,
     pub release: &'a legal::Release,
     pub licences: &'a Licences,
     /// The directory with the debug symbols.
@@ -218,7 +218,7 @@ impl Item {
     fn source(&self, built: &Built<'_>) -> PathBuf {
         match self.from {
             Source::Program(name) => built.programs.join(name),
-            Source::Settings(name) => built.pages.join(name).join(generated::SETTINGS),
+            Source::Settings(name) => built.generated_dir.join(name).join(generated::SETTINGS),
             Source::Tree(path) => repo::root().join(path),
             Source::Link(to) => PathBuf::from(to),
         }
@@ -235,14 +235,14 @@ impl Package {
             is_config: item.is_config,
             is_link: matches!(item.from, Source::Link(_)),
         };
-        let mut extras = legal::of(self, built, format)?;
+        let mut extras = legal::documents(self, built, format)?;
         for program in self.programs() {
-            extras.extend(generated::of(program, built.pages, format)?);
+            extras.extend(generated::man_and_completions(program, built.generated_dir, format)?);
         }
         if self.is_symbols {
             extras.extend(symbols::files(built.symbols)?);
         }
-        let extras = extras.into_iter().map(|generated::Page { from, to }| PackageFile {
+        let extras = extras.into_iter().map(|generated::ExtraFile { from, to }| PackageFile {
             from,
             to,
             mode: 0o644,
@@ -254,7 +254,7 @@ impl Package {
 
     /// The maintainer script `packaging/scripts/STAGE` with its placeholders filled in, if the package has a service.
     pub fn script(&self, stage: &str) -> Result<Option<String>> {
-        let Some(data) = self.service else { return Ok(None) };
+        let Some(data) = self.service_data_dir else { return Ok(None) };
         let path = repo::root().join("packaging/scripts").join(stage);
         let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
         Ok(Some(text.replace("@NAME@", self.name).replace("@DATA@", data)))

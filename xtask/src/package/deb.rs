@@ -27,7 +27,8 @@ pub fn build(package: &Package, built: &Built<'_>, dir: &Path) -> Result<PathBuf
     }
     let control = root.join("DEBIAN");
     fs::create_dir(&control)?;
-    let glibc = glibc::minor_needed(paths(package, built.programs).iter().map(PathBuf::as_path))?;
+    let glibc =
+        glibc::minor_needed(program_paths(package, built.programs).iter().map(PathBuf::as_path))?;
     fs::write(control.join("control"), control_text(package, built.release, glibc, bytes))?;
     let configs = files.iter().filter(|file| file.is_config);
     let configs: String = configs.map(|file| format!("{}\n", file.to)).collect();
@@ -51,7 +52,7 @@ pub fn build(package: &Package, built: &Built<'_>, dir: &Path) -> Result<PathBuf
 }
 
 /// The paths of the package's binaries in `dir`.
-pub fn paths(package: &Package, dir: &Path) -> Vec<PathBuf> {
+pub fn program_paths(package: &Package, dir: &Path) -> Vec<PathBuf> {
     package.programs().map(|name| dir.join(name)).collect()
 }
 
@@ -84,7 +85,7 @@ fn control_text(package: &Package, release: &Release, glibc: u32, bytes: u64) ->
     if package.programs().next().is_some() {
         needs.extend([format!("libc6 (>= 2.{glibc})"), "libgcc-s1".to_owned()]);
     }
-    if package.service.is_some() {
+    if package.service_data_dir.is_some() {
         needs.push("systemd".to_owned());
     }
     if !needs.is_empty() {

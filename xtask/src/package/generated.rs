@@ -21,8 +21,8 @@ pub const SETTINGS: &str = "settings";
 /// The kubectl plugin. Users run it through kubectl, so it has no completions.
 const PLUGIN: &str = "kubectl-quorate";
 
-/// A generated file and its install path.
-pub struct Page {
+/// A man page, completion script, licence or symbol file, and its install path.
+pub struct ExtraFile {
     pub from: PathBuf,
     pub to: String,
 }
@@ -57,18 +57,18 @@ fn write_plugin_man(help: &str, into: &Path) -> Result<()> {
 }
 
 /// A config entry: help text, variable name and default.
-type Key = (String, String, String);
+type Setting = (String, String, String);
 
-/// Writes a config file: the template in `packaging/<dir>` (`head`), followed by all other variables, commented out.
-fn write_settings(dir: &str, program: &str, keys: &[Key], into: &Path) -> Result<()> {
+/// Writes a config file: the template in `packaging/<dir>`, followed by all other variables, commented out.
+fn write_settings(dir: &str, program: &str, keys: &[Setting], into: &Path) -> Result<()> {
     let path = repo::root().join(format!("packaging/{dir}/{program}.default"));
-    let head = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+    let template = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     let is_listed = |variable: &str| {
         let mut names =
-            head.lines().filter_map(|line| line.trim_start_matches('#').split_once('='));
+            template.lines().filter_map(|line| line.trim_start_matches('#').split_once('='));
         names.any(|(name, _)| name == variable)
     };
-    let mut text = format!("{head}\n# All other settings, with their defaults.\n");
+    let mut text = format!("{template}\n# All other settings, with their defaults.\n");
     for (help, variable, default) in keys.iter().filter(|(_, variable, _)| !is_listed(variable)) {
         let _ = write!(text, "\n# {help}\n#{variable}={default}\n");
     }
@@ -80,7 +80,7 @@ fn variable(prefix: &str, flag: &str) -> String {
 }
 
 /// Converts the agent's commented TOML config into environment variables.
-fn agent_keys(toml: &str) -> Vec<Key> {
+fn agent_keys(toml: &str) -> Vec<Setting> {
     let mut help = "";
     let mut keys = Vec::new();
     for line in toml.lines().filter_map(|line| line.strip_prefix("# ")) {
@@ -110,7 +110,7 @@ fn write_server_files(into: &Path) -> Result<()> {
     let keys = server_flags()?.into_iter();
     let keys = keys.map(|flag| (flag.help, variable("ETCD", &flag.name), flag.default));
     let root = into.parent().context("output path has no parent")?;
-    write_settings("server", "quorate-server", &keys.collect::<Vec<Key>>(), root)
+    write_settings("server", "quorate-server", &keys.collect::<Vec<Setting>>(), root)
 }
 
 /// The server's flags as a clap command, used only to generate its man page and completions.
@@ -136,15 +136,15 @@ fn server_command() -> Result<clap::Command> {
     Ok(command)
 }
 
-/// A binary's gzipped man pages and its completions, with their install paths for `format`. `output` is what `write` filled.
-pub fn of(program: &str, output: &Path, format: Format) -> Result<Vec<Page>> {
+/// Gzips a binary's man pages, and lists them and its completions. `output` is the directory that `write` filled.
+pub fn man_and_completions(program: &str, output: &Path, format: Format) -> Result<Vec<ExtraFile>> {
     let dir = output.join(program);
     let mut pages = Vec::new();
     for from in files(&dir.join("man"))? {
         let name = from.file_name().context("a page has a name")?.to_string_lossy().into_owned();
         if let Some((_, section @ ("1" | "8"))) = name.rsplit_once('.') {
             let to = format!("/usr/share/man/man{section}/{name}.gz");
-            pages.push(Page { from: gzip(&from)?, to });
+            pages.push(ExtraFile { from: gzip(&from)?, to });
         }
     }
     if program == PLUGIN {
@@ -161,7 +161,7 @@ pub fn of(program: &str, output: &Path, format: Format) -> Result<Vec<Page>> {
     ];
     for (name, to) in scripts {
         let from = dir.join("completions").join(name);
-        pages.push(Page { from, to: format!("/usr/share/{to}") });
+        pages.push(ExtraFile { from, to: format!("/usr/share/{to}") });
     }
     Ok(pages)
 }
@@ -202,7 +202,7 @@ mod tests {
     fn the_server_gets_a_man_page_and_completions() {
         let dir = tempfile::tempdir().unwrap();
         write_server_files(&dir.path().join("quorate-server")).unwrap();
-        let pages = of("quorate-server", dir.path(), Format::Deb).unwrap();
+        let pages = man_and_completions("quorate-server", dir.path(), Format::Deb).unwrap();
         let targets: Vec<&str> = pages.iter().map(|page| page.to.as_str()).collect();
         assert_eq!(
             targets,
@@ -224,7 +224,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let help = std::fs::read_to_string(repo::root().join("kubectl-plugin/src/help.txt"));
         write_plugin_man(&help.unwrap(), dir.path()).unwrap();
-        let [page] = &of(PLUGIN, dir.path(), Format::Deb).unwrap()[..] else { panic!() };
+        let [page] = &man_and_completions(PLUGIN, dir.path(), Format::Deb).unwrap()[..] else {
+            panic!()
+        };
         let page = repo::output(Command::new("gunzip").arg("-c").arg(&page.from)).unwrap();
         assert!(page.contains(".SH SYNOPSIS\n.nf\nkubectl quorate "), "{page}");
     }

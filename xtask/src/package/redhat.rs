@@ -12,7 +12,7 @@ use super::{deb, glibc};
 /// Writes the `.rpm` into `directory`, and returns its path.
 pub fn build(package: &Package, built: &Built<'_>, directory: &Path) -> Result<PathBuf> {
     let architecture = if package.is_arch_specific() { std::env::consts::ARCH } else { "noarch" };
-    let Release { version, maintainer, seconds } = built.release;
+    let Release { version, maintainer, unix_time } = built.release;
     let compression = if built.is_quick { CompressionType::None } else { CompressionType::Gzip };
     let mut builder =
         PackageBuilder::new(package.name, version, "Apache-2.0", architecture, &summary(package));
@@ -25,7 +25,7 @@ pub fn build(package: &Package, built: &Built<'_>, directory: &Path) -> Result<P
         .add_changelog_entry(
             format!("{maintainer} - {version}-1"),
             "- New upstream version. See CHANGELOG.md",
-            *seconds,
+            *unix_time,
         )
         .build_host("localhost");
     // rpm removes only directories that a package owns, so list them, including those below the doc directory.
@@ -87,7 +87,7 @@ fn add_depends(builder: &mut PackageBuilder, package: &Package, built: &Built<'_
     for name in package.replaces {
         builder.provides(Dependency::eq(*name, version)).conflicts(Dependency::any(*name));
     }
-    let paths = deb::paths(package, built.programs);
+    let paths = deb::program_paths(package, built.programs);
     if !paths.is_empty() {
         let minor = glibc::minor_needed(paths.iter().map(PathBuf::as_path))?;
         builder.requires(Dependency::any(format!("libc.so.6(GLIBC_2.{minor})(64bit)")));

@@ -8,15 +8,15 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use super::contents::PACKAGES;
-use super::generated::Page;
+use super::generated::ExtraFile;
 use crate::repo;
 
-pub const HOME: &str = "/usr/lib/debug/.build-id";
+pub const BUILD_ID_DIR: &str = "/usr/lib/debug/.build-id";
 
 pub struct Split {
     /// The directory with the stripped binaries.
     pub programs: PathBuf,
-    /// The directory with their symbols, laid out like [`HOME`].
+    /// The directory with their symbols, laid out like [`BUILD_ID_DIR`].
     pub symbols: PathBuf,
 }
 
@@ -39,15 +39,15 @@ pub fn split(programs: &Path, into: &Path) -> Result<Split> {
 }
 
 /// Every symbol file, with its install path.
-pub fn files(symbols: &Path) -> Result<Vec<Page>> {
+pub fn files(symbols: &Path) -> Result<Vec<ExtraFile>> {
     let mut files = Vec::new();
     for dir in fs::read_dir(symbols).with_context(|| symbols.display().to_string())? {
         let dir = dir?;
         for file in fs::read_dir(dir.path())? {
             let file = file?;
             let (dir, name) = (dir.file_name(), file.file_name());
-            let to = format!("{HOME}/{}/{}", dir.to_string_lossy(), name.to_string_lossy());
-            files.push(Page { from: file.path(), to });
+            let to = format!("{BUILD_ID_DIR}/{}/{}", dir.to_string_lossy(), name.to_string_lossy());
+            files.push(ExtraFile { from: file.path(), to });
         }
     }
     files.sort_by(|one, other| one.to.cmp(&other.to));

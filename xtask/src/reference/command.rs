@@ -39,7 +39,7 @@ pub fn ensure(version: Version, force: bool) -> Result<PathBuf> {
     let cached = cache::cached(version)?;
     if force || !cache::is_complete(version, &cached) {
         println!("etcd {version}: installing ({})", version.recipe());
-        cache::replace(&cached, |fresh| obtain::into(version, fresh))?;
+        cache::replace(&cached, |fresh| obtain::install_into(version, fresh))?;
     }
     cache::link(version, &cached, &target)?;
     Ok(target)

@@ -77,7 +77,7 @@ impl Version {
 }
 
 /// Puts a version's binaries into an empty directory, and checks the version that the server reports.
-pub fn into(version: Version, dir: &Path) -> Result<()> {
+pub fn install_into(version: Version, dir: &Path) -> Result<()> {
     match version {
         Version::V3_7_4 => build_3_7(dir)?,
         Version::V3_6_18 => build_tools("3.6", dir)?,

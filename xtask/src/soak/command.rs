@@ -95,9 +95,9 @@ impl Soak<'_> {
         let rounds: Vec<u64> = (1..=self.options.rounds).collect();
         for (batch, rounds) in (0..).zip(rounds.chunks(ROUNDS_PER_CHECK as usize)) {
             let urls = self.cluster.client_urls();
-            let first = batch * COUNTERS_PER_BATCH;
-            let rest = Duration::from_millis(2);
-            let pace = Pace { writers: self.options.writers, rest, first };
+            let counter_base = batch * COUNTERS_PER_BATCH;
+            let pause = Duration::from_millis(2);
+            let pace = Pace { writers: self.options.writers, pause, counter_base };
             let load = Load::start(&urls, &self.ledger, pace)?;
             for &round in rounds {
                 let injection = Injection::draw(self.seed, round, self.options.members);

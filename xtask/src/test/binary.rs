@@ -20,6 +20,7 @@ pub struct Binary {
     dir: PathBuf,
 }
 
+/// A test that a binary lists.
 pub struct Listed {
     pub name: String,
     /// The reason in its `#[ignore]` attribute, if it has one.

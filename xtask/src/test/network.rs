@@ -58,7 +58,7 @@ pub fn without_network(program: &Path) -> Command {
     command
 }
 
-/// A command that runs `program` in its own namespaces, if possible.
+/// A command that runs `program` in a network namespace and a PID namespace, as far as the host allows.
 pub fn isolated(program: &Path) -> Command {
     let Some(unshare_args) = *ISOLATION_ARGS else { return Command::new(program) };
     let mut isolated = Command::new("unshare");

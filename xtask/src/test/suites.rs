@@ -195,7 +195,7 @@ pub fn run_integration(mut tests: Vec<Test<'_>>, results: &mut Results) -> Resul
 
 /// Starts the slowest tests first.
 fn run_in_parallel<'a, 'b>(tests: &'a mut [Test<'b>]) -> Vec<(&'a Test<'b>, Outcome)> {
-    let times = Times::read();
+    let times = LastDurations::read();
     tests.sort_by_key(|test| std::cmp::Reverse(times.of(&test.id())));
     let (tests, admission) = (&*tests, Admission::default());
     let (next, finished) = (AtomicUsize::new(0), Mutex::new((Vec::new(), times)));
@@ -223,14 +223,14 @@ fn run_in_parallel<'a, 'b>(tests: &'a mut [Test<'b>]) -> Vec<(&'a Test<'b>, Outc
 #[derive(Default)]
 struct Admission {
     running: AtomicUsize,
-    queue: Mutex<()>,
+    turn: Mutex<()>,
 }
 
 impl Admission {
     /// Blocks until another test may start. Callers are admitted one at a time, so that each one's CPU sample includes
     /// the load of the test that started before it.
     fn enter(&self) {
-        let _turn = self.queue.lock();
+        let _turn = self.turn.lock();
         let (mut sampled_at, mut before) = (Instant::now(), cpu_times());
         while self.running.load(Ordering::Relaxed) >= PARALLEL_MIN {
             thread::sleep(Duration::from_millis(50));
@@ -264,9 +264,9 @@ fn cpu_times() -> Option<(f64, f64)> {
 }
 
 /// The last duration of each test in ms. Starting the slowest first avoids waiting for a single test at the end.
-struct Times(BTreeMap<String, u64>);
+struct LastDurations(BTreeMap<String, u64>);
 
-impl Times {
+impl LastDurations {
     fn path() -> PathBuf {
         repo::cache_dir().join("test-times.json")
     }

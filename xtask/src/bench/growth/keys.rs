@@ -13,7 +13,7 @@ use testbed::{Cluster, Plan};
 use tonic::transport::Channel;
 
 use super::joining::join;
-use super::load::{load, name, puts, with_reads};
+use super::load::{load, measure_puts, pod_key, with_reads};
 use super::results::Measurements;
 use crate::bench::operation::connect;
 
@@ -24,7 +24,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// A start with ten million keys may take this long.
 const START_MAX: Duration = Duration::from_secs(600);
 
-pub async fn measure(program: &Path, n: u64) -> Result<Measurements> {
+pub async fn measure(program: &Path, n_keys: u64) -> Result<Measurements> {
     let dir = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
     let extra = [QUOTA_FLAG.to_owned()];
     let plan = Plan { program, members: 1, dir: dir.path(), extra: &extra };
@@ -33,10 +33,10 @@ pub async fn measure(program: &Path, n: u64) -> Result<Measurements> {
     let mut measurements = Measurements::default();
 
     let start = Instant::now();
-    load(&urls, n).await?;
-    let rate = n as f64 / start.elapsed().as_secs_f64();
+    load(&urls, n_keys).await?;
+    let rate = n_keys as f64 / start.elapsed().as_secs_f64();
     measurements.note("keys loaded per second, 100 per txn", format!("{rate:.0}"));
-    puts(&urls, n, &mut measurements, &|| Ok(cluster.usage()?.cpu)).await?;
+    measure_puts(&urls, n_keys, &mut measurements, &|| Ok(cluster.usage()?.cpu)).await?;
     tokio::time::sleep(SETTLE_TIME).await;
     measurements.megabytes("resident memory, MB", cluster.usage()?.rss_bytes);
 
@@ -48,7 +48,7 @@ pub async fn measure(program: &Path, n: u64) -> Result<Measurements> {
     measurements.seconds("start after kill -9, s", start.elapsed());
     measurements.megabytes("resident memory after restart, MB", cluster.usage()?.rss_bytes);
 
-    maintenance_tasks(&urls, n, &mut measurements).await?;
+    measure_maintenance(&urls, n_keys, &mut measurements).await?;
     let took = join(&plan, &urls[0]).await?;
     measurements.seconds("new member catch-up, s", took);
     cluster.stop()?;
@@ -60,7 +60,7 @@ async fn first_read(urls: &[String]) -> Result<()> {
     let mut kv = KvClient::new(connect(urls, 1).await?.remove(0));
     let deadline = Instant::now() + START_MAX;
     loop {
-        match kv.range(RangeRequest { key: name(0), ..RangeRequest::default() }).await {
+        match kv.range(RangeRequest { key: pod_key(0), ..RangeRequest::default() }).await {
             Ok(response) => {
                 response.into_inner().kvs.first().context("a key is gone after kill -9")?;
                 return Ok(());
@@ -72,24 +72,29 @@ async fn first_read(urls: &[String]) -> Result<()> {
 }
 
 /// Measures compaction, defragmentation and a snapshot, each with a concurrent reader.
-async fn maintenance_tasks(urls: &[String], n: u64, measurements: &mut Measurements) -> Result<()> {
+async fn measure_maintenance(
+    urls: &[String],
+    n_keys: u64,
+    measurements: &mut Measurements,
+) -> Result<()> {
     // Rewrite a tenth of the keys, so that there is history to compact.
-    load(urls, n / 10).await?;
+    load(urls, n_keys / 10).await?;
     let channel = connect(urls, 1).await?.remove(0);
     let mut maintenance = MaintenanceClient::new(channel.clone());
     let status = maintenance.status(StatusRequest::default()).await?.into_inner();
     let revision = status.header.context("the response has no header")?.revision;
     let mut kv = KvClient::new(channel.clone());
     let compaction = CompactionRequest { revision, physical: true };
-    let (took, reads) = with_reads(urls, n, async { Ok(kv.compact(compaction).await?) }).await?;
+    let (took, reads) =
+        with_reads(urls, n_keys, async { Ok(kv.compact(compaction).await?) }).await?;
     measurements.seconds("compaction, s", took);
     measurements.millis("gets during compaction: p99, ms", reads.percentile(0.99));
     measurements.millis("gets during compaction: max, ms", reads.percentile(1.0));
     let work = async { Ok(maintenance.defragment(DefragmentRequest {}).await?) };
-    let (took, reads) = with_reads(urls, n, work).await?;
+    let (took, reads) = with_reads(urls, n_keys, work).await?;
     measurements.seconds("defragment, s", took);
     measurements.millis("gets during defragmentation: max, ms", reads.percentile(1.0));
-    let (took, _) = with_reads(urls, n, snapshot(channel)).await?;
+    let (took, _) = with_reads(urls, n_keys, snapshot(channel)).await?;
     measurements.seconds("snapshot, s", took);
     Ok(())
 }

@@ -28,7 +28,7 @@ const READ_PAUSE: Duration = Duration::from_millis(5);
 
 /// The `n`th key. As in Kubernetes, the keys are long, share few prefixes and are not written in
 /// sorted order.
-pub fn name(n: u64) -> Bytes {
+pub fn pod_key(n: u64) -> Bytes {
     format!("/registry/pods/namespace-{:04}/application-{:016x}", n % 1000, scattered(n)).into()
 }
 
@@ -45,7 +45,7 @@ pub async fn load(urls: &[String], n: u64) -> Result<()> {
                     return anyhow::Ok(());
                 }
                 let puts = (start..n.min(start + KEYS_PER_TXN)).map(|n| RequestOp {
-                    request: Some(Request::RequestPut(put(name(n), value(), 0))),
+                    request: Some(Request::RequestPut(put(pod_key(n), value(), 0))),
                 });
                 kv.txn(TxnRequest { success: puts.collect(), ..TxnRequest::default() }).await?;
             }
@@ -58,7 +58,7 @@ pub async fn load(urls: &[String], n: u64) -> Result<()> {
 }
 
 /// Puts random keys among the first `n`, and records throughput, latency and server CPU time.
-pub async fn puts(
+pub async fn measure_puts(
     urls: &[String],
     n: u64,
     measurements: &mut Measurements,
@@ -75,7 +75,7 @@ pub async fn puts(
                 if phase.is_over() {
                     break;
                 }
-                let key = name(scattered(turn * WRITERS + writer) % n);
+                let key = pod_key(scattered(turn * WRITERS + writer) % n);
                 let start = Instant::now();
                 kv.put(put(key, value(), 0)).await?;
                 if phase.is_counting() {
@@ -85,7 +85,7 @@ pub async fn puts(
             anyhow::Ok(latencies)
         });
     }
-    let (elapsed, used) = phase.pass(WINDOW, cpu).await?;
+    let (elapsed, server_cpu) = phase.measure(WINDOW, cpu).await?;
     let mut latencies = Histogram::default();
     while let Some(ended) = tasks.join_next().await {
         latencies.merge(&ended??);
@@ -94,7 +94,8 @@ pub async fn puts(
     measurements
         .note("puts per second, 64 clients", format!("{:.0}", count / elapsed.as_secs_f64()));
     measurements.millis("put p99, ms", latencies.percentile(0.99));
-    measurements.note("server CPU per put, µs", format!("{:.1}", used.as_secs_f64() * 1e6 / count));
+    measurements
+        .note("server CPU per put, µs", format!("{:.1}", server_cpu.as_secs_f64() * 1e6 / count));
     Ok(())
 }
 
@@ -113,7 +114,7 @@ pub async fn with_reads<T>(
             if reader_phase.is_over() {
                 break;
             }
-            let key = name(scattered(turn) % n);
+            let key = pod_key(scattered(turn) % n);
             let start = Instant::now();
             let found = kv.range(RangeRequest { key, ..RangeRequest::default() }).await?;
             found.into_inner().kvs.first().context("a key that was loaded is gone")?;

@@ -11,9 +11,9 @@ use testbed::{Cluster, Plan};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
-use super::load::{load, name, puts};
+use super::load::{load, measure_puts, pod_key};
 use super::results::Measurements;
-use crate::bench::fanout::open;
+use crate::bench::fanout::open_watch_stream;
 use crate::bench::operation::{connect, put, value};
 
 /// The number of keys that puts are spread over.
@@ -60,7 +60,7 @@ pub async fn measure(program: &Path, resource: Resource, size: u64) -> Result<Me
     tokio::time::sleep(SETTLE_TIME).await;
     let grown = cluster.usage()?.rss_bytes.saturating_sub(before);
     measurements.megabytes("added memory, MB", grown);
-    puts(&urls, KEYS, &mut measurements, &|| Ok(cluster.usage()?.cpu)).await?;
+    measure_puts(&urls, KEYS, &mut measurements, &|| Ok(cluster.usage()?.cpu)).await?;
     drop(watchers);
     cluster.stop()?;
     Ok(measurements)
@@ -72,8 +72,9 @@ async fn watch(channels: &[Channel], size: u64) -> Result<JoinSet<()>> {
     let starts = (0..size).step_by(WATCHERS_PER_STREAM as usize);
     for (start, channel) in starts.zip(channels.iter().cycle()) {
         let end = size.min(start + WATCHERS_PER_STREAM);
-        let watcher = |n| WatchCreateRequest { key: name(n), ..WatchCreateRequest::default() };
-        let (sender, mut stream) = open(channel, (start..end).map(watcher).collect()).await?;
+        let watcher = |n| WatchCreateRequest { key: pod_key(n), ..WatchCreateRequest::default() };
+        let (sender, mut stream) =
+            open_watch_stream(channel, (start..end).map(watcher).collect()).await?;
         readers.spawn(async move {
             let _open = sender;
             while let Ok(Some(_)) = stream.message().await {}

@@ -25,7 +25,7 @@ const AFTER_UPDATES: &[Phase] = &[
     Phase::Restart,
 ];
 const CHURN_ROUNDS: u32 = 4;
-/// Repetitions of each list. With more objects than `Options::measured_objects`, they shrink in proportion.
+/// Repetitions of each list. Beyond the standard number of objects, there are proportionally fewer.
 const LISTS: u32 = 3;
 const KEY_LISTS: u32 = 15;
 

@@ -16,6 +16,7 @@ use crate::bench::servers::Server;
 
 pub struct Round<'a> {
     pub options: &'a Options,
+    /// The load generator's binary, which also emulates the slow disks.
     pub generator: &'a Path,
     pub server: &'a Server,
     pub number: usize,

@@ -52,8 +52,8 @@ pub fn run(options: &Options) -> Result<()> {
     run_optimised(if options.servers.needs_build() { &["quorate-server"] } else { &[] })
 }
 
-/// Runs all rounds for each cluster size. The echo server and the disk baseline do not depend on
-/// the size, so they run only with the first. The synced echo server runs only with one member.
+/// Runs all rounds for each cluster size. The echo server (`Floor`) and the disk baseline do not depend on the size,
+/// so they run only with the first. The echo server that syncs each put (`Synced`) runs only with one member.
 fn measure(options: &Options) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let cases = Case::all(&options.only, &options.clients);
