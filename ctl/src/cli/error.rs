@@ -38,8 +38,8 @@ impl CliError {
             Some(ContextValue::String(text)) => text.clone(),
             _ => String::new(),
         };
-        let help = arguments.iter().position(|word| word == "help");
-        if let (Some(at), ErrorKind::InvalidSubcommand) = (help, error.kind()) {
+        let help_position = arguments.iter().position(|word| word == "help");
+        if let (Some(at), ErrorKind::InvalidSubcommand) = (help_position, error.kind()) {
             let topic: Vec<_> =
                 arguments[at + 1..].iter().map(|word| word.to_string_lossy()).collect();
             return CliError::Notice(format!("Unknown help topic [`{}`]", topic.join("` `")));
@@ -90,10 +90,10 @@ impl CliError {
 /// arguments, so that they can reject a wrong number with etcdctl's message. clap would therefore show the arguments as
 /// optional and repeatable.
 fn with_plain_arguments(command: &Command, mut help: String) -> String {
-    let lenient = command
+    let unchecked_positionals = command
         .get_positionals()
         .filter(|arg| arg.get_value_parser().type_id() == TypeId::of::<OsString>());
-    for name in lenient.filter_map(|arg| arg.get_value_names()?.first()) {
+    for name in unchecked_positionals.filter_map(|arg| arg.get_value_names()?.first()) {
         help = help.replace(&format!("[{name}]..."), name.as_str());
     }
     help

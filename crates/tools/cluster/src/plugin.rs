@@ -31,7 +31,8 @@ impl Plugin {
     /// Rewrites the commands that `text` has in backticks.
     pub fn adapt(&self, text: &mut String) {
         let parts = text.split('`').enumerate().map(|(at, part)| {
-            let words = part.strip_prefix("quoratectl ").filter(|_| at % 2 == 1);
+            let is_in_backticks = at % 2 == 1;
+            let words = part.strip_prefix("quoratectl ").filter(|_| is_in_backticks);
             match words.filter(|words| !OFFLINE.iter().any(|start| words.starts_with(start))) {
                 Some(words) => format!("{} {words}", self.command),
                 None => part.to_owned(),
@@ -74,14 +75,14 @@ impl Plugin {
             let texts = titles.chain([&mut finding.evidence, &mut finding.advice]);
             texts.for_each(|text| self.adapt(text));
             if self.is_chart {
-                self.leave_to_the_pod(finding, cluster);
+                self.adapt_chart_remedies(finding, cluster);
             }
         }
     }
 
     /// Rewrites the remedies that replace a member of the Helm chart. Its pod rejoins
     /// automatically, and a manual replacement would compete with that.
-    fn leave_to_the_pod(&self, finding: &mut Finding, cluster: &ClusterSnapshot) {
+    fn adapt_chart_remedies(&self, finding: &mut Finding, cluster: &ClusterSnapshot) {
         for remedy in &mut finding.remedies {
             if let Some(Operation::RepairMember { member, .. }) = remedy.act
                 && !remedy.commands.is_empty()
@@ -99,8 +100,9 @@ impl Plugin {
         // A member has no name until it has started, but its peer URL begins with the pod's name.
         let host = member.peer_urls.first().map(|url| quorate_host::host_of(url));
         let pod = host.as_ref().and_then(|host| host.split('.').next());
+        let is_warning_or_worse = finding.severity < Severity::Info;
         if let Some(pod) = pod
-            && (is_down && is_down_rule && finding.severity < Severity::Info)
+            && (is_down && is_down_rule && is_warning_or_worse)
         {
             let (kubectl, pod) = (self.kubectl(), shell_word(pod.as_bytes()));
             // A blocked plan has no commands, and without quorum there is no plan.

@@ -17,7 +17,7 @@ use crate::model::{
 };
 use crate::plan::AuditRecord;
 use crate::text::short_duration;
-use labels::change;
+use labels::state_change_event;
 
 const EVENTS_MAX: usize = 2_000;
 
@@ -84,20 +84,20 @@ struct PreviousState {
     leader: Option<(MemberId, u64)>,
     leaderless_since: Option<Timestamp>,
     alarms: Vec<Alarm>,
-    members: BTreeMap<MemberId, Known>,
+    members: BTreeMap<MemberId, PreviousMember>,
     compact_revision: Option<i64>,
 }
 
 /// What the timeline remembers about one member.
 #[derive(Debug, Clone)]
-struct Known {
+struct PreviousMember {
     label: String,
     is_learner: bool,
     /// The last conclusive state.
     state: MemberState,
     /// When the member last stopped being healthy, or when it was first seen.
     since: Timestamp,
-    started: Option<Timestamp>,
+    process_start: Option<Timestamp>,
 }
 
 impl Timeline {
@@ -180,22 +180,23 @@ impl Timeline {
     /// Re-evaluates the rules. Ongoing findings keep their start time, and create another event if they get worse.
     fn update_findings(&mut self, cluster: &ClusterSnapshot) {
         let before = std::mem::replace(&mut self.report, evaluate(cluster, &self.thresholds));
-        let mut begun = Vec::new();
+        let mut new_or_worse = Vec::new();
         for finding in &mut self.report.findings {
             let previous = before.findings.iter().find(|old| old.is_same(finding));
             let since = previous.and_then(|old| old.since);
             finding.since = since.or_else(|| Some(start_time(cluster, finding)));
+            // `Severity` sorts the worst first.
             if previous.is_none_or(|old| finding.severity < old.severity) {
-                begun.push(finding.clone());
+                new_or_worse.push(finding.clone());
             }
         }
         let is_over = |old: &Finding| !self.report.findings.iter().any(|now| now.is_same(old));
         let ended: Vec<Finding> = before.findings.into_iter().filter(is_over).collect();
         // The findings of the first successful snapshot are not changes, so they create no events.
         let is_first = self.last.is_none();
-        for finding in begun {
+        for finding in new_or_worse {
             self.resolved.retain(|resolved| !resolved.is_same(&finding));
-            if !is_first && is_reportable(&finding) {
+            if !is_first && creates_event(&finding) {
                 let weight = match finding.severity {
                     Severity::Critical => EventSeverity::Critical,
                     Severity::Warning => EventSeverity::Warning,
@@ -206,7 +207,7 @@ impl Timeline {
         }
         // A finding also disappears when its member stops responding. That does not mean that it was resolved.
         for mut finding in ended.into_iter().filter(|finding| is_observable(cluster, finding)) {
-            if !is_first && is_reportable(&finding) {
+            if !is_first && creates_event(&finding) {
                 let text = format!("resolved: {}", finding.title);
                 self.observe(cluster.at, EventSeverity::Good, text, finding.places.clone());
             }
@@ -297,7 +298,7 @@ impl Timeline {
             let Some(known) = last.members.get_mut(&member.id) else {
                 let kind = if member.is_learner { "learner" } else { "voter" };
                 let text = format!("{label} was added as a {kind}");
-                last.members.insert(member.id, Known::of(cluster, member));
+                last.members.insert(member.id, PreviousMember::of(cluster, member));
                 self.observe(cluster.at, EventSeverity::Info, text, places);
                 continue;
             };
@@ -307,13 +308,13 @@ impl Timeline {
             }
             let started = member.started.known().copied();
             // Allow for jitter: the start time is a float that some systems recompute from the clock.
-            if let (Some(before), Some(now)) = (known.started, started)
+            if let (Some(before), Some(now)) = (known.process_start, started)
                 && now.duration_since(before) > SignedDuration::from_secs(2)
             {
                 changes_found.push((EventSeverity::Info, format!("{label} restarted")));
             }
             if !member.state.is_undecided() && member.state.label() != known.state.label() {
-                changes_found.push(change(member, known, cluster.at));
+                changes_found.push(state_change_event(member, known, cluster.at));
                 if known.state == MemberState::Healthy {
                     let silence = member.state.silence().unwrap_or_default();
                     known.since = cluster.at.checked_sub(silence).unwrap_or(cluster.at);
@@ -322,7 +323,7 @@ impl Timeline {
             }
             known.label.clone_from(&label);
             known.is_learner = member.is_learner;
-            known.started = started.or(known.started);
+            known.process_start = started.or(known.process_start);
             for (weight, text) in changes_found {
                 self.observe(cluster.at, weight, text, places.clone());
             }
@@ -344,7 +345,7 @@ impl Timeline {
 impl PreviousState {
     fn of(cluster: &ClusterSnapshot) -> Self {
         let leader = cluster.leader.known().copied().flatten();
-        let members = cluster.members.iter().map(|m| (m.id, Known::of(cluster, m)));
+        let members = cluster.members.iter().map(|m| (m.id, PreviousMember::of(cluster, m)));
         Self {
             leader: leader.zip(cluster.term.known().copied()),
             leaderless_since: None,
@@ -355,7 +356,7 @@ impl PreviousState {
     }
 }
 
-impl Known {
+impl PreviousMember {
     fn of(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Self {
         // Start from a healthy state, so that a problem in the first snapshot counts as a change and is reported once.
         let state = match &member.state {
@@ -367,12 +368,12 @@ impl Known {
             is_learner: member.is_learner,
             state,
             since: cluster.at,
-            started: member.started.known().copied(),
+            process_start: member.started.known().copied(),
         }
     }
 }
 
-fn is_reportable(finding: &Finding) -> bool {
+fn creates_event(finding: &Finding) -> bool {
     let is_late_info =
         finding.severity == Severity::Info && LATE_INPUT_RULES.contains(&finding.rule);
     !RULES_WITH_OWN_EVENT.contains(&finding.rule) && !is_late_info

@@ -16,6 +16,7 @@ pub(crate) enum Network {
     Separate {
         /// Container ports, with the host address that forwards to each.
         published: Vec<(u16, SocketAddr)>,
+        /// The container's own IP address.
         address: Option<IpAddr>,
     },
 }
@@ -33,16 +34,20 @@ pub(crate) fn reachable(
     certificate: Option<&CertificateInfo>,
 ) -> Vec<String> {
     let advertised: Vec<_> = advertised.iter().filter_map(|url| Address::parse(url)).collect();
-    let verifies = |address: &Address| {
+    let passes_tls_check = |address: &Address| {
         !address.is_tls || certificate.is_none_or(|served| served.is_valid_for(&address.host))
     };
     let mut found = Vec::new();
     for listener in listening.iter().filter_map(|url| Address::parse(url)) {
         let routes = routes(&listener, &advertised, &member.network);
-        found.extend(routes.iter().find(|route| verifies(route)).or(routes.first()).cloned());
+        found.extend(
+            routes.iter().find(|route| passes_tls_check(route)).or(routes.first()).cloned(),
+        );
     }
     // TLS comes first because the tools reuse the credentials for the other members.
-    found.sort_by_key(|address| (!verifies(address), !address.is_tls, !address.is_loopback()));
+    found.sort_by_key(|address| {
+        (!passes_tls_check(address), !address.is_tls, !address.is_loopback())
+    });
     let sockets = listening.iter().map(|url| MemberUrl::new(url)).filter(MemberUrl::is_unix);
     let sockets = sockets.filter_map(|url| {
         Some(format!("{}://{}", url.scheme?, member.launch.host_path(host, url.address).display()))
@@ -75,7 +80,7 @@ pub(crate) fn peer_urls(listening: &[String], advertised_to_clients: &[String]) 
 /// The addresses that lead to a listener, most direct first. The later ones matter if the certificate names only them.
 fn routes(listener: &Address, advertised: &[Address], network: &Network) -> Vec<Address> {
     let at = |host: &str, port| Address { is_tls: listener.is_tls, host: host.to_owned(), port };
-    let dial = |ip: IpAddr, port| match ip {
+    let spellings = |ip: IpAddr, port| match ip {
         // Go listens on both address families, whichever wildcard is given. The certificate of `--auto-tls` names only the
         // wildcard, which Linux connects to loopback.
         _ if ip.is_unspecified() => {
@@ -87,17 +92,17 @@ fn routes(listener: &Address, advertised: &[Address], network: &Network) -> Vec<
         IpAddr::V6(ip) => vec![at(&format!("[{ip}]"), port)],
     };
     let mut routes = match (network, listener.ip()) {
-        (Network::Host, Some(ip)) => dial(ip, listener.port),
+        (Network::Host, Some(ip)) => spellings(ip, listener.port),
         (Network::Host, None) if listener.is_loopback() => {
-            dial(Ipv4Addr::LOCALHOST.into(), listener.port)
+            spellings(Ipv4Addr::LOCALHOST.into(), listener.port)
         }
         (Network::Host, None) => vec![listener.clone()],
         (Network::Separate { .. }, _) if listener.is_loopback() => return Vec::new(),
         (Network::Separate { published, address }, ip) => {
             let forwarded = published.iter().filter(|(port, _)| *port == listener.port);
             let own = ip.filter(|ip| !ip.is_unspecified()).or(*address);
-            let direct = own.into_iter().flat_map(|ip| dial(ip, listener.port));
-            forwarded.flat_map(|(_, to)| dial(to.ip(), to.port())).chain(direct).collect()
+            let direct = own.into_iter().flat_map(|ip| spellings(ip, listener.port));
+            forwarded.flat_map(|(_, to)| spellings(to.ip(), to.port())).chain(direct).collect()
         }
     };
     if !listener.is_loopback() {

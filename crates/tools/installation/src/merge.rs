@@ -25,7 +25,7 @@ pub(crate) fn merge(
     let mut isolated = Vec::new();
     for process in processes {
         let Some(process) = attach(host, &mut candidates, process) else { continue };
-        match unmanaged(host, &process) {
+        match standalone_candidate(host, &process) {
             Some(found) if process.is_isolated => isolated.push(found),
             found => candidates.extend(found),
         }
@@ -49,17 +49,18 @@ fn attach(host: &Host, candidates: &mut [Candidate], process: Process) -> Option
     let in_container = |candidate: &Candidate| {
         candidate.container.as_ref().is_some_and(|(id, first)| process.is_in_container(id, *first))
     };
-    let is_local = |candidate: &Candidate| {
+    let could_have_started = |candidate: &Candidate| {
         !process.is_isolated && process.is_trusted(host, candidate.launch.owner)
     };
     let in_unit = |candidate: &Candidate| {
+        // Only a k3s process has no `server`, because it runs etcd inside itself.
         let is_k3s = candidate.kind == Kind::K3s && process.server.is_none();
-        is_local(candidate)
-            && (is_k3s || candidate.control.unit().is_some_and(|unit| process.is_in(unit)))
+        could_have_started(candidate)
+            && (is_k3s || candidate.control.unit().is_some_and(|unit| process.is_in_unit(unit)))
     };
     let in_pod = |candidate: &Candidate| {
         matches!(candidate.control, Control::StaticPod { .. })
-            && is_local(candidate)
+            && could_have_started(candidate)
             && !process.launch.args.is_empty()
             && candidate.launch.args == process.launch.args
     };
@@ -67,15 +68,17 @@ fn attach(host: &Host, candidates: &mut [Candidate], process: Process) -> Option
     // fall back to a candidate with the same data directory.
     let tests = [&in_container as &dyn Fn(&Candidate) -> bool, &in_unit, &in_pod];
     let started_by = tests.into_iter().find_map(|test| candidates.iter().position(test));
-    let may_be_ours = started_by.is_some()
-        || candidates.iter().any(|candidate| !candidate.is_tentative && is_local(candidate));
-    let running = may_be_ours.then(|| process.candidate(host)).flatten();
+    let may_have_match = started_by.is_some()
+        || candidates
+            .iter()
+            .any(|candidate| !candidate.is_tentative && could_have_started(candidate));
+    let running = may_have_match.then(|| process.candidate(host)).flatten();
     let same_data = || {
         let running = running.as_ref()?;
         let sharing = candidates.iter().enumerate().rev().filter(|(_, candidate)| {
             candidate.kind != Kind::Container
                 && !candidate.is_tentative
-                && is_local(candidate)
+                && could_have_started(candidate)
                 && candidate.shares_data_with(running, host)
         });
         let best =
@@ -92,7 +95,7 @@ fn attach(host: &Host, candidates: &mut [Candidate], process: Process) -> Option
         candidate.control = Control::Unmanaged;
     }
     if let Some(running) = running {
-        adopt(host, candidate, running);
+        adopt_running_settings(host, candidate, running);
     }
     None
 }
@@ -105,7 +108,7 @@ fn was_started_by_hand(host: &Host, candidate: &Candidate, process: &Process) ->
 }
 
 /// Takes the values from the running process, because the files may have been edited since it started.
-fn adopt(host: &Host, candidate: &mut Candidate, mut running: Candidate) {
+fn adopt_running_settings(host: &Host, candidate: &mut Candidate, mut running: Candidate) {
     let is_certain = candidate.launch.uncertainty(&candidate.settings).is_none();
     // A container's own settings cannot be edited, but its script can.
     if is_certain && (candidate.kind != Kind::Container || candidate.launch.script.is_some()) {
@@ -132,7 +135,7 @@ fn adopt(host: &Host, candidate: &mut Candidate, mut running: Candidate) {
     }
 }
 
-/// Reports the differences between a member's files and its process.
+/// Reports the differences between a member's files and its process, and drops the mounts that are out of date.
 fn report_differences(host: &Host, candidate: &mut Candidate, running: &Candidate) {
     let changed =
         KEY_SETTINGS.into_iter().filter(|name| candidate.value(name) != running.value(name));
@@ -155,7 +158,7 @@ fn report_differences(host: &Host, candidate: &mut Candidate, running: &Candidat
             configured.display()
         );
         host.report(ProblemKind::Conflict, candidate.origin(), reason);
-        // The operator may have edited a volume's host path. Drop that mount, so that `adopt` takes the process's.
+        // The operator may have edited a volume's host path. Drop that mount, so that the process's is adopted.
         candidate.launch.mounts.retain(|mount| !configured.starts_with(&mount.host));
     }
 }
@@ -165,7 +168,7 @@ fn report_differences(host: &Host, candidate: &mut Candidate, running: &Candidat
 /// uncertain, the candidate keeps only the known ones.
 fn is_stopped_member(host: &Host, candidate: &mut Candidate) -> bool {
     let Some(reason) = candidate.launch.uncertainty(&candidate.settings) else {
-        return keeps_its_data(host, candidate);
+        return has_persistent_data_dir(host, candidate);
     };
     let is_usable = candidate.active_manifest().is_none()
         && candidate.parked_manifest.is_none()
@@ -174,11 +177,11 @@ fn is_stopped_member(host: &Host, candidate: &mut Candidate) -> bool {
         let kind = if is_usable { ProblemKind::Ignored } else { ProblemKind::Unreadable };
         host.report(kind, format!("the settings in {}", candidate.origin()), reason);
     }
-    is_usable && keeps_its_data(host, candidate)
+    is_usable && has_persistent_data_dir(host, candidate)
 }
 
 /// False, with a report, for a container whose data directory is not on a volume. True for all other candidates.
-fn keeps_its_data(host: &Host, candidate: &Candidate) -> bool {
+fn has_persistent_data_dir(host: &Host, candidate: &Candidate) -> bool {
     let is_lost = candidate.kind == Kind::Container
         && candidate.launch.mount_of(&candidate.data_dir_setting()).is_none();
     if is_lost {
@@ -195,7 +198,8 @@ fn without_non_members(host: &Host, candidates: Vec<Candidate>) -> Vec<Candidate
     let is_member = |candidate: &&Candidate| {
         let mut better = candidates.iter().filter(|other| certainty(other) > certainty(candidate));
         !better.any(|other| {
-            // An unused package can name the same directory as the script that really starts the member.
+            // A disabled candidate displaces an enabled one only if that is tentative: an unused package can name the
+            // same directory as the script that really starts the member.
             (candidate.is_tentative || other.is_enabled >= candidate.is_enabled)
                 && candidate.shares_data_with(other, host)
         })
@@ -223,7 +227,7 @@ fn without_second_manifests(host: &Host, candidates: Vec<Candidate>) -> Vec<Cand
 }
 
 /// A trusted process that matches no other candidate counts as a separate member.
-fn unmanaged(host: &Host, process: &Process) -> Option<Candidate> {
+fn standalone_candidate(host: &Host, process: &Process) -> Option<Candidate> {
     process.server?;
     let (kind, reason) = if !process.is_trusted(host, None) {
         (ProblemKind::Ignored, "it belongs neither to root nor to the service's account")
@@ -260,22 +264,23 @@ fn without_duplicates(host: &Host, mut candidates: Vec<Candidate>) -> Vec<Candid
 
 /// Drops definitions that have never held data. A stopped member with data always stays: it may be the one to recover.
 fn without_leftovers(host: &Host, candidates: Vec<Candidate>) -> Vec<Candidate> {
-    let is_empty =
+    let is_stopped_and_empty =
         |candidate: &Candidate| candidate.pid.is_none() && !candidate.may_have_data(host);
     let is_unused_package = |candidate: &Candidate| {
         matches!(candidate.kind, Kind::Debian | Kind::Rhel | Kind::QuoratePackage)
-            && is_empty(candidate)
+            && is_stopped_and_empty(candidate)
             && candidate.value("initial-advertise-peer-urls").is_none()
             && candidate.value("cert-file").is_none()
     };
     drop_where(host, ProblemKind::Ignored, candidates, |candidate, other| {
         let is_superseded = if is_unused_package(candidate) {
             !is_unused_package(other)
-        } else if candidate.is_enabled || !is_empty(candidate) {
+        } else if candidate.is_enabled || !is_stopped_and_empty(candidate) {
             false
         } else {
             // Keep a member whose manifest was moved away: a recovery does that, and also moves the data aside.
-            other.pid.is_some() || (candidate.parked_manifest.is_none() && !is_empty(other))
+            other.pid.is_some()
+                || (candidate.parked_manifest.is_none() && !is_stopped_and_empty(other))
         };
         is_superseded.then(|| "it is not running and has no data".to_owned())
     })

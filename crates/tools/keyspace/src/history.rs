@@ -71,13 +71,12 @@ struct Builder {
     options: Options,
     /// By last revision, then by order of arrival.
     events: BTreeMap<(i64, u64), Event>,
-    /// The number of events emitted so far, including those that the limit has dropped.
-    count: u64,
-    revision: i64,
+    /// Includes the events that the limit has dropped.
+    n_emitted: u64,
+    current_revision: i64,
     /// The open group: deletions from earlier revisions, which later deletions may still join.
     group: Option<Event>,
-    /// The keys written since `group` began.
-    written: HashSet<Bytes>,
+    written_since_group: HashSet<Bytes>,
     /// The deletions and the writes of the current revision, which joins a group as a whole or not at all.
     deletions: Option<Event>,
     writes: Vec<Bytes>,
@@ -85,23 +84,23 @@ struct Builder {
 
 impl Builder {
     fn new(options: Options) -> Self {
-        let (events, written, writes) = Default::default();
+        let (events, written_since_group, writes) = Default::default();
         Self {
             options,
             events,
-            count: 0,
-            revision: 0,
+            n_emitted: 0,
+            current_revision: 0,
             group: None,
-            written,
+            written_since_group,
             deletions: None,
             writes,
         }
     }
 
     fn push(&mut self, change: Change<'_>) {
-        if change.revision != self.revision {
+        if change.revision != self.current_revision {
             self.end_revision();
-            self.revision = change.revision;
+            self.current_revision = change.revision;
             if self.group.as_ref().is_some_and(|group| !self.is_near(group.last_revision)) {
                 self.end_group();
             }
@@ -122,7 +121,7 @@ impl Builder {
             }
             return;
         }
-        if self.written.contains(change.key) {
+        if self.written_since_group.contains(change.key) {
             self.end_group();
         }
         merge(&mut self.deletions, event);
@@ -132,9 +131,9 @@ impl Builder {
     fn is_near(&self, earlier: i64) -> bool {
         let times = &self.options.times;
         self.options.groups_revisions
-            && match times.get(&earlier).zip(times.get(&self.revision)) {
+            && match times.get(&earlier).zip(times.get(&self.current_revision)) {
                 Some((earlier, now)) => now - earlier <= GROUP_GAP_MS,
-                None => self.revision - earlier <= GROUP_GAP_REVISIONS,
+                None => self.current_revision - earlier <= GROUP_GAP_REVISIONS,
             }
     }
 
@@ -144,20 +143,20 @@ impl Builder {
         }
         let writes = std::mem::take(&mut self.writes);
         if self.group.is_some() {
-            self.written.extend(writes);
+            self.written_since_group.extend(writes);
         }
     }
 
     fn end_group(&mut self) {
-        self.written.clear();
+        self.written_since_group.clear();
         if let Some(group) = self.group.take() {
             self.emit(group);
         }
     }
 
     fn emit(&mut self, event: Event) {
-        self.count += 1;
-        self.events.insert((event.last_revision, self.count), event);
+        self.n_emitted += 1;
+        self.events.insert((event.last_revision, self.n_emitted), event);
         if self.events.len() > self.options.limit {
             self.events.pop_first();
         }
@@ -166,7 +165,7 @@ impl Builder {
     fn finish(mut self, complete_after: i64) -> History {
         self.end_revision();
         self.end_group();
-        let omitted = self.count - self.events.len() as u64;
+        let omitted = self.n_emitted - self.events.len() as u64;
         History { events: self.events.into_values().collect(), omitted, complete_after }
     }
 }

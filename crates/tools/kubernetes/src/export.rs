@@ -122,7 +122,7 @@ fn reason_to_omit(object: &Object, selecting_services: &HashSet<String>) -> Opti
 fn is_unmodified_default(account: &Object) -> bool {
     let n_keys = |value: &Value| value.as_object().map_or(0, |object| object.len());
     let cleaned = clean(account.clone());
-    // `apiVersion`, `kind` and `metadata`, with `name` and `namespace`.
+    // It has only three members (`apiVersion`, `kind`, `metadata`), and two in `metadata` (`name`, `namespace`).
     account.name() == "default"
         && cleaned.lost_fields.is_empty()
         && (n_keys(&cleaned.object.json), n_keys(&cleaned.object.json["metadata"])) == (3, 2)

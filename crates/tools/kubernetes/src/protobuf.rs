@@ -81,7 +81,7 @@ fn members(message: &Message, stored: &[(u32, Wire<'_>)]) -> Option<Map<String, 
     let mut object = Map::new();
     for &(number, wire) in stored {
         match message.fields.iter().find(|field| field.number == number && accepts(field, wire)) {
-            Some(field) => add(&mut object, field, wire)?,
+            Some(field) => add_field(&mut object, field, wire)?,
             None => add_unknown(&mut object, number, wire),
         }
     }
@@ -101,20 +101,20 @@ fn accepts(field: &Field, wire: Wire<'_>) -> bool {
     }
 }
 
-fn add(object: &mut Map<String, Value>, field: &Field, wire: Wire<'_>) -> Option<()> {
+fn add_field(object: &mut Map<String, Value>, field: &Field, wire: Wire<'_>) -> Option<()> {
     match (field.label, wire) {
         (Label::Map, Wire::Delimited(entry)) => {
             let entry = fields(entry)?;
             let [key, value] = [1, 2].map(|number| delimited(&entry, number).unwrap_or_default());
             let map = object.entry(field.name).or_insert_with(|| Map::new().into());
-            let value = content(field.content, Wire::Delimited(value))?;
+            let value = value_to_json(field.content, Wire::Delimited(value))?;
             map.as_object_mut()?.insert(String::from_utf8_lossy(key).into(), value);
         }
         (Label::Repeated, _) => {
             let list = object.entry(field.name).or_insert_with(|| Value::Array(Vec::new()));
-            list.as_array_mut()?.push(content(field.content, wire)?);
+            list.as_array_mut()?.push(value_to_json(field.content, wire)?);
         }
-        _ => match (field.rule, content(field.content, wire)?) {
+        _ => match (field.rule, value_to_json(field.content, wire)?) {
             (Rule::Inline, Value::Object(inner)) => {
                 for (mut name, value) in inner {
                     // Field numbers are unique only within one message.
@@ -157,26 +157,28 @@ fn add_unknown(object: &mut Map<String, Value>, number: u32, wire: Wire<'_>) {
     }
 }
 
-fn content(content: Content, wire: Wire<'_>) -> Option<Value> {
+fn value_to_json(content: Content, wire: Wire<'_>) -> Option<Value> {
     Some(match (content, wire) {
         (Content::Bool, Wire::Varint(value)) => (value != 0).into(),
         (Content::Integer, Wire::Varint(value)) => value.cast_signed().into(),
         (Content::Text, Wire::Delimited(bytes)) => String::from_utf8_lossy(bytes).into(),
         (Content::Bytes, Wire::Delimited(bytes)) => STANDARD.encode(bytes).into(),
         (Content::Message(index), Wire::Delimited(bytes)) => {
-            nested(schema::message(index), &fields(bytes)?)?
+            message_to_json(schema::message(index), &fields(bytes)?)?
         }
         _ => return None,
     })
 }
 
-fn nested(message: &Message, stored: &[(u32, Wire<'_>)]) -> Option<Value> {
+fn message_to_json(message: &Message, stored: &[(u32, Wire<'_>)]) -> Option<Value> {
+    // A time has its seconds in field 1, and its nanoseconds in field 2.
     let time = |nanoseconds| Timestamp::new(integer(stored, 1), nanoseconds).ok();
     Some(match message.shape {
         Shape::Object => members(message, stored)?.into(),
         Shape::Time | Shape::MicroTime if stored.is_empty() => Value::Null,
         Shape::Time => time(0)?.to_string().into(),
         Shape::MicroTime => format!("{:.6}", time(integer(stored, 2).try_into().ok()?)?).into(),
+        // Field 1 is the type: 0 for an integer in field 2, or 1 for a string in field 3.
         Shape::IntOrString if integer(stored, 1) == 0 => integer(stored, 2).into(),
         Shape::IntOrString => {
             String::from_utf8_lossy(delimited(stored, 3).unwrap_or_default()).into()

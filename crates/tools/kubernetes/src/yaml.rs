@@ -65,6 +65,7 @@ fn write_member(name: &str, value: &Value, head: &str, indent: usize, lines: &mu
         }
         false => format!("{head}{name}:"),
     };
+    // A map or list starts on the next line, and only a map is indented further. Anything else follows the name.
     let indent = match value {
         Value::Object(object) if !object.is_empty() => indent + 2,
         Value::Array(list) if !list.is_empty() => indent,

@@ -2,24 +2,24 @@
 
 use jiff::Timestamp;
 
-use super::{EventSeverity, Known};
+use super::{EventSeverity, PreviousMember};
 use crate::model::{MemberSnapshot, MemberState};
 use crate::text::short_duration;
 
 /// The event for a member whose state has changed.
-pub(super) fn change(
+pub(super) fn state_change_event(
     member: &MemberSnapshot,
-    known: &Known,
+    previous: &PreviousMember,
     at: Timestamp,
 ) -> (EventSeverity, String) {
     let (label, state_label) = (member.label(), member.state.label());
-    let lasted = || short_duration(at.duration_since(known.since).unsigned_abs());
+    let lasted = || short_duration(at.duration_since(previous.since).unsigned_abs());
     match &member.state {
-        MemberState::Healthy if known.state == MemberState::NeverStarted => {
+        MemberState::Healthy if previous.state == MemberState::NeverStarted => {
             (EventSeverity::Good, format!("{label} started for the first time"))
         }
         MemberState::Healthy => {
-            let was = known.state.label();
+            let was = previous.state.label();
             (EventSeverity::Good, format!("{label} recovered after {} (was: {was})", lasted()))
         }
         MemberState::Unreachable { has_peer_contact: true, .. } => (

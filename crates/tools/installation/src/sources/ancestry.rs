@@ -50,7 +50,7 @@ pub(super) fn is_run_by(host: &Host, unit: &str, lineage: &[u32]) -> bool {
     // Since version 248, systemd records which process it started.
     let variables = null_separated(&dir(host, lineage[0]).join("environ")).unwrap_or_default();
     let exec_pid = variables.iter().find_map(|entry| entry.strip_prefix("SYSTEMD_EXEC_PID="));
-    let is_alone = || {
+    let all_descend_from_main = || {
         let all = host.list(&host.path("/proc")).unwrap_or_default();
         let pids = all.iter().filter_map(|dir| file_name(dir).parse().ok());
         pids.filter(is_in_unit).all(|pid| self::lineage(host, pid).contains(main))
@@ -58,5 +58,5 @@ pub(super) fn is_run_by(host: &Host, unit: &str, lineage: &[u32]) -> bool {
     lineage.iter().all(is_in_unit)
         && lineage[1..].iter().all(runs_script)
         && exec_pid.is_none_or(|pid| pid.parse() == Ok(*main))
-        && is_alone()
+        && all_descend_from_main()
 }

@@ -52,17 +52,17 @@ pub(super) fn follow(host: &Host, launch: &mut Launch) -> Program {
 /// the server.
 fn interpret(host: &Host, launch: &mut Launch, distrust: &mut Option<String>) -> Program {
     let mut words = std::mem::take(&mut launch.args);
-    let mut fallback = Program::Other;
+    let mut if_not_found = Program::Other;
     for _ in 0..=MAX_SCRIPTS {
         if let Some(at) = server_position(&words) {
             apply_prefix(launch, &words[..at]);
             launch.args = words[at + 1..].to_vec();
-            let is_member = is_member(&launch.args);
-            return if is_member { Program::Server(words[at].clone()) } else { Program::Other };
+            let runs_member = runs_member(&launch.args);
+            return if runs_member { Program::Server(words[at].clone()) } else { Program::Other };
         }
-        let Some((at, is_run_by_shell)) = operand(&words) else { break };
+        let Some((at, is_run_by_shell)) = executed_word(&words) else { break };
         apply_prefix(launch, &words[..at]);
-        // The script is either the text after `sh -c`, or a file.
+        // The script is either a file, or the text in `sh -c TEXT NAME ARGS...`.
         let (text, args) = if is_run_by_shell && is_command_option(&words[at - 1]) {
             (words[at].clone(), words.get(at + 2..).unwrap_or_default())
         } else {
@@ -72,7 +72,7 @@ fn interpret(host: &Host, launch: &mut Launch, distrust: &mut Option<String>) ->
                 return if is_script || is_unknown(&words[at]) {
                     Program::Hidden
                 } else {
-                    fallback
+                    if_not_found
                 };
             };
             if let Err(ReadError::Untrusted(reason)) = host.trusted(&file, None) {
@@ -84,22 +84,22 @@ fn interpret(host: &Host, launch: &mut Launch, distrust: &mut Option<String>) ->
         // A script that mentions this setting may start the server, even if no command for it is
         // found.
         if text.to_lowercase().replace('_', "-").contains("listen-client-urls") {
-            fallback = Program::Hidden;
+            if_not_found = Program::Hidden;
         }
         words = last_command(Shell::new(host, launch, args), &text);
     }
-    fallback
+    if_not_found
 }
 
 /// Runs a script up to the server's command, or else to its end. Returns that last command.
 fn last_command(mut shell: Shell<'_>, script: &str) -> Vec<String> {
     let mut words = Vec::new();
     for statement in shell::statements(script) {
-        // `if` and `while` have already marked what follows them as uncertain.
+        // Skip the keyword. `Shell::run` has already reported the `if` or loop that it belongs to as unsupported.
         let is_keyword = matches!(statement[0].as_str(), "then" | "else" | "do");
         let statement = &statement[usize::from(is_keyword)..];
         words = shell.expand(statement);
-        if server_position(&words).is_some_and(|at| is_member(&words[at + 1..])) {
+        if server_position(&words).is_some_and(|at| runs_member(&words[at + 1..])) {
             break;
         }
         shell.run(statement);
@@ -120,8 +120,9 @@ fn apply_prefix(launch: &mut Launch, prefix: &[String]) {
 }
 
 /// The position of the word that wrappers and shells execute, and whether a shell reads it.
-fn operand(words: &[String]) -> Option<(usize, bool)> {
+fn executed_word(words: &[String]) -> Option<(usize, bool)> {
     let is_operand = |word: &String| {
+        // Includes the values of options, as in `bash -o pipefail` and `nice -n 10`.
         let is_option = word.starts_with('-') || word == "pipefail" || word.parse::<u8>().is_ok();
         !is_option && assignment(word).is_none() && !is_launcher(file_name(word))
     };
@@ -167,7 +168,7 @@ pub(super) fn is_launcher(name: &str) -> bool {
 }
 
 /// Whether the server's binary runs a member with these arguments, rather than one of `OTHER_USES`.
-pub(super) fn is_member(args: &[String]) -> bool {
+pub(super) fn runs_member(args: &[String]) -> bool {
     args.first().is_none_or(|first| !OTHER_USES.contains(&first.as_str()))
 }
 

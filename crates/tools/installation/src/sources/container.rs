@@ -138,8 +138,8 @@ fn candidate(host: &Host, runtime: &str, container: &Value) -> Option<Candidate>
     let restart = text(&container["HostConfig"]["RestartPolicy"]["Name"]);
     let is_enabled = restart.is_some_and(|policy| policy != "no");
     let is_named = is_named_for_server(name) || is_named_for_server(image);
-    // A stopped container may be a member although its command does not show the server. In a
-    // running one, the server's process would be found.
+    // A stopped container may be a member although its command does not show the server: it runs a hidden script, or
+    // it restarts automatically and is named for the server. In a running one, the server's process would be found.
     let may_be_member = pid.is_none()
         && (program == Program::Hidden || (is_enabled && is_named && launch.script.is_none()))
         && !TOOLS.iter().any(|tool| command.contains(tool));

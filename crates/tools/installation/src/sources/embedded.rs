@@ -120,6 +120,7 @@ fn first(value: &Value) -> Option<String> {
     }
 }
 
+/// One candidate for each of k3s and RKE2 that has embedded etcd on this host.
 pub(crate) fn embedded(host: &Host) -> Vec<Candidate> {
     [Product::K3s, Product::Rke2].into_iter().filter_map(|product| find(host, product)).collect()
 }

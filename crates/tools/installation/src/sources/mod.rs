@@ -1,4 +1,5 @@
-//! The places that describe a member, one module each.
+//! Finds the possible members on a host. `static_pod`, `systemd`, `container`, `embedded` (k3s and RKE2) and `process`
+//! each search for one kind of installation. The other modules interpret commands, units and `/proc` for them.
 
 mod ancestry;
 mod command;

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use std::{fmt, fs};
 
 use super::ancestry;
-use super::command::is_member;
+use super::command::runs_member;
 use super::mount_table::MountTable;
 use crate::candidate::{Candidate, is_named_for_server, server_named};
 use crate::detection::ProblemKind;
@@ -67,7 +67,7 @@ impl Process {
         let words = command_line(dir)?;
         let is_k3s_server =
             || words.iter().flat_map(|word| word.split(' ')).nth(1) == Some("server");
-        if !is_member(&words[1..]) || (server.is_none() && !is_k3s_server()) {
+        if !runs_member(&words[1..]) || (server.is_none() && !is_k3s_server()) {
             return None;
         }
         let status = String::from_utf8_lossy(&fs::read(dir.join("status")).ok()?).into_owned();
@@ -131,7 +131,7 @@ impl Process {
             && (self.pid == first || (is_inside && self.is_contained && !self.is_in_pod()))
     }
 
-    pub fn is_in(&self, unit: &str) -> bool {
+    pub fn is_in_unit(&self, unit: &str) -> bool {
         self.units().any(|name| name == unit)
     }
 

@@ -116,18 +116,18 @@ impl Service {
         values
     }
 
-    fn last(&self, host: &Host, key: &str) -> Option<String> {
-        self.values(key).last().map(|(value, _)| self.substitute(host, value))
+    fn last_value(&self, host: &Host, key: &str) -> Option<String> {
+        self.values(key).last().map(|(value, _)| self.expand_specifiers(host, value))
     }
 
     fn words(&self, host: &Host, value: &str) -> Vec<String> {
-        split_words(value).iter().map(|word| self.substitute(host, word)).collect()
+        split_words(value).iter().map(|word| self.expand_specifiers(host, word)).collect()
     }
 
     /// The files of `EnvironmentFile=`, each with whether it may be missing. A wildcard without matches is returned as it is.
     pub fn environment_files(&self, host: &Host) -> Vec<(PathBuf, bool)> {
         let file = |(value, _): (&str, &Path)| {
-            let path = self.substitute(host, value.trim_start_matches('-'));
+            let path = self.expand_specifiers(host, value.trim_start_matches('-'));
             let pattern = host.path(path);
             let mut files = host.glob(&pattern).unwrap_or_default();
             if files.is_empty() {
@@ -143,7 +143,9 @@ impl Service {
     pub fn credentials(&self, host: &Host) -> BTreeMap<String, PathBuf> {
         let values = self.values("LoadCredential").into_iter();
         let named = values.filter_map(|(value, _)| value.split_once(':'));
-        named.map(|(id, file)| (id.to_owned(), host.path(self.substitute(host, file)))).collect()
+        named
+            .map(|(id, file)| (id.to_owned(), host.path(self.expand_specifiers(host, file))))
+            .collect()
     }
 
     /// The command of `ExecStart=`, including the program. Returns `None`, and reports why, if an environment file is unusable.
@@ -178,7 +180,7 @@ impl Service {
         if !prefixes.contains(':') {
             args = expand(&args, &|name| Some(environment.get(name)?.value.clone()));
         }
-        let working_dir = self.last(host, "WorkingDirectory").unwrap_or_default();
+        let working_dir = self.last_value(host, "WorkingDirectory").unwrap_or_default();
         Some(Launch {
             args,
             file: Some(file.to_owned()),
@@ -198,7 +200,7 @@ impl Service {
                 words.map(|word| format!("{parent}/{}", word.split(':').next().unwrap_or(&word)));
             (variable, Vec::from_iter(paths).join(":"))
         });
-        let credentials = ("CREDENTIALS_DIRECTORY", self.substitute(host, "%d"));
+        let credentials = ("CREDENTIALS_DIRECTORY", self.expand_specifiers(host, "%d"));
         let set =
             directories.into_iter().chain([credentials]).filter(|(_, value)| !value.is_empty());
         let source = || SettingSource::Variable { file: None };
@@ -207,9 +209,9 @@ impl Service {
 
     /// `None` for a user that is not in /etc/passwd, such as a dynamic one.
     fn owner(&self, host: &Host) -> Option<Owner> {
-        let user = self.last(host, "User").filter(|user| user != "root");
+        let user = self.last_value(host, "User").filter(|user| user != "root");
         let owner = user.map_or(Some(Owner::ROOT), |user| host.account(&user))?;
-        let gid = self.last(host, "Group").and_then(|group| host.group(&group));
+        let gid = self.last_value(host, "Group").and_then(|group| host.group(&group));
         Some(Owner { gid: gid.unwrap_or(owner.gid), ..owner })
     }
 
@@ -249,7 +251,7 @@ impl Service {
     }
 
     /// Replaces the specifiers of systemd.unit(5) that have a fixed meaning for a system service.
-    fn substitute(&self, host: &Host, text: &str) -> String {
+    fn expand_specifiers(&self, host: &Host, text: &str) -> String {
         let stem = self.name.trim_end_matches(".service");
         let (prefix, instance) = stem.split_once('@').unwrap_or((stem, ""));
         let (mut expanded, mut chars) = (String::new(), text.chars());

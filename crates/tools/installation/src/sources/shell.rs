@@ -37,9 +37,10 @@ impl<'a> Shell<'a> {
     }
 
     pub fn run(&mut self, statement: &[String]) {
+        // Whether the statement after `||` runs is unknown, so only `exit` and no-ops are accepted there.
         let after_or = statement.iter().skip_while(|word| *word != "||").nth(1);
         if after_or.is_some_and(|word| !matches!(word.as_str(), "exit" | "true" | ":")) {
-            return self.reject("||");
+            return self.mark_unsupported("||");
         }
         if statement.iter().all(|word| assignment(word).is_some()) {
             return statement.iter().for_each(|word| self.assign(word, false));
@@ -47,13 +48,15 @@ impl<'a> Shell<'a> {
         let words = self.expand(statement);
         match Vec::from_iter(words.iter().map(String::as_str))[..] {
             ["export", ..] => statement[1..].iter().for_each(|word| self.assign(word, true)),
-            ["set", ref options @ ..] => options.iter().for_each(|option| self.set(option)),
+            ["set", ref options @ ..] => options.iter().for_each(|option| self.set_option(option)),
             ["cd", dir] if !dir.starts_with(['-', '~']) => {
                 self.launch.working_dir = self.launch.absolute(dir);
             }
             ["." | "source", file] if self.n_sourced < MAX_SOURCED_FILES => self.source(file),
-            [name @ ("cd" | "." | "source"), ..] => self.reject(name),
-            [name, ..] if UNSUPPORTED.contains(&name) || name.contains('(') => self.reject(name),
+            [name @ ("cd" | "." | "source"), ..] => self.mark_unsupported(name),
+            [name, ..] if UNSUPPORTED.contains(&name) || name.contains('(') => {
+                self.mark_unsupported(name)
+            }
             _ => {}
         }
     }
@@ -92,14 +95,14 @@ impl<'a> Shell<'a> {
             None => match self.unexported.remove(&word) {
                 Some(value) => self.launch.set_variable(&word, &value),
                 None if self.launch.environment.contains_key(&word) => {}
-                None => self.reject(&format!("export {word}")),
+                None => self.mark_unsupported(&format!("export {word}")),
             },
         }
     }
 
-    fn set(&mut self, option: &str) {
+    fn set_option(&mut self, option: &str) {
         if option == "allexport" || option == "--" {
-            self.reject(&format!("set {option}"));
+            self.mark_unsupported(&format!("set {option}"));
         } else if option.starts_with(['-', '+']) && option.contains('a') {
             self.exports_all = option.starts_with('-');
         }
@@ -116,7 +119,7 @@ impl<'a> Shell<'a> {
         self.launch.unsupported.get_or_insert(format!("it sources {path}: {reason}"));
     }
 
-    fn reject(&mut self, feature: &str) {
+    fn mark_unsupported(&mut self, feature: &str) {
         // A value is not printed, because it may be a secret.
         let feature = feature.split('=').next().unwrap_or_default();
         let reason = format!("the shell statement `{feature} ...` is not supported");

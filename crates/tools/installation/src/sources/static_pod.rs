@@ -33,7 +33,8 @@ pub(crate) fn static_pods(host: &Host) -> Vec<Candidate> {
             Err(_) => {}
         }
     }
-    if found.is_empty() && !has_etcd_file && host.exists(&host.path(PARKING_DIRS[0])) {
+    let kubernetes_dir = PARKING_DIRS[0];
+    if found.is_empty() && !has_etcd_file && host.exists(&host.path(kubernetes_dir)) {
         return parked(host, &dir);
     }
     found
@@ -100,6 +101,7 @@ fn read(host: &Host, file: &Path, manifest: &Path) -> Result<Option<Candidate>, 
         let image = container["image"].as_str().and_then(server_in_image);
         let mut words = Vec::from_iter(items(&container["command"]).filter_map(scalar));
         let mut args = items(&container["args"]).filter_map(scalar).peekable();
+        // Without `command`, a server image runs the server, unless `args` names another program.
         if words.is_empty() && image.is_some() && args.peek().is_none_or(|arg| arg.starts_with('-'))
         {
             words.push("etcd".to_owned());

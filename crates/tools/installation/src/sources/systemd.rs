@@ -53,15 +53,16 @@ fn candidate(host: &Host, unit: String, aliases: &[String]) -> Option<Candidate>
         Program::Hidden | Program::Other => None,
     };
     // The program's path is empty if an untrusted script starts the server.
-    let is_known = program.as_ref().is_some_and(|program| !program.is_empty());
+    let has_known_binary = program.as_ref().is_some_and(|program| !program.is_empty());
     let is_named = is_named_for_server(&unit);
     // A script such as rc.local or a backup job does other work, and does not supervise what it starts.
-    if (launch.script.is_some() || !is_known) && !service.is_supervisor(is_named) {
+    if (launch.script.is_some() || !has_known_binary) && !service.is_supervisor(is_named) {
         return None;
     }
-    // A user who controls what a service runs must not be able to turn it into a member.
+    // The owner's files are trusted. Forget the owner of an arbitrary service, or a user who controls what it runs
+    // could turn it into a member.
     let has_trusted_script = launch.script.iter().any(|file| host.trusted(file, None).is_ok());
-    launch.owner = launch.owner.filter(|_| is_known || is_named || has_trusted_script);
+    launch.owner = launch.owner.filter(|_| has_known_binary || is_named || has_trusted_script);
     if service.is_masked {
         let reason = format!("the unit is masked; `systemctl unmask {unit}` lets it start");
         host.report(ProblemKind::Warning, &unit, reason);
@@ -72,13 +73,14 @@ fn candidate(host: &Host, unit: String, aliases: &[String]) -> Option<Candidate>
     let files = service.files.iter().chain(existing);
     let state_dirs = launch.environment.get("STATE_DIRECTORY").map_or("", |dirs| &dirs.value);
     let state_dirs = state_dirs.split_terminator(':').map(PathBuf::from);
-    let linked = program.as_ref().and_then(|path| server_named(host.resolve(&host.path(path))));
+    let link_target =
+        program.as_ref().and_then(|path| server_named(host.resolve(&host.path(path))));
     let control = Control::Systemd { unit: unit.clone() };
     let mut found = Candidate {
-        server: linked.or(program.as_ref().and_then(server_named)).unwrap_or(Server::Unknown),
+        server: link_target.or(program.as_ref().and_then(server_named)).unwrap_or(Server::Unknown),
         evidence: files.map(|file| file.display().to_string()).collect(),
         is_enabled: service.is_enabled,
-        is_tentative: !(is_known || (is_named && program.is_some())),
+        is_tentative: !(has_known_binary || (is_named && program.is_some())),
         data_roots: state_dirs.chain([launch.absolute("")]).collect(),
         ..Candidate::new(host, Kind::Systemd, control, unit, launch)?
     };

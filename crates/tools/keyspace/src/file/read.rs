@@ -13,7 +13,7 @@ use crate::{Change, Entry, Error, Progress, Result, Selection};
 
 impl FileView {
     pub(crate) fn entries(&self, selection: &Selection, progress: &Progress) -> Result<Vec<Entry>> {
-        if self.revision < self.compacted()? {
+        if self.revision < self.oldest_complete_revision()? {
             return Err(Error::Compacted(self.revision));
         }
         let mut entries = BTreeMap::new();
@@ -51,7 +51,7 @@ impl FileView {
         progress: &Progress,
         mut visit: impl FnMut(Change<'_>),
     ) -> Result<i64> {
-        let after = after.max(self.compacted()?);
+        let after = after.max(self.oldest_complete_revision()?);
         self.scan_selected(selection, progress, |at, kv| {
             if at.main > after {
                 visit(Change::of(kv, at.main));
@@ -78,12 +78,13 @@ impl FileView {
         Ok(())
     }
 
-    /// The oldest revision that is complete. A compaction that has only begun may already have removed rows.
-    fn compacted(&self) -> Result<i64> {
-        let marks = self.database.bucket(bucket::META)?;
-        let begun = marks.map(|marks| marks.get(meta::SCHEDULED_COMPACT)).transpose()?.flatten();
-        let begun = begun.and_then(|mark| Revision::decode(&mark)).unwrap_or_default();
-        Ok(compact_revision(&self.database)?.max(begun.main))
+    /// Includes a compaction that is only scheduled, because it may already have removed rows.
+    fn oldest_complete_revision(&self) -> Result<i64> {
+        let meta_rows = self.database.bucket(bucket::META)?;
+        let scheduled =
+            meta_rows.map(|rows| rows.get(meta::SCHEDULED_COMPACT)).transpose()?.flatten();
+        let scheduled = scheduled.and_then(|value| Revision::decode(&value)).unwrap_or_default();
+        Ok(compact_revision(&self.database)?.max(scheduled.main))
     }
 }
 

@@ -26,8 +26,8 @@ impl LiveView {
         // A new cluster is at revision 1, which has no event.
         let mut seen = after.max(1);
         while seen < self.revision {
-            // Start at `seen` instead of `seen + 1`, so that the watch fails if the history was compacted at `seen +
-            // 1`. etcd may have dropped the deletions of that revision.
+            // Start at `seen` instead of `seen + 1`, so that the watch fails if the history was compacted at
+            // `seen + 1`. etcd may have dropped the deletions of that revision.
             let (key, range_end, start) = (from_key_end(), from_key_end(), seen);
             let options = WatchOptions {
                 key,
@@ -41,6 +41,7 @@ impl LiveView {
                 let message =
                     tokio::time::timeout(SILENCE_MAX, watcher.next()).await.ok().flatten();
                 let events = match message {
+                    // No event was visited yet, so the watch can start again at the compaction revision.
                     Some(Err(ClientError::Compacted { compact_revision })) if seen == start => {
                         (after, seen) = (compact_revision, compact_revision);
                         break;

@@ -2,8 +2,8 @@
 //!
 //! etcd counts every key in the requested range, whatever the limit. Requesting "the rest of the prefix" for each page
 //! would therefore take quadratic time on the server. Instead, each request covers a window that is expected to hold a
-//! few pages. Keys are read as binary fractions, and a window is `2^-precision` wide. It narrows when it held too many
-//! keys, and widens when it held too few.
+//! few pages. A key's bits are read as a fraction between 0 and 1 (`\x80` is 1/2), and a window is `2^-precision` wide.
+//! It narrows when it held too many keys, and widens when it held too few.
 
 use bytes::Bytes;
 use quorate_proto::mvccpb::KeyValue;
@@ -49,7 +49,7 @@ impl Pager {
     /// The window and the limit of the next request, or `None` when all keys have been read.
     pub fn next(&self) -> Option<(KeyRange, u64)> {
         let start = self.rest.start.clone();
-        let end = advance(&start, self.precision)
+        let end = window_end(&start, self.precision)
             .filter(|_| self.remaining > WINDOW_KEYS_MAX)
             .filter(|end| self.rest.end.as_ref().is_none_or(|last| end < last))
             .or_else(|| self.rest.end.clone());
@@ -60,6 +60,7 @@ impl Pager {
     pub fn record(&mut self, window: KeyRange, page: &[KeyValue], count: u64) {
         let read = page.len() as u64;
         self.remaining = self.remaining.saturating_sub(read);
+        // Continue in this window if it has more keys, or else after it. After the last window, the scan is over.
         match (page, window.end) {
             ([.., last], _) if count > read => self.rest.start = successor(&last.key),
             (_, Some(end)) if Some(&end) != self.rest.end.as_ref() => self.rest.start = end,
@@ -93,7 +94,7 @@ impl Pager {
 }
 
 /// Adds `2^-precision` to `key`, and drops the less significant bytes. Returns `None` beyond the end of the key space.
-fn advance(key: &[u8], precision: usize) -> Option<Bytes> {
+fn window_end(key: &[u8], precision: usize) -> Option<Bytes> {
     let bit = precision.checked_sub(1)?;
     let mut sum = key.to_vec();
     sum.resize(bit / 8 + 1, 0);

@@ -119,8 +119,8 @@ impl LiveView {
         }
     }
 
-    /// Lists the Kubernetes resource types with one small request each, so that a scan need not read the other
-    /// namespaces.
+    /// The ranges that hold a Kubernetes namespace, so that a scan need not read the others. Each resource's directory
+    /// is found with one small request.
     async fn namespace_ranges(
         &self,
         namespace: &Namespace,
@@ -136,6 +136,7 @@ impl LiveView {
                 rest.start = directory.map_or_else(|| successor(&first.key), prefix_end);
             }
         }
+        // The directory of Namespace objects holds one key of this namespace. Any other holds a prefix.
         let own_key = namespace.key();
         let select = |directory: Vec<u8>| match own_key.starts_with(&directory) {
             true => Selection::key(own_key.clone()),

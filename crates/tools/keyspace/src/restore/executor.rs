@@ -62,7 +62,7 @@ pub(super) async fn write(
     let mut executor = Executor::new(journal, Client::connect(config).await?)?;
     let mut failures = 0;
     loop {
-        match executor.advance(progress).await {
+        match executor.send_batch(progress).await {
             Ok(true) => failures = 0,
             Ok(false) => return executor.finish(),
             Err(Error::Cluster(error)) if is_transient(&error) && failures < RETRIES_MAX => {
@@ -102,10 +102,10 @@ impl Journal {
 struct Executor<'a> {
     journal: &'a mut Journal,
     client: Client,
-    /// All steps before this one are settled.
-    next: usize,
+    /// All steps before this one have a final status.
+    first_unsettled: usize,
     /// The steps that an earlier transaction may have applied.
-    doubtful: HashSet<usize>,
+    maybe_applied: HashSet<usize>,
     /// For each key to create, its step and a revision at which the key was absent.
     absent: HashMap<Bytes, (usize, i64)>,
     /// The history has been searched for deletions up to this revision.
@@ -132,11 +132,11 @@ impl<'a> Executor<'a> {
             }
         }
         Ok(Self {
-            doubtful: with_status(journal, Status::InDoubt).into_iter().collect(),
+            maybe_applied: with_status(journal, Status::InDoubt).into_iter().collect(),
             checked_up_to: absent.values().map(|(_, seen_at)| *seen_at).min().unwrap_or(i64::MAX),
             journal,
             client,
-            next: 0,
+            first_unsettled: 0,
             absent,
             needs_history_check: true,
             batch_steps: BATCH_STEPS,
@@ -147,12 +147,12 @@ impl<'a> Executor<'a> {
     }
 
     /// Sends one batch. Returns false when there is none left.
-    async fn advance(&mut self, progress: &Progress) -> Result<bool> {
+    async fn send_batch(&mut self, progress: &Progress) -> Result<bool> {
         if self.needs_history_check {
             self.check_history().await?;
         }
         let (steps, records) = self.next_batch()?;
-        progress.report(Unit::Keys, self.next as u64, self.journal.len() as u64);
+        progress.report(Unit::Keys, self.first_unsettled as u64, self.journal.len() as u64);
         if steps.is_empty() {
             return self.check_history().await.map(|()| false);
         }
@@ -181,7 +181,7 @@ impl<'a> Executor<'a> {
             ));
         }
         for position in failed {
-            self.settle(steps[position], &records[position]).await?;
+            self.resolve_failed_guard(steps[position], &records[position]).await?;
         }
         Ok(true)
     }
@@ -199,8 +199,8 @@ impl<'a> Executor<'a> {
 
     /// Records that the server rejected a batch, so that an undo does not take another client's write for ours.
     fn mark_not_applied(&mut self, steps: &[usize]) -> Result<()> {
-        let certain = steps.iter().copied().filter(|step| !self.doubtful.contains(step));
-        self.journal.mark(&Vec::from_iter(certain), Status::Pending, 0)
+        let not_applied = steps.iter().copied().filter(|step| !self.maybe_applied.contains(step));
+        self.journal.mark(&Vec::from_iter(not_applied), Status::Pending, 0)
     }
 
     fn next_batch(&mut self) -> Result<(Vec<usize>, Vec<Record>)> {
@@ -208,9 +208,9 @@ impl<'a> Executor<'a> {
         let unsettled = |from: usize| {
             (from..journal.len()).filter(|index| is_unsettled(journal.status(*index)))
         };
-        self.next = unsettled(self.next).next().unwrap_or(journal.len());
+        self.first_unsettled = unsettled(self.first_unsettled).next().unwrap_or(journal.len());
         let (mut steps, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for index in unsettled(self.next).take(self.batch_steps) {
+        for index in unsettled(self.first_unsettled).take(self.batch_steps) {
             let record = journal.record(index)?;
             bytes += weight(&record);
             if bytes > self.batch_bytes && !steps.is_empty() {
@@ -222,7 +222,7 @@ impl<'a> Executor<'a> {
         Ok((steps, records))
     }
 
-    /// Shrinks the batch or gives up on its only step, if that is what the error calls for.
+    /// Shrinks the batch or gives up on its only step, if that is what the error calls for. Returns any other error.
     fn on_error(&mut self, error: ClientError, steps: &[usize], records: &[Record]) -> Result<()> {
         let is_too_large = error.etcd() == Some(EtcdError::RequestTooLarge)
             || error.code() == Code::ResourceExhausted
@@ -249,16 +249,16 @@ impl<'a> Executor<'a> {
             _ if is_rejected => return Err(error.into()),
             _ => {
                 // etcd may have applied the transaction even if it returns NOSPACE.
-                self.doubtful.extend(steps);
+                self.maybe_applied.extend(steps);
                 return Err(error.into());
             }
         }
         Ok(())
     }
 
-    /// Finds out whose write made the guard of a step fail.
-    async fn settle(&mut self, step: usize, record: &Record) -> Result<()> {
-        if self.doubtful.contains(&step) {
+    /// Marks the step as written if our own earlier transaction changed its key, and otherwise as a conflict.
+    async fn resolve_failed_guard(&mut self, step: usize, record: &Record) -> Result<()> {
+        if self.maybe_applied.contains(&step) {
             let mut response = self.client.kv().get(record.key.clone()).await?;
             let current = response.kvs.pop().map(|kv| Entry::of(&kv));
             if record.is_result(current.as_ref()) {

@@ -136,7 +136,8 @@ impl Frame {
     }
 }
 
-/// Whether `tail`, which reads as a torn frame, starts with a whole frame whose length field is damaged.
+/// Whether `tail`, which reads as a torn frame, starts with a whole frame whose length field is damaged. If so, some
+/// prefix of the body matches the checksum.
 pub(super) fn has_damaged_length(tail: &[u8]) -> bool {
     let Some(([_, _, _, _, checksum @ ..], body)) = tail.split_first_chunk::<8>() else {
         return false;

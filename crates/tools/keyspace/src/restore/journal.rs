@@ -61,9 +61,9 @@ impl Journal {
         let (mut records, mut conflicts) = (records.buffered(CONCURRENT_READS), Vec::new());
         while let Some(record) = records.next().await {
             let (record, index) = (record?, self.steps.len());
-            if record.guard()
-                != plan.steps[index].current.as_ref().map_or(0, |entry| entry.mod_revision)
-            {
+            let planned_guard =
+                plan.steps[index].current.as_ref().map_or(0, |entry| entry.mod_revision);
+            if record.guard() != planned_guard {
                 conflicts.push(index);
             }
             self.steps.push(StepState {
@@ -80,8 +80,9 @@ impl Journal {
         self.seal = Seal { cluster_id: plan.target.cluster_id(), revision: plan.target.revision() };
         self.append(&Frame { seal: Some(self.seal), ..Frame::default() }.to_bytes())?;
         self.sync()?;
-        if let Values::Journal(undone, _) = &plan.values {
-            undone.mark_undone()?;
+        // If this plan is an undo, the original restore must not be resumed.
+        if let Values::Journal(original, _) = &plan.values {
+            original.mark_undone()?;
         }
         let absolute = std::path::absolute(&self.path).map_err(failed(&self.path))?;
         quorate_files::sync_directory(absolute.parent().unwrap_or(&absolute))
@@ -157,8 +158,7 @@ impl Journal {
         if self.is_undone { Err(Error::Undone) } else { Ok(()) }
     }
 
-    /// Marks the restore as undone, which prevents a resume. The undo's plan now owns this journal, so nothing else is
-    /// appended to it.
+    /// Leaves `length` as it is: the undo's plan now owns this journal, so nothing else is appended to it.
     fn mark_undone(&self) -> Result<()> {
         let (mut file, frame) = (&self.file, Frame { undone: true, ..Frame::default() });
         let written =

@@ -146,6 +146,7 @@ impl Plan {
                 Difference::Changed { old, new } => (Some(old), Some(new)),
             };
             let current_lease = current.as_ref().map_or(0, |entry| entry.lease);
+            // Even with `Detach`, a key that still has its original lease keeps it.
             if let Some(wanted) = wanted.as_mut().filter(|wanted| wanted.lease != current_lease)
                 && options.leases == LeasePolicy::Detach
             {

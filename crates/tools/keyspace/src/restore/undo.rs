@@ -57,7 +57,7 @@ impl Plan {
             let position = entries.binary_search_by(|entry| entry.key.cmp(&record.key));
             let current = position.ok().map(|position| entries[position].clone());
             let wanted = record.before.as_ref().map(Entry::of);
-            let is_ours = record.is_result(current.as_ref())
+            let is_as_restored = record.is_result(current.as_ref())
                 && current
                     .as_ref()
                     .zip(journal.written_at(index))
@@ -70,7 +70,7 @@ impl Plan {
                 (None, _) if creates_namespace(&record) => {
                     skipped.push((key, SkipReason::Namespace))
                 }
-                _ if !is_ours => skipped.push((key, SkipReason::Conflict)),
+                _ if !is_as_restored => skipped.push((key, SkipReason::Conflict)),
                 _ if lease != 0 && !leases.is_alive(lease).await? => {
                     skipped.push((key, SkipReason::LeaseExpired));
                 }

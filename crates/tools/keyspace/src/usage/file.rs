@@ -1,4 +1,5 @@
-//! Measures a file in two passes. The first finds the newest row of each key, and the second sums the sizes.
+//! Measures a file in two passes. The first finds the newest row of each key, the prefixes worth listing and the pages
+//! in use. The second sums the sizes, as live data or as history.
 
 use quorate_etcd_files::bbolt::Database;
 use quorate_etcd_files::rows::bucket;

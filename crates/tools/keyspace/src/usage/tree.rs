@@ -39,7 +39,7 @@ impl Tree {
 
     /// `key` must start with the root's prefix.
     pub fn add(&mut self, key: &[u8], size: Size) {
-        let end = self.separators(key).take(self.depth).last().unwrap_or(self.root.len());
+        let end = self.level_ends(key).take(self.depth).last().unwrap_or(self.root.len());
         let mut prefix = &key[..end];
         loop {
             match self.prefixes.get_mut(prefix) {
@@ -72,20 +72,22 @@ impl Tree {
     }
 
     /// The lengths of the prefixes of `key` below the root. A leading slash does not end a level.
-    fn separators<'a>(&self, key: &'a [u8]) -> impl Iterator<Item = usize> + use<'a> {
+    fn level_ends<'a>(&self, key: &'a [u8]) -> impl Iterator<Item = usize> + use<'a> {
         let below_root = key.iter().enumerate().skip(self.root.len().max(1));
         below_root.filter(|(_, byte)| **byte == b'/').map(|(at, _)| at + 1)
     }
 
     fn parent<'a>(&self, prefix: &'a [u8]) -> &'a [u8] {
-        let end = self.separators(&prefix[..prefix.len() - 1]).last();
+        let end = self.level_ends(&prefix[..prefix.len() - 1]).last();
         &prefix[..end.unwrap_or(self.root.len())]
     }
 
     fn insert(&mut self, prefix: &[u8]) {
         if self.prefixes.len() > self.capacity {
+            // Free a quarter of the capacity, so that merges are rare.
             while self.prefixes.len() > self.capacity * 3 / 4 && self.merge_small_leaves(prefix) {}
         }
+        // Add the prefix and its missing ancestors, and count them as a child of the first that exists.
         let mut n_children = 0;
         let mut missing = prefix;
         while !self.prefixes.contains_key(missing) {

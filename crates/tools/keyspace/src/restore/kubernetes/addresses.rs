@@ -88,14 +88,14 @@ impl Address {
 }
 
 /// The addresses of the Services to restore, each with the key of its Service.
-fn wanted(registry: &Registry) -> HashMap<Address, &Bytes> {
+fn restored_addresses(registry: &Registry) -> HashMap<Address, &Bytes> {
     let items = registry.items.iter();
     items.flat_map(|item| item.addresses.iter().map(|address| (*address, &item.key))).collect()
 }
 
 /// Blocks a restore that would give a Service the address of another.
 pub async fn check(registry: &Registry, review: &mut Review) -> Result<()> {
-    let wanted = wanted(registry);
+    let wanted = restored_addresses(registry);
     let undecrypted =
         registry.items.iter().find(|item| item.is_opaque() && registry.is_in(item, SERVICES));
     let (mut unreadable, mut taken) = (undecrypted.map(|item| item.key.clone()), None);
@@ -137,7 +137,7 @@ pub async fn check(registry: &Registry, review: &mut Review) -> Result<()> {
 
 /// Marks the addresses as allocated, so that no API server gives them to another Service.
 pub async fn reserve(registry: &Registry) -> Result<()> {
-    let addresses = Vec::from_iter(wanted(registry).into_keys());
+    let addresses = Vec::from_iter(restored_addresses(registry).into_keys());
     if addresses.is_empty() || !registry.has_control_plane {
         return Ok(());
     }
@@ -185,14 +185,15 @@ struct Fields {
 }
 
 /// `None` if encoding the fields again would lose anything.
-fn fields(bytes: &[u8]) -> Option<Fields> {
+fn decode_losslessly(bytes: &[u8]) -> Option<Fields> {
     Fields::decode(bytes).ok().filter(|fields| fields.encode_to_vec() == bytes)
 }
 
 /// The stored `RangeAllocation` with the bits of `addresses` set. `None` if it cannot be decoded.
 fn with_reserved(stored: &[u8], addresses: &[Address]) -> Option<Bytes> {
-    let mut envelope = fields(stored.strip_prefix(PROTOBUF_MAGIC)?)?;
-    let mut allocation = fields(envelope.second.as_ref()?)?;
+    let mut envelope = decode_losslessly(stored.strip_prefix(PROTOBUF_MAGIC)?)?;
+    let object = envelope.second.as_ref()?;
+    let mut allocation = decode_losslessly(object)?;
     let range = String::from_utf8(allocation.second.clone()?).ok()?;
     for offset in addresses.iter().filter_map(|address| address.offset(&range)) {
         // The bitmap is a big-endian integer without leading zeros.

@@ -24,6 +24,7 @@ const LEADER_LEASE: &str = "leases/kube-system/kube-controller-manager";
 /// Pairs of step index and rank. If lower ranks are written first, controllers do not delete or
 /// duplicate the restored objects.
 pub fn ranks(registry: &Registry) -> Vec<(usize, usize)> {
+    // By UID, the length of the longest chain of restored owners above an object. Each pass finds one more level.
     let mut depths: HashMap<&str, usize> = HashMap::new();
     for _ in 0..OWNER_DEPTH_MAX {
         let depth = |item: &Item| {
@@ -37,6 +38,7 @@ pub fn ranks(registry: &Registry) -> Vec<(usize, usize)> {
         0 if registry.is_in(item, "serviceaccounts/") => 0,
         // Controllers cannot create competing objects while the namespace is missing.
         _ if registry.is_in(item, "namespaces/") && !owners.contains(&*item.uid) => usize::MAX,
+        // An object that cannot be decrypted may have any owner.
         _ if item.is_opaque() => 1 + OWNER_DEPTH_MAX,
         // The collector deletes an object whose owner is missing.
         depth => 1 + depth,
@@ -94,7 +96,7 @@ pub async fn check(registry: &Registry, is_restarted: bool, review: &mut Review)
         ));
     }
     if !at_risk.is_empty() && !is_restarted {
-        review.blockers.extend(require_restart(registry, at_risk).await?);
+        review.blockers.extend(restart_blocker(registry, at_risk).await?);
     }
     Ok(())
 }
@@ -184,16 +186,18 @@ impl LiveOwners {
 
 /// The finding that demands a restart of the controller manager. `None` if its current leader took
 /// over after the last deletion of `keys`.
-async fn require_restart(registry: &Registry, keys: BTreeSet<Bytes>) -> Result<Option<Finding>> {
-    let (place, then) = match leader_at(registry, registry.live.revision).await? {
+async fn restart_blocker(registry: &Registry, keys: BTreeSet<Bytes>) -> Result<Option<Finding>> {
+    let (place, next_step) = match leader_at(registry, registry.live.revision).await? {
         None => (
             "every control plane host".to_owned(),
             "Then add --controllers-restarted, because there is no readable leader lease that would show the restart.",
         ),
         Some(leader) => {
-            let (before, live) =
-                (before_leader(registry, &leader).await?, View::Live(registry.live.clone()));
-            let then = match before {
+            let (before, live) = (
+                revision_before_leader(registry, &leader).await?,
+                View::Live(registry.live.clone()),
+            );
+            let next_step = match before {
                 Some(before) => match live
                     .deleted_after(&Selection::Keys(keys), before, &Progress::default())
                     .await?
@@ -207,13 +211,13 @@ async fn require_restart(registry: &Registry, keys: BTreeSet<Bytes>) -> Result<O
             };
             // The identity is `HOSTNAME_UUID`.
             let host = leader.rsplit_once('_').map_or("its leader's host", |(host, _)| host);
-            (host.escape_debug().to_string(), then)
+            (host.escape_debug().to_string(), next_step)
         }
     };
     Ok(Some(Finding::new(
         "kube-controller-manager must be restarted first: its garbage collector remembers deleted owners, and can delete the restored objects again",
         format!(
-            "Restart it on {place}. Workloads keep running.\n  kubeadm: sudo crictl stop $(sudo crictl ps -q --name kube-controller-manager)\n  k3s: sudo systemctl restart k3s\n{then}"
+            "Restart it on {place}. Workloads keep running.\n  kubeadm: sudo crictl stop $(sudo crictl ps -q --name kube-controller-manager)\n  k3s: sudo systemctl restart k3s\n{next_step}"
         ),
     )))
 }
@@ -232,7 +236,7 @@ async fn leader_at(registry: &Registry, revision: i64) -> Result<Option<String>>
 /// Bisects for the last revision before `leader` acquired the Kubernetes lease. `None` if that
 /// revision has been compacted or has no readable lease. Revisions are compared instead of the
 /// lease's times, because the clocks of the hosts may differ.
-async fn before_leader(registry: &Registry, leader: &str) -> Result<Option<i64>> {
+async fn revision_before_leader(registry: &Registry, leader: &str) -> Result<Option<i64>> {
     let (mut before, mut during, mut is_readable) = (0, registry.live.revision, false);
     while before + 1 < during {
         let middle = before + (during - before) / 2;
