@@ -19,8 +19,8 @@ use ratatui::backend::CrosstermBackend;
 
 use crate::system;
 
-/// Whether the terminal is in dashboard mode. Global, because the panic hook has no other way to know.
-static IS_TAKEN: AtomicBool = AtomicBool::new(false);
+/// Whether the terminal is in raw mode on the alternate screen. Global, because the panic hook needs it.
+static IS_DASHBOARD_MODE: AtomicBool = AtomicBool::new(false);
 
 /// Whether an external program has the terminal. If so, signals from keys such as Ctrl-C are meant for that program.
 static IS_RELEASED: AtomicBool = AtomicBool::new(false);
@@ -46,7 +46,7 @@ impl Screen {
             ));
         }
         restore_on_panic();
-        enter()?;
+        enter_dashboard_mode()?;
         let terminal = Terminal::new(CrosstermBackend::new(io::stdout()));
         terminal
             .map(|terminal| Self { terminal, has_mouse: false })
@@ -124,7 +124,7 @@ impl Screen {
 
     fn reacquire(&mut self) -> io::Result<()> {
         IS_RELEASED.store(false, Ordering::SeqCst);
-        enter()?;
+        enter_dashboard_mode()?;
         if self.has_mouse {
             execute!(io::stdout(), EnableMouseCapture)?;
         }
@@ -164,14 +164,14 @@ fn run_in_foreground(command: &mut Command) -> io::Result<ExitStatus> {
     command.status()
 }
 
-fn enter() -> io::Result<()> {
-    IS_TAKEN.store(true, Ordering::SeqCst);
-    let taken = terminal::enable_raw_mode().and_then(|()| {
+fn enter_dashboard_mode() -> io::Result<()> {
+    IS_DASHBOARD_MODE.store(true, Ordering::SeqCst);
+    let entered = terminal::enable_raw_mode().and_then(|()| {
         // Without an alternate screen (the Linux console), old text would show through.
         let clear = terminal::Clear(terminal::ClearType::All);
         execute!(io::stdout(), EnterAlternateScreen, clear, EnableBracketedPaste, cursor::Hide)
     });
-    taken.inspect_err(|_| restore_terminal())
+    entered.inspect_err(|_| restore_terminal())
 }
 
 /// Whether an external program has the terminal.
@@ -181,7 +181,7 @@ pub fn is_released() -> bool {
 
 /// Restores the terminal if necessary. Safe to call from anywhere, any number of times.
 pub fn restore_terminal() {
-    if !IS_TAKEN.swap(false, Ordering::SeqCst) {
+    if !IS_DASHBOARD_MODE.swap(false, Ordering::SeqCst) {
         return;
     }
     // The terminal may already be gone, and errors could not be shown anyway.
@@ -200,7 +200,7 @@ pub fn restore_terminal() {
 
 /// Leaves raw mode without writing, for a terminal that no longer accepts output.
 pub fn restore_terminal_without_output() {
-    if IS_TAKEN.swap(false, Ordering::SeqCst) {
+    if IS_DASHBOARD_MODE.swap(false, Ordering::SeqCst) {
         let _ = terminal::disable_raw_mode();
     }
 }

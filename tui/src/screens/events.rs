@@ -115,8 +115,8 @@ impl Screen for Events {
         let text = selected.map(|cell| Line::styled(&*cell.text, theme.text));
         let text = text.filter(|text| text.width() > column_width);
         let height = |text| 1 + wrap_line(text, area.width() - 2, &look.symbols).len();
-        let n_lines = text.as_ref().map_or(0, height);
-        draw_table(&COLUMNS, &rows, &self.list, true, look, &mut area, n_lines);
+        let reserved_lines = text.as_ref().map_or(0, height);
+        draw_table(&COLUMNS, &rows, &self.list, true, look, &mut area, reserved_lines);
         if let Some(text) = text {
             area.skip();
             area.message(1, &text);

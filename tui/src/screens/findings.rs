@@ -33,8 +33,8 @@ pub struct Findings {
     is_in_detail: bool,
     /// The selected remedy or link.
     item: Scroll,
-    /// How many lines the details are scrolled above the selected item. `usize::MAX` means the top of the text, and
-    /// drawing replaces it with the real distance.
+    /// How many lines the operator has scrolled the details up from the selected item, to read the text above it.
+    /// `usize::MAX` means "to the top": only `draw_detail` knows that distance, and stores it here.
     lines_up: std::cell::Cell<usize>,
     /// The finding in the details pane. Once resolved (`over_since` is set), it stays until another is selected.
     displayed: Option<Finding>,
@@ -78,11 +78,12 @@ impl Findings {
                 ],
             }
         };
-        let over = self.displayed.iter().filter(|finding| finding.over_since.is_some());
-        world.report.findings.iter().chain(over).map(row).collect()
+        let resolved = self.displayed.iter().filter(|finding| finding.over_since.is_some());
+        world.report.findings.iter().chain(resolved).map(row).collect()
     }
 
-    /// Tracks the selected finding, so that it can be shown as resolved.
+    /// Copies the selected finding into `displayed`. If the displayed finding is no longer active and the operator has
+    /// not selected another, it stays there and is marked as resolved.
     fn track_selection(&mut self, world: &World) {
         let find_active =
             |id: &str| world.report.findings.iter().find(|finding| identity(finding) == id);
@@ -91,9 +92,9 @@ impl Findings {
             && find_active(&id).is_none()
             && self.list.selected.as_ref().is_none_or(|selected| *selected == id)
         {
-            let over = world.timeline.resolved().find(|finding| identity(finding) == id);
+            let resolved = world.timeline.resolved().find(|finding| identity(finding) == id);
             if let Some(finding) = &mut self.displayed {
-                let since = over.and_then(|over| over.over_since).unwrap_or(world.now);
+                let since = resolved.and_then(|resolved| resolved.over_since).unwrap_or(world.now);
                 finding.over_since.get_or_insert(since);
             }
             self.list.select(id);
@@ -124,21 +125,21 @@ impl Findings {
             }
             None => vec![Line::styled("no finding matches the filter", theme.text)],
         };
-        let mut heading = "";
+        let mut last_heading = "";
         for (at, item) in self.items().iter().enumerate() {
-            let word = match item {
+            let heading = match item {
                 Item::Remedy(_) => "REMEDIES",
                 Item::Location(_) => "RELATED",
             };
-            if heading != word {
-                lines.extend([Line::default(), Line::styled(word, theme.quiet)]);
-                heading = word;
+            if heading != last_heading {
+                lines.extend([Line::default(), Line::styled(heading, theme.quiet)]);
+                last_heading = heading;
             }
             starts.push(lines.len());
             lines.extend(item.lines(self.is_in_detail && at == self.item.at, world, width));
         }
         lines.push(Line::default());
-        let text = |sign: &str, style, text: &str| {
+        let check_lines = |sign: &str, style, text: &str| {
             let line = Line::from(vec![
                 Span::styled(format!("{sign} "), style),
                 Span::styled(text.to_owned(), theme.quiet),
@@ -149,14 +150,14 @@ impl Findings {
         for (rules, cause) in world.report.unexplained_gaps() {
             let cause =
                 format!("not checked: {}: {}. {}", rules.join(", "), cause.reason, cause.remedy);
-            lines.extend(text(world.look.symbols.unsure, theme.info, &cause));
+            lines.extend(check_lines(world.look.symbols.unsure, theme.info, &cause));
         }
         // Always list these two slow checks, because their text says when they last ran. List the other passed checks
         // only if no finding is displayed.
         let is_listed =
             |rule| self.displayed.is_none() || ["consistency", "certificate"].contains(&rule);
         for passed in world.report.passed.iter().filter(|passed| is_listed(passed.rule)) {
-            lines.extend(text(world.look.symbols.done, theme.good, &passed.statement));
+            lines.extend(check_lines(world.look.symbols.done, theme.good, &passed.statement));
         }
         (lines, starts)
     }
@@ -194,13 +195,13 @@ impl Findings {
         let inner = Panel::inner(rect);
         let (lines, starts) = self.detail(world, usize::from(inner.width));
         let room = usize::from(inner.height);
-        // Keep the selected item visible, including its continuation lines.
-        let end = starts.get(self.item.at + 1).copied().unwrap_or(lines.len());
-        let first_max =
-            end.saturating_sub(room).min(starts.get(self.item.at).copied().unwrap_or(end));
-        self.lines_up.set(self.lines_up.get().min(first_max));
+        // `first_at_item` is the first line to draw for the selected item to be visible, with its continuation lines.
+        let item_end = starts.get(self.item.at + 1).copied().unwrap_or(lines.len());
+        let item_start = starts.get(self.item.at).copied().unwrap_or(item_end);
+        let first_at_item = item_end.saturating_sub(room).min(item_start);
+        self.lines_up.set(self.lines_up.get().min(first_at_item));
         let first = if self.is_in_detail || self.displayed.is_none() {
-            first_max - self.lines_up.get()
+            first_at_item - self.lines_up.get()
         } else {
             0
         };

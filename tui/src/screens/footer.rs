@@ -52,12 +52,12 @@ fn draw_hints(app: &App, buffer: &mut Buffer, rect: Rect) {
     // A hint is its key, a space, its word and a gap of 3 columns. The last gap may overflow the row.
     let mut spans = vec![Span::raw(" ")];
     let mut used = 1;
+    // Room is reserved for the last two hints. On a screen, they are the palette and help, which lead to all the rest.
     let first_pinned = hints.len().saturating_sub(2);
     let pinned_width: usize =
         hints[first_pinned..].iter().map(|(key, word)| key.width() + word.width() + 4).sum();
     for (at, (key, word)) in hints.into_iter().enumerate() {
         let width = key.width() + 1 + word.width() + 3;
-        // Reserve room for the last two hints. On a screen, these are the palette and help, which lead to everything else.
         let room = area.width() + 3 - if at < first_pinned { pinned_width } else { 0 };
         if used + width > room {
             continue;

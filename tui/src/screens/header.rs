@@ -42,7 +42,7 @@ fn draw_parts(app: &App, buffer: &mut Buffer, rect: Rect, is_interactive: bool) 
     let verdict = verdict(world);
     let mut right =
         vec![Span::styled(format!("{} {}", verdict.sign, verdict.label), verdict.style)];
-    let mut optional = Vec::new();
+    let mut interval_note = Vec::new();
     let votes = votes(&world.cluster);
     if let Some(votes) = &votes {
         right.push(Span::styled(format!(" {} {votes}", symbols.dot), verdict.style));
@@ -66,21 +66,21 @@ fn draw_parts(app: &App, buffer: &mut Buffer, rect: Rect, is_interactive: bool) 
                 theme.warning,
             ));
         } else if world.playing.is_none() {
-            optional
+            interval_note
                 .push(Span::styled(format!("   every {}", interval(world.interval)), theme.quiet));
         }
     }
     let width_of =
         |spans: &[Span<'_>]| spans.iter().map(|span| span.content.width()).sum::<usize>();
     let path = app.path();
-    let needed = path.last().map_or(0, |last| last.width().min(LAST_SEGMENT_MIN));
-    if votes.is_some() && area.width() < width_of(&right) + 4 + needed {
-        right.remove(1);
+    let path_width_min = path.last().map_or(0, |last| last.width().min(LAST_SEGMENT_MIN));
+    if votes.is_some() && area.width() < width_of(&right) + 4 + path_width_min {
+        right.remove(1); // The voter count.
     }
     let room = area.width().saturating_sub(width_of(&right) + 4);
     let whole_path = path.join(&format!(" {} ", symbols.path));
-    if whole_path.width() + width_of(&optional) <= room {
-        right.extend(optional);
+    if whole_path.width() + width_of(&interval_note) <= room {
+        right.extend(interval_note);
     }
     let room = area.width().saturating_sub(width_of(&right) + 4);
     area.cell(1, room, Align::Left, &shortened(&path, room, app), theme.title);

@@ -41,7 +41,7 @@ pub struct KeyScreen {
     /// Why there are no older versions, such as creation or compaction.
     history_end: Option<&'static str>,
     /// The index of the displayed version in `versions`.
-    row: usize,
+    shown_index: usize,
     shows_diff: bool,
     pane: ValuePane,
     /// The query in flight. Replies with any other ID are ignored.
@@ -88,13 +88,13 @@ impl KeyScreen {
             .collect()
     }
 
-    /// Moves to the next older version, reading it if it is not loaded yet.
-    fn earlier(&mut self, world: &mut World) -> Vec<Request> {
+    /// Moves one version back, and reads that version if it is not loaded yet.
+    fn show_older_version(&mut self, world: &mut World) -> Vec<Request> {
         self.pane.scroll = Scroll::default();
-        if self.row + 1 < self.versions.len() {
-            self.row += 1;
+        if self.shown_index + 1 < self.versions.len() {
+            self.shown_index += 1;
             // A diff also needs the version before the displayed one.
-            if !self.shows_diff || self.row + 1 < self.versions.len() {
+            if !self.shows_diff || self.shown_index + 1 < self.versions.len() {
                 return Vec::new();
             }
         }
@@ -110,7 +110,7 @@ impl KeyScreen {
     /// A revision at which the key had the displayed version. `None` if the newest version of an existing key is
     /// displayed.
     fn revision_shown(&self) -> Option<i64> {
-        let replaced_at = match self.row.checked_sub(1) {
+        let replaced_at = match self.shown_index.checked_sub(1) {
             Some(newer) => self.versions.get(newer)?.mod_revision,
             None => self.deleted?.0,
         };
@@ -119,17 +119,21 @@ impl KeyScreen {
 
     /// The line below the key: the displayed version's type, size, lease and view, and whether it may be outdated.
     fn summary(&self, world: &World) -> String {
-        let Some(value) = self.versions.get(self.row) else { return String::new() };
+        let Some(value) = self.versions.get(self.shown_index) else { return String::new() };
         let dot = world.look.symbols.dot;
+        // The kind of a Kubernetes object, or else how Kubernetes has encrypted the value.
         let kind = self.pane.visible(world).ok().and_then(|rendered| rendered.kind.as_ref());
         let kind = kind.map(|kind| format!("{}, {} {dot} ", kind.kind, kind.version));
         let kind = kind.or_else(|| Some(format!("{} {dot} ", Encrypted::of(&value.value)?)));
         let lease = value.lease_text();
         let age = world.age(self.read_at);
-        // Why the value may be outdated, if it may.
-        let local = match (value.is_local, self.opened_revision) {
+        let staleness = match (value.is_local, self.opened_revision) {
             (true, _) => ", local read, may be stale".to_owned(),
-            (false, 0) if self.origin == Origin::Live && self.row == 0 && age >= SHOW_AGE_AFTER => {
+            (false, 0)
+                if self.origin == Origin::Live
+                    && self.shown_index == 0
+                    && age >= SHOW_AGE_AFTER =>
+            {
                 format!(", read {} ago", short_age(age))
             }
             (false, 0) => String::new(),
@@ -148,17 +152,19 @@ impl KeyScreen {
         let size = bytes(value.size);
         let kind = kind.unwrap_or_default();
         match self.deleted {
-            Some(_) => format!("{since} {kind}{size} {dot} {lease} {dot} view: {view}{local}"),
-            None => format!("{kind}{size} {dot} {since} {dot} {lease} {dot} view: {view}{local}"),
+            Some(_) => format!("{since} {kind}{size} {dot} {lease} {dot} view: {view}{staleness}"),
+            None => {
+                format!("{kind}{size} {dot} {since} {dot} {lease} {dot} view: {view}{staleness}")
+            }
         }
     }
 
     fn draw_history(&self, world: &World, area: &mut Area<'_>) {
         let (symbols, theme) = (&world.look.symbols, &world.look.theme);
         let room = area.lines_left().saturating_sub(1).max(1);
-        let first = (self.row + 1).saturating_sub(room);
+        let first = (self.shown_index + 1).saturating_sub(room);
         for (at, value) in self.versions.iter().enumerate().skip(first).take(room) {
-            let is_selected = at == self.row;
+            let is_selected = at == self.shown_index;
             if is_selected {
                 area.cell(1, 1, Align::Left, symbols.selected, theme.title);
             }
@@ -231,9 +237,9 @@ impl Screen for KeyScreen {
 
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         match action {
-            Action::Earlier => return self.earlier(world),
+            Action::Earlier => return self.show_older_version(world),
             Action::Later => {
-                self.row = self.row.saturating_sub(1);
+                self.shown_index = self.shown_index.saturating_sub(1);
                 self.pane.scroll = Scroll::default();
             }
             Action::NextPart | Action::PreviousPart => {
@@ -241,14 +247,14 @@ impl Screen for KeyScreen {
                 self.pane.scroll = Scroll::default();
                 // The diff needs the previous version.
                 if self.shows_diff
-                    && self.row + 1 == self.versions.len()
+                    && self.shown_index + 1 == self.versions.len()
                     && self.history_end.is_none()
                 {
-                    return self.earlier(world);
+                    return self.show_older_version(world);
                 }
             }
             Action::Refresh => {
-                (self.versions, self.row, self.history_end, self.is_gone) =
+                (self.versions, self.shown_index, self.history_end, self.is_gone) =
                     (Vec::new(), 0, None, false);
                 (self.opened_revision, self.deleted) = (0, None);
                 return self.read(0, world);
@@ -285,7 +291,7 @@ impl Screen for KeyScreen {
                     self.history_end = Some("version limit reached");
                 }
                 if !is_first && !self.shows_diff {
-                    self.row = self.versions.len() - 1;
+                    self.shown_index = self.versions.len() - 1;
                 }
             }
             Ok(Reply::Value(Found::Nothing)) if self.versions.is_empty() => {
@@ -309,14 +315,14 @@ impl Screen for KeyScreen {
         }
         // The diff was requested before the first version had arrived.
         if self.shows_diff && self.versions.len() == 1 && self.error.is_none() {
-            return self.earlier(world);
+            return self.show_older_version(world);
         }
         Vec::new()
     }
 
     fn prepare(&mut self, world: &mut World) -> Vec<Request> {
-        let old = self.versions.get(self.row + 1).filter(|_| self.shows_diff);
-        let content = self.versions.get(self.row).map(|new| match old {
+        let old = self.versions.get(self.shown_index + 1).filter(|_| self.shows_diff);
+        let content = self.versions.get(self.shown_index).map(|new| match old {
             Some(_) => Content::Diff { old, new: Some(new) },
             None => Content::Value(new),
         });
@@ -343,21 +349,23 @@ impl Screen for KeyScreen {
             let entries = restore_entries(&self.chosen_keys(world), self.revision_shown());
             return world.has_cluster().then(|| Menu::new(printable(&self.key), entries));
         }
-        let word = quoted_key(&self.key);
+        let arg = quoted_key(&self.key);
         let confirmation = if self.key.starts_with(b"/registry/") { "typed" } else { "y" };
         let is_present = !self.is_gone && self.deleted.is_none();
-        let gone = || (!is_present).then(|| "key not found".to_owned());
+        let if_absent = || (!is_present).then(|| "key not found".to_owned());
         let mut entries = vec![
-            MenuEntry::new("edit the current value", "y", format!("edit {word}")).unless(gone()),
-            MenuEntry::new("watch for changes", "", format!("watch {word}")),
-            MenuEntry::new("delete the key", confirmation, format!("del {word}")).unless(gone()),
+            MenuEntry::new("edit the current value", "y", format!("edit {arg}"))
+                .unless(if_absent()),
+            MenuEntry::new("watch for changes", "", format!("watch {arg}")),
+            MenuEntry::new("delete the key", confirmation, format!("del {arg}"))
+                .unless(if_absent()),
         ];
         // The current version has nothing to restore.
-        let can_restore = self.row > 0 || self.opened_revision != 0 || !is_present;
-        if let Some(shown) = self.versions.get(self.row).filter(|_| can_restore) {
+        let can_restore = self.shown_index > 0 || self.opened_revision != 0 || !is_present;
+        if let Some(shown) = self.versions.get(self.shown_index).filter(|_| can_restore) {
             let revision = count(shown.mod_revision.unsigned_abs());
             let text = format!("restore this value (revision {revision})");
-            let line = format!("put-back {word} {}", shown.mod_revision);
+            let line = format!("put-back {arg} {}", shown.mod_revision);
             entries.insert(0, MenuEntry::new(text, confirmation, line));
         }
         Some(Menu::new(printable(&self.key), entries))
@@ -369,14 +377,14 @@ impl Screen for KeyScreen {
             Ok(rendered) => rendered.view,
             Err(reason) => return Some(vec![Request::ShowMessage(reason)]),
         };
-        let value = self.versions.get(self.row)?;
-        let kind = match view {
+        let value = self.versions.get(self.shown_index)?;
+        let extension = match view {
             View::Json => "json",
             View::Text => "txt",
             View::Object | View::FullObject if value.value.starts_with(b"{") => "json",
             View::Object | View::FullObject | View::Hex | View::Stored => "bin",
         };
-        let path = format!("quorate-value-{}.{kind}", crate::export::stamp(world.now)).into();
+        let path = format!("quorate-value-{}.{extension}", crate::export::stamp(world.now)).into();
         Some(vec![Request::Do(Effect::Write { path, content: value.value.clone() })])
     }
 
@@ -415,19 +423,19 @@ impl Screen for KeyScreen {
             let value = self.versions.get(at);
             value.map_or_else(String::new, |value| count(value.mod_revision.unsigned_abs()))
         };
-        let heading = match (self.shows_diff, self.versions.get(self.row + 1)) {
+        let heading = match (self.shows_diff, self.versions.get(self.shown_index + 1)) {
             (true, Some(_)) => {
                 format!(
                     "DIFF  {} {} {}",
-                    revision_of(self.row + 1),
+                    revision_of(self.shown_index + 1),
                     symbols.advice,
-                    revision_of(self.row)
+                    revision_of(self.shown_index)
                 )
             }
             (true, None) => {
                 format!("NO EARLIER VERSION: {}", self.history_end.unwrap_or("loading"))
             }
-            (false, _) => format!("VALUE at revision {}", revision_of(self.row)),
+            (false, _) => format!("VALUE at revision {}", revision_of(self.shown_index)),
         };
         Panel::new(heading, &world.look).draw(&world.look, buffer, right);
         self.pane.draw(world, &mut Area::new(buffer, Panel::inner(right), symbols));

@@ -59,8 +59,8 @@ fn tab_of(location: &Location) -> Option<Action> {
     }))
 }
 
-/// The tab of the topmost screen that has one, or else the keys tab. The bottom of the stack counts only if it is the
-/// current screen.
+/// The tab to highlight: that of the most recently opened screen that has one, or else the keys tab. The first screen
+/// of the navigation stack counts only if no other is open.
 fn current(app: &App) -> Action {
     let opened = app.stack.iter().skip(1).rev().find_map(|screen| tab_of(&screen.location()));
     opened.or_else(|| tab_of(&app.screen().location())).unwrap_or(Action::Screen(4))

@@ -35,9 +35,9 @@ enum Event {
 #[derive(Debug, Default)]
 pub struct Watch {
     prefix: Vec<u8>,
-    /// The running watch. Replies with any other ID are ignored.
+    /// The watch query. Replies with any other ID are ignored.
     query_id: Option<u64>,
-    is_running: bool,
+    is_connected: bool,
     /// Newest first.
     events: VecDeque<Event>,
     /// Events received while the display was paused.
@@ -55,7 +55,7 @@ impl Watch {
     fn start(&mut self, from: i64, world: &mut World) -> Vec<Request> {
         let mut requests = self.leave();
         let (query_id, request) = world.ask(Query::Watch { prefix: self.prefix.clone(), from });
-        (self.query_id, self.error, self.is_running) = (Some(query_id), None, false);
+        (self.query_id, self.error, self.is_connected) = (Some(query_id), None, false);
         requests.push(request);
         requests
     }
@@ -79,7 +79,7 @@ impl Watch {
         let (symbols, theme) = (&world.look.symbols, &world.look.theme);
         let row = |event: &Event| match event {
             Event::Change(change) => {
-                let (word, style) = match (change.is_delete, change.version) {
+                let (label, style) = match (change.is_delete, change.version) {
                     (true, _) => ("delete", theme.removed),
                     (false, 1) => ("new", theme.added),
                     (false, _) => ("change", theme.text),
@@ -95,7 +95,7 @@ impl Watch {
                     sign: None,
                     cells: vec![
                         Cell::count(revision, theme.quiet),
-                        Cell::text(word, style),
+                        Cell::text(label, style),
                         Cell::text(printable(&change.key), theme.text),
                         number_cell(change.size, bytes(change.size)),
                         number_cell(version, count(version)),
@@ -204,13 +204,13 @@ impl Screen for Watch {
             self.catch_up();
         }
         match reply {
-            Ok(Reply::Watch(WatchUpdate::Begun)) => self.is_running = true,
-            Ok(Reply::Watch(WatchUpdate::Silent)) => self.is_running = false,
+            Ok(Reply::Watch(WatchUpdate::Begun)) => self.is_connected = true,
+            Ok(Reply::Watch(WatchUpdate::Silent)) => self.is_connected = false,
             Ok(Reply::Watch(WatchUpdate::Reached(next))) => {
                 self.next_revision = self.next_revision.max(*next)
             }
             Ok(Reply::Watch(WatchUpdate::Changes(changes))) => {
-                self.is_running = true;
+                self.is_connected = true;
                 self.n_seen += changes.len() as u64;
                 for change in changes {
                     self.n_seen_while_paused += u64::from(is_frozen);
@@ -248,10 +248,10 @@ impl Screen for Watch {
 
     fn menu(&self, world: &World) -> Option<Menu> {
         let change = self.selected(world)?;
-        let word = quoted_key(&change.key);
+        let arg = quoted_key(&change.key);
         let entries = vec![
-            MenuEntry::new("show value and history", "", format!("key {word}")),
-            MenuEntry::new("watch this key as a prefix", "", format!("watch {word}")),
+            MenuEntry::new("show value and history", "", format!("key {arg}")),
+            MenuEntry::new("watch this key as a prefix", "", format!("watch {arg}")),
         ];
         Some(Menu::new(printable(&change.key), entries))
     }
@@ -264,7 +264,7 @@ impl Screen for Watch {
         let (look, theme) = (&world.look, &world.look.theme);
         let mut area = Panel::new("WATCH", look).around(look, buffer, rect);
         let name = prefix_name(&self.prefix);
-        let state = match (&self.error, self.is_running) {
+        let state = match (&self.error, self.is_connected) {
             (Some(error), _) => format!(
                 "   stopped: {}. Press {} to restart",
                 reason(error, "watch"),
@@ -280,7 +280,7 @@ impl Screen for Watch {
                 count(self.n_seen_while_paused)
             ),
         };
-        let is_disconnected = self.error.is_some() || !self.is_running;
+        let is_disconnected = self.error.is_some() || !self.is_connected;
         let style = if is_disconnected { theme.warning } else { theme.quiet };
         let spans = vec![Span::styled(name, theme.strong), Span::styled(state, style)];
         area.message(1, &Line::from(spans));

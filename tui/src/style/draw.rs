@@ -21,6 +21,7 @@ pub enum Align {
 pub struct Area<'a> {
     buffer: &'a mut Buffer,
     rect: Rect,
+    /// The current line, counted from the top of `rect`.
     line: u16,
     symbols: &'a Symbols,
 }
@@ -45,7 +46,7 @@ impl<'a> Area<'a> {
         self.line = self.line.saturating_add(1);
     }
 
-    /// Writes a line of spans, truncated to fit.
+    /// Writes a line of spans, truncated to fit, and advances.
     pub fn line(&mut self, line: &Line<'_>) {
         self.spans(0, line);
         self.skip();

@@ -10,24 +10,26 @@ const ID_DIGITS: usize = 4;
 /// Shortens each (name, ID) pair's name to `width` columns. It first drops the prefix and suffix that all names share,
 /// then the middle of each name. If two still match, it appends the start of the ID.
 pub fn distinct(names: &[(String, String)], width: usize, symbols: &Symbols) -> Vec<String> {
-    let fits = |shown: &[String]| {
-        let has_twin = |(at, name): (usize, &String)| shown[..at].contains(name);
-        shown.iter().all(|name| name.width() <= width) && !shown.iter().enumerate().any(has_twin)
+    let are_usable = |shown: &[String]| {
+        let is_duplicate = |(at, name): (usize, &String)| shown[..at].contains(name);
+        shown.iter().all(|name| name.width() <= width)
+            && !shown.iter().enumerate().any(is_duplicate)
     };
     let whole: Vec<String> =
         names.iter().map(|(name, _)| symbols.displayed(name).into_owned()).collect();
-    if fits(&whole) {
+    if are_usable(&whole) {
         return whole;
     }
-    let letters: Vec<Vec<char>> = whole.iter().map(|name| name.chars().collect()).collect();
+    let chars: Vec<Vec<char>> = whole.iter().map(|name| name.chars().collect()).collect();
     // A wide character takes two columns, so fewer than `width` characters may fit.
-    let mut trimmed = (1..=width).rev().map(|n| without_shared(&letters, n, symbols.cut));
-    if let Some(trimmed) = trimmed.find(|shown| shown.len() == whole.len() && fits(shown)) {
+    let mut trimmed = (1..=width).rev().map(|n| without_shared(&chars, n, symbols.cut));
+    if let Some(trimmed) = trimmed.find(|shown| shown.len() == whole.len() && are_usable(shown)) {
         return trimmed;
     }
-    let cut: Vec<String> = whole.iter().map(|name| clip_middle(name, width, symbols.cut)).collect();
-    if fits(&cut) {
-        return cut;
+    let clipped: Vec<String> =
+        whole.iter().map(|name| clip_middle(name, width, symbols.cut)).collect();
+    if are_usable(&clipped) {
+        return clipped;
     }
     let room = width.saturating_sub(ID_DIGITS + 1);
     let with_id = |(name, (_, id)): (&String, &(String, String))| {
@@ -37,26 +39,28 @@ pub fn distinct(names: &[(String, String)], width: usize, symbols: &Symbols) -> 
     whole.iter().zip(names).map(with_id).collect()
 }
 
-/// The names without most of their common prefix and suffix, aiming for `n_letters` characters. `cut` marks where text
-/// was removed.
-fn without_shared(names: &[Vec<char>], n_letters: usize, cut: &str) -> Vec<String> {
+/// The names without most of their common prefix and suffix, aiming for `n_chars` characters. `cut` marks where text
+/// was removed. Empty if there are fewer than two names.
+fn without_shared(names: &[Vec<char>], n_chars: usize, cut: &str) -> Vec<String> {
     let Some(first) = names.first().filter(|_| names.len() > 1) else { return Vec::new() };
     let common_length = |from_end: bool, limit: usize| {
-        let at = |name: &Vec<char>, n: usize| {
+        let char_at = |name: &Vec<char>, n: usize| {
             if from_end {
                 name.get(name.len().wrapping_sub(n + 1)).copied()
             } else {
                 name.get(n).copied()
             }
         };
-        (0..limit).take_while(|n| names.iter().all(|name| at(name, *n) == at(first, *n))).count()
+        (0..limit)
+            .take_while(|n| names.iter().all(|name| char_at(name, *n) == char_at(first, *n)))
+            .count()
     };
     let shortest = names.iter().map(Vec::len).min().unwrap_or(0);
     let n_prefix = common_length(false, shortest);
     let n_suffix = common_length(true, shortest - n_prefix);
-    // Keep as much of the shared text as fits, nearest to the part that differs.
+    // Keep as much of the shared text as fits, nearest to the part that differs. The two markers take 2 columns.
     let n_unique = names.iter().map(Vec::len).max().unwrap_or(0) - n_prefix - n_suffix;
-    let spare = n_letters.saturating_sub(n_unique + 2);
+    let spare = n_chars.saturating_sub(n_unique + 2);
     let kept_prefix = n_prefix.min(spare.div_ceil(2));
     let cut_prefix = n_prefix - kept_prefix;
     let cut_suffix = n_suffix - n_suffix.min(spare - kept_prefix);

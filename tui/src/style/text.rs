@@ -62,8 +62,9 @@ pub fn clip_middle(text: &str, width: usize, cut: &str) -> String {
 /// spaces are kept, for indented JSON.
 pub fn wrapped_ranges(line: &str, width: usize) -> Vec<Range<usize>> {
     let width = width.max(1);
-    let spaces = |text: &str| text.len() - text.trim_start_matches(' ').len();
-    let (mut start, mut rows) = (spaces(line).saturating_sub(width - 1), Vec::new());
+    let leading_spaces = |text: &str| text.len() - text.trim_start_matches(' ').len();
+    // An indentation that is wider than the row is shortened.
+    let (mut start, mut rows) = (leading_spaces(line).saturating_sub(width - 1), Vec::new());
     loop {
         let rest = &line[start..];
         let fit = fitting_len(rest, width);
@@ -72,12 +73,12 @@ pub fn wrapped_ranges(line: &str, width: usize) -> Vec<Range<usize>> {
             Some(next) if fit == 0 => next.len_utf8(),
             // Chinese and Japanese have no spaces, and break before any character.
             Some(next) if next != ' ' && next.width() != Some(2) => {
-                rest[..fit].rfind(' ').filter(|space| *space > spaces(rest)).unwrap_or(fit)
+                rest[..fit].rfind(' ').filter(|space| *space > leading_spaces(rest)).unwrap_or(fit)
             }
             _ => fit,
         };
         rows.push(start..start + length);
-        start += length + spaces(&rest[length..]);
+        start += length + leading_spaces(&rest[length..]);
         if start == line.len() {
             return rows;
         }

@@ -40,6 +40,7 @@ impl Document {
             let first = self.runs.len();
             self.push_run(prefix, prefix_token);
             while start < end {
+                // Skip the runs that end before this position.
                 runs = &runs[runs.iter().take_while(|(run_end, _)| *run_end <= start).count()..];
                 let (run_end, token) = runs.first().copied().unwrap_or((end, Token::Plain));
                 self.push_run(&line[start..run_end.min(end)], token);

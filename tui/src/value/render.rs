@@ -53,14 +53,14 @@ impl RenderJob {
             common.retain(|view| other.contains(view));
             common
         });
-        let fitting = common.unwrap_or_else(|| vec![View::Stored]);
-        let at = fitting.iter().position(|view| Some(*view) == self.view).unwrap_or(0);
-        let (view, lines) = (fitting[at], self.lines(self.new.as_deref(), fitting[at]));
+        let available = common.unwrap_or_else(|| vec![View::Stored]);
+        let at = available.iter().position(|view| Some(*view) == self.view).unwrap_or(0);
+        let (view, lines) = (available[at], self.lines(self.new.as_deref(), available[at]));
         let is_secret = self.values().any(|pair| {
             self.encryption.decrypt(&pair.key, &pair.value).is_ok_and(|plain| is_secret(&plain))
         });
         let syntax = match view {
-            View::Json | View::Text if fitting.contains(&View::Json) => Syntax::Json,
+            View::Json | View::Text if available.contains(&View::Json) => Syntax::Json,
             View::Object | View::FullObject | View::Text => Syntax::guess(&lines),
             View::Json | View::Hex | View::Stored => Syntax::Plain,
         };
@@ -71,7 +71,7 @@ impl RenderJob {
                 self.coloured(&lines, syntax)
             },
             view,
-            next_view: fitting[(at + 1) % fitting.len()],
+            next_view: available[(at + 1) % available.len()],
             kind: self.new.as_ref().and_then(|pair| kind_of(&pair.value)),
             is_secret,
             text: lines.join("\n"),

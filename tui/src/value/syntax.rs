@@ -23,7 +23,7 @@ pub enum Syntax {
     Plain,
     Json,
     Yaml {
-        /// Within a block scalar, the indentation of the field or item that it belongs to.
+        /// Within a block scalar (`|` or `>`), the indentation of the field or item that it belongs to.
         block: Option<usize>,
     },
 }
@@ -43,8 +43,8 @@ impl Syntax {
     pub fn runs(&mut self, line: &str) -> Runs {
         match self {
             Self::Plain => Runs::new(),
-            Self::Json => flow(line, 0),
-            Self::Yaml { block } => yaml(line, block),
+            Self::Json => flow_runs(line, 0),
+            Self::Yaml { block } => yaml_runs(line, block),
         }
     }
 }
@@ -58,7 +58,7 @@ fn quoted_length(text: &[u8]) -> usize {
     (at + 1).min(text.len())
 }
 
-fn scalar(text: &str) -> Token {
+fn scalar_token(text: &str) -> Token {
     let is_number =
         text.ends_with(|last: char| last.is_ascii_digit()) && text.parse::<f64>().is_ok();
     if is_number || matches!(text, "true" | "false" | "null" | "~") {
@@ -69,7 +69,7 @@ fn scalar(text: &str) -> Token {
 }
 
 /// JSON, or YAML's flow style, from the byte `start` on.
-fn flow(line: &str, mut start: usize) -> Runs {
+fn flow_runs(line: &str, mut start: usize) -> Runs {
     let is_punctuation = |byte: &u8| b"{}[],: ".contains(byte);
     let mut runs = Runs::new();
     while start < line.len() {
@@ -83,7 +83,7 @@ fn flow(line: &str, mut start: usize) -> Runs {
         let token = match line[end..].trim_start().starts_with(':') {
             _ if is_plain => Token::Plain,
             true => Token::Field,
-            false => scalar(&line[start..end]),
+            false => scalar_token(&line[start..end]),
         };
         runs.push((end, token));
         start = end;
@@ -102,7 +102,7 @@ fn field_end(text: &str) -> Option<usize> {
 }
 
 /// Splits one line of YAML. `block` is the state in `Syntax::Yaml`, and is updated for the next line.
-fn yaml(line: &str, block: &mut Option<usize>) -> Runs {
+fn yaml_runs(line: &str, block: &mut Option<usize>) -> Runs {
     let offset = |rest: &str| line.len() - rest.len();
     let content = line.trim_start_matches(' ');
     if block.is_some_and(|parent| content.is_empty() || offset(content) > parent) {
@@ -110,6 +110,7 @@ fn yaml(line: &str, block: &mut Option<usize>) -> Runs {
     }
     let mut rest = content.trim_start_matches("- ").trim_start_matches(' ');
     let mut runs = vec![(offset(rest), Token::Plain)];
+    // The indentation of the list item or field on this line, in case it starts a block scalar.
     let mut parent = offset(rest).saturating_sub("- ".len()).max(offset(content));
     if let Some(end) = field_end(rest) {
         parent = offset(rest);
@@ -120,13 +121,13 @@ fn yaml(line: &str, block: &mut Option<usize>) -> Runs {
     *block = rest.starts_with(['|', '>']).then_some(parent);
     match rest.as_bytes().first() {
         None | Some(b'|' | b'>') => {}
-        Some(b'{' | b'[') => runs.extend(flow(line, offset(rest))),
+        Some(b'{' | b'[') => runs.extend(flow_runs(line, offset(rest))),
         Some(b'#') => runs.push((line.len(), Token::Quiet)),
         Some(_) if rest == "---" || rest == "-" => {}
         Some(first) => {
             let quoted = if b"\"'".contains(first) { quoted_length(rest.as_bytes()) } else { 0 };
             let end = rest[quoted..].find(" #").map_or(rest.len(), |at| quoted + at);
-            runs.push((offset(rest) + end, scalar(rest[..end].trim_end())));
+            runs.push((offset(rest) + end, scalar_token(rest[..end].trim_end())));
             runs.push((line.len(), Token::Quiet));
         }
     }

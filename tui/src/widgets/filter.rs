@@ -46,8 +46,8 @@ impl Filter {
                 match built {
                     Ok(expression) => Rule::Expression(expression),
                     Err(error) => {
-                        let last = error.to_string();
-                        let last = last.lines().last().unwrap_or_default().to_owned();
+                        let message = error.to_string();
+                        let last = message.lines().last().unwrap_or_default().to_owned();
                         Rule::Invalid(last.trim_start_matches("error: ").to_owned())
                     }
                 }

@@ -21,11 +21,11 @@ pub fn place_columns(columns: &[Column], width: usize) -> Vec<(usize, usize, usi
         kept.remove(dropped);
     }
     let n_growing = kept.iter().filter(|at| columns[**at].is_growing).count();
-    let more = room.saturating_sub(needed(&kept)).checked_div(n_growing).unwrap_or(0);
+    let extra_width = room.saturating_sub(needed(&kept)).checked_div(n_growing).unwrap_or(0);
     let mut x = LEFT;
     kept.into_iter()
         .map(|at| {
-            let width = columns[at].width + if columns[at].is_growing { more } else { 0 };
+            let width = columns[at].width + if columns[at].is_growing { extra_width } else { 0 };
             let width = width.min(room);
             let placed = (at, x, width);
             x += width + GAP;

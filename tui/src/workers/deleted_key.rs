@@ -83,7 +83,7 @@ async fn scan_history(
     }
     let deletion = last.filter(|event| event.r#type() == mvccpb::event::EventType::Delete);
     let found = deletion.and_then(|event| Some((event.kv?.mod_revision, event.prev_kv?)));
-    Ok(found.map(|(at, was)| Deleted { value: to_key_value(was, false), at, is_last: true }))
+    Ok(found.map(|(at, kv)| Deleted { value: to_key_value(kv, false), at, is_last: true }))
 }
 
 /// Samples the history before revision `newest` for a version of the key.
@@ -163,7 +163,7 @@ async fn key_state_at(source: &mut Source, key: &[u8], revision: i64) -> Result<
     // History is immutable, so any member can serve it.
     let request = pb::RangeRequest { key, revision, serializable: true, ..Default::default() };
     match source.range(request).await {
-        Ok(answer) => Ok(match answer.kvs.into_iter().next() {
+        Ok(response) => Ok(match response.kvs.into_iter().next() {
             Some(kv) => Found::Value(to_key_value(kv, false)),
             None => Found::Nothing,
         }),

@@ -24,20 +24,21 @@ pub async fn leases(client: &Client) -> Result<Leases, ClientError> {
     let list = client.lease().list().await?;
     let n_total = list.leases.len() as u64;
     let ids = list.leases.into_iter().take(LEASES_MAX).map(|lease| lease.id);
-    let ask = |id| {
+    let read_lease = |id| {
         let client = client.clone();
         async move { client.lease().time_to_live(id, true).await }
     };
-    let answers: Vec<_> = stream::iter(ids.map(ask)).buffer_unordered(CONCURRENCY).collect().await;
+    let responses: Vec<_> =
+        stream::iter(ids.map(read_lease)).buffer_unordered(CONCURRENCY).collect().await;
     let mut rows = Vec::new();
-    for answer in answers {
-        let answer = answer?;
+    for response in responses {
+        let lease = response?;
         // It expired after the list was read.
-        if answer.ttl < 0 {
+        if lease.ttl < 0 {
             continue;
         }
-        let keys = answer.keys.into_iter().take(KEYS_MAX).map(|key| key.to_vec()).collect();
-        rows.push(Lease { id: answer.id, left: answer.ttl, granted: answer.granted_ttl, keys });
+        let keys = lease.keys.into_iter().take(KEYS_MAX).map(|key| key.to_vec()).collect();
+        rows.push(Lease { id: lease.id, left: lease.ttl, granted: lease.granted_ttl, keys });
     }
     rows.sort_by_key(|lease| (lease.left, lease.id));
     Ok(Leases { n_total, rows })
@@ -46,23 +47,23 @@ pub async fn leases(client: &Client) -> Result<Leases, ClientError> {
 /// Users, roles and their permissions.
 pub async fn auth(client: &Client) -> Result<Auth, ClientError> {
     let client = client.with_timeout(Some(TIMEOUT));
-    let calls = client.auth();
-    let is_on = match calls.status().await {
-        Ok(answer) => Some(answer.enabled),
+    let auth_client = client.auth();
+    let is_on = match auth_client.status().await {
+        Ok(response) => Some(response.enabled),
         Err(error) if error.code() == Code::Unimplemented => None,
         Err(error) => return Err(error),
     };
     let mut auth = Auth { is_on, ..Auth::default() };
-    for name in calls.user_list().await?.users {
-        match calls.user_get(&name).await {
+    for name in auth_client.user_list().await?.users {
+        match auth_client.user_get(&name).await {
             Ok(user) => auth.users.push(User { name, roles: user.roles }),
             // Deleted after the list was read.
             Err(error) if error.etcd() == Some(EtcdError::UserNameNotFound) => {}
             Err(error) => return Err(error),
         }
     }
-    for name in calls.role_list().await?.roles {
-        let grants = match calls.role_get(&name).await {
+    for name in auth_client.role_list().await?.roles {
+        let grants = match auth_client.role_get(&name).await {
             Ok(role) => role.perm,
             Err(error) if error.etcd() == Some(EtcdError::RoleNameNotFound) => continue,
             Err(error) => return Err(error),

@@ -35,7 +35,7 @@ pub enum Point<'a> {
     Backup(&'a Backup),
 }
 
-/// The displayed cluster's timelines first, and the newest first among them.
+/// The store's timelines in display order: those of the connected cluster, then the others, each newest first.
 pub fn timelines<'a>(backups: &'a Backups, world: &World) -> Vec<&'a Timeline> {
     let mut timelines: Vec<&Timeline> = backups.timelines.iter().rev().collect();
     timelines.sort_by_key(|timeline| {
@@ -90,8 +90,8 @@ impl Point<'_> {
 
     pub fn row(self, backups: &Backups, timeline: &Timeline, world: &World) -> Row {
         let theme = &world.look.theme;
-        let number = |number: u64, text: String| Cell::number(number as f64, text, theme.text);
-        let age = |at| number(world.age(Some(at)).as_secs(), world.short_age(at));
+        let numeric = |sort_key: u64, text: String| Cell::number(sort_key as f64, text, theme.text);
+        let age = |at| numeric(world.age(Some(at)).as_secs(), world.short_age(at));
         let revision = |revision: i64| count(revision.unsigned_abs());
         let cells = match self {
             Self::Window(Window { from: first_rev, to: last_rev, since, until, .. }) => {
@@ -105,7 +105,7 @@ impl Point<'_> {
                     Cell::text("", theme.quiet),
                     Cell::text("", theme.quiet),
                     Cell::text("any time", theme.good),
-                    number(last_rev.unsigned_abs(), revisions),
+                    numeric(last_rev.unsigned_abs(), revisions),
                     Cell::text("", theme.quiet),
                 ]
             }
@@ -113,15 +113,15 @@ impl Point<'_> {
                 Cell::text(world.format_time(*started_at, "%b %d %H:%M:%S"), theme.text),
                 Cell::text("backup", theme.text),
                 age(*started_at),
-                number(snapshot.total_keys, count(snapshot.total_keys)),
-                number(snapshot.size_bytes, bytes(snapshot.size_bytes)),
+                numeric(snapshot.total_keys, count(snapshot.total_keys)),
+                numeric(snapshot.size_bytes, bytes(snapshot.size_bytes)),
                 match &timeline.last_drill {
                     _ if backups.invalid.contains(id) => Cell::text("NOT VALID", theme.critical),
                     _ if backups.pinned.contains(id) => Cell::text("pinned", theme.info),
                     Some(drill) if drill.id == *id => Cell::text("drilled", theme.good),
                     _ => Cell::text("", theme.quiet),
                 },
-                number(snapshot.revision.unsigned_abs(), revision(snapshot.revision)),
+                numeric(snapshot.revision.unsigned_abs(), revision(snapshot.revision)),
                 Cell::text(printable(id.as_bytes()), theme.quiet),
             ],
         };

@@ -89,21 +89,20 @@ impl BackupsScreen {
         all.map(|timeline| timeline_row(timeline, world)).collect()
     }
 
-    /// The selected timeline.
-    fn timeline(&self, world: &World) -> Option<&Timeline> {
+    fn selected_timeline(&self, world: &World) -> Option<&Timeline> {
         let id = self.timelines.row(&self.timeline_rows(world))?.id.clone();
         self.backups()?.timelines.iter().find(|timeline| timeline.id == id)
     }
 
     fn point_rows(&self, world: &World) -> Vec<Row> {
-        let Some((backups, timeline)) = self.backups().zip(self.timeline(world)) else {
+        let Some((backups, timeline)) = self.backups().zip(self.selected_timeline(world)) else {
             return Vec::new();
         };
         points(backups, timeline).iter().map(|point| point.row(backups, timeline, world)).collect()
     }
 
     fn open_point(&self, world: &World) -> Option<Request> {
-        let (backups, timeline) = self.backups().zip(self.timeline(world))?;
+        let (backups, timeline) = self.backups().zip(self.selected_timeline(world))?;
         let id = self.points.row(&self.point_rows(world))?.id.clone();
         Some(match points(backups, timeline).into_iter().find(|point| point.id() == id)? {
             Point::Window(window) => {
@@ -127,9 +126,9 @@ impl BackupsScreen {
         let mut area = Area::new(buffer, rect, &look.symbols);
         let live_id = world.cluster.cluster_id.last();
         let mut clusters = backups.timelines.iter().filter_map(|timeline| cluster_of(&timeline.id));
-        let no_backups = live_id.filter(|id| clusters.all(|cluster| cluster != **id));
+        let missing_id = live_id.filter(|id| clusters.all(|cluster| cluster != **id));
         let no_backups =
-            no_backups.map(|own| format!("the store has no backups of this cluster, {own}"));
+            missing_id.map(|id| format!("the store has no backups of this cluster, {id}"));
         for alert in no_backups.into_iter().chain(alerts(backups)) {
             let text = format!("{} {alert}", look.symbols.warning);
             area.message(1, &Line::styled(text, theme.warning));
@@ -139,9 +138,9 @@ impl BackupsScreen {
         let mut panel = Panel::new("TIMELINES", look).focused(self.is_in_timelines, look);
         panel.note =
             Span::styled(format!("listed {} ago", world.short_age(at)), theme.quiet).into();
-        // The origin is the last column, so it is the first to be cut off or dropped.
+        // If the ORIGIN column is cut off or dropped, show the selected timeline's origin in the footer.
         let shown = place_columns(&TIMELINE_COLUMNS, top.width.saturating_sub(2).into());
-        let origin = self.timeline(world).map(origin).unwrap_or_default();
+        let origin = self.selected_timeline(world).map(origin).unwrap_or_default();
         if shown.get(TIMELINE_COLUMNS.len() - 1).is_none_or(|(_, _, width)| *width < origin.len()) {
             panel.footer = Span::styled(origin, theme.quiet).into();
         }
@@ -150,7 +149,7 @@ impl BackupsScreen {
 
         let mut panel = Panel::new("RESTORE POINTS", look).focused(!self.is_in_timelines, look);
         panel.note = Span::styled(world.format_time(world.now, "times in %Z"), theme.quiet).into();
-        let windows = self.timeline(world).map_or(&[][..], |timeline| &timeline.windows);
+        let windows = self.selected_timeline(world).map_or(&[][..], |timeline| &timeline.windows);
         if windows.iter().all(|window| window.from == window.to) {
             let text = "no deltas: the agent's --delta-every makes any time restorable";
             panel.footer = Span::styled(text, theme.quiet).into();

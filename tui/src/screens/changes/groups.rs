@@ -31,7 +31,7 @@ impl Group {
             Item::Rest(ranges) => {
                 let rest = ranges.iter().flat_map(|range| &differences[range.clone()]);
                 KeySelection {
-                    keys: rest.map(|changed| changed.key.clone()).collect(),
+                    keys: rest.map(|diff| diff.key.clone()).collect(),
                     ..Default::default()
                 }
             }
@@ -42,30 +42,31 @@ impl Group {
 /// Groups the differences under `prefix`. `differences` must be sorted by key. The groups with the most deleted keys
 /// come first, because that is where a mistake usually is.
 pub fn groups(differences: &[KeyDifference], prefix: &[u8]) -> Vec<Group> {
-    let mut at = differences.partition_point(|changed| changed.key.as_slice() < prefix);
+    let mut start = differences.partition_point(|diff| diff.key.as_slice() < prefix);
     let mut ranges = Vec::new();
-    while let Some(first) = differences.get(at).filter(|changed| changed.key.starts_with(prefix)) {
-        let in_branch = |branch: Vec<u8>| {
-            differences[at..].partition_point(|changed| changed.key.starts_with(&branch))
+    while let Some(first) = differences.get(start).filter(|diff| diff.key.starts_with(prefix)) {
+        // A branch is a child prefix, up to the next slash. A key in no branch is a group by itself.
+        let n_in_branch = |branch: Vec<u8>| {
+            differences[start..].partition_point(|diff| diff.key.starts_with(&branch))
         };
-        let range = at..at + branch_of(prefix, &first.key).map_or(1, in_branch);
-        at = range.end;
+        let range = start..start + branch_of(prefix, &first.key).map_or(1, n_in_branch);
+        start = range.end;
         ranges.push((counts(&differences[range.clone()]), range));
     }
     ranges.sort_by_key(|([deleted, ..], _)| std::cmp::Reverse(*deleted));
-    let rest = ranges.split_off(ranges.len().min(GROUPS_MAX));
+    let unlisted = ranges.split_off(ranges.len().min(GROUPS_MAX));
     let listed =
         ranges.into_iter().map(|(counts, range)| Group { item: item(&differences[range]), counts });
-    let rest = (!rest.is_empty()).then(|| Group {
-        counts: std::array::from_fn(|kind| rest.iter().map(|(counts, _)| counts[kind]).sum()),
-        item: Item::Rest(rest.into_iter().map(|(_, range)| range).collect()),
+    let rest = (!unlisted.is_empty()).then(|| Group {
+        counts: std::array::from_fn(|kind| unlisted.iter().map(|(counts, _)| counts[kind]).sum()),
+        item: Item::Rest(unlisted.into_iter().map(|(_, range)| range).collect()),
     });
     listed.chain(rest).collect()
 }
 
 fn counts(differences: &[KeyDifference]) -> [u64; 3] {
     DifferenceKind::ALL
-        .map(|kind| differences.iter().filter(|changed| changed.kind == kind).count() as u64)
+        .map(|kind| differences.iter().filter(|diff| diff.kind == kind).count() as u64)
 }
 
 /// Identifies a group by its only key, or by the longest `/`-terminated prefix that all of its keys share.

@@ -20,8 +20,8 @@ use crate::widgets::{Panel, Plot, Shape, TimeAxis, Trace};
 /// Database growth is only shown after observing it for this long.
 const GROWTH_WINDOW_MIN: Duration = Duration::from_mins(2);
 
-/// The time range for a chart that cannot be zoomed: the longest of 1, 2 and 5 minutes that this session's polls fill,
-/// but at least 1 minute and 30 polls.
+/// The time range for a chart that cannot be zoomed. It starts at 1 minute, and grows to 2 and then 5 minutes once the
+/// dashboard has polled for that long, so that the data fills the chart. It always covers at least 30 polls.
 pub fn filled_span(world: &World) -> Duration {
     let observed =
         world.interval.saturating_mul(world.cluster.round.try_into().unwrap_or(u32::MAX));
@@ -138,12 +138,14 @@ fn database_notes(world: &World) -> (Option<f64>, Vec<String>) {
             world.timeline.series().growth(Measure::DbSize, member.id, GROWTH_WINDOW_MIN)?;
         Some((slope, member.db_quota.last()?.checked_sub(*member.db_size.last()?)?))
     });
+    // Report the fastest-growing member, if it grows by at least 1 KiB per hour.
     if let Some((slope, free)) = growing.max_by(|a, b| a.0.total_cmp(&b.0))
         && slope * 3600.0 >= 1024.0
     {
-        let left = Duration::try_from_secs_f64(free as f64 / slope).unwrap_or(Duration::MAX);
-        if left < Duration::from_hours(24 * 365) {
-            notes.push(format!("full in about {}", short_age(left)));
+        let time_to_full =
+            Duration::try_from_secs_f64(free as f64 / slope).unwrap_or(Duration::MAX);
+        if time_to_full < Duration::from_hours(24 * 365) {
+            notes.push(format!("full in about {}", short_age(time_to_full)));
         }
         notes.push(format!("grows {}/h", bytes((slope * 3600.0) as u64)));
     }

@@ -53,16 +53,15 @@ const VALUE_WIDTH: usize = 12;
 
 #[derive(Debug, Default)]
 pub struct Charts {
-    /// The index of the time range in `SPANS`.
-    span: usize,
+    /// The position of the time range in `SPANS`.
+    span_index: usize,
     /// Whether the operator has chosen the time range.
     is_zoomed: bool,
     /// How many steps before the present the cursor is. At 0 there is no cursor.
     cursor: u32,
     /// The position of the selected chart in `CHARTS`.
     selection: Scroll,
-    /// The metric that fills the screen.
-    full: Option<Measure>,
+    full_screen: Option<Measure>,
 }
 
 impl Charts {
@@ -72,7 +71,7 @@ impl Charts {
 
     /// The time between two cursor positions.
     fn step(&self) -> Duration {
-        SPANS[self.span].0 / CURSOR_STEPS
+        SPANS[self.span_index].0 / CURSOR_STEPS
     }
 
     /// The time range under the cursor.
@@ -82,8 +81,8 @@ impl Charts {
         (self.cursor > 0).then_some((from, to))
     }
 
-    fn move_cursor(&mut self, steps: i32) {
-        self.cursor = self.cursor.saturating_add_signed(steps).min(CURSOR_STEPS - 1);
+    fn move_cursor(&mut self, steps_back: i32) {
+        self.cursor = self.cursor.saturating_add_signed(steps_back).min(CURSOR_STEPS - 1);
     }
 
     /// Moves the cursor to the next or previous event.
@@ -103,8 +102,8 @@ impl Charts {
     fn chart(&self, measure: Measure, world: &World) -> MeasureChart {
         MeasureChart {
             cursor: self.cursor_range(world),
-            is_selected: self.full.is_none() && measure == self.selected(),
-            ..MeasureChart::new(measure, SPANS[self.span].0)
+            is_selected: self.full_screen.is_none() && measure == self.selected(),
+            ..MeasureChart::new(measure, SPANS[self.span_index].0)
         }
     }
 
@@ -147,7 +146,7 @@ impl Charts {
         };
         let quiet = |text| Span::styled(text, theme.quiet);
         row(Span::default(), quiet("MEMBER"), ["NOW", "MAX", "AT CURSOR"].map(quiet));
-        let start = world.cluster.at.checked_sub(SPANS[self.span].0).ok();
+        let start = world.cluster.at.checked_sub(SPANS[self.span_index].0).ok();
         for (index, member) in members.iter().enumerate() {
             let highest = |range: Option<_>| {
                 let value = world.timeline.series().highest(measure, member.id, range?)?;
@@ -170,12 +169,13 @@ impl Screen for Charts {
     }
 
     fn breadcrumb(&self, _world: &World) -> String {
-        self.full.map_or_else(|| "charts".into(), |measure| format!("charts {}", measure.label()))
+        self.full_screen
+            .map_or_else(|| "charts".into(), |measure| format!("charts {}", measure.label()))
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
         let hints = vec![
-            (Action::Open, if self.full.is_some() { "all charts" } else { "full screen" }),
+            (Action::Open, if self.full_screen.is_some() { "all charts" } else { "full screen" }),
             (Action::Narrower, "zoom in"),
             (Action::Wider, "zoom out"),
             (Action::Earlier, "earlier"),
@@ -189,12 +189,12 @@ impl Screen for Charts {
 
     fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
         if !self.is_zoomed {
-            self.span =
+            self.span_index =
                 SPANS.iter().rposition(|(span, _)| *span <= filled_span(world)).unwrap_or(0);
         }
         if let Location::Charts(Some(measure)) = location {
             self.selection.at = CHARTS.iter().position(|other| other == measure).unwrap_or(0);
-            self.full = Some(*measure);
+            self.full_screen = Some(*measure);
         }
         Vec::new()
     }
@@ -204,16 +204,18 @@ impl Screen for Charts {
         match action {
             Action::NextPoint => self.go_to_event(true, world),
             Action::PreviousPoint => self.go_to_event(false, world),
-            Action::Open | Action::Full => self.full = self.full.xor(Some(self.selected())),
-            Action::Wider => self.span = (self.span + 1).min(SPANS.len() - 1),
-            Action::Narrower => self.span = self.span.saturating_sub(1),
+            Action::Open | Action::Full => {
+                self.full_screen = self.full_screen.xor(Some(self.selected()))
+            }
+            Action::Wider => self.span_index = (self.span_index + 1).min(SPANS.len() - 1),
+            Action::Narrower => self.span_index = self.span_index.saturating_sub(1),
             Action::Earlier => self.move_cursor(1),
             Action::Later => self.move_cursor(-1),
             Action::Left => self.move_cursor(10),
             Action::Right => self.move_cursor(-10),
             action => {
                 if self.selection.handle_action(action, CHARTS.len()) {
-                    self.full = self.full.map(|_| self.selected());
+                    self.full_screen = self.full_screen.map(|_| self.selected());
                 }
             }
         }
@@ -221,7 +223,7 @@ impl Screen for Charts {
     }
 
     fn go_back(&mut self, _world: &mut World) -> bool {
-        self.full.take().is_some() || std::mem::take(&mut self.cursor) > 0
+        self.full_screen.take().is_some() || std::mem::take(&mut self.cursor) > 0
     }
 
     fn listing(&self, world: &World) -> Listing {
@@ -247,11 +249,12 @@ impl Screen for Charts {
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
         let (top, rest) = split_top(rect, 1);
-        let mut notes = vec![Span::styled(format!("last {}", SPANS[self.span].1), theme.text)];
+        let mut notes =
+            vec![Span::styled(format!("last {}", SPANS[self.span_index].1), theme.text)];
         if let Some((_, at)) = self.cursor_range(world) {
             notes.push(Span::styled(format!("values at {}", world.clock(at)), theme.key));
         }
-        match self.full {
+        match self.full_screen {
             _ if world.cluster.members.is_empty() => {
                 notes.push(Span::styled("no member has responded yet", theme.text));
             }

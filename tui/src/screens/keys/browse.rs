@@ -1,6 +1,7 @@
 //! Scrolling through the key tree: loads rows as they become visible, and evicts those far away.
 //!
-//! A gap is a single row that stands for a range of keys that are not loaded.
+//! A gap is a single row that stands for a range of keys that are not loaded. Each node of the tree is one row, unless
+//! it is inside a collapsed folder.
 
 use super::screen::Keys;
 use super::tree::Node;
@@ -10,16 +11,16 @@ use crate::past::Origin;
 use crate::query::Entry;
 
 /// Rows kept in memory on each side of the selection. Tall terminals keep two screens' worth.
-const LINES_KEPT: usize = 600;
+const ROWS_KEPT_MIN: usize = 600;
 
-/// Eviction starts only when the loaded rows exceed the number to keep by this factor.
+/// Eviction starts only when the tree holds this many times more nodes than `rows_kept`.
 const EVICTION_FACTOR: usize = 4;
 
-/// Screen rows not available to the tree.
-const NON_TREE_LINES: u16 = 10;
+/// The part of the terminal's height that is not available to the tree.
+const NON_TREE_HEIGHT: u16 = 10;
 
 fn rows_kept(world: &World) -> usize {
-    LINES_KEPT.max(2 * usize::from(world.size.1))
+    ROWS_KEPT_MIN.max(2 * usize::from(world.size.1))
 }
 
 impl Keys {
@@ -29,42 +30,44 @@ impl Keys {
         if self.origin == Origin::Past && world.past.is_none() {
             return Vec::new();
         }
-        // Distance is meaningless in a sorted or filtered list, so nothing is evicted and loading stops at the limit.
+        // Sorting or filtering makes the distance from the selection meaningless, so nothing can be evicted. To bound
+        // memory, stop loading instead.
         if self.is_sorted_or_filtered() && self.root.n_nodes() > EVICTION_FACTOR * rows_kept(world)
         {
             return Vec::new();
         }
         let rows = self.rows(world);
         let shown = self.list.shown(&rows);
-        let selected = self.list.at(&shown);
-        let room = usize::from(world.size.1.saturating_sub(NON_TREE_LINES)).max(1);
-        let window = self.list.scroll.window_at(selected, shown.len(), room);
+        let selected_index = self.list.at(&shown);
+        let room = usize::from(world.size.1.saturating_sub(NON_TREE_HEIGHT)).max(1);
+        let window = self.list.scroll.window_at(selected_index, shown.len(), room);
         // The row ID of each visible gap, and whether to read that gap from its end.
-        let visible: Vec<(String, bool)> = shown[window.clone()]
+        let visible_gaps: Vec<(String, bool)> = shown[window.clone()]
             .iter()
             .enumerate()
             .filter(|(_, row)| row.id.starts_with("gap "))
-            .map(|(at, row)| {
-                let is_last = window.start + at + 1 == shown.len();
-                let is_above = window.start + at < selected
-                    || (self.is_going_up && window.start + at == selected);
+            .map(|(offset, row)| {
+                let index = window.start + offset;
+                let is_last = index + 1 == shown.len();
+                let is_above =
+                    index < selected_index || (self.is_going_up && index == selected_index);
                 (row.id.clone(), is_above || (self.wants_last && is_last))
             })
             .collect();
-        let mut gaps = Vec::new();
-        for line in self.root.lines() {
-            let id = line.id();
-            if let Node::Gap(gap) = line.node
-                && let Some((_, is_from_end)) = visible.iter().find(|(other, _)| *other == id)
+        let mut reads = Vec::new();
+        for tree_row in self.root.rows() {
+            let id = tree_row.id();
+            if let Node::Gap(gap) = tree_row.node
+                && let Some((_, is_from_end)) = visible_gaps.iter().find(|(other, _)| *other == id)
             {
-                gaps.push((gap.from().to_vec(), *is_from_end));
+                reads.push((gap.from().to_vec(), *is_from_end));
             }
         }
         let mut requests = Vec::new();
-        for (from, is_from_end) in gaps {
+        for (from, is_from_end) in reads {
             let query_id = world.next_query_id();
-            if let Some(question) = self.root.start_read(&from, query_id, is_from_end) {
-                requests.push(world.request(self.origin, query_id, question));
+            if let Some(query) = self.root.start_read(&from, query_id, is_from_end) {
+                requests.push(world.request(self.origin, query_id, query));
             }
         }
         requests
@@ -78,16 +81,16 @@ impl Keys {
     /// Moves the selection. Paging stops at a gap, which may hold any number of keys.
     pub(super) fn move_selection(&mut self, action: Action, world: &World) {
         let rows = self.rows(world);
-        let before = self.list.at(&self.list.shown(&rows));
+        let old_index = self.list.at(&self.list.shown(&rows));
         self.wants_last = action == Action::Last;
         self.is_going_up = matches!(action, Action::Up | Action::PageUp);
         self.list.handle_action(action, &rows);
         let shown = self.list.shown(&rows);
-        let after = self.list.at(&shown);
-        let is_gap = |at: &usize| shown[*at].id.starts_with("gap ");
+        let new_index = self.list.at(&shown);
+        let is_gap = |index: &usize| shown[*index].id.starts_with("gap ");
         let gap = match action {
-            Action::PageUp => (after..before).rev().find(is_gap),
-            Action::PageDown => (before + 1..after).find(is_gap),
+            Action::PageUp => (new_index..old_index).rev().find(is_gap),
+            Action::PageDown => (old_index + 1..new_index).find(is_gap),
             _ => None,
         };
         if let Some(gap) = gap {
@@ -97,17 +100,17 @@ impl Keys {
     }
 
     /// Inserts a reply into the tree, keeping the selected row in place. Returns `false` if no gap was waiting for it.
-    pub(super) fn fill(
+    pub(super) fn fill_gap(
         &mut self,
         query_id: u64,
-        answer: Result<Vec<Entry>, String>,
+        entries: Result<Vec<Entry>, String>,
         world: &World,
     ) -> bool {
         let rows = self.rows(world);
         let shown = self.list.shown(&rows);
-        let (n_before, before) = (shown.len(), self.list.at(&shown));
-        let backward_gap = self.root.gap_read_backward(query_id);
-        if !self.root.fill(query_id, answer) {
+        let (old_len, old_index) = (shown.len(), self.list.at(&shown));
+        let backward_gap_id = self.root.gap_read_backward(query_id);
+        if !self.root.fill(query_id, entries) {
             return false;
         }
         let rows = self.rows(world);
@@ -116,17 +119,17 @@ impl Keys {
             return true;
         }
         let shown = self.list.shown(&rows);
-        let selected = self.list.selected.as_ref();
-        let after = if backward_gap.is_some() && backward_gap.as_ref() == selected {
-            // The selection moved up onto the gap, so select the loaded key nearest to the previous selection. The rest
-            // of the gap keeps the same ID.
-            (before + shown.len()).saturating_sub(n_before)
+        let selected_id = self.list.selected.as_ref();
+        let new_index = if backward_gap_id.is_some() && backward_gap_id.as_ref() == selected_id {
+            // The selection moved up onto this gap, and the keys were read from its end. Select the last new row. The
+            // selected ID cannot be used, because it now names the rest of the gap, above the new rows.
+            (old_index + shown.len()).saturating_sub(old_len)
         } else {
-            shown.iter().position(|row| Some(&row.id) == selected).unwrap_or(before)
+            shown.iter().position(|row| Some(&row.id) == selected_id).unwrap_or(old_index)
         };
-        if selected.is_some() {
-            let id = shown.get(after).map(|row| row.id.clone());
-            self.list.scroll.follow(before, after);
+        if selected_id.is_some() {
+            let id = shown.get(new_index).map(|row| row.id.clone());
+            self.list.scroll.follow(old_index, new_index);
             self.list.selected = id;
         }
         true
@@ -138,12 +141,12 @@ impl Keys {
         if self.root.n_nodes() <= EVICTION_FACTOR * kept || self.is_sorted_or_filtered() {
             return;
         }
-        let before = self.list.at(&self.list.shown(&self.rows(world)));
-        self.root.evict_outside(&(before.saturating_sub(kept)..before + kept));
+        let old_index = self.list.at(&self.list.shown(&self.rows(world)));
+        self.root.evict_outside(&(old_index.saturating_sub(kept)..old_index + kept));
         let rows = self.rows(world);
-        let selected = self.list.selected.as_ref();
-        if let Some(after) = rows.iter().position(|row| Some(&row.id) == selected) {
-            self.list.scroll.follow(before, after);
+        let selected_id = self.list.selected.as_ref();
+        if let Some(new_index) = rows.iter().position(|row| Some(&row.id) == selected_id) {
+            self.list.scroll.follow(old_index, new_index);
         }
     }
 }

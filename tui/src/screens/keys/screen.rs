@@ -13,7 +13,7 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
 use super::space::{Item, Space};
-use super::tree::{self, Folder, Node};
+use super::tree::{Folder, Node, TreeRow};
 use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::commands::{quoted_key, restore_entries};
 use crate::keymap::Action;
@@ -70,19 +70,18 @@ impl Keys {
     }
 
     pub(super) fn rows(&self, world: &World) -> Vec<Row> {
-        self.root.lines().iter().map(|line| row(line, world)).collect()
+        self.root.rows().iter().map(|row| table_row(row, world)).collect()
     }
 
-    /// The node of the selected row.
-    fn selected<'a>(&'a self, world: &World) -> Option<tree::Line<'a>> {
+    fn selected_row<'a>(&'a self, world: &World) -> Option<TreeRow<'a>> {
         let rows = self.rows(world);
         let id = self.list.row(&rows)?.id.clone();
-        self.root.lines().into_iter().find(|line| line.id() == id)
+        self.root.rows().into_iter().find(|row| row.id() == id)
     }
 
     fn handle_tree_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
-        let selected = self.selected(world);
-        let folder = selected.and_then(|line| match line.node {
+        let selected = self.selected_row(world);
+        let folder = selected.and_then(|row| match row.node {
             Node::Folder(folder) => Some((folder.prefix.clone(), folder.is_open)),
             Node::Key(_) | Node::Gap(_) => None,
         });
@@ -100,14 +99,14 @@ impl Keys {
             (Action::Left, _) => {
                 // Select the parent.
                 if let Some(id) =
-                    selected.map(|line| format!("folder {}", line.parent.escape_ascii()))
-                    && self.root.lines().iter().any(|line| line.id() == id)
+                    selected.map(|row| format!("folder {}", row.parent.escape_ascii()))
+                    && self.root.rows().iter().any(|row| row.id() == id)
                 {
                     self.list.select(id);
                 }
             }
             (Action::Open, None) => {
-                if let Some(Node::Key(row)) = selected.map(|line| line.node) {
+                if let Some(Node::Key(row)) = selected.map(|row| row.node) {
                     return vec![Request::Go(self.origin.key(row.key.clone()))];
                 }
             }
@@ -120,11 +119,11 @@ impl Keys {
         self.load_visible_gaps(world)
     }
 
+    /// Updates `marked` from the list's marks, while the marked rows are still loaded.
     fn remember_marks(&mut self) {
         self.marked.retain(|id, _| self.list.marks.contains(id));
-        let marked =
-            self.root.lines().into_iter().filter(|line| self.list.marks.contains(&line.id()));
-        self.marked.extend(marked.filter_map(|line| Some((line.id(), line.node.selection()?))));
+        let marked = self.root.rows().into_iter().filter(|row| self.list.marks.contains(&row.id()));
+        self.marked.extend(marked.filter_map(|row| Some((row.id(), row.node.selection()?))));
     }
 
     /// The selected row's key or prefix.
@@ -135,14 +134,14 @@ impl Keys {
                 Item::Key(key) => Some(KeySelection::key(key)),
                 _ => None,
             },
-            false => self.selected(world)?.node.selection(),
+            false => self.selected_row(world)?.node.selection(),
         }
     }
 
     /// Replaces the indented names and their symbols with whole keys and prefixes.
     fn with_whole_keys(&self, mut listing: Listing) -> Listing {
-        let lines = self.root.lines().into_iter();
-        let keys: BTreeMap<_, _> = lines.map(|line| (line.id(), line.node.key())).collect();
+        let tree_rows = self.root.rows().into_iter();
+        let keys: BTreeMap<_, _> = tree_rows.map(|row| (row.id(), row.node.key())).collect();
         for row in &mut listing.rows {
             let key = keys.get(&row.id).copied().flatten();
             row.cells[0].text = key.map_or_else(|| "(not loaded)".to_owned(), printable);
@@ -157,15 +156,15 @@ impl Keys {
             entries = restore_entries(&chosen, None);
         }
         if let Ok(selection) = &chosen
-            && let Some(word) = selection.only().map(quoted_key)
+            && let Some(arg) = selection.only().map(quoted_key)
         {
             if selection.prefixes.is_empty() {
-                entries.push(MenuEntry::new("show value and history", "", format!("key {word}")));
+                entries.push(MenuEntry::new("show value and history", "", format!("key {arg}")));
             } else {
                 let compare =
-                    MenuEntry::new("compare with the live keys", "", format!("diff {word}"));
+                    MenuEntry::new("compare with the live keys", "", format!("diff {arg}"));
                 entries.extend(world.has_cluster().then_some(compare));
-                entries.push(MenuEntry::new("browse only this prefix", "", format!("keys {word}")));
+                entries.push(MenuEntry::new("browse only this prefix", "", format!("keys {arg}")));
             }
         }
         let title = chosen.map_or_else(|_| "keys".to_owned(), |selection| selection.describe());
@@ -225,12 +224,12 @@ impl Keys {
     }
 }
 
-fn row(line: &tree::Line<'_>, world: &World) -> Row {
+fn table_row(tree_row: &TreeRow<'_>, world: &World) -> Row {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
-    let indent = "  ".repeat(line.depth);
-    let relative = |key: &[u8]| printable(key.get(line.parent.len()..).unwrap_or(key));
+    let indent = "  ".repeat(tree_row.depth);
+    let relative = |key: &[u8]| printable(key.get(tree_row.parent.len()..).unwrap_or(key));
     let empty = || Cell::text("", theme.quiet);
-    let cells = match line.node {
+    let cells = match tree_row.node {
         Node::Folder(folder) => {
             let sign = if folder.is_open { symbols.open } else { symbols.closed };
             let hidden =
@@ -264,7 +263,7 @@ fn row(line: &tree::Line<'_>, world: &World) -> Row {
             vec![Cell::text(text, theme.quiet), n_keys, empty(), empty()]
         }
     };
-    Row::new(line.id(), cells)
+    Row::new(tree_row.id(), cells)
 }
 
 impl Screen for Keys {
@@ -330,9 +329,9 @@ impl Screen for Keys {
                 let rows = self.rows(world);
                 let marked: Vec<&str> =
                     self.list.chosen(&rows).into_iter().map(|row| row.id.as_str()).collect();
-                let lines = self.root.lines();
-                let keys = lines.iter().filter(|line| marked.contains(&line.id().as_str()));
-                crate::export::copy_keys(keys.filter_map(|line| line.node.key()))
+                let tree_rows = self.root.rows();
+                let keys = tree_rows.iter().filter(|row| marked.contains(&row.id().as_str()));
+                crate::export::copy_keys(keys.filter_map(|row| row.node.key()))
             }
             Action::Copy => match self.selection(world).as_ref().and_then(KeySelection::only) {
                 Some(key) => crate::export::copy_key(key),
@@ -347,12 +346,12 @@ impl Screen for Keys {
 
     fn on_reply(&mut self, query_id: u64, reply: &Response, world: &mut World) -> Vec<Request> {
         self.space.on_reply(query_id, reply);
-        let answer = match reply {
+        let entries = match reply {
             Ok(Reply::Folder(entries)) => Ok(entries.clone()),
             Ok(_) => return self.space.stop_when_due(world.now),
             Err(error) => Err(error.clone()),
         };
-        if !self.fill(query_id, answer, world) {
+        if !self.fill_gap(query_id, entries, world) {
             return Vec::new();
         }
         self.read_at.get_or_insert(world.now);
@@ -396,19 +395,18 @@ impl Screen for Keys {
         }
         let selection = self.selection(world)?;
         let (key, is_key) = (selection.only()?, selection.prefixes.is_empty());
-        let word = quoted_key(key);
-        let mut entries = vec![MenuEntry::new("watch for changes", "", format!("watch {word}"))];
+        let arg = quoted_key(key);
+        let mut entries = vec![MenuEntry::new("watch for changes", "", format!("watch {arg}"))];
         let del = if is_key { "delete the key" } else { "delete all keys with this prefix" };
-        let line = if is_key { format!("del {word}") } else { format!("del {word} --prefix") };
+        let line = if is_key { format!("del {arg}") } else { format!("del {arg} --prefix") };
         let confirmation = if is_key && !key.starts_with(b"/registry/") { "y" } else { "typed" };
         entries.push(MenuEntry::new(del, confirmation, line));
         if is_key {
-            let open = MenuEntry::new("show value and history", "", format!("key {word}"));
-            let edit = MenuEntry::new("edit the value", "y", format!("edit {word}"));
+            let open = MenuEntry::new("show value and history", "", format!("key {arg}"));
+            let edit = MenuEntry::new("edit the value", "y", format!("edit {arg}"));
             entries.splice(0..0, [open, edit]);
         } else {
-            entries
-                .insert(0, MenuEntry::new("browse only this prefix", "", format!("keys {word}")));
+            entries.insert(0, MenuEntry::new("browse only this prefix", "", format!("keys {arg}")));
         }
         Some(Menu::new(printable(key), entries))
     }

@@ -47,7 +47,7 @@ pub struct Space {
     to_cancel: Vec<u64>,
 }
 
-/// A running scan, with its progress in keys, or in bytes of a file.
+/// A running scan. `done` and `total` count keys on a live cluster, and bytes in a file.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Scan {
     query_id: u64,
@@ -67,6 +67,7 @@ impl Space {
         root: &[u8],
         world: &mut World,
     ) -> Vec<Request> {
+        // Refresh measures only the open prefix, so the result may cover less than `root`.
         let is_narrowed = self.usage.as_ref().is_some_and(|usage| usage.root.prefix != root);
         match (action, self.selected(world)) {
             _ if self.scan.is_some() => {}

@@ -39,16 +39,16 @@ pub struct Folder {
     nodes: Vec<Node>,
 }
 
-/// A visible node and its depth.
+/// One row of the expanded tree: a node that is not inside a collapsed folder.
 #[derive(Debug, Clone, Copy)]
-pub struct Line<'a> {
+pub struct TreeRow<'a> {
     pub depth: usize,
     /// The parent's prefix.
     pub parent: &'a [u8],
     pub node: &'a Node,
 }
 
-impl Line<'_> {
+impl TreeRow<'_> {
     /// A stable ID for the selection.
     pub fn id(&self) -> String {
         match self.node {
@@ -83,19 +83,19 @@ impl Folder {
     }
 
     /// The rows of the expanded tree.
-    pub fn lines(&self) -> Vec<Line<'_>> {
-        let mut lines = Vec::new();
-        self.unfold(0, &mut lines);
-        lines
+    pub fn rows(&self) -> Vec<TreeRow<'_>> {
+        let mut rows = Vec::new();
+        self.push_rows(0, &mut rows);
+        rows
     }
 
-    fn unfold<'a>(&'a self, depth: usize, lines: &mut Vec<Line<'a>>) {
+    fn push_rows<'a>(&'a self, depth: usize, rows: &mut Vec<TreeRow<'a>>) {
         for node in &self.nodes {
-            lines.push(Line { depth, parent: &self.prefix, node });
+            rows.push(TreeRow { depth, parent: &self.prefix, node });
             if let Node::Folder(folder) = node
                 && folder.is_open
             {
-                folder.unfold(depth + 1, lines);
+                folder.push_rows(depth + 1, rows);
             }
         }
     }
@@ -166,21 +166,21 @@ impl Folder {
         self.evict(&mut 0, kept);
     }
 
-    /// `line` counts the rows of the expanded tree during the walk. Adjacent gaps are merged, unless one is being read
-    /// or has an error.
-    fn evict(&mut self, line: &mut usize, kept: &Range<usize>) {
+    /// `next_row` counts the rows of the expanded tree during the walk. Adjacent gaps are merged, unless one is being
+    /// read or has an error.
+    fn evict(&mut self, next_row: &mut usize, kept: &Range<usize>) {
         let mut nodes: Vec<Node> = Vec::new();
         for mut node in std::mem::take(&mut self.nodes) {
-            let first = *line;
-            *line += 1;
+            let first_row = *next_row;
+            *next_row += 1;
             if let Node::Folder(folder) = &mut node {
                 if folder.is_open {
-                    folder.evict(line, kept);
+                    folder.evict(next_row, kept);
                 } else {
                     *folder = Self::new(std::mem::take(&mut folder.prefix), Some(folder.n_keys));
                 }
             }
-            let is_far = *line <= kept.start || first >= kept.end;
+            let is_far = *next_row <= kept.start || first_row >= kept.end;
             match (node.as_gap().filter(|_| is_far), nodes.last_mut()) {
                 (Some(gap), Some(Node::Gap(before))) if before.is_idle() => {
                     before.to = gap.to;
@@ -194,11 +194,11 @@ impl Folder {
     }
 
     /// Replaces a gap with its reply. Returns `false` if no gap is waiting for this query.
-    pub fn fill(&mut self, query_id: u64, answer: Result<Vec<Entry>, String>) -> bool {
+    pub fn fill(&mut self, query_id: u64, reply: Result<Vec<Entry>, String>) -> bool {
         let is_match =
             |node: &Node| matches!(node, Node::Gap(gap) if gap.query_id == Some(query_id));
         if let Some(at) = self.nodes.iter().position(is_match) {
-            match answer {
+            match reply {
                 Ok(entries) => {
                     self.nodes.splice(at..=at, entries.into_iter().map(to_node));
                 }
@@ -215,7 +215,7 @@ impl Folder {
             if let Node::Folder(folder) = node
                 && folder.has_gap(&|gap| gap.query_id == Some(query_id))
             {
-                return folder.fill(query_id, answer);
+                return folder.fill(query_id, reply);
             }
         }
         false
@@ -307,7 +307,7 @@ mod tests {
         root.find(b"/a/").unwrap().is_open = true;
         assert!(root.start_read(b"/a/", 3, false).is_some());
         assert!(root.fill(3, Ok(vec![key("/a/1"), key("/a/2"), key("/a/3")])));
-        assert_eq!(root.lines().len(), 6);
+        assert_eq!(root.rows().len(), 6);
         assert_eq!(root.count(), Some(9));
         assert!(!root.fill(3, Ok(vec![])), "the ticket is no longer pending");
     }
@@ -323,9 +323,9 @@ mod tests {
         root.find(b"/b/").unwrap().is_open = true;
         root.start_read(b"/b/", 2, false);
         root.fill(2, Ok(vec![key("/b/1"), key("/b/2"), key("/b/3")]));
-        assert_eq!((root.lines().len(), root.n_nodes()), (8, 9));
+        assert_eq!((root.rows().len(), root.n_nodes()), (8, 9));
         root.evict_outside(&(3..4));
-        let ids: Vec<String> = root.lines().iter().map(Line::id).collect();
+        let ids: Vec<String> = root.rows().iter().map(TreeRow::id).collect();
         assert_eq!(ids, ["gap /a/", "folder /b/", "gap /b/1", "key /b/2", "gap /b/3", "gap /c"]);
         assert_eq!(root.count(), Some(19));
         let (from, to) = (b"/c".into(), vec![0]);

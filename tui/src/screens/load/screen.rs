@@ -100,12 +100,13 @@ impl LoadScreen {
                 None
             }
             Pane::Prefixes => {
-                let counted = self.scope(world).tops().flat_map(|(_, top)| &top.prefixes);
+                let reported = self.scope(world).tops().flat_map(|(_, top)| &top.prefixes);
                 let sampled = self.sample.iter().flatten().flat_map(|sample| &sample.prefixes);
-                let mut all = counted
+                let mut all = reported
                     .map(|row| row.prefix.as_bytes())
                     .chain(sampled.map(|row| &row.prefix[..]));
                 let prefix = all.find(|prefix| top_tables::prefix_label(prefix) == *id)?;
+                // A single zero byte stands for all keys.
                 let prefix = if prefix == [0] { Vec::new() } else { prefix.to_vec() };
                 Some(Request::Go(Location::Keys(prefix)))
             }

@@ -129,9 +129,10 @@ fn usage_table(
     let total = |value: fn(&Rates) -> f64| groups.iter().map(|group| value(&group.1)).sum::<f64>();
     let (all_sent, all_received) = (total(|rates| rates.sent), total(|rates| rates.received));
     let rows = groups.iter().map(|(name, rates)| {
-        let own = flows.iter().filter(|((group, _), _)| group == name);
-        let heaviest = own.max_by(|a, b| a.1.weight().total_cmp(&b.1.weight()));
+        let own_flows = flows.iter().filter(|((group, _), _)| group == name);
+        let heaviest = own_flows.max_by(|a, b| a.1.weight().total_cmp(&b.1.weight()));
         let heaviest = heaviest.map(|((_, text), _)| text.trim_end().to_owned());
+        // A finding colours only the row that causes more than half of the traffic.
         let if_dominant =
             |part: f64, all: f64, rule| scope.severity(rule).filter(|_| part > all / 2.0);
         let large_reads = if_dominant(rates.sent, all_sent, "large-reads");

@@ -158,7 +158,7 @@ impl Column {
             Self::Id => 16,
             Self::Version => longest(|m| m.version.last().cloned().unwrap_or_default(), 7, 14),
             Self::Term => 5,
-            Self::Index => longest(index, 10, 14),
+            Self::Index => longest(widest_index, 10, 14),
             Self::Lag => 5,
             Self::Database if screen_width < 99 => 9,
             Self::Database => 15,
@@ -170,8 +170,8 @@ impl Column {
     }
 }
 
-/// The applied index in its widest form, with the stale marker. The table shifts when the index gains a digit, which is rare.
-fn index(member: &MemberSnapshot) -> String {
+/// The applied index with the stale marker. The table shifts when the index gains a digit, which is rare.
+fn widest_index(member: &MemberSnapshot) -> String {
     member.applied_index.last().map(|index| format!("~{}", count(*index))).unwrap_or_default()
 }
 

@@ -1,4 +1,4 @@
-//! The cluster status and key metrics at the top of the overview, in fixed positions.
+//! The top of the overview: the cluster's status and key metrics as tiles. A tile is a label with its value.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -136,12 +136,13 @@ fn status(world: &World) -> Tile {
     Tile::new("STATUS", 22, 0, (text, verdict.style.patch(world.look.theme.badge)))
 }
 
-/// A symbol for each voter that says whether its vote counts, and how many more can fail.
+/// One symbol per voter, green if it counts towards quorum, and then how many more voters can fail.
 fn quorum(world: &World) -> Tile {
     let (cluster, look) = (&*world.cluster, &world.look);
-    let model = cluster.reachability();
+    let reachability = cluster.reachability();
     // Critical without a quorum. A warning if there are several voters and none can fail.
-    let style = match (model.can_lose.map(|tolerance| tolerance.at_most), model.votes().voters) {
+    let can_lose = reachability.can_lose.map(|tolerance| tolerance.at_most);
+    let style = match (can_lose, reachability.votes().voters) {
         (None, 1..) => look.theme.critical,
         (Some(0), 2..) => look.theme.warning,
         _ => look.theme.text,

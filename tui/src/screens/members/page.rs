@@ -27,7 +27,7 @@ pub fn draw(screen: &Members, world: &World, buffer: &mut Buffer, rect: Rect) {
     headline::draw(world, buffer, top);
     let has_events = rect.width >= EVENTS_WIDTH_MIN;
     let findings_width = if has_events { rect.width / 5 * 3 } else { rect.width };
-    let wanted = findings::heights(world, findings_width);
+    let findings_heights = findings::heights(world, findings_width);
     let rest = match panel_grid(world, rect).filter(|_| screen.prefers_panels()) {
         Some(grid) => {
             let (members, rest) = split_top(rest, grid.height());
@@ -35,7 +35,8 @@ pub fn draw(screen: &Members, world: &World, buffer: &mut Buffer, rect: Rect) {
             rest
         }
         None => {
-            let reserved = if rest.height >= FIX_HEIGHT_MIN { wanted.worst_fix } else { 3 };
+            let reserved =
+                if rest.height >= FIX_HEIGHT_MIN { findings_heights.worst_fix } else { 3 };
             let room = rest.height.saturating_sub(reserved).max(rest.height / 3).max(4);
             let (members, rest) = split_top(rest, table::height(world).min(room));
             table::draw(screen, world, buffer, members);
@@ -43,7 +44,8 @@ pub fn draw(screen: &Members, world: &World, buffer: &mut Buffer, rect: Rect) {
         }
     };
     let findings_min = if has_events { rest.height / 3 } else { 0 };
-    let findings_rows = wanted.all.clamp(findings_min, FINDINGS_ROWS_GRANTED.max(rest.height / 2));
+    let findings_rows =
+        findings_heights.all.clamp(findings_min, FINDINGS_ROWS_GRANTED.max(rest.height / 2));
     let chart_rows = Some(rest.height.saturating_sub(findings_rows))
         .filter(|rows| *rows >= Plot::HEIGHT_MIN && !world.cluster.members.is_empty());
     let (charts, bottom) = split_top(rest, chart_rows.unwrap_or(0));

@@ -118,8 +118,9 @@ impl Screen for Members {
                 self.finding.handle_action(action, n_findings);
             }
             action => {
-                // The panels are side by side, and have no column headings to sort by.
+                // Sorting needs the table's column headings.
                 self.is_table |= action == Action::Sort;
+                // The panels are side by side, so Left and Right also move the selection.
                 let action = match action {
                     Action::Left => Action::Up,
                     Action::Right => Action::Down,
@@ -182,7 +183,7 @@ pub fn member_menu(member: &MemberSnapshot, world: &World) -> Menu {
     let id = member.id;
     let is_leader = member.role.known() == Some(&Role::Leader);
     let responds = member.state.is_reached();
-    let if_silent = || (!responds).then(|| "not responding".to_owned());
+    let if_not_responding = || (!responds).then(|| "not responding".to_owned());
     let if_voter = (!member.is_learner).then(|| "already a voter".to_owned());
     let if_unconfirmed =
         (!member.state.is_removable() && !responds).then(|| "not confirmed down".to_owned());
@@ -195,14 +196,14 @@ pub fn member_menu(member: &MemberSnapshot, world: &World) -> Menu {
         format!("{} {} {}", member.label(), world.look.symbols.dot, state_label(member, 40));
     let entries = vec![
         MenuEntry::new("show details", "", format!("members {name}")),
-        MenuEntry::new("defragment", "y", format!("defrag {name}")).unless(if_silent()),
+        MenuEntry::new("defragment", "y", format!("defrag {name}")).unless(if_not_responding()),
         MenuEntry::new("make leader", "y", format!("move-leader {name}"))
-            .unless(if_leader().or_else(if_learner).or_else(if_silent)),
+            .unless(if_leader().or_else(if_learner).or_else(if_not_responding)),
         MenuEntry::new("save a snapshot", "y", format!("snapshot {}.db {name}", member.label()))
-            .unless(if_silent()),
+            .unless(if_not_responding()),
         MenuEntry::new("disarm alarm", "y", format!("disarm {name}")).unless(if_no_alarm),
         MenuEntry::new("promote to voter", "y", format!("member-promote {name}"))
-            .unless(if_voter.or_else(if_silent)),
+            .unless(if_voter.or_else(if_not_responding)),
         MenuEntry::new("replace with a new member", "typed", format!("member-replace {name}"))
             .unless(if_unconfirmed.clone()),
         MenuEntry::new("remove permanently", "typed", format!("member-remove {name}"))

@@ -23,6 +23,7 @@ pub struct PlannedWrites {
     pub(super) safeguards: Safeguards,
 }
 
+/// The writes of a restore: newly planned, or left over from an interrupted one.
 pub(super) enum Steps {
     New {
         plan: Box<Plan>,
@@ -127,6 +128,7 @@ pub async fn execute(
         }
     };
     let progress = phase("writing");
+    // After writing, the restore may watch whether another client deletes the keys again.
     let on_watch =
         |time: Duration| report(format!("watching the restored keys for {} s", time.as_secs()));
     let executing =

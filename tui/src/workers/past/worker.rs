@@ -30,7 +30,7 @@ enum Resource {
 }
 
 /// Resources by the ID of the query that made them. An empty slot is added before the task starts, and `forget` removes
-/// it. `keep` fills only an existing slot, so a task that finishes just as it is cancelled leaves nothing behind.
+/// it. `fill_slot` never adds one, so a task that finishes just as it is cancelled leaves nothing behind.
 #[derive(Clone, Default)]
 struct Resources(Arc<Mutex<HashMap<u64, Option<Resource>>>>);
 
@@ -39,7 +39,7 @@ impl Resources {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn keep(&self, query_id: u64, resource: Resource) {
+    fn fill_slot(&self, query_id: u64, resource: Resource) {
         if let Some(slot) = self.lock().get_mut(&query_id) {
             *slot = Some(resource);
         }
@@ -150,7 +150,7 @@ impl Task {
                     Some(cluster) => Source::Directory(path, ClusterId(cluster)),
                     None => Source::File(path),
                 };
-                self.opened(index, source, &[])
+                self.register_index(index, source, &[])
             }
             PastQuery::Read { state: opened_by, query } => {
                 return self.resources.index(opened_by)?.answer(query, &self.reporter).await;
@@ -163,7 +163,7 @@ impl Task {
             PastQuery::Plan { restore, undo_file, safeguards } => {
                 let (writes, impact) =
                     self.plan(&restore, absolute(&undo_file)?, safeguards).await?;
-                self.resources.keep(self.query_id, Resource::Writes(writes));
+                self.resources.fill_slot(self.query_id, Resource::Writes(writes));
                 PastReply::Planned(Box::new(impact))
             }
         };
@@ -198,14 +198,14 @@ impl Task {
         };
         let index = Index::open(&file, scratch, &self.reporter).await?;
         let Fetched { id: backup, timeline, as_of, warnings, .. } = fetched;
-        Ok(self.opened(index, Source::Store { agent, backup, timeline, as_of }, &warnings))
+        Ok(self.register_index(index, Source::Store { agent, backup, timeline, as_of }, &warnings))
     }
 
-    fn opened(&self, index: Index, source: Source, warnings: &[String]) -> PastReply {
+    fn register_index(&self, index: Index, source: Source, warnings: &[String]) -> PastReply {
         let (query_id, revision) = (self.query_id, index.file.revision());
         let warnings = warnings.iter().chain(index.file.warnings());
         let warnings = warnings.map(|warning| printable(warning.as_bytes())).collect();
-        self.resources.keep(query_id, Resource::Index(Arc::new(index)));
+        self.resources.fill_slot(query_id, Resource::Index(Arc::new(index)));
         PastReply::Opened(Box::new(PastState { query_id, source, revision, warnings }))
     }
 
