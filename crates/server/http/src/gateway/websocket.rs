@@ -45,7 +45,8 @@ fn header_contains(headers: &HeaderMap, name: HeaderName, item: &str) -> bool {
 
 /// Whether a request asks for a websocket.
 pub fn is_upgrade(headers: &HeaderMap) -> bool {
-    header_contains(headers, CONNECTION, "upgrade") && header_lists(headers, UPGRADE, "websocket")
+    header_contains(headers, CONNECTION, "upgrade")
+        && header_contains(headers, UPGRADE, "websocket")
 }
 
 /// The headers passed on to the RPC: the token, `Origin` and `Referer`.

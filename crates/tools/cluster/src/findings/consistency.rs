@@ -261,7 +261,7 @@ fn split<'a>(
     Some(Split { groups: groups.into_iter().map(|(_, group)| group).collect(), evidence })
 }
 
-fn voters<'a>(members: impl Iterator<Item = &'a MemberSnapshot>) -> usize {
+fn count_voters<'a>(members: impl Iterator<Item = &'a MemberSnapshot>) -> usize {
     members.filter(|member| !member.is_learner).count()
 }
 
