@@ -63,6 +63,7 @@ impl WatchClient {
             fragments: Vec::new(),
             pause: PAUSE_FIRST,
             is_over: false,
+            was_rejected: false,
             closing: None,
         }
     }
@@ -87,6 +88,8 @@ pub struct Watcher {
     fragments: Vec<Event>,
     pause: Duration,
     is_over: bool,
+    /// The last attempt to create the watch was rejected, so the next one uses a new token.
+    was_rejected: bool,
     /// The message with which the server canceled the watch.
     closing: Option<pb::WatchResponse>,
 }
@@ -124,6 +127,12 @@ impl Watcher {
             }
             let Some(link) = &mut self.link else { continue };
             let error = match link.responses.message().await {
+                // The token may have expired since the last connection. That is reported as a cancellation, and some
+                // releases of etcd call it "permission denied", so any rejection gets a second attempt.
+                Ok(Some(message)) if message.created && message.canceled && !self.was_rejected => {
+                    (self.link, self.was_rejected) = (None, true);
+                    continue;
+                }
                 Ok(Some(message)) => match self.process(message) {
                     Ok(Some(message)) => return Some(Ok(message)),
                     Ok(None) => continue,
@@ -176,6 +185,9 @@ impl Watcher {
     }
 
     async fn open(&mut self) -> Result<()> {
+        if self.was_rejected {
+            self.client.session.forget_any().await;
+        }
         let create = pb::WatchCreateRequest {
             key: self.options.key.clone(),
             range_end: self.options.range_end.clone(),
@@ -219,7 +231,7 @@ impl Watcher {
 
     /// Tracks the revision, reassembles fragments, and turns cancellations into errors.
     fn process(&mut self, mut message: pb::WatchResponse) -> Result<Option<pb::WatchResponse>> {
-        self.pause = PAUSE_FIRST;
+        (self.pause, self.was_rejected) = (PAUSE_FIRST, false);
         if message.compact_revision != 0 || message.canceled {
             self.closing = Some(message.clone());
         }

@@ -1,11 +1,11 @@
 //! Tests `quorate-client` with a password against three members.
 
-use quorate_client::{Client, Config, Credentials, EtcdError};
+use quorate_client::{Client, Config, Credentials, EtcdError, WatchOptions};
 use quorate_proto::authpb::{Permission, permission::Type};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 use std::time::Duration;
-use testbed::Cluster;
+use testbed::{Cluster, Version, reference};
 
 async fn client(cluster: &Cluster, user: Option<(&str, &str)>) -> Client {
     let credentials = user.map(|(user, password)| Credentials::Password {
@@ -19,7 +19,7 @@ fn put(key: &'static str, value: &'static str) -> pb::PutRequest {
     pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() }
 }
 
-/// The client logs in automatically, logs in again when its token expires, reports permission errors, and keeps its watch.
+/// The client logs in automatically, logs in again when its token expires, and reports permission errors.
 #[tokio::test]
 async fn our_client_logs_in() {
     let dir = tempfile::tempdir().unwrap();
@@ -55,4 +55,32 @@ async fn our_client_logs_in() {
     let wrong = client(&cluster, Some(("u", "no"))).await;
     let refused = wrong.kv().get("k").await.unwrap_err();
     assert_eq!(refused.etcd(), Some(EtcdError::AuthFailed));
+}
+
+/// A watch outlives its token, so it needs a new one after a failover. A key that is not permitted is still an error.
+#[tokio::test]
+async fn a_watch_reconnects_after_its_token_has_expired() {
+    let (oldest, newest) = (Version::V3_4_23, Version::V3_7_4);
+    let quorate = env!("CARGO_BIN_EXE_quorate-server").into();
+    for program in [quorate, reference(oldest, "etcd"), reference(newest, "etcd")] {
+        let dir = tempfile::tempdir().unwrap();
+        let flags = ["--bcrypt-cost=4", "--auth-token-ttl=2"];
+        let cluster = Cluster::launch(&program, dir.path(), 1, &flags);
+        let open = client(&cluster, None).await;
+        open.auth().user_add("root", Some("pw")).await.unwrap();
+        open.auth().user_add("nobody", Some("pw")).await.unwrap();
+        open.auth().user_grant_role("root", "root").await.unwrap();
+        open.auth().enable().await.unwrap();
+        let options = WatchOptions { key: "k".into(), ..Default::default() };
+        let mut watcher =
+            client(&cluster, Some(("root", "pw"))).await.watch().start(options.clone());
+        assert!(watcher.next().await.unwrap().unwrap().created);
+        // etcd removes expired tokens once a second.
+        tokio::time::sleep(Duration::from_secs(4)).await;
+        watcher.move_on();
+        assert!(watcher.next().await.unwrap().unwrap().created, "{program:?}");
+        let mut denied = client(&cluster, Some(("nobody", "pw"))).await.watch().start(options);
+        let error = denied.next().await.unwrap().unwrap_err();
+        assert_eq!(error.etcd(), Some(EtcdError::PermissionDenied), "{program:?}");
+    }
 }
