@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::checks::serving;
-use super::command::{Etcdctl, go_quote};
+use super::command::{Etcdctl, go_quote, shell_word};
 use super::members::single_step_plan;
 use super::operation::KeyScope;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
@@ -61,7 +61,6 @@ pub(super) fn delete(
 ) -> Plan {
     let (name, etcdctl) = (printable(key), Etcdctl::of(cluster));
     let mut steps = Vec::new();
-    let text = String::from_utf8_lossy(key);
     let (what, command) = match reach {
         KeyScope::One => {
             let request = format!("del {}{}", end_of_flags(&[key]), go_quote(key));
@@ -71,11 +70,10 @@ pub(super) fn delete(
             let file = PathBuf::from(format!("deleted-{}.json", cluster.at.as_second()));
             steps.push(Step {
                 what: format!("save the keys to {} (readable only by you)", file.display()),
-                command: format!(
-                    "(umask 077; {} >{})",
-                    etcdctl.line(&["get", "--prefix", "-w", "json", "--", &text]),
-                    file.display()
-                ),
+                command: with_prefix(key, |prefix| {
+                    let get = etcdctl.line(&["get", "--prefix", "-w", "json", "--"]);
+                    format!("(umask 077; {get} {prefix} >{})", file.display())
+                }),
                 action: Action::SaveKeys { key: key.to_vec(), file },
             });
             let keys = match (key, n_keys) {
@@ -84,7 +82,8 @@ pub(super) fn delete(
                 _ => format!("{} with prefix {name}", several(n_keys, "key")),
             };
             let what = format!("delete {keys}, if unchanged since revision {read_at}");
-            (what, etcdctl.line(&["del", "--prefix", "--", &text]))
+            let del = etcdctl.line(&["del", "--prefix", "--"]);
+            (what, with_prefix(key, |prefix| format!("{del} {prefix}")))
         }
     };
     steps.push(Step {
@@ -154,6 +153,15 @@ fn takes_writes(cluster: &ClusterSnapshot) -> Check {
     Check::required("cluster accepts writes", alarm.is_none(), problem)
 }
 
+/// Builds a command from the quoted prefix. A shell cuts an argument at a NUL byte, and the shorter prefix would match
+/// more keys, so such a prefix gets no command.
+fn with_prefix(prefix: &[u8], command: impl FnOnce(String) -> String) -> String {
+    match prefix.contains(&0) {
+        true => "# no equivalent command, because the prefix contains a NUL byte".to_owned(),
+        false => command(shell_word(prefix)),
+    }
+}
+
 /// Inserts `--` before arguments that `etcdctl` would parse as flags.
 fn end_of_flags(words: &[&[u8]]) -> &'static str {
     if words.iter().any(|word| word.starts_with(b"-")) { "-- " } else { "" }
@@ -165,4 +173,17 @@ fn compare(key: &[u8], read_at: i64) -> String {
 
 fn several(number: u64, thing: &str) -> String {
     format!("{number} {thing}{}", if number == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::samples;
+
+    #[test]
+    fn commands_for_a_binary_prefix_never_match_other_keys() {
+        let steps = |prefix| delete(&samples::healthy(), prefix, KeyScope::Prefix, 1, 2).steps;
+        assert!(steps(b"\xff/").iter().all(|step| step.command.contains(r" -- $'\377/'")));
+        assert!(steps(b"a\0/").iter().all(|step| step.command.starts_with('#')));
+    }
 }
