@@ -100,14 +100,23 @@ impl PruneCommand {
         Ok(Outcome { store: name, dry_run: self.dry_run, plan, done })
     }
 
-    /// Asks only on a terminal, and only if backups would be deleted.
+    /// Asks only on a terminal, and only if backups or recorded changes would be deleted.
     fn confirm(&self, plan: &PrunePlan) -> Result<()> {
         let n_backups = plan.decisions.iter().filter(|decision| !decision.keep).count();
-        if self.yes || !is_interactive() || n_backups == 0 {
-            return Ok(());
+        match deletion_warning(n_backups, plan.deltas.len()) {
+            Some(warning) if !self.yes && is_interactive() => confirm(&warning, "delete"),
+            _ => Ok(()),
         }
-        confirm(&format!("This permanently deletes {n_backups} backups."), "delete")
     }
+}
+
+fn deletion_warning(n_backups: usize, n_deltas: usize) -> Option<String> {
+    let what = match (n_backups, n_deltas) {
+        (0, 0) => return None,
+        (_, 0) => format!("{n_backups} backups"),
+        _ => format!("{n_backups} backups and {n_deltas} objects with changes"),
+    };
+    Some(format!("This permanently deletes {what}."))
 }
 
 fn print_plan(plan: &PrunePlan) {
@@ -123,5 +132,16 @@ fn print_plan(plan: &PrunePlan) {
     }
     for name in &plan.abandoned {
         println!("delete  {name}: left by an interrupted backup");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleting_only_recorded_changes_needs_confirmation() {
+        assert!(deletion_warning(0, 12).is_some());
+        assert_eq!(deletion_warning(0, 0), None);
     }
 }
