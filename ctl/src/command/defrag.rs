@@ -14,6 +14,7 @@ use std::time::Instant;
 ///
 /// An etcd member blocks requests while it is defragmented. A Quorate member keeps serving.
 #[derive(clap::Args, Debug)]
+#[command(mut_arg("dry_run", |flag| flag.conflicts_with("data_dir")))]
 pub struct Args {
     #[command(flatten)]
     pub offline: DefragArgs,

@@ -35,6 +35,13 @@ fn guarded_defragmentation() {
     assert_eq!(all["done"].as_array().unwrap().len(), 3, "{all}");
     let unguarded = ctl(&with(&["defrag", "--min-mib=1"]));
     assert!(!unguarded.status.success() && unguarded.stdout.is_empty());
+    // The offline form has no plan to print, and must not run instead.
+    let offline =
+        String::from_utf8(ctl(&["defrag", "--data-dir=absent", "--dry-run"]).stderr).unwrap();
+    assert!(
+        offline.contains("--dry-run") && !offline.contains("Failed to defragment"),
+        "{offline}"
+    );
 
     cluster.members[0].process.kill().unwrap();
     // If m1 was the leader, other checks block the plan until the election is over.
