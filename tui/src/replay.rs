@@ -49,8 +49,8 @@ pub struct Player {
     replay: Replay,
     /// The timestamps of all snapshots.
     snapshot_times: Vec<Timestamp>,
-    /// An index into `snapshot_times`.
-    position: usize,
+    /// The replay's clock. It can be between two snapshots, so that steps shorter than their interval add up.
+    now: Timestamp,
     /// The recorded replies and their times, by the query's JSON.
     replies: HashMap<String, Vec<(Timestamp, Reply)>>,
 }
@@ -88,20 +88,18 @@ impl Player {
         };
         world.playing = Some(Playing { span: (*first, *last), is_running: false, speed: 1 });
         world.settings.endpoints.clone_from(&replay.header().access.endpoints);
-        let position = snapshot_times.len() - 1;
-        Ok(Self { replay, snapshot_times, position, replies })
+        Ok(Self { now: *last, replay, snapshot_times, replies })
     }
 
-    /// Seeks to the last snapshot at or before `at`.
+    /// Sets the clock to `at`, or to the nearer end of the recording, and returns the snapshot at that time.
     pub fn seek(&mut self, at: Timestamp) -> Option<Arc<ClusterSnapshot>> {
-        let after = self.snapshot_times.partition_point(|time| *time <= at);
-        self.position = after.saturating_sub(1);
+        self.now = at.max(*self.snapshot_times.first()?).min(*self.snapshot_times.last()?);
         self.snapshot()
     }
 
-    /// The snapshot at the current position.
+    /// The last snapshot at or before the clock.
     pub fn snapshot(&mut self) -> Option<Arc<ClusterSnapshot>> {
-        let wanted = *self.snapshot_times.get(self.position)?;
+        let wanted = *self.snapshot_times.iter().rfind(|time| **time <= self.now)?;
         // Replay the preceding 70 seconds too, because rates and percentiles need history.
         self.replay.seek(wanted.saturating_sub(SignedDuration::from_secs(70)).unwrap_or(wanted));
         let mut found = None;
@@ -116,12 +114,11 @@ impl Player {
         found
     }
 
-    /// The last recorded reply to a query up to the current position, or else the first one after it.
+    /// The last recorded reply to a query up to the clock, or else the first one after it.
     fn reply(&self, question: &Query) -> Response {
-        let at = self.snapshot_times.get(self.position).copied().unwrap_or_default();
         let key = serde_json::to_value(question).map(|key| key.to_string()).unwrap_or_default();
         let replies = self.replies.get(&key).map_or(&[][..], Vec::as_slice);
-        let found = replies.iter().rev().find(|(time, _)| *time <= at).or(replies.first());
+        let found = replies.iter().rev().find(|(time, _)| *time <= self.now).or(replies.first());
         found.map(|(_, reply)| reply.clone()).ok_or_else(|| NOT_RECORDED.into())
     }
 }
@@ -157,9 +154,7 @@ pub async fn run(
     let mut tick = tokio::time::interval(TICK);
     loop {
         while let Some(message) = waiting.pop() {
-            if let Message::Snapshot(snapshot) = &message {
-                app.world.now = snapshot.at;
-            }
+            app.world.now = player.now;
             for effect in update(&mut app, message) {
                 match effect {
                     Effect::Quit => return Ok(End::Quit(ExitCode::SUCCESS)),

@@ -180,6 +180,12 @@ fn session_is_replayed() {
     terminal.wait_for("n2 is dead");
     terminal.press("q");
     terminal.wait_for("ended-with=0");
+    // Playback advances although each of its steps is shorter than the time between two snapshots.
+    start_in(&terminal, home.path(), "--replay incident.gz --at 2000-01-01T00:00:00Z");
+    terminal.wait_for("REPLAY of");
+    assert!(!terminal.screen().contains("n2 is dead"), "{}", terminal.screen());
+    terminal.press("p");
+    terminal.wait_for("n2 is dead");
 }
 
 /// While the only member hangs, keys respond immediately and the screen shows the problem.
