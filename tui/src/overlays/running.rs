@@ -175,6 +175,8 @@ impl Overlay for ConfirmQuit {
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
         Some(match key.code {
             KeyCode::Enter | KeyCode::Esc => vec![Request::Close],
+            // The action may have ended while the dialog was open.
+            KeyCode::Char('s') if world.jobs.running().is_none() => vec![Request::Do(Effect::Quit)],
             KeyCode::Char('s') => {
                 world.quit_after_action = true;
                 let status_message = Request::ShowMessage("quitting after this step".into());

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use quorate_cluster::model::{ClusterSnapshot, samples};
+use quorate_cluster::plan::Progress;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use ratatui::buffer::Buffer;
@@ -16,6 +17,8 @@ use quorate_tui::keymap::Action;
 use quorate_tui::query::{Change, Found, KeyValue, Reply, WatchUpdate};
 use quorate_tui::screens;
 use quorate_tui::style::{Appearance, Colours, ThemeName};
+
+use super::session::Session;
 
 fn app_of(cluster: ClusterSnapshot) -> App {
     let look = Appearance::new(ThemeName::Dark, Colours::Many, true);
@@ -426,6 +429,14 @@ fn quit_from_everywhere() {
     letter(&mut app, ':');
     let ctrl_c = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
     assert_eq!(update(&mut app, Message::Key(ctrl_c)), [Effect::Quit]);
+}
+
+#[test]
+fn quitting_is_confirmed_after_the_action_has_ended() {
+    let session = Session::of(samples::healthy(), 80, 24).press(":write\n:defrag\n");
+    let session = session.see_and_press("y").act(&[Progress::Begun { step: 0 }]).press("q");
+    let mut app = session.act(&[Progress::Ended]).app;
+    assert_eq!(letter(&mut app, 's'), [Effect::Quit]);
 }
 
 /// The plan dialog does not mislead an operator who reads it only briefly.
