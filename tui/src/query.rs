@@ -249,8 +249,11 @@ pub struct Lease {
     pub left: i64,
     /// The granted TTL in seconds.
     pub granted: i64,
-    /// The attached keys.
+    /// The attached keys that were loaded.
     pub keys: Vec<Vec<u8>>,
+    /// How many more keys are attached.
+    #[serde(default)]
+    pub n_more_keys: u64,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -69,7 +69,7 @@ impl LeaseScreen {
                 Cell::text(format!("{:x}", lease.id), theme.text),
                 time(self.remaining_ttl(lease, world)),
                 time(lease.granted),
-                Cell::count(lease.keys.len() as u64, theme.text),
+                Cell::count(lease.keys.len() as u64 + lease.n_more_keys, theme.text),
                 Cell::text(key, theme.quiet),
             ];
             Row::new(format!("{:x}", lease.id), cells)
@@ -191,8 +191,12 @@ impl Screen for LeaseScreen {
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
-        let title = if self.open_id.is_some() { "ATTACHED KEYS" } else { "LEASES" };
-        let mut area = Panel::new(title, look).around(look, buffer, rect);
+        let title = match self.opened().map(|lease| lease.n_more_keys) {
+            Some(n_more @ 1..) => format!("ATTACHED KEYS ({} more not loaded)", count(n_more)),
+            _ if self.open_id.is_some() => "ATTACHED KEYS".into(),
+            _ => "LEASES".into(),
+        };
+        let mut area = Panel::new(&title, look).around(look, buffer, rect);
         let state = match (&self.leases, &self.error) {
             (_, Some(error)) => world.not_read(error, self.read_at),
             (None, None) => "loading".into(),

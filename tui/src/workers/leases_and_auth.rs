@@ -37,8 +37,10 @@ pub async fn leases(client: &Client) -> Result<Leases, ClientError> {
         if lease.ttl < 0 {
             continue;
         }
+        let n_more_keys = lease.keys.len().saturating_sub(KEYS_MAX) as u64;
         let keys = lease.keys.into_iter().take(KEYS_MAX).map(|key| key.to_vec()).collect();
-        rows.push(Lease { id: lease.id, left: lease.ttl, granted: lease.granted_ttl, keys });
+        let (id, left, granted) = (lease.id, lease.ttl, lease.granted_ttl);
+        rows.push(Lease { id, left, granted, keys, n_more_keys });
     }
     rows.sort_by_key(|lease| (lease.left, lease.id));
     Ok(Leases { n_total, rows })

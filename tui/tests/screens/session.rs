@@ -389,6 +389,7 @@ fn leases() -> Leases {
         left,
         granted: 3600,
         keys: keys.iter().map(|key| key.as_bytes().to_vec()).collect(),
+        n_more_keys: 0,
     };
     Leases {
         n_total: 3,

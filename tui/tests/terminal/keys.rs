@@ -333,3 +333,21 @@ fn space_is_exact_and_can_be_navigated() {
     terminal.wait_for("│ largest keys");
     quit(&terminal);
 }
+
+#[test]
+fn keys_of_a_lease_are_counted_even_if_not_loaded() {
+    let cluster = Cluster::start(1);
+    let endpoint = cluster.endpoint(0);
+    let granted = etcdctl(&endpoint, &["lease", "grant", "600"]);
+    let lease = granted.split_whitespace().nth(1).expect("the lease ID");
+    for n in 0..103 {
+        etcdctl(&endpoint, &["put", &format!("/k{n:x}"), "v", "--lease", lease]);
+    }
+    let home = tempfile::tempdir().expect("a directory");
+    let terminal = open(&cluster, home.path());
+    terminal.wait_for("1 of 1 alive");
+    terminal.press("6");
+    terminal.wait_for_all(&["FIRST KEY", " 103 "]);
+    terminal.press("Enter");
+    terminal.wait_for("3 more not loaded");
+}
