@@ -6,7 +6,7 @@ use crate::membership::Membership;
 use crate::peer::transport::SharedTransport;
 
 /// The transport gets the applied membership plus the members of the newest change in the log. That change may never
-/// commit, so it can add addresses but never remove any.
+/// commit, so it can add a member or change its URLs, but never remove one.
 pub(crate) struct Addresses {
     transport: SharedTransport,
     /// The applied membership, and the newest one in the log.
