@@ -60,8 +60,10 @@ pub fn command<S: AsRef<str>>(arguments: impl IntoIterator<Item = S>) -> String 
     [PROGRAM.to_owned()].into_iter().chain(quoted).chain(store).collect::<Vec<_>>().join(" ")
 }
 
-/// Like [`command`], for this host. It has the store flags only if this process's command line has `--store` or
-/// `--config`: a command with either does not get the service's settings and credentials.
+/// Prefer this to [`command`] for a follow-up on this host that needs the same settings, such as `recover --undo`.
+///
+/// Without `--store` or `--config`, the agent loads the installed service's settings and credentials (`cli::service`).
+/// Adding the store flags would turn that off, so they are repeated only if the operator typed one of those two.
 pub fn rerun(arguments: impl IntoIterator<Item = String>) -> String {
     let names_store = |word: &str| matches!(word.split('=').next(), Some("--store" | "--config"));
     if std::env::args_os().any(|word| names_store(&word.to_string_lossy())) {

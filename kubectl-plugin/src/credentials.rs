@@ -14,7 +14,8 @@ use crate::volumes::{self, Object, Objects, Source, source};
 /// The hint for when the TLS files cannot be read.
 pub const OWN_FILES: &str = "pass your own --cacert, --cert and --key";
 
-/// The flags that can name a client certificate and its key, best first.
+/// The flags that can name a client certificate and its key, best first. [`Settings`] holds both etcdctl's flags
+/// (`cert`, `key`, `cacert`), which the pod's probes and scripts use as clients, and the server's (`*-file`).
 const KEY_PAIRS: [[&str; 2]; 3] =
     [["cert", "key"], ["cert-file", "key-file"], ["peer-cert-file", "peer-key-file"]];
 
@@ -110,7 +111,9 @@ impl Search<'_> {
         if let Some(("cacert", path)) = paths.first() {
             files.push(("cacert", self.server_ca(path).await.map_err(with_hint)?));
         }
-        if paths.iter().any(|(flag, _)| *flag == "cert") {
+        // The guessed pair may not be valid for clients. Secrets need no `kubectl exec`, so search all the candidates.
+        let needs_key_pair = paths.iter().any(|(flag, _)| *flag == "cert");
+        if needs_key_pair {
             let pair = self.accepted_key_pair().await.map_err(with_hint)?;
             files.extend(["cert", "key"].into_iter().zip(pair));
         }
@@ -198,7 +201,8 @@ impl Search<'_> {
     }
 }
 
-/// The container's most likely files for `--cacert`, `--cert` and `--key`, as far as it needs them.
+/// Guesses the container's files for `--cacert`, `--cert` and `--key`, without reading them, and omits those that are
+/// not needed. If all are in Secrets or ConfigMaps, [`Search::tls_files`] checks the contents and may choose others.
 pub fn tls_paths(pod: &Pod, settings: &Settings) -> Vec<(&'static str, String)> {
     let ca = ["cacert", "trusted-ca-file", "cert-file"].iter().find_map(|flag| settings.get(flag));
     let annotations = &pod.json["metadata"]["annotations"];

@@ -1,11 +1,12 @@
 //! One connection of the recorder to one member.
 //!
-//! The watch and the linearizable reads go to the same member. The status field `recorded_at` advances only when a read
-//! has returned the cluster's revision and the store holds every change up to that revision. A partitioned member
-//! therefore cannot make a stalled recording look current.
-//!
 //! A timeline is one unbroken history of the cluster; a restore or a wipe starts the next. A checkpoint is a small object
-//! in the store with the recorder's position, and hashes (fingerprints) of the last revisions.
+//! in the store with the recorder's position, and hashes (fingerprints) of the last revisions. Changes are *proved* once
+//! the watch is known to continue the timeline. Only proved changes are stored.
+//!
+//! A revision is *confirmed* once a linearizable read has returned it and the store holds every change up to it. Only
+//! then does the status field `recorded_at` advance. The watch and the reads go to the same member, so a partitioned
+//! member cannot make a stalled recording look current.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,7 +41,7 @@ const CONFIRM_EVERY: Duration = Duration::from_secs(10);
 /// The longest time between two checkpoints, which `check` reads.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(30);
 /// How often the recorder checks that the store can still restore what it has written.
-const AUDIT_EVERY: Duration = Duration::from_secs(60);
+const RESTORE_CHECK_EVERY: Duration = Duration::from_secs(60);
 /// How long a recorder that is stopping waits for the last changes.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const STORE_RETRY_PAUSE: Duration = Duration::from_secs(2);
@@ -101,8 +102,8 @@ impl<'a> Session<'a> {
         };
         session.report_progress(false);
         let Err(interruption) = session.follow().await;
-        session.recorder.requests.watch_link.report(None);
-        // Store the changes verified so far. They belong to this timeline, whatever happens to the cluster next.
+        session.recorder.requests.watch_link.report(None); // Tells a running backup that the watch has ended.
+        // Store the changes proved so far. They belong to this timeline, whatever happens to the cluster next.
         if matches!(session.flush().await, Err(Interruption::Stopped)) {
             tracing::error!("stopping although the last changes are not stored");
         }
@@ -110,15 +111,15 @@ impl<'a> Session<'a> {
     }
 
     /// The session's main loop: catches up with the cluster, stores a delta when one is due, and receives watch events
-    /// until the next pass. Returns only when the session is interrupted.
+    /// until the next pass. Returns only when the session is interrupted, such as by a failed request ([`broken`]).
     async fn follow(&mut self) -> Result<std::convert::Infallible, Interruption> {
         let every = self.recorder.every;
         let (mut flush_at, mut auth_check_at) = (Instant::now(), Instant::now());
-        let mut audit_at = Instant::now() + AUDIT_EVERY;
+        let mut restore_check_at = Instant::now() + RESTORE_CHECK_EVERY;
         loop {
-            if Instant::now() >= audit_at {
-                self.audit().await?;
-                audit_at = Instant::now() + AUDIT_EVERY;
+            if Instant::now() >= restore_check_at {
+                self.check_restorable().await?;
+                restore_check_at = Instant::now() + RESTORE_CHECK_EVERY;
             }
             if Instant::now() >= auth_check_at {
                 auth_check_at = Instant::now() + CONFIRM_EVERY;
@@ -136,6 +137,7 @@ impl<'a> Session<'a> {
                 let received = tokio::select! {
                     () = stop.cancelled() => break,
                     () = tokio::time::sleep_until(next_round) => break,
+                    // A backup is asking whether the watch stayed open during its snapshot. `catch_up` replies.
                     () = self.recorder.requests.watch_link.asked() => break,
                     received = self.watch.next() => received,
                 };
@@ -155,7 +157,7 @@ impl<'a> Session<'a> {
     /// Checks that the store can still restore what was recorded, because objects can disappear or turn out to be
     /// damaged after they were written. If the check fails, the next session records the missing changes again, or
     /// requests a full backup.
-    async fn audit(&self) -> Result<(), Interruption> {
+    async fn check_restorable(&self) -> Result<(), Interruption> {
         let catalogue = Catalogue::read(self.recorder.store.as_ref()).await.map_err(broken)?;
         let restorable = restorable_revision(&catalogue, self.recording.timeline());
         let stored = self.recording.stored_revision();
@@ -187,7 +189,7 @@ impl<'a> Session<'a> {
         if let Some(received) = self.watch.next().now_or_never() {
             self.receive(received).await?;
         }
-        self.verify_proxied().await?;
+        self.check_proxy_history().await?;
         self.recording.confirm(Confirmed { revision: header.revision, at });
         let (timeline, tail) =
             (self.recording.timeline().to_owned(), self.recording.tail().clone());
@@ -197,8 +199,8 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Must precede every delta and every checkpoint, because the next session trusts their fingerprints.
-    async fn verify_proxied(&mut self) -> Result<(), Interruption> {
+    /// Detects a restore that a proxy hid. Must precede every delta and checkpoint: the next session trusts their hashes.
+    async fn check_proxy_history(&mut self) -> Result<(), Interruption> {
         let Some(proxied) = &mut self.proxied else { return Ok(()) };
         Box::pin(proxied.verify(&self.member, &mut self.recording)).await
     }
@@ -208,12 +210,13 @@ impl<'a> Session<'a> {
             return Err(broken("the watch ended"));
         };
         let message = message.map_err(broken)?;
-        // The client reconnected automatically, so continuity has not been verified.
+        // The client reconnected automatically, so continuity is no longer proved.
         if message.created {
             return Err(broken("the watch was interrupted"));
         }
         self.recording.receive(message.events, at)?;
-        if self.recording.take_key_loss() {
+        let has_just_lost_most_keys = self.recording.take_key_loss();
+        if has_just_lost_most_keys {
             tracing::info!("many keys have been deleted: requesting a full backup");
             self.recorder.requests.request_fresh();
         }
@@ -243,7 +246,7 @@ impl<'a> Session<'a> {
 
     /// Stores the pending changes. Retries until a store accepts them or the agent shuts down.
     async fn flush(&mut self) -> Result<(), Interruption> {
-        self.verify_proxied().await?;
+        self.check_proxy_history().await?;
         let Some(delta) = self.recording.pending() else { return Ok(()) };
         // Look up the leases through any member, because this session's member may just have failed.
         let cluster = self.recorder.client.with_timeout(Some(REQUEST_TIMEOUT));

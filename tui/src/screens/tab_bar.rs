@@ -34,7 +34,7 @@ enum Form {
     /// No space between the shortcut and the short name, as in `htop`.
     Compact,
     /// Only the current tab has a name.
-    KeysOnly,
+    ShortcutsOnly,
 }
 
 /// The tab that a screen belongs to. `None` for the screen of an etcd key, which keeps the tab that it was opened from.
@@ -59,10 +59,11 @@ fn tab_of(location: &Location) -> Option<Action> {
     }))
 }
 
-/// The tab to highlight: that of the most recently opened screen that has one, or else the keys tab. The first screen
-/// of the navigation stack counts only if no other is open.
+/// The tab to highlight: that of the topmost screen that has one. The overview is always at the bottom of the stack, and
+/// is skipped so that an etcd key opened directly from it highlights the keys tab, not the members tab.
 fn current(app: &App) -> Action {
-    let opened = app.stack.iter().skip(1).rev().find_map(|screen| tab_of(&screen.location()));
+    let above_overview = app.stack.iter().skip(1);
+    let opened = above_overview.rev().find_map(|screen| tab_of(&screen.location()));
     opened.or_else(|| tab_of(&app.screen().location())).unwrap_or(Action::Screen(4))
 }
 
@@ -70,15 +71,17 @@ fn current(app: &App) -> Action {
 fn tabs_in(form: Form, app: &App) -> Vec<(Action, Range<usize>, Line<'static>)> {
     let (look, current, mut end) = (&app.world.look, current(app), 0);
     let tab = |(action, name, short): (Action, &str, &str)| {
-        let key = app.world.keymap.label(action, false);
-        let (gap, key, name) = match form {
-            Form::Padded => (0, format!(" {key}"), format!(" {name} ")),
-            Form::Compact => (1, key.clone(), short.strip_prefix(&key).unwrap_or(short).to_owned()),
-            Form::KeysOnly if action != current => (2, key, String::new()),
-            Form::Spaced | Form::KeysOnly => (1, key, format!(" {name}")),
+        let shortcut = app.world.keymap.label(action, false);
+        let (gap, shortcut, name) = match form {
+            Form::Padded => (0, format!(" {shortcut}"), format!(" {name} ")),
+            Form::Compact => {
+                (1, shortcut.clone(), short.strip_prefix(&shortcut).unwrap_or(short).to_owned())
+            }
+            Form::ShortcutsOnly if action != current => (2, shortcut, String::new()),
+            Form::Spaced | Form::ShortcutsOnly => (1, shortcut, format!(" {name}")),
         };
         let line = Line::from(vec![
-            Span::styled(key, look.theme.title),
+            Span::styled(shortcut, look.theme.title),
             Span::styled(name, look.theme.text),
         ]);
         let columns = end + gap..end + gap + line.width();
@@ -97,7 +100,7 @@ fn tabs(app: &App, width: u16) -> Vec<(Action, Range<usize>, Line<'static>)> {
         [Form::Padded, Form::Spaced, Form::Compact].into_iter().map(|form| tabs_in(form, app));
     let fitting =
         forms.find(|tabs| tabs.iter().all(|(_, columns, _)| columns.end <= usize::from(width)));
-    fitting.unwrap_or_else(|| tabs_in(Form::KeysOnly, app))
+    fitting.unwrap_or_else(|| tabs_in(Form::ShortcutsOnly, app))
 }
 
 pub fn draw(app: &App, buffer: &mut Buffer) {

@@ -1,5 +1,7 @@
 //! Request and response bodies, with message metrics and memory accounting. A partly received request holds a
 //! [`Reservation`] in the request budget, and an unsent response holds a [`Share`] of the response budget.
+//!
+//! A response with a share is sent in pieces: by [`Budgeted`] for the gateway's JSON, and by [`Paced`] for gRPC.
 
 use super::call_counters::{CallCounters, CountedCall, MessageMeter};
 use super::leaderless::Leaderless;
@@ -77,7 +79,7 @@ impl RequestBody {
         RequestBody { reservation: Some(Reservation::new(request_budget)), ..self }
     }
 
-    /// Records how many bytes the reader has buffered while it waits for more.
+    /// Records how many bytes the reader has buffered while it waits for more. The bytes stay with the reader.
     pub fn keep(&mut self, bytes: usize) {
         self.buffered = bytes;
     }
@@ -184,6 +186,8 @@ pub struct Counted {
 /// counts against the response budget and can be dropped if the client stalls.
 #[derive(Debug)]
 pub struct Paced {
+    /// A streaming handler queues a share just before it yields a large message. For a single-message response,
+    /// [`ResponseBody::with_share`] queues it.
     queued_shares: Shares,
     /// The first share holds the bytes. The others belong to further messages in the same frame.
     current: Vec<Share>,
@@ -225,6 +229,7 @@ pub struct Budgeted {
 }
 
 impl ResponseBody {
+    /// A [`ResponseBody::Full`], such as an HTTP page or an error. It does not count against the response budget.
     pub fn page(bytes: Bytes) -> ResponseBody {
         ResponseBody::Full(Full::new(bytes))
     }
