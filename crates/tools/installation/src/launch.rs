@@ -32,19 +32,20 @@ pub(crate) struct Launch {
     pub unsupported: Option<String>,
 }
 
-/// Substitutes variables in a command. An unknown variable becomes `$(NAME)`, which [`Launch::uncertainty`] looks for. The exception
-/// is a whole word such as `$OPTIONS` that does not follow a flag: it is normal for that to be unset.
+/// Substitutes variables in a command. An unknown variable becomes `$(NAME)`, which [`Launch::uncertainty`] looks for.
+/// An unknown whole word such as `$OPTIONS` is dropped instead, unless it is a flag's value: such variables are often unset.
 pub(crate) fn expand_or_mark(
     words: &[String],
     lookup: impl Fn(&str) -> Option<String>,
 ) -> Vec<String> {
     let mut expanded: Vec<String> = Vec::new();
     for word in words {
-        let is_value =
+        let is_flag_value =
             expanded.last().is_some_and(|last| last.starts_with('-') && !last.contains('='));
-        let is_bare =
+        let is_whole_word =
             word.strip_prefix('$').is_some_and(|name| name.starts_with(char::is_alphabetic));
-        let marker = |name: &str| (is_value || !is_bare).then(|| format!("$({name})"));
+        let is_optional = is_whole_word && !is_flag_value;
+        let marker = |name: &str| (!is_optional).then(|| format!("$({name})"));
         let value = |name: &str| lookup(name).or_else(|| marker(name));
         expanded.extend(expand_command(std::slice::from_ref(word), value));
     }
@@ -65,21 +66,23 @@ impl Launch {
 
     /// Why `settings` may differ from the ones that the server would start with.
     pub fn uncertainty(&self, settings: &Settings) -> Option<String> {
-        let setting = settings.iter().find(|(_, setting)| {
+        let unknown_setting = settings.iter().find(|(_, setting)| {
             is_unknown(&setting.value)
                 && !matches!(setting.source, SettingSource::ConfigFile { .. })
         });
-        let what = match setting {
-            Some((name, _)) => name.as_str(),
-            None if self.has_unknown_argument() => "an argument",
-            None if self.has_hidden_config(settings) => {
-                return Some("its config file is inside the container's image".to_owned());
-            }
-            None if is_unknown(&self.working_dir.to_string_lossy()) => "the working directory",
-            None => return self.unsupported.clone(),
+        let unknown_part = match unknown_setting {
+            Some((name, _)) => Some(name.as_str()),
+            None => self.has_unknown_argument().then_some("an argument"),
         };
-        let unknown = || format!("{what} depends on an unset variable or on a command's output");
-        Some(self.unsupported.clone().unwrap_or_else(unknown))
+        if unknown_part.is_none() && self.has_hidden_config(settings) {
+            return Some("its config file is inside the container's image".to_owned());
+        }
+        let unknown_dir =
+            is_unknown(&self.working_dir.to_string_lossy()).then_some("the working directory");
+        self.unsupported.clone().or_else(|| {
+            let what = unknown_part.or(unknown_dir)?;
+            Some(format!("{what} depends on an unset variable or on a command's output"))
+        })
     }
 
     /// Whether `settings` has all of the server's settings, although some values may be unknown.

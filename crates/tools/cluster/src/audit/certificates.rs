@@ -103,7 +103,12 @@ pub(super) fn is_urgent(certificates: &Certificates, now: Timestamp) -> bool {
 }
 
 /// The URL at which to read a member's server certificate. A handshake does not identify the member, so the polled
-/// endpoint is avoided if it may be a load balancer.
+/// endpoint is avoided if it may be a load balancer. The first of these that applies wins:
+///
+/// 1. Behind a known balancer: the member's first own address, or `None`.
+/// 2. The polled endpoint, if the member advertises it as its own.
+/// 3. An own advertised URL that is not loopback, unless the polled endpoint is loopback and so may be a needed tunnel.
+/// 4. The URL that [`Target::of`] prefers.
 fn client_url(
     config: &Config,
     cluster: &ClusterSnapshot,
@@ -120,13 +125,18 @@ fn client_url(
     let is_shared = |url: &String| {
         cluster.members.iter().any(|other| other.id != member.id && other.client_urls.contains(url))
     };
-    let mut own = member.client_urls.iter().filter(|url| is_loopback(url) || !is_shared(url));
-    if own.clone().any(|url| is_same(url, &polled)) {
+    // Several members may advertise the same loopback URL, each for its own host.
+    let own: Vec<&String> =
+        member.client_urls.iter().filter(|url| is_loopback(url) || !is_shared(url)).collect();
+    if own.iter().any(|url| is_same(url, &polled)) {
         return Some(polled);
     }
-    // A loopback endpoint may be a tunnel without which the member is unreachable. `Target` recognises those.
-    let advertised = own.find(|url| !is_loopback(url)).filter(|_| !is_loopback(&polled));
-    Some(advertised.cloned().unwrap_or_else(|| with_scheme(Target::of(cluster, member).url())))
+    if !is_loopback(&polled)
+        && let Some(remote) = own.into_iter().find(|url| !is_loopback(url))
+    {
+        return Some(remote.clone());
+    }
+    Some(with_scheme(Target::of(cluster, member).url()))
 }
 
 /// The gap for the members whose server certificate can only be read through a load balancer.

@@ -20,24 +20,25 @@ pub(super) fn peer_latency(cluster: &ClusterSnapshot, thresholds: &Thresholds) -
         return Verdict::NoInput("no linearizable read succeeded on a leader".into());
     };
     let followers = voters(cluster).filter(|voter| voter.id != leader.id);
-    // On etcd, a follower's read includes the leader's round trip to a quorum, so subtract that. On Quorate it may not,
-    // because the follower's request counts as its confirmation, so the smaller of the two delays is the floor.
-    let to_leader =
+    // On etcd, a follower's read takes its round trip to the leader plus `quorum_delay`, so the difference is the round
+    // trip. On Quorate, the follower's request counts towards the quorum, so the read may take only the round trip and
+    // the difference would be too low. The estimate is therefore at least the smaller of the two delays.
+    let round_trip =
         |delay: Duration| delay.saturating_sub(quorum_delay).max(delay.min(quorum_delay));
     let links: Vec<(&MemberSnapshot, Duration)> = followers
-        .filter_map(|member| Some((member, to_leader(*member.consensus_delay.known()?))))
+        .filter_map(|member| Some((member, round_trip(*member.consensus_delay.known()?))))
         .collect();
     let mut gaps = failed_reads(cluster, |member| &member.consensus_delay);
-    let slow = links.iter().copied().filter(|(_, took)| *took > thresholds.heartbeat());
-    let (unclear, slow): (Vec<_>, Vec<_>) = slow
+    let over_heartbeat = links.iter().copied().filter(|(_, took)| *took > thresholds.heartbeat());
+    let (disk_bound, slow): (Vec<_>, Vec<_>) = over_heartbeat
         .partition(|(member, took)| waits_for_disk(member, *took) || waits_for_disk(leader, *took));
-    if !unclear.is_empty() {
-        let names = names(unclear.into_iter().map(|(member, _)| member));
+    if !disk_bound.is_empty() {
+        let names = names(disk_bound.into_iter().map(|(member, _)| member));
         gaps.push(Gap::new(format!("a slow disk hides the round trip to {names}"), FIX_FINDINGS));
     }
-    let worst = |links: &[(_, Duration)]| links.iter().map(|(_, took)| *took).max();
-    let Some(slowest) = worst(&slow) else {
-        return match worst(&links).filter(|_| gaps.is_empty()) {
+    let longest = |links: &[(_, Duration)]| links.iter().map(|(_, took)| *took).max();
+    let Some(slowest) = longest(&slow) else {
+        return match longest(&links).filter(|_| gaps.is_empty()) {
             Some(worst) => Verdict::Passed(format!(
                 "round trips to the leader take about {:.1} ms or less; {}",
                 worst.as_secs_f64() * 1e3,
@@ -59,10 +60,9 @@ pub(super) fn peer_latency(cluster: &ClusterSnapshot, thresholds: &Thresholds) -
         each.collect::<Vec<_>>().join(", "),
         thresholds.describe_timeouts()
     );
-    Verdict::PartlyChecked(
-        vec![slow_network(&suspects, slowest, thresholds).evidence(evidence)],
-        gaps,
-    )
+    let finding = slow_network(&suspects, slowest, thresholds).evidence(evidence);
+    // `PartlyChecked` also covers a complete check: `gaps` may be empty.
+    Verdict::PartlyChecked(vec![finding], gaps)
 }
 
 /// A read also waits for the writes before it, so a slow disk looks like a slow network.

@@ -126,16 +126,17 @@ pub(super) struct EndpointCache {
     pub puts: RateWindow,
     pub revisions: RateWindow,
     pub progress: ProgressTracker,
+    /// Raises an outdated applied index in a Status response to the index that linearizable reads have proven.
     applied: AppliedProof,
     pub consensus: ConsensusTimer,
     pub load: LoadWindow,
     /// What this member's metrics show about its traffic with each peer.
     pub traffic: BTreeMap<MemberId, PeerTraffic>,
     pub heartbeats: Heartbeats,
-    /// The smallest file size since the last observed defragmentation, if almost no history was left at the time.
+    /// An estimate of the live data, without history or free pages: the smallest file size since `history_free_defrag_at`.
     pub live_size: Option<u64>,
-    /// When that defragmentation was observed.
-    defragmented_at: Option<Duration>,
+    /// When the last defragmentation was observed. `None` if there was none, or if it may have left much history.
+    history_free_defrag_at: Option<Duration>,
     /// The revision of the last compaction, or why the member may not have stored its hash.
     pub stored_hash_revision: Result<i64, &'static str>,
 }
@@ -163,7 +164,7 @@ impl EndpointCache {
             traffic: BTreeMap::new(),
             heartbeats: Heartbeats::default(),
             live_size: None,
-            defragmented_at: None,
+            history_free_defrag_at: None,
             stored_hash_revision: Err(NO_RESPONSE_YET),
         }
     }
@@ -197,7 +198,7 @@ impl EndpointCache {
         self.progress.note_status(at, &response);
         self.consensus.note_status(took);
         self.revisions.push(at, response.revision as f64);
-        if self.defragmented_at.is_some_and(|since| at >= since + SIZE_SETTLE_TIME) {
+        if self.history_free_defrag_at.is_some_and(|since| at >= since + SIZE_SETTLE_TIME) {
             let size = self.live_size.map_or(response.db_size, |size| size.min(response.db_size));
             self.live_size = Some(size);
         }
@@ -229,14 +230,16 @@ impl EndpointCache {
 
     /// Detects a defragmentation since the last scrape, and whether it left only live data.
     fn note_defragmentation(&mut self, at: Duration, scrape: &Scrape) {
-        let before =
+        let old_count =
             self.metrics.last_success.as_ref().and_then(|(_, scrape)| scrape.defragmentations);
-        if before.zip(scrape.defragmentations).is_none_or(|(before, now)| now <= before) {
+        if old_count.zip(scrape.defragmentations).is_none_or(|(old, new)| new <= old) {
             return;
         }
         let revision = self.last_status().map(|status| status.revision);
-        let n_uncompacted = revision.zip(scrape.compact_revision).map(|(now, to)| now - to as i64);
-        self.defragmented_at = n_uncompacted.filter(|n| *n <= UNCOMPACTED_MAX).map(|_| at);
+        let is_history_free = revision
+            .zip(scrape.compact_revision)
+            .is_some_and(|(current, compacted)| current - compacted as i64 <= UNCOMPACTED_MAX);
+        self.history_free_defrag_at = is_history_free.then_some(at);
         self.live_size = None;
     }
 
@@ -251,7 +254,8 @@ impl EndpointCache {
         self.last_status().filter(|_| self.status.is_succeeding()).map(|status| status.member_id)
     }
 
-    /// Whether this is a pinned connection that has never reached its member. The endpoint may not be a balancer at all.
+    /// Whether this is a pinned connection that has never reached its member. Such a connection is opened on the
+    /// guess that its endpoint is a load balancer, but the endpoint may always lead to one other member.
     pub(super) fn is_speculative(&self) -> bool {
         self.pinned_to.is_some() && self.status.never_succeeded()
     }

@@ -29,13 +29,13 @@ pub(super) fn parse_name(name: &str) -> (&str, Option<MemberId>) {
     pinned.unwrap_or((name, None))
 }
 
-/// The names of the pinned connections that `member` needs.
+/// The names of the pinned connections that `member` needs. Existing ones are kept until it responds directly. More are
+/// added, one per possible balancer, only while it is unreachable and all its own addresses have failed.
 pub(super) fn needed_connections(
     cluster: &ClusterSnapshot,
     member: &MemberSnapshot,
     endpoints: &[EndpointCache],
 ) -> Vec<String> {
-    let existing = endpoints.iter().filter(|endpoint| endpoint.pinned_to == Some(member.id));
     let responds_directly = endpoints.iter().any(|endpoint| {
         endpoint.pinned_to.is_none()
             && endpoint.responding_member().is_some_and(|id| id == member.id)
@@ -43,17 +43,11 @@ pub(super) fn needed_connections(
     if responds_directly || member.client_urls.is_empty() {
         return Vec::new();
     }
+    let existing = endpoints.iter().filter(|endpoint| endpoint.pinned_to == Some(member.id));
     let mut names: Vec<String> = existing.map(|endpoint| endpoint.name.clone()).collect();
-    let has_failed = |url: &String| {
-        let mut tried = member.addresses.iter().filter(|address| is_same(&address.url, url));
-        // A URL at which another member responds has failed too, but is missing from `member.addresses`.
-        let is_taken = |endpoint: &EndpointCache| {
-            is_same(&endpoint.endpoint, url) && endpoint.last_status().is_some()
-        };
-        tried.any(|address| matches!(address.contact, Contact::Fails { .. }))
-            || endpoints.iter().any(is_taken)
-    };
-    if member.state.is_reached() || !cluster.own_addresses(member).iter().all(has_failed) {
+    if member.state.is_reached()
+        || !cluster.own_addresses(member).iter().all(|url| has_failed(member, url, endpoints))
+    {
         return names;
     }
     for endpoint in endpoints.iter().filter(|endpoint| may_be_a_balancer(cluster, endpoint)) {
@@ -63,6 +57,17 @@ pub(super) fn needed_connections(
         }
     }
     names
+}
+
+/// Whether `url`, an address of the unreachable `member`, has been tried and does not lead to it.
+fn has_failed(member: &MemberSnapshot, url: &str, endpoints: &[EndpointCache]) -> bool {
+    let mut tried = member.addresses.iter().filter(|address| is_same(&address.url, url));
+    // A URL at which another member responds has failed too, but is missing from `member.addresses`.
+    let is_taken = |endpoint: &EndpointCache| {
+        is_same(&endpoint.endpoint, url) && endpoint.last_status().is_some()
+    };
+    tried.any(|address| matches!(address.contact, Contact::Fails { .. }))
+        || endpoints.iter().any(is_taken)
 }
 
 /// Whether a member responds at this configured endpoint, which is not one of that member's own addresses.

@@ -170,39 +170,50 @@ async fn reserve_in(registry: &Registry, key: Bytes, addresses: &[Address]) -> R
     )))
 }
 
-/// The wire form of both `runtime.Unknown` (type, object, encoding, content type) and `RangeAllocation` (metadata, range,
-/// bitmap). Optional fields preserve the empty strings that Kubernetes writes.
+/// Kubernetes' `runtime.Unknown`. Optional fields preserve the empty strings that Kubernetes writes.
 #[derive(Clone, PartialEq, Message)]
-struct Fields {
+struct Envelope {
     #[prost(bytes = "vec", optional, tag = "1")]
-    first: Option<Vec<u8>>,
+    type_meta: Option<Vec<u8>>,
     #[prost(bytes = "vec", optional, tag = "2")]
-    second: Option<Vec<u8>>,
+    object: Option<Vec<u8>>,
     #[prost(bytes = "vec", optional, tag = "3")]
-    third: Option<Vec<u8>>,
+    content_encoding: Option<Vec<u8>>,
     #[prost(bytes = "vec", optional, tag = "4")]
-    fourth: Option<Vec<u8>>,
+    content_type: Option<Vec<u8>>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct RangeAllocation {
+    #[prost(bytes = "vec", optional, tag = "1")]
+    metadata: Option<Vec<u8>>,
+    #[prost(bytes = "vec", optional, tag = "2")]
+    range: Option<Vec<u8>>,
+    #[prost(bytes = "vec", optional, tag = "3")]
+    bitmap: Option<Vec<u8>>,
+    /// Not part of the Kubernetes message. Preserved if present.
+    #[prost(bytes = "vec", optional, tag = "4")]
+    extra: Option<Vec<u8>>,
 }
 
 /// `None` if encoding the fields again would lose anything.
-fn decode_losslessly(bytes: &[u8]) -> Option<Fields> {
-    Fields::decode(bytes).ok().filter(|fields| fields.encode_to_vec() == bytes)
+fn decode_losslessly<M: Message + Default>(bytes: &[u8]) -> Option<M> {
+    M::decode(bytes).ok().filter(|fields| fields.encode_to_vec() == bytes)
 }
 
 /// The stored `RangeAllocation` with the bits of `addresses` set. `None` if it cannot be decoded.
 fn with_reserved(stored: &[u8], addresses: &[Address]) -> Option<Bytes> {
-    let mut envelope = decode_losslessly(stored.strip_prefix(PROTOBUF_MAGIC)?)?;
-    let object = envelope.second.as_ref()?;
-    let mut allocation = decode_losslessly(object)?;
-    let range = String::from_utf8(allocation.second.clone()?).ok()?;
+    let mut envelope: Envelope = decode_losslessly(stored.strip_prefix(PROTOBUF_MAGIC)?)?;
+    let mut allocation: RangeAllocation = decode_losslessly(envelope.object.as_ref()?)?;
+    let range = String::from_utf8(allocation.range.clone()?).ok()?;
     for offset in addresses.iter().filter_map(|address| address.offset(&range)) {
         // The bitmap is a big-endian integer without leading zeros.
-        let bitmap = allocation.third.get_or_insert_default();
+        let bitmap = allocation.bitmap.get_or_insert_default();
         bitmap.reverse();
         bitmap.resize(bitmap.len().max(offset / 8 + 1), 0);
         bitmap[offset / 8] |= 1 << (offset % 8);
         bitmap.reverse();
     }
-    envelope.second = Some(allocation.encode_to_vec());
+    envelope.object = Some(allocation.encode_to_vec());
     Some([PROTOBUF_MAGIC, &envelope.encode_to_vec()].concat().into())
 }

@@ -2,8 +2,8 @@
 //!
 //! The collector remembers the UIDs of deleted owners (`absentOwnerCache` in `pkg/controller/garbagecollector`), and
 //! does not forget one when it reappears. Whenever it examines an object with such an owner, it deletes the object
-//! without asking the API server. It examines an object if it sees one of that object's dependents first. Each resource
-//! has a separate watch, so no order of writes prevents that.
+//! without asking the API server. It examines an object if it sees one of that object's dependents before the object
+//! itself. Each resource has a separate watch, so no order of writes prevents that.
 //!
 //! Only a new collector is safe. A controller manager starts its collector when it acquires the leader lease, and exits
 //! when it loses it, so a new holder of the lease has an empty cache.
@@ -59,34 +59,21 @@ pub async fn check(registry: &Registry, is_restarted: bool, review: &mut Review)
     // A key is at risk if the running collector may have seen its deletion.
     let (mut at_risk, mut orphans) = (undecryptable_risks(registry), Vec::new());
     for item in &registry.items {
-        let mut n_missing = 0;
+        let mut states = Vec::new();
         for owner in &item.owners {
-            let recreated_owner = match written.get(&*owner.uid) {
-                Some(owner) => {
-                    live_owners.is_recreated(registry, owner).await?.then(|| owner.key.clone())
-                }
-                None => match live_owners.find(registry, item, owner).await? {
-                    // An owner that is newer than the reference to it comes from an earlier restore.
-                    Presence::Created(key, at) => {
-                        item.source_revision.filter(|revision| at > *revision).map(|_| key)
-                    }
-                    Presence::Missing => {
-                        n_missing += 1;
-                        None
-                    }
-                    Presence::Unknown => None,
-                },
-            };
+            states.push(live_owners.state(registry, &written, item, owner).await?);
+        }
+        if !states.is_empty() && states.iter().all(|state| matches!(state, OwnerState::Missing)) {
+            orphans.push(item.key.clone());
+        }
+        for (owner, state) in item.owners.iter().zip(states) {
             // The collector also examines an object when one of several owners goes, and when a reference names another
             // API version than the one that it watches.
             let may_be_examined =
                 owners.contains(&*item.uid) || item.owners.len() > 1 || !has_one_api_version(owner);
-            if let Some(key) = recreated_owner.filter(|_| may_be_examined) {
+            if may_be_examined && let OwnerState::Recreated(key) = state {
                 at_risk.extend([key, item.key.clone()]);
             }
-        }
-        if n_missing > 0 && n_missing == item.owners.len() {
-            orphans.push(item.key.clone());
         }
     }
     if !orphans.is_empty() {
@@ -126,6 +113,14 @@ enum Presence {
     Unknown,
 }
 
+/// What the garbage collector finds for an owner reference after the restore.
+enum OwnerState {
+    /// This restore or an earlier one brings the owner back at this key, so the collector may remember it as deleted.
+    Recreated(Bytes),
+    Missing,
+    IntactOrUnknown,
+}
+
 /// Looks up owners in the target cluster, and reads each directory once.
 #[derive(Default)]
 struct LiveOwners {
@@ -137,6 +132,32 @@ struct LiveOwners {
 }
 
 impl LiveOwners {
+    /// Classifies one owner of `item`. `written` holds the restored objects by UID.
+    async fn state(
+        &mut self,
+        registry: &Registry,
+        written: &HashMap<&str, &Item>,
+        item: &Item,
+        owner: &Owner,
+    ) -> Result<OwnerState> {
+        if let Some(restored) = written.get(&*owner.uid) {
+            return Ok(match self.is_recreated(registry, restored).await? {
+                true => OwnerState::Recreated(restored.key.clone()),
+                false => OwnerState::IntactOrUnknown,
+            });
+        }
+        Ok(match self.find(registry, item, owner).await? {
+            // An owner that is newer than the reference to it comes from an earlier restore.
+            Presence::Created(key, at)
+                if item.source_revision.is_some_and(|source| at > source) =>
+            {
+                OwnerState::Recreated(key)
+            }
+            Presence::Created(..) | Presence::Unknown => OwnerState::IntactOrUnknown,
+            Presence::Missing => OwnerState::Missing,
+        })
+    }
+
     /// Whether writing `owner` brings back a UID that the cluster does not have now.
     async fn is_recreated(&mut self, registry: &Registry, owner: &Item) -> Result<bool> {
         if let Some(known) = self.recreated.get(&owner.step) {
