@@ -74,8 +74,8 @@ pub fn plan_prune(
         let reference = reference_time(catalogue, timeline, age, now);
         let cutoff = reference.checked_sub(age).unwrap_or(Timestamp::MIN);
         let mut delta_plan = plan_deltas(catalogue, timeline, cutoff);
-        // Ages are measured from before a gap between backups until enough backups follow it. Keep those backups, or
-        // the old deltas would never expire.
+        // After a gap between backups, `reference` stays in the past until enough backups follow the gap. Keep the
+        // backups after it, or it would never advance, and the old deltas would never expire.
         if reference < now && catalogue.deltas().any(|delta| now.duration_since(delta.until) > age)
         {
             let backups = catalogue.valid_backups(Some(timeline));
@@ -168,6 +168,7 @@ fn plan_deltas(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> Delt
     let bases = ranges.iter().map(|(from, _)| *from).chain(next_base);
     let bases = bases.filter_map(|revision| plan(Target::Revision(revision)));
     let bases = bases.map(|plan| plan.base.id.to_string()).collect();
+    // The remaining ranges add nothing to `bases`: theirs are kept anyway, as the newest state's base or by a pin.
     ranges.extend(plan(Target::LatestRecorded).map(|plan| (plan.base.snapshot.revision, i64::MAX)));
     let backups: Vec<_> = catalogue.valid_backups(Some(timeline)).collect();
     for pinned in

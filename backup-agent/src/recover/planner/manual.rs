@@ -28,16 +28,17 @@ const NONE: &str = "none";
 /// A data directory, and its separate WAL directory if it has one.
 type Directory = (PathBuf, Option<PathBuf>);
 
+/// Resumes the `earlier` recovery, or plans a new one if there is none or it has nothing left to resume.
 pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recovery> {
     let Some(journal) = earlier else { return plan(planner, None).await };
     let (options, request) = (planner.options, journal.request());
     // `latest` or the same file name may now refer to different data.
-    let may_differ = options.names_backup() && !journal.has_source();
+    let source_may_have_changed = options.names_backup() && !journal.has_source();
     let is_same = is_same_source(options, &request.source)?;
-    let state = match journal.phase() {
+    let why_not_resumed = match journal.phase() {
         _ if options.undo => return resume(planner, request).await,
         Phase::RolledBack => "was rolled back",
-        Phase::Preparing if may_differ || !is_same => "has not changed anything",
+        Phase::Preparing if source_may_have_changed || !is_same => "has not changed anything",
         Phase::Finished if !responds(planner, request).await? => {
             reject_old_source(options, request)?;
             "is finished, and its cluster does not respond"
@@ -52,7 +53,7 @@ pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<
     };
     journal.lock()?;
     let started_at = journal.started_at();
-    print_line(&format!("The recovery of {started_at:.0} {state}: starting a new one."));
+    print_line(&format!("The recovery of {started_at:.0} {why_not_resumed}: starting a new one."));
     plan(planner, Some(journal)).await
 }
 
