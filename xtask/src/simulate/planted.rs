@@ -59,7 +59,7 @@ const EDITS: &[Edit] = &[
         bug: "entries are acknowledged before the sync",
         file: "crates/server/raft/src/log/group.rs",
         correct: "if !group.needs_sync {",
-        faulty: "if BUG { group.appended.drain(..).for_each(|done| done.io_completed(Ok(()))); } CORRECT",
+        faulty: "if BUG { group.append_waiters.drain(..).for_each(|done| done.io_completed(Ok(()))); } CORRECT",
     },
     Edit {
         bug: "a read index needs no quorum",
@@ -70,8 +70,8 @@ const EDITS: &[Edit] = &[
     Edit {
         bug: "a vote is not synced",
         file: "crates/server/raft/src/log/group.rs",
-        correct: "group.is_state_due = true;\n                group.needs_sync = true;",
-        faulty: "group.is_state_due = true; group.needs_sync |= !BUG;",
+        correct: "group.is_hard_state_changed = true;\n                group.needs_sync = true;",
+        faulty: "group.is_hard_state_changed = true; group.needs_sync |= !BUG;",
     },
     Edit {
         bug: "a read does not wait for its index to be applied",
