@@ -35,16 +35,20 @@ pub async fn check(
     proposal: &Proposal,
     installed: &Installed,
 ) -> Result<()> {
+    // One collector serves all rounds, because etcd's heartbeats take seconds to prove its connections.
+    let collector = (release.client(0..installed.ready.len() as u32).await)
+        .map(|client| Collector::start_once(client.config().clone(), &[], PROBE_TIMEOUT));
+    if let Some(tag) = &proposal.etcd_tag {
+        match &collector {
+            Ok(collector) => check_version(&*collector.settle().await, tag)?,
+            Err(_) => check_version(&ClusterSnapshot::empty(), tag)?,
+        }
+    }
     // There is no quorum to lose, and this change may be the repair.
     if !installed.is_serving() {
         return Ok(());
     }
-    let client = release.client(0..installed.ready.len() as u32).await?;
-    // One collector serves all rounds, because etcd's heartbeats take seconds to prove its connections.
-    let collector = Collector::start_once(client.config().clone(), &[], PROBE_TIMEOUT);
-    if let Some(tag) = &proposal.etcd_tag {
-        check_version(&*collector.settle().await, tag)?;
-    }
+    let collector = collector?;
     let mut waiting = Waiting::new("a safe rollout", TIMEOUT, print_line);
     loop {
         let cluster = collector.settle().await;

@@ -23,6 +23,12 @@ fn unsafe_changes_are_refused_and_repairs_are_not() -> Result<()> {
     on_both_servers([("repair", repairs), ("forbidden", forbidden_changes)])
 }
 
+#[test]
+#[ignore = "long"]
+fn the_image_tag_is_checked_without_a_quorum() -> Result<()> {
+    without_quorum(&Node::start(&[Server::Etcd36])?, "leaderless", Server::Etcd36)
+}
+
 fn on_both_servers(cases: [(&str, Case); 2]) -> Result<()> {
     let node = Node::start(&SERVERS)?;
     let cases = cases.iter().flat_map(|(name, case)| SERVERS.map(|server| (name, server, case)));
@@ -149,5 +155,19 @@ fn repairs(node: &Node, name: &str, server: Server) -> Result<()> {
     ensure!(release.namespace.field("pods/db-1", memory)? == "65Mi", "db-1 was not repaired");
     ensure!(others(release)? == before, "a healthy member was restarted first");
     set_strategy(release, json!({"type": "RollingUpdate"}))?;
+    trial.finish()
+}
+
+/// Without a quorum, any change may be the repair, except an image that cannot start.
+fn without_quorum(node: &Node, name: &str, server: Server) -> Result<()> {
+    let mut trial =
+        Trial::start(Release::install(node, name, server, json!({"replicaCount": 2}))?)?;
+    let release = &mut trial.release;
+    release.take_down(1)?;
+    release.namespace.kubectl("wait --for=condition=Ready=false --timeout=2m pod/db-0")?;
+    let skips_a_release = json!({"etcd": {"image": {"tag": "v3.8.0"}}});
+    expect_failure(release.upgrade(skips_a_release), "Upgrade to 3.7 first")?;
+    release.upgrade(json!({"resources": {"requests": {"memory": "65Mi"}}}))?;
+    release.bring_back(1)?;
     trial.finish()
 }
