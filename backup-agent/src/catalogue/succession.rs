@@ -75,6 +75,15 @@ pub fn second_cluster_alert(catalogue: &Catalogue, backup: &Manifest) -> Option<
     ))
 }
 
+/// Whether the other live clusters all run at other addresses than `cluster`, as a copy for a restore drill does. One
+/// that has taken its addresses may instead have come back without its data.
+pub fn has_only_neighbours(catalogue: &Catalogue, cluster: &str) -> bool {
+    let newest = live_clusters(catalogue).into_iter().filter_map(|id| catalogue.newest_of(id));
+    let (own, others): (Vec<_>, Vec<_>) =
+        newest.partition(|backup| cluster_of(&backup.cluster_id) == cluster);
+    own.first().is_some_and(|own| !others.iter().any(|other| share_an_address(own, other)))
+}
+
 /// Every known descent, as the IDs of the source cluster and the new one. A copy does not continue its source.
 fn links(catalogue: &Catalogue) -> BTreeSet<(String, String)> {
     let (mut links, timelines) = (catalogue.restores.clone(), catalogue.current_timelines());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
-use quorate_cluster::agent_json::Checked;
+use quorate_cluster::agent_json::{self, Checked, StatusSummary};
 use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
@@ -12,6 +12,7 @@ use super::print;
 use crate::catalogue::Catalogue;
 use crate::catalogue::notes::{Failure, PassedDrill};
 use crate::catalogue::pins::KeyLoss;
+use crate::catalogue::succession::has_only_neighbours;
 use crate::error::Result;
 use crate::format::backup_id::BackupId;
 use crate::health::{Health, Limits, Offer, StoreSummary};
@@ -63,12 +64,20 @@ impl HealthFlags {
     pub async fn assess(&self) -> Result<Assessment> {
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
-        let mut health =
-            Health::assess(&store, &catalogue, self.cluster_id.as_deref(), self.limits).await?;
+        let local = || local_agents_cluster().filter(|id| has_only_neighbours(&catalogue, id));
+        let scope = self.cluster_id.clone().or_else(local);
+        let mut health = Health::assess(&store, &catalogue, scope.as_deref(), self.limits).await?;
         // A monitor may share the agent's settings without being allowed to read its private key.
         let offer = health.offer(&catalogue, &self.store.keys().unwrap_or_default());
         Ok(Assessment { store, catalogue, health, offer })
     }
+}
+
+/// The cluster that the agent beside this process backs up, as in the chart's backup pod.
+fn local_agents_cluster() -> Option<String> {
+    let file = std::fs::read(std::env::var_os("QUORATE_BACKUP_STATUS_FILE")?).ok()?;
+    let timeline = serde_json::from_slice::<StatusSummary>(&file).ok()?.timeline?;
+    agent_json::cluster_of(&timeline).map(|id| id.to_string())
 }
 
 impl CheckCommand {

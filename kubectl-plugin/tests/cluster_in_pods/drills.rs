@@ -108,7 +108,7 @@ fn copy_volume(from: &Release<'_>, to: &Release<'_>, pod: usize) -> Result<()> {
 }
 
 /// The store has both clusters, the recovery has added nothing to the original's backups, and
-/// `latest` is not taken to mean the copy.
+/// `latest` is not taken to mean the copy. The backup pod reports on its own cluster.
 fn check_store(copy: &Release<'_>, original_id: u64) -> Result<()> {
     let agent = |command| {
         copy.namespace.kubectl(&format!("exec db-0 -c agent -- quorate-backup-agent {command}"))
@@ -117,7 +117,8 @@ fn check_store(copy: &Release<'_>, original_id: u64) -> Result<()> {
     ensure!(list.contains("snapshot") && !list.contains("rescued"), "{list}");
     let error = agent("fetch latest /tmp/latest.db".into()).err().context("one cluster is live")?;
     ensure!(error.to_string().contains("backups of 2 clusters"), error);
-    Ok(())
+    let check = "exec deployment/db-backup -- quorate-backup-agent check";
+    wait_for("the backups to be healthy", || copy.namespace.kubectl(check)).map(drop)
 }
 
 /// The ConfigMap is restored from before the recovery, and from during it.

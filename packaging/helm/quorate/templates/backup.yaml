@@ -32,6 +32,7 @@ spec:
             {{- end }}
           env:
             - {name: QUORATE_BACKUP_ENDPOINTS, value: {{ include "quorate.podUrls" . | quote }}}
+            - {name: QUORATE_BACKUP_STATUS_FILE, value: /tmp/status.json}
             {{- include "quorate.adviceEnv" . | nindent 12 }}
             {{- include "quorate.accessEnv" (list . "QUORATE_BACKUP") | indent 12 }}
             {{- include "quorate.storeEnv" (list . .Values.backup.store) | indent 12 }}
