@@ -1,6 +1,7 @@
 //! `pod`: the commands that the Helm chart runs.
 
 use clap::Subcommand;
+use tokio::sync::OnceCell;
 
 use super::flags::OptionalStoreFlags;
 use super::recover::PodOperation;
@@ -22,6 +23,9 @@ pub enum PodCommand {
         /// The cluster to restore, if several share the store, or one of its timelines
         #[arg(long, value_name = "ID")]
         cluster_id: Option<String>,
+        /// Found an empty cluster, unless the store has backups of this release
+        #[arg(long)]
+        empty: bool,
     },
     /// Look after this pod's running member
     Watch,
@@ -44,14 +48,21 @@ pub enum PodCommand {
 impl PodCommand {
     pub async fn run(self) -> Result<()> {
         match self {
-            Self::Prepare { store: flags, from_backup, cluster_id } => {
+            Self::Prepare { store: flags, from_backup, cluster_id, empty } => {
+                // Looked up once, so that a later outage of the store cannot lift the refusal.
+                let (pod, predecessor) = (&Pod::current()?, OnceCell::new());
                 let initial_data = async || {
+                    if empty {
+                        let find = || Box::pin(pod::find_predecessor(pod, flags.open()));
+                        let found = predecessor.get_or_init(find).await.as_deref();
+                        return found.map(pod::would_replace).map_or(Ok(InitialData::Empty), Err);
+                    }
                     let Some(store) = flags.open().await? else { return Ok(InitialData::Empty) };
                     let target = from_backup.clone().map_or(Target::LatestRecorded, Target::from);
                     let cluster_id = cluster_id.clone();
                     Ok(InitialData::Backup { store, keys: flags.keys()?, cluster_id, target })
                 };
-                pod::prepare(&Pod::current()?, initial_data).await
+                pod::prepare(pod, initial_data).await
             }
             Self::Recovery(operation) => operation.run().await,
             Self::Watch => pod::watch(&Pod::current()?).await,

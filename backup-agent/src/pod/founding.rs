@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_etcd_files::bbolt;
 use quorate_etcd_files::disk::{Disk, OsDisk};
@@ -13,6 +14,7 @@ use crate::catalogue::Catalogue;
 use crate::catalogue::succession::live_clusters;
 use crate::error::{AgentError, Result};
 use crate::format::encryption::Keys;
+use crate::format::manifest::Manifest;
 use crate::format::timeline_name::cluster_of;
 use crate::resolve::{self, Request, materialize};
 use crate::restore::data_dir::{BUMP, Target, restore};
@@ -20,6 +22,9 @@ use crate::snapshot::{file_error, inspect};
 use crate::store::SnapshotStore;
 use crate::system::durable::create_private_file;
 use crate::system::spool::Spool;
+
+/// How long an unreachable store may delay the founding of an empty cluster.
+const STORE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub enum InitialData {
     Empty,
@@ -46,7 +51,7 @@ pub async fn found(pod: &Pod, data: InitialData) -> Result<String> {
             let request = Request { store, keys, scope, target, directory };
             let catalogue = Catalogue::read(store).await?;
             resolve::resolve(&catalogue, scope, target)
-                .map_err(|refusal| for_chart(refusal.into(), &catalogue))?;
+                .map_err(|refusal| for_chart(refusal.into(), &catalogue, pod))?;
             let state = Box::pin(materialize(&request, &catalogue)).await?;
             if let Some(quota) = state.quota_to_set()? {
                 tracing::warn!("the server needs a quota of {quota} bytes or more for this data");
@@ -77,19 +82,59 @@ pub async fn found(pod: &Pod, data: InitialData) -> Result<String> {
     Ok(format!("founded cluster {}{source}", member.cluster_id))
 }
 
+/// The cluster that had this pod's address according to the backups, if any. Then the release has lost its
+/// namespace, and a sync is about to put an empty cluster in its place.
+pub async fn find_predecessor(
+    pod: &Pod,
+    store: impl Future<Output = Result<Option<Arc<dyn SnapshotStore>>>>,
+) -> Option<String> {
+    let read = async {
+        let Some(store) = store.await? else { return Ok(None) };
+        Catalogue::read(store.as_ref()).await.map(Some)
+    };
+    let read = tokio::time::timeout(STORE_TIMEOUT, read).await;
+    let read = read.map_err(|_| "it does not respond".to_owned());
+    let catalogue = read
+        .and_then(|read| read.map_err(|error| error.to_string()))
+        .inspect_err(|cause| tracing::warn!("cannot check backup.store for older data: {cause}"))
+        .ok()??;
+    let mut newest = live_clusters(&catalogue).into_iter().filter_map(|id| catalogue.newest_of(id));
+    let own = newest.find(|backup| peer_urls(backup).any(|url| *url == pod.peer_url()))?;
+    Some(cluster_of(&own.cluster_id).to_owned())
+}
+
+pub fn would_replace(predecessor: &str) -> AgentError {
+    AgentError::refused(
+        format!("the volumes are empty, but this release has backups of cluster {predecessor}"),
+        "To restore them, set restore.store to the value of backup.store. To start empty, choose \
+         another backup.store. Then delete the release's pods.",
+    )
+}
+
+fn peer_urls(backup: &Manifest) -> impl Iterator<Item = &String> {
+    backup.members.iter().flat_map(|member| &member.peer_urls)
+}
+
 /// The resolver's advice names flags, and the chart's user has values instead.
-fn for_chart(error: AgentError, catalogue: &Catalogue) -> AgentError {
+fn for_chart(error: AgentError, catalogue: &Catalogue, pod: &Pod) -> AgentError {
     let AgentError::Refused { what, .. } = error else { return error };
+    let describe = |timeline: &&str| {
+        let url = catalogue.newest_of(timeline).and_then(|backup| peer_urls(backup).min());
+        let place = url.map(|url| format!(" (at {url})")).unwrap_or_default();
+        format!("{}{place}", cluster_of(timeline))
+    };
     let choice = match &live_clusters(catalogue)[..] {
         several @ [_, _, ..] => {
-            let ids = Vec::from_iter(several.iter().map(|timeline| cluster_of(timeline)));
+            let ids = Vec::from_iter(several.iter().map(describe));
             format!("restore.clusterId to one of {}", ids.join(", "))
         }
         _ => "restore.backup to a backup's ID".to_owned(),
     };
     let hint = format!(
-        "Set {choice} with `helm upgrade`, and delete the release's pods. `quorate-backup-agent \
-         list` shows the backups."
+        "Set {choice} with `helm upgrade`, and delete the release's pods. `kubectl -n {} exec {} \
+         -c prepare -- quorate-backup-agent list` shows the backups.",
+        pod.release.namespace,
+        pod.name()
     );
     AgentError::refused(what, hint)
 }

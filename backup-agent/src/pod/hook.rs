@@ -55,7 +55,7 @@ async fn check_fixed_settings(api: &Kubernetes, proposal: &Proposal) -> Result<(
         if let Some(old) = config_map["data"][name].as_str().filter(|old| old != value) {
             return Err(AgentError::refused(
                 format!("{name} must stay {old}: old and new pods could not connect to each other"),
-                "To change it, start a new release from a backup.",
+                "To change it, start a release under a new name from a backup.",
             ));
         }
     }

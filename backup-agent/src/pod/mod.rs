@@ -34,7 +34,7 @@ mod watch;
 
 pub use defrag::defrag;
 pub use foreign::Foreign;
-pub use founding::InitialData;
+pub use founding::{InitialData, find_predecessor, would_replace};
 pub use hook::hook;
 pub use kubernetes::Kubernetes;
 pub use member::{CONFIG_FILE, Pod, VOLUME, Volume};

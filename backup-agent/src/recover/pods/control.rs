@@ -110,7 +110,7 @@ pub fn not_lost() -> AgentError {
     AgentError::refused(
         "the cluster is not lost: it has a quorum",
         "A pod that has lost its volume rejoins automatically. To return to older data, install a \
-         new release with restore.store or restore.waitForFile.",
+         release under a new name, with restore.store or restore.waitForFile.",
     )
 }
 

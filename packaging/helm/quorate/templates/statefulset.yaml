@@ -43,13 +43,13 @@
           {{- include "quorate.toolsContainer" . | nindent 10 }}
             - {name: data, mountPath: /var/lib/etcd}
         - name: prepare
-          command: [quorate-backup-agent, pod, prepare{{ with .Values.restore.clusterId }}, --cluster-id, {{ quote . }}{{ end }}]
+          command: [quorate-backup-agent, pod, prepare{{ with .Values.restore.clusterId }}, --cluster-id, {{ quote . }}{{ end }}{{ if not .Values.restore.store }}, --empty{{ end }}]
           {{- with .Values.restore.backup }}
           args: [--from-backup, {{ quote . }}]
           {{- end }}
           env:
             {{- include "quorate.memberAgentEnv" . | nindent 12 }}
-            {{- include "quorate.storeEnv" (list . .Values.restore.store) | indent 12 }}
+            {{- include "quorate.storeEnv" (list . (.Values.restore.store | default .Values.backup.store)) | indent 12 }}
           {{- include "quorate.toolsContainer" . | nindent 10 }}
             - {name: data, mountPath: /var/lib/etcd}
       containers:
