@@ -51,6 +51,15 @@ impl Pod {
         self.status()["state"]["running"].is_object()
     }
 
+    /// Kubernetes' reason, such as `CrashLoopBackOff`, if the main container has failed to start or has exited.
+    pub fn failure(&self) -> Option<&str> {
+        let state = &self.status()["state"];
+        let reason = state["waiting"]["reason"].as_str().or(state["terminated"]["reason"].as_str());
+        reason.filter(|reason| {
+            !matches!(*reason, "PodInitializing" | "ContainerCreating" | "Completed")
+        })
+    }
+
     pub fn is_ready(&self) -> bool {
         self.status()["ready"] == true
     }

@@ -71,6 +71,8 @@ impl Session {
         variables.push(("QUORATE_KUBECTL_COMMAND".into(), cluster.command(&kubectl).into()));
         variables.extend(cluster.is_chart().then(|| ("QUORATE_KUBECTL_CHART".into(), "1".into())));
         variables.extend(cluster.backup_url().map(|url| (BACKUP_URL_VARIABLE.into(), url.into())));
+        let failure = cluster.backup_agent.as_ref().and_then(|agent| agent.failure());
+        variables.extend(failure.map(|why| ("QUORATE_KUBECTL_BACKUP_FAILURE".into(), why.into())));
         let keeps_password = arguments.has("--user");
         Ok(Self { variables, keeps_password, group, _socket_dir: dir })
     }

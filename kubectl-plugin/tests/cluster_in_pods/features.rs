@@ -217,7 +217,6 @@ fn backups_on_a_volume(node: &Node, name: &str, server: Server) -> Result<()> {
     let writes = trial.load.writes();
     trial.back_up()?;
 
-    // An empty cluster takes the release's place, and backs up to the same store.
     let Trial { load, mut release, cluster_id } = trial;
     drop(load);
     let reinstall = |release: &mut Release<'_>, values| {
@@ -226,8 +225,20 @@ fn backups_on_a_volume(node: &Node, name: &str, server: Server) -> Result<()> {
         release.upgrade(values)
     };
     reinstall(&mut release, json!({}))?;
+    release.wait_for_event(0, &format!("this release has backups of cluster {cluster_id:x}"))?;
+    release.check_never_started(0)?;
+    let doctor = "quorate doctor";
+    expect_failure(release.namespace.kubectl(doctor), "--field-selector reason=Waiting")?;
+
+    // An empty cluster takes the release's place, and its agent cannot start.
+    release.upgrade(json!({"backup": {"store": "/proc/backups"}}))?;
+    release.wait_until_whole()?;
+    wait_for("a warning", || expect_failure(release.namespace.kubectl(doctor), "pod cannot run"))?;
+    release.upgrade(json!({"backup": {"store": "/backups"}}))?;
     let back_up = "exec deployment/db-backup -- quorate-backup-agent backup now";
     wait_for("a backup", || release.namespace.kubectl(back_up))?;
+    let check = "exec deployment/db-backup -- quorate-backup-agent check";
+    expect_failure(release.namespace.kubectl(check), "backups of 2 clusters")?;
     reinstall(&mut release, json!({"restore": {"store": "/backups"}}))?;
     release.wait_for_event(0, "Set restore.clusterId to one of")?;
     release.upgrade(json!({"restore": {"clusterId": format!("{cluster_id:x}")}}))?;

@@ -30,6 +30,9 @@ const METRICS_ADDRESS_VARIABLE: &str = "QUORATE_BACKUP_METRICS_ADDRESS";
 /// Set by `kubectl quorate`, and in the pods of the Helm chart.
 const CHART_URL_VARIABLE: &str = "QUORATE_KUBECTL_BACKUP_URL";
 
+/// Why the chart's backup pod does not run, if `kubectl quorate` has found that it cannot start.
+const CHART_FAILURE_VARIABLE: &str = "QUORATE_KUBECTL_BACKUP_FAILURE";
+
 /// A running agent rewrites its status file every 10 s.
 const STATUS_STALE_AFTER: SignedDuration = SignedDuration::from_mins(2);
 
@@ -116,7 +119,9 @@ pub(super) async fn look_up(
         Gap::new("no backup agent on this host", PASS_BACKUP_STATUS)
             .with_kind(GapKind::NotApplicable)
     })?;
-    let (status, backed_up_cluster) = source.read(cluster).await.map_err(|cause| {
+    let read = source.read(cluster).await;
+    let read = read.or_else(|cause| failing_pod(&source).map(|status| (status, None)).ok_or(cause));
+    let (status, backed_up_cluster) = read.map_err(|cause| {
         let cause = printable(cause.as_bytes());
         let mut remedy = "Check that the backup agent is running.".to_owned();
         if let BackupSource::File(_) = source {
@@ -133,6 +138,17 @@ pub(super) async fn look_up(
         }
         None => Ok(status),
     }
+}
+
+fn failing_pod(source: &BackupSource) -> Option<BackupStatus> {
+    let reason = std::env::var(CHART_FAILURE_VARIABLE).ok()?;
+    Some(BackupStatus {
+        source: source.label(),
+        last_success: None,
+        is_agent_healthy: Some(false),
+        problem: Some(format!("the agent's pod cannot run: {}", printable(reason.as_bytes()))),
+        is_agent_starting: false,
+    })
 }
 
 fn local_agent() -> Option<BackupSource> {

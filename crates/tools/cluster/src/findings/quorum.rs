@@ -67,7 +67,12 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             "no fault tolerance: the cluster has only two voters",
             &with_data_caution(
                 snapshot,
-                "Add a third member. Two voters are less available than one, because both must be up.",
+                match snapshot.members.iter().any(|member| member.is_learner) {
+                    true => "Both must stay up until the learner has caught up and is promoted.",
+                    false => {
+                        "Add a third member. Two voters are less available than one, because both must be up."
+                    }
+                },
             ),
         ),
         (_, Some(Tolerance { at_most: 0, .. })) => finding(

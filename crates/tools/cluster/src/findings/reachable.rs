@@ -132,6 +132,11 @@ fn no_response(
     };
     let advice = match Plugin::current().map(Plugin::kubectl) {
         _ if snapshot.audit.ports.is_held_by_recovery => HELD_BY_RECOVERY.into(),
+        // The chart's pods wait on purpose, for example on a copy of the volumes.
+        Some(kubectl) if is_every_endpoint && Plugin::of_chart().is_some() => format!(
+            "Check the pods with `{kubectl} get pods`. Those in Init say what to do in `{kubectl} get events \
+             --field-selector reason=Waiting`."
+        ),
         Some(kubectl) if is_every_endpoint => {
             format!("Check the pods with `{kubectl} get pods`. {}", if_lost_for_good())
         }
