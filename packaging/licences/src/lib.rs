@@ -127,6 +127,10 @@ impl Licences {
         }
         let mut linked: Vec<&Crate> =
             seen.iter().filter_map(|id| crates.get(id).copied()).collect();
+        // OpenSSL's source and licence are in a build dependency.
+        if linked.iter().any(|krate| krate.name == "openssl-sys") {
+            linked.extend(packages.iter().filter(|krate| krate.name == "openssl-src"));
+        }
         linked.retain(|krate| krate.source.is_some());
         linked.sort_by(|a, b| (&a.name, &a.version).cmp(&(&b.name, &b.version)));
         linked
@@ -186,9 +190,14 @@ mod tests {
     fn a_program_has_its_crates_and_texts() {
         let licences = Licences::of_this_tree().unwrap();
         let page = licences.page(&["quorate-server"]).unwrap();
-        for present in
-            ["\nopenraft 0.", "\nredb ", "\nrustls ", "Permission is hereby granted", "Jason Evans"]
-        {
+        for present in [
+            "\nopenraft 0.",
+            "\nredb ",
+            "\nrustls ",
+            "Permission is hereby granted",
+            "Jason Evans",
+            "\nopenssl-src ",
+        ] {
             assert!(page.contains(present), "{present:?}");
         }
         for absent in ["\nproptest ", "\nserde_derive ", "\nratatui", "\nquorate-"] {

@@ -55,6 +55,13 @@ done
 [ -z "$output" ] || exec cc -c -x c /dev/null -o "$output"
 "#;
 
+/// Replaces the build script of openssl-sys, which would configure and build OpenSSL. These are its results for OpenSSL 3.0.
+const OPENSSL_OVERRIDES: [&str; 2] = [
+    "version_number='30000000'",
+    "rustc-cfg=['openssl', 'ossl101', 'ossl102', 'ossl102f', 'ossl102h', 'ossl110', 'ossl110f', 'ossl110g', \
+     'ossl110h', 'ossl111', 'ossl111b', 'ossl111c', 'ossl111d', 'ossl300']",
+];
+
 pub fn check(platform: Platform) -> Result<()> {
     platform.install()?;
     let compiler = repo::target_dir().join("no-compiler");
@@ -64,6 +71,9 @@ pub fn check(platform: Platform) -> Result<()> {
     let mut cargo = repo::cargo();
     cargo.args(["clippy", "--quiet", "--locked", "--target", platform.target()]);
     cargo.args(platform.tools().iter().flat_map(|tool| ["--package", tool]));
+    for setting in OPENSSL_OVERRIDES {
+        cargo.args(["--config", &format!("target.{}.openssl.{setting}", platform.target())]);
+    }
     cargo.args(["--", "-D", "warnings"]);
     let suffix = platform.target().replace('-', "_");
     cargo.env(format!("CC_{suffix}"), compiler.canonicalize().with_context(shown)?);
