@@ -229,5 +229,5 @@ fn sibling(path: &str, name: &str) -> String {
 
 fn has_issued(ca: &File, cert: &File) -> bool {
     let [ca, chain] = [ca, cert].map(|file| certificates(file.text.as_bytes()).unwrap_or_default());
-    TrustedCas::new(ca).is_ok_and(|trusted| trusted.may_have_issued(&chain))
+    TrustedCas::new(&ca).is_ok_and(|trusted| trusted.may_have_issued(&chain))
 }

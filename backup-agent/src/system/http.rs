@@ -11,7 +11,7 @@ use aws_smithy_http_client::tls::{Provider, TlsContext, TrustStore};
 use aws_smithy_runtime_api::client::http::{HttpConnectorSettings, SharedHttpConnector};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use quorate_host::TrustedCas;
+use rustls::RootCertStore;
 
 use crate::error::{AgentError, Result};
 
@@ -59,7 +59,7 @@ fn tls_context(ca_file: &Path) -> Result<TlsContext> {
     // The SDK panics on anything that it cannot parse, so it only gets certificates that rustls has accepted.
     for certificate in quorate_host::certificates(&text).map_err(unusable)? {
         let encoded = BASE64.encode(&certificate);
-        TrustedCas::new(vec![certificate]).map_err(|error| unusable(error.to_string()))?;
+        RootCertStore::empty().add(certificate).map_err(|error| unusable(error.to_string()))?;
         let pem = format!("-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----\n");
         trust = trust.with_pem_certificate(pem);
     }

@@ -6,9 +6,11 @@ use crate::config::Config;
 use crate::endpoint::{Endpoint, Target};
 use crate::error::Result;
 use crate::obstacle::{self, Obstacle};
+use crate::preface::{self, Opened};
 use crate::relay::{self, Duplex};
 use crate::tls::Reloader;
 use hyper_util::rt::TokioIo;
+use quorate_host::describe_handshake_error;
 use rustls::pki_types::ServerName;
 use std::io;
 use std::pin::Pin;
@@ -16,7 +18,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsConnector;
 
 /// An open connection of any kind.
@@ -30,6 +31,13 @@ pub(crate) struct DialError {
     pub(crate) obstacle: Obstacle,
 }
 
+impl DialError {
+    pub(crate) fn of_handshake(error: &io::Error) -> DialError {
+        let cause = format!("TLS handshake failed: {}", describe_handshake_error(error));
+        DialError { cause, obstacle: obstacle::of_io(error) }
+    }
+}
+
 /// Finds a dial failure among the sources of `error`. A rejected client certificate counts too: the
 /// server reports it after the handshake, but before reading any request.
 pub(crate) fn dial_cause(error: &(dyn std::error::Error + 'static)) -> Option<DialError> {
@@ -38,13 +46,10 @@ pub(crate) fn dial_cause(error: &(dyn std::error::Error + 'static)) -> Option<Di
         if let Some(dial) = error.downcast_ref::<DialError>() {
             return Some(dial.clone());
         }
-        if let Some(alert) = error.downcast_ref::<io::Error>().and_then(obstacle::tls_error)
-            && obstacle::of_tls(alert) != Obstacle::Other
+        if let Some(error) = error.downcast_ref::<io::Error>()
+            && obstacle::tls_error(error).is_some_and(|it| obstacle::of_tls(it) != Obstacle::Other)
         {
-            return Some(DialError {
-                cause: format!("TLS handshake failed: {alert}"),
-                obstacle: obstacle::of_tls(alert),
-            });
+            return Some(DialError::of_handshake(error));
         }
         next = error.source();
     }
@@ -112,10 +117,7 @@ impl Dialer {
             let stream = TlsConnector::from(tls.current())
                 .connect(name.clone(), connection)
                 .await
-                .map_err(|error| DialError {
-                    cause: format!("TLS handshake failed: {error}"),
-                    obstacle: obstacle::of_io(&error),
-                })?;
+                .map_err(|error| DialError::of_handshake(&error))?;
             let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
             let expiry = leaf.and_then(crate::tls::expiry_of);
             Ok((Box::new(stream) as Connection, expiry))
@@ -153,37 +155,12 @@ impl tower::Service<http::Uri> for Dialer {
     /// Ignores the URI, because a dialer serves one endpoint.
     fn call(&mut self, _: http::Uri) -> Self::Future {
         let dialer = self.clone();
-        Box::pin(async move { Ok(TokioIo::new(Opened(dialer.dial().await?))) })
-    }
-}
-
-/// A newtype around the connection, which tonic's connector requires.
-pub(crate) struct Opened(pub(crate) Connection);
-
-impl AsyncRead for Opened {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, buf)
-    }
-}
-
-impl AsyncWrite for Opened {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, buf)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
+        Box::pin(async move {
+            let connection = dialer.dial().await?;
+            Ok(TokioIo::new(match dialer.tls {
+                Some(_) => preface::exchange(connection).await?,
+                None => Opened::new(connection),
+            }))
+        })
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::call::Client;
 use crate::config::Config;
-use crate::dial::{Dialer, Opened};
+use crate::dial::Dialer;
 use crate::endpoint::Endpoint;
 use crate::error::{ClientError, Result};
 use bytes::Bytes;
@@ -170,7 +170,7 @@ impl HttpEndpoint {
             .dial_with_expiry()
             .await
             .map_err(|error| connect_error(error.cause, error.obstacle))?;
-        let io = TokioIo::new(Opened(connection));
+        let io = TokioIo::new(connection);
         let (sender, driver) = http1::handshake(io)
             .await
             .map_err(|error| connect_error(error.to_string(), crate::Obstacle::Other))?;

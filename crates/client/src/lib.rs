@@ -35,6 +35,7 @@ mod member;
 mod obstacle;
 mod paced_file;
 mod pool;
+mod preface;
 pub mod relay;
 mod snapshot;
 mod tls;

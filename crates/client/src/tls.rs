@@ -3,10 +3,9 @@
 use crate::config::Tls;
 use crate::error::{ClientError, Result};
 use crate::relay;
-use quorate_host::{CertificateInfo, ServerTrust, TrustedCas};
+use quorate_host::{CertificateInfo, ServerTrust, TrustedCas, key_pair};
 use rustls::ClientConfig;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::CertificateDer;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
@@ -52,41 +51,33 @@ fn mtimes(files: &Tls) -> [Option<SystemTime>; 3] {
 
 /// `alpn` selects gRPC (`h2`) or plain HTTP (`http/1.1`).
 fn client_config(tls: &Tls, alpn: &[u8]) -> Result<Arc<ClientConfig>> {
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| ClientError::Config(format!("cannot set up TLS: {error}")))?;
     let trust = match &tls.ca {
-        _ if tls.skip_verify => ServerTrust::insecure(provider),
-        ca => {
-            let cas = match ca {
-                Some(path) => TrustedCas::new(certificates(path)?)
-                    .map_err(|error| unreadable("CA", path, &error.to_string()))?,
-                None => TrustedCas::from_system(),
-            };
-            ServerTrust::verifying(cas, provider)
-                .map_err(|error| ClientError::Config(format!("cannot set up TLS: {error}")))?
+        _ if tls.skip_verify => ServerTrust::insecure(),
+        Some(path) => {
+            let cas = TrustedCas::new(&certificates(path)?);
+            ServerTrust::verifying(cas.map_err(|cause| unreadable("CA", path, &cause))?)
         }
+        None => ServerTrust::verifying(TrustedCas::from_system()),
     };
-    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(trust));
-    let mut config = match (&tls.cert, &tls.key) {
+    let own = match (&tls.cert, &tls.key) {
         (Some(cert), Some(key)) => {
             let chain = certificates(cert)?;
-            let text = relay::read(key);
-            let text = text.map_err(|error| unreadable("key", key, &error.to_string()))?;
-            let key = PrivateKeyDer::from_pem_slice(quorate_host::strip_bom(&text))
-                .map_err(|error| unreadable("key", key, &error.to_string()))?;
-            builder.with_client_auth_cert(chain, key).map_err(|error| {
-                ClientError::Config(format!("invalid client certificate: {error}"))
-            })?
+            let pem =
+                relay::read(key).map_err(|error| unreadable("key", key, &error.to_string()))?;
+            Some(
+                key_pair(chain, &pem)
+                    .map_err(|error| unreadable("key", key, &error.to_string()))?,
+            )
         }
-        (None, None) => builder.with_no_client_auth(),
+        (None, None) => None,
         _ => {
             return Err(ClientError::Config(
                 "KeyFile and CertFile must both be present[key: , cert: ]".to_owned(),
             ));
         }
     };
+    let mut config = (trust.client_config(own))
+        .map_err(|error| ClientError::Config(format!("cannot set up TLS: {error}")))?;
     config.alpn_protocols = vec![alpn.to_vec()];
     Ok(Arc::new(config))
 }

@@ -9,6 +9,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Request, Response, body::Incoming};
 use hyper_util::rt::TokioIo;
+use quorate_host::describe_handshake_error;
 use rustls::pki_types::ServerName;
 use std::io;
 use std::time::Duration;
@@ -101,11 +102,14 @@ impl Transport {
         let name = ServerName::try_from(name).map_err(|error| {
             RequestError::Handshake(format!("invalid TLS server name: {error}"))
         })?;
-        let config = self.tls.config().map_err(|failure| RequestError::Handshake(failure.text))?;
-        let connector = TlsConnector::from(config);
+        let connector = TlsConnector::from(self.tls.config());
         let secured = connector.connect(name, stream).await;
-        let refused =
-            |error: io::Error| RequestError::Handshake(format!("TLS handshake failed: {error}"));
+        let refused = |error: io::Error| {
+            RequestError::Handshake(format!(
+                "TLS handshake failed: {}",
+                describe_handshake_error(&error)
+            ))
+        };
         Ok(Box::new(secured.map_err(refused)?))
     }
 }

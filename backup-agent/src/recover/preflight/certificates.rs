@@ -112,13 +112,13 @@ pub async fn check_peer_connection(member: &MemberSurvey, peer_url: &str) -> Res
 /// The CAs in the file that `setting` names, and a description of that file for error messages.
 fn trusted(member: &MemberSurvey, setting: &str) -> Option<(TrustedCas, String)> {
     let (path, list) = member.certificates.get(setting)?;
-    Some((TrustedCas::new(list).ok()?, format!("{} of {}", path.display(), member.setup.name())))
+    Some((TrustedCas::new(&list).ok()?, format!("{} of {}", path.display(), member.setup.name())))
 }
 
 /// Like [`trusted`], for the agent's own connections.
 fn trusted_by_agent(access: &Access) -> Result<(TrustedCas, String)> {
     let ca = access.tls.as_ref().and_then(|tls| tls.ca.as_deref());
-    let cas = ca.map(read_chain).transpose()?.and_then(|list| TrustedCas::new(list).ok());
+    let cas = ca.map(read_chain).transpose()?.and_then(|list| TrustedCas::new(&list).ok());
     let issuer = ca.map_or("the system's CAs".to_owned(), |path| path.display().to_string());
     Ok((cas.unwrap_or_else(TrustedCas::from_system), issuer))
 }

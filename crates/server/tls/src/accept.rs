@@ -3,12 +3,11 @@
 //! Stalled handshakes cannot lock out other clients (GHSA-6vch-q96h-7gc3). Each times out after ten seconds, and when too many
 //! are pending, the oldest is dropped.
 
-use super::handshake_error;
 use super::peer_address::AddressCheck;
 use super::reload::TlsReloader;
 use super::verify::RejectionReason;
 use parking_lot::Mutex;
-use quorate_host::CertificateInfo;
+use quorate_host::{CertificateInfo, describe_handshake_error};
 use rustix::net::RecvFlags;
 use std::collections::BTreeMap;
 use std::io;
@@ -228,7 +227,7 @@ async fn perform_handshake<S: Duplex>(
 ) -> Result<TlsStream<S>, RejectedConnection> {
     let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await;
     let hello =
-        hello.map_err(|error| RejectedConnection::new(&handshake_error::describe(&error)))?;
+        hello.map_err(|error| RejectedConnection::new(&describe_handshake_error(&error)))?;
     let server_name = hello.client_hello().server_name().unwrap_or_default().to_owned();
     let rejected = |error: String| RejectedConnection { server_name: server_name.clone(), error };
     let why = RejectionReason::default();
@@ -236,6 +235,6 @@ async fn perform_handshake<S: Duplex>(
     let config = material.server_config(&why).map_err(|error| rejected(error.to_string()))?;
     let stream = hello.into_stream(config).await;
     stream.map_err(|error| {
-        rejected(why.lock().take().unwrap_or_else(|| handshake_error::describe(&error)))
+        rejected(why.lock().take().unwrap_or_else(|| describe_handshake_error(&error)))
     })
 }

@@ -1,9 +1,8 @@
 //! Connects to peers over TCP or a Unix socket, with or without TLS.
 
 use super::accept::Socket;
-use super::handshake_error;
 use super::reload::TlsReloader;
-use quorate_host::lookup_host;
+use quorate_host::{describe_handshake_error, lookup_host};
 use rustls::pki_types::ServerName;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -88,7 +87,7 @@ impl TlsDialer {
         let connected =
             connected.map_err(|_| DialError::Refused("TLS handshake timed out".to_owned()))?;
         let stream = connected.map_err(|error| {
-            let text = why.lock().take().unwrap_or_else(|| handshake_error::describe(&error));
+            let text = why.lock().take().unwrap_or_else(|| describe_handshake_error(&error));
             DialError::Refused(text)
         })?;
         Ok(Box::new(stream))

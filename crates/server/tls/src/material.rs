@@ -7,18 +7,15 @@
 use super::error::TlsError;
 use super::expiry::Expiry;
 use super::options::{Pair, TlsOptions};
-use super::revocation::Revoked;
 use super::suites;
 use super::verify::{ClientVerifier, RejectionReason, Rules, ServerVerifier};
-use quorate_host::{CertificateInfo, ServerTrust, TrustedCas};
+use quorate_host::{KeyError, Revoked, ServerTrust, TrustedCas, key_pair};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::pki_types::CertificateDer;
+use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
+use rustls::{ClientConfig, DistinguishedName, ServerConfig, SupportedProtocolVersion};
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,15 +31,20 @@ pub(super) struct Material {
     versions: Vec<&'static SupportedProtocolVersion>,
     server_cert: Arc<SingleCertAndKey>,
     client_cert: Arc<SingleCertAndKey>,
-    client_verifier: Option<Arc<dyn ClientCertVerifier>>,
+    /// The CAs' names for a certificate request. `None` if clients need no certificate.
+    requested_cas: Option<Arc<[DistinguishedName]>>,
     authorities: TrustedCas,
     server_trust: Arc<ServerTrust>,
-    has_no_ca: bool,
     rules: Arc<Rules>,
     pub expiry: Expiry,
 }
 
-struct Files<'a>(&'a Contents);
+pub(super) fn read_files(files: &[PathBuf]) -> Contents {
+    let contents = |path: &PathBuf| std::fs::read(path).map_err(|error| error.to_string());
+    files.iter().map(|path| (path.clone(), contents(path))).collect()
+}
+
+pub(super) struct Files<'a>(pub &'a Contents);
 
 impl Files<'_> {
     fn bytes(&self, what: &'static str, path: &Path) -> Result<&[u8], TlsError> {
@@ -62,26 +64,18 @@ impl Files<'_> {
         list.map_err(|cause| TlsError::file(what, path, cause))
     }
 
-    fn pair(&self, pair: &Pair, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
-        let chain = self.certificates("certificate", &pair.cert)?;
-        let unusable = |cause: String| TlsError::file("certificate", &pair.cert, cause);
-        CertificateInfo::read(&chain[0]).map_err(unusable)?;
-        let key =
-            PrivateKeyDer::from_pem_slice(quorate_host::strip_bom(self.bytes("key", &pair.key)?))
-                .map_err(|_| TlsError::file("key", &pair.key, "no PEM private key found"))?;
-        let key = provider.key_provider.load_private_key(key).map_err(|error| {
-            TlsError::file("key", &pair.key, format!("unsupported key type ({error})"))
-        })?;
-        let certified = CertifiedKey::new(chain, key);
-        match certified.keys_match() {
-            Ok(()) | Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::Unknown)) => {
-                Ok(certified)
-            }
-            Err(rustls::Error::InconsistentKeys(_)) => {
-                Err(TlsError::Mismatch { cert: pair.cert.clone(), key: pair.key.clone() })
-            }
-            Err(error) => Err(unusable(error.to_string())),
-        }
+    pub(super) fn pair(&self, Pair { cert, key }: &Pair) -> Result<CertifiedKey, TlsError> {
+        let chain = self.certificates("certificate", cert)?;
+        key_pair(chain, self.bytes("key", key)?).map_err(|error| match error {
+            KeyError::Mismatch => TlsError::Mismatch { cert: cert.clone(), key: key.clone() },
+            KeyError::Certificate(cause) => TlsError::file("certificate", cert, cause),
+            KeyError::NotFound | KeyError::Unsupported => TlsError::file("key", key, error),
+        })
+    }
+
+    fn revoked(&self, path: &Path) -> Result<Revoked, TlsError> {
+        let what = "revocation list";
+        Revoked::read(self.bytes(what, path)?).map_err(|cause| TlsError::file(what, path, cause))
     }
 }
 
@@ -92,48 +86,31 @@ impl Material {
         if versions.is_empty() {
             return Err(TlsError::Setup("the minimum TLS version is above the maximum".to_owned()));
         }
-        let server_key = Arc::new(files.pair(&options.pair, &provider)?);
+        let server_key = Arc::new(files.pair(&options.pair)?);
         let client_key = match &options.client_pair {
-            Some(pair) => Arc::new(files.pair(pair, &provider)?),
+            Some(pair) => Arc::new(files.pair(pair)?),
             None => server_key.clone(),
         };
         let ca_file = options.trusted_ca.as_deref().map(|path| files.certificates("CA", path));
         let ca_file = ca_file.transpose()?.unwrap_or_default();
-        let expiry = Expiry::of(&[&server_key.cert, &client_key.cert], &ca_file, &provider);
-        let authorities = authorities(options, ca_file)?;
+        let expiry = Expiry::of(&[&server_key.cert, &client_key.cert], &ca_file);
+        let authorities = authorities(options, &ca_file)?;
         let rules = Rules {
             allowed: options.allowed.clone(),
-            revoked: match &options.crl {
-                Some(path) => Some(Revoked::read(path, files.bytes("revocation list", path)?)?),
-                None => None,
-            },
+            revoked: options.crl.as_deref().map(|path| files.revoked(path)).transpose()?,
         };
-        let setup_error = |error: &dyn std::error::Error| TlsError::Setup(error.to_string());
-        let client_verifier = if options.requires_client_cert() {
-            let roots = authorities.roots.clone();
-            let builder = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
-            Some(builder.build().map_err(|error| setup_error(&error))?)
-        } else {
-            None
-        };
-        // Not an error here, because a member that dials no peer needs no CA. If it does dial one, `ServerVerifier`
-        // rejects every certificate before it consults the insecure `server_trust`.
-        let has_no_ca = !options.is_self_signed && authorities.roots.is_empty();
-        let server_trust = if options.is_self_signed || has_no_ca {
-            ServerTrust::insecure(provider.clone())
-        } else {
-            let trust = ServerTrust::verifying(authorities.clone(), provider.clone());
-            trust.map_err(|error| setup_error(&error))?
+        let server_trust = match options.is_self_signed {
+            true => ServerTrust::insecure(),
+            false => ServerTrust::verifying(authorities.clone()),
         };
         Ok(Material {
             provider,
             versions,
             server_cert: Arc::new(SingleCertAndKey::from(server_key)),
             client_cert: Arc::new(SingleCertAndKey::from(client_key)),
-            client_verifier,
+            requested_cas: options.requires_client_cert().then(|| authorities.subjects().into()),
             authorities,
             server_trust: Arc::new(server_trust),
-            has_no_ca,
             rules: Arc::new(rules),
             expiry,
         })
@@ -146,10 +123,10 @@ impl Material {
     ) -> Result<Arc<ServerConfig>, rustls::Error> {
         let builder = ServerConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(&self.versions)?;
-        let builder = match &self.client_verifier {
+        let builder = match &self.requested_cas {
             None => builder.with_no_client_auth(),
-            Some(verifier) => builder.with_client_cert_verifier(Arc::new(ClientVerifier {
-                chain_verifier: verifier.clone(),
+            Some(names) => builder.with_client_cert_verifier(Arc::new(ClientVerifier {
+                requested_cas: names.clone(),
                 authorities: self.authorities.clone(),
                 rules: self.rules.clone(),
                 why: why.clone(),
@@ -170,7 +147,6 @@ impl Material {
     ) -> Result<Arc<ClientConfig>, rustls::Error> {
         let verifier = ServerVerifier {
             trust: self.server_trust.clone(),
-            has_no_ca: self.has_no_ca,
             rules: self.rules.clone(),
             why: why.clone(),
         };
@@ -188,7 +164,7 @@ impl Material {
 /// The CAs in the configured file or, if there is none and CAs are needed, the system's.
 fn authorities(
     options: &TlsOptions,
-    ca_file: Vec<CertificateDer<'static>>,
+    ca_file: &[CertificateDer<'_>],
 ) -> Result<TrustedCas, TlsError> {
     if let Some(path) = &options.trusted_ca {
         return TrustedCas::new(ca_file).map_err(|error| TlsError::file("CA", path, error));
@@ -197,7 +173,8 @@ fn authorities(
         return Ok(TrustedCas::none());
     }
     let authorities = TrustedCas::from_system();
-    if authorities.roots.is_empty() && options.client_cert_auth {
+    // This also reads them from disk, which a handshake must not do.
+    if authorities.is_empty() && options.client_cert_auth {
         return Err(TlsError::Setup(
             "client certificates are required, but there is no CA to verify them. Set \
              --trusted-ca-file or --peer-trusted-ca-file"

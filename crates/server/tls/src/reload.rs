@@ -9,7 +9,7 @@
 
 use super::error::TlsError;
 use super::expiry::Expiry;
-use super::material::{Contents, Material};
+use super::material::{Contents, Material, read_files};
 use super::options::TlsOptions;
 use arc_swap::ArcSwap;
 use quorate_metrics::Metrics;
@@ -68,7 +68,7 @@ impl TlsReloader {
     pub fn open(options: TlsOptions, metrics: Metrics) -> Result<Arc<TlsReloader>, TlsError> {
         let files = options.files();
         let stamps = stamps(&files);
-        let contents = read(&files);
+        let contents = read_files(&files);
         let material = Material::read(&options, &contents)?;
         let is_settled = is_settled(&stamps);
         let seen = Seen {
@@ -125,7 +125,7 @@ impl TlsReloader {
         if seen.is_settled && seen.stamps == latest {
             return;
         }
-        let contents = read(&self.files);
+        let contents = read_files(&self.files);
         let digest = digest(&self.files, &contents);
         seen.is_settled = is_settled(&latest);
         seen.stamps = latest;
@@ -229,11 +229,6 @@ fn is_settled(stamps: &[Stamp]) -> bool {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let limit = now.saturating_sub(SETTLED_AFTER).as_nanos() as i64;
     stamps.iter().flatten().all(|(.., changed)| *changed < limit)
-}
-
-fn read(files: &[PathBuf]) -> Contents {
-    let contents = |path: &PathBuf| std::fs::read(path).map_err(|error| error.to_string());
-    files.iter().map(|path| (path.clone(), contents(path))).collect()
 }
 
 fn digest(files: &[PathBuf], contents: &Contents) -> [u8; 32] {

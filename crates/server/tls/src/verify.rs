@@ -1,13 +1,18 @@
-//! Certificate verifiers. rustls verifies the chain, and this module adds etcd's rules: allowed names and revocation.
+//! Certificate verifiers. `quorate_host` verifies the chain, and this module adds etcd's rules: allowed names and revocation.
 
 use super::options::Allowed;
-use super::revocation::Revoked;
 use parking_lot::Mutex;
-use quorate_host::{CertificateInfo, ServerTrust, TrustedCas};
+use quorate_host::{
+    CertificateInfo, Revoked, Role, ServerTrust, TrustedCas, signature_schemes,
+    verify_handshake_signature,
+};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, ProtocolVersion,
+    SignatureScheme,
+};
 use std::sync::Arc;
 
 /// The rules for both client and server certificates.
@@ -81,7 +86,7 @@ impl Rules {
 /// Verifies the client certificate of one connection.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
-    pub chain_verifier: Arc<dyn ClientCertVerifier>,
+    pub requested_cas: Arc<[DistinguishedName]>,
     pub authorities: TrustedCas,
     pub rules: Arc<Rules>,
     pub why: RejectionReason,
@@ -89,7 +94,7 @@ pub(super) struct ClientVerifier {
 
 impl ClientCertVerifier for ClientVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.chain_verifier.root_hint_subjects()
+        &self.requested_cas
     }
 
     fn verify_client_cert(
@@ -98,13 +103,7 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        // A certificate that is itself in the CA list needs no chain.
-        match self.authorities.verify_if_listed(end_entity, now, true) {
-            Some(outcome) => outcome.map_err(Error::InvalidCertificate)?,
-            None => {
-                self.chain_verifier.verify_client_cert(end_entity, intermediates, now)?;
-            }
-        }
+        self.authorities.verify(end_entity, intermediates, Role::Client, now)?;
         let checked = self.rules.check(end_entity, intermediates);
         checked.map_err(|refusal| refusal.into_error(&self.why))?;
         Ok(ClientCertVerified::assertion())
@@ -116,7 +115,7 @@ impl ClientCertVerifier for ClientVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chain_verifier.verify_tls12_signature(message, cert, dss)
+        verify_handshake_signature(ProtocolVersion::TLSv1_2, message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -125,11 +124,11 @@ impl ClientCertVerifier for ClientVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chain_verifier.verify_tls13_signature(message, cert, dss)
+        verify_handshake_signature(ProtocolVersion::TLSv1_3, message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chain_verifier.supported_verify_schemes()
+        signature_schemes()
     }
 }
 
@@ -138,8 +137,6 @@ impl ClientCertVerifier for ClientVerifier {
 pub(super) struct ServerVerifier {
     /// Verifies nothing with `--peer-auto-tls`, which has no CA.
     pub trust: Arc<ServerTrust>,
-    /// No CA is configured and the system has none, so no certificate can be valid.
-    pub has_no_ca: bool,
     pub rules: Arc<Rules>,
     pub why: RejectionReason,
 }
@@ -153,9 +150,6 @@ impl ServerCertVerifier for ServerVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if self.has_no_ca {
-            return Err(Error::InvalidCertificate(CertificateError::UnknownIssuer));
-        }
         let (name, ocsp) = (server_name, ocsp_response);
         let verified = self.trust.verify_server_cert(end_entity, intermediates, name, ocsp, now)?;
         if self.trust.is_insecure() {

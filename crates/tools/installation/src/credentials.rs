@@ -42,14 +42,14 @@ fn server_ca(host: &Host, member: &Candidate) -> Option<PathBuf> {
     let beside = ["ca.crt", "ca.pem"].map(|name| file.with_file_name(name));
     let mut files = configured.into_iter().flatten().chain(beside).chain([file.clone()]);
     files.find(|ca| match read_chain(host, member, ca) {
-        Ok(roots) => TrustedCas::new(roots).is_ok_and(|cas| cas.may_have_issued(&chain)),
+        Ok(roots) => TrustedCas::new(&roots).is_ok_and(|cas| cas.may_have_issued(&chain)),
         Err(error) => is_only_denied(host, ca, &error),
     })
 }
 
 /// The first certificate that the server would accept, preferring one whose key this user can read.
 fn client_pair(host: &Host, member: &Candidate, ca: &Path) -> Option<(PathBuf, PathBuf)> {
-    let cas = read_chain(host, member, ca).ok().and_then(|roots| TrustedCas::new(roots).ok());
+    let cas = read_chain(host, member, ca).ok().and_then(|roots| TrustedCas::new(&roots).ok());
     // `denied` is the first pair that this user may not read: (unreadable file, certificate, key).
     // `rejected` is the first invalid certificate, with the reason.
     let (mut denied, mut rejected) = (None, None);

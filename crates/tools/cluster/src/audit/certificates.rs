@@ -9,8 +9,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use quorate_client::{Config, Tls};
-use quorate_host::{CertificateInfo, MemberUrl};
-use rustls::crypto::aws_lc_rs::default_provider;
+use quorate_host::{CertificateInfo, MemberUrl, TrustedCas};
 use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -100,22 +99,6 @@ pub async fn ca_expiry(config: &Config, timeout: Duration) -> Option<Timestamp> 
 struct Parsed {
     facts: Certificate,
     der: Vec<u8>,
-}
-
-impl Parsed {
-    fn is_signed_by(&self, issuer: &Self) -> bool {
-        let parsed = X509Certificate::from_der(&self.der)
-            .ok()
-            .zip(X509Certificate::from_der(&issuer.der).ok());
-        parsed.is_some_and(|((_, own), (_, issuer))| {
-            let key = issuer.public_key().subject_public_key.as_ref();
-            let (message, signature) = (own.tbs_certificate.as_ref(), own.signature_value.as_ref());
-            let algorithms = default_provider().signature_verification_algorithms.all;
-            algorithms
-                .iter()
-                .any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())
-        })
-    }
 }
 
 /// Whether a certificate is about to expire or is not valid yet, so that the result is likely to change soon.
@@ -265,7 +248,6 @@ fn describe(
         [parsed.subject(), parsed.issuer()].map(|name| printable(name.to_string().as_bytes()));
     // "Never expires" is written as the end of the year 9999, just beyond the range of `Timestamp`.
     let time = |seconds| Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX);
-    let hosts = info.hosts.iter().map(|name| printable(name.as_bytes()));
     Ok(Certificate {
         role,
         member: None,
@@ -275,7 +257,7 @@ fn describe(
         issuer,
         not_before: time(info.not_before),
         not_after: time(info.not_after),
-        names: hosts.chain(info.addresses.iter().map(ToString::to_string)).collect(),
+        names: info.names().iter().map(|name| printable(name.as_bytes())).collect(),
         missing_name: host.filter(|host| !info.is_valid_for(host)).map(str::to_owned),
         allows_server_auth: info.usage.is_none_or(|usage| usage.server_auth),
         allows_client_auth: info.usage.is_none_or(|usage| usage.client_auth),
@@ -291,25 +273,21 @@ fn add_issuers(
     trusted: &[Parsed],
     used_cas: &mut Vec<Parsed>,
 ) -> Result<(), Gap> {
-    let Some((mut current, presented)) = chain.split_first() else { return Ok(()) };
-    let is_root = |cert: &Parsed| cert.facts.subject == cert.facts.issuer;
-    // The bound ends a cycle of CAs that have signed each other.
-    for _ in 0..chain.len() + trusted.len() {
-        if is_root(current) {
-            break;
+    let Some(mut top) = chain.first() else { return Ok(()) };
+    let [presented, listed] = [chain, trusted]
+        .map(|list| Vec::from_iter(list.iter().map(|it| CertificateDer::from(&it.der[..]))));
+    let issuers = TrustedCas::new(&listed).map(|cas| cas.issuers(&presented)).unwrap_or_default();
+    let find = |der: &CertificateDer<'_>| trusted.iter().chain(chain).find(|ca| ca.der == **der);
+    for ca in issuers.iter().filter_map(find) {
+        if used_cas.iter().all(|known| known.der != ca.der) {
+            used_cas.push(ca.clone());
         }
-        let name = &current.facts.issuer;
-        let is_issuer = |ca: &&Parsed| ca.facts.subject == *name && current.is_signed_by(ca);
-        // A client uses the intermediates that the server presents, but only its own copy of a root.
-        let issuer = (presented.iter().filter(|ca| !is_root(ca)).find(is_issuer))
-            .or_else(|| trusted.iter().filter(is_issuer).max_by_key(|ca| ca.facts.not_after))
-            .or_else(|| presented.iter().find(is_issuer));
-        current = issuer.ok_or_else(|| unknown_issuer(&current.facts, trusted))?;
-        if used_cas.iter().all(|known| known.der != current.der) {
-            used_cas.push(current.clone());
-        }
+        top = ca;
     }
-    Ok(())
+    match top.facts.subject == top.facts.issuer {
+        true => Ok(()),
+        false => Err(unknown_issuer(&top.facts, trusted)),
+    }
 }
 
 fn unknown_issuer(certificate: &Certificate, trusted: &[Parsed]) -> Gap {
@@ -356,8 +334,11 @@ mod tests {
         let pki = Pki::new(dir.path()).unwrap();
         let leaf = read_chain(&pki.client("a").unwrap().cert, Role::Client).await.unwrap();
         let renewed = read_chain(&pki.ca(), Role::Ca).await.unwrap().remove(0);
-        let mut expired = renewed.clone();
-        expired.facts.not_after = Timestamp::UNIX_EPOCH;
+        let sign_again = "x509 -in ca.pem -signkey ca.key -days -1 -out expired.pem".split(' ');
+        testbed::output(std::process::Command::new("openssl").args(sign_again).current_dir(&dir))
+            .unwrap();
+        let expired =
+            read_chain(&dir.path().join("expired.pem"), Role::Ca).await.unwrap().remove(0);
         for trusted in [[expired.clone(), renewed.clone()], [renewed.clone(), expired]] {
             let mut used_cas = Vec::new();
             add_issuers(&leaf, &trusted, &mut used_cas).unwrap();

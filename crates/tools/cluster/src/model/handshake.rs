@@ -11,12 +11,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_client::{Tls, relay};
-use quorate_host::{MemberUrl, ServerTrust};
+use quorate_host::{MemberUrl, ServerTrust, certificates, key_pair};
 use rustls::client::ResolvesClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -44,12 +42,10 @@ pub(crate) async fn handshake(
         MemberUrl::new(url).http_parts().ok_or_else(|| io::Error::other("the URL has no port"))?;
     let host = host.trim_matches(['[', ']']).to_owned();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let signatures = ServerTrust::insecure(Arc::clone(&provider));
+    let signatures = ServerTrust::insecure();
     let capture = Arc::new(ChainCapture { chain: OnceLock::new(), signatures });
-    let offer = Arc::new(Offer {
-        key: client_key(tls, &provider).await,
-        is_requested: AtomicBool::new(false),
-    });
+    let offer =
+        Arc::new(Offer { key: client_key(tls).await, is_requested: AtomicBool::new(false) });
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
@@ -86,13 +82,10 @@ pub(crate) async fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// `None` if there is no usable client certificate. The probes report an unusable one.
-async fn client_key(tls: Option<&Tls>, provider: &CryptoProvider) -> Option<Arc<CertifiedKey>> {
+async fn client_key(tls: Option<&Tls>) -> Option<Arc<CertifiedKey>> {
     let (cert, key) = tls.and_then(|tls| tls.cert.as_ref().zip(tls.key.as_ref()))?;
     let (cert, key) = (read_pem(cert).await.ok()?, read_pem(key).await.ok()?);
-    let key = PrivateKeyDer::from_pem_slice(quorate_host::strip_bom(&key)).ok()?;
-    CertifiedKey::from_der(quorate_host::certificates(&cert).ok()?, key, provider)
-        .ok()
-        .map(Arc::new)
+    key_pair(certificates(&cert).ok()?, &key).ok().map(Arc::new)
 }
 
 /// Offers the client certificate, and notes whether the server asked for one.

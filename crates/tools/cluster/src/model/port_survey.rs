@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_client::{Config, HttpEndpoint, http_get, relay};
-use quorate_host::{MemberUrl, TrustedCas, certificates};
+use quorate_host::{MemberUrl, TrustedCas};
 use serde::Deserialize;
 use tokio::time::timeout;
 use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate};
@@ -300,7 +300,7 @@ async fn read_issuer(config: &Config, url: &str) -> Option<Option<Issuer>> {
         Some(path) => read_pem(path).await.unwrap_or_default(),
         None => Vec::new(),
     };
-    let trusted = certificates(&pem).ok().and_then(|roots| TrustedCas::new(roots).ok());
+    let trusted = TrustedCas::from_pem(&pem).ok();
     let (_, leaf) = X509Certificate::from_der(chain.first()?).ok()?;
     let key_id =
         leaf.extensions().iter().find_map(|extension| match extension.parsed_extension() {

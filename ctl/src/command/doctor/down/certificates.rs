@@ -5,13 +5,11 @@ use super::reasons::{KEY, MISSING_FILE, PEER_TLS};
 use jiff::Timestamp;
 use quorate_cluster::connection::includes;
 use quorate_host::{
-    CertificateInfo, MemberUrl, Role, TrustedCas, certificates, check_certificate, strip_bom,
+    CertificateInfo, KeyError, MemberUrl, Role, TrustedCas, certificates, check_certificate,
+    key_pair,
 };
 use quorate_installation::{ClientFiles, Installation, Kind};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::CertifiedKey;
-use rustls::{Error, InconsistentKeys};
+use rustls::pki_types::CertificateDer;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -137,7 +135,7 @@ impl Checked {
         let ca_file = if is_server { client_ca.as_deref() } else { usage.cas.as_deref() };
         let Some((ca_file, mut cas)) = self.chain(usage, ca_file)? else { return Ok(()) };
         let may_have_issued = |ca: &CertificateDer<'static>| {
-            TrustedCas::new(vec![ca.clone()]).map_or(true, |ca| ca.may_have_issued(&chain))
+            TrustedCas::new(std::slice::from_ref(ca)).map_or(true, |ca| ca.may_have_issued(&chain))
         };
         cas.retain(|ca| is_server || may_have_issued(ca));
         let infos = cas.iter().filter_map(|ca| CertificateInfo::read(ca).ok());
@@ -213,14 +211,11 @@ impl Usage<'_> {
     }
 }
 
-/// Go accepts some keys and certificates that rustls does not, so only a certain mismatch counts.
+/// Older etcd releases accept keys that are unsupported here, so those do not count.
 fn check_key(chain: &[CertificateDer<'static>], pem: &[u8]) -> Result<(), &'static str> {
-    let Ok(key) = PrivateKeyDer::from_pem_slice(strip_bom(pem)) else {
-        return Err("is not an unencrypted private key");
-    };
-    let provider = rustls::crypto::aws_lc_rs::default_provider();
-    match CertifiedKey::from_der(chain.to_vec(), key, &provider) {
-        Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err("does not match it"),
+    match key_pair(chain.to_vec(), pem) {
+        Err(KeyError::NotFound) => Err("is not an unencrypted private key"),
+        Err(KeyError::Mismatch) => Err("does not match it"),
         _ => Ok(()),
     }
 }
@@ -229,8 +224,7 @@ fn describe(file: &Path, info: &CertificateInfo) -> String {
     let [from, until] = [info.not_before, info.not_after].map(|second| {
         Timestamp::from_second(second).unwrap_or(Timestamp::MAX).strftime("%Y-%m-%d")
     });
-    let names = info.hosts.iter().cloned().chain(info.addresses.iter().map(ToString::to_string));
-    let names = Vec::from_iter(names).join(", ");
+    let names = info.names().join(", ");
     let names = if names.is_empty() { names } else { format!(", for {names}") };
     format!("{} is valid from {from} until {until}{names}", file.display())
 }

@@ -2,7 +2,7 @@
 
 use rustls::{AlertDescription, CertificateError, Error};
 
-pub(super) fn describe(error: &std::io::Error) -> String {
+pub fn describe_handshake_error(error: &std::io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         Some(error) => text(error),
         None if error.kind() == std::io::ErrorKind::UnexpectedEof => "EOF".to_owned(),
@@ -24,13 +24,16 @@ fn text(error: &Error) -> String {
             format!("tls: no protocol version or cipher suite in common ({cause:?})")
         }
         Error::InvalidCertificate(cause) => {
-            format!("tls: failed to verify certificate: x509: {}", certificate_text(cause))
+            format!(
+                "tls: failed to verify certificate: x509: {}",
+                describe_certificate_error(cause)
+            )
         }
         other => other.to_string(),
     }
 }
 
-fn certificate_text(cause: &CertificateError) -> String {
+pub fn describe_certificate_error(cause: &CertificateError) -> String {
     use CertificateError as C;
     match cause {
         C::UnknownIssuer => "certificate signed by unknown authority".to_owned(),
@@ -40,6 +43,8 @@ fn certificate_text(cause: &CertificateError) -> String {
         C::InvalidPurpose | C::InvalidPurposeContext { .. } => {
             "certificate specifies an incompatible key usage".to_owned()
         }
+        C::BadEncoding => "malformed certificate".to_owned(),
+        C::Other(reason) => reason.to_string(),
         other => other.to_string(),
     }
 }
