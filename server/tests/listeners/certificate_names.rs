@@ -1,7 +1,7 @@
 //! Compares certificate name checks with etcd 3.7.4: allowed host names for clients and peers, and the rule that a peer's
 //! certificate must match its source address. Names resolve through a private hosts file in a mount namespace, which needs root.
 
-use super::fixture::{SingleNode, etcd, ours, run};
+use super::fixture::{SingleNode, etcd, ours, private_hosts, run};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use testbed::{Leaf, Member, Pair, Pki, free_ports};
@@ -13,19 +13,10 @@ const HOSTS: &str =
 fn member(program: &Path, dir: &Path, name: &str, extra: &[String]) -> SingleNode {
     let ports = free_ports(2).unwrap();
     let (client, peer) = (ports[0], ports[1]);
-    let hosts = dir.join("hosts");
-    std::fs::write(&hosts, HOSTS).unwrap();
-    // No DNS server listens there, so only names in the hosts file resolve.
-    let resolver = dir.join("resolv.conf");
-    std::fs::write(&resolver, "nameserver 127.0.0.1\noptions timeout:1 attempts:1\n").unwrap();
-    let mount = format!(
-        "mount --bind {} /etc/hosts && mount --bind {} /etc/resolv.conf && exec \"$0\" \"$@\"",
-        hosts.display(),
-        resolver.display()
-    );
     let [client_url, peer_url] = [client, peer].map(|port| format!("https://127.0.0.1:{port}"));
     let member = Member::at(Path::new("unshare"), dir, name, &client_url, &peer_url)
-        .with_leading_arguments(&["-m", "sh", "-c", &mount, &program.to_string_lossy()])
+        .with_leading_arguments(&[program.to_string_lossy()])
+        .with_leading_arguments(&private_hosts(dir, HOSTS))
         .single_node()
         .with_arguments(extra);
     SingleNode { process: member.started().process, client, peer }

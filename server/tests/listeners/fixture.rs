@@ -63,6 +63,20 @@ pub fn run_with_input(program: &Path, args: &[String], input: &str) -> CommandOu
     }
 }
 
+/// The arguments with which `unshare` runs a program for which only the names in `hosts` resolve. It needs root.
+pub fn private_hosts(dir: &Path, hosts: &str) -> Vec<String> {
+    let [hosts_file, resolver] = ["hosts", "resolv.conf"].map(|name| dir.join(name));
+    std::fs::write(&hosts_file, hosts).unwrap();
+    // No DNS server listens there.
+    std::fs::write(&resolver, "nameserver 127.0.0.1\noptions timeout:1 attempts:1\n").unwrap();
+    let mount = format!(
+        "mount --bind {} /etc/hosts && mount --bind {} /etc/resolv.conf && exec \"$0\" \"$@\"",
+        hosts_file.display(),
+        resolver.display()
+    );
+    ["-m", "sh", "-c", &mount].map(str::to_owned).into()
+}
+
 /// etcdctl with a line of arguments.
 pub fn etcdctl(version: Version, flags: &[String], line: &str) -> CommandOutput {
     let words = line.split(' ').map(str::to_owned);

@@ -6,6 +6,7 @@
 mod abuse;
 mod calls;
 mod certificate_names;
+mod certificates;
 mod clients;
 mod compressed;
 mod conformance;

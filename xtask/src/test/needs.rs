@@ -31,6 +31,7 @@ const fn program(program: &'static str, package: &'static str, why: &'static str
 }
 
 const AGE: Need = program("age", "age", "decrypting a backup without the agent");
+const CFSSL: Need = program("cfssl", "golang-cfssl", "making certificates as its users do");
 const CPP: Need = program("c++", "build-essential", "building the fuzzers");
 const DPKG: Need = program("dpkg-deb", "dpkg", "building and reading the .deb");
 const FAKETIME: Need = program("faketime", "faketime", "simulating a wrong clock");
@@ -98,6 +99,9 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ("server/faults", &["bad_start::full_disk", "catch_up::a_member_without_room"], &[Need::Root]),
     ("server/faults", &["partition::"], &[Need::Root]),
     ("server/listeners", &["certificate_names::"], &[Need::Root]),
+    ("server/listeners", &["certificates::"], &[Need::Root]),
+    ("server/listeners", &["certificates::cases::cfssl"], &[CFSSL]),
+    ("server/listeners", &["certificates::cases::kubeadm"], &[Need::Hosts]),
     ("server/listeners", &["conformance::"], &[Need::Client(Client::H2spec)]),
     ("server/operator", &["bootstrap::discovery_through_dns", "dns::"], &[Need::Root]),
     ("server/operator", &["serving_threads::a_hung_disk"], &[STRACE, Need::Root]),
