@@ -99,6 +99,10 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         Action::Passwd { name, interactive } => {
             let name = only_name(&name, "user", "passwd")?;
             let password = new_password(&name, interactive)?;
+            if password.is_empty() {
+                // etcd would replace a working password with one that it never accepts.
+                return Err(Failure::bad_args("empty password: nothing was read from stdin"));
+            }
             let response = auth.user_change_password(&name, &password).await?;
             session.printer.print_done("Password updated".to_owned(), response.header)
         }
@@ -147,12 +151,7 @@ fn new_user(
 /// Prompts twice for a new password, or reads one line from stdin.
 fn new_password(name: &str, interactive: bool) -> Outcome<String> {
     if !interactive {
-        let password = read_password()?;
-        if password.is_empty() {
-            // etcd would store the empty password but never accept it, locking the user out.
-            return Err(Failure::bad_args("empty password: nothing was read from stdin"));
-        }
-        return Ok(password);
+        return read_password();
     }
     let first = password::read_from_user(&format!("Password of {name}: "))?;
     if first.is_empty() {

@@ -106,6 +106,8 @@ fn piped_passwords() {
     };
     assert!(with(&["user", "add", "root", "--interactive=false"], b"first").status.success());
     ctl_ok(&["--endpoints", &url, "user", "grant-role", "root", "root"]);
+    // As with etcdctl, for a user who has a certificate.
+    assert!(with(&["user", "add", "app", "--interactive=false"], b"\n").status.success());
     let passwd = ["user", "passwd", "root", "--interactive=false"];
     assert!(with(&passwd, "s\u{fc}cret\r\n".as_bytes()).status.success());
     for (input, cause) in
