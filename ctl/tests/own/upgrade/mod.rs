@@ -6,3 +6,4 @@ mod flags;
 mod releases;
 mod set_ups;
 mod site;
+mod tls;

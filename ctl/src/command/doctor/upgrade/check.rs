@@ -2,7 +2,7 @@
 
 use super::local::Local;
 use super::target::Target;
-use super::{cluster, flags, migration, v2};
+use super::{cluster, flags, migration, tls, v2};
 use crate::command::doctor::run::{Diagnosis, UNKNOWN};
 use crate::command::doctor::text;
 use crate::connect::Session;
@@ -85,7 +85,7 @@ impl<'a> Check<'a> {
         match self.target {
             Target::V3_5 | Target::V3_7 => &[flags::RULE],
             Target::V3_6 => &[flags::RULE, v2::RULE, cluster::MEMBERS],
-            Target::Quorate => &[flags::RULE, v2::RULE, migration::RULE],
+            Target::Quorate => &[flags::RULE, v2::RULE, migration::RULE, tls::RULE],
         }
     }
 
@@ -150,12 +150,23 @@ impl<'a> Check<'a> {
                 let obstacles = Vec::from_iter(self.locals.iter().filter_map(migration::check));
                 self.add(migration::RULE, "the data can be migrated in place", obstacles);
                 self.add(v2::RULE, "there is no v2 data", v2::check_for_quorate(&self.locals));
+                self.check_tls(client);
             }
         }
         let flags =
             Vec::from_iter(self.locals.iter().filter_map(|local| flags::check(target, local)));
         self.add(flags::RULE, "no setting is rejected or ignored", flags);
         self.report.findings.sort_by_key(|finding| finding.severity);
+    }
+
+    fn check_tls(&mut self, client: &Client) {
+        let (own, has_peers) = (client.config().tls.as_ref(), self.cluster.members.len() > 1);
+        let checked = self.locals.iter().map(|local| tls::check(local, own, has_peers));
+        let (findings, unread): (Vec<_>, Vec<_>) = checked.unzip();
+        for file in unread.concat() {
+            self.skip(tls::RULE, &file, "Run this check as root while the member is running.");
+        }
+        self.add(tls::RULE, "the TLS settings work with Quorate", findings.into_iter().flatten());
     }
 
     /// Records a rule's findings. If it has none and was not skipped, lists it as passed, with `statement`.

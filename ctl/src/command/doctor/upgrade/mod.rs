@@ -9,6 +9,7 @@ mod flags;
 mod local;
 mod migration;
 mod target;
+mod tls;
 mod v2;
 
 pub(super) use check::run;
