@@ -61,7 +61,7 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
     match arguments.command() {
         None | Some("backup") if arguments.wants_help() => print!("{}", include_str!("help.txt")),
         None if arguments.has("--version") => {
-            println!("kubectl-quorate {}", env!("CARGO_PKG_VERSION"));
+            println!("kubectl-quorate {}", quorate_version::FULL);
         }
         Some("backup") => {
             let file = backup::file(arguments)?;

@@ -18,7 +18,7 @@ const TIMEOUT_DEFAULT: &str = "2s";
 #[derive(Debug, Clone, Parser)]
 #[command(
     name = "quorate-tui",
-    version,
+    version = quorate_version::FULL,
     about = "Dashboard for Quorate and etcd clusters",
     long_about = "Live dashboard for a Quorate or etcd (3.4 to 3.7) cluster. Shows member health, replication lag, \
                   space usage and latency, and reports each problem with evidence and advice.\n\n\
@@ -202,7 +202,8 @@ pub fn generate(dir: &Path) -> std::io::Result<()> {
     let (man, completions) = (dir.join("man"), dir.join("completions"));
     std::fs::create_dir_all(&man)?;
     std::fs::create_dir_all(&completions)?;
-    let definition = Flags::command();
+    // Another build may generate the pages, so they do not name the commit.
+    let definition = Flags::command().version(quorate_version::RELEASE);
     clap_mangen::generate_to(definition.clone(), &man)?;
     for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
         clap_complete::generate_to(shell, &mut definition.clone(), "quorate-tui", &completions)?;

@@ -72,7 +72,8 @@ const DEFAULT_LOG_LEVEL: &str = "info,aws_config=warn";
 
 /// Back up, restore and recover etcd and Quorate clusters
 #[derive(Debug, Parser)]
-#[command(name = "quorate-backup-agent", version, after_help = AFTER_HELP, after_long_help = AFTER_LONG_HELP)]
+#[command(name = "quorate-backup-agent", version = quorate_version::FULL)]
+#[command(after_help = AFTER_HELP, after_long_help = AFTER_LONG_HELP)]
 pub struct CommandLine {
     /// Configuration warnings, logged once logging has started.
     #[arg(skip)]

@@ -47,6 +47,9 @@ pub struct Manifest {
     pub finished_at: Timestamp,
     /// Version of the program that wrote this.
     pub tool_version: String,
+    /// The commit that this program was built from. Absent before 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tool_commit: Option<String>,
     /// Absent in manifests of older releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lineage: Option<Lineage>,
@@ -360,6 +363,7 @@ pub(crate) mod tests {
             started_at: "2026-11-21T08:58:57Z".parse().expect("a timestamp"),
             finished_at: "2026-11-21T08:58:59Z".parse().expect("a timestamp"),
             tool_version: "0.1.0".into(),
+            tool_commit: None,
             lineage: None,
             import: None,
             included: None,

@@ -2,6 +2,7 @@
 
 use crate::failure::Outcome;
 use crate::print::{Output, Printer};
+use quorate_version::{COMMIT, FULL, RELEASE};
 use std::ffi::OsString;
 
 /// The emulated etcdctl version. Printed when invoked as `etcdctl`, because scripts compare it.
@@ -17,10 +18,13 @@ pub struct Args {
 }
 
 pub fn run(program: &str, printer: &Printer) -> Outcome {
-    let version =
-        if program == crate::PROGRAM { env!("CARGO_PKG_VERSION") } else { ETCDCTL_VERSION };
+    let is_own_name = program == crate::PROGRAM;
+    let (version, shown) =
+        if is_own_name { (RELEASE, FULL) } else { (ETCDCTL_VERSION, ETCDCTL_VERSION) };
+    let mut fields = vec![("version", version.into()), ("apiVersion", API_VERSION.into())];
+    fields.extend(is_own_name.then(|| ("commit", COMMIT.into())));
     printer.print(&Output::Plain {
-        lines: vec![format!("{program} version: {version}"), format!("API version: {API_VERSION}")],
-        fields: vec![("version", version.into()), ("apiVersion", API_VERSION.into())],
+        lines: vec![format!("{program} version: {shown}"), format!("API version: {API_VERSION}")],
+        fields,
     })
 }

@@ -41,8 +41,7 @@ fn resolve_command(
         |reason: &str| usage_error("Incorrect Usage.", reason, &help::program_help(program));
     let mut global = read(GLOBAL, words, Order::First).map_err(|reason| usage(&reason))?;
     if global.is_on("version") && !global.is_on("help") {
-        let version =
-            if program == crate::PROGRAM { env!("CARGO_PKG_VERSION") } else { help::VERSION };
+        let version = if program == crate::PROGRAM { quorate_version::FULL } else { help::VERSION };
         print_line(format!("{program} version: {version}\nAPI version: 2"));
         return Ok(None);
     }

@@ -109,7 +109,7 @@ fn version_text() -> String {
     format!(
         "etcd Version: {}\nGit SHA: quorate-{}\nGo Version: none (Quorate is Rust)\nGo OS/Arch: {os_arch}\n",
         crate::types::ETCD_VERSION,
-        env!("CARGO_PKG_VERSION"),
+        quorate_version::FULL,
     )
 }
 

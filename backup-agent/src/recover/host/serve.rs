@@ -33,9 +33,9 @@ pub(super) enum Reply {
     },
 }
 
-/// Two binaries work together only if this text is equal.
+/// Two binaries work together only if this text is equal. It omits the commit, so that hosts may have different builds of a release.
 pub fn protocol() -> String {
-    format!("quorate-backup-agent {} protocol {PROTOCOL_VERSION}", env!("CARGO_PKG_VERSION"))
+    format!("quorate-backup-agent {} protocol {PROTOCOL_VERSION}", quorate_version::RELEASE)
 }
 
 pub async fn serve() -> Result<()> {

@@ -161,7 +161,7 @@ impl Ssh {
         let mut lines = uid_and_platform.lines().rev();
         let (platform, uid) = (lines.next().unwrap_or_default(), lines.next());
         let sudo = if uid == Some("0") { "" } else { "sudo -n " };
-        let copy = format!("{STATE_DIR}/agent-{}", env!("CARGO_PKG_VERSION"));
+        let copy = format!("{STATE_DIR}/agent-{}", quorate_version::RELEASE);
         for program in [INSTALLED, &copy] {
             if self.is_this_release(&format!("{sudo}{program}")).await? {
                 return Ok(format!("{sudo}{program}"));
@@ -245,7 +245,7 @@ impl Ssh {
     fn needs_release(&self, reason: &str) -> AgentError {
         AgentError::refused(
             format!("cannot run this program on {}: {reason}", self.destination),
-            format!("Install quorate-backup-agent {} there.", env!("CARGO_PKG_VERSION")),
+            format!("Install quorate-backup-agent {} there.", quorate_version::RELEASE),
         )
     }
 }
