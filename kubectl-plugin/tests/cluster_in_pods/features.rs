@@ -231,7 +231,9 @@ fn backups_on_a_volume(node: &Node, name: &str, server: Server) -> Result<()> {
     expect_failure(release.namespace.kubectl(doctor), "--field-selector reason=Waiting")?;
 
     // An empty cluster takes the release's place, and its agent cannot start.
-    release.upgrade(json!({"backup": {"store": "/proc/backups"}}))?;
+    let mut mistyped = backup_values(node, name);
+    mistyped["store"] = json!("s3://bakups/db");
+    release.upgrade(json!({"backup": mistyped}))?;
     release.wait_until_whole()?;
     wait_for("a warning", || expect_failure(release.namespace.kubectl(doctor), "pod cannot run"))?;
     release.upgrade(json!({"backup": {"store": "/backups"}}))?;
