@@ -12,7 +12,8 @@ use testbed::{
 
 const HOSTS: &str = "127.0.0.1 m1.etcd.test m_1.etcd.test etcd.test localhost m1.etcd.test.\n";
 /// A failure that mentions none of these is not a verdict. It may be a timeout on a busy host.
-const CAUSES: &[&str] = &["tls: ", "x509: ", "revoked", "cannot use", "cannot be used"];
+const CAUSES: &[&str] =
+    &["tls: ", "x509: ", "crypto/rsa: ", "revoked", "cannot use", "cannot be used"];
 /// What Go prints if the server has closed the connection after the handshake.
 const GO_CAUSES: &[&str] = &["error reading server preface", "write: broken pipe"];
 
@@ -161,7 +162,14 @@ impl Bench {
 
     fn as_server(&self, case: &Path, host: &str) -> Vec<Verdict> {
         self.present(case);
-        self.connect(&self.presenting, host, &[flag("cacert", case, "trusted.pem")])
+        // On a busy host, Quorate presents the previous certificate until its reload has finished.
+        let stalls = || self.presenting[1].process.log_text().matches("takes too long").count();
+        let attempt = |_| {
+            let before = stalls();
+            let ca = [flag("cacert", case, "trusted.pem")];
+            Some(self.connect(&self.presenting, host, &ca)).filter(|_| stalls() == before)
+        };
+        (0..5).find_map(attempt).expect("every reload has stalled")
     }
 
     /// The verdicts of `etcdctl` with etcd, `etcdctl` with Quorate, and `quoratectl` with each.
