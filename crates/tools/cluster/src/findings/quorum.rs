@@ -65,15 +65,7 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         (_, Some(Tolerance { at_most: 0, .. })) if votes.voters == 2 && votes.up == 2 => finding(
             Severity::Warning,
             "no fault tolerance: the cluster has only two voters",
-            &with_data_caution(
-                snapshot,
-                match snapshot.members.iter().any(|member| member.is_learner) {
-                    true => "Both must stay up until the learner has caught up and is promoted.",
-                    false => {
-                        "Add a third member. Two voters are less available than one, because both must be up."
-                    }
-                },
-            ),
+            &with_data_caution(snapshot, advice_for_two_voters(snapshot)),
         ),
         (_, Some(Tolerance { at_most: 0, .. })) => finding(
             Severity::Warning,
@@ -87,6 +79,15 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         (_, Some(_)) => return Verdict::Checked(even_voters(snapshot, votes)),
     };
     Verdict::Checked(vec![found])
+}
+
+fn advice_for_two_voters(snapshot: &ClusterSnapshot) -> &'static str {
+    match snapshot.members.iter().any(|member| member.is_learner) {
+        true => "Both must stay up until the learner has caught up and is promoted.",
+        false => {
+            "Add a third member. Two voters are less available than one, because both must be up."
+        }
+    }
 }
 
 /// Why the cluster may or may not survive another failure.
