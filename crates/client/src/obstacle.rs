@@ -127,8 +127,7 @@ pub async fn diagnose(config: &Config, endpoint: &str, limit: Duration) -> Optio
         // With TLS 1.3, a client certificate is rejected after the handshake. Send nothing, so that
         // the alert is not lost.
         Ok(connection) if parsed.secure => {
-            let has_certificate = config.tls.as_ref().is_some_and(|tls| tls.cert.is_some());
-            if let Some(obstacle) = read_rejection(connection, has_certificate, limit).await {
+            if let Some(obstacle) = read_rejection(connection, limit).await {
                 return Some(match obstacle {
                     Obstacle::OurCertificateRefused => {
                         client_certificate_failure(config.tls.as_ref())
@@ -161,14 +160,9 @@ fn unix_now() -> i64 {
 }
 
 /// Waits for a TLS alert from the server, without sending anything.
-async fn read_rejection(
-    mut connection: Connection,
-    has_certificate: bool,
-    limit: Duration,
-) -> Option<Obstacle> {
-    match tokio::time::timeout(limit.min(REJECTION_WAIT), connection.read(&mut [0])).await {
-        // etcd consults its revocation list after the handshake, and then closes without an alert.
-        Ok(Ok(0)) => has_certificate.then_some(Obstacle::OurCertificateRefused),
+async fn read_rejection(mut connection: Connection, limit: Duration) -> Option<Obstacle> {
+    let first = tokio::time::timeout(limit.min(REJECTION_WAIT), connection.read_u8()).await;
+    match first {
         Ok(Err(error)) => tls_error(&error).map(of_tls),
         Ok(Ok(_)) | Err(_) => None,
     }
