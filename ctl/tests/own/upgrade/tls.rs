@@ -23,10 +23,8 @@ fn tls_settings_that_stop_quorate_are_found() {
     member.set(&format!("--listen-client-urls={},{secure_url}", member.client_url));
     member.set(&file("cert-file", "old.pem"));
     member.set(&file("key-file", "old.key"));
-    member.set("--tls-max-version=TLS1.2");
     let peer = pki.issue(&Leaf { file: "peer", ..Leaf::default() }).unwrap();
     peer.server_flags(&pki, "peer-").iter().for_each(|flag| member.set(flag));
-    let suites = "TLS_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA";
     for (setting, evidence, message) in [
         (file("client-crl-file", "absent.crl"), "absent.crl: No such file", "revocation list file"),
         (
@@ -35,7 +33,6 @@ fn tls_settings_that_stop_quorate_are_found() {
             "revocation list file",
         ),
         (file("trusted-ca-file", "empty.pem"), "empty.pem: no PEM certificate", "CA file"),
-        (format!("--cipher-suites={suites}"), "--cipher-suites has no", "none of the suites"),
     ] {
         site.members[0].set(&setting);
         site.members[0].restart();
@@ -43,7 +40,6 @@ fn tls_settings_that_stop_quorate_are_found() {
         site.members[0].fails_on(&quorate, message);
         site.members[0].remove(setting.split('=').next().unwrap());
     }
-    site.members[0].set("--cipher-suites=TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305");
     site.restart_together(&etcd(V3_7_4));
     site.check("quorate").expect(0, &[]);
     site.members[0].restart_on(&quorate);

@@ -7,7 +7,6 @@ use quorate_cluster::findings::{Finding, Severity};
 use quorate_cluster::text::printable;
 use quorate_host::{Revoked, Role, TrustedCas, certificates, describe_certificate_error, key_pair};
 use quorate_installation::Installation;
-use rustls::crypto::aws_lc_rs::ALL_CIPHER_SUITES;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -37,12 +36,8 @@ pub(super) fn check(
     if serves_tls {
         audit.client_port(own.and_then(|tls| tls.cert.as_deref()));
     }
-    let has_peer_certificate = !audit.member.value("peer-cert-file").is_empty();
-    if has_peer_certificate {
+    if !audit.member.value("peer-cert-file").is_empty() {
         audit.peer_port(has_peers);
-    }
-    if serves_tls || has_peer_certificate || audit.uses_tls("listen-peer-urls") {
-        audit.cipher_suites();
     }
     let finding = (!audit.faults.is_empty()).then(|| {
         let title = format!("Quorate rejects TLS settings of {}", local.member.label());
@@ -82,23 +77,6 @@ impl Audit<'_> {
             for (pair, role) in [(as_server, Role::Server), (as_client, Role::Client)] {
                 pair.inspect(|(file, chain)| self.verify(file, chain, &cas, role));
             }
-        }
-    }
-
-    /// Without a supported TLS 1.2 suite, only TLS 1.3 works.
-    fn cipher_suites(&mut self) {
-        let configured = quorate_input::split_list(self.member.value("cipher-suites"));
-        let configured = Vec::from_iter(configured);
-        // Go also knows the ChaCha20 suites without their `_SHA256`.
-        let is_supported = |name: &&str| {
-            let tls12 = ALL_CIPHER_SUITES.iter().filter(|suite| suite.tls13().is_none());
-            tls12.filter_map(|suite| suite.suite().as_str()).any(|it| it.starts_with(name))
-        };
-        if self.member.value("tls-max-version") == "TLS1.2"
-            && !configured.is_empty()
-            && !configured.iter().any(is_supported)
-        {
-            self.faults.push("--cipher-suites has no ECDHE suite with GCM or ChaCha20".to_owned());
         }
     }
 
