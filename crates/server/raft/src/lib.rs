@@ -42,6 +42,7 @@ pub use peer::transport::{
     ResponseStream, SharedTransport,
 };
 pub use proposal::entry_builder::{EntryBuilder, Received};
+pub use read::rounds::Rounds;
 pub use start::Environment;
 pub use state_machine::interface::{
     Applied, AppliedState, Command, CommittedEntry, CommittedPayload, Machine, MembershipChange,

@@ -63,12 +63,10 @@ impl Tasks {
             listener,
             request_timeout: config.request_timeout(),
         };
-        let checker = QuorumChecker::new(
-            shared.core.clone(),
-            config.member_id,
-            shared.transport.clone(),
-            config.election,
-        );
+        let (core, transport) = (shared.core.clone(), shared.transport.clone());
+        let (member_id, election) = (config.member_id, config.election);
+        let new_checker =
+            move || QuorumChecker::new(core.clone(), member_id, transport.clone(), election);
         let leader_watch = LeaderWatch {
             core: shared.core.clone(),
             member_id: config.member_id,
@@ -87,7 +85,7 @@ impl Tasks {
         spawn_until(stop(), leader_watch.run(shared.heartbeats()));
         spawn_until(stop(), dispatch::run(shared.clone(), self.queues.submissions));
         spawn_until(stop(), relay.run(self.queues.relay_items));
-        spawn_until(stop(), checker.run(self.queues.checks));
+        spawn_until(stop(), quorum_check::serve_checks(new_checker, self.queues.checks));
         spawn_until(stop(), read_index::serve_reads(shared.clone(), self.queues.read_waiters));
         spawn_until(stop(), watch_membership(shared.clone(), self.addresses));
         spawn_until(stop(), watch_removal(shared.clone()));

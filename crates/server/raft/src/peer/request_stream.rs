@@ -1,6 +1,6 @@
 //! An append stream to one peer with one request in flight at a time. Used for heartbeats and quorum checks.
 
-use futures::StreamExt;
+use futures::{StreamExt, TryFutureExt};
 use parking_lot::Mutex;
 use quorate_proto::quoratepb as pb;
 use tokio::sync::mpsc;
@@ -26,6 +26,13 @@ impl RequestStream {
         let stream = ReceiverStream::new(receiver).boxed();
         let answers = transport.append(to, Lane::Control, stream).await?;
         Ok(RequestStream { requests, answers: Mutex::new(answers) })
+    }
+
+    /// Like [`Self::open`], but saves a round trip by opening the stream with its first request.
+    pub(crate) fn open_lazily(transport: &SharedTransport, to: MemberId) -> RequestStream {
+        let (requests, receiver) = mpsc::channel(1);
+        let opening = transport.append(to, Lane::Control, ReceiverStream::new(receiver).boxed());
+        RequestStream { requests, answers: Mutex::new(opening.try_flatten_stream().boxed()) }
     }
 
     pub(crate) async fn round_trip(

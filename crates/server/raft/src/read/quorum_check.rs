@@ -21,6 +21,7 @@ use crate::log::LogStore;
 use crate::peer::request_stream::RequestStream;
 use crate::peer::transport::{PeerError, ResponseStream, SharedTransport};
 use crate::peer::wire;
+use crate::read::rounds::Rounds;
 use crate::type_config::{Core, LeaderId, Vote};
 use quorate_state::types::MemberId;
 
@@ -71,7 +72,29 @@ impl FollowerResponse {
     }
 }
 
-/// The leader's side. Each round serves all requests that were queued before it started.
+/// The leader's side. Each round serves the requests that were queued before it started. Runs until all senders are
+/// dropped.
+pub(crate) async fn serve_checks(
+    new_checker: impl Fn() -> QuorumChecker,
+    mut requests: mpsc::Receiver<ConfirmRequest>,
+) {
+    let (mut rounds, mut idle, mut batch) = (Rounds::default(), Vec::new(), Vec::new());
+    loop {
+        let (turn, n_waiting) = (rounds.turn(), batch.len());
+        let receive = requests.recv_many(&mut batch, QUEUE_CAPACITY - n_waiting);
+        tokio::select! {
+            biased;
+            Some(checker) = rounds.finished() => idle.push(checker),
+            n_received = receive, if n_waiting < QUEUE_CAPACITY => if n_received == 0 { return },
+            () = turn, if n_waiting > 0 => {
+                let checker = idle.pop().unwrap_or_else(&new_checker);
+                rounds.start(checker.serve(std::mem::take(&mut batch)));
+            }
+        }
+    }
+}
+
+/// Runs one round at a time. Rounds that overlap share no streams, so none can receive another's response.
 pub(crate) struct QuorumChecker {
     core: Core,
     member_id: MemberId,
@@ -106,18 +129,16 @@ impl QuorumChecker {
         }
     }
 
-    /// Runs until all senders are dropped.
-    pub(crate) async fn run(mut self, mut confirm_requests: mpsc::Receiver<ConfirmRequest>) {
-        let mut batch = Vec::new();
-        while confirm_requests.recv_many(&mut batch, QUEUE_CAPACITY).await > 0 {
-            let Some(leader) = batch.iter().map(|confirm| confirm.leader).max() else { continue };
-            let is_confirmed =
-                timeout(self.time_limit, self.is_confirmed(leader)).await.unwrap_or(false);
-            for confirm in batch.drain(..) {
-                // The caller may have given up.
-                let _ = confirm.answer.send(is_confirmed && confirm.leader == leader);
-            }
+    /// Runs one round, and returns this checker for another.
+    async fn serve(mut self, batch: Vec<ConfirmRequest>) -> QuorumChecker {
+        let Some(leader) = batch.iter().map(|confirm| confirm.leader).max() else { return self };
+        let is_confirmed =
+            timeout(self.time_limit, self.is_confirmed(leader)).await.unwrap_or(false);
+        for confirm in batch {
+            // The caller may have given up.
+            let _ = confirm.answer.send(is_confirmed && confirm.leader == leader);
         }
+        self
     }
 
     /// Polls followers until a majority confirms `leader` or one reports a later leader. At first it asks only as many
@@ -182,19 +203,15 @@ impl QuorumChecker {
     fn send_check(&mut self, to: MemberId, leader: LeaderId) {
         self.in_flight.insert(to);
         let idle_index = self.idle.iter().position(|(id, _)| *id == to);
-        let idle = idle_index.map(|idle_index| self.idle.remove(idle_index).1);
-        let transport = self.transport.clone();
+        let stream = match idle_index {
+            Some(idle_index) => self.idle.remove(idle_index).1,
+            None => RequestStream::open_lazily(&self.transport, to),
+        };
         let (round, time_limit) = (self.round, self.time_limit);
         let vote = Vote { leader_id: leader, committed: true };
         let ballot = Some(wire::ballot_to(&vote));
         let request = pb::AppendRequest { ballot, only_asks: true, ..Default::default() };
-        let check_rpc = async move {
-            let stream = match idle {
-                Some(stream) => stream,
-                None => RequestStream::open(&transport, to).await?,
-            };
-            stream.round_trip(request).await
-        };
+        let check_rpc = stream.round_trip(request);
         let response = async move {
             let answer =
                 timeout(time_limit, check_rpc).await.unwrap_or(Err(PeerError::Timeout)).ok();

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -11,6 +13,7 @@ use crate::config::READ_RETRY;
 use crate::error::ReadIndexError;
 use crate::handle::{Raft, Shared};
 use crate::peer::relay::RelayItem;
+use crate::read::rounds::Rounds;
 use crate::type_config::{LeaderId, LogId};
 
 /// Delay before retrying after the leader could not provide a read index.
@@ -39,7 +42,7 @@ impl<O: Send + 'static> Raft<O> {
     ///
     /// # Errors
     /// [`ReadIndexError::Timeout`] or [`ReadIndexError::LeaderChanged`] after `5 s + 2 × election timeout`, or half a
-    /// second later if an earlier request was in flight.
+    /// second later if earlier requests were in flight.
     pub async fn read_index(&self) -> Result<u64, ReadIndexError> {
         Ok(self.read_point().await?.index)
     }
@@ -62,8 +65,8 @@ impl<O: Send + 'static> Raft<O> {
             self.shared.reads.send(waiter).await.map_err(|_| ReadIndexError::Stopped)?;
             answer.await.map_err(|_| ReadIndexError::Stopped)?
         };
-        // This read is queued behind any request in flight. Without a quorum, both would run to their timeouts, so
-        // limit the total wait to little more than one timeout.
+        // This read may be queued behind requests in flight. Without a quorum, they and it would run to their timeouts,
+        // so limit the total wait to little more than one timeout.
         let limit = self.shared.config.request_timeout() + READ_RETRY;
         timeout(limit, confirm).await.unwrap_or(Err(ReadIndexError::Timeout))
     }
@@ -74,22 +77,37 @@ pub(crate) async fn serve_reads<O: Send + 'static>(
     shared: Arc<Shared<O>>,
     mut reads: Receiver<ReadWaiter>,
 ) {
+    let next_warning = Mutex::new(Instant::now());
+    let mut rounds = Rounds::default();
     loop {
-        reads.filled().await;
-        let waiters = reads.take();
-        let deadline = Instant::now() + shared.config.request_timeout();
-        match shared.request_read_point(deadline).await {
-            Ok(point) if shared.progress.applied.borrow().index >= point.index => {
-                respond_all(waiters, Ok(point));
+        let turn = rounds.turn();
+        tokio::select! {
+            biased;
+            Some(()) = rounds.finished() => {}
+            () = reads.filled().then(|()| turn) => {
+                rounds.start(serve_batch(&shared, reads.take(), &next_warning));
             }
-            // The next request need not wait until this index is applied.
-            Ok(point) => {
-                drop(tokio::spawn(respond_once_applied(shared.clone(), point, deadline, waiters)))
-            }
-            Err(error) => {
-                shared.observer.read_index_failed();
-                respond_all(waiters, Err(error));
-            }
+        }
+    }
+}
+
+async fn serve_batch<O: Send + 'static>(
+    shared: &Arc<Shared<O>>,
+    waiters: Vec<ReadWaiter>,
+    next_warning: &Mutex<Instant>,
+) {
+    let deadline = Instant::now() + shared.config.request_timeout();
+    match shared.request_read_point(deadline, next_warning).await {
+        Ok(point) if shared.progress.applied.borrow().index >= point.index => {
+            respond_all(waiters, Ok(point));
+        }
+        // The next request need not wait until this index is applied.
+        Ok(point) => {
+            drop(tokio::spawn(respond_once_applied(shared.clone(), point, deadline, waiters)))
+        }
+        Err(error) => {
+            shared.observer.read_index_failed();
+            respond_all(waiters, Err(error));
         }
     }
 }
@@ -138,7 +156,11 @@ impl<O: Send + 'static> Shared<O> {
 
     /// Requests a read index until the deadline. Retries after [`READ_RETRY`] without a response, and when the leader
     /// changes.
-    async fn request_read_point(&self, deadline: Instant) -> Result<ReadPoint, ReadIndexError> {
+    async fn request_read_point(
+        &self,
+        deadline: Instant,
+        next_warning: &Mutex<Instant>,
+    ) -> Result<ReadPoint, ReadIndexError> {
         let elected_before = self.leader.borrow().elected_at;
         loop {
             if self.stopping.is_cancelled() {
@@ -147,7 +169,10 @@ impl<O: Send + 'static> Shared<O> {
             match timeout(READ_RETRY, self.request_read_point_once()).await {
                 Ok(Some(point)) => return Ok(point),
                 Ok(None) => sleep(REFUSED_PAUSE).await,
+                // Requests that are in flight together report one delay together.
+                Err(_) if Instant::now() < *next_warning.lock() => {}
                 Err(_) => {
+                    *next_warning.lock() = Instant::now() + READ_RETRY;
                     self.observer.read_index_slow();
                     tracing::warn!(
                         retry_timeout = ?READ_RETRY,
