@@ -7,6 +7,7 @@ use super::forward::{self, ForwardKind};
 use super::status;
 use crate::apply::Authorizer;
 use crate::lease::{Renewal, checkpoint_request};
+use crate::raft::Rounds;
 use futures::FutureExt as _;
 use prost::Message;
 use quorate_proto::errors::EtcdError;
@@ -17,7 +18,7 @@ use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
 /// Renewals of one stream that are in progress at a time.
-const BATCH_MAX: usize = 1024;
+const IN_PROGRESS_MAX: usize = 1024;
 /// How long a member waits to apply committed entries before it concludes that a lease does not exist.
 const APPLIED_WAIT: Duration = Duration::from_secs(1);
 /// How often a renewal checks whether a revocation or checkpoint has been applied.
@@ -41,6 +42,9 @@ pub(super) struct BatchResponse {
     more_ttls: Vec<i64>,
 }
 
+/// What a keep-alive stream delivers: a request, its end, or an error.
+type Received = Result<Option<LeaseKeepAliveRequest>, Status>;
+
 /// Responds to the requests of a keep-alive stream in their order, until either side ends it or a request fails.
 pub(super) async fn serve_stream(
     context: SharedContext,
@@ -48,56 +52,81 @@ pub(super) async fn serve_stream(
     mut requests: Streaming<LeaseKeepAliveRequest>,
     responses: mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>,
 ) {
-    let end = loop {
-        let mut next = tokio::select! {
-            request = requests.message() => request,
-            () = context.stopped() => Err(EtcdError::Stopped.into()),
-            () = responses.closed() => return,
-        };
-        let mut ids = Vec::new();
-        // What ends the stream takes effect after the requests before it.
-        let end = loop {
-            let Ok(Some(LeaseKeepAliveRequest { id })) = next else { break Some(next.map(drop)) };
-            if let Err(status) = authorize(&context, &credentials, id).await {
-                break Some(Err(status));
+    let (mut rounds, mut n_in_progress) = (Rounds::default(), 0);
+    let mut next: Option<Received> = None;
+    // What ends the stream takes effect after the requests before it.
+    let mut end = Ok(());
+    let mut is_open = true;
+    while is_open || !rounds.is_empty() {
+        let (turn, room) = (rounds.turn(), IN_PROGRESS_MAX - n_in_progress);
+        let is_reading = is_open && next.is_none();
+        tokio::select! {
+            biased;
+            Some(renewed) = rounds.finished() => for response in renewed {
+                n_in_progress -= 1;
+                let has_failed = Result::is_err(&response);
+                if responses.send(response).await.is_err() || has_failed {
+                    return;
+                }
+            },
+            () = turn, if next.is_some() && room > 0 => {
+                let (mut ids, last) = take_waiting(next.take(), &mut requests, room);
+                let authorized = authorize(&context, &credentials, &mut ids).await;
+                if let Some(last) = authorized.err().map(Err).or(last) {
+                    (is_open, end) = (false, last);
+                }
+                n_in_progress += ids.len();
+                rounds.start(renew(&context, ids));
             }
-            ids.push(id);
-            let ready = (ids.len() < BATCH_MAX).then(|| requests.message().now_or_never());
-            let Some(ready) = ready.flatten() else { break None };
-            next = ready;
-        };
-        if let Err(status) = renew_and_respond(&context, &ids, &responses).await {
-            break Err(status);
+            () = context.stopped(), if is_reading => next = Some(Err(EtcdError::Stopped.into())),
+            request = requests.message(), if is_reading => next = Some(request),
+            () = responses.closed() => return,
         }
-        if let Some(end) = end {
-            break end;
-        }
-    };
+    }
     if let Err(status) = end {
         // The client may be gone.
         let _ = responses.send(Err(status)).await;
     }
 }
 
-async fn renew_and_respond(
-    context: &Context,
-    mut ids: &[i64],
-    responses: &mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>,
-) -> Result<(), Status> {
-    while let [id, more_ids @ ..] = ids {
+/// Returns the leases of `next` and of the requests that wait behind it, at most `n_max`. Also returns the stream's end,
+/// if that follows them.
+fn take_waiting(
+    mut next: Option<Received>,
+    requests: &mut Streaming<LeaseKeepAliveRequest>,
+    n_max: usize,
+) -> (Vec<i64>, Option<Result<(), Status>>) {
+    let mut ids = Vec::new();
+    while let Some(Ok(Some(LeaseKeepAliveRequest { id }))) = next {
+        ids.push(id);
+        next = (ids.len() < n_max).then(|| requests.message().now_or_never()).flatten();
+    }
+    (ids, next.map(|end| end.map(drop)))
+}
+
+/// Returns a response for each lease, up to the first error.
+async fn renew(context: &Context, ids: Vec<i64>) -> Vec<Result<LeaseKeepAliveResponse, Status>> {
+    let mut responses = Vec::with_capacity(ids.len());
+    while let unanswered @ [id, more_ids @ ..] = &ids[responses.len()..] {
         // etcd takes the header before the renewal.
         let header = context.current_header();
         let request = BatchRequest { id: *id, more_ids: more_ids.to_vec() }.encode_to_vec();
-        let bytes = forward::to_leader(context, ForwardKind::LeaseKeepAlive, request).await?;
-        let renewed = BatchResponse::decode(bytes).map_err(|error| status::from_decode(&error))?;
-        for (ttl, &id) in once(renewed.ttl).chain(renewed.more_ttls).zip(ids) {
-            ids = &ids[1..];
-            if responses.send(Ok(LeaseKeepAliveResponse { header, id, ttl })).await.is_err() {
-                return Ok(());
+        let decode =
+            |bytes| BatchResponse::decode(bytes).map_err(|error| status::from_decode(&error));
+        let renewed = forward::to_leader(context, ForwardKind::LeaseKeepAlive, request).await;
+        match renewed.and_then(decode) {
+            Ok(BatchResponse { ttl, more_ttls }) => {
+                let ttls = once(ttl).chain(more_ttls).zip(unanswered);
+                responses
+                    .extend(ttls.map(|(ttl, &id)| Ok(LeaseKeepAliveResponse { header, id, ttl })));
+            }
+            Err(status) => {
+                responses.push(Err(status));
+                break;
             }
         }
     }
-    Ok(())
+    responses
 }
 
 /// Renews leases on this member, which a quorum must confirm as the leader first. A lease that does not exist has TTL 0.
@@ -151,26 +180,42 @@ pub(super) async fn renew_on_leader(
 }
 
 /// Renewing a lease requires write permission on all of its keys (`etcd:server/etcdserver/v3_server.go`,
-/// checkLeaseRenew).
-async fn authorize(context: &Context, credentials: &Credentials, id: i64) -> Result<(), Status> {
-    if !context.state.auth.is_enabled() {
+/// checkLeaseRenew). On failure, `ids` keeps the leases before the one that was rejected.
+///
+/// The token is checked once for all leases, because verifying a JWT costs far more than a renewal.
+async fn authorize(
+    context: &Context,
+    credentials: &Credentials,
+    ids: &mut Vec<i64>,
+) -> Result<(), Status> {
+    let state = &context.state;
+    if ids.is_empty() || !state.auth.is_enabled() {
         return Ok(());
     }
-    // The grant may be committed but not yet applied on this member. Wait for it, so that the lease's keys are checked.
-    if !context.state.lessor.exists(id) {
+    let mut unchecked = std::mem::take(ids);
+    // A grant may be committed but not yet applied on this member. Wait for it, so that the lease's keys are checked.
+    if !unchecked.iter().all(|id| state.lessor.exists(*id)) {
         let wait = context.raft.wait_applied(context.raft.commit_index());
         if tokio::time::timeout(APPLIED_WAIT, wait).await.is_err() {
             return Err(EtcdError::TimeoutWaitAppliedIndex.into());
         }
     }
-    let decide = move |authorizer: &Authorizer<'_>| {
-        authorizer.view.check_authenticated(authorizer.caller)?;
-        authorizer.lease(id)
+    let n_keys = unchecked.iter().map(|id| state.lessor.n_keys(*id)).sum();
+    let (caller, state) = (context.caller(credentials).await?, state.clone());
+    let check = move || {
+        let view = state.auth.view();
+        let authorizer = Authorizer { view: &view, lessor: &state.lessor, caller: &caller };
+        let rejection = |(position, id): (usize, &i64)| {
+            let checked = view.check_authenticated(&caller).and_then(|()| authorizer.lease(*id));
+            Some((position, checked.err()?))
+        };
+        let (n_permitted, error) = unchecked.iter().enumerate().find_map(rejection).unzip();
+        unchecked.truncate(n_permitted.unwrap_or(usize::MAX));
+        (unchecked, error)
     };
-    context
-        .authorize_keys(credentials, Some(context.state.lessor.n_keys(id)), decide)
-        .await
-        .map(|_| ())
+    let error;
+    (*ids, error) = context.visit(n_keys, check).await?;
+    error.map_or(Ok(()), |error| Err(error.into()))
 }
 
 #[cfg(test)]

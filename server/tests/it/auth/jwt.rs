@@ -1,7 +1,7 @@
 //! JWTs are interchangeable between etcd and Quorate, and both detect an outdated one.
 
-use super::pair::{ANONYMOUS, Pair, add_user, auth, grant};
-use crate::wire::{AuthCall, Call};
+use super::pair::{ANONYMOUS, Pair, accounts, add_user, auth, grant};
+use crate::wire::{AuthCall, Call, Wire};
 use AuthCall::{Enable, GrantRole, Login, RoleAdd, UserGet};
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};
 use aws_lc_rs::rsa::KeySize;
@@ -12,6 +12,8 @@ use base64::Engine as _;
 use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
+use std::time::Duration;
+use testbed::Cluster;
 
 /// A key pair as PEM files.
 struct Keys {
@@ -145,4 +147,52 @@ async fn a_public_key_only_verifies() {
     pair.ask((ANONYMOUS, Call::Auth(Login("u", "wrong")))).await;
     pair.ask((ANONYMOUS, put("k"))).await;
     pair.finish(10);
+}
+
+/// Sends renewals on one stream. Returns the leases of the responses, and the error that ended the stream.
+async fn renew(wire: &Wire, ids: Vec<i64>) -> (Vec<i64>, Option<String>) {
+    let requests = tokio_stream::iter(ids.into_iter().map(|id| pb::LeaseKeepAliveRequest { id }));
+    let responses = wire.lease().lease_keep_alive(wire.request(requests)).await;
+    let (mut responses, mut renewed) = (responses.unwrap().into_inner(), Vec::new());
+    loop {
+        match responses.message().await {
+            Ok(Some(response)) => renewed.push(response.id),
+            end => return (renewed, end.err().map(|status| status.message().to_owned())),
+        }
+    }
+}
+
+/// One verification of the token serves the renewals that wait together, but each lease's keys are still checked.
+#[tokio::test]
+async fn renewals_share_the_verification_of_their_token() {
+    let (keys, dir) = (Keys::new("ES512"), tempfile::tempdir().unwrap());
+    let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+    let cluster = Cluster::launch(program, dir.path(), 1, &[&keys.flag(true), "--bcrypt-cost=4"]);
+    let wire = Wire::connect(&cluster.client_urls()[0]).await;
+    let mut calls = accounts("rootpw", "pw", vec![grant("r", Readwrite, "k", "")]);
+    for (id, key) in [(1, "k"), (2, "z")] {
+        calls.push(Call::Grant(pb::LeaseGrantRequest { id, ttl: 600 }));
+        calls.push(Call::Put(pb::PutRequest { key: key.into(), lease: id, ..Default::default() }));
+    }
+    for call in calls {
+        assert!(wire.call(call).await.contains("header"));
+    }
+    let cpu_time = async |wire: &Wire| {
+        let before = cluster.usage().unwrap();
+        assert_eq!(renew(wire, vec![1; 5000]).await, (vec![1; 5000], None));
+        cluster.usage().unwrap() - before
+    };
+    let without_token = cpu_time(&wire).await;
+    assert!(wire.call(Call::Auth(Enable)).await.contains("header"));
+    let user = wire.with_token(&wire.login("u", "pw").await.unwrap());
+    let with_token = cpu_time(&user).await;
+    // Verifying the token 5,000 times takes over a second. The kernel counts CPU time in steps of 10 ms.
+    let limit = 2 * without_token + Duration::from_millis(200);
+    assert!(
+        with_token < limit,
+        "{with_token:?} of CPU time, and {without_token:?} without a token"
+    );
+
+    let denied = Some("etcdserver: permission denied".to_owned());
+    assert_eq!(renew(&user, vec![1, 9, 1, 2, 1]).await, (vec![1, 9, 1], denied));
 }
