@@ -309,7 +309,8 @@ fn is_read_only(request: &TxnRequest) -> bool {
     ops(request).all(|op| matches!(op.request, Some(Op::RequestRange(_))))
 }
 
-/// Estimates the values in a write's response. A returned key range counts as more than `RETURNED_VALUES_MAX`.
+/// Estimates the values in a write's response. A key range without a small limit counts as more than
+/// `RETURNED_VALUES_MAX`.
 fn returned_values(request: &TxnRequest) -> usize {
     let count = |returns: bool, range_end: &bytes::Bytes| match (returns, range_end.is_empty()) {
         (false, _) => 0,
@@ -317,7 +318,10 @@ fn returned_values(request: &TxnRequest) -> usize {
         (true, false) => RETURNED_VALUES_MAX + 1,
     };
     let of = |op: &RequestOp| match &op.request {
-        Some(Op::RequestRange(range)) => count(!range.count_only, &range.range_end),
+        Some(Op::RequestRange(range)) => {
+            let limit = usize::try_from(range.limit).ok().filter(|limit| *limit > 0);
+            count(!range.count_only, &range.range_end).min(limit.unwrap_or(usize::MAX))
+        }
         Some(Op::RequestPut(put)) => usize::from(put.prev_kv),
         Some(Op::RequestDeleteRange(delete)) => count(delete.prev_kv, &delete.range_end),
         Some(Op::RequestTxn(txn)) => returned_values(txn),

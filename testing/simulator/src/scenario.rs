@@ -25,6 +25,7 @@ pub const SHORT_TIMEOUT: u64 = 1000;
 pub enum Named {
     LeaderLoss,
     BlackholedLeader,
+    DistantMembers,
     HostPause,
     RenewalBurst,
     Rollback,
@@ -34,6 +35,7 @@ pub async fn run(named: Option<Named>) {
     let result = match named {
         Some(Named::LeaderLoss) => targeted::failover_time(LeaderFault::Killed).await,
         Some(Named::BlackholedLeader) => targeted::failover_time(LeaderFault::Blackholed).await,
+        Some(Named::DistantMembers) => targeted::distant_members().await,
         Some(Named::HostPause) => targeted::host_pause().await,
         Some(Named::RenewalBurst) => targeted::renewal_burst().await,
         Some(Named::Rollback) => targeted::rollback().await,

@@ -47,6 +47,11 @@ fn renewals_on_one_stream_share_their_round_trips() {
     assert_eq!(scenario("renewal-burst", 1).matches("the renewals took").count(), 3);
 }
 
+#[test]
+fn requests_do_not_wait_for_the_round_trips_of_others() {
+    assert_eq!(scenario("distant-members", 1).matches("the slowest").count(), 9);
+}
+
 /// Runs seeds until `count` of them have made a member stop. Two in five do.
 fn survives_conflicts(count: usize) {
     let traces = (1..=20 + 4 * count as u64).map(|seed| scenario("rollback", seed));

@@ -1,6 +1,7 @@
 //! Scenarios that random faults do not produce, because they need a long fault, much data or an operator's mistake.
-//! Each runs on a small share of the seeds, except `failover_time` and `renewal_burst`, which run on request.
+//! Each runs on a small share of the seeds, except `distant_members`, `failover_time` and `renewal_burst`, which run on request.
 
+mod distant_members;
 mod failover_time;
 mod host_pause;
 mod lost_files;
@@ -10,6 +11,7 @@ mod renewal_burst;
 mod rollback;
 mod sick_minority;
 
+pub use distant_members::run as distant_members;
 pub use failover_time::{LeaderFault, run as failover_time};
 pub use host_pause::run as host_pause;
 pub use lost_files::run as lost_files;

@@ -34,6 +34,8 @@ pub enum NetFault {
     Off(usize),
     /// Messages between members are delayed, lost and duplicated.
     Flaky,
+    /// Every message between members takes this many milliseconds, and every other message one.
+    Distance(u64),
     /// Each [`throttled`] stream to this machine has limited bandwidth.
     Throttle { to: usize, bytes_per_second: u64 },
 }
@@ -94,6 +96,13 @@ fn bandwidth(machine: usize) -> Option<u64> {
     FAULTS.lock().iter().filter_map(limit).min()
 }
 
+fn distance() -> Option<u64> {
+    FAULTS.lock().iter().find_map(|fault| match *fault {
+        NetFault::Distance(milliseconds) => Some(milliseconds),
+        _ => None,
+    })
+}
+
 /// Resets all streams between two machines, and so loses the messages in flight.
 pub fn reset(one: usize, other: usize) {
     for link in links() {
@@ -150,8 +159,11 @@ impl Link {
         self.caller.machine != 0 && has(NetFault::Flaky)
     }
 
-    /// A random arrival time for a message that is sent now.
+    /// The arrival time of a message that is sent now. It is random unless a distance is set.
     fn arrival(&self) -> u64 {
+        if let Some(distance) = distance() {
+            return now() + if self.caller.machine == 0 { 1 } else { distance };
+        }
         let delay = match random::between(0..=99) {
             0..=24 if self.is_flaky() => 10..=400,
             0 => 3..=30,
