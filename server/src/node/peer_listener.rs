@@ -28,6 +28,9 @@ use tower::Service;
 /// HTTP/2 flow control windows in bytes.
 const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
+/// Streams per connection. Each lease request that a follower forwards takes one for two round trips, and at the limit
+/// its votes and other clients' renewals wait.
+const STREAMS_MAX: u32 = 4096;
 /// Each peer keeps two connections and briefly opens a few more.
 const CONNECTIONS_MAX: usize = 1024;
 /// Timeout for the headers of an HTTP/1.1 request.
@@ -94,6 +97,7 @@ where
         .timer(TokioTimer::new())
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_concurrent_streams(STREAMS_MAX)
         .max_frame_size(256 * 1024);
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT);
     if let Err(error) = builder.serve_connection(io, router).await {

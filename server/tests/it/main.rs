@@ -7,6 +7,7 @@ mod compare;
 mod concurrency;
 mod etcdctl;
 mod http;
+mod peer_port;
 mod range_stream;
 mod request_bytes;
 mod wire;
