@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// request mirrors `Action` in xtask/src/bench/kubernetes/generator.rs. Each action uses only some of the fields.
+// request mirrors the implementations of `Request` in xtask/src/bench. Each action uses only some of the fields.
 type request struct {
 	Action          string
 	Count           int
@@ -17,9 +17,11 @@ type request struct {
 	Command         []string
 	Kubeconfig      kubeconfig
 	Member          int
+	Neighbour       string
+	Percent         int
 }
 
-func (w *workload) perform(r request) (s sample, err error) {
+func (w *workload) perform(r request) (result any, err error) {
 	duration := time.Duration(r.Seconds * float64(time.Second))
 	switch r.Action {
 	case "watch":
@@ -68,8 +70,20 @@ func (w *workload) perform(r request) (s sample, err error) {
 	case "await-catch-up":
 		return w.awaitCatchUp(r.Member)
 	case "find-follower":
-		s.Follower, err = w.follower()
-		return s, err
+		follower, err := w.follower()
+		return sample{Follower: follower}, err
+	case "prepare-bystander":
+		w.bystander, err = w.prepareBystander()
+		return nil, err
+	case "start-bystander":
+		return nil, w.bystander.start()
+	case "stop-bystander":
+		return w.bystander.finish(duration)
+	case "prepare-neighbour":
+		w.neighbour, err = w.prepareNeighbour(r.Neighbour, r.Percent)
+		return nil, err
+	case "run-neighbour":
+		return w.neighbour.run(), nil
 	}
 	return sample{}, errors.New("unknown action")
 }

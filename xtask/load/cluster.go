@@ -99,18 +99,28 @@ func (m member) status() (*clientv3.StatusResponse, error) {
 	return m.client.Status(ctx, m.endpoint)
 }
 
-// follower returns the index of a member that is not the leader.
-func (c *cluster) follower() (int, error) {
+// find returns the index of the leader, or of the first member that is not the leader.
+func (c *cluster) find(isLeader bool) (int, error) {
 	for n, m := range c.members {
 		status, err := m.status()
 		if err != nil {
 			return 0, err
 		}
-		if status.Header.MemberId != status.Leader {
+		if (status.Header.MemberId == status.Leader) == isLeader {
 			return n, nil
 		}
 	}
-	return 0, errors.New("the cluster has no follower")
+	return 0, errors.New("the cluster lacks a leader or a follower")
+}
+
+func (c *cluster) follower() (int, error) {
+	return c.find(false)
+}
+
+func (c *cluster) leaderAndFollower() (member, member, error) {
+	leader, leaderErr := c.find(true)
+	follower, followerErr := c.follower()
+	return c.members[leader], c.members[follower], errors.Join(leaderErr, followerErr)
 }
 
 // databaseBytes returns the size of the largest member's database.

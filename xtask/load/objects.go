@@ -27,6 +27,7 @@ const (
 	probeStream
 	scatterStream
 	rangeStream
+	bystanderStream
 )
 
 type object struct {
@@ -53,6 +54,8 @@ type workload struct {
 	// The state of the workloads that do not use objects.
 	smallKeys int
 	apiServer *apiServer
+	bystander *bystander
+	neighbour *neighbour
 }
 
 func newWorkload(c *cluster, objects, clients int) *workload {

@@ -47,6 +47,8 @@ enum Command {
     Bench(bench::Options),
     /// Benchmark backup, restore and recovery of a large member against `etcdctl snapshot save`
     BenchBackups(bench::BackupsOptions),
+    /// Measure how much one heavy client delays a light one, on Quorate and on etcd
+    BenchBystander(bench::BystanderOptions),
     /// Compare `quoratectl check disk` with fio, on this host's disk and on a slow one. Needs root
     BenchDisk(bench::DiskOptions),
     /// Measure how a member scales with the number of keys, watchers and leases
@@ -88,6 +90,7 @@ fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Command::Bench(options) => bench::run(&options),
         Command::BenchBackups(options) => bench::run_backups(&options),
+        Command::BenchBystander(options) => bench::run_bystander(&options),
         Command::BenchDisk(options) => bench::run_disk(&options),
         Command::BenchGrowth(options) => bench::run_growth(&options),
         Command::BenchRequests(options) => bench::run_requests(&options),

@@ -3,11 +3,14 @@
 //! Throughput means little when clients and servers share two cores, so the main metric is server CPU time per operation.
 
 mod backups;
+mod bystander;
 mod case;
 mod drive;
 mod fanout;
+mod generator;
 mod growth;
 mod histogram;
+mod interruption;
 mod kubernetes;
 mod operation;
 mod optimised;
@@ -18,6 +21,7 @@ mod statistics;
 mod sync_latency;
 
 pub use backups::{Options as BackupsOptions, run as run_backups};
+pub use bystander::{Options as BystanderOptions, run as run_bystander};
 pub use growth::{Options as GrowthOptions, run as run_growth};
 pub use kubernetes::{Options, run};
 pub use requests::{EchoOptions, Options as RequestsOptions, run as run_requests, serve_echo};

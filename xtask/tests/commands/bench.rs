@@ -1,4 +1,4 @@
-//! Runs the benchmark at a tiny size against the debug server, and checks that it measures something and cleans up.
+//! Runs the benchmarks at a tiny size against the debug server, and checks that they measure something and clean up.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,20 +8,25 @@ use serde_json::Value;
 /// Every phase ends with a wait for deferred flushes, so more objects would not change much.
 const TINY: [&str; 5] = ["--rounds=1", "--objects=600", "--updates=200", "--seconds=1", "--json"];
 
-/// Returns the report's medians.
+/// Returns the medians of `cargo xtask bench`.
 fn bench(arguments: &[&str]) -> Vec<Value> {
+    report("bench", &[&TINY[..], arguments].concat(), "medians")
+}
+
+/// Returns one part of a benchmark's report.
+fn report(benchmark: &str, arguments: &[&str], part: &str) -> Vec<Value> {
     let xtask = Path::new(crate::XTASK);
     let server = xtask.with_file_name("quorate-server");
     assert!(server.exists(), "{} is missing. Run `cargo test --workspace`.", server.display());
     let temporary = tempfile::tempdir().expect("create a directory");
     let mut command = Command::new(xtask);
-    command.args(["bench", "--skip-etcd", "--server"]).arg(server).args(TINY).args(arguments);
+    command.args([benchmark, "--skip-etcd", "--server"]).arg(server).args(arguments);
     let output =
         testbed::output(command.env("TMPDIR", temporary.path())).expect("run the benchmark");
     let left: Vec<_> = temporary.path().read_dir().expect("list the directory").collect();
     assert!(left.is_empty(), "left behind: {left:?}");
     let mut report: Value = serde_json::from_str(&output).expect("parse the report");
-    serde_json::from_value(report["medians"].take()).expect("read the medians")
+    serde_json::from_value(report[part].take()).expect("read the report")
 }
 
 fn value(medians: &[Value], phase: &str, metric: &str) -> f64 {
@@ -74,4 +79,20 @@ fn the_slow_disk_limits_the_update_rate() {
     assert!(value(&medians, "slow-disk", "p50") > 5.0);
     // Three members log each value of 6 kB on average.
     assert!(value(&medians, "slow-disk", "device_written") > 15.0);
+}
+
+#[test]
+#[ignore = "long"]
+fn every_neighbour_runs_beside_the_bystander() {
+    let tiny = ["--round-trips=20", "--size=2", "--seconds=1", "--json"];
+    let samples = report("bench-bystander", &tiny, "samples");
+    assert_eq!(samples.len(), 16);
+    for sample in samples {
+        assert!(sample["failure"].is_null() && sample["failures"][0].is_null(), "{sample}");
+        assert!(sample["peak_rss_bytes"].as_f64() > Some(1e6), "{sample}");
+        let latencies = sample["latencies"].as_array().expect("the latencies");
+        assert_eq!(latencies.len(), 10, "{sample}");
+        // Every operation needs a round trip between members.
+        assert!(latencies.iter().all(|series| series["p99_ms"].as_f64() >= Some(20.0)), "{sample}");
+    }
 }

@@ -3,8 +3,8 @@
 use anyhow::{Result, ensure};
 use testbed::{ApiServer, kubernetes_dir};
 
+use super::action::Action;
 use super::deployment::{Deployment, Layout};
-use super::generator::Action;
 use super::phase::Phase;
 use super::round::Round;
 

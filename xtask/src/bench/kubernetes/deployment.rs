@@ -1,14 +1,12 @@
 //! A running cluster and its load generator.
 
-use std::process::Command;
-
 use anyhow::Result;
 use tempfile::TempDir;
 use testbed::{Cluster, Pki, Plan};
 
 use super::disk::SlowDisk;
-use super::generator::Generator;
 use super::round::Round;
+use crate::bench::generator::{self, Generator};
 
 /// 8 GiB, the largest quota that etcd recommends.
 const QUOTA_FLAG: &str = "--quota-backend-bytes=8589934592";
@@ -55,19 +53,13 @@ impl Deployment {
             let pki = Pki::new(&dir.path().join("pki"))?;
             (Cluster::start_tls(&plan, &pki)?, pki.client("root")?.client_flags(&pki))
         };
-        let pids = cluster.members.iter().map(|member| Ok(member.process.pid()?.to_string()));
-        let pids = pids.collect::<Result<Vec<_>>>()?.join(",");
+        let pids = generator::pids(&cluster)?;
         round.announce(format_args!("PIDs {pids}, data in {}", dir.path().display()))?;
 
-        let generator = Generator::start(
-            Command::new(round.generator)
-                .arg(format!("--endpoints={}", cluster.client_urls().join(",")))
-                .arg(format!("--pids={pids}"))
-                .arg(format!("--data-dirs={}", data_dirs.join(",")))
-                .arg(format!("--objects={}", round.options.objects))
-                .arg(format!("--clients={}", round.options.clients))
-                .args(&tls_flags),
-        )?;
+        let mut flags = tls_flags.clone();
+        flags.push(format!("--objects={}", round.options.objects));
+        flags.push(format!("--clients={}", round.options.clients));
+        let generator = Generator::connect(round.generator, &cluster, &flags)?;
         Ok(Self { generator, cluster, tls_flags, _disks: disks, dir })
     }
 }

@@ -5,8 +5,8 @@ use std::{fs, thread};
 
 use anyhow::Result;
 
+use super::action::Action;
 use super::deployment::{Deployment, Layout};
-use super::generator::Action;
 use super::phase::Phase;
 use super::round::Round;
 use super::sample::Sample;

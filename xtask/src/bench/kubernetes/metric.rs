@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use super::phase::Phase;
 use super::sample::Sample;
+use crate::bench::statistics::rounded;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -112,12 +113,6 @@ impl Metric {
         let (name, unit) = self.label();
         format!("{name} {} {unit}", rounded(self.value(sample)))
     }
-}
-
-/// Formats a number with at least three significant digits, and at most four decimals.
-pub fn rounded(value: f64) -> String {
-    let decimals = if value > 0.0 { (2.0 - value.log10().floor()).clamp(0.0, 4.0) } else { 0.0 };
-    format!("{value:.*}", decimals as usize)
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 //! This module starts the clusters and reports the results. The Go program in `xtask/load` sends the requests through
 //! etcd's client, and reads the servers' counters.
 
+mod action;
 mod api_server;
 mod command;
 mod deployment;
 mod disk;
-mod generator;
 mod maintenance;
 mod metric;
 mod objects;

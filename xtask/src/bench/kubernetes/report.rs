@@ -4,12 +4,12 @@ use anyhow::Result;
 use clap::ValueEnum;
 use serde::Serialize;
 
-use super::metric::{Metric, rounded};
+use super::metric::Metric;
 use super::phase::Phase;
 use super::sample::Sample;
 use super::target::Target;
 use crate::bench::servers::Subject;
-use crate::bench::statistics::median;
+use crate::bench::statistics::{median, rounded};
 
 /// One phase of one server in one round.
 #[derive(Serialize)]

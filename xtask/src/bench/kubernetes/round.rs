@@ -2,16 +2,17 @@
 
 use std::fmt::{self, Display};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
-use super::generator::{Action, Generator};
+use super::action::Action;
 use super::metric::Metric;
 use super::options::Options;
 use super::phase::Phase;
 use super::report::{Record, Report};
 use super::sample::Sample;
+use crate::bench::generator::Generator;
+use crate::bench::interruption::Interruption;
 use crate::bench::servers::Server;
 
 pub struct Round<'a> {
@@ -21,13 +22,13 @@ pub struct Round<'a> {
     pub server: &'a Server,
     pub number: usize,
     pub report: &'a mut Report,
-    pub is_interrupted: &'a AtomicBool,
+    pub interruption: &'a Interruption,
 }
 
 impl Round<'_> {
     /// Reports progress on stderr. Fails after SIGINT or SIGTERM, so that the run stops before its next step.
     pub fn announce(&self, progress: impl Display) -> Result<()> {
-        ensure!(!self.is_interrupted.load(Ordering::Relaxed), "interrupted");
+        self.interruption.check()?;
         eprintln!("bench: {self}: {progress}");
         Ok(())
     }

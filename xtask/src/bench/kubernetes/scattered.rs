@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 
+use super::action::Action;
 use super::deployment::{Deployment, Layout};
-use super::generator::Action;
 use super::phase::Phase;
 use super::round::Round;
 

@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result};
 
+use super::action::Action;
 use super::deployment::{Deployment, Layout};
-use super::generator::Action;
 use super::metric::Metric;
 use super::phase::Phase;
 use super::round::Round;
