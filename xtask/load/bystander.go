@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -16,13 +17,17 @@ import (
 
 const (
 	// The average time between two requests of one kind to one member.
-	bystanderInterval = 20 * time.Millisecond
+	bystanderInterval = 40 * time.Millisecond
 	// A request or an event that takes longer has failed. This also bounds the requests in flight.
 	bystanderTimeout = 10 * time.Second
 	// The size of a typical Kubernetes object.
 	bystanderValueBytes = 6_000
 	pagePrefix          = "/page/"
-	pageValueBytes      = 64
+	// More keys than Quorate reads on the thread of the connection.
+	pageKeys       = 300
+	pageValueBytes = 16
+	// Touching fresh memory is slow, and the bystander must stay light.
+	bystanderHeapBytes = 48 << 20
 	// In seconds. No benchmark lasts that long.
 	longTTL = 3600
 )
@@ -66,6 +71,7 @@ type bystander struct {
 }
 
 func (c *cluster) prepareBystander() (*bystander, error) {
+	debug.SetMemoryLimit(bystanderHeapBytes)
 	leader, follower, err := c.leaderAndFollower()
 	if err != nil {
 		return nil, err
@@ -77,7 +83,7 @@ func (c *cluster) prepareBystander() (*bystander, error) {
 	b := &bystander{cluster: c, term: status.RaftTerm}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	if err := fill(ctx, leader.client, pagePrefix, pageSize, pageValueBytes); err != nil {
+	if err := fill(ctx, leader.client, pagePrefix, pageKeys, pageValueBytes); err != nil {
 		return nil, err
 	}
 	if err := b.addMember(ctx, "leader", leader.client); err != nil {
@@ -102,7 +108,7 @@ func (b *bystander) addMember(ctx context.Context, name string, client *clientv3
 	events := followEvents(client.Watch(client.Ctx(), key, clientv3.WithRev(put.Header.Revision+1)))
 	get := func(ctx context.Context, _ time.Time) error { return read(ctx, client, 1, key) }
 	list := func(ctx context.Context, _ time.Time) error {
-		return read(ctx, client, pageSize, pagePrefix, clientv3.WithPrefix())
+		return read(ctx, client, pageKeys, pagePrefix, clientv3.WithPrefix())
 	}
 	renew := func(ctx context.Context, _ time.Time) error {
 		_, err := client.KeepAliveOnce(ctx, lease.ID)

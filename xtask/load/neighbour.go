@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"runtime/debug"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -48,6 +50,9 @@ func (c *cluster) prepareNeighbour(name string, percent int) (n *neighbour, err 
 	if !isKnown {
 		return nil, errors.New("unknown neighbour")
 	}
+	// Some neighbours need more than the usual heap, and the others should not touch all of it.
+	debug.SetGCPercent(100)
+	debug.SetMemoryLimit(math.MaxInt64)
 	n = &neighbour{cluster: c, percent: percent}
 	if n.leader, n.follower, err = c.leaderAndFollower(); err != nil {
 		return nil, err

@@ -17,9 +17,9 @@ import (
 
 const (
 	dataPrefix = "/neighbour/"
-	// The two data sets: many small keys, and 32 MB of objects.
-	smallKeys   = 50_000
-	objects     = 4_000
+	// The two data sets: many small keys, and 16 MB of objects.
+	smallKeys   = 20_000
+	objects     = 2_000
 	objectBytes = 8_000
 	leases      = 1_000
 )
@@ -48,7 +48,7 @@ var neighbours = map[string]func(*neighbour) (work, error){
 
 func resumingWatchers(n *neighbour) (work, error) {
 	const quietPrefix = "/quiet/"
-	client, watchers := n.leader.client, n.scaled(2_000)
+	client, watchers := n.leader.client, n.scaled(300)
 	before, err := client.Get(n.ctx, quietPrefix)
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func resumingWatchers(n *neighbour) (work, error) {
 }
 
 func slowWatcher(n *neighbour) (work, error) {
-	client, err := n.dial([]string{n.leader.endpoint}, withSlowLink(12.5e6))
+	client, err := n.dial([]string{n.leader.endpoint}, withSlowLink(5e6))
 	if err != nil {
 		return nil, err
 	}
@@ -81,13 +81,13 @@ func slowWatcher(n *neighbour) (work, error) {
 	}, err
 }
 
-// largeRead reads the same objects many times in one transaction, because loading that much would take far longer.
+// largeRead reads the same objects several times in one transaction, which saves loading more.
 func largeRead(n *neighbour) (work, error) {
-	client, err := n.dial([]string{n.leader.endpoint}, withSlowLink(125e6))
+	client, err := n.dial([]string{n.leader.endpoint}, withSlowLink(25e6))
 	if err != nil {
 		return nil, err
 	}
-	ranges := slices.Repeat([]clientv3.Op{clientv3.OpGet(dataPrefix, clientv3.WithPrefix())}, 17)
+	ranges := slices.Repeat([]clientv3.Op{clientv3.OpGet(dataPrefix, clientv3.WithPrefix())}, 4)
 	return func() error {
 		response, err := client.Txn(n.ctx).Then(ranges...).Commit()
 		if err != nil {
@@ -106,14 +106,14 @@ func largeRead(n *neighbour) (work, error) {
 
 func lists(n *neighbour) (work, error) {
 	return func() error {
-		return each(32, 16, func(int) error {
+		return each(16, 16, func(int) error {
 			return read(n.ctx, n.leader.client, n.scaled(objects), dataPrefix, clientv3.WithPrefix())
 		})
 	}, n.load(dataPrefix, n.scaled(objects), objectBytes)
 }
 
 func largeWrites(n *neighbour) (work, error) {
-	return func() error { return fill(n.ctx, n.follower.client, dataPrefix, n.scaled(64), txnBytesMax) }, nil
+	return func() error { return fill(n.ctx, n.follower.client, dataPrefix, n.scaled(16), txnBytesMax) }, nil
 }
 
 func deletion(n *neighbour) (work, error) {
@@ -132,7 +132,7 @@ func deletion(n *neighbour) (work, error) {
 func locks(n *neighbour) (work, error) {
 	session, err := concurrency.NewSession(n.leader.client)
 	return func() error {
-		return each(n.scaled(1_000), 64, func(number int) error {
+		return each(n.scaled(500), 64, func(number int) error {
 			mutex := concurrency.NewMutex(session, numbered(dataPrefix, number))
 			if err := mutex.Lock(n.ctx); err != nil {
 				return err
@@ -145,7 +145,7 @@ func locks(n *neighbour) (work, error) {
 func renewals(ctx context.Context, n *neighbour) (work, error) {
 	ids, err := n.grant(dataPrefix, n.scaled(leases), longTTL)
 	return func() error {
-		for range 20 {
+		for range 10 {
 			n.renewalWaits++
 			if expired, err := n.renew(ctx, ids); err != nil {
 				return err
@@ -171,7 +171,7 @@ func jwtRenewals(n *neighbour) (work, error) {
 func timeToLive(n *neighbour) (work, error) {
 	ids, err := n.grant(dataPrefix, n.scaled(leases), longTTL)
 	return func() error {
-		return each(3*len(ids), len(ids), func(number int) error {
+		return each(len(ids), n.scaled(500), func(number int) error {
 			response, err := n.follower.client.TimeToLive(n.ctx, ids[number%len(ids)], clientv3.WithAttachedKeys())
 			if err == nil && len(response.Keys) != 1 {
 				return fmt.Errorf("a lease has %d keys instead of one", len(response.Keys))
@@ -183,12 +183,12 @@ func timeToLive(n *neighbour) (work, error) {
 
 // expiry renews all leases at once to align their deadlines, and returns when those are reached.
 func expiry(n *neighbour) (work, error) {
-	const ttl = 3
+	const ttl = 4
 	events, err := n.watch(n.leader.client, dataPrefix, clientv3.WithFilterPut())
 	if err != nil {
 		return nil, err
 	}
-	ids, err := n.grant(dataPrefix, n.scaled(3*leases), ttl)
+	ids, err := n.grant(dataPrefix, n.scaled(2*leases), ttl)
 	if err != nil {
 		return nil, err
 	}
@@ -202,7 +202,7 @@ func expiry(n *neighbour) (work, error) {
 
 func logins(n *neighbour) (work, error) {
 	return func() error {
-		return each(n.scaled(48), n.scaled(48), func(int) error {
+		return each(n.scaled(24), n.scaled(24), func(int) error {
 			_, err := n.leader.client.Authenticate(n.ctx, user, password)
 			return err
 		})
@@ -212,7 +212,7 @@ func logins(n *neighbour) (work, error) {
 // crowd leaves its connections open, so that their memory counts.
 func crowd(n *neighbour) (work, error) {
 	return func() error {
-		return each(n.scaled(1_000), n.scaled(1_000), func(number int) error {
+		return each(n.scaled(500), n.scaled(500), func(number int) error {
 			client, err := n.dial([]string{n.leader.endpoint})
 			if err != nil {
 				return err
@@ -242,7 +242,7 @@ func compaction(n *neighbour) (work, error) {
 
 func snapshots(n *neighbour) (work, error) {
 	return func() error {
-		return each(5, 1, func(int) error {
+		return each(3, 1, func(int) error {
 			response, err := n.leader.client.SnapshotWithVersion(n.ctx)
 			if err != nil {
 				return err

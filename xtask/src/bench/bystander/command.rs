@@ -26,7 +26,7 @@ pub struct Options {
     #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..))]
     size: u32,
     /// How long the bystander runs, unless the neighbour takes longer
-    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 4, value_parser = value_parser!(u32).range(1..))]
     seconds: u32,
     /// Number of rounds. Results are medians over the rounds
     #[arg(long, default_value_t = 1)]

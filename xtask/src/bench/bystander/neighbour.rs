@@ -10,35 +10,35 @@ use serde::Serialize;
 pub enum Neighbour {
     /// Only the bystander
     None,
-    /// 2,000 watchers of quiet prefixes resume after 50,000 other writes
+    /// 300 watchers of quiet prefixes resume after 20,000 other writes
     ResumingWatchers,
-    /// A watcher reads 32 MB of events at 12.5 MB/s, far slower than they are written
+    /// A watcher reads 16 MB of events at 5 MB/s, far slower than they are written
     SlowWatcher,
-    /// One response of 550 MB crosses a link of 125 MB/s
+    /// One response of 64 MB crosses a link of 25 MB/s
     LargeRead,
-    /// 16 clients each list 32 MB twice
+    /// 16 clients each list 16 MB
     Lists,
-    /// 16 clients write 64 values of 1 MiB through a follower
+    /// 16 clients each write a value of 1 MiB through a follower
     LargeWrites,
-    /// One request deletes 50,000 keys, and a watcher receives their previous values
+    /// One request deletes 20,000 keys, and a watcher receives their previous values
     Deletion,
-    /// 64 clients take and release 1,000 different locks
+    /// 64 clients take and release 500 different locks
     Locks,
-    /// 1,000 leases are renewed on one stream, 20 times
+    /// 1,000 leases are renewed on one stream, 10 times
     Renewals,
     /// The same, by a user with a JWT
     JwtRenewals,
-    /// 1,000 clients each ask a follower for the time to live of three leases
+    /// 500 clients each ask a follower for the time to live of two leases
     TimeToLive,
-    /// 3,000 leases expire at once
+    /// 2,000 leases expire at once
     Expiry,
-    /// 48 clients log in with a password at once
+    /// 24 clients log in with a password at once
     Logins,
-    /// 1,000 clients connect at once, and each reads and watches
+    /// 500 clients connect at once, and each reads and watches
     Crowd,
-    /// A compaction removes 100,000 revisions
+    /// A compaction removes 40,000 revisions
     Compaction,
-    /// Five snapshots of 32 MB of objects are downloaded in a row
+    /// Three snapshots of 16 MB of objects are downloaded in a row
     Snapshots,
 }
 
