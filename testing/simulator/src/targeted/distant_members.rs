@@ -78,11 +78,16 @@ where
 
 /// All renewals are on one stream.
 async fn slowest_renewal(channel: Channel) -> Result<u64> {
-    let requests = stream::iter(0..REQUESTS).then(|_| sleep(GAP));
-    let requests = requests.map(|()| LeaseKeepAliveRequest { id: LEASE });
     let (mut client, start) = (LeaseClient::new(channel), now());
+    let due = move |number: u64| sleep((start + number * GAP).saturating_sub(now()));
+    let requests =
+        stream::iter(1..=REQUESTS).then(due).map(|()| LeaseKeepAliveRequest { id: LEASE });
     let responses = call(SHORT_TIMEOUT, client.lease_keep_alive(requests)).await?;
     let arrivals: Vec<u64> = responses.map_ok(|_| now() - start).try_collect().await?;
     ensure!(arrivals.len() as u64 == REQUESTS, "only {} renewals were answered", arrivals.len());
-    Ok(arrivals.iter().zip(1..).map(|(arrival, number)| arrival - number * GAP).fold(0, u64::max))
+    Ok(arrivals
+        .iter()
+        .zip(1..)
+        .map(|(arrival, number)| arrival.saturating_sub(number * GAP))
+        .fold(0, u64::max))
 }
