@@ -7,6 +7,7 @@ use crate::cluster::{ChangeCheck, ConfChangeContext, Link, Member, check_change,
 use crate::raft::ProposeError;
 use futures::future::BoxFuture;
 use prost::Message;
+use quorate_etcd_files::datadir::ListenUrl;
 use quorate_etcd_files::ids;
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::cluster_server::Cluster;
@@ -126,6 +127,14 @@ async fn try_promote(context: &Context, id: u64) -> Result<(), Status> {
     propose(context, ConfChangeType::ConfChangeAddNode, Some(change), id).await
 }
 
+/// The URLs as the new member will spell and order them. `None` if there is none, or one is invalid.
+fn parse_peer_urls(written: &[String]) -> Option<Vec<String>> {
+    let urls = written.iter().map(|url| Some(ListenUrl::parse(url).ok()?.to_string()));
+    let mut urls = urls.collect::<Option<Vec<_>>>().filter(|urls| !urls.is_empty())?;
+    urls.sort_unstable();
+    Some(urls)
+}
+
 #[tonic::async_trait]
 impl Cluster for ClusterApi {
     async fn member_add(
@@ -133,14 +142,12 @@ impl Cluster for ClusterApi {
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
         let credentials = self.context.credentials(&request);
-        let MemberAddRequest { peer_ur_ls: peer_urls, is_learner } = request.into_inner();
+        let MemberAddRequest { peer_ur_ls: written, is_learner } = request.into_inner();
+        // etcd validates the URLs before it checks permissions. All other errors are shown only to root.
+        let peer_urls = parse_peer_urls(&written).ok_or(EtcdError::MemberBadUrls)?;
         let learners_max = self.context.limits.learners_max;
         let add = ChangeCheck::Add { peer_urls: &peer_urls, is_learner, learners_max };
         let checked = self.check(&add);
-        // etcd validates the URLs before it checks permissions. All other errors are shown only to root.
-        if checked == Err(EtcdError::MemberBadUrls) {
-            return Err(EtcdError::MemberBadUrls.into());
-        }
         self.context.require_root(&credentials).await?;
         checked?;
         let now = self.context.clock.unix_time().as_secs();

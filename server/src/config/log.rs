@@ -110,7 +110,8 @@ fn outputs(text: &str) -> Result<Vec<LogOutput>, ConfigError> {
         "default" | "stderr" => LogOutput::Stderr,
         "stdout" => LogOutput::Stdout,
         "systemd/journal" => LogOutput::Journal,
-        path => LogOutput::File(PathBuf::from(path)),
+        // etcd's logger also takes file URLs.
+        path => LogOutput::File(PathBuf::from(path.strip_prefix("file://").unwrap_or(path))),
     };
     let mut outputs: Vec<LogOutput> = Vec::new();
     for output in names.iter().map(output) {

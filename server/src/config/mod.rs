@@ -14,7 +14,6 @@ mod reader;
 mod restore;
 mod safeguards;
 mod security;
-mod urls;
 mod validation;
 mod yaml;
 
@@ -26,8 +25,8 @@ pub use gates::FeatureGates;
 pub use log::{LogConfig, LogOutput, Rotation};
 use normalize::normalize;
 pub use parse::{Invocation, Source, Values, parse};
+pub use quorate_etcd_files::datadir::{ListenUrl, UrlError, parse_url_list};
 pub use restore::RestoreArgs;
 pub use safeguards::Safeguards;
 pub use security::{ListenerSecurity, Security, TlsVersion};
-pub use urls::{ListenUrl, UrlError, parse_url_list};
 pub use validation::{Config, ConfigError};

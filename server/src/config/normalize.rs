@@ -1,12 +1,13 @@
 //! Strips the stray whitespace and quotes that an environment file, a shell or an editor left around a value, with a warning.
 
 use super::ConfigError;
-use std::path::Path;
+use std::path::PathBuf;
 
-/// Returns the cleaned value. `label` is the flag, variable or key as the operator wrote it.
+/// Returns the cleaned value, unless a directory exists under the uncleaned name: etcd cleans nothing, so the member's data
+/// may be there. `label` is the flag, variable or key as the operator wrote it.
 ///
 /// # Errors
-/// A directory exists under the uncleaned name. Starting in the cleaned path would create an empty member next to it.
+/// Quorate has run in the cleaned data directory, and the uncleaned one exists too.
 pub(super) fn normalize(
     flag: &str,
     label: &str,
@@ -19,16 +20,30 @@ pub(super) fn normalize(
     }
     let tidied = quorate_input::tidy(&value);
     let Some(stripped) = tidied.stripped else { return Ok(value) };
-    if matches!(flag, "data-dir" | "wal-dir") && Path::new(&value).exists() {
-        let text = format!(
-            "{label} has {stripped}, and a directory with exactly that name exists ({value:?}). Rename the directory to {:?} if \
-             it holds this member's data, or remove it. Then correct the setting.",
-            tidied.value
-        );
-        return Err(ConfigError::Invalid(text));
+    if let Some(dir) = directory(flag, &value).filter(|dir| dir.exists()) {
+        let used =
+            directory(flag, tidied.value).filter(|dir| dir.join("member/snap/state").exists());
+        if let Some(used) = used {
+            return Err(ConfigError::Invalid(format!(
+                "{label} has {stripped}, and both {dir:?} and {used:?} exist. Move away the one that does not hold this \
+                 member's data."
+            )));
+        }
+        warnings
+            .push(format!("{label} has {stripped}, and is used as written because {dir:?} exists"));
+        return Ok(value);
     }
     warnings.push(format!("{label} has {stripped}, which is ignored"));
     Ok(tidied.value.to_owned())
+}
+
+/// The directory that a value names, if it names one.
+fn directory(flag: &str, value: &str) -> Option<PathBuf> {
+    match flag {
+        "data-dir" | "wal-dir" => Some(value.into()),
+        "name" => Some(format!("{value}.etcd").into()),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -50,11 +65,14 @@ mod tests {
 
     /// An earlier start may have stored the member's data under the uncleaned name.
     #[test]
-    fn an_existing_directory_with_the_uncleaned_name_is_an_error() {
+    fn an_existing_directory_with_the_uncleaned_name_is_used_unless_both_are() {
         let dir = tempfile::tempdir().unwrap();
         let odd = format!("{}/data\r", dir.path().display());
         std::fs::create_dir(&odd).unwrap();
-        let refused = normalize("data-dir", "ETCD_DATA_DIR", odd, &mut Vec::new()).unwrap_err();
-        assert!(refused.to_string().contains("Rename the directory"), "{refused}");
+        let normalized = || normalize("data-dir", "ETCD_DATA_DIR", odd.clone(), &mut Vec::new());
+        assert_eq!(normalized().unwrap(), odd);
+        std::fs::create_dir_all(dir.path().join("data/member/snap/state")).unwrap();
+        let refused = normalized().unwrap_err();
+        assert!(refused.to_string().contains("Move away the one"), "{refused}");
     }
 }

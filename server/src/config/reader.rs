@@ -2,7 +2,7 @@
 //! `validation`.
 
 use super::parse::{Source, Values};
-use super::{ConfigError, ListenUrl, UrlError, parse_url_list};
+use super::{ConfigError, FLAGS, ListenUrl, UrlError, parse_url_list};
 use quorate_input::{parse_bool, parse_duration, parse_int, parse_uint};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -87,8 +87,13 @@ impl Reader<'_> {
         Ok(if time.is_zero() { default } else { time })
     }
 
+    /// An unset variable in a unit file produces an empty value. As in etcd, that stands for the default.
     pub(super) fn urls(&self, flag: &'static str) -> Result<Vec<ListenUrl>, ConfigError> {
-        parse_url_list(&self.text(flag)).map_err(|error| self.url_error(flag, error))
+        let (text, default) = (self.text(flag), FLAGS.iter().find(|known| known.name == flag));
+        match default.filter(|_| text.is_empty()).map_or(text.as_str(), |flag| flag.default) {
+            "" => Ok(Vec::new()),
+            text => parse_url_list(text).map_err(|error| self.url_error(flag, error)),
+        }
     }
 
     /// As in etcd, a bad URL is a usage error on the command line and a validation error elsewhere.
@@ -99,33 +104,35 @@ impl Reader<'_> {
         }
     }
 
-    /// Accepts an empty value, which an unset variable in a unit file produces.
-    pub(super) fn urls_or_none(&self, flag: &'static str) -> Result<Vec<ListenUrl>, ConfigError> {
-        if self.text(flag).is_empty() { Ok(Vec::new()) } else { self.urls(flag) }
+    pub(super) fn listen_urls(&self, flag: &'static str) -> Result<Vec<ListenUrl>, ConfigError> {
+        self.checked_urls(flag, ListenUrl::check_bindable)
     }
 
-    pub(super) fn listen_urls_or_none(
+    pub(super) fn advertised_urls(
         &self,
         flag: &'static str,
     ) -> Result<Vec<ListenUrl>, ConfigError> {
-        if self.text(flag).is_empty() { Ok(Vec::new()) } else { self.listen_urls(flag) }
+        self.checked_urls(flag, ListenUrl::check_advertisable)
     }
 
-    pub(super) fn listen_urls(&self, flag: &'static str) -> Result<Vec<ListenUrl>, ConfigError> {
+    fn checked_urls(
+        &self,
+        flag: &'static str,
+        check: fn(&ListenUrl) -> Result<(), UrlError>,
+    ) -> Result<Vec<ListenUrl>, ConfigError> {
         let urls = self.urls(flag)?;
-        for url in &urls {
-            url.check_bindable().map_err(|error| ConfigError::Urls(flag, error))?;
-        }
+        urls.iter().try_for_each(check).map_err(|error| ConfigError::Urls(flag, error))?;
         Ok(urls)
     }
 
     /// Comma-separated origins, each a URL or `*`.
     pub(super) fn origins(&self, flag: &'static str) -> Result<Vec<String>, ConfigError> {
-        let origins = self.list(flag);
-        for origin in origins.iter().filter(|origin| *origin != "*") {
-            parse_url_list(origin).map_err(|error| self.url_error(flag, error))?;
-        }
-        Ok(origins)
+        let parse = |origin: String| match origin.as_str() {
+            "*" => Ok(origin),
+            url => ListenUrl::parse(url).map(|url| url.to_string()),
+        };
+        let origins = self.list(flag).into_iter().map(parse).collect::<Result<_, _>>();
+        origins.map_err(|error| self.url_error(flag, error))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Parses the TLS flags of the client and peer listeners and validates them as etcd does. Reads no files.
 
+use super::ListenUrl;
 use super::reader::Reader;
-use super::urls::ListenUrl;
 use super::validation::ConfigError;
 use std::path::PathBuf;
 

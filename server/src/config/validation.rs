@@ -7,7 +7,7 @@ use super::{
     AuthToken, Discovery, FeatureGates, ListenUrl, LogConfig, Safeguards, UrlError,
     parse_auth_token,
 };
-use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
+use quorate_etcd_files::datadir::DataDir;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -68,7 +68,8 @@ pub struct Config {
     pub security: Security,
     pub initial_advertise_peer_urls: Vec<ListenUrl>,
     pub advertise_client_urls: Vec<ListenUrl>,
-    pub initial_cluster: InitialUrls,
+    /// `None` stands for this member alone. As in etcd, the text is parsed only at the first start.
+    pub initial_cluster: Option<String>,
     pub initial_cluster_is_new: bool,
     pub initial_cluster_token: String,
     pub wals_max: usize,
@@ -117,11 +118,9 @@ pub struct HttpConfig {
     pub host_whitelist: Vec<String>,
 }
 
-fn data_dir(read: &Reader<'_>, name: &str) -> PathBuf {
-    match read.text("data-dir") {
-        dir if dir.is_empty() => PathBuf::from(format!("{name}.etcd")),
-        dir => PathBuf::from(dir),
-    }
+fn data_dir(read: &Reader<'_>, name: &str) -> DataDir {
+    let root = read.path("data-dir").unwrap_or_else(|| PathBuf::from(format!("{name}.etcd")));
+    DataDir::new(&root, read.path("wal-dir").as_deref())
 }
 
 fn check_advertised(read: &Reader<'_>) -> Result<(), ConfigError> {
@@ -152,16 +151,16 @@ impl Config {
     pub fn from_values(values: &Values) -> Result<Config, ConfigError> {
         let read = Reader(values);
         let name = read.text("name");
-        let advertise_peer = read.urls("initial-advertise-peer-urls")?;
-        let initial_cluster = initial_cluster(&read, &name, &advertise_peer)?;
+        let advertise_peer = read.advertised_urls("initial-advertise-peer-urls")?;
+        let data_dir = data_dir(&read, &name);
         check_advertised(&read)?;
         let (heartbeat, election) = heartbeat_and_election(&read)?;
         let progress = read.time_or("watch-progress-notify-interval", Duration::from_secs(600))?;
         let feature_gates = FeatureGates::read(&read)?;
         let defrag_megabytes: u64 = read.number("bootstrap-defrag-threshold-megabytes")?;
         let config = Config {
-            data_dir: data_dir(&read, &name),
-            wal_dir: read.path("wal-dir"),
+            data_dir: data_dir.root().to_owned(),
+            wal_dir: read.path("wal-dir").map(|_| data_dir.wal()),
             snapshot_count: read.number("snapshot-count")?,
             snapshot_catchup_entries: read.number("snapshot-catchup-entries")?,
             heartbeat,
@@ -169,12 +168,12 @@ impl Config {
             initial_election_tick_advance: read.switch("initial-election-tick-advance")?,
             listen_peer_urls: read.listen_urls("listen-peer-urls")?,
             listen_client_urls: read.listen_urls("listen-client-urls")?,
-            listen_client_http_urls: read.listen_urls_or_none("listen-client-http-urls")?,
-            listen_metrics_urls: read.listen_urls_or_none("listen-metrics-urls")?,
+            listen_client_http_urls: read.listen_urls("listen-client-http-urls")?,
+            listen_metrics_urls: read.listen_urls("listen-metrics-urls")?,
             security: Security::read(&read)?,
             initial_advertise_peer_urls: advertise_peer,
-            advertise_client_urls: read.urls_or_none("advertise-client-urls")?,
-            initial_cluster,
+            advertise_client_urls: read.advertised_urls("advertise-client-urls")?,
+            initial_cluster: initial_cluster(&read, &name),
             initial_cluster_is_new: one_of(&read, "initial-cluster-state", ["new", "existing"])?
                 == "new",
             initial_cluster_token: read.text("initial-cluster-token"),
@@ -297,19 +296,11 @@ fn heartbeat_and_election(read: &Reader<'_>) -> Result<(Duration, Duration), Con
     Ok((Duration::from_millis(heartbeat), Duration::from_millis(election)))
 }
 
-fn initial_cluster(
-    read: &Reader<'_>,
-    name: &str,
-    advertise_peer: &[ListenUrl],
-) -> Result<InitialUrls, ConfigError> {
+/// Sample files spell out etcd's default. etcd replaces it for a member that has another name.
+fn initial_cluster(read: &Reader<'_>, name: &str) -> Option<String> {
     let text = read.text("initial-cluster");
-    if text.is_empty() {
-        let mut urls: Vec<_> = advertise_peer.iter().map(ToString::to_string).collect();
-        urls.sort();
-        return Ok(InitialUrls::from([(name.to_owned(), urls)]));
-    }
-    let refused = |error| ConfigError::Invalid(format!("invalid --initial-cluster: {error}"));
-    InitialCluster::parse(&text).map_err(refused)
+    let is_replaced = text == "default=http://localhost:2380" && name != "default";
+    (!text.is_empty() && !is_replaced).then_some(text)
 }
 
 #[cfg(test)]
@@ -324,13 +315,13 @@ mod tests {
         }
     }
 
-    /// The defaults are etcd's, and the initial cluster is derived from the name and the advertised URLs.
+    /// The defaults are etcd's.
     #[test]
     fn defaults() {
         let config = config(&["--name", "m1"]).unwrap();
         assert_eq!(config.data_dir, PathBuf::from("m1.etcd"));
-        let url = vec!["http://localhost:2380".to_owned()];
-        assert_eq!(config.initial_cluster.get("m1"), Some(&url));
+        assert_eq!(config.initial_advertise_peer_urls[0].to_string(), "http://localhost:2380");
+        assert_eq!(config.initial_cluster, None);
         assert_eq!(config.request_timeout(), Duration::from_secs(7));
         assert_eq!(config.lease_ttl_min(), 2);
         assert_eq!(config.quota_bytes, 2 << 30);

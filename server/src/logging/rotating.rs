@@ -21,8 +21,9 @@ pub(super) struct RotatingFile {
 }
 
 impl RotatingFile {
-    /// Opens or creates the file.
+    /// Opens or creates the file and, like lumberjack, its directory.
     pub(super) fn open(path: &Path, rotation: Rotation) -> io::Result<RotatingFile> {
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
         let file = open_file(path)?;
         let bytes = file.metadata()?.len();
         Ok(RotatingFile { path: path.to_owned(), rotation, file, bytes })

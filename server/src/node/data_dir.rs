@@ -5,7 +5,7 @@
 
 use super::error::{Context as _, NodeError, REPLACE_MEMBER, Result, refuse};
 use super::state::backend_options;
-use super::{discovery, incomplete, join, migration, srv};
+use super::{advertised, discovery, incomplete, join, migration, srv};
 use crate::config::{Config, Discovery};
 use crate::tls::TlsDialer;
 use quorate_etcd_files::datadir::{self, InitialCluster, InitialUrls};
@@ -62,6 +62,7 @@ pub(super) async fn open(config: &Config, dialer: &TlsDialer) -> Result<DataDir>
         let disk: Arc<dyn Disk> = Arc::new(OsDisk);
         let members = if is_joining { Vec::new() } else { cluster.members.clone() };
         let cluster = InitialCluster { members, cluster_id: cluster.cluster_id };
+        let wal_dir = migration::follow_links(&wal_dir);
         remove_empty_wal_dir(&wal_dir)?;
         let options = wal::Options { prepare_ahead: false, ..wal::Options::default() };
         datadir::create_log(disk, &wal_dir, &cluster, member_id, None, options)
@@ -113,7 +114,8 @@ fn has_log(wal_dir: &Path) -> Result<bool> {
     }
 }
 
-/// The new WAL is renamed into place atomically, so an empty directory at its path must be removed first.
+/// The new WAL is renamed into place atomically, so an empty directory at its path must be removed first. etcd also deletes
+/// a directory that has files in it.
 fn remove_empty_wal_dir(wal_dir: &Path) -> Result<()> {
     match std::fs::remove_dir(wal_dir) {
         Ok(()) => Ok(()),
@@ -121,8 +123,8 @@ fn remove_empty_wal_dir(wal_dir: &Path) -> Result<()> {
         Err(error) => {
             let path = wal_dir.display();
             refuse!(
-                "cannot create the WAL at {path}: {error}. If that is a mount point, set --wal-dir to a subdirectory such as \
-                 {path}/wal."
+                "cannot create the WAL at {path}: {error}. It needs a dedicated directory that is not a mount point. Set \
+                 --wal-dir to a new directory, such as {path}/wal."
             )
         }
     }
@@ -179,8 +181,12 @@ fn read_identity(wal_dir: &Path) -> Result<(u64, u64)> {
 
 /// Returns the initial members and the cluster token, from the flags, DNS or a discovery service.
 async fn discover_cluster(config: &Config, advertised: &[String]) -> Result<(InitialUrls, String)> {
+    let own = InitialUrls::from([(config.name.clone(), advertised.to_vec())]);
     match &config.discovery {
-        None => Ok((config.initial_cluster.clone(), config.initial_cluster_token.clone())),
+        None => {
+            let listed = config.initial_cluster.as_deref().map_or(Ok(own), InitialCluster::parse);
+            Ok((listed.context("invalid --initial-cluster")?, config.initial_cluster_token.clone()))
+        }
         Some(Discovery::Srv { domain, service_name }) => {
             let dns = Dns::from_system()
                 .context("failed to read /etc/resolv.conf for --discovery-srv")?;
@@ -190,7 +196,6 @@ async fn discover_cluster(config: &Config, advertised: &[String]) -> Result<(Ini
         }
         Some(Discovery::V3(service)) => {
             // As in etcd, the IDs are derived from the discovery token.
-            let own = InitialUrls::from([(config.name.clone(), advertised.to_vec())]);
             let single_node = InitialCluster::new(&own, &service.token)
                 .context("invalid --initial-advertise-peer-urls")?;
             let id = single_node.members.first().map_or(0, |member| member.id);
@@ -205,9 +210,7 @@ async fn plan_bootstrap(
     config: &Config,
     dialer: &TlsDialer,
 ) -> Result<(InitialCluster, u64, bool)> {
-    let mut advertised: Vec<String> =
-        config.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
-    advertised.sort();
+    let advertised = advertised::initial_peer_urls(config);
     let (initial_cluster, token) = discover_cluster(config, &advertised).await?;
     let listed = initial_cluster.get(&config.name).cloned();
     let own_urls = match (&config.discovery, listed) {

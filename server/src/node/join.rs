@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
+use quorate_etcd_files::datadir::{InitialCluster, InitialUrls, url_to_dial};
 use quorate_etcd_files::rows::Member;
 use quorate_host::same_urls;
 use std::time::Duration;
@@ -39,9 +39,10 @@ struct MemberList {
 
 /// Sends a `GET`. The connection stays open until the response has been read.
 async fn get(dialer: &TlsDialer, peer_url: &str, path: &str) -> Result<Response<Incoming>> {
+    let peer_url = &url_to_dial(peer_url);
     let socket =
         dialer.dial(peer_url, b"http/1.1", CONNECT_TIMEOUT).await.context("failed to connect")?;
-    let host = peer_url.split_once("://").map_or(peer_url, |(_, address)| address);
+    let host = peer_url.split_once("://").map_or(peer_url.as_str(), |(_, address)| address);
     let request = Request::get(path)
         .header(http::header::HOST, host)
         .body(Empty::<Bytes>::new())

@@ -82,13 +82,6 @@ fn source_address(config: &Config) -> Option<IpAddr> {
     source
 }
 
-/// The URLs at which this member expects its peers. The flag's default does not count, because many operators remove the
-/// `--initial-*` flags after the first start.
-pub(super) fn advertised_peer_urls(config: &Config) -> Vec<String> {
-    let urls = config.initial_advertise_peer_urls.iter().map(ToString::to_string);
-    urls.filter(|url| url != "http://localhost:2380").collect()
-}
-
 fn hosts<'a>(urls: impl Iterator<Item = &'a ListenUrl>) -> Vec<String> {
     let mut hosts: Vec<String> =
         urls.filter_map(|url| url.host_and_port()).map(|(host, _)| host.to_owned()).collect();

@@ -121,8 +121,7 @@ impl Member {
     pub fn joined(&self) -> impl Future<Output = std::result::Result<(), Inconsistent>> + use<> {
         let (raft, state) = (self.context.raft.clone(), self.context.state.clone());
         let name = self.config.name.clone();
-        let urls: Vec<String> =
-            self.config.advertise_client_urls.iter().map(ToString::to_string).collect();
+        let urls = super::advertised::client_urls(&self.config);
         let safeguards = self.config.safeguards.clone();
         let check = CorruptionCheck { raft: raft.clone(), state: state.clone() };
         let times = self.context.metrics.server.request_times.clone();

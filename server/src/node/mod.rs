@@ -1,5 +1,6 @@
 //! A member's lifecycle: opens the data directory, database, WAL, listeners and background tasks, and closes them in reverse.
 
+mod advertised;
 mod background;
 mod data_dir;
 mod discovery;

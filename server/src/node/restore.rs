@@ -13,7 +13,7 @@ pub fn restore(args: &RestoreArgs) -> Result<()> {
     if args.bump_revision > 0 && !args.mark_compacted {
         refuse!("--mark-compacted required if --revision-bump > 0");
     }
-    let root = match &args.data_dir {
+    let root = match args.data_dir.as_ref().filter(|dir| !dir.is_empty()) {
         Some(dir) => PathBuf::from(dir),
         None => PathBuf::from(format!("{}.etcd", args.name)),
     };

@@ -1,5 +1,6 @@
 //! The server process: a [`Member`] behind its listeners, which are opened last and closed first.
 
+use super::advertised;
 use super::data_dir::{self, DataDir};
 use super::error::{Context as _, Result, refuse};
 use super::listeners::{self, ClientPort, Tls};
@@ -54,11 +55,6 @@ fn raft_threads() -> usize {
 }
 
 fn log_start(config: &Config) {
-    let cluster: Vec<String> = config
-        .initial_cluster
-        .iter()
-        .flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")))
-        .collect();
     let gates: Vec<String> =
         config.feature_gates.all().map(|(name, _, is_on)| format!("{name}={is_on}")).collect();
     tracing::info!(
@@ -68,7 +64,7 @@ fn log_start(config: &Config) {
         snapshot_count = config.snapshot_count,
         snapshot_catchup_entries = config.snapshot_catchup_entries,
         quota_backend_bytes = config.quota_bytes,
-        initial_cluster = cluster.join(","),
+        initial_cluster = config.initial_cluster.as_deref().unwrap_or_default(),
         initial_cluster_state = if config.initial_cluster_is_new { "new" } else { "existing" },
         initial_cluster_token = config.initial_cluster_token,
         auto_compaction_mode = config.auto_compaction_mode,
@@ -164,7 +160,7 @@ async fn start(
     let identity = Identity { cluster_id, member_id };
     let dialer = Arc::new(tls.dialer());
     let transport = GrpcTransport::new(identity, dialer, config.heartbeat, config.election);
-    transport.advertise(&listeners::advertised_peer_urls(&config));
+    transport.advertise(&advertised::explicit_peer_urls(&config));
     transport.observe_round_trips(round_trip_observer(&metrics));
     let platform = Platform {
         cluster_id,

@@ -2,7 +2,7 @@
 
 use quorate_tls::{Acceptor, Admitted, Peek, Socket};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
 /// The listen backlog, and the length of each serving thread's queue.
@@ -11,8 +11,8 @@ pub(super) const ACCEPT_QUEUE: usize = 1024;
 /// Where to listen.
 #[derive(Clone, Copy, Debug)]
 pub enum Address<'a> {
-    /// Host and port. As in etcd, `localhost` means 127.0.0.1 and `0.0.0.0`, `::` and an empty host all mean
-    /// every address of both families.
+    /// Host and port. As in etcd, `0.0.0.0` and `::` both mean every address of both families, and an empty
+    /// port means any free one.
     Tcp(&'a str, &'a str),
     Unix(&'a str),
 }
@@ -66,17 +66,18 @@ impl Listener {
     }
 
     fn bind_tcp(host: &str, port: &str, reuse_port: bool) -> io::Result<Bound> {
-        let host = match host {
-            "localhost" => "127.0.0.1",
-            "" => "0.0.0.0",
-            other => other,
+        let ip = match host {
+            "localhost" => localhost(),
+            _ => host.parse::<IpAddr>().map_err(io::Error::other)?.to_canonical(),
         };
-        let (socket, ip) = match host.parse::<IpAddr>().map_err(io::Error::other)? {
+        let port = if port.is_empty() { Ok(0) } else { port.parse() };
+        let port = port.map_err(|_| io::Error::other("invalid port"))?;
+        let (socket, ip) = match ip {
             ip if ip.is_unspecified() => wildcard_socket(TcpSocket::new_v6())?,
             ip @ IpAddr::V4(_) => (TcpSocket::new_v4()?, ip),
             ip @ IpAddr::V6(_) => (TcpSocket::new_v6()?, ip),
         };
-        let address = SocketAddr::new(ip, port.parse().map_err(io::Error::other)?);
+        let address = SocketAddr::new(ip, port);
         // A member that restarts must not wait for the old connections' TIME_WAIT.
         socket.set_reuseaddr(true)?;
         socket.set_reuseport(reuse_port)?;
@@ -99,6 +100,12 @@ impl Listener {
             Listener::Unix(listener, _) => Ok(Connection::Unix(listener.accept().await?.0)),
         }
     }
+}
+
+/// The address that clients find under `localhost`. Like Go, this prefers IPv4.
+fn localhost() -> IpAddr {
+    let found = ("localhost", 0).to_socket_addrs().into_iter().flatten();
+    found.map(|found| found.ip()).min_by_key(IpAddr::is_ipv6).unwrap_or(Ipv4Addr::LOCALHOST.into())
 }
 
 /// Makes `ipv6` accept IPv4 too, whatever `net.ipv6.bindv6only` says. A host without IPv6 gets an IPv4 socket. Also
@@ -182,7 +189,7 @@ mod tests {
     #[tokio::test]
     async fn wildcards_listen_on_both_families() {
         let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
-        for host in ["0.0.0.0", "::", ""] {
+        for host in ["0.0.0.0", "::", "::ffff:0.0.0.0"] {
             let bound = Listener::bind(Address::Tcp(host, "0"), false).unwrap();
             let Listener::Tcp(listener) = &bound.listen().unwrap() else { panic!("not TCP") };
             for ip in ["127.0.0.1"].into_iter().chain(has_ipv6.then_some("::1")) {

@@ -17,7 +17,10 @@ pub use certificate::{CertificateInfo, Usage, certificates, strip_bom, strip_lea
 pub use dns::{Dns, DnsError, Target, first_name_server};
 #[cfg(feature = "dns")]
 pub use lookup::{lookup_address, lookup_host};
-pub use member_url::{MemberUrl, host_of, is_local, is_loopback, listen_urls, moved_client_url};
+pub use member_url::{
+    MemberUrl, default_route_address, host_of, is_local, is_loopback, listen_urls,
+    loopback_address, moved_client_url,
+};
 pub use offline::{Role, check_certificate};
 #[cfg(unix)]
 pub use service_manager::ServiceManager;

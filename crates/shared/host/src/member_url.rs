@@ -1,6 +1,6 @@
 //! Parses a member's client or peer URL, and derives its listen URLs and its client URL after a move.
 
-use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
 
 /// The parts of a URL, or of an endpoint such as `10.0.0.1:2379`.
 ///
@@ -63,6 +63,24 @@ pub fn is_loopback(url: &str) -> bool {
 pub fn is_local(url: &str) -> bool {
     let addresses = format!("{}:0", host_of(url)).to_socket_addrs();
     addresses.into_iter().flatten().any(|address| UdpSocket::bind(address).is_ok())
+}
+
+/// `127.0.0.1`, or `::1` on a host that has only that.
+pub fn loopback_address() -> IpAddr {
+    let both: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    both.into_iter().find(|ip| UdpSocket::bind((*ip, 0)).is_ok()).unwrap_or(both[0])
+}
+
+/// This host's address on its default route. IPv4 is preferred.
+pub fn default_route_address() -> Option<IpAddr> {
+    // The destinations are reserved for documentation, so only a default route matches them.
+    let routes = [("0.0.0.0:0", "192.0.2.1:9"), ("[::]:0", "[2001:db8::1]:9")];
+    routes.into_iter().find_map(|(any, destination)| {
+        // Connecting a UDP socket selects a route, and sends nothing.
+        let socket = UdpSocket::bind(any).ok()?;
+        socket.connect(destination).ok()?;
+        Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_loopback() && !ip.is_unspecified())
+    })
 }
 
 /// The comma-separated listen URLs for a member's advertised URLs. etcd binds only to IP addresses and `localhost`. A

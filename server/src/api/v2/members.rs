@@ -8,11 +8,11 @@ use super::{auth, route};
 use crate::api::cluster::ClusterApi;
 use crate::api::context::SharedContext;
 use crate::cluster::Member;
-use crate::config::parse_url_list;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode};
+use quorate_etcd_files::datadir::parse_urls;
 use quorate_http::RequestBody;
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::cluster_server::Cluster as _;
@@ -140,11 +140,7 @@ async fn requested_urls(
             true => bad("unexpected end of JSON input".to_owned()),
             false => bad(error.to_string()),
         })?;
-    let urls =
-        parse_url_list(&request.peer_urls.join(",")).map_err(|error| bad(error.to_string()))?;
-    let mut urls: Vec<String> = urls.iter().map(ToString::to_string).collect();
-    urls.sort();
-    Ok(urls)
+    parse_urls(&request.peer_urls.join(",")).map_err(|error| bad(error.to_string()))
 }
 
 async fn add(context: &SharedContext, parts: &mut Parts, body: RequestBody) -> ApiResult {

@@ -154,7 +154,7 @@ fn linked_wal(root: &Path, relative: &Path) -> Option<PathBuf> {
 
 /// The directory that `path` stands for, even while a migration has renamed it. Renaming a link instead would move the
 /// WAL to the disk that holds the link.
-fn follow_links(path: &Path) -> PathBuf {
+pub(in crate::node) fn follow_links(path: &Path) -> PathBuf {
     /// Linux's limit.
     const LINKS_MAX: usize = 40;
     let mut path = path.components().as_path().to_owned();

@@ -21,5 +21,5 @@ mod migrate;
 mod tests;
 
 pub(super) use journal::ORIGIN;
-pub(super) use layout::{Layout, STAGING, is_kept_original};
+pub(super) use layout::{Layout, STAGING, follow_links, is_kept_original};
 pub(super) use migrate::migrate;

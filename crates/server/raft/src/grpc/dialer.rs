@@ -7,6 +7,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::peer::transport::{Lane, PeerError};
+use quorate_etcd_files::datadir::url_to_dial;
 use quorate_tls::TlsDialer;
 
 /// HTTP/2 flow-control window of one stream on the bulk connection, in bytes.
@@ -58,10 +59,11 @@ fn request_uri(url: &str) -> Option<Uri> {
 
 impl Dialer for TlsDialer {
     fn dial(&self, url: &str, settings: &ChannelSettings) -> Result<Channel, PeerError> {
-        self.check(url).map_err(|error| PeerError::Unreachable(error.to_string()))?;
-        let uri = request_uri(url)
+        let url = url_to_dial(url);
+        self.check(&url).map_err(|error| PeerError::Unreachable(error.to_string()))?;
+        let uri = request_uri(&url)
             .ok_or_else(|| PeerError::Unreachable(format!("invalid peer URL {url}")))?;
-        let (dialer, url, limit) = (self.clone(), url.to_owned(), settings.connect_timeout);
+        let (dialer, limit) = (self.clone(), settings.connect_timeout);
         let connect = tower::service_fn(move |_: Uri| {
             let (dialer, url) = (dialer.clone(), url.clone());
             // The channel polls this future only while a request is waiting, so the connection attempt runs in a

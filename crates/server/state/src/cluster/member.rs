@@ -1,6 +1,7 @@
 //! A member's representations in rows, log entries and client responses. `etcd-files` defines its JSON form.
 
 use bytes::Bytes;
+use quorate_etcd_files::datadir::ListenUrl;
 use quorate_etcd_files::rows;
 pub use quorate_etcd_files::rows::Member;
 use quorate_proto::etcdserverpb;
@@ -38,30 +39,9 @@ pub struct ConfChangeContext {
     pub is_promote: bool,
 }
 
-/// Checks peer URLs as etcd checks them (`etcd:client/pkg/types/urls.go`): at least one, a known scheme, host and
-/// port, no path.
+/// Whether there is at least one URL, and etcd would accept them all.
 pub fn peer_urls_are_valid(urls: &[String]) -> bool {
-    !urls.is_empty() && urls.iter().all(|url| peer_url_is_valid(url))
-}
-
-fn peer_url_is_valid(url: &str) -> bool {
-    let Some((scheme, rest)) = url.trim().split_once("://") else { return false };
-    match scheme {
-        "unix" | "unixs" => !rest.is_empty(),
-        "http" | "https" => host_and_port_are_valid(rest),
-        _ => false,
-    }
-}
-
-fn host_and_port_are_valid(authority: &str) -> bool {
-    if authority.contains(['/', '?', '#', '@']) {
-        return false;
-    }
-    let Some((host, port)) = authority.rsplit_once(':') else { return false };
-    let is_bracketed = host.starts_with('[') && host.ends_with(']');
-    (is_bracketed || !host.contains(':'))
-        && !port.is_empty()
-        && port.bytes().all(|b| b.is_ascii_digit())
+    !urls.is_empty() && urls.iter().all(|url| ListenUrl::parse(url).is_ok())
 }
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
 //! Parses `--initial-cluster` and derives member and cluster IDs. Error messages match etcd's
-//! (`etcd:client/pkg/types/urls.go`, `etcd:server/config/config.go`).
+//! (`etcd:server/config/config.go`).
 
 use std::collections::BTreeMap;
 
 use quorate_proto::raftpb;
 
+use super::url::{ListenUrl, parse_url_list};
 use crate::error::{Error, Result};
 use crate::ids;
 use crate::rows::Member;
@@ -24,41 +25,10 @@ fn refused(text: String) -> Error {
     Error::Refused(text)
 }
 
-/// Checks a comma-separated list of peer or client URLs and sorts it, as etcd's `types.NewURLs`
-/// does.
+/// A comma-separated list of peer or client URLs, as the member list shows it.
 pub fn parse_urls(list: &str) -> Result<Vec<String>> {
-    let mut urls = Vec::new();
-    for url in list.split(',') {
-        urls.push(check_url(url.trim())?);
-    }
-    urls.sort_unstable();
-    Ok(urls)
-}
-
-fn check_url(url: &str) -> Result<String> {
-    let Some((scheme, rest)) = url.split_once("://") else {
-        return Err(refused(format!("URL scheme must be http, https, unix, or unixs: {url}")));
-    };
-    // IDs are hashes of the URL text, and Go's parser lowercases the scheme.
-    let scheme = scheme.to_ascii_lowercase();
-    let whole = format!("{scheme}://{rest}");
-    match scheme.as_str() {
-        "unix" | "unixs" => return Ok(whole),
-        "http" | "https" => {}
-        _ => {
-            return Err(refused(format!("URL scheme must be http, https, unix, or unixs: {url}")));
-        }
-    }
-    let (address, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    let port = address.rsplit_once(':').map(|(_, port)| port);
-    // An IPv6 address without a port has colons only inside its brackets.
-    if !port.is_some_and(|port| !port.is_empty() && !port.contains(']')) {
-        return Err(refused(format!(r#"URL address does not have the form "host:port": {url}"#)));
-    }
-    if !path.is_empty() {
-        return Err(refused(format!("URL must not contain a path: {url}")));
-    }
-    Ok(whole)
+    let urls = parse_url_list(list).map_err(|error| refused(error.to_string()))?;
+    Ok(urls.iter().map(ToString::to_string).collect())
 }
 
 impl InitialCluster {
@@ -75,7 +45,8 @@ impl InitialCluster {
                 };
                 return Err(refused(format!("empty URL given for \"{name}\"{hint}")));
             }
-            by_name.entry(name.to_owned()).or_default().push(check_url(url)?);
+            let url = ListenUrl::parse(url).map_err(|error| refused(error.to_string()))?;
+            by_name.entry(name.to_owned()).or_default().push(url.to_string());
         }
         for urls in by_name.values_mut() {
             urls.sort_unstable();

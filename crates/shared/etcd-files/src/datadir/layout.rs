@@ -14,9 +14,11 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Does no I/O. `wal` overrides the default WAL directory, `member/wal`.
+    /// Reads both paths as etcd does. Unless it is empty, `wal` overrides the default WAL directory,
+    /// `member/wal`.
     pub fn new(root: &Path, wal: Option<&Path>) -> DataDir {
-        DataDir { root: root.to_owned(), wal: wal.map(Path::to_owned) }
+        let wal = wal.filter(|wal| !wal.as_os_str().is_empty());
+        DataDir { root: clean(root), wal: wal.map(clean) }
     }
 
     pub fn root(&self) -> &Path {
@@ -79,6 +81,30 @@ impl DataDir {
             Err(error) => error.kind() == std::io::ErrorKind::NotFound,
         }
     }
+}
+
+/// Removes trailing slashes, and resolves `..` without following symlinks, as Go's `filepath.Join`
+/// does for etcd. Earlier releases left `..` to the kernel, so data that is only there still counts.
+fn clean(path: &Path) -> PathBuf {
+    let mut cleaned = PathBuf::new();
+    for part in path.components() {
+        match (part, cleaned.components().next_back()) {
+            (Component::ParentDir, Some(Component::Normal(_))) => drop(cleaned.pop()),
+            _ => cleaned.push(part),
+        }
+    }
+    if cleaned.as_os_str().is_empty() {
+        cleaned.push(Component::CurDir);
+    }
+    // Paths are compared by their components, so only `..` leads to I/O.
+    let is_elsewhere = cleaned != path && has_data(path) && !has_data(&cleaned);
+    if is_elsewhere { path.components().collect() } else { cleaned }
+}
+
+/// Whether `dir` is in use as a data directory or a WAL directory.
+fn has_data(dir: &Path) -> bool {
+    let mut paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    paths.any(|path| path.ends_with("member") || path.extension().is_some_and(|end| end == "wal"))
 }
 
 /// Resolves symlinks, `.` and `..`. Components that do not exist are resolved lexically.

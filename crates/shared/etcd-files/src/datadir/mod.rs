@@ -17,6 +17,7 @@ mod running;
 mod survivor;
 #[cfg(test)]
 mod tests;
+mod url;
 mod v2_keys;
 
 pub use bootstrap::{FIRST_TERM, create_log};
@@ -33,3 +34,4 @@ pub use restore::{
 pub use running::V2Data;
 pub(crate) use survivor::consistent_index;
 pub use survivor::{Survivor, TailPolicy};
+pub use url::{ListenUrl, UrlError, parse_url_list, url_to_dial};
