@@ -1,9 +1,9 @@
-//! A temporary single-node server on 127.0.0.1. It must not use the member's real addresses, where its old peers could reach it.
+//! A temporary single-node server on loopback. It must not use the member's real addresses, where its old peers could reach it.
 //!
 //! [`LoopbackServer::stop`] sends SIGTERM, and dropping the value sends SIGKILL.
 
 use std::fs::File;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -71,7 +71,7 @@ impl LoopbackServer {
     }
 
     fn spawn(options: &LoopbackOptions) -> Result<Self> {
-        let [client_url, peer_url] = free_ports()?.map(|port| format!("http://127.0.0.1:{port}"));
+        let [client_url, peer_url] = free_addresses()?.map(|address| format!("http://{address}"));
         let log =
             File::create(&options.log_file).map_err(AgentError::io("create", &options.log_file))?;
         let error_log = log.try_clone().map_err(AgentError::io("open", &options.log_file))?;
@@ -208,14 +208,13 @@ pub fn log_tail(path: &Path) -> String {
     reason.into_iter().chain(lines[first..].iter().copied()).collect::<Vec<_>>().join("\n")
 }
 
-/// Finds two unused ports.
-fn free_ports() -> Result<[u16; 2]> {
-    let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    let port = |listener: &TcpListener| listener.local_addr().map(|address| address.port());
+/// Finds two unused ports on loopback.
+fn free_addresses() -> Result<[SocketAddr; 2]> {
+    let ip = quorate_host::loopback_address();
     // Both are held at once, so that they differ.
-    let ports = || -> std::io::Result<[u16; 2]> {
-        let (first, second) = (bind()?, bind()?);
-        Ok([port(&first)?, port(&second)?])
+    let addresses = || -> std::io::Result<[SocketAddr; 2]> {
+        let (first, second) = (TcpListener::bind((ip, 0))?, TcpListener::bind((ip, 0))?);
+        Ok([first.local_addr()?, second.local_addr()?])
     };
-    ports().map_err(AgentError::io("find a free port on", Path::new("127.0.0.1")))
+    addresses().map_err(AgentError::io("find a free port on", Path::new(&ip.to_string())))
 }

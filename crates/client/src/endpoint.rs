@@ -67,7 +67,7 @@ impl Endpoint {
             let target = Target::Unix(PathBuf::from(rest));
             return Ok(Endpoint { text: text.to_owned(), target, secure });
         }
-        let host_port = rest.split(['/', '?']).next().unwrap_or_default();
+        let host_port = rest.split(['/', '?', '#']).next().unwrap_or_default();
         let (host, port) = match host_port.rsplit_once(':') {
             Some((host, port)) if !host.contains(':') || host.starts_with('[') => {
                 (host, port.parse().map_err(|_| bad("the port must be a number up to 65535"))?)
@@ -78,7 +78,9 @@ impl Endpoint {
         };
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let host = if host.is_empty() { "localhost" } else { host };
-        let target = Target::Tcp { host: host.to_owned(), port };
+        // A URL escapes the `%` before an IPv6 zone.
+        let host = if scheme.is_empty() { host.to_owned() } else { host.replace("%25", "%") };
+        let target = Target::Tcp { host, port };
         Ok(Endpoint { text: text.to_owned(), target, secure })
     }
 

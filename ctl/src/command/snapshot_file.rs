@@ -49,11 +49,12 @@ pub struct RestoreArgs {
     #[arg(value_name = "FILE")]
     file: Vec<OsString>,
     /// Data directory to create [default: NAME.etcd]
-    #[arg(long)]
-    data_dir: Option<PathBuf>,
+    // Unlike a `PathBuf`, this may be empty, which stands for the default.
+    #[arg(long, value_hint = clap::ValueHint::AnyPath)]
+    data_dir: Option<OsString>,
     /// Directory for the write-ahead log [default: inside the data directory]
-    #[arg(long)]
-    wal_dir: Option<PathBuf>,
+    #[arg(long, value_hint = clap::ValueHint::AnyPath)]
+    wal_dir: Option<OsString>,
     /// Name of this member
     #[arg(long, default_value = "default")]
     name: String,
@@ -221,7 +222,8 @@ fn run_restore(args: RestoreArgs) -> Outcome {
     if (args.bump_revision > 0) != args.mark_compacted {
         return Err(Failure::bad_args("--mark-compacted required if --revision-bump > 0"));
     }
-    let data_dir = args.data_dir.unwrap_or_else(|| PathBuf::from(format!("{}.etcd", args.name)));
+    let data_dir = args.data_dir.filter(|dir| !dir.is_empty());
+    let data_dir = PathBuf::from(data_dir.unwrap_or_else(|| format!("{}.etcd", args.name).into()));
     let initial_cluster = InitialCluster::parse(&args.initial_cluster).map_err(files_failure)?;
     let members = InitialCluster::new(&initial_cluster, &args.initial_cluster_token)
         .map_err(files_failure)?
@@ -230,7 +232,7 @@ fn run_restore(args: RestoreArgs) -> Outcome {
     let peer_urls = quorate_host::urls_as_listed(&peer_urls, initial_cluster.get(&args.name))
         .map_err(|error| Failure::new(exit::ERROR, error.to_string()))?;
     let options = RestoreOptions {
-        data_dir: DataDir::new(&data_dir, args.wal_dir.as_deref()),
+        data_dir: DataDir::new(&data_dir, args.wal_dir.as_deref().map(Path::new)),
         initial_cluster,
         initial_cluster_token: args.initial_cluster_token,
         peer_urls,
@@ -245,7 +247,7 @@ fn run_restore(args: RestoreArgs) -> Outcome {
         Failure::new(exit::ERROR, format!("open {}: {}", text(file), crate::go::io_text(&error)))
     })?;
     // The restore builds its database here. It grows to at most the size of the input.
-    let growing = data_dir.join(UNFINISHED).join("snap").join("db");
+    let growing = options.data_dir.root().join(UNFINISHED).join("snap").join("db");
     let restored = show_growth("restoring", &growing, size, || match args.for_etcd {
         Some(release) => restore_for(Path::new(file), &options, release),
         None => restore(Path::new(file), &options),

@@ -84,10 +84,10 @@ impl ControlPlane {
     fn probe(&self) -> Result<Option<String>> {
         let pod = static_pod::read(&self.api_server)?;
         let address = match pod.flag("bind-address").as_deref() {
-            None | Some("0.0.0.0" | "::") => "127.0.0.1".to_owned(),
-            Some(ip) if ip.contains(':') => format!("[{ip}]"),
+            None | Some("0.0.0.0" | "::") => quorate_host::loopback_address().to_string(),
             Some(ip) => ip.to_owned(),
         };
+        let address = if address.contains(':') { format!("[{address}]") } else { address };
         let port = pod.flag("secure-port").unwrap_or_else(|| "6443".to_owned());
         let url = format!("https://{address}:{port}");
         // Like the kubelet's probe, this does not verify the server. The second attempt sends a client

@@ -1,18 +1,15 @@
 //! The URLs at which a member is reached. Its advertised URL is for the cluster's clients, and may
 //! be a wildcard, or a name that only containers resolve.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 use quorate_cluster::model::MemberPorts;
-use quorate_host::{MemberUrl, is_local, is_loopback};
+use quorate_host::{MemberUrl, default_route_address, is_local, is_loopback};
 use quorate_installation::Installation;
 
 use super::MemberSetup;
 use crate::recover::access::is_wildcard;
 use crate::recover::host::detect_members;
-
-/// Reserved for documentation, so only the default route matches it.
-const ELSEWHERE: (Ipv4Addr, u16) = (Ipv4Addr::new(192, 0, 2, 1), 9);
 
 impl MemberSetup {
     /// The URL for other hosts. If the member has none, one for its own host.
@@ -82,10 +79,5 @@ fn resolve(url: &str) -> Option<IpAddr> {
 /// The address at which the peers know this host, or else that of its default route.
 fn host_address(member: &Installation) -> Option<IpAddr> {
     let peers = member.peer_urls.iter().filter(|url| is_local(url)).filter_map(|url| resolve(url));
-    // Connecting a UDP socket selects a route, and sends nothing.
-    let routed = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))
-        .and_then(|socket| socket.connect(ELSEWHERE).and_then(|()| socket.local_addr()));
-    peers
-        .chain(routed.map(|address| address.ip()))
-        .find(|ip| !ip.is_loopback() && !ip.is_unspecified())
+    peers.chain(default_route_address()).find(|ip| !ip.is_loopback() && !ip.is_unspecified())
 }

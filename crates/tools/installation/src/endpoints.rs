@@ -67,9 +67,8 @@ pub(crate) fn exposed(listening: &[String], network: &Network) -> Vec<String> {
     let on_host = listeners.filter(|listener| !listener.is_loopback()).flat_map(|listener| {
         let Network::Separate { published, .. } = network else { return vec![listener] };
         let forwarded = published.iter().filter(|(port, _)| *port == listener.port);
-        let host = |ip: IpAddr| if ip.is_ipv6() { format!("[{ip}]") } else { ip.to_string() };
         forwarded
-            .map(|(_, to)| Address { host: host(to.ip()), port: to.port(), ..listener })
+            .map(|(_, to)| Address { host: url_host(to.ip()), port: to.port(), ..listener })
             .collect()
     });
     let mut urls = Vec::from_iter(
@@ -103,17 +102,17 @@ fn routes(listener: &Address, advertised: &[Address], network: &Network) -> Vec<
         // Go listens on both address families, whichever wildcard is given. The certificate of `--auto-tls` names only the
         // wildcard, which Linux connects to loopback.
         _ if ip.is_unspecified() => {
-            ["127.0.0.1", "localhost", "0.0.0.0"].map(|host| at(host, port)).to_vec()
+            let loopback = url_host(quorate_host::loopback_address());
+            [loopback.as_str(), "localhost", "0.0.0.0"].map(|host| at(host, port)).to_vec()
         }
         _ if ip == Ipv4Addr::LOCALHOST => vec![at("127.0.0.1", port), at("localhost", port)],
         _ if ip == Ipv6Addr::LOCALHOST => vec![at("[::1]", port), at("localhost", port)],
-        IpAddr::V4(ip) => vec![at(&ip.to_string(), port)],
-        IpAddr::V6(ip) => vec![at(&format!("[{ip}]"), port)],
+        _ => vec![at(&url_host(ip), port)],
     };
     let mut routes = match (network, listener.ip()) {
         (Network::Host, Some(ip)) => spellings(ip, listener.port),
         (Network::Host, None) if listener.is_loopback() => {
-            spellings(Ipv4Addr::LOCALHOST.into(), listener.port)
+            spellings(quorate_host::loopback_address(), listener.port)
         }
         (Network::Host, None) => vec![listener.clone()],
         (Network::Separate { .. }, _) if listener.is_loopback() => return Vec::new(),
@@ -131,6 +130,10 @@ fn routes(listener: &Address, advertised: &[Address], network: &Network) -> Vec<
         routes.extend(advertised.iter().filter(is_this_listener).cloned());
     }
     routes
+}
+
+fn url_host(ip: IpAddr) -> String {
+    if ip.is_ipv6() { format!("[{ip}]") } else { ip.to_string() }
 }
 
 #[derive(Clone)]

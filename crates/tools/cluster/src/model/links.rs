@@ -7,8 +7,7 @@
 
 use std::time::Duration;
 
-use quorate_host::host_of;
-
+use super::address::is_wildcard;
 use super::heartbeats::conclusive_after;
 use super::reachability::Transport;
 use super::tolerance::POLL_SKEW;
@@ -177,7 +176,7 @@ impl ClusterSnapshot {
 
     /// Whether the member's peer URLs work only on its own host, although the cluster uses other addresses.
     pub(crate) fn has_stray_loopback_url(&self, member: &MemberSnapshot) -> bool {
-        let is_remote = |url: &String| !super::is_loopback(url) && host_of(url) != "0.0.0.0";
+        let is_remote = |url: &String| !super::is_loopback(url) && !is_wildcard(url);
         let has_remote_url = match &self.members[..] {
             [only] => only.client_urls.iter().any(is_remote),
             members => members.iter().flat_map(|member| &member.peer_urls).any(is_remote),
