@@ -14,7 +14,10 @@ mod urls;
 pub use dns::{Dns, DnsError, Target, first_name_server};
 #[cfg(feature = "dns")]
 pub use lookup::{lookup_address, lookup_host};
-pub use member_url::{MemberUrl, host_of, is_local, is_loopback, listen_urls, moved_client_url};
+pub use member_url::{
+    MemberUrl, default_route_address, host_of, is_local, is_loopback, listen_urls,
+    loopback_address, moved_client_url,
+};
 #[cfg(unix)]
 pub use service_manager::ServiceManager;
 pub use tls::{
