@@ -5,6 +5,11 @@ use std::process::ExitCode;
 use quorate_backup_agent::cli::{execute, init_logs, read_command_line};
 use quorate_backup_agent::error::AgentError;
 
+// musl's allocator takes one lock for all threads.
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> anyhow::Result<ExitCode> {
     let line = match read_command_line() {
         Ok(line) => line,

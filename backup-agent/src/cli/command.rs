@@ -27,7 +27,7 @@ use super::restore::RestoreCommand;
 use super::run::RunCommand;
 use super::service::adopt_settings;
 use super::settings::Settings;
-use super::setup::SetupCommand;
+use super::setup::{SetupCommand, prepare_service};
 use super::status::StatusCommand;
 use super::variables::unknown_variable_warnings;
 use super::verify::VerifyCommand;
@@ -266,6 +266,9 @@ enum Command {
     /// Write man pages and completion scripts into a directory
     #[command(hide = true)]
     Generate(GenerateCommand),
+    /// Copy the credentials of the service, for systemd before 247
+    #[command(hide = true)]
+    PrepareService,
 }
 
 /// Parses the arguments and the config file. Exits the process for help, usage errors and `--print-config`.
@@ -353,5 +356,6 @@ pub async fn execute(line: CommandLine) -> Result<()> {
         Command::Pod(command) => Box::pin(command.run()).await,
         Command::Completion(command) => command.run(CommandLine::command()),
         Command::Generate(command) => command.run(CommandLine::command()),
+        Command::PrepareService => prepare_service(),
     }
 }

@@ -37,7 +37,8 @@ impl GenerateCommand {
         let (man, completions) = (self.dir.join("man"), self.dir.join("completions"));
         std::fs::create_dir_all(&man)?;
         std::fs::create_dir_all(&completions)?;
-        clap_mangen::generate_to(command.clone(), &man)?;
+        // Another build may generate the pages, so they do not name the commit.
+        clap_mangen::generate_to(command.clone().version(quorate_version::RELEASE), &man)?;
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             clap_complete::generate_to(shell, &mut command.clone(), NAME, &completions)?;
         }

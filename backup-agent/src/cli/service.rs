@@ -45,7 +45,7 @@ const NOT_SHARED: [&str; 2] = ["status-file", "metrics-address"];
 const CLUSTER_SETTINGS: [&str; 7] =
     ["endpoints", "cacert", "cert", "key", "user", "password", "password-file"];
 /// Only the service's account can use this directory.
-const SERVICE_SPOOL_DIR: &str = "/var/lib/quorate-backup-agent";
+pub const SERVICE_SPOOL_DIR: &str = "/var/lib/quorate-backup-agent";
 
 /// Resolves `path` under the host's root directory, which is `/` unless `QUORATE_HOST_ROOT` is set.
 pub fn on_host(path: &str) -> PathBuf {

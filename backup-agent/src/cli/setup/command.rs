@@ -7,7 +7,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 use super::dialogue::Dialogue;
 use super::report::Report;
 use super::settings::Settings;
-use super::{cluster, files, notify, store, systemd};
+use super::{cluster, files, notify, old_systemd, store, systemd};
 use crate::cli::flags::{ClusterFlags, OptionalStoreFlags, Output};
 use crate::cli::notify::WebhookFlags;
 use crate::cli::prompt::{ask, is_interactive};
@@ -205,6 +205,9 @@ fn install(report: &mut Report, store_dirs: &[PathBuf], settings: &Settings) -> 
             report.detail(format!("kept the previous file as {}", copy.display()));
         }
         report.previous_files = copies;
+        if !store_dirs.is_empty() || old_systemd::is_installed() {
+            systemd::create_account()?;
+        }
         store_dirs.iter().try_for_each(|directory| systemd::give_to_service(directory))?;
         report.backup_id = Some(first_backup(report, settings)?);
         Ok(())

@@ -12,6 +12,7 @@ use quorate_installation::{host_root, read_service};
 
 use super::changes::Changes;
 use super::notify::NOTIFY_URL;
+use super::old_systemd;
 use super::settings::Settings;
 use super::store::{KEY_ID, SECRET_KEY};
 use super::systemd::{self, ACCOUNT};
@@ -24,6 +25,7 @@ const SETTINGS_TEMPLATE: &str =
     include_str!("../../../../packaging/agent/quorate-backup-agent.default");
 const HEADER: &str =
     "# Written by `quorate-backup-agent setup`, which replaces this file when it runs again.\n";
+const PACKAGED_PROGRAM: &str = "/usr/bin/quorate-backup-agent";
 const RENEWAL_UNIT: &str = "quorate-backup-agent-renewal";
 
 /// Flags whose files systemd loads from their original place, with the names of the credentials.
@@ -61,19 +63,30 @@ pub(super) fn plan(
         }
     }
     let unit_file = |name: &str| on_host("/etc/systemd/system").join(name);
-    if matches!(read_service(&host_root(), UNIT), Ok(None)) {
-        changes.write_generated_from(unit_file(UNIT), UNIT_TEXT, standalone_unit()?)?;
+    let has_no_unit = matches!(read_service(&host_root(), UNIT), Ok(None));
+    let program = match has_no_unit {
+        true => standalone_program()?,
+        false => service::read()
+            .ok()
+            .and_then(|unit| unit.command.into_iter().next())
+            .unwrap_or(PACKAGED_PROGRAM.to_owned()),
+    };
+    let with_program = |text: &str| text.replace(PACKAGED_PROGRAM, &unit_word(&program));
+    if has_no_unit {
+        changes.write_generated_from(unit_file(UNIT), UNIT_TEXT, with_program(UNIT_TEXT))?;
+    }
+    let is_old = old_systemd::is_installed();
+    if is_old {
+        let file = unit_file(&format!("{UNIT}.d/old-systemd.conf"));
+        changes.write(file, Some(with_program(old_systemd::DROP_IN)))?;
     }
     let tls = TLS_FILES.map(|(flag, name)| settings.get(flag).map(|file| (name, host_path(file))));
     let tls: Vec<_> = tls.into_iter().flatten().collect();
-    changes.write(unit_file(&format!("{UNIT}.d/setup.conf")), drop_in(&tls, directories))?;
+    changes
+        .write(unit_file(&format!("{UNIT}.d/setup.conf")), drop_in(&tls, directories, is_old))?;
     let [path, service] = renewal_units(&tls).map(|text| (!tls.is_empty()).then_some(text));
     changes.write(unit_file(&format!("{RENEWAL_UNIT}.path")), path)?;
     changes.write(unit_file(&format!("{RENEWAL_UNIT}.service")), service)?;
-    if !directories.is_empty() {
-        let account = format!("{HEADER}u {ACCOUNT} - \"Quorate backup agent\"\n");
-        changes.write(on_host(systemd::ACCOUNT_FILE), Some(account))?;
-    }
     Ok(changes)
 }
 
@@ -123,8 +136,8 @@ fn with_settings(mut text: String, settings: &Settings, command: &Command) -> St
     text
 }
 
-/// The packaged unit, for a host where the agent was installed without its package.
-fn standalone_unit() -> Result<String> {
+/// The program for the unit, on a host where the agent was installed without its package.
+fn standalone_program() -> Result<String> {
     let program = own_program()?;
     if let Some(hidden) = systemd::hidden_parent(&program).filter(|_| systemd::is_running()) {
         return Err(AgentError::refused(
@@ -132,8 +145,7 @@ fn standalone_unit() -> Result<String> {
             "Install the quorate-backup-agent package, or copy the binary to /usr/local/bin and run that.",
         ));
     }
-    let program = unit_word(&program.to_string_lossy());
-    Ok(UNIT_TEXT.replace("=/usr/bin/quorate-backup-agent ", &format!("={program} ")))
+    Ok(program.to_string_lossy().into_owned())
 }
 
 /// A path as the host's systemd sees it, for a directive that takes one unquoted path.
@@ -144,7 +156,11 @@ fn host_path(file: &str) -> String {
 
 /// The text of the unit's drop-in file, or `None` if the packaged unit suffices. `tls` holds each credential's name and
 /// file, and `directories` the stores that are directories.
-fn drop_in(tls: &[(&str, String)], directories: &[PathBuf]) -> Option<String> {
+fn drop_in(
+    tls: &[(&str, String)],
+    directories: &[PathBuf],
+    is_old_systemd: bool,
+) -> Option<String> {
     let (mut unit, mut service) = (String::new(), String::new());
     if !tls.is_empty() {
         _ = writeln!(unit, "Wants={RENEWAL_UNIT}.path");
@@ -156,9 +172,11 @@ fn drop_in(tls: &[(&str, String)], directories: &[PathBuf]) -> Option<String> {
         // The files of a dynamic user would belong to a different user ID after a restart.
         _ = writeln!(service, "DynamicUser=no\nUser={ACCOUNT}");
     }
+    // systemd 231 renamed the directive.
+    let writable = if is_old_systemd { "ReadWriteDirectories" } else { "ReadWritePaths" };
     for directory in directories.iter().map(|path| unit_word(&path.to_string_lossy())) {
         _ = writeln!(unit, "RequiresMountsFor={directory}");
-        _ = writeln!(service, "ReadWritePaths={directory}");
+        _ = writeln!(service, "{writable}={directory}");
     }
     (!service.is_empty()).then(|| format!("{HEADER}[Unit]\n{unit}\n[Service]\n{service}"))
 }

@@ -1,4 +1,4 @@
-//! What `setup` needs from systemd: an account for a directory store, and a running service.
+//! What `setup` needs from systemd: an account, and a running service.
 
 use std::fs;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
@@ -11,9 +11,8 @@ use crate::cli::service::{UNIT, on_host};
 use crate::error::{AgentError, Result};
 use crate::system::program;
 
-/// The system account that owns directory stores.
+/// The system account that owns directory stores, and that runs the service under an old systemd.
 pub const ACCOUNT: &str = "quorate-backup";
-pub const ACCOUNT_FILE: &str = "/etc/sysusers.d/quorate-backup-agent.conf";
 pub const START_COMMAND: &str =
     "sudo systemctl daemon-reload && sudo systemctl enable --now quorate-backup-agent";
 
@@ -28,36 +27,48 @@ pub(super) fn hidden_parent(path: &Path) -> Option<&'static str> {
     HIDDEN.into_iter().find(|hidden| path.starts_with(hidden))
 }
 
-/// Whether systemd is running on the host. False if the host's file system is only mounted here, because `systemctl`
-/// would then reach the wrong systemd.
-pub(super) fn is_running() -> bool {
-    host_root() == Path::new("/") && Path::new("/run/systemd/system").exists()
+/// False if the host's file system is only mounted here, because `systemctl` would then reach the wrong systemd.
+pub(super) fn is_this_host() -> bool {
+    host_root() == Path::new("/")
 }
 
-/// The account's user and group IDs, if it exists.
-fn account_ids() -> Option<(u32, u32)> {
-    let passwd = fs::read_to_string(on_host("/etc/passwd")).ok()?;
-    let line = passwd.lines().find(|line| line.split(':').next() == Some(ACCOUNT))?;
-    let mut ids = line.split(':').skip(2).map(str::parse);
-    ids.next()?.ok().zip(ids.next()?.ok())
+/// Whether systemd is running on the host.
+pub(super) fn is_running() -> bool {
+    is_this_host() && Path::new("/run/systemd/system").exists()
+}
+
+/// The account's user and group IDs.
+pub(super) fn account_ids() -> Result<(u32, u32)> {
+    let passwd = fs::read_to_string(on_host("/etc/passwd")).unwrap_or_default();
+    let line = passwd.lines().find(|line| line.split(':').next() == Some(ACCOUNT));
+    let mut ids = line.unwrap_or_default().split(':').skip(2).map(|id| id.parse().ok());
+    ids.next().flatten().zip(ids.next().flatten()).ok_or_else(|| {
+        let hint = format!("Create it with `useradd --system {ACCOUNT}`, then run setup again.");
+        AgentError::refused(format!("the account {ACCOUNT} is not in /etc/passwd"), hint)
+    })
+}
+
+/// Creates the account unless it exists. CentOS 7 has no `systemd-sysusers`.
+pub(super) fn create_account() -> Result<()> {
+    if account_ids().is_ok() {
+        return Ok(());
+    }
+    let root = host_root().display().to_string();
+    let options = ["--system", "--user-group", "--home-dir=/", "--shell=/usr/sbin/nologin"];
+    program::run("useradd", &[&["--root", &root], &options[..], &[ACCOUNT]].concat()).map(drop)
 }
 
 pub(super) fn is_service_directory(directory: &Path) -> bool {
     let owner = fs::metadata(directory).ok().map(|metadata| metadata.uid());
-    owner.is_some() && owner == account_ids().map(|(uid, _)| uid)
+    owner.is_some() && owner == account_ids().ok().map(|(uid, _)| uid)
 }
 
-/// Creates the account and the directory as needed.
+/// Creates the directory as needed.
 pub(super) fn give_to_service(directory: &Path) -> Result<()> {
     if is_service_directory(directory) {
         return Ok(());
     }
-    let root = format!("--root={}", host_root().display());
-    run("systemd-sysusers", &[&root, &on_host(ACCOUNT_FILE).to_string_lossy()])?;
-    let (uid, gid) = account_ids().ok_or_else(|| {
-        let hint = format!("Create it with `useradd --system {ACCOUNT}`, then run setup again.");
-        AgentError::refused(format!("the account {ACCOUNT} is not in /etc/passwd"), hint)
-    })?;
+    let (uid, gid) = account_ids()?;
     let missing: Vec<_> = directory.ancestors().take_while(|path| !path.exists()).collect();
     for dir in missing.into_iter().rev() {
         // The service must be able to pass through the parents, whatever the caller's umask is.
@@ -74,20 +85,24 @@ pub(super) fn give_to_service(directory: &Path) -> Result<()> {
 pub(super) async fn enable(has_new_settings: bool) -> Result<()> {
     run("systemctl", &["daemon-reload"])?;
     run("systemctl", &["enable", "--quiet", UNIT])?;
-    let main_pid = || run("systemctl", &["show", "--property=MainPID", "--value", UNIT]);
     // The service reads its credentials only when it starts, so a restart may repair it even if the settings are the same.
-    if has_new_settings || problem(main_pid()?.trim()).is_some() {
+    if has_new_settings || problem(&main_pid()?).is_some() {
         run("systemctl", &["restart", UNIT])?;
     }
     let pid = main_pid()?;
     let deadline = Instant::now() + START_TIMEOUT;
-    while let Some(problem) = problem(pid.trim()) {
+    while let Some(problem) = problem(&pid) {
         if Instant::now() > deadline {
             return Err(failed(format!("the service has started, but does not work: {problem}")));
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     Ok(())
+}
+
+fn main_pid() -> Result<String> {
+    let printed = run("systemctl", &["show", "--property=MainPID", UNIT])?;
+    Ok(printed.trim().trim_start_matches("MainPID=").to_owned())
 }
 
 /// Why the service does not work yet, according to its status file. An agent that has taken part in the election of the

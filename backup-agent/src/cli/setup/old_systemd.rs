@@ -1,0 +1,75 @@
+//! Supports systemd before 247, which ignores the unit's `LoadCredential=` and, before 235, its `StateDirectory=`.
+//!
+//! A drop-in makes root run `prepare-service` before each start. The secrets stay readable only by root, and the agent reads
+//! private copies, as it does with real credentials.
+
+use std::fs;
+use std::os::unix::fs::chown;
+use std::path::Path;
+
+use super::systemd::{self, account_ids};
+use crate::cli::service::{self, SERVICE_SPOOL_DIR, on_host};
+use crate::error::{AgentError, Result};
+use crate::system::config_file::set_mode;
+use crate::system::durable::{create_private_dir, write_atomic};
+use crate::system::program;
+
+pub(super) const DROP_IN: &str = include_str!("../../../../packaging/agent/old-systemd.conf");
+/// The drop-in's `CREDENTIALS_DIRECTORY`. It belongs to root, so the service cannot plant a link in it.
+const CREDENTIALS_DIR: &str = "/run/quorate-backup-agent.credentials";
+const FIRST_WITH_CREDENTIALS: u32 = 247;
+
+/// False if the host has no systemd, or is only mounted here.
+pub(super) fn is_installed() -> bool {
+    let printed = systemd::is_this_host().then(|| program::run("systemctl", &["--version"]).ok());
+    printed.flatten().and_then(|text| release(&text)).is_some_and(|n| n < FIRST_WITH_CREDENTIALS)
+}
+
+fn release(printed: &str) -> Option<u32> {
+    printed.strip_prefix("systemd ")?.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
+}
+
+/// Creates the service's state directory, and copies its credentials.
+pub fn prepare_service() -> Result<()> {
+    let service = service::read().map_err(|problem| {
+        AgentError::refused(problem.to_string(), "Fix this, then restart the service.")
+    })?;
+    systemd::give_to_service(&on_host(SERVICE_SPOOL_DIR))?;
+    let (_, group) = account_ids()?;
+    let share = |path: &Path, mode| {
+        chown(path, None, Some(group)).map_err(AgentError::io("chown", path))?;
+        set_mode(path, mode)
+    };
+    let dir = on_host(CREDENTIALS_DIR);
+    if dir.exists() {
+        fs::remove_dir_all(&dir).map_err(AgentError::io("remove", &dir))?;
+    }
+    create_private_dir(&dir)?;
+    for (name, file) in &service.credentials {
+        let content = match fs::read(file) {
+            Err(_) if is_optional(name) && !file.exists() => continue,
+            read => read.map_err(AgentError::io("read", file))?,
+        };
+        write_atomic(&dir.join(name), &content)?;
+        share(&dir.join(name), 0o440)?;
+    }
+    share(&dir, 0o750)
+}
+
+/// Whether the unit has a default for the credential.
+fn is_optional(name: &str) -> bool {
+    service::UNIT_TEXT.contains(&format!("\nSetCredential={name}:"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_release_is_the_first_number() {
+        assert_eq!(release("systemd 219\n+PAM +AUDIT"), Some(219));
+        assert_eq!(release("systemd 239 (239-82.el8)\n"), Some(239));
+        assert_eq!(release("systemd 257~rc3 (257~rc3-1)\n"), Some(257));
+        assert_eq!(release("command not found"), None);
+    }
+}
