@@ -42,7 +42,7 @@ say "checking files, modes, owners and the account, and that nothing was started
 kubectl-quorate version > /dev/null || fail "the kubectl plugin cannot run quoratectl"
 for program in quorate-server quoratectl quorate-tui quorate-backup-agent; do
     has "/usr/bin/$program" 755 root:root
-    "$program" --version > /dev/null
+    "$program" --version | grep -E '[0-9]+\.[0-9]+\.[0-9]+ \(.+\)$' > /dev/null || fail "$program does not name its release and commit"
     bash -n "/usr/share/bash-completion/completions/$program"
     page=$(ls "/usr/share/man/man1/$program.1.gz" "/usr/share/man/man8/$program.8.gz" 2> /dev/null) || true
     [ -n "$page" ] || fail "$program has no man page"
@@ -92,6 +92,40 @@ grep -q '^ETCD_MAX_SNAPSHOTS=7' /etc/default/quorate-server || fail "the config 
 active quorate-server
 active quorate-backup-agent
 value tried yes
+
+if [ "$format" = rpm ]; then
+    say "imitating systemd 219: the units lose every newer directive"
+    systemctl stop quorate-backup-agent quorate-server
+    rm -rf /var/lib/quorate-backup-agent /var/lib/private/quorate-backup-agent /run/quorate-backup-agent
+    mv /usr/bin/systemctl /usr/lib/systemctl
+    # shellcheck disable=SC2016
+    printf '#!/bin/sh\nif [ "$1" = --version ]; then echo systemd 219; else exec /usr/lib/systemctl "$@"; fi\n' |
+        install /dev/stdin /usr/bin/systemctl
+    install_all
+    drop_in=/etc/systemd/system/quorate-backup-agent.service.d/old-systemd.conf
+    [ -e "$drop_in" ] || fail "the package installed no drop-in"
+    # The agent itself reads the LoadCredential lines. The drop-in points it away from the copies of this systemd.
+    awk '!/^#/ && $2 > 219 && $1 ~ /=/ && $1 != "LoadCredential=" && $1 != "SetCredential=" { print "/^" $1 "/d" }' /systemd-releases.txt |
+        sed -i -f - /usr/lib/systemd/system/quorate-*.service
+    systemctl daemon-reload
+    systemctl start quorate-server
+    quoratectl user add root:secret && quoratectl user grant-role root root && quoratectl auth enable
+    # As on a host without the package, setup must add the drop-in and the account.
+    rm "$drop_in"
+    userdel quorate-backup
+    echo secret > /root/password
+    quorate-backup-agent setup --yes --store file:///srv/backups --user root --password-file /root/password || fail "setup failed"
+    has "/proc/$(process quorate-backup-agent)/task" 555 quorate-backup:quorate-backup
+    has /etc/quorate/root.password 600 root:root
+    has /run/quorate-backup-agent.credentials 750 root:quorate-backup
+    has /run/quorate-backup-agent.credentials/password 440 root:quorate-backup
+    grep -z '^CREDENTIALS_DIRECTORY=/run/quorate-backup-agent.credentials$' "/proc/$(process quorate-backup-agent)/environ" > /dev/null ||
+        fail "the agent does not use the copies"
+    systemctl stop quorate-backup-agent
+    [ ! -e /run/quorate-backup-agent.credentials ] || fail "the copies of the secrets outlive the service"
+    systemctl start quorate-backup-agent
+    rm "${drop_in%/*}/setup.conf"
+fi
 
 say "checking that removal stops the services and keeps the data"
 all='quorate-as-etcd quorate-backup-agent quorate-dbgsym quorate-server quorate-tools'

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests the packages of one format in a throwaway Debian, twice: in a chroot without /proc or systemd, as in an image build, and
 # booted in a container without a network, where packaging/lifecycle.sh exercises them.
-# Usage: try.sh deb|rpm ROOT FILE... ROOT comes from debootstrap and is not modified. `cargo xtask package --try` runs this in a
+# Usage: try.sh deb|rpm ROOT FILE... ROOT comes from debootstrap and is not modified. `cargo xtask release --try` runs this in a
 # private mount namespace.
 set -euo pipefail
 format=$1 root=$2
@@ -31,10 +31,13 @@ echo "package: $format: installs in a chroot"
 copy booted "$@"
 inside=$stage/booted/root
 cp "$here/lifecycle.sh" "$inside/trial"
+cp "$here/systemd-releases.txt" "$inside/"
 if [ "$format" = deb ]; then
     # Recreate the first release's package from its maintainer scripts and data, with the current binary.
     dpkg-deb -R "$inside"/packages/quorate-server_*.deb "$stage/old"
     cp "$released"/package/* "$stage/old/DEBIAN/"
+    install -D -m 0644 /dev/stdin "$stage/old/usr/lib/sysusers.d/quorate-server.conf" <<< 'u quorate - "Quorate server" /var/lib/quorate'
+    install -D -m 0644 /dev/stdin "$stage/old/usr/lib/tmpfiles.d/quorate-server.conf" <<< 'd /var/lib/quorate 0700 quorate quorate -'
     sed -i 's/^Version:.*/Version: 0.1.0-1/' "$stage/old/DEBIAN/control"
     mkdir "$inside/released"
     dpkg-deb -Znone --build "$stage/old" "$inside/released/quorate-server.deb" > /dev/null

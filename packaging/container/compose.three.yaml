@@ -1,10 +1,7 @@
 # A three-member cluster on localhost ports 12379, 22379 and 32379:
 # docker compose -f packaging/container/compose.three.yaml up
 x-member: &member
-  image: quorate
-  build:
-    context: ../..
-    dockerfile: packaging/container/Containerfile
+  image: quorate:0.2.0
   restart: on-failure
   read_only: true
   cap_drop: [ALL]

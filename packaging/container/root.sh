@@ -1,18 +1,22 @@
 #!/usr/bin/env bash
 # Usage: root.sh BINARY_DIR ROOT [PROGRAM...]. Assembles an image's root file system with the server, quoratectl and any other
-# programs. Called by the Containerfile.
+# programs. `cargo xtask release` turns it into an image. Tests call it with debug binaries.
 set -euo pipefail
+umask 022
 programs=$1 root=$2
 shift 2
 mkdir -p "$root"/{etc/ssl/certs,tmp,usr/local/bin,usr/share/doc/quorate,var/lib}
-cp LICENSE "$root/usr/share/doc/quorate/"
+cp "$(dirname "$0")/../../LICENSE" "$root/usr/share/doc/quorate/"
 chmod 1777 "$root/tmp"
 for program in quorate-server quoratectl "$@"; do
-    strip -o "$root/usr/local/bin/$program" "$programs/$program"
-    # Copy the program's shared libraries to the same paths.
-    ldd "$programs/$program" | grep -o '/[^ ]*' | while read -r library; do
-        install -D "$library" "$root$library"
-    done
+    libraries=$(ldd "$programs/$program" 2> /dev/null | grep -o '/[^ ]*' || true)
+    if [ -z "$libraries" ]; then
+        install "$programs/$program" "$root/usr/local/bin/"
+    else
+        # A debug binary needs this host's libraries, at the same paths.
+        strip -o "$root/usr/local/bin/$program" "$programs/$program"
+        for library in $libraries; do install -D "$library" "$root$library"; done
+    fi
 done
 ln -s quorate-server "$root/usr/local/bin/etcd"
 ln -s quoratectl "$root/usr/local/bin/etcdctl"

@@ -1,6 +1,6 @@
-"""Tests the container image: builds the Containerfile's default stage from prebuilt binaries, and runs it alone and with the compose files.
+"""Tests the server's image: loads it, and runs it alone and with the compose files.
 
-Usage: try.py BINARY_DIR EMPTY_DIR. `cargo xtask package --try` runs this in private namespaces."""
+Usage: try.py ARCHIVE EMPTY_DIR. `cargo xtask release --try` runs this in private namespaces."""
 
 import os
 import subprocess
@@ -54,18 +54,9 @@ class Engine:
         sys.exit(f"container: {container} is not healthy: {self.podman('logs', '--tail=20', container)}")
 
 
-def build(engine: Engine, programs: str, stage: Path) -> None:
-    run(f"{HERE}/root.sh", programs, f"{stage}/image")
-    assert not [name for name in ("sh", "bash", "busybox") if (stage / "image/bin" / name).exists()]
-    (stage / "volumes/etcd").mkdir(parents=True)
-    text = (HERE / "Containerfile").read_text()
-    (stage / "Containerfile").write_text(text[text.index("FROM scratch AS server"):].replace("--from=build ", ""))
-    engine.podman("build", "--quiet", "--format=docker", "--isolation=chroot", f"--file={stage}/Containerfile", "--tag=quorate", str(stage))
-
-
-def try_alone(engine: Engine) -> None:
+def try_alone(engine: Engine, image: str) -> None:
     """Runs the image the way etcd's is often run: without a volume, and with flags instead of variables."""
-    engine.podman("run", "--detach", "--name=alone", "quorate", "/usr/local/bin/etcd", "--name=m1")
+    engine.podman("run", "--detach", "--name=alone", image, "/usr/local/bin/etcd", "--name=m1")
     engine.wait_until_healthy("alone")
     engine.podman("rm", "--force", "alone")
     print("container: runs with etcd's command line")
@@ -77,7 +68,7 @@ def try_file(engine: Engine, file: str, port: int) -> None:
 
     services = compose("config", "--services").split()
     for again in (False, True):
-        compose("up", "--detach", "--no-build")
+        compose("up", "--detach")
         for container in engine.podman("ps", "--quiet").split():
             engine.wait_until_healthy(container)
         if not again:
@@ -97,8 +88,8 @@ def main() -> None:
     stage = Path(sys.argv[2])
     engine = Engine(stage)
     try:
-        build(engine, sys.argv[1], stage)
-        try_alone(engine)
+        # `podman load` would read the OCI index, and OCI has no health checks.
+        try_alone(engine, engine.podman("pull", "--quiet", f"docker-archive:{sys.argv[1]}"))
         try_file(engine, "compose.yaml", 2379)
         try_file(engine, "compose.three.yaml", 12379)
     except subprocess.CalledProcessError as error:

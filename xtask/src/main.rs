@@ -6,9 +6,9 @@ mod clients;
 mod etcd_suites;
 mod fuzz;
 mod hosts;
-mod package;
 mod random;
 mod reference;
+mod release;
 mod released;
 mod simulate;
 mod soak;
@@ -67,12 +67,12 @@ enum Command {
     Fuzz(fuzz::Options),
     /// Install Kubernetes and the Debian system that the test hosts boot from. Needs root and micromamba
     Hosts(hosts::Options),
-    /// Build the .deb and .rpm packages
-    Package(package::Options),
     /// Print all flags, metrics, JSON fields and chart values, for testing/released/NAME/interface.txt
     Interface(check::InterfaceOptions),
     /// Install etcd 3.7.4, 3.6.18, 3.5.37, 3.5.1 and 3.4.23 under target/reference
     Reference(reference::Options),
+    /// Build the tarballs, packages, images and chart of a release. Publishes nothing
+    Release(release::Options),
     /// Run a cluster through seeded faults on a simulated clock, network and disk
     Simulate(simulate::Options),
     /// Crash the members of a cluster repeatedly under write load
@@ -101,8 +101,8 @@ fn main() -> ExitCode {
         Command::Fuzz(options) => fuzz::run(&options),
         Command::Hosts(options) => hosts::run(&options),
         Command::Interface(options) => check::print_interface(&options),
-        Command::Package(options) => package::run(&options),
         Command::Reference(options) => reference::run(&options),
+        Command::Release(options) => release::run(&options),
         Command::Simulate(options) => simulate::run(&options),
         Command::Soak(options) => soak::run(&options),
         Command::Stores(options) => stores::run(&options),

@@ -11,7 +11,9 @@ use testbed::{Version, output, reference, repository, shell_blocks, thorough, wa
 use super::quorate_server;
 
 const GUIDE: &str = include_str!("../../../docs/kubeadm.md");
-const CONTAINERFILE: &str = include_str!("../../../packaging/container/Containerfile");
+const KUBEADM_IMAGE: &str =
+    concat!("docker.io/library/quorate-kubeadm:", env!("CARGO_PKG_VERSION"));
+const TOOLS_IMAGE: &str = concat!("quorate-tools:", env!("CARGO_PKG_VERSION"));
 const KUBECTL: &str = "kubectl --namespace kube-system";
 
 /// One scenario covers both images, because starting the control plane is most of the cost.
@@ -46,11 +48,8 @@ fn the_images_back_up_and_replace_kubeadms_etcd() -> Result<()> {
         fs::read_to_string(lab.hosts[host].path("/etc/kubernetes/manifests/etcd.yaml"))
     };
     let before = manifest(0)?;
-    follow(&lab, "Replace kubeadm's etcd image", "IMAGE=localhost/quorate-kubeadm:latest")?;
-    assert_eq!(
-        manifest(0)?,
-        before.replace("localhost/etcd:3.6.18", "localhost/quorate-kubeadm:latest")
-    );
+    follow(&lab, "Replace kubeadm's etcd image", &format!("IMAGE={KUBEADM_IMAGE}"))?;
+    assert_eq!(manifest(0)?, before.replace("localhost/etcd:3.6.18", KUBEADM_IMAGE));
     lab.wait_for_voters(&all)?;
     for &host in &all {
         assert_eq!(lab.missing_keys(host, &keys)?, [""; 0]);
@@ -62,37 +61,24 @@ fn the_images_back_up_and_replace_kubeadms_etcd() -> Result<()> {
     wait_for("the pod to be ready", || {
         let status =
             lab.hosts[0].run(&format!("{KUBECTL} get pod etcd-node1 -o 'jsonpath={status}'"))?;
-        ensure!(status == "localhost/quorate-kubeadm:latest true", "{status}");
+        ensure!(status == format!("{KUBEADM_IMAGE} true"), "{status}");
         Ok(())
     })?;
     wait_for("a backup of Quorate", || in_pod("quorate-backup-agent backup now")).map(drop)
 }
 
-/// Builds the Containerfile's final stages with Podman, from the debug binaries, and imports them on every host.
+/// Assembles the images from the debug binaries, and imports them on every host.
 fn build_images(lab: &Lab) -> Result<()> {
-    let context = lab.dir().join("shared/context");
-    fs::create_dir_all(context.join("volumes/etcd"))?;
-    let tools: &[&str] = &["quorate-backup-agent", "quorate-tui"];
-    for (root, programs) in [("image", &[][..]), ("tools", tools)] {
-        let mut assemble = Command::new("packaging/container/root.sh");
-        assemble.current_dir(repository()).arg(quorate_server().with_file_name(""));
-        output(assemble.arg(context.join(root)).args(programs))?;
-    }
-    let stages = &CONTAINERFILE[CONTAINERFILE.find("FROM scratch").expect("a final stage")..];
-    let stages = stages.replace("--from=build-tools ", "").replace("--from=build ", "");
-    fs::write(context.join("Containerfile"), stages)?;
-    lab.hosts[0].run(
-        "cd /mnt/shared
-         for target in kubeadm tools; do
-             podman build --format docker --isolation chroot --target $target --tag quorate-$target context
-             podman save --output $target.tar quorate-$target
-         done",
-    )?;
-    let default = "podman build --quiet --format docker --isolation chroot /mnt/shared/context \
-                   | xargs podman inspect --format '{{.User}} {{.Config.Cmd}}'";
-    assert_eq!(lab.hosts[0].run(default)?, "65532:65532 [etcd]\n");
-    let import =
-        "for image in /mnt/shared/*.tar; do ctr --namespace k8s.io images import $image; done";
+    let mut release = Command::new(quorate_server().with_file_name("xtask"));
+    release.args(["release", "--dev", "--only=images", "--programs"]);
+    release
+        .arg(quorate_server().with_file_name(""))
+        .arg("--to")
+        .arg(lab.dir().join("shared/images"));
+    output(&mut release)?;
+    let import = "for name in kubeadm tools; do
+                      ctr --namespace k8s.io images import /mnt/shared/images/quorate-$name-*.oci.tar
+                  done";
     lab.hosts.iter().try_for_each(|host| host.run(import).map(drop))
 }
 
@@ -104,7 +90,7 @@ fn deploy_agents(lab: &Lab) -> Result<()> {
     host.run("mkdir -p packaging/kubernetes; echo id > s3-access-key-id; echo secret > s3-secret-access-key")?;
     fs::copy(repository().join(manifest), host.path("/root").join(manifest))?;
     let variables = format!(
-        "IMAGE=localhost/quorate-tools:latest STORE=s3://backups/prod S3_REGION=us-east-1 S3_ENDPOINT={}",
+        "IMAGE={TOOLS_IMAGE} STORE=s3://backups/prod S3_REGION=us-east-1 S3_ENDPOINT={}",
         lab.s3_endpoint()
     );
     follow(lab, "Run the agent as a DaemonSet", &variables)?;

@@ -9,7 +9,7 @@ fullnameOverride: ""
 # Added to every object, except the volume claims.
 commonLabels: {}
 
-# The `tools` image of packaging/container/Containerfile, from the chart's own release. Both servers need it.
+# The `quorate-tools` image, from the chart's own release. Both servers need it.
 image:
   repository: quorate-tools
   # The default is the chart's appVersion.

@@ -10,6 +10,9 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
+/// The notice covers the crates of all of these.
+const PLATFORMS: [&str; 2] = ["x86_64-unknown-linux-musl", "aarch64-unknown-linux-musl"];
+
 /// How licence file names start, matched case-insensitively.
 const FILE_PREFIXES: [&str; 5] = ["license", "licence", "copying", "notice", "unlicense"];
 
@@ -50,6 +53,7 @@ struct Node {
 
 #[derive(Deserialize)]
 struct Dependency {
+    name: String,
     pkg: String,
     dep_kinds: Vec<DependencyKind>,
 }
@@ -70,7 +74,7 @@ impl Licences {
         cargo.args(["metadata", "--locked", "--format-version=1"]);
         // The binaries contain tables that are derived from k8s-pb, although they do not link it.
         cargo.arg("--features=quorate-kubernetes/schema-source");
-        cargo.args(["--filter-platform", "x86_64-unknown-linux-gnu"]);
+        cargo.args(PLATFORMS.iter().flat_map(|platform| ["--filter-platform", platform]));
         cargo.args(["--manifest-path", concat!(env!("CARGO_MANIFEST_DIR"), "/../../Cargo.toml")]);
         let output = cargo.output().context("cannot run cargo")?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -127,10 +131,6 @@ impl Licences {
         }
         let mut linked: Vec<&Crate> =
             seen.iter().filter_map(|id| crates.get(id).copied()).collect();
-        // OpenSSL's source and licence are in a build dependency.
-        if linked.iter().any(|krate| krate.name == "openssl-sys") {
-            linked.extend(packages.iter().filter(|krate| krate.name == "openssl-src"));
-        }
         linked.retain(|krate| krate.source.is_some());
         linked.sort_by(|a, b| (&a.name, &a.version).cmp(&(&b.name, &b.version)));
         linked
@@ -145,7 +145,8 @@ impl Crate {
 
 impl Dependency {
     fn is_linked(&self) -> bool {
-        self.dep_kinds.iter().any(|kind| kind.kind.is_none())
+        // A build script compiles the C code of a crate such as `openssl-src` into the binary.
+        self.name.ends_with("_src") || self.dep_kinds.iter().any(|kind| kind.kind.is_none())
     }
 }
 
@@ -192,11 +193,11 @@ mod tests {
         let page = licences.page(&["quorate-server"]).unwrap();
         for present in [
             "\nopenraft 0.",
+            "\nopenssl-src ",
             "\nredb ",
             "\nrustls ",
             "Permission is hereby granted",
             "Jason Evans",
-            "\nopenssl-src ",
         ] {
             assert!(page.contains(present), "{present:?}");
         }

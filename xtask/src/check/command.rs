@@ -6,8 +6,8 @@ use anyhow::{Context, Result, bail};
 
 use super::source::{Violation, listed, rust_files, text};
 use super::{
-    confined, docs, flag_page, headers, interface, layers, manifests, names, platforms, scripts,
-    sizes,
+    confined, docs, flag_page, headers, interface, layers, manifests, names, platforms, policies,
+    scripts, sizes,
 };
 use crate::repo;
 
@@ -25,11 +25,17 @@ pub struct Options {
     /// Only run clippy on the tools for another system, which takes minutes
     #[arg(long, conflicts_with = "house")]
     platform: Option<platforms::Platform>,
+    /// Only run cargo-deny on the dependencies, and actionlint on the workflows. Needs micromamba
+    #[arg(long, conflicts_with_all = ["house", "platform"])]
+    policies: bool,
 }
 
 pub fn run(options: &Options) -> Result<()> {
     if let Some(platform) = options.platform {
         return platforms::check(platform);
+    }
+    if options.policies {
+        return policies::check();
     }
     if options.house {
         return report(&house_rules()?).inspect(|()| println!("check: house rules: ok"));

@@ -4,7 +4,6 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
 use anyhow::{Context, Result};
 
@@ -35,11 +34,7 @@ impl Platform {
 
     /// Downloads its standard library and the crates that only it uses, unless they are installed.
     pub fn install(self) -> Result<()> {
-        let mut rustup = Command::new("rustup");
-        let installed = repo::output(rustup.args(["target", "list", "--installed"]))?;
-        if !installed.lines().any(|target| target == self.target()) {
-            repo::output(Command::new("rustup").args(["target", "add", self.target()]))?;
-        }
+        repo::add_rust_target(self.target())?;
         repo::run(repo::cargo().args(["fetch", "--quiet", "--locked", "--target", self.target()]))
     }
 }

@@ -30,7 +30,7 @@ pub fn check(skipped: &mut Vec<String>) -> Result<()> {
         skipped.push("the Python, shell and Go linters: needs pip3".into());
         return Ok(());
     }
-    let tools = ensure_tools()?;
+    let tools = reference::pip_install("lint", &TOOLS)?;
     let mut python: BTreeMap<PathBuf, Vec<String>> = BTreeMap::new();
     let (mut shell, mut go) = (Vec::new(), Vec::new());
     // Files from past releases must not change.
@@ -90,22 +90,6 @@ fn language(path: &str, text: impl Fn() -> String) -> Option<Language> {
         "sh" | "bash" => Some(Language::Shell),
         _ => None,
     }
-}
-
-/// Returns the linters' directory, installing them if needed.
-fn ensure_tools() -> Result<PathBuf> {
-    let versions = TOOLS.join("-").replace("==", "-");
-    let dir = repo::cache_dir().join("lint").join(versions);
-    if !dir.exists() {
-        println!("check: fetching {}", TOOLS.join(" "));
-        reference::replace(&dir, |fresh| {
-            let mut pip = Command::new("python3");
-            pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]);
-            pip.arg("--root-user-action=ignore").arg("--target").arg(fresh).args(TOOLS);
-            repo::output(&mut pip).map(drop)
-        })?;
-    }
-    Ok(dir)
 }
 
 fn ruff(tools: &Path, dir: &Path, files: &[String]) -> Result<()> {

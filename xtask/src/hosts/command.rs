@@ -74,13 +74,13 @@ fn download_compose(dir: &Path) -> Result<()> {
 }
 
 /// Moves `programs` from conda-forge's `packages` into `dir`.
-fn download(dir: &Path, what: &str, packages: &[String], programs: &[&str]) -> Result<()> {
+pub fn download(dir: &Path, what: &str, packages: &[String], programs: &[&str]) -> Result<()> {
     ensure!(
         repo::has_program("micromamba"),
         "cannot install {what} from conda-forge: micromamba is not on the PATH. \
-         Install micromamba, then run `cargo xtask hosts` again."
+         Install micromamba, then run this command again."
     );
-    println!("hosts: downloading {what} from conda-forge");
+    println!("xtask: downloading {what} from conda-forge");
     let prefix = dir.join("environment");
     repo::output(reference::conda_create(&prefix).args(packages))?;
     for &name in programs {

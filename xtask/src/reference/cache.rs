@@ -4,6 +4,7 @@ use std::fs;
 use std::hash::{DefaultHasher, Hasher};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result};
 use testbed::reference_home;
@@ -45,6 +46,21 @@ pub fn replace(target: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<
         fs::remove_dir_all(target)?;
     }
     fs::rename(fresh.keep(), target).with_context(|| target.display().to_string())
+}
+
+/// Installs pinned pip requirements under the cache's directory `kind` unless they are there, and returns where they are.
+pub fn pip_install(kind: &str, requirements: &[&str]) -> Result<PathBuf> {
+    let dir = repo::cache_dir().join(kind).join(requirements.join("-").replace("==", "-"));
+    if !dir.exists() {
+        println!("xtask: fetching {}", requirements.join(" "));
+        replace(&dir, |fresh| {
+            let mut pip = Command::new("python3");
+            pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]);
+            pip.arg("--root-user-action=ignore").arg("--target").arg(fresh).args(requirements);
+            repo::output(&mut pip).map(drop)
+        })?;
+    }
+    Ok(dir)
 }
 
 /// Hard-links a cached version into `target`, or copies it if the two are on different file systems.

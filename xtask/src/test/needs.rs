@@ -22,6 +22,8 @@ pub enum Need {
     PlantedBugs,
     ReleasedServer,
     PackageTrial,
+    /// The tools of `cargo xtask check --policies`.
+    Policies,
     /// The standard library for another system.
     Platform(Platform),
 }
@@ -110,14 +112,15 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ("server/operator", &["upgrade::a_cluster_upgrades"], &[Need::ReleasedServer]),
     ("server/takeover", &["interrupted::a_full_disk"], &[Need::Root]),
     ("tui/terminal", &[""], &[TMUX]),
-    ("xtask/bin", &["package::command::"], &[DPKG]),
+    ("xtask/bin", &["release::tests::"], &[DPKG]),
     ("xtask/commands", &["bench::"], &[Need::Client(Client::Load)]),
     ("xtask/commands", &["bench::the_api_server"], &[Need::Hosts]),
     ("xtask/commands", &["bench::the_slow_disk"], &[Need::Root]),
     ("xtask/commands", &["etcd_"], &[Need::EtcdSuites]),
     ("xtask/commands", &["faults::the_simulator"], &[Need::PlantedBugs]),
     ("xtask/commands", &["fuzz::"], &[Need::Fuzzers]),
-    ("xtask/commands", &["package::"], &[Need::PackageTrial]),
+    ("xtask/commands", &["policies::"], &[Need::Policies]),
+    ("xtask/commands", &["release::"], &[Need::PackageTrial]),
     (
         "xtask/commands",
         &["platforms::the_tools_compile_for_macos"],

@@ -5,8 +5,8 @@ use anyhow::{Result, ensure};
 use super::needs::Need;
 use super::network;
 use crate::{
-    clients, etcd_suites, fuzz, hosts, package, prerequisites, reference, released, repo, simulate,
-    stores,
+    check, clients, etcd_suites, fuzz, hosts, prerequisites, reference, release, released, repo,
+    simulate, stores,
 };
 
 /// The needs that this run has tried to meet, each with the reason if it could not.
@@ -97,6 +97,7 @@ fn describe(need: Need) -> Option<String> {
         Need::ReleasedServer => {
             "the latest release's server (a cargo build of a few minutes)".into()
         }
+        Need::Policies => "cargo-deny and actionlint (from conda-forge)".into(),
         Need::PackageTrial => {
             "a Debian system (400 MB; installs podman and the package linters)".into()
         }
@@ -128,7 +129,8 @@ fn meet(need: Need) -> Result<(), Obstacle> {
         Need::Fuzzers => (fuzz::build().map(drop), &[]),
         Need::PlantedBugs => (simulate::build_planted(false).map(drop), &[]),
         Need::ReleasedServer => (released::ensure(), &[]),
-        Need::PackageTrial => (package::prepare_trial().map(drop), &["apt-get"]),
+        Need::Policies => (check::install_policy_tools().map(drop), &["micromamba"]),
+        Need::PackageTrial => (release::prepare_trial().map(drop), &["apt-get"]),
         Need::Client(client) => (clients::ensure(client, false), &[clients::toolchain(client)]),
     };
     // The toolchain matters only after a failure: a cached build needs none, and Go can be downloaded.

@@ -19,6 +19,10 @@ pub struct Prerequisite {
 pub const MAKE: Prerequisite =
     Prerequisite { program: "make", package: "make", why: "building the server's allocator" };
 
+/// Needed to build any program.
+pub const PERL: Prerequisite =
+    Prerequisite { program: "perl", package: "perl", why: "building OpenSSL" };
+
 impl Prerequisite {
     pub fn is_present(&self) -> bool {
         // /usr/sbin is not always on a regular user's PATH.

@@ -61,6 +61,15 @@ pub fn build_copy(home: &Path, name: &str, selection: &[&str]) -> Result<PathBuf
     Ok(home.join(if selection.contains(&"--release") { "release" } else { "debug" }).join(name))
 }
 
+/// Installs a target's standard library, unless it is installed.
+pub fn add_rust_target(target: &str) -> Result<()> {
+    let installed = output(Command::new("rustup").args(["target", "list", "--installed"]))?;
+    if !installed.lines().any(|line| line == target) {
+        output(Command::new("rustup").args(["target", "add", target]))?;
+    }
+    Ok(())
+}
+
 /// A git command that runs in the repository root.
 pub fn git() -> Command {
     let mut command = Command::new("git");

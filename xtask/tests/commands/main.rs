@@ -6,8 +6,9 @@ mod etcd_robustness;
 mod etcd_suites;
 mod faults;
 mod fuzz;
-mod package;
 mod platforms;
+mod policies;
+mod release;
 
 use std::process::Command;
 

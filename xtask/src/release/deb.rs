@@ -6,11 +6,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
+use super::archive;
 use super::contents::{Built, Format, Package, PackageFile};
-use super::glibc;
-use super::legal::Release;
+use super::legal::VERSION;
+use super::toolchain::GLIBC;
 use crate::repo;
 
 /// Returns the path of the `.deb`.
@@ -27,9 +28,7 @@ pub fn build(package: &Package, built: &Built<'_>, dir: &Path) -> Result<PathBuf
     }
     let control = root.join("DEBIAN");
     fs::create_dir(&control)?;
-    let glibc =
-        glibc::minor_needed(program_paths(package, built.programs).iter().map(PathBuf::as_path))?;
-    fs::write(control.join("control"), control_text(package, built.release, glibc, bytes))?;
+    fs::write(control.join("control"), control_text(package, built, bytes)?)?;
     let configs = files.iter().filter(|file| file.is_config);
     let configs: String = configs.map(|file| format!("{}\n", file.to)).collect();
     if !configs.is_empty() {
@@ -41,52 +40,46 @@ pub fn build(package: &Package, built: &Built<'_>, dir: &Path) -> Result<PathBuf
             fs::set_permissions(control.join(name), Permissions::from_mode(0o755))?;
         }
     }
-    let (architecture, version) = (architecture(package), &built.release.version);
-    let file = dir.join(format!("{}_{version}-1_{architecture}.deb", package.name));
+    let architecture = architecture(package, built);
+    let file = dir.join(format!("{}_{VERSION}-1_{architecture}.deb", package.name));
     let mut build = Command::new("dpkg-deb");
+    build.env("SOURCE_DATE_EPOCH", built.release.unix_time.to_string());
     // Every Debian release reads xz.
-    let compression: &[&str] = if built.is_quick { &["-Zgzip", "-z1"] } else { &["-Zxz"] };
+    let compression: &[&str] = if built.archiver.is_quick { &["-Zgzip", "-z1"] } else { &["-Zxz"] };
     build.arg("--root-owner-group").args(compression).arg("--build").arg(root).arg(&file);
     repo::output(&mut build)?;
     Ok(file)
 }
 
-/// The paths of the package's binaries in `dir`.
-pub fn program_paths(package: &Package, dir: &Path) -> Vec<PathBuf> {
-    package.programs().map(|name| dir.join(name)).collect()
-}
-
 fn install_file(file: &PackageFile, to: &Path) -> Result<()> {
-    if let Some(parent) = to.parent() {
-        fs::create_dir_all(parent)?;
-    }
     if file.is_link {
+        to.parent().map(fs::create_dir_all).transpose()?;
         return Ok(std::os::unix::fs::symlink(&file.from, to)?);
     }
-    fs::copy(&file.from, to).with_context(|| file.from.display().to_string())?;
+    archive::copy(&file.from, to)?;
     Ok(fs::set_permissions(to, Permissions::from_mode(file.mode.into()))?)
 }
 
-fn control_text(package: &Package, release: &Release, glibc: u32, bytes: u64) -> String {
+fn control_text(package: &Package, built: &Built<'_>, bytes: u64) -> Result<String> {
     let kib = bytes.div_ceil(1024);
     let Package { name, summary, .. } = package;
-    let Release { version, maintainer, .. } = release;
+    let maintainer = &built.release.maintainer;
     let description = package.description.replace('\n', "\n ");
     let mut text = format!(
         "Package: {name}\n\
-         Version: {version}-1\n\
+         Version: {VERSION}-1\n\
          Architecture: {}\n\
          Maintainer: {maintainer}\n\
          Installed-Size: {kib}\n",
-        architecture(package),
+        architecture(package, built),
     );
-    let needs = package.needs.iter().map(|name| format!("{name} (= {version}-1)"));
+    let needs = package.needs.iter().map(|name| format!("{name} (= {VERSION}-1)"));
     let mut needs: Vec<String> = needs.collect();
-    if package.programs().next().is_some() {
-        needs.extend([format!("libc6 (>= 2.{glibc})"), "libgcc-s1".to_owned()]);
+    if package.needs_glibc(built)? {
+        needs.push(format!("libc6 (>= {GLIBC})"));
     }
     if package.service_data_dir.is_some() {
-        needs.push("systemd".to_owned());
+        needs.extend(["passwd", "systemd"].map(str::to_owned));
     }
     if !needs.is_empty() {
         let _ = writeln!(text, "Depends: {}", needs.join(", "));
@@ -100,16 +93,9 @@ fn control_text(package: &Package, release: &Release, glibc: u32, bytes: u64) ->
         text,
         "Section: {section}\nPriority: optional\nDescription: {summary}\n {description}\n"
     );
-    text
+    Ok(text)
 }
 
-fn architecture(package: &Package) -> &'static str {
-    if !package.is_arch_specific() {
-        return "all";
-    }
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
+fn architecture(package: &Package, built: &Built<'_>) -> &'static str {
+    if package.is_arch_specific() { built.arch.name() } else { "all" }
 }

@@ -1,41 +1,47 @@
-//! The licence and changelog files that distributions require in every package.
+//! The release's identity, and the licence and changelog files that its artifacts must contain.
 
 use std::fs;
 use std::process::Command;
-use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use super::contents::{Built, Format, Package};
 use super::generated::{self, ExtraFile};
+use super::toolchain;
 use crate::repo;
 
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
 pub struct Release {
-    pub version: String,
+    /// Abbreviated, and followed by `-dirty` if a tracked file has changed.
+    pub commit: String,
     /// `NAME <MAIL>`.
     pub maintainer: String,
-    /// The commit's Unix time, which keeps the packages reproducible.
+    /// The commit's Unix time, which keeps the artifacts reproducible.
     pub unix_time: u32,
 }
 
 impl Release {
-    /// Appends the commit's time and hash to the version, so that package managers treat later commits as upgrades.
     pub fn of_this_tree(maintainer: &str) -> Result<Self> {
-        let version = env!("CARGO_PKG_VERSION");
-        let mut git = Command::new("git");
-        git.current_dir(repo::root()).env("TZ", "UTC");
-        git.args(["log", "-1", "--date=format-local:%Y%m%d%H%M", "--format=%ct %cd.%h"]);
-        let commit = repo::output(&mut git).unwrap_or_default();
-        let (unix_time, version) = match commit.trim().split_once(' ') {
-            Some((unix_time, commit)) => (unix_time.parse()?, format!("{version}+{commit}")),
-            // Not a git checkout.
-            None => {
-                let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
-                (now.as_secs().try_into()?, version.to_owned())
-            }
+        let git = |args: &[&str]| {
+            let printed = repo::output(repo::git().args(args));
+            printed.map(|text| text.trim().to_owned()).context("a release needs a git checkout")
         };
-        Ok(Self { version, maintainer: maintainer.to_owned(), unix_time })
+        Ok(Self {
+            commit: git(&["describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"])?,
+            maintainer: maintainer.to_owned(),
+            unix_time: git(&["log", "-1", "--format=%ct"])?.parse()?,
+        })
     }
+}
+
+/// The licences of the third-party code in these programs.
+pub fn third_party(programs: &[&str], built: &Built<'_>) -> Result<String> {
+    let mut page = built.licences.page(programs)?;
+    if built.dynamic_count(programs)? < programs.len() {
+        page += &format!("\n{}\nmusl\n\n{}", "-".repeat(80), toolchain::musl_licence()?);
+    }
+    Ok(page)
 }
 
 /// The package's licence and changelog files, with their install paths for `format`.
@@ -48,7 +54,6 @@ pub fn documents(package: &Package, built: &Built<'_>, format: Format) -> Result
     Ok(documents)
 }
 
-/// The licences of the crates linked into the package's binaries.
 fn third_party_notices(
     package: &str,
     programs: &[&str],
@@ -57,7 +62,7 @@ fn third_party_notices(
 ) -> Result<ExtraFile> {
     let dir = built.generated_dir.join("papers").join(package);
     fs::create_dir_all(&dir)?;
-    let (from, text) = (dir.join("third-party.gz"), built.licences.page(programs)?);
+    let (from, text) = (dir.join("third-party.gz"), third_party(programs, built)?);
     generated::write_gzip(text.as_bytes(), &from)?;
     let subdir = if format == Format::Rpm { "licenses" } else { "doc" };
     Ok(ExtraFile { from, to: format!("/usr/share/{subdir}/{package}/third-party.gz") })
@@ -89,12 +94,12 @@ fn project_notices(package: &str, built: &Built<'_>, format: Format) -> Result<V
 }
 
 fn debian_changelog(package: &str, release: &Release) -> Result<String> {
-    let Release { version, maintainer, unix_time } = release;
+    let Release { maintainer, unix_time, .. } = release;
     let mut date = Command::new("date");
     date.env("LC_ALL", "C").args(["--utc", "--rfc-email", "--date"]).arg(format!("@{unix_time}"));
     let date = repo::output(&mut date)?;
     Ok(format!(
-        "{package} ({version}-1) unstable; urgency=medium\n\n  * New upstream version. See changelog.gz.\n\n \
+        "{package} ({VERSION}-1) unstable; urgency=medium\n\n  * New upstream version. See changelog.gz.\n\n \
          -- {maintainer}  {date}"
     ))
 }

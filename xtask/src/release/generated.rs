@@ -11,7 +11,9 @@ use clap::{Arg, ArgAction};
 use clap_complete::Shell;
 use flate2::{Compression, GzBuilder};
 
+use super::archive::sorted_entries;
 use super::contents::Format;
+use super::legal::VERSION;
 use crate::check::{FlagLine, server_flags};
 use crate::repo;
 
@@ -116,7 +118,7 @@ fn write_server_files(into: &Path) -> Result<()> {
 /// The server's flags as a clap command, used only to generate its man page and completions.
 fn server_command() -> Result<clap::Command> {
     let mut command = clap::Command::new("quorate-server")
-        .version(env!("CARGO_PKG_VERSION"))
+        .version(VERSION)
         .about("Replicated key-value store compatible with etcd")
         .long_about(
             "Runs one cluster member, with the API and flags of etcd v3.7.4. Every flag can also be set as an environment variable \
@@ -140,7 +142,7 @@ fn server_command() -> Result<clap::Command> {
 pub fn man_and_completions(program: &str, output: &Path, format: Format) -> Result<Vec<ExtraFile>> {
     let dir = output.join(program);
     let mut pages = Vec::new();
-    for from in files(&dir.join("man"))? {
+    for from in sorted_entries(&dir.join("man"))? {
         let name = from.file_name().context("a page has a name")?.to_string_lossy().into_owned();
         if let Some((_, section @ ("1" | "8"))) = name.rsplit_once('.') {
             let to = format!("/usr/share/man/man{section}/{name}.gz");
@@ -164,16 +166,6 @@ pub fn man_and_completions(program: &str, output: &Path, format: Format) -> Resu
         pages.push(ExtraFile { from, to: format!("/usr/share/{to}") });
     }
     Ok(pages)
-}
-
-fn files(dir: &Path) -> Result<Vec<PathBuf>> {
-    let entries = std::fs::read_dir(dir).with_context(|| dir.display().to_string())?;
-    let mut files = Vec::new();
-    for entry in entries {
-        files.push(entry?.path());
-    }
-    files.sort();
-    Ok(files)
 }
 
 /// Writes `PAGE.gz` next to the page, and returns its path.

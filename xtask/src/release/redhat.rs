@@ -6,35 +6,36 @@ use anyhow::Result;
 use rpm::{BuildConfig, CompressionType, Dependency, FileOptions, PackageBuilder};
 
 use super::contents::{Built, Format, Package};
-use super::legal::Release;
-use super::{deb, glibc};
+use super::legal::{Release, VERSION};
+use super::toolchain::GLIBC;
 
 /// Writes the `.rpm` into `directory`, and returns its path.
 pub fn build(package: &Package, built: &Built<'_>, directory: &Path) -> Result<PathBuf> {
-    let architecture = if package.is_arch_specific() { std::env::consts::ARCH } else { "noarch" };
-    let Release { version, maintainer, unix_time } = built.release;
-    let compression = if built.is_quick { CompressionType::None } else { CompressionType::Gzip };
+    let architecture = if package.is_arch_specific() { built.arch.machine() } else { "noarch" };
+    let Release { maintainer, unix_time, .. } = built.release;
+    let compression =
+        if built.archiver.is_quick { CompressionType::None } else { CompressionType::Gzip };
     let mut builder =
-        PackageBuilder::new(package.name, version, "Apache-2.0", architecture, &summary(package));
+        PackageBuilder::new(package.name, VERSION, "Apache-2.0", architecture, &summary(package));
+    // CentOS 7's rpm reads neither a newer format nor zstd.
     builder
-        .using_config(BuildConfig::v4().compression(compression))
+        .using_config(BuildConfig::v4().compression(compression).source_date(*unix_time))
         .release("1")
         .description(package.description)
         .group("Applications/Databases")
         .packager(maintainer)
         .add_changelog_entry(
-            format!("{maintainer} - {version}-1"),
+            format!("{maintainer} - {VERSION}-1"),
             "- New upstream version. See CHANGELOG.md",
             *unix_time,
         )
         .build_host("localhost");
-    // rpm removes only directories that a package owns, so list them, including those below the doc directory.
+    // rpm removes only directories that a package owns, so list them, including those below its own.
     let mut dirs =
         ["doc", "licenses"].map(|subdir| format!("/usr/share/{subdir}/{}", package.name)).to_vec();
     let files = package.files(built, Format::Rpm)?;
     let parents = files.iter().filter_map(|file| Some(file.to.rsplit_once('/')?.0.to_owned()));
-    let doc_dirs: Vec<String> = parents.filter(|dir| dir.starts_with(&dirs[0])).collect();
-    dirs.extend(doc_dirs);
+    dirs.extend(parents.filter(|dir| dir.split('/').any(|part| part == package.name)));
     dirs.sort();
     dirs.dedup();
     for dir in dirs {
@@ -60,6 +61,7 @@ pub fn build(package: &Package, built: &Built<'_>, directory: &Path) -> Result<P
     add_depends(&mut builder, package, built)?;
     if let Some(script) = package.script("post")? {
         builder.requires(Dependency::any("systemd")).post_install_script(script);
+        builder.requires(Dependency::script_post("/usr/sbin/useradd"));
     }
     if let Some(script) = package.script("preun")? {
         builder.pre_uninstall_script(script);
@@ -67,7 +69,7 @@ pub fn build(package: &Package, built: &Built<'_>, directory: &Path) -> Result<P
     if let Some(script) = package.script("postun")? {
         builder.post_uninstall_script(script);
     }
-    let file = directory.join(format!("{}-{version}-1.{architecture}.rpm", package.name));
+    let file = directory.join(format!("{}-{VERSION}-1.{architecture}.rpm", package.name));
     builder.build()?.write_file(&file)?;
     Ok(file)
 }
@@ -80,17 +82,14 @@ fn summary(package: &Package) -> String {
 
 /// Declares dependencies, replaced packages and the minimum glibc.
 fn add_depends(builder: &mut PackageBuilder, package: &Package, built: &Built<'_>) -> Result<()> {
-    let version = &built.release.version;
     for name in package.needs {
-        builder.requires(Dependency::eq(*name, version));
+        builder.requires(Dependency::eq(*name, VERSION));
     }
     for name in package.replaces {
-        builder.provides(Dependency::eq(*name, version)).conflicts(Dependency::any(*name));
+        builder.provides(Dependency::eq(*name, VERSION)).conflicts(Dependency::any(*name));
     }
-    let paths = deb::program_paths(package, built.programs);
-    if !paths.is_empty() {
-        let minor = glibc::minor_needed(paths.iter().map(PathBuf::as_path))?;
-        builder.requires(Dependency::any(format!("libc.so.6(GLIBC_2.{minor})(64bit)")));
+    if package.needs_glibc(built)? {
+        builder.requires(Dependency::any(format!("libc.so.6(GLIBC_{GLIBC})(64bit)")));
     }
     Ok(())
 }

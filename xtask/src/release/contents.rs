@@ -6,8 +6,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use licences::Licences;
 
+use super::archive::Archiver;
+use super::elf::{self, Arch};
 use super::{generated, legal, symbols};
 use crate::repo;
+
+pub const SERVER_PROGRAM: &str = "quorate-server";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -87,8 +91,6 @@ const SERVER: &[Item] = &[
         "packaging/server/quorate-server.service",
         "/usr/lib/systemd/system/quorate-server.service",
     ),
-    file("packaging/server/quorate-server.sysusers", "/usr/lib/sysusers.d/quorate-server.conf"),
-    file("packaging/server/quorate-server.tmpfiles", "/usr/lib/tmpfiles.d/quorate-server.conf"),
     settings("quorate-server", "/etc/default/quorate-server"),
     file("README.md", "/usr/share/doc/quorate-server/README.md"),
 ];
@@ -107,6 +109,7 @@ const AGENT: &[Item] = &[
         "packaging/agent/quorate-backup-agent.service",
         "/usr/lib/systemd/system/quorate-backup-agent.service",
     ),
+    file("packaging/agent/old-systemd.conf", "/usr/share/quorate-backup-agent/old-systemd.conf"),
     settings("quorate-backup-agent", "/etc/default/quorate-backup-agent"),
     file("docs/backup.md", "/usr/share/doc/quorate-backup-agent/backup.md"),
     file("docs/detection.md", "/usr/share/doc/quorate-backup-agent/detection.md"),
@@ -203,10 +206,16 @@ pub const PACKAGES: [Package; 5] = [
     },
 ];
 
-/// The build outputs that go into the packages.
+/// Every program of a release.
+pub fn all_programs() -> Vec<&'static str> {
+    PACKAGES.iter().flat_map(Package::programs).collect()
+}
+
+/// The build outputs that go into the artifacts.
 #[derive(Clone, Copy)]
 pub struct Built<'a> {
-    /// The directory with the binaries.
+    pub arch: Arch,
+    /// The directory with the stripped binaries.
     pub programs: &'a Path,
     /// The output directory of [`generated::write`].
     pub generated_dir: &'a Path,
@@ -214,8 +223,19 @@ pub struct Built<'a> {
     pub licences: &'a Licences,
     /// The directory with the debug symbols.
     pub symbols: &'a Path,
-    /// The packages are only for testing, so use little or no compression.
-    pub is_quick: bool,
+    pub archiver: &'a Archiver,
+    /// The images may contain dynamic binaries, with this host's libraries.
+    pub is_for_tests: bool,
+}
+
+impl Built<'_> {
+    /// How many of these programs need a C library.
+    pub fn dynamic_count(&self, programs: &[&str]) -> Result<usize> {
+        programs
+            .iter()
+            .map(|name| elf::is_dynamic(&self.programs.join(name)).map(usize::from))
+            .sum()
+    }
 }
 
 impl Item {
@@ -259,9 +279,16 @@ impl Package {
     /// The maintainer script `packaging/scripts/STAGE` with its placeholders filled in, if the package has a service.
     pub fn script(&self, stage: &str) -> Result<Option<String>> {
         let Some(data) = self.service_data_dir else { return Ok(None) };
-        let path = repo::root().join("packaging/scripts").join(stage);
-        let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+        let read = |name: &str| {
+            let path = repo::root().join("packaging/scripts").join(name);
+            fs::read_to_string(&path).with_context(|| path.display().to_string())
+        };
+        let text = read(stage)?.replace("# @PREPARE@\n", &read(&format!("{}.prepare", self.name))?);
         Ok(Some(text.replace("@NAME@", self.name).replace("@DATA@", data)))
+    }
+
+    pub fn needs_glibc(&self, built: &Built<'_>) -> Result<bool> {
+        Ok(built.dynamic_count(&Vec::from_iter(self.programs()))? > 0)
     }
 
     pub fn is_arch_specific(&self) -> bool {
@@ -306,9 +333,7 @@ mod tests {
         ] {
             assert!(unit.lines().any(|l| l == line), "{line}");
         }
-        let accounts =
-            std::fs::read_to_string(repo::root().join("packaging/server/quorate-server.sysusers"))
-                .unwrap();
-        assert!(accounts.lines().any(|line| line.starts_with("u quorate ")));
+        let script = PACKAGES[0].script("postinst").unwrap().unwrap();
+        assert!(script.lines().any(|line| line.contains("useradd ") && line.ends_with(" quorate")));
     }
 }

@@ -1,0 +1,133 @@
+//! Tests the artifacts of one architecture. `packaging/README.md` lists the steps, and names the script of each.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Result, bail};
+
+use super::elf::Arch;
+use crate::prerequisites::{self, Prerequisite};
+use crate::reference::{self, Version};
+use crate::{repo, stores};
+
+const PREREQUISITES: [Prerequisite; 12] = [
+    crate::hosts::DEBOOTSTRAP,
+    Prerequisite {
+        program: "systemd-nspawn",
+        package: "systemd-container",
+        why: "booting the test system",
+    },
+    Prerequisite { program: "lintian", package: "lintian", why: "linting the .deb" },
+    Prerequisite { program: "rpmlint", package: "rpmlint", why: "linting the .rpm" },
+    Prerequisite { program: "podman", package: "podman", why: "a container engine" },
+    Prerequisite {
+        program: "runc",
+        package: "runc",
+        why: "a container runtime that supports hybrid cgroups",
+    },
+    Prerequisite {
+        program: "/usr/lib/podman/netavark",
+        package: "netavark",
+        why: "container networks",
+    },
+    Prerequisite {
+        program: "/usr/lib/podman/aardvark-dns",
+        package: "aardvark-dns",
+        why: "resolving the names of containers",
+    },
+    Prerequisite { program: "iptables", package: "iptables", why: "publishing container ports" },
+    Prerequisite { program: "docker-compose", package: "docker-compose", why: "the compose files" },
+    Prerequisite { program: "ip", package: "iproute2", why: "a network namespace for podman" },
+    Prerequisite { program: "rpm", package: "rpm", why: "inspecting the .rpm" },
+];
+const QEMU: Prerequisite = Prerequisite {
+    program: "qemu-aarch64-static",
+    package: "qemu-user-static",
+    why: "running the other architecture",
+};
+const DEBIAN_RELEASE: &str = "bookworm";
+
+/// Installs the linters, the container engine, etcd and an S3 server. Returns the root directory of the test system.
+pub fn prepare() -> Result<PathBuf> {
+    if !rustix::process::geteuid().is_root() {
+        bail!("--try needs root to install the packages in a test system. Run it with sudo.");
+    }
+    prerequisites::install("release", &PREREQUISITES)?;
+    reference::ensure(Version::V3_7_4, false)?;
+    stores::run(&stores::Options::default())?;
+    debian_root()
+}
+
+/// Of a foreign architecture's artifacts, only the tarball is run.
+pub fn run(arch: Arch, files: &[PathBuf]) -> Result<()> {
+    let root = prepare()?;
+    let named = |end: &str| {
+        Vec::from_iter(files.iter().filter(|file| file.to_string_lossy().ends_with(end)))
+    };
+    let (debs, rpms) = (named(".deb"), named(".rpm"));
+    for tarball in named(".tar.gz") {
+        try_tarball(arch, tarball)?;
+    }
+    if !debs.is_empty() {
+        lint(&debs, &rpms)?;
+    }
+    if !arch.is_native() {
+        return Ok(());
+    }
+    for (format, packages) in
+        [("deb", debs), ("rpm", rpms)].iter().filter(|(_, all)| !all.is_empty())
+    {
+        let mut unshare = Command::new("unshare");
+        unshare.args(["--mount", "bash", "packaging/try.sh", format]).arg(&root);
+        repo::run(unshare.args(packages).current_dir(repo::root()))?;
+    }
+    // The first image is the server's.
+    let Some(&image) = named(".oci.tar").first() else { return Ok(()) };
+    run_isolated("packaging/container/try.py", image, &[])
+}
+
+fn try_tarball(arch: Arch, tarball: &Path) -> Result<()> {
+    let etcd = reference::ensure(Version::V3_7_4, false)?;
+    let mut arguments = vec![etcd, testbed::versitygw()];
+    if !arch.is_native() {
+        prerequisites::install("release", &[QEMU])?;
+        arguments.push(format!("qemu-{}-static", arch.machine()).into());
+    }
+    run_isolated("packaging/tarball.py", tarball, &arguments)
+}
+
+/// Runs a script on an artifact and an empty directory. It has private namespaces, so its processes and mounts end with it.
+fn run_isolated(script: &str, artifact: &Path, arguments: &[PathBuf]) -> Result<()> {
+    let stage = tempfile::Builder::new().prefix("quorate-trial-").tempdir_in("/var/tmp")?;
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+    unshare.args(["python3", script]).arg(artifact).arg(stage.path()).args(arguments);
+    repo::run(unshare.current_dir(repo::root()))
+}
+
+fn lint(debs: &[&PathBuf], rpms: &[&PathBuf]) -> Result<()> {
+    // `lintian.tags` and `rpmlint.toml` list the suppressed findings, with reasons.
+    let mut lintian = Command::new("lintian");
+    lintian.args(["--allow-root", "--fail-on", "error,warning", "--suppress-tags-from-file"]);
+    repo::run(lintian.arg(repo::root().join("packaging/lint/lintian.tags")).args(debs))?;
+    let mut rpmlint = Command::new("rpmlint");
+    rpmlint.args(["--strict", "--config"]).arg(repo::root().join("packaging/lint/rpmlint.toml"));
+    repo::run(rpmlint.args(rpms))
+}
+
+/// Returns the root directory of a pristine Debian, creating it on first use.
+fn debian_root() -> Result<PathBuf> {
+    let root = repo::cache_dir().join("roots").join(DEBIAN_RELEASE);
+    if root.join("etc/debian_version").is_file() {
+        return Ok(root);
+    }
+    println!("release: bootstrapping a Debian test system (400 MB, a few minutes)");
+    let partial = root.with_extension("part");
+    let _ = std::fs::remove_dir_all(&partial);
+    std::fs::create_dir_all(&partial)?;
+    let mut bootstrap = Command::new("debootstrap");
+    bootstrap.args(["--variant=minbase", "--include=systemd,systemd-sysv,rpm", DEBIAN_RELEASE]);
+    repo::output(bootstrap.arg(&partial))?;
+    std::fs::rename(&partial, &root)?;
+    Ok(root)
+}
