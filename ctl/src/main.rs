@@ -30,6 +30,11 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
+// musl's allocator takes one lock for all threads.
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 pub const PROGRAM: &str = "quoratectl";
 
 /// When invoked under this name, only the offline commands are available.

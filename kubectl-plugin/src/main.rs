@@ -35,6 +35,11 @@ use error::{Error, Result};
 use process::Signals;
 use session::Session;
 
+// musl's allocator takes one lock for all threads.
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The exit code for an error in `doctor` or `--check`, which use 1 and 2 for their verdicts.
 const UNKNOWN: u8 = 3;
 

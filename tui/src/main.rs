@@ -30,6 +30,11 @@ use quorate_tui::workers::BackupSource;
 use quorate_tui::{export, file_browser, once, run};
 use tokio::sync::OnceCell;
 
+// musl's allocator takes one lock for all threads.
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The output width of `--once` without a terminal.
 const TEXT_WIDTH: u16 = 120;
 

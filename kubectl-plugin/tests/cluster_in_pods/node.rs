@@ -91,7 +91,7 @@ impl Node {
         Ok(serde_json::from_slice(&response.body)?)
     }
 
-    /// Assembles the image as the Containerfile's `tools` stage does.
+    /// Assembles the image as `cargo xtask release` does.
     fn import_tools(&self) -> Result<()> {
         let mut assemble = Command::new(repository().join("packaging/container/root.sh"));
         assemble.current_dir(repository()).arg(build_dir()).arg(self.image_root());
