@@ -2,7 +2,7 @@
 //! look for them.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
@@ -40,10 +40,15 @@ pub fn extract(programs: &Path, into: &Path) -> Result<()> {
 
 /// Runs the LLVM objcopy that comes with rustc. Unlike the host's, it knows every architecture.
 fn objcopy(options: &[&str], from: &Path, to: &Path) -> Result<()> {
-    let mut rustc = Command::new("rustc");
-    let libraries = repo::output(rustc.current_dir(repo::root()).arg("--print=target-libdir"))?;
-    let program = Path::new(libraries.trim()).with_file_name("bin").join("rust-objcopy");
-    repo::output(Command::new(program).args(options).arg(from).arg(to)).map(drop)
+    let print = |what: &str| {
+        let mut rustc = Command::new("rustc");
+        let printed = repo::output(rustc.current_dir(repo::root()).args(["--print", what]));
+        printed.map(|path| PathBuf::from(path.trim()))
+    };
+    let mut objcopy = Command::new(print("target-libdir")?.with_file_name("bin/rust-objcopy"));
+    // It cannot find the toolchain's LLVM library by itself.
+    objcopy.env("LD_LIBRARY_PATH", print("sysroot")?.join("lib"));
+    repo::output(objcopy.args(options).arg(from).arg(to)).map(drop)
 }
 
 /// Every symbol file, with its install path.

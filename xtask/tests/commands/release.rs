@@ -2,7 +2,7 @@
 //! empty root.
 
 fn try_release(only: &str) {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().expect("a temporary directory");
     crate::xtask(&[
         "release",
         "--dev",
