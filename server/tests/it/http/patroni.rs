@@ -58,11 +58,14 @@ fn patroni_is_served() {
         let create =
             format!(r#"{{"create_request":{{{prefix},"start_revision":2,"prev_kv":true}}}}"#);
         let mut watch = send(url, &post("/v3/watch", &create));
+        // Each event is read before the next write, because a server may send several revisions in one response.
+        client.seen.extend(watch.lines(1));
         let leader = "L3NlcnZpY2UvYmF0bWFuL2xlYWRlcg==";
         let win = format!(
             r#"{{"compare":[{{"key":"{leader}","target":"CREATE","create_revision":"0"}}],"success":[{{"request_put":{{"key":"{leader}","value":"bm9kZTE=","lease":"{lease}"}}}}]}}"#
         );
         client.ask("/v3/kv/txn", &win);
+        client.seen.extend(watch.lines(1));
         client.ask("/v3/kv/txn", &win);
         let keep = format!(r#"{{"ID":"{lease}"}}"#);
         client.ask("/v3/lease/keepalive", &keep);
@@ -70,14 +73,16 @@ fn patroni_is_served() {
             r#"{{"compare":[{{"key":"{leader}","target":"MOD","mod_revision":"2"}}],"success":[{{"request_put":{{"key":"{leader}","value":"bm9kZTI=","lease":"{lease}"}}}}]}}"#
         );
         client.ask("/v3/kv/txn", &update);
+        client.seen.extend(watch.lines(1));
         client.ask("/v3/kv/put", &format!(r#"{{"key":"L3NlcnZpY2UvYmF0bWFuL21lbWJlcnMvYQ==","value":"e30=","lease":"{lease}"}}"#));
+        client.seen.extend(watch.lines(1));
         client.ask("/v3/kv/range", &format!("{{{prefix}}}"));
         client.ask("/v3/kv/deleterange", &format!(r#"{{"key":"{leader}"}}"#));
+        client.seen.extend(watch.lines(1));
         client.ask("/v3/kv/put", r#"{"key":"YQ==","lease":"1"}"#);
         client.ask("/v3/lease/revoke", &keep);
+        client.seen.extend(watch.lines(1));
         client.ask("/v3/lease/keepalive", &keep);
-        // The events: acquired, updated, joined, resigned, and deleted with the lease.
-        client.seen.extend(watch.lines(6));
         client.seen(&[&lease])
     };
     assert_eq!(seen(&ours.members[0].client_url), seen(&etcd.members[0].client_url));
