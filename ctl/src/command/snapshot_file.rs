@@ -222,14 +222,16 @@ fn run_restore(args: RestoreArgs) -> Outcome {
     if (args.bump_revision > 0) != args.mark_compacted {
         return Err(Failure::bad_args("--mark-compacted required if --revision-bump > 0"));
     }
+    // The names in `--initial-cluster` are trimmed too.
+    let name = args.name.trim().to_owned();
     let data_dir = args.data_dir.filter(|dir| !dir.is_empty());
-    let data_dir = PathBuf::from(data_dir.unwrap_or_else(|| format!("{}.etcd", args.name).into()));
+    let data_dir = PathBuf::from(data_dir.unwrap_or_else(|| format!("{name}.etcd").into()));
     let initial_cluster = InitialCluster::parse(&args.initial_cluster).map_err(files_failure)?;
     let members = InitialCluster::new(&initial_cluster, &args.initial_cluster_token)
         .map_err(files_failure)?
         .members;
     let peer_urls = parse_urls(&args.initial_advertise_peer_urls).map_err(files_failure)?;
-    let peer_urls = quorate_host::urls_as_listed(&peer_urls, initial_cluster.get(&args.name))
+    let peer_urls = quorate_host::urls_as_listed(&peer_urls, initial_cluster.get(&name))
         .map_err(|error| Failure::new(exit::ERROR, error.to_string()))?;
     let options = RestoreOptions {
         data_dir: DataDir::new(&data_dir, args.wal_dir.as_deref().map(Path::new)),
@@ -239,7 +241,7 @@ fn run_restore(args: RestoreArgs) -> Outcome {
         skip_hash_check: args.skip_hash_check,
         bump_revision: (args.bump_revision > 0).then_some(args.bump_revision),
         bump_index: None,
-        name: args.name,
+        name,
     };
     let shown = data_dir.display().to_string();
     log("info", "restoring snapshot", &[("path", &text(file)), ("data-dir", &shown)]);

@@ -82,7 +82,7 @@ pub(super) fn parse(args: Vec<String>) -> Result<Invocation, ConfigError> {
         file: get("file").unwrap_or_default(),
         data_dir: get("data-dir"),
         wal_dir: get("wal-dir"),
-        name: get("name").unwrap_or_default(),
+        name: get("name").unwrap_or_default().trim().to_owned(),
         initial_cluster: get("initial-cluster").unwrap_or_default(),
         token: get("initial-cluster-token").unwrap_or_default(),
         peer_urls: get("initial-advertise-peer-urls").unwrap_or_default(),

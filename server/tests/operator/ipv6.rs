@@ -26,6 +26,7 @@ const AGENT_VARIABLES: [(&str, &str); 5] = [
 
 struct Site {
     program: PathBuf,
+    wildcard: &'static str,
     members: Vec<Member>,
     server_flags: Vec<String>,
     /// The first member's endpoint, and a client certificate.
@@ -35,8 +36,8 @@ struct Site {
 }
 
 impl Site {
-    /// The members listen on `0.0.0.0`, as the chart's do, on `[::]`, and on one address.
-    fn start(program: PathBuf) -> Site {
+    /// The members listen on `wildcard`, on `[::]`, and on one address.
+    fn start(program: PathBuf, wildcard: &'static str) -> Site {
         enter_new_network(ADDRESSES);
         assert!(TcpListener::bind("127.0.0.1:0").is_err());
         let dir = tempfile::tempdir().unwrap();
@@ -45,7 +46,7 @@ impl Site {
         let pair = pki.issue(&Leaf { file: "server", names, ..Leaf::default() }).unwrap();
         let server_flags = ["", "peer-"].map(|kind| pair.server_flags(&pki, kind)).concat();
         let mut members = Vec::new();
-        for (n, listen) in [(1, "0.0.0.0"), (2, "[::]"), (3, "[fd00::3]")] {
+        for (n, listen) in [(1, wildcard), (2, "[::]"), (3, "[fd00::3]")] {
             let urls = |host: &str| [79, 80].map(|port| format!("https://{host}:{n}23{port}"));
             let ([client, peer], listen) = (urls(&format!("[fd00::{n}]")), urls(listen));
             let member = Member::at(&program, dir.path(), &format!("m{n}"), &client, &peer)
@@ -64,7 +65,7 @@ impl Site {
         }
         let mut client_flags = pki.client("root").unwrap().client_flags(&pki);
         client_flags.push(format!("--endpoints={}", members[0].client_url));
-        Site { program, members, server_flags, client_flags, _store: store, dir }
+        Site { program, wildcard, members, server_flags, client_flags, _store: store, dir }
     }
 
     /// A tool without connection flags.
@@ -90,7 +91,7 @@ impl Site {
         assert_eq!(health.matches("is healthy").count(), 3, "{health}");
         for (tool, line) in [("quoratectl", "doctor"), ("quorate-tui", "--check")] {
             let report = self.run(tool, line);
-            assert!(report.contains("3 of 3 members"), "{report}");
+            assert!(report.contains("3 of 3 alive"), "{report}");
         }
     }
 
@@ -129,9 +130,10 @@ impl Site {
     fn recover(&mut self) {
         self.members.iter_mut().for_each(Member::kill);
         let (program, flags) = (self.program.display(), self.server_flags.join(" "));
+        let wildcard = self.wildcard;
         let hook = format!(
             r#"{program} {flags} --name m1 --data-dir "$QUORATE_RECOVER_DATA_DIR" \
-            --listen-client-urls https://0.0.0.0:12379 --advertise-client-urls "$QUORATE_RECOVER_CLIENT_URLS" \
+            --listen-client-urls https://{wildcard}:12379 --advertise-client-urls "$QUORATE_RECOVER_CLIENT_URLS" \
             --listen-peer-urls "$QUORATE_RECOVER_PEER_URLS" >recovered.log 2>&1 & echo $! >pid"#
         );
         let line = format!(
@@ -167,8 +169,8 @@ fn start_store(dir: &Path) -> Process {
     store
 }
 
-fn everything_works(program: PathBuf) {
-    let mut site = Site::start(program);
+fn everything_works(program: PathBuf, wildcard: &'static str) {
+    let mut site = Site::start(program, wildcard);
     site.run("quoratectl", "put k written");
     site.inspect();
     site.back_up();
@@ -178,11 +180,12 @@ fn everything_works(program: PathBuf) {
 #[test]
 #[ignore = "long"]
 fn quorate_works_without_ipv4() {
-    everything_works(SERVER.into());
+    everything_works(SERVER.into(), "0.0.0.0");
 }
 
 #[test]
 #[ignore = "long"]
 fn etcd_works_without_ipv4() {
-    everything_works(reference(Version::V3_7_4, "etcd"));
+    // Without 127.0.0.1, Go concludes that one socket cannot serve both families, and `0.0.0.0` serves only IPv4.
+    everything_works(reference(Version::V3_7_4, "etcd"), "[::]");
 }

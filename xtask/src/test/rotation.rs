@@ -28,7 +28,7 @@ const TESTED_BY: &[(&[&str], &[&str])] = &[
     (&["crates/tools/", "crates/client/", "crates/shared/", "proto/"], TOOLS),
     (&["backup-agent/", "ctl/", "kubectl-plugin/", "tui/"], &[PLATFORMS]),
     (&["backup-agent/", "packaging/helm/"], &["kubectl-plugin/"]),
-    (&["packaging/"], &["xtask/commands package::", "backup-agent/hosts containers::"]),
+    (&["packaging/"], &["xtask/commands release::", "backup-agent/hosts containers::"]),
     (
         &["crates/shared/etcd-files/", "crates/server/http/", "testing/fuzz/"],
         &["xtask/commands fuzz::"],

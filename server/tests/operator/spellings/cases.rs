@@ -200,20 +200,22 @@ pub fn of(flag: &'static str) -> Vec<Case> {
 fn paths(all: Spellings) -> Spellings {
     match all.flag {
         // The name is the default data directory.
-        "name" => (all.with(&[("data-dir", "")]).same(&["größe 1", "real/x", "link/../x"]))
-            .like(MESSY_PATHS),
+        "name" => (all.with(&[("data-dir", "")]).same(&["größe 1", "real/x"])).like(MESSY_PATHS),
         "data-dir" => (all.same(PATHS).same(DIRECTORIES).same(&[".", "x/.", "link/..", "file"]))
-            .like(MESSY_PATHS),
-        "wal-dir" => (all.same(PATHS).same(DIRECTORIES).same(&[".", "data/wal"]))
-            .same(&["data/member/wal/", "data/member/log", "./data/member/../wal"])
+            .like(MESSY_PATHS)
+            // etcd creates this directory behind the link, and then looks for it beside the link.
+            .like(&[("link/../x", "x")]),
+        "wal-dir" => (all.same(PATHS).same(DIRECTORIES).same(&[".", "data", "data/wal"]))
+            .same(&["data/member", "data/member/wal/", "data/member/log", "./data/member/../wal"])
             .like(MESSY_PATHS)
             // etcd fails on these, at the first start or at the second.
             .like(&[("x/.", "x"), ("missing/../x", "x"), ("link/../x", "x")])
             // etcd deletes whatever is at the path: a link, a file or a directory with its contents.
             .like(&[("link", "real/deep"), ("link/", "real/deep"), ("link-to-x", "real/x")])
-            .refused(&["file", "real", "data", "data/member"], "It needs a dedicated directory"),
+            .refused(&["real"], "It needs a dedicated directory")
+            .refused(&["file"], "Not a directory"),
         "log-outputs" => (all.same(PATHS).same(&["x,stderr", "x,./x", "file://$PWD/x"]))
-            .like(&[("", "default"), ("x,", "x"), ("stdout, x", "stdout,x")])
+            .like(&[("", "default"), ("x,", "x"), ("stdout, stderr", "stdout,stderr")])
             .with(&[("enable-log-rotation", "true")])
             .same(&["missing/a/x", "$PWD/my dir/größe/x"]),
         "config-file" | "auth-token" => all.same(PATHS).like(&[("x\r", "x")]),
@@ -222,6 +224,9 @@ fn paths(all: Spellings) -> Spellings {
             let paths = Vec::from_iter(PATHS.iter().copied().filter(|path| !path.is_empty()));
             all.with(BY_SECURE_SERVICE).same(&paths)
         }
+        // etcd starts without a readable list, and rejects every peer.
+        "peer-crl-file" => (all.with(OVER_TLS).same(PATHS))
+            .refused(&["x/", "missing/../x", "missing/a/x", "link"], "os error"),
         flag if flag.ends_with("-file") => all.with(OVER_TLS).same(PATHS),
         _ => all,
     }

@@ -11,7 +11,6 @@ use std::net::TcpStream;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use testbed::Process;
-use testbed::wait::block_until;
 
 const HOSTS: [&str; 5] = ["127.0.0.1", "127.0.0.2", "10.9.0.1", "[::1]", "[fd00::1]"];
 
@@ -36,11 +35,11 @@ impl Outcome {
         let called = runtime.block_on(outcome.call(lab, settings));
         // etcd waits for open connections before it exits.
         drop(runtime);
-        // etcd reads the certificate of a client port only after it has reported readiness.
+        // etcd reads the certificate of a client port only after it has reported readiness, and exits if it cannot. If the
+        // revocation list is unreadable, it keeps running and rejects every client.
         let has_tls_port = settings["listen-client-urls"].starts_with("https://127.0.0.1:2379");
         if called.is_err() || (has_tls_port && outcome.revision.is_none()) {
-            block_until(&format!("an exit after {called:?}"), TIMEOUT, || !process.is_running());
-            return Outcome::rejected(process.log_text());
+            return Outcome::rejected(format!("{}{called:?}", process.log_text()));
         }
         if settings.contains_key("cors") || settings.contains_key("host-whitelist") {
             outcome.facts.extend(["127.0.0.1", "localhost", "LOCALHOST", "[::1]"].map(access_of));

@@ -129,7 +129,9 @@ fn group_of(flag: &str) -> &'static str {
     match flag {
         "listen-client-urls" | "listen-client-http-urls" => "client",
         "listen-peer-urls" | "listen-metrics-urls" => "peer",
-        "data-dir" | "wal-dir" | "name" | "log-outputs" | "config-file" => "directories",
+        "initial-advertise-peer-urls" => "peer URLs",
+        "wal-dir" => "WAL",
+        "data-dir" | "name" | "log-outputs" | "config-file" => "directories",
         _ if flag.starts_with("discovery") => "discovery",
         _ if flag.ends_with("-file") || flag == "auth-token" => "files",
         _ => "advertised",
@@ -193,6 +195,18 @@ fn advertised_and_allowed_addresses_match_etcd() {
 
 #[test]
 #[ignore = "long"]
+fn advertised_peer_urls_match_etcd() {
+    compare("peer URLs");
+}
+
+#[test]
+#[ignore = "long"]
+fn wal_directories_match_etcd() {
+    compare("WAL");
+}
+
+#[test]
+#[ignore = "long"]
 fn directories_match_etcd() {
     compare("directories");
 }
@@ -223,8 +237,9 @@ fn doctor_predicts_which_directories_are_migrated() {
         let mut settings = usual_settings();
         settings.insert(flag, value.to_owned());
         lab.reset(None);
-        // If the WAL's directory contains the database, etcd's first start deletes that, and its second rebuilds it.
-        assert!(lab.run(&etcd("etcd"), &settings, Form::Flags).has_started());
+        std::fs::create_dir(lab.work.join("x")).unwrap();
+        // If the WAL's directory contains the database, etcd's first start deletes that and fails. Its second rebuilds it.
+        assert_eq!(lab.run(&etcd("etcd"), &settings, Form::Flags).has_started(), can_migrate);
         let mut running = lab.start(&etcd("etcd"), &settings, Form::Flags).unwrap();
         let doctor = ["doctor", "--upgrade-to=quorate", "--write-out=json"];
         let report = lab.run_tool(&sibling_binary(SERVER, "quoratectl"), &doctor).stdout;

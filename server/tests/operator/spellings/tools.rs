@@ -15,7 +15,7 @@ const ENDPOINTS: &[&str] = &[
     "", "127.0.0.1:2379", "127.0.0.1:02379", "127.0.0.1", "127.0.0.1:", "127.0.0.1:99999", ":2379", "0.0.0.0:2379",
     "localhost:2379", "LOCALHOST:2379", "HTTP://localhost:2379/", "http://localhost:2379/v3?x", "http://localhost:2379#x",
     "http://me:word@localhost:2379", "tcp://127.0.0.1:2379", "http:/127.0.0.1:2379", "https://127.0.0.1:2379", "[::]:2379",
-    "[::1]:2379", "::1:2379", "http://[FD00:0::0001]:2379", "[::ffff:127.0.0.1]:2379", "[fe80::1%eth0]:2379",
+    "[::1]:2379", "::1:2379", "http://[FD00:0::0001]:2379", "[::ffff:127.0.0.1]:2379",
     "http://[fe80::1%25eth0]:2379", "127.0.0.1:2379,", ",127.0.0.1:2379", "127.0.0.1:2379, [::1]:2379",
     "127.0.0.1:2379 [::1]:2379", "127.0.0.1:2379,127.0.0.1:2379", "127.0.0.1:1,127.0.0.1:2379", "unix://s:1", "unix:s:1",
     "unix://./s:1", "unix://$PWD/s:1", "unix:$PWD/s:1", "unix://missing", "unix://$PWD/my dir/größe/s",
@@ -32,6 +32,7 @@ const SECURE_ENDPOINTS: &[&str] = &[
 const DIFFERENCES: &[(&str, bool, bool)] = &[
     ("http://127.0.0.1", false, true),
     ("127.0.0.1:2379/", false, true),
+    ("[fe80::1%eth0]:2379", false, true),
     ("unix://s:1", true, true),
     ("unix://localhost:2", true, false),
     ("unixs://secure.sock", true, true),
