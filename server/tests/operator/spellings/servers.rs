@@ -9,6 +9,8 @@ use super::outcome::Outcome;
 use crate::fixture::{SERVER, TIMEOUT};
 use parking_lot::Mutex;
 use quorate_server::config::{FLAGS, Kind};
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use testbed::sibling_binary;
 
@@ -223,23 +225,26 @@ fn discovery_matches_etcd() {
     compare("discovery");
 }
 
-/// `doctor --upgrade-to quorate` objects to exactly those directories of etcd that Quorate then refuses to migrate.
+/// `doctor --upgrade-to quorate` objects to exactly those paths of etcd that Quorate then refuses to migrate.
 #[test]
 #[ignore = "long"]
-fn doctor_predicts_which_directories_are_migrated() {
+fn doctor_predicts_which_paths_are_migrated() {
     let lab = Lab::enter();
-    for (flag, value, can_migrate) in [
-        ("wal-dir", "data", false),
-        ("wal-dir", "data/member", false),
-        ("wal-dir", "x/", true),
-        ("data-dir", "link/../x", true),
+    for (flag, value, refusal) in [
+        ("wal-dir", "data", Some("is not in a dedicated directory")),
+        ("wal-dir", "data/member", Some("is not in a dedicated directory")),
+        ("wal-dir", "x/", None),
+        ("data-dir", "link/../x", None),
+        ("listen-metrics-urls", "unix://$PWD/missing/s", Some("No such file or directory")),
+        ("listen-metrics-urls", "unix://$PWD/x/s", None),
     ] {
+        let can_migrate = refusal.is_none();
         let mut settings = usual_settings();
         settings.insert(flag, value.to_owned());
         lab.reset(None);
         std::fs::create_dir(lab.work.join("x")).unwrap();
         // If the WAL's directory contains the database, etcd's first start deletes that and fails. Its second rebuilds it.
-        assert_eq!(lab.run(&etcd("etcd"), &settings, Form::Flags).has_started(), can_migrate);
+        lab.run(&etcd("etcd"), &settings, Form::Flags);
         let mut running = lab.start(&etcd("etcd"), &settings, Form::Flags).unwrap();
         let doctor = ["doctor", "--upgrade-to=quorate", "--write-out=json"];
         let report = lab.run_tool(&sibling_binary(SERVER, "quoratectl"), &doctor).stdout;
@@ -252,6 +257,27 @@ fn doctor_predicts_which_directories_are_migrated() {
         running.stop(TIMEOUT).unwrap();
         let migrated = lab.run(Path::new(SERVER), &settings, Form::Flags);
         assert_eq!(migrated.has_started(), can_migrate, "{value}: {}", migrated.log);
-        assert!(can_migrate || migrated.log.contains("is not in a dedicated directory"));
+        assert!(migrated.log.contains(refusal.unwrap_or_default()), "{value}: {}", migrated.log);
     }
+}
+
+#[test]
+#[ignore = "long"]
+fn doctor_predicts_that_a_value_must_be_utf_8() {
+    let lab = Lab::enter();
+    lab.reset(None);
+    let with_latin_1 = |program: &Path| {
+        let (script, program) = (lab.work.join("start"), program.display());
+        let text = format!("#!/bin/sh\nexec {program} \"$@\" --log-outputs=$(printf 'gr\\366sse')");
+        std::fs::write(&script, text).unwrap();
+        std::fs::set_permissions(&script, Permissions::from_mode(0o755)).unwrap();
+        lab.start(&script, &usual_settings(), Form::Flags)
+    };
+    let mut running = with_latin_1(&etcd("etcd")).unwrap();
+    let doctor = ["doctor", "--upgrade-to=quorate"];
+    let report = lab.run_tool(&sibling_binary(SERVER, "quoratectl"), &doctor).stdout;
+    let report = String::from_utf8(report).unwrap();
+    assert!(report.contains("--log-outputs is not UTF-8"), "{report}");
+    running.stop(TIMEOUT).unwrap();
+    assert!(with_latin_1(Path::new(SERVER)).is_err_and(|log| log.contains("is not UTF-8")));
 }

@@ -1,9 +1,9 @@
-//! Rule about what keeps Quorate from migrating a data directory in place. `server/src/node/migration` enforces it.
+//! Rule about the paths and addresses that keep Quorate from migrating a member in place. `docs/differences.md` lists them.
 
 use super::local::Local;
 use quorate_cluster::findings::{Finding, Severity};
-use quorate_cluster::text::bytes;
-use quorate_etcd_files::datadir::resolve;
+use quorate_cluster::text::{bytes, printable};
+use quorate_etcd_files::datadir::{parse_url_list, resolve};
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::wal::list_segments;
 use std::path::Path;
@@ -11,10 +11,31 @@ use std::path::Path;
 pub(super) const RULE: &str = "upgrade-migration";
 
 pub(super) fn check(local: &Local<'_>) -> Option<Finding> {
-    let (evidence, advice) = obstacle(local)?;
+    let (evidence, advice) = unusable_setting(local).or_else(|| obstacle(local))?;
     let title = format!("Quorate cannot migrate {} in place", local.member.label());
     let finding = Finding::new(RULE, Severity::Critical, title).about([local.member.id]);
     Some(finding.evidence(evidence).advice(advice))
+}
+
+/// The evidence and the advice for a value with which only etcd starts.
+fn unusable_setting(local: &Local<'_>) -> Option<(String, &'static str)> {
+    // Detection replaces invalid bytes with this character.
+    let is_binary = |value: &str| value.contains(char::REPLACEMENT_CHARACTER);
+    if let Some(setting) = local.settings.iter().find(|setting| is_binary(&setting.value)) {
+        let evidence =
+            format!("the value of --{} is not UTF-8", printable(setting.name.as_bytes()));
+        return Some((evidence, "Change the value, and rename the file if it names one."));
+    }
+    let has_missing_directory = |socket: &str| {
+        let dir = socket.rsplit_once('/').and_then(|(dir, _)| local.installation.host_path(dir));
+        dir.is_some_and(|dir| matches!(dir.try_exists(), Ok(false)))
+    };
+    ["listen-peer-urls", "listen-metrics-urls"].into_iter().find_map(|flag| {
+        let urls = parse_url_list(local.installation.value(flag)).ok()?;
+        let url = urls.iter().find(|url| url.is_unix() && has_missing_directory(&url.address))?;
+        let evidence = format!("--{flag} has {url}, whose directory does not exist");
+        Some((evidence, "Remove that URL: etcd does not listen on it."))
+    })
 }
 
 /// The evidence and the advice for the first obstacle to the migration.
