@@ -136,6 +136,8 @@ impl Server {
                     "--heartbeat-interval=20",
                     "--election-timeout=200",
                     "--logger=zap",
+                    // On a busy host, hashing a password at the default cost outlasts etcdctl's timeouts.
+                    "--bcrypt-cost=4",
                     own,
                 ])
                 .with_arguments(

@@ -16,7 +16,8 @@ const KNOWN: [&str; 3] = [
 #[test]
 fn http2_passes_h2spec() {
     let dir = tempfile::tempdir().unwrap();
-    let member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
+    // h2spec allows two seconds for exceeding the limit, which is too short for the default of 100,000 on a busy host.
+    let member = SingleNode::plain(&ours(), dir.path(), "m1", &["--max-concurrent-streams=100"]);
     let mut command = Client::H2spec.command();
     command.arg(format!("--port={}", member.client)).arg("--path=/version");
     let output = command.output().unwrap();
