@@ -1,4 +1,4 @@
-//! Three members with mutual TLS, the agent and the tools, on a host that has no IPv4 address, not even 127.0.0.1.
+//! Three members with mutual TLS, the agent and the tools, on a network that has no IPv4.
 
 use super::fixture::{POLLING, SERVER, TIMEOUT};
 use super::network::enter_new_network;
@@ -13,8 +13,7 @@ use testbed::{
     Leaf, Member, Pki, Process, Version, initial_cluster, output, reference, sibling_binary,
 };
 
-const ADDRESSES: &str = "ip address del 127.0.0.1/8 dev lo
-    for n in 1 2 3 4; do ip address add fd00::$n/64 dev eth0 nodad; done";
+const ADDRESSES: &str = "for n in 1 2 3 4; do ip address add fd00::$n/64 dev eth0 nodad; done";
 const S3: &str = "[fd00::4]:9000";
 const AGENT_VARIABLES: [(&str, &str); 5] = [
     ("AWS_ACCESS_KEY_ID", "access"),
@@ -26,7 +25,6 @@ const AGENT_VARIABLES: [(&str, &str); 5] = [
 
 struct Site {
     program: PathBuf,
-    wildcard: &'static str,
     members: Vec<Member>,
     server_flags: Vec<String>,
     /// The first member's endpoint, and a client certificate.
@@ -36,17 +34,15 @@ struct Site {
 }
 
 impl Site {
-    /// The members listen on `wildcard`, on `[::]`, and on one address.
-    fn start(program: PathBuf, wildcard: &'static str) -> Site {
-        enter_new_network(ADDRESSES);
-        assert!(TcpListener::bind("127.0.0.1:0").is_err());
+    /// The members listen on `0.0.0.0`, as the chart's do, on `[::]`, and on one address.
+    fn start(program: PathBuf) -> Site {
         let dir = tempfile::tempdir().unwrap();
         let pki = Pki::new(&dir.path().join("pki")).unwrap();
         let names = &["::1", "fd00::1", "fd00::2", "fd00::3"];
         let pair = pki.issue(&Leaf { file: "server", names, ..Leaf::default() }).unwrap();
         let server_flags = ["", "peer-"].map(|kind| pair.server_flags(&pki, kind)).concat();
         let mut members = Vec::new();
-        for (n, listen) in [(1, wildcard), (2, "[::]"), (3, "[fd00::3]")] {
+        for (n, listen) in [(1, "0.0.0.0"), (2, "[::]"), (3, "[fd00::3]")] {
             let urls = |host: &str| [79, 80].map(|port| format!("https://{host}:{n}23{port}"));
             let ([client, peer], listen) = (urls(&format!("[fd00::{n}]")), urls(listen));
             let member = Member::at(&program, dir.path(), &format!("m{n}"), &client, &peer)
@@ -65,7 +61,7 @@ impl Site {
         }
         let mut client_flags = pki.client("root").unwrap().client_flags(&pki);
         client_flags.push(format!("--endpoints={}", members[0].client_url));
-        Site { program, wildcard, members, server_flags, client_flags, _store: store, dir }
+        Site { program, members, server_flags, client_flags, _store: store, dir }
     }
 
     /// A tool without connection flags.
@@ -130,10 +126,9 @@ impl Site {
     fn recover(&mut self) {
         self.members.iter_mut().for_each(Member::kill);
         let (program, flags) = (self.program.display(), self.server_flags.join(" "));
-        let wildcard = self.wildcard;
         let hook = format!(
             r#"{program} {flags} --name m1 --data-dir "$QUORATE_RECOVER_DATA_DIR" \
-            --listen-client-urls https://{wildcard}:12379 --advertise-client-urls "$QUORATE_RECOVER_CLIENT_URLS" \
+            --listen-client-urls https://0.0.0.0:12379 --advertise-client-urls "$QUORATE_RECOVER_CLIENT_URLS" \
             --listen-peer-urls "$QUORATE_RECOVER_PEER_URLS" >recovered.log 2>&1 & echo $! >pid"#
         );
         let line = format!(
@@ -142,7 +137,8 @@ impl Site {
             self.members[0].peer_url
         );
         let mut recover = self.command("quorate-backup-agent", &line);
-        output(recover.args(&self.client_flags).arg("--start-hook").arg(hook)).unwrap();
+        let certificates = self.client_flags.iter().filter(|flag| !flag.starts_with("--endpoints"));
+        output(recover.args(certificates).arg("--start-hook").arg(hook)).unwrap();
         let value = output(&mut self.command("quoratectl", "--local get k --print-value-only"));
         assert_eq!(value.unwrap().trim(), "written");
     }
@@ -169,8 +165,8 @@ fn start_store(dir: &Path) -> Process {
     store
 }
 
-fn everything_works(program: PathBuf, wildcard: &'static str) {
-    let mut site = Site::start(program, wildcard);
+fn everything_works(program: PathBuf) {
+    let mut site = Site::start(program);
     site.run("quoratectl", "put k written");
     site.inspect();
     site.back_up();
@@ -180,12 +176,15 @@ fn everything_works(program: PathBuf, wildcard: &'static str) {
 #[test]
 #[ignore = "long"]
 fn quorate_works_without_ipv4() {
-    everything_works(SERVER.into(), "0.0.0.0");
+    enter_new_network(&format!("{ADDRESSES}; ip address del 127.0.0.1/8 dev lo"));
+    assert!(TcpListener::bind("127.0.0.1:0").is_err());
+    everything_works(SERVER.into());
 }
 
 #[test]
 #[ignore = "long"]
 fn etcd_works_without_ipv4() {
-    // Without 127.0.0.1, Go concludes that one socket cannot serve both families, and `0.0.0.0` serves only IPv4.
-    everything_works(reference(Version::V3_7_4, "etcd"), "[::]");
+    // 127.0.0.1 stays, because without it Go binds every wildcard to IPv4 only.
+    enter_new_network(ADDRESSES);
+    everything_works(reference(Version::V3_7_4, "etcd"));
 }
