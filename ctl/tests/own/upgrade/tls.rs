@@ -40,7 +40,13 @@ fn tls_settings_that_stop_quorate_are_found() {
         site.members[0].fails_on(&quorate, message);
         site.members[0].remove(setting.split('=').next().unwrap());
     }
+    let (kept, dropped) =
+        ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA");
+    site.members[0].set(&format!("--cipher-suites={kept},{dropped}"));
     site.restart_together(&etcd(V3_7_4));
+    assert_eq!(site.check("quorate").expect(1, &["tls"]).last("evidence"), dropped);
+    site.members[0].set(&format!("--cipher-suites={kept}"));
+    site.members[0].restart();
     site.check("quorate").expect(0, &[]);
     site.members[0].restart_on(&quorate);
 }
@@ -65,7 +71,10 @@ fn a_client_certificate_that_quorate_rejects_is_found() {
     member.set(&file("key-file", "server.key"));
     member.set(&file("trusted-ca-file", "ca.pem"));
     member.restart();
-    for (name, verdict) in [("good", "READY"), ("leaf", "has the same subject as its CA")] {
+    for (name, verdict) in [
+        ("good", "Not checked: the certificates of other clients"),
+        ("leaf", "has the same subject as its CA"),
+    ] {
         let [cert, key] =
             [file("cert", &format!("{name}.pem")), file("key", &format!("{name}.key"))];
         let flags = ["--upgrade-to=quorate", &file("cacert", "ca.pem"), &cert, &key];

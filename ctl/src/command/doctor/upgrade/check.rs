@@ -162,11 +162,16 @@ impl<'a> Check<'a> {
     fn check_tls(&mut self, client: &Client) {
         let (own, has_peers) = (client.config().tls.as_ref(), self.cluster.members.len() > 1);
         let checked = self.locals.iter().map(|local| tls::check(local, own, has_peers));
-        let (findings, unread): (Vec<_>, Vec<_>) = checked.unzip();
-        for file in unread.concat() {
-            self.skip(tls::RULE, &file, "Run this check as root while the member is running.");
+        let checked = Vec::from_iter(checked);
+        for file in checked.iter().flat_map(|checked| &checked.unread) {
+            self.skip(tls::RULE, file, "Run this check as root while the member is running.");
         }
-        self.add(tls::RULE, "the TLS settings work with Quorate", findings.into_iter().flatten());
+        if checked.iter().any(|checked| checked.verifies_clients) {
+            let remedy = "Run this check with each kind of certificate in --cert.";
+            self.skip(tls::RULE, "the certificates of other clients", remedy);
+        }
+        let findings = checked.into_iter().flat_map(|checked| checked.findings);
+        self.add(tls::RULE, "the TLS settings work with Quorate", findings);
     }
 
     /// Records a rule's findings. If it has none and was not skipped, lists it as passed, with `statement`.

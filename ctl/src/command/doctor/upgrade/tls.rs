@@ -6,47 +6,90 @@ use quorate_client::Tls;
 use quorate_cluster::findings::{Finding, Severity};
 use quorate_cluster::text::printable;
 use quorate_host::{Revoked, Role, TrustedCas, certificates, describe_certificate_error, key_pair};
+use quorate_input::split_list;
 use quorate_installation::Installation;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 pub(super) const RULE: &str = "upgrade-tls";
 
 type Chain = Vec<CertificateDer<'static>>;
 
+/// What the rule found on one member.
+pub(super) struct Checked {
+    pub findings: Vec<Finding>,
+    /// The files that could not be read.
+    pub unread: Vec<String>,
+    pub verifies_clients: bool,
+}
+
 struct Audit<'a> {
     member: &'a Installation,
     faults: Vec<String>,
-    /// The files that could not be checked.
     unread: Vec<String>,
 }
 
-/// Returns the finding, and the files that could not be checked. `own` is this program's TLS configuration, whose
-/// certificate is the only client certificate that it can see.
-pub(super) fn check(
-    local: &Local<'_>,
-    own: Option<&Tls>,
-    has_peers: bool,
-) -> (Option<Finding>, Vec<String>) {
+/// `own` is this program's TLS configuration, whose certificate is the only client certificate that it can see.
+pub(super) fn check(local: &Local<'_>, own: Option<&Tls>, has_peers: bool) -> Checked {
     let mut audit = Audit { member: local.installation, faults: Vec::new(), unread: Vec::new() };
     let serves_tls = ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"]
         .iter()
         .any(|urls| audit.uses_tls(urls));
-    if serves_tls {
-        audit.client_port(own.and_then(|tls| tls.cert.as_deref()));
-    }
+    let client_cas = serves_tls.then(|| audit.client_port()).flatten();
     if !audit.member.value("peer-cert-file").is_empty() {
         audit.peer_port(has_peers);
     }
-    let finding = (!audit.faults.is_empty()).then(|| {
-        let title = format!("Quorate rejects TLS settings of {}", local.member.label());
-        Finding::new(RULE, Severity::Critical, title)
-            .about([local.member.id])
-            .evidence(printable(audit.faults.join("; ").as_bytes()))
-            .advice("Correct each of these settings, or replace its file. Then restart the member.")
-    });
-    (finding, audit.unread)
+    let finding = |severity, title: String, evidence: &str, advice: &str| {
+        let finding = Finding::new(RULE, severity, title).about([local.member.id]);
+        finding.evidence(printable(evidence.as_bytes())).advice(advice)
+    };
+    let (name, mut findings) = (local.member.label(), Vec::new());
+    if !audit.faults.is_empty() {
+        findings.push(finding(
+            Severity::Critical,
+            format!("Quorate rejects TLS settings of {name}"),
+            &audit.faults.join("; "),
+            "Correct each of these settings, or replace its file. Then restart the member.",
+        ));
+    }
+    if let Some(fault) = client_cas.as_ref().zip(own).and_then(|(cas, own)| own_fault(cas, own)) {
+        findings.push(finding(
+            Severity::Critical,
+            format!("Quorate on {name} would reject this client's certificate"),
+            &fault,
+            "Issue it again with extendedKeyUsage=clientAuth, and replace it wherever it is used.",
+        ));
+    }
+    let suites = split_list(audit.member.value("cipher-suites"));
+    let suites = Vec::from_iter(suites.filter(|suite| serves_tls && is_never_offered(suite)));
+    if !suites.is_empty() {
+        findings.push(finding(
+            Severity::Warning,
+            format!("Quorate does not offer some cipher suites of {name}"),
+            &suites.join(", "),
+            "Remove them from --cipher-suites, restart the member, and check that every client still connects.",
+        ));
+    }
+    Checked { findings, unread: audit.unread, verifies_clients: client_cas.is_some() }
+}
+
+/// rustls has only suites with ECDHE, and with GCM or ChaCha20.
+fn is_never_offered(suite: &str) -> bool {
+    ["TLS_RSA_", "_CBC_", "_RC4_"].iter().any(|part| suite.contains(part))
+}
+
+fn own_fault(cas: &TrustedCas, own: &Tls) -> Option<String> {
+    let file = own.cert.as_ref()?;
+    let chain = certificates(&std::fs::read(file).ok()?).ok()?;
+    fault(&format!("--cert {}", file.display()), &chain, cas, Role::Client)
+}
+
+/// Why the chain in `file` is rejected, if it is.
+fn fault(file: &str, chain: &Chain, cas: &TrustedCas, role: Role) -> Option<String> {
+    let (leaf, intermediates) = chain.split_first()?;
+    let error = cas.verify(leaf, intermediates, role, UnixTime::now()).err()?;
+    Some(format!("{file}: {}", describe_certificate_error(&error)))
 }
 
 impl Audit<'_> {
@@ -55,16 +98,12 @@ impl Audit<'_> {
         urls.contains("https:") || urls.contains("unixs:")
     }
 
-    fn client_port(&mut self, own_certificate: Option<&Path>) {
+    /// Returns the CAs that clients need a certificate from.
+    fn client_port(&mut self) -> Option<TrustedCas> {
         self.pair("");
         self.pair("client-");
         self.load("client-crl-file", Revoked::read);
-        if let Some(cas) = self.load("trusted-ca-file", TrustedCas::from_pem)
-            && let Some(file) = own_certificate
-            && let Some(chain) = std::fs::read(file).ok().and_then(|pem| certificates(&pem).ok())
-        {
-            self.verify(&format!("--cert {}", file.display()), &chain, &cas, Role::Client);
-        }
+        self.load("trusted-ca-file", TrustedCas::from_pem)
     }
 
     /// Assumes that the other members have the same CA file.
@@ -75,8 +114,9 @@ impl Audit<'_> {
         let Some(cas) = self.load("peer-trusted-ca-file", TrustedCas::from_pem) else { return };
         if has_peers && self.uses_tls("listen-peer-urls") {
             for (pair, role) in [(as_server, Role::Server), (as_client, Role::Client)] {
-                pair.inspect(|(file, chain)| self.verify(file, chain, &cas, role));
+                self.faults.extend(pair.and_then(|(file, chain)| fault(&file, &chain, &cas, role)));
             }
+            self.faults.dedup();
         }
     }
 
@@ -86,15 +126,6 @@ impl Audit<'_> {
         let chain = self.load(&setting, certificates)?;
         self.load(&format!("{prefix}key-file"), |pem| key_pair(chain.clone(), pem));
         Some((self.label(&setting), chain))
-    }
-
-    fn verify(&mut self, file: &str, chain: &Chain, cas: &TrustedCas, role: Role) {
-        if let Some((leaf, intermediates)) = chain.split_first()
-            && let Err(error) = cas.verify(leaf, intermediates, role, UnixTime::now())
-        {
-            self.faults.push(format!("{file}: {}", describe_certificate_error(&error)));
-            self.faults.dedup();
-        }
     }
 
     /// Parses the file that a setting names. `None` if it is unset, unreadable or faulty.
