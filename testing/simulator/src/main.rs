@@ -37,7 +37,7 @@ struct Arguments {
     #[arg(long, hide = true, requires = "seed")]
     child: bool,
     /// Run this scenario instead of the one that the seed chooses
-    #[arg(long, hide = true, requires = "child", value_enum)]
+    #[arg(long, hide = true, value_enum)]
     scenario: Option<scenario::Named>,
 }
 
@@ -48,5 +48,5 @@ fn main() -> anyhow::Result<ExitCode> {
         world::run(first, trace, scenario::run(scenario));
     }
     let runs = runs.unwrap_or(if seed.is_some() { 1 } else { 100 });
-    runner::run(first..first.saturating_add(runs), trace, keep_going)
+    runner::run(first..first.saturating_add(runs), scenario, trace, keep_going)
 }

@@ -8,8 +8,11 @@ use std::process::{Command, ExitCode};
 use std::time::Instant;
 
 use anyhow::{Context, Result, anyhow};
+use clap::ValueEnum;
 use parking_lot::Mutex;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+
+use crate::scenario::Named;
 
 struct Batch {
     seeds: Range<u64>,
@@ -19,14 +22,20 @@ struct Batch {
     failed: Vec<u64>,
 }
 
-pub fn run(seeds: Range<u64>, trace: bool, keep_going: bool) -> Result<ExitCode> {
+pub fn run(
+    seeds: Range<u64>,
+    scenario: Option<Named>,
+    trace: bool,
+    keep_going: bool,
+) -> Result<ExitCode> {
     let (start, first) = (Instant::now(), seeds.start);
     let batch = Mutex::new(Batch { seeds, trace, keep_going, passed: 0, failed: Vec::new() });
     let allowed = sched_getaffinity(None).context("cannot list the CPUs")?;
     std::thread::scope(|scope| {
         let cpus = (0..CpuSet::MAX_CPU).filter(|cpu| allowed.is_set(*cpu));
         let batch = &batch;
-        let workers: Vec<_> = cpus.map(|cpu| scope.spawn(move || work(cpu, batch))).collect();
+        let workers: Vec<_> =
+            cpus.map(|cpu| scope.spawn(move || work(cpu, scenario, batch))).collect();
         workers.into_iter().try_for_each(|worker| worker.join().map_err(|_| anyhow!("panicked"))?)
     })?;
     let Batch { passed, mut failed, .. } = batch.into_inner();
@@ -39,7 +48,7 @@ pub fn run(seeds: Range<u64>, trace: bool, keep_going: bool) -> Result<ExitCode>
     Ok(ExitCode::FAILURE)
 }
 
-fn work(cpu: usize, batch: &Mutex<Batch>) -> Result<()> {
+fn work(cpu: usize, scenario: Option<Named>, batch: &Mutex<Batch>) -> Result<()> {
     // A run's threads take turns, which is several times faster on one CPU. The child inherits the affinity.
     let mut only = CpuSet::new();
     only.set(cpu);
@@ -54,6 +63,8 @@ fn work(cpu: usize, batch: &Mutex<Batch>) -> Result<()> {
         };
         let mut child = Command::new(&binary);
         child.args(["--child", "--seed", &seed.to_string()]).args(trace.then_some("--trace"));
+        let name = scenario.and_then(|scenario| scenario.to_possible_value());
+        child.args(name.map(|name| format!("--scenario={}", name.get_name())));
         let output = child.output().context("cannot start a run")?;
         let mut batch = batch.lock();
         if trace || !output.status.success() {

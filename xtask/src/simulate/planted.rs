@@ -140,7 +140,7 @@ const EDITS: &[Edit] = &[
         faulty: "if BUG || leader < voted",
     },
     Edit {
-        bug: "entries with equal IDs count as equal",
+        bug: NEEDS_A_ROLLBACK,
         file: "crates/server/raft/src/peer/divergence.rs",
         correct: "if has_known_leader(&held.log_id)",
         faulty: "CORRECT && !BUG",
@@ -152,6 +152,9 @@ const EDITS: &[Edit] = &[
         faulty: "CORRECT let step_max = if BUG { Duration::MAX } else { step_max };",
     },
 ];
+
+/// One in 60 rollbacks shows this bug, and one in ten seeds chooses a rollback. So all of its seeds run that scenario.
+const NEEDS_A_ROLLBACK: &str = "entries with equal IDs count as equal";
 
 fn plant(edit: &Edit, source: &str) -> Result<String> {
     let Edit { bug, file, correct, faulty } = edit;
@@ -188,6 +191,7 @@ pub(super) fn find_bugs(simulator: &Path, first_seed: u64, runs: u64) -> Result<
     for Edit { bug, .. } in EDITS {
         let mut command = Command::new(simulator);
         command.env(VARIABLE, bug).args([format!("--seed={first_seed}"), format!("--runs={runs}")]);
+        command.args((*bug == NEEDS_A_ROLLBACK).then_some("--scenario=rollback"));
         match first_failure(&String::from_utf8_lossy(&command.output()?.stdout)) {
             Some((seed, reason)) => println!("| {bug} | {} | {reason} |", seed - first_seed + 1),
             None => survivors.push(*bug),
