@@ -1,4 +1,4 @@
-//! Gives a thread a network of its own, which nothing can leave. This needs root.
+//! Moves a thread into an isolated network namespace. This needs root.
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::File;

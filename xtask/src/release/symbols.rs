@@ -46,7 +46,7 @@ fn objcopy(options: &[&str], from: &Path, to: &Path) -> Result<()> {
         printed.map(|path| PathBuf::from(path.trim()))
     };
     let mut objcopy = Command::new(print("target-libdir")?.with_file_name("bin/rust-objcopy"));
-    // It cannot find the toolchain's LLVM library by itself.
+    // The toolchain's LLVM library is not on its search path.
     objcopy.env("LD_LIBRARY_PATH", print("sysroot")?.join("lib"));
     repo::output(objcopy.args(options).arg(from).arg(to)).map(drop)
 }
