@@ -44,8 +44,16 @@ pub fn run(
     failed.sort_unstable();
     let Some(seed) = failed.first() else { return Ok(ExitCode::SUCCESS) };
     println!("simulate: failed seeds: {failed:?}");
-    println!("simulate: for the full trace, run: cargo xtask simulate --seed {seed} --trace");
+    let command = match scenario_flag(scenario) {
+        Some(flag) => format!("{} {flag}", std::env::current_exe()?.display()),
+        None => "cargo xtask simulate".to_owned(),
+    };
+    println!("simulate: for the full trace, run: {command} --seed {seed} --trace");
     Ok(ExitCode::FAILURE)
+}
+
+fn scenario_flag(scenario: Option<Named>) -> Option<String> {
+    Some(format!("--scenario={}", scenario?.to_possible_value()?.get_name()))
 }
 
 fn work(cpu: usize, scenario: Option<Named>, batch: &Mutex<Batch>) -> Result<()> {
@@ -63,8 +71,7 @@ fn work(cpu: usize, scenario: Option<Named>, batch: &Mutex<Batch>) -> Result<()>
         };
         let mut child = Command::new(&binary);
         child.args(["--child", "--seed", &seed.to_string()]).args(trace.then_some("--trace"));
-        let name = scenario.and_then(|scenario| scenario.to_possible_value());
-        child.args(name.map(|name| format!("--scenario={}", name.get_name())));
+        child.args(scenario_flag(scenario));
         let output = child.output().context("cannot start a run")?;
         let mut batch = batch.lock();
         if trace || !output.status.success() {

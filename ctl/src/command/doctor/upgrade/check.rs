@@ -170,6 +170,12 @@ impl<'a> Check<'a> {
             let remedy = "Run this check with each kind of certificate in --cert.";
             self.skip(tls::RULE, "the certificates of other clients", remedy);
         }
+        if let Some(checked) = checked.iter().find(|checked| !checked.dropped_suites.is_empty()) {
+            let suites = checked.dropped_suites.join(" or ");
+            let reason = format!("whether a client needs {suites}, which Quorate does not offer");
+            let remedy = "Remove them from --cipher-suites, restart the member, and check that every client still connects.";
+            self.skip(tls::RULE, &reason, remedy);
+        }
         let findings = checked.into_iter().flat_map(|checked| checked.findings);
         self.add(tls::RULE, "the TLS settings work with Quorate", findings);
     }

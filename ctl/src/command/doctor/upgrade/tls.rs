@@ -22,6 +22,8 @@ pub(super) struct Checked {
     /// The files that could not be read.
     pub unread: Vec<String>,
     pub verifies_clients: bool,
+    /// The configured cipher suites that Quorate does not offer. Only the clients know whether they need one.
+    pub dropped_suites: Vec<String>,
 }
 
 struct Audit<'a> {
@@ -37,6 +39,7 @@ pub(super) fn check(local: &Local<'_>, own: Option<&Tls>, has_peers: bool) -> Ch
         .iter()
         .any(|urls| audit.uses_tls(urls));
     let client_cas = serves_tls.then(|| audit.client_port()).flatten();
+    let dropped_suites = if serves_tls { audit.cipher_suites() } else { Vec::new() };
     if !audit.member.value("peer-cert-file").is_empty() {
         audit.peer_port(has_peers);
     }
@@ -61,22 +64,8 @@ pub(super) fn check(local: &Local<'_>, own: Option<&Tls>, has_peers: bool) -> Ch
             "Issue it again with extendedKeyUsage=clientAuth, and replace it wherever it is used.",
         ));
     }
-    let suites = split_list(audit.member.value("cipher-suites"));
-    let suites = Vec::from_iter(suites.filter(|suite| serves_tls && is_never_offered(suite)));
-    if !suites.is_empty() {
-        findings.push(finding(
-            Severity::Warning,
-            format!("Quorate does not offer some cipher suites of {name}"),
-            &suites.join(", "),
-            "Remove them from --cipher-suites, restart the member, and check that every client still connects.",
-        ));
-    }
-    Checked { findings, unread: audit.unread, verifies_clients: client_cas.is_some() }
-}
-
-/// rustls has only suites with ECDHE, and with GCM or ChaCha20.
-fn is_never_offered(suite: &str) -> bool {
-    ["TLS_RSA_", "_CBC_", "_RC4_"].iter().any(|part| suite.contains(part))
+    let verifies_clients = client_cas.is_some();
+    Checked { findings, unread: audit.unread, verifies_clients, dropped_suites }
 }
 
 fn own_fault(cas: &TrustedCas, own: &Tls) -> Option<String> {
@@ -104,6 +93,17 @@ impl Audit<'_> {
         self.pair("client-");
         self.load("client-crl-file", Revoked::read);
         self.load("trusted-ca-file", TrustedCas::from_pem)
+    }
+
+    /// Returns those that rustls lacks. It has only suites with ECDHE, and with GCM or ChaCha20.
+    fn cipher_suites(&mut self) -> Vec<String> {
+        let (dropped, kept): (Vec<_>, Vec<_>) = split_list(self.member.value("cipher-suites"))
+            .partition(|suite| ["TLS_RSA_", "_CBC_", "_RC4_"].iter().any(|it| suite.contains(it)));
+        let lacks_tls13 = self.member.value("tls-max-version") == "TLS1.2";
+        if lacks_tls13 && kept.is_empty() && !dropped.is_empty() {
+            self.faults.push("--cipher-suites: none has ECDHE with GCM or ChaCha20".to_owned());
+        }
+        dropped.into_iter().map(|suite| printable(suite.as_bytes())).collect()
     }
 
     /// Assumes that the other members have the same CA file.
