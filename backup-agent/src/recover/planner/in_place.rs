@@ -1,6 +1,8 @@
 //! Plans a new in-place recovery: picks the source among the hosts and the store, and runs every check
 //! that is possible before anything is stopped.
 
+use std::path::Path;
+
 use jiff::Timestamp;
 use quorate_cluster::membership::is_majority;
 
@@ -30,6 +32,8 @@ use crate::system::progress::print_line;
 
 /// The name of the object that is written to test write access to the store.
 const PROBE: &str = "recover-check";
+/// The files that Docker and Podman create in a container.
+const CONTAINER_MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 
 #[derive(Default)]
 pub struct OpenStore {
@@ -237,6 +241,7 @@ fn host_warnings(
 ) -> Vec<String> {
     let mut lines: Vec<_> =
         surveyed.iter().flat_map(|host| warnings(host.ssh.as_ref(), &host.survey)).collect();
+    lines.extend(own_container_warning(&surveyed[0]));
     let is_survivor =
         |data: &WithData<'_>| survivors.iter().any(|kept| kept.host.ssh == data.host.ssh);
     for other in
@@ -260,6 +265,17 @@ fn host_warnings(
         lines.push("the v2 API is enabled, and a backup of etcd does not contain its keys".into());
     }
     lines
+}
+
+/// Under `docker exec`, the member looks as if it was started by hand. But its container usually ends with it, and so would the recovery.
+fn own_container_warning(local: &SurveyedHost) -> Option<String> {
+    let is_container = CONTAINER_MARKERS.iter().any(|file| Path::new(file).exists());
+    let member =
+        local.survey.member.as_ref().filter(|member| is_container && !member.setup.is_managed())?;
+    Some(format!(
+        "this is the container of {}. If it stops with the member, cancel and run `recover` on its host",
+        member.setup.name()
+    ))
 }
 
 /// `revision_max` is the highest revision that any survivor may have.

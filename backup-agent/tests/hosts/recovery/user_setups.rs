@@ -258,6 +258,21 @@ fn a_stopped_container_is_recovered() -> Result<()> {
     check_lengths(&shown, &[])
 }
 
+#[test]
+#[ignore = "long"]
+fn a_recovery_inside_the_container_is_sent_to_the_host() -> Result<()> {
+    let mut site = Site::start(Layout::DockerScript, etcd(Version::V3_5_1))?;
+    site.lose(&LOST)?;
+    let plan = site.survivor().run(&format!(
+        "libraries=$(ldd /usr/bin/{AGENT} | grep -o '/[^ ]*' || true)
+         tar --create --dereference /usr/bin/{AGENT} $libraries | docker cp - etcd:/
+         docker exec etcd /usr/bin/{AGENT} recover --dry-run 2>&1"
+    ))?;
+    ensure!(plan.contains("this is the container of node3"), "{plan}");
+    ensure!(!site.recover()?.contains("this is the container"));
+    Ok(())
+}
+
 /// Runs a command as if it was typed in a login session. The hosts have no logind, which would create that scope.
 fn run_in_session(host: &Host, number: usize, command: &str) -> Result<()> {
     fs::write(host.path("root/typed"), command)?;
