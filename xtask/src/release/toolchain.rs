@@ -65,6 +65,10 @@ impl Build<'_> {
         // Keeps it from preferring a Zig that Python has installed elsewhere.
         cargo.env("PYTHONPATH", &tools).env("CARGO_ZIGBUILD_ZIG_PATH", tools.join("ziglang/zig"));
         cargo.env("CARGO_ENCODED_RUSTFLAGS", rust_flags().join("\x1f"));
+        if arch == Arch::Amd64 {
+            // Zig forbids 512-bit vectors even in functions that OpenSSL calls only after a CPU check. This allows them there.
+            cargo.env(format!("CFLAGS_{}", target.replace('-', "_")), "-mevex512");
+        }
         cargo.env("QUORATE_COMMIT", &self.release.commit);
         // OpenSSL would record the time of the build.
         cargo.env("SOURCE_DATE_EPOCH", self.release.unix_time.to_string());
