@@ -1,122 +1,173 @@
-"""Runs a tarball's programs in a root directory that has nothing else: no shell, and for static programs no C library.
+"""Uses a tarball's programs in the roots of `roots.py`. `cargo xtask release --try` runs this in private namespaces."""
 
-Usage: tarball.py TARBALL EMPTY_DIR ETCD_DIR VERSITYGW [EMULATOR]. `cargo xtask release --try` runs this in private namespaces."""
-
+import argparse
 import json
 import os
+import pty
 import re
 import shutil
 import struct
 import subprocess
 import sys
-import time
-from collections.abc import Callable
+import termios
 from pathlib import Path
 
-TARBALL, STAGE, ETCD, VERSITYGW = map(Path, sys.argv[1:5])
-EMULATOR = sys.argv[5:]
-ROOT = STAGE / "root"
+from roots import TIMEOUT, Host, Process, Root, stop, wait_for
+
+AGENT = "quorate-backup-agent"
 PEERS = [f"m{n}=http://127.0.0.1:{n}2380" for n in (1, 2, 3)]
-ENVIRONMENT = {
-    "PATH": os.environ["PATH"] + ":/usr/sbin",
-    "AWS_ACCESS_KEY_ID": "trial",
-    "AWS_SECRET_ACCESS_KEY": "secret",
-    "AWS_EC2_METADATA_DISABLED": "true",
-}
-STORE = ["--store=s3://backups/etcd", "--s3-endpoint=https://s3.test:9000", "--s3-region=us-east-1"]
+VALUES = "not backed up\nbacked up\n"
+# As in a published guide for an Alpine image. It has no `exec`, and its data directory is relative.
+SCRIPT = """#!/bin/sh
+THIS_NAME=m1
+THIS_IP=10.231.0.1
+etcd --data-dir etcd --name ${THIS_NAME} \\
+    --initial-advertise-peer-urls http://${THIS_IP}:2380 --listen-peer-urls http://${THIS_IP}:2380 \\
+    --advertise-client-urls http://${THIS_IP}:2379 --listen-client-urls http://${THIS_IP}:2379 \\
+    --initial-cluster CLUSTER --initial-cluster-state new
+"""
 
 
-def run(*words: str | Path) -> str:
-    done = subprocess.run(words, env=ENVIRONMENT, text=True, capture_output=True, timeout=300)
-    assert done.returncode == 0, f"{words}: exit status {done.returncode}\n{done.stdout}{done.stderr}"
-    return done.stdout
-
-
-def start(name: str, *words: str | Path) -> subprocess.Popen[bytes]:
-    with (STAGE / f"{name}.log").open("wb") as log:
-        return subprocess.Popen(words, env=ENVIRONMENT, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-
-
-def inside(program: str, *words: str) -> list[str]:
-    return ["chroot", str(ROOT), *(f"/{name}" for name in EMULATOR), f"/usr/local/bin/{program}", *words]
+def store(root: Root) -> list[str]:
+    return [f"--store=s3://backups/{root.name}", "--s3-endpoint=https://s3.test:9000", "--s3-region=us-east-1"]
 
 
 def ctl(n: int, *words: str) -> list[str]:
-    return inside("quoratectl", f"--endpoints=127.0.0.1:{n}2379", *words)
+    return ["quoratectl", f"--endpoints=127.0.0.1:{n}2379", *words]
 
 
-def wait_for(what: str, is_done: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 120
-    while not is_done():
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.5)
-
-
-def wait_until_healthy(n: int) -> None:
-    wait_for(f"m{n}", lambda: subprocess.run(ctl(n, "endpoint", "health"), env=ENVIRONMENT, capture_output=True).returncode == 0)
-
-
-def flags(n: int, data_dir: str | Path, peers: list[str]) -> list[str]:
-    client, peer = f"http://127.0.0.1:{n}2379", f"http://127.0.0.1:{n}2380"
+def flags(name: str, data_dir: str | Path, peers: list[str], address: str) -> list[str]:
+    """`address` lacks the end of the port."""
+    client, peer = f"http://{address}2379", f"http://{address}2380"
     urls = [f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
     urls += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]
-    return [f"--name=m{n}", f"--data-dir={data_dir}", *urls, "--initial-cluster=" + ",".join(peers)]
+    return [f"--name={name}", f"--data-dir={data_dir}", *urls, "--initial-cluster=" + ",".join(peers)]
 
 
-def stop(*processes: subprocess.Popen[bytes]) -> None:
-    for process in processes:
-        process.kill()
-        process.wait()
+def wait_until_healthy(root: Root, *command: str) -> None:
+    wait_for(f"{command} in {root.name}", lambda: root.attempt(*command, "endpoint", "health").returncode == 0)
 
 
-def make_root() -> None:
-    for name in ("usr/local", "etc/ssl/certs", "proc", "dev", "tmp", "var/tmp"):
-        (ROOT / name).mkdir(parents=True)
-    run("tar", "-xzf", TARBALL, "--strip-components=1", "-C", ROOT / "usr/local")
-    run("mount", "-t", "proc", "proc", ROOT / "proc")
-    run("mount", "--bind", "/dev", ROOT / "dev")
-    (ROOT / "etc/hosts").write_text("127.0.0.1 localhost s3.test\n")
-    for name in EMULATOR:
-        shutil.copy(shutil.which(name) or name, ROOT)
-    needed = subprocess.run(["ldd", *(ROOT / "usr/local/bin").iterdir()], text=True, capture_output=True).stdout
-    libraries = set(re.findall(r"\s(/\S+) \(0x", needed))
-    for library in libraries:
-        run("install", "-D", library, f"{ROOT}{library}")
-    print("tarball: the root has", "this host's C library, because a program is dynamic" if libraries else "no C library")
+def start_members(root: Root, *data_dirs: str) -> list[Process]:
+    members, peers = [], PEERS[: len(data_dirs)]
+    for n, data_dir in enumerate(data_dirs, 1):
+        members.append(root.start(f"m{n}", "quorate-server", *flags(f"m{n}", data_dir, peers, f"127.0.0.1:{n}")))
+    for n in range(len(members)):
+        wait_until_healthy(root, *ctl(n + 1))
+    return members
 
 
-def start_s3() -> None:
-    key, certificate, ca = STAGE / "s3.key", STAGE / "s3.crt", ROOT / "etc/ssl/certs/ca-certificates.crt"
+def values(root: Root, *command: str) -> str:
+    return root.run(*command, "get", "", "--prefix", "--print-value-only")
+
+
+def start_s3(host: Host, versitygw: Path) -> None:
+    ca, ca_key, certificate, key = (host.logs / name for name in ("ca.crt", "ca.key", "s3.crt", "s3.key"))
     request = ["openssl", "req", "-x509", "-nodes", "-newkey", "rsa:2048"]
-    run(*request, "-subj", "/CN=CA", "-keyout", STAGE / "ca.key", "-out", ca)
+    host.run(*request, "-subj", "/CN=CA", "-keyout", ca_key, "-out", ca)
     leaf = ["-subj", "/CN=s3.test", "-addext", "subjectAltName=DNS:s3.test", "-addext", "basicConstraints=CA:FALSE"]
-    run(*request, *leaf, "-CA", ca, "-CAkey", STAGE / "ca.key", "-keyout", key, "-out", certificate)
-    (STAGE / "s3/backups").mkdir(parents=True)
+    host.run(*request, *leaf, "-CA", ca, "-CAkey", ca_key, "-keyout", key, "-out", certificate)
+    (host.logs / "s3/backups").mkdir(parents=True)
     tls: list[str | Path] = ["--cert", certificate, "--key", key]
-    start("s3", VERSITYGW, "--access", "trial", "--secret", "secret", "--port", "127.0.0.1:9000", *tls, "posix", STAGE / "s3")
+    host.start("s3", versitygw, "--access", "trial", "--secret", "secret", "--port", "127.0.0.1:9000", *tls, "posix", host.logs / "s3")
 
 
-def back_up_and_recover() -> None:
-    members = [start(f"m{n}", *inside("quorate-server", *flags(n, f"/m{n}", PEERS))) for n in (1, 2, 3)]
-    for n in (1, 2, 3):
-        wait_until_healthy(n)
-    run(*ctl(1, "put", "before", "backed up"))
+def use_dashboard(root: Root) -> None:
+    user, terminal = pty.openpty()
+    termios.tcsetwinsize(terminal, (40, 140))
+    os.set_blocking(user, False)
+    dashboard, screen = root.spawn(("quorate-tui", "--endpoints=127.0.0.1:12379"), terminal, terminal), bytearray()
+
+    def has_exited() -> bool:
+        with open(user, "rb", buffering=0, closefd=False) as output:
+            screen.extend(output.read() or b"")
+        return dashboard.poll() is not None
+
+    wait_for("the dashboard", lambda: has_exited() or b"m3" in screen)
+    os.write(user, b"q")
+    wait_for("the dashboard to quit", has_exited)
+    assert dashboard.returncode == 0 and b"m3" in screen, screen.decode(errors="replace")
+
+
+def back_up_and_recover(root: Root) -> None:
+    members = start_members(root, "/m1", "/m2", "/m3")
+    root.run(*ctl(1, "put", "before", "backed up"))
     # On a slow host, doctor may rightly warn.
-    assert "3 of 3" in subprocess.run(ctl(1, "doctor"), env=ENVIRONMENT, text=True, stdout=subprocess.PIPE).stdout
-    assert "m3" in run(*inside("quorate-tui", "--once", "--endpoints=127.0.0.1:12379"))
-    manifest = json.loads(run(*inside("quorate-backup-agent", "backup", "now", "--endpoints=127.0.0.1:12379", "--output=json", *STORE)))
-    assert f"{manifest['tool_version']} ({manifest['tool_commit']})" in run(*inside("quorate-backup-agent", "--version"))
-    run(*ctl(1, "put", "after", "not backed up"))
+    assert "3 of 3" in root.attempt(*ctl(1, "doctor")).stdout
+    use_dashboard(root)
+    manifest = json.loads(root.run(AGENT, "backup", "now", "--endpoints=127.0.0.1:12379", "--output=json", *store(root)))
+    assert f"{manifest['tool_version']} ({manifest['tool_commit']})" in root.run(AGENT, "--version")
+    root.run(*ctl(1, "put", "after", "not backed up"))
+    for n in (2, 3):
+        assert values(root, *ctl(n)) == VALUES
     stop(*members)
 
     source = ["--from-data-dir=/m1", "--data-dir=/recovered", f"--initial-cluster={PEERS[0]}", "--work-dir=/work", "--yes"]
-    recovery = start("recover", *inside("quorate-backup-agent", "recover", *source, *STORE))
-    wait_for("the start command", lambda: recovery.poll() is not None or "--listen-peer-urls" in (STAGE / "recover.log").read_text())
-    member = start("recovered", *inside("quorate-server", *flags(1, "/recovered", PEERS[:1])))
-    assert recovery.wait(timeout=300) == 0
-    assert run(*ctl(1, "get", "", "--prefix", "--print-value-only")) == "not backed up\nbacked up\n"
-    stop(member)
-    print("tarball: doctor, the dashboard, a backup to S3 by name over TLS, and a recovery work")
+    recovery = root.start("recover", AGENT, "recover", *source, *store(root))
+    wait_for("the start command", lambda: recovery.poll() is not None or "--listen-peer-urls" in root.log("recover"))
+    assert recovery.poll() is None
+    members = start_members(root, "/recovered")
+    assert recovery.wait(timeout=TIMEOUT) == 0
+    assert values(root, *ctl(1)) == VALUES
+    stop(*members)
+    print(f"tarball: {root.name}: doctor, the dashboard, a backup to S3 by name over TLS, and a recovery work")
+
+
+def move_data(source: Root, target: Root) -> None:
+    """After `back_up_and_recover`, which leaves the data of killed members, and a backup of the recovered cluster."""
+    for n in (1, 2, 3):
+        shutil.copytree(source.dir / f"m{n}", target.dir / f"moved{n}")
+    members = start_members(target, "/moved1", "/moved2", "/moved3")
+    assert all(values(target, *ctl(n)) == VALUES for n in (1, 2, 3))
+    stop(*members)
+    member = ["--name=m1", f"--initial-cluster={PEERS[0]}", "--initial-advertise-peer-urls=http://127.0.0.1:12380"]
+    target.run(AGENT, "restore", "latest", "--data-dir=/restored", *member, *store(source))
+    members = start_members(target, "/restored")
+    assert values(target, *ctl(1)) == VALUES
+    stop(*members)
+    print(f"tarball: {target.name} opens the data directories and the backup of {source.name}")
+
+
+def type_command(root: Root, recovery: Process, request: str) -> None:
+    """Runs the command that the recovery asks for."""
+    wait_for(request, lambda: recovery.poll() is not None or re.search(request, root.log("recover")))
+    command = re.search(request, root.log("recover"))
+    assert command and root.start("typed", "sh", "-c", command[1]).wait() == 0
+
+
+def recover_script(host: Host, root: Root, etcd: Path) -> None:
+    """Two of three machines are lost. The survivor's etcd is started by a script in the root, where the agent gets no flags."""
+    addresses = {f"m{n}": f"10.231.0.{n}" for n in (1, 2, 3)}
+    peers = [f"{name}=http://{address}:2380" for name, address in addresses.items()]
+    for address in addresses.values():
+        host.run("ip", "address", "add", f"{address}/32", "dev", "lo")
+    root.add(etcd, "usr/local/bin/etcd")
+    (root.dir / "data").mkdir()
+    (root.dir / "start.sh").write_text(SCRIPT.replace("CLUSTER", ",".join(peers)))
+    survivor = root.start("m1", "sh", "-c", "cd /data && exec sh /start.sh")
+    lost = [host.start(name, etcd, *flags(name, host.logs / name, peers, f"{addresses[name]}:")) for name in ("m2", "m3")]
+    client = ["quoratectl", "--endpoints=10.231.0.1:2379"]
+    wait_until_healthy(root, *client)
+    root.run(*client, "put", "before", "backed up")
+    root.run(AGENT, "backup", "now", client[1], *store(root))
+    root.run(*client, "put", "after", "not backed up")
+    stop(*lost)
+    for name in ("m2", "m3"):
+        host.run("ip", "address", "del", f"{addresses[name]}/32", "dev", "lo")
+    wait_for("the quorum to be lost", lambda: "no leader" in root.attempt(*client, "endpoint", "status").stdout)
+
+    recovery = root.start("recover", AGENT, "recover", "--yes", *store(root))
+    type_command(root, recovery, r"would restart it: (.*)\n")
+    type_command(root, recovery, r"as before:\n(.*)\n")
+    assert recovery.wait(timeout=TIMEOUT) == 0 and survivor.poll() is not None
+    assert values(root, *client) == VALUES
+    # The unchanged script must start the recovered member.
+    root.run("killall", "-9", "etcd")
+    root.start("m1", "sh", "-c", "sleep 1 && cd /data && exec sh /start.sh")
+    wait_until_healthy(root, *client)
+    assert values(root, *client) == VALUES
+    root.run("killall", "-9", "etcd")
+    print(f"tarball: {root.name}: the agent recovers an etcd member that a script starts")
 
 
 def empty_bbolt(page_size: int) -> bytes:
@@ -134,37 +185,66 @@ def empty_bbolt(page_size: int) -> bytes:
     return b"".join(pages)
 
 
-def read_large_pages() -> None:
+def read_large_pages(host: Host, root: Root, etcd: Path) -> None:
     """etcd keeps the page size of an existing database, so this one is as from an ARM64 kernel with 64 KiB pages."""
-    (ROOT / "etcd/member/snap").mkdir(parents=True, mode=0o700)
-    (ROOT / "etcd/member/snap/db").write_bytes(empty_bbolt(65536))
-    etcd = start("etcd", ETCD / "etcd", *flags(1, ROOT / "etcd", PEERS[:1]))
-    wait_until_healthy(1)
-    etcdctl: list[str | Path] = [ETCD / "etcdctl", "--endpoints=127.0.0.1:12379"]
+    (root.dir / "etcd/member/snap").mkdir(parents=True, mode=0o700)
+    (root.dir / "etcd/member/snap/db").write_bytes(empty_bbolt(65536))
+    member = host.start("etcd", etcd, *flags("m1", root.dir / "etcd", PEERS[:1], "127.0.0.1:1"))
+    wait_until_healthy(root, *ctl(1))
+    etcdctl: list[str | Path] = [etcd.with_name("etcdctl"), "--endpoints=127.0.0.1:12379"]
     # These need branch pages and overflow pages.
     for n in range(12):
-        run(*etcdctl, "put", f"key{n}", "v" * 9000 * (n + 1))
-    keys = run(*etcdctl, "get", "", "--prefix")
-    run(*etcdctl, "snapshot", "save", ROOT / "snapshot.db")
-    stop(etcd)
-    assert struct.unpack_from("<I", (ROOT / "snapshot.db").read_bytes(), 24) == (65536,)
-    status = run(ETCD / "etcdutl", "snapshot", "status", ROOT / "snapshot.db", "--write-out=json")
-    assert json.loads(run(*ctl(1, "snapshot", "status", "/snapshot.db", "--write-out=json")))["hash"] == json.loads(status)["hash"]
-    start("migrated", *inside("quorate-server", *flags(1, "/etcd", PEERS[:1])))
-    wait_until_healthy(1)
-    assert run(*etcdctl, "get", "", "--prefix") == keys
-    print("tarball: etcd's snapshot and data directory with 64 KiB pages are read")
+        host.run(*etcdctl, "put", f"key{n}", "v" * 9000 * (n + 1))
+    keys, snapshot = host.run(*etcdctl, "get", "", "--prefix"), root.dir / "snapshot.db"
+    host.run(*etcdctl, "snapshot", "save", snapshot)
+    stop(member)
+    assert struct.unpack_from("<I", snapshot.read_bytes(), 24) == (65536,)
+    status = host.run(etcd.with_name("etcdutl"), "snapshot", "status", snapshot, "--write-out=json")
+    assert json.loads(root.run(*ctl(1, "snapshot", "status", "/snapshot.db", "--write-out=json")))["hash"] == json.loads(status)["hash"]
+    members = start_members(root, "/etcd")
+    assert host.run(*etcdctl, "get", "", "--prefix") == keys
+    stop(*members)
+    print(f"tarball: {root.name}: etcd's snapshot and data directory with 64 KiB pages are read")
+
+
+def try_roots(host: Host, options: argparse.Namespace) -> None:
+    start_s3(host, options.versitygw)
+    empty = Root(host, "emulated" if options.emulator else "empty", options.tarball, options.emulator)
+    if not empty.is_static:
+        print("tarball: the programs are dynamic, so every root gets this host's C library")
+    back_up_and_recover(empty)
+    read_large_pages(host, empty, options.etcd)
+    if not options.emulator:
+        centos = Root(host, "centos-7", options.tarball)
+        centos.make_centos_7(options.centos)
+        back_up_and_recover(centos)
+        alpine = Root(host, "alpine", options.tarball)
+        alpine.make_alpine(options.busybox)
+        recover_script(host, alpine, options.old_etcd)
+    elif options.native:
+        native = Root(host, "native", options.native)
+        back_up_and_recover(native)
+        move_data(native, empty)
+        move_data(empty, native)
+    else:
+        print("tarball: SKIPPED moving data between architectures: the output directory has no tarball for this host")
 
 
 def main() -> None:
-    run("ip", "link", "set", "lo", "up")
-    make_root()
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("tarball", type=Path)
+    parser.add_argument("stage", type=Path, help="an empty directory")
+    for name in ("etcd", "old-etcd", "versitygw", "busybox", "centos"):
+        parser.add_argument(f"--{name}", type=Path, required=True)
+    parser.add_argument("--emulator", help="for a tarball of another architecture")
+    parser.add_argument("--native", type=Path, help="this host's tarball, with which the emulated one exchanges data")
+    options = parser.parse_args()
+    host = Host(options.stage)
+    host.run("ip", "link", "set", "lo", "up")
     try:
-        start_s3()
-        back_up_and_recover()
-        read_large_pages()
+        try_roots(host, options)
     except (AssertionError, subprocess.TimeoutExpired):
-        for log in sorted(STAGE.glob("*.log")):
+        for log in sorted(host.logs.glob("*.log")):
             print(f"--- {log.name}\n{log.read_text()[-1500:]}", file=sys.stderr)
         raise
 

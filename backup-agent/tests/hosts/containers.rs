@@ -1,12 +1,13 @@
-//! Builds the container images, and runs them under a real kubelet with the commands of `docs/kubeadm.md`.
+//! Runs the container images under a real kubelet with the commands of `docs/kubeadm.md`.
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Result, ensure};
 use testbed::hosts::{Lab, Layout, Plan};
-use testbed::{Version, output, reference, repository, shell_blocks, thorough, wait_for};
+use testbed::{
+    Version, provide_artifacts, reference, repository, shell_blocks, thorough, wait_for,
+};
 
 use super::quorate_server;
 
@@ -23,7 +24,7 @@ fn the_images_back_up_and_replace_kubeadms_etcd() -> Result<()> {
     let plan = Plan::new(Layout::Kubeadm, reference(Version::V3_6_18, "etcd"));
     let lab = Lab::start(Plan { members: thorough(1, 3), controllers: true, ..plan })?;
     let all: Vec<usize> = (0..lab.hosts.len()).collect();
-    build_images(&lab)?;
+    import_images(&lab)?;
     let _store = lab.start_s3()?;
     let keys = lab.write_keys(0, 3)?;
 
@@ -67,17 +68,11 @@ fn the_images_back_up_and_replace_kubeadms_etcd() -> Result<()> {
     wait_for("a backup of Quorate", || in_pod("quorate-backup-agent backup now")).map(drop)
 }
 
-/// Assembles the images from the debug binaries, and imports them on every host.
-fn build_images(lab: &Lab) -> Result<()> {
-    let mut release = Command::new(quorate_server().with_file_name("xtask"));
-    release.args(["release", "--dev", "--only=images", "--programs"]);
-    release
-        .arg(quorate_server().with_file_name(""))
-        .arg("--to")
-        .arg(lab.dir().join("shared/images"));
-    output(&mut release)?;
+fn import_images(lab: &Lab) -> Result<()> {
+    let build_dir = quorate_server().with_file_name("");
+    provide_artifacts(&build_dir, "images", &lab.dir().join("shared/images"))?;
     let import = "for name in kubeadm tools; do
-                      ctr --namespace k8s.io images import /mnt/shared/images/quorate-$name-*.oci.tar
+                      ctr --namespace k8s.io images import /mnt/shared/images/quorate-$name-*-$(dpkg --print-architecture).oci.tar
                   done";
     lab.hosts.iter().try_for_each(|host| host.run(import).map(drop))
 }

@@ -12,6 +12,7 @@ mod parallel;
 mod release;
 mod trial;
 
+mod artifacts;
 mod bitnami;
 mod chart;
 mod drills;

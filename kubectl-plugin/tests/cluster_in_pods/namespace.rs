@@ -9,7 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use testbed::{Kubeconfig, kubernetes_dir, output};
 
-use crate::node::{Node, build_dir};
+use crate::node::Node;
 
 /// Enough for five members and several lost volumes.
 const VOLUMES: usize = 14;
@@ -41,7 +41,8 @@ impl<'a> Namespace<'a> {
 
     /// A command that finds kubectl, Helm and the workspace's binaries, and uses this namespace.
     pub fn command(&self, program: &str) -> Command {
-        let path = format!("{}:{}:/usr/bin", build_dir().display(), kubernetes_dir().display());
+        let path =
+            format!("{}:{}:/usr/bin", self.node.programs.display(), kubernetes_dir().display());
         let mut command = Command::new(program);
         command.env_clear().env("PATH", path).env("HOME", &self.dir).current_dir(&self.dir);
         command.env("KUBECONFIG", self.dir.join("kubeconfig"));

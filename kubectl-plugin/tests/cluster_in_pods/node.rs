@@ -10,7 +10,10 @@ use anyhow::{Result, ensure};
 use quorate_client::{Config, http_get};
 use serde_json::Value;
 use testbed::hosts::{Host, Lab, script};
-use testbed::{Process, Version, free_ports, kubernetes, output, reference, repository, wait_for};
+use testbed::{
+    Process, Version, free_ports, kubernetes, output, provide_artifacts, reference, repository,
+    wait_for,
+};
 
 use crate::Namespace;
 use crate::parallel::block_on;
@@ -40,12 +43,40 @@ pub struct Node {
     _proxy: Process,
     proxy_url: String,
     s3: OnceLock<Process>,
+    /// The directory with the plugin and the other tools.
+    pub programs: PathBuf,
     pub lab: Lab,
 }
 
 impl Node {
     /// Starts a node with the tools image and the images of `servers`.
     pub fn start(servers: &[Server]) -> Result<Self> {
+        let node = Self::boot()?;
+        node.import_tools()?;
+        for &server in servers {
+            match server {
+                Server::Quorate => {}
+                Server::Etcd36 => node.import_etcd(server, Version::V3_6_18)?,
+                Server::Etcd37 => node.import_etcd(server, Version::V3_7_4)?,
+            }
+        }
+        Ok(node)
+    }
+
+    /// Starts a node with a release's tools image, and uses the programs of its tarball.
+    pub fn start_with_artifacts() -> Result<Self> {
+        let mut node = Self::boot()?;
+        provide_artifacts(&node.programs, "tarball,images,chart", &node.artifact(""))?;
+        node.host().run(
+            "cd /mnt/shared/artifacts; arch=$(dpkg --print-architecture)
+             ctr --namespace k8s.io images import quorate-tools-*-$arch.oci.tar
+             tar --extract --strip-components=1 --file quorate-*-$arch.tar.gz",
+        )?;
+        node.programs = node.artifact("bin");
+        Ok(node)
+    }
+
+    fn boot() -> Result<Self> {
         let lab = Lab::start_with_pods()?;
         let (port, kubeconfig) = (free_ports(1)?[0], lab.kubeconfig().path);
         let arguments = [
@@ -56,21 +87,18 @@ impl Node {
         let mut proxy = Process::new("proxy", lab.dir(), &kubernetes("kubectl"), &arguments);
         proxy.start()?;
         let proxy_url = format!("http://127.0.0.1:{port}");
-        let node = Self { _proxy: proxy, proxy_url, s3: OnceLock::new(), lab };
-        node.import_tools()?;
-        for &server in servers {
-            match server {
-                Server::Quorate => {}
-                Server::Etcd36 => node.import_etcd(server, Version::V3_6_18)?,
-                Server::Etcd37 => node.import_etcd(server, Version::V3_7_4)?,
-            }
-        }
+        let node =
+            Self { _proxy: proxy, proxy_url, s3: OnceLock::new(), programs: build_dir(), lab };
         wait_for("kubectl proxy", || node.get("/version"))?;
         Ok(node)
     }
 
     pub fn host(&self) -> &Host {
         &self.lab.hosts[0]
+    }
+
+    pub fn artifact(&self, name: &str) -> PathBuf {
+        self.lab.dir().join("shared/artifacts").join(name)
     }
 
     /// The first call starts the server.
@@ -127,7 +155,7 @@ impl Node {
 }
 
 /// The directory with the workspace's binaries.
-pub fn build_dir() -> PathBuf {
+fn build_dir() -> PathBuf {
     let test = std::env::current_exe().expect("the test has a path");
     test.ancestors().nth(2).expect("the test is in a build directory").to_owned()
 }

@@ -1,6 +1,7 @@
 //! Runs clusters of real Quorate or etcd processes on loopback or on [test hosts](hosts), for `xtask` and the test suites. This crate deals with
 //! processes, ports and `/proc`, and does not use gRPC.
 
+mod artifacts;
 mod clients;
 mod cluster;
 mod dns;
@@ -21,6 +22,7 @@ mod usage;
 mod versitygw;
 pub mod wait;
 
+pub use artifacts::{ARTIFACTS, provide_artifacts};
 pub use clients::{Client, prometheus, prometheus_dir};
 pub use cluster::{Cluster, Plan};
 pub use dns::{Dns, Service};

@@ -93,7 +93,13 @@ pub fn run(options: &Options) -> Result<()> {
         }
     }
     timed(|| index::write(assembly.dir, options.base_url.as_deref()))?;
-    made.iter().filter(|_| options.is_tried).try_for_each(|(arch, files)| trial::run(*arch, files))
+    if options.is_tried {
+        made.iter().try_for_each(|(arch, files)| trial::run(*arch, files))?;
+        if options.only.is_empty() && made.iter().any(|(arch, _)| arch.is_native()) {
+            trial::run_on_kubernetes(assembly.dir)?;
+        }
+    }
+    Ok(())
 }
 
 /// Builds all programs, and collects them in a directory that `--programs` can reuse.

@@ -1,11 +1,14 @@
 //! Tests the artifacts of one architecture. `packaging/README.md` lists the steps, and names the script of each.
 
+use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 
 use super::elf::Arch;
+use super::tarball;
+use super::toolchain::GLIBC;
 use crate::prerequisites::{self, Prerequisite};
 use crate::reference::{self, Version};
 use crate::{repo, stores};
@@ -46,6 +49,7 @@ const QEMU: Prerequisite = Prerequisite {
     why: "running the other architecture",
 };
 const DEBIAN_RELEASE: &str = "bookworm";
+const KUBERNETES_TESTS: [&str; 2] = ["cluster_in_pods artifacts::", "hosts containers::"];
 
 /// Installs the linters, the container engine, etcd and an S3 server. Returns the root directory of the test system.
 pub fn prepare() -> Result<PathBuf> {
@@ -54,7 +58,10 @@ pub fn prepare() -> Result<PathBuf> {
     }
     prerequisites::install("release", &PREREQUISITES)?;
     reference::ensure(Version::V3_7_4, false)?;
+    reference::ensure(Version::V3_5_1, false)?;
     stores::run(&stores::Options::default())?;
+    busybox()?;
+    centos_glibc()?;
     debian_root()
 }
 
@@ -86,18 +93,35 @@ pub fn run(arch: Arch, files: &[PathBuf]) -> Result<()> {
     run_isolated("packaging/container/try.py", image, &[])
 }
 
-fn try_tarball(arch: Arch, tarball: &Path) -> Result<()> {
-    let etcd = reference::ensure(Version::V3_7_4, false)?;
-    let mut arguments = vec![etcd, testbed::versitygw()];
+/// Runs the tests that install the chart, the images and the plugin in `dir` under a real kubelet.
+pub fn run_on_kubernetes(dir: &Path) -> Result<()> {
+    let mut test = Command::new(env::current_exe()?);
+    test.args(["test", "--skip-check", "--full"]).args(KUBERNETES_TESTS);
+    repo::run(test.env(testbed::ARTIFACTS, dir))
+}
+
+fn try_tarball(arch: Arch, file: &Path) -> Result<()> {
+    let etcd = |version| reference::ensure(version, false).map(|dir| dir.join("etcd"));
+    let mut options = vec![
+        ("etcd", etcd(Version::V3_7_4)?),
+        ("old-etcd", etcd(Version::V3_5_1)?),
+        ("versitygw", testbed::versitygw()),
+        ("busybox", busybox()?),
+        ("centos", centos_glibc()?),
+    ];
     if !arch.is_native() {
         prerequisites::install("release", &[QEMU])?;
-        arguments.push(format!("qemu-{}-static", arch.machine()).into());
+        options.push(("emulator", format!("qemu-{}-static", arch.machine()).into()));
+        let native = Arch::ALL.into_iter().filter(|arch| arch.is_native());
+        let native = native.map(|arch| file.with_file_name(tarball::file_name(arch)));
+        options.extend(native.filter(|file| file.exists()).map(|file| ("native", file)));
     }
-    run_isolated("packaging/tarball.py", tarball, &arguments)
+    let options = options.iter().map(|(name, value)| format!("--{name}={}", value.display()));
+    run_isolated("packaging/tarball.py", file, &Vec::from_iter(options))
 }
 
 /// Runs a script on an artifact and an empty directory. It has private namespaces, so its processes and mounts end with it.
-fn run_isolated(script: &str, artifact: &Path, arguments: &[PathBuf]) -> Result<()> {
+fn run_isolated(script: &str, artifact: &Path, arguments: &[String]) -> Result<()> {
     let stage = tempfile::Builder::new().prefix("quorate-trial-").tempdir_in("/var/tmp")?;
     let mut unshare = Command::new("unshare");
     unshare.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
@@ -115,19 +139,39 @@ fn lint(debs: &[&PathBuf], rpms: &[&PathBuf]) -> Result<()> {
     repo::run(rpmlint.args(rpms))
 }
 
+/// Alpine's shell and tools, as one static program.
+fn busybox() -> Result<PathBuf> {
+    let dir = cached_root("busybox", |fresh| reference::unpack_debian(&["busybox-static"], fresh))?;
+    // Debian 13 has moved it.
+    let mut paths = ["bin/busybox", "usr/bin/busybox"].into_iter().map(|path| dir.join(path));
+    paths.find(|path| path.exists()).context("the package busybox-static has no busybox")
+}
+
+/// Returns a root directory with CentOS 7's glibc.
+fn centos_glibc() -> Result<PathBuf> {
+    let dir = cached_root("centos-7", |fresh| {
+        let platform = if Arch::Amd64.is_native() { "linux-64" } else { "linux-aarch64" };
+        let mut create = reference::conda_create(&fresh.join("environment"));
+        repo::output(create.arg(format!("sysroot_{platform}={GLIBC}"))).map(drop)
+    })?;
+    Ok(dir.join(format!("environment/{}-conda-linux-gnu/sysroot", env::consts::ARCH)))
+}
+
+/// A directory of the cache, which `fill` creates on first use.
+fn cached_root(name: &str, fill: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+    let dir = repo::cache_dir().join("roots").join(name);
+    if !dir.exists() {
+        reference::replace(&dir, fill)?;
+    }
+    Ok(dir)
+}
+
 /// Returns the root directory of a pristine Debian, creating it on first use.
 fn debian_root() -> Result<PathBuf> {
-    let root = repo::cache_dir().join("roots").join(DEBIAN_RELEASE);
-    if root.join("etc/debian_version").is_file() {
-        return Ok(root);
-    }
-    println!("release: bootstrapping a Debian test system (400 MB, a few minutes)");
-    let partial = root.with_extension("part");
-    let _ = std::fs::remove_dir_all(&partial);
-    std::fs::create_dir_all(&partial)?;
-    let mut bootstrap = Command::new("debootstrap");
-    bootstrap.args(["--variant=minbase", "--include=systemd,systemd-sysv,rpm", DEBIAN_RELEASE]);
-    repo::output(bootstrap.arg(&partial))?;
-    std::fs::rename(&partial, &root)?;
-    Ok(root)
+    cached_root(DEBIAN_RELEASE, |fresh| {
+        println!("release: bootstrapping a Debian test system (400 MB, a few minutes)");
+        let mut bootstrap = Command::new("debootstrap");
+        bootstrap.args(["--variant=minbase", "--include=systemd,systemd-sysv,rpm", DEBIAN_RELEASE]);
+        repo::output(bootstrap.arg(fresh)).map(drop)
+    })
 }

@@ -130,7 +130,7 @@ fn meet(need: Need) -> Result<(), Obstacle> {
         Need::PlantedBugs => (simulate::build_planted(false).map(drop), &[]),
         Need::ReleasedServer => (released::ensure(), &[]),
         Need::Policies => (check::install_policy_tools().map(drop), &["micromamba"]),
-        Need::PackageTrial => (release::prepare_trial().map(drop), &["apt-get"]),
+        Need::PackageTrial => (release::prepare_trial().map(drop), &["apt-get", "micromamba"]),
         Need::Client(client) => (clients::ensure(client, false), &[clients::toolchain(client)]),
     };
     // The toolchain matters only after a failure: a cached build needs none, and Go can be downloaded.
