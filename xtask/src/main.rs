@@ -51,8 +51,6 @@ enum Command {
     BenchBystander(bench::BystanderOptions),
     /// Compare `quoratectl check disk` with fio, on this host's disk and on a slow one. Needs root
     BenchDisk(bench::DiskOptions),
-    /// Measure how a member scales with the number of keys, watchers and leases
-    BenchGrowth(bench::GrowthOptions),
     /// Benchmark each kind of request with small values, at saturation
     BenchRequests(bench::RequestsOptions),
     /// Check formatting, clippy and the house rules, without changing files
@@ -92,7 +90,6 @@ fn main() -> ExitCode {
         Command::BenchBackups(options) => bench::run_backups(&options),
         Command::BenchBystander(options) => bench::run_bystander(&options),
         Command::BenchDisk(options) => bench::run_disk(&options),
-        Command::BenchGrowth(options) => bench::run_growth(&options),
         Command::BenchRequests(options) => bench::run_requests(&options),
         Command::Check(options) => check::run(&options),
         Command::Clients(options) => clients::run(&options),

@@ -72,7 +72,7 @@ pub async fn fan_out(
 }
 
 /// Opens a stream, and waits until the server has confirmed all its watchers.
-pub async fn open_watch_stream(
+async fn open_watch_stream(
     channel: &Channel,
     watchers: Vec<WatchCreateRequest>,
 ) -> Result<(mpsc::Sender<WatchRequest>, Streaming<WatchResponse>)> {

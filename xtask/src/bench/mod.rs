@@ -8,7 +8,6 @@ mod case;
 mod drive;
 mod fanout;
 mod generator;
-mod growth;
 mod histogram;
 mod interruption;
 mod kubernetes;
@@ -22,7 +21,6 @@ mod sync_latency;
 
 pub use backups::{Options as BackupsOptions, run as run_backups};
 pub use bystander::{Options as BystanderOptions, run as run_bystander};
-pub use growth::{Options as GrowthOptions, run as run_growth};
 pub use kubernetes::{Options, run};
 pub use requests::{EchoOptions, Options as RequestsOptions, run as run_requests, serve_echo};
 pub use sync_latency::{Options as DiskOptions, run as run_disk};
