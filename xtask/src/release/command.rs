@@ -12,7 +12,7 @@ use super::archive::{self, Archiver};
 use super::contents::{Built, PACKAGES, all_programs};
 use super::elf::{self, Arch};
 use super::legal::{Release, VERSION};
-use super::toolchain::{Build, Libc, SERVER_LIBC};
+use super::toolchain::Build;
 use super::{chart, deb, generated, image, index, redhat, symbols, tarball, trial};
 use crate::repo;
 
@@ -57,16 +57,13 @@ pub struct Options {
     /// The cargo profile of --build
     #[arg(long, default_value = "dist", requires = "build")]
     profile: String,
-    /// The server's C library for --build, to compare both
-    #[arg(long, value_enum, default_value_t = SERVER_LIBC, requires = "build")]
-    server_libc: Libc,
 }
 
 pub fn run(options: &Options) -> Result<()> {
     // Staged directories keep their modes in the packages.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     let release = &Release::of_this_tree(&options.maintainer)?;
-    let build = Build { release, profile: &options.profile, server_libc: options.server_libc };
+    let build = Build { release, profile: &options.profile };
     let archs = options.arch.map_or(Arch::ALL.to_vec(), |arch| vec![arch]);
     if !options.build.is_empty() {
         let names = Vec::from_iter(options.build.iter().map(String::as_str));

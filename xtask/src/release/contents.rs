@@ -287,6 +287,7 @@ impl Package {
         Ok(Some(text.replace("@NAME@", self.name).replace("@DATA@", data)))
     }
 
+    /// Only packages of debug binaries do.
     pub fn needs_glibc(&self, built: &Built<'_>) -> Result<bool> {
         Ok(built.dynamic_count(&Vec::from_iter(self.programs()))? > 0)
     }

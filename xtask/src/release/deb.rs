@@ -11,7 +11,6 @@ use anyhow::Result;
 use super::archive;
 use super::contents::{Built, Format, Package, PackageFile};
 use super::legal::VERSION;
-use super::toolchain::GLIBC;
 use crate::repo;
 
 /// Returns the path of the `.deb`.
@@ -76,7 +75,7 @@ fn control_text(package: &Package, built: &Built<'_>, bytes: u64) -> Result<Stri
     let needs = package.needs.iter().map(|name| format!("{name} (= {VERSION}-1)"));
     let mut needs: Vec<String> = needs.collect();
     if package.needs_glibc(built)? {
-        needs.push(format!("libc6 (>= {GLIBC})"));
+        needs.push("libc6".to_owned());
     }
     if package.service_data_dir.is_some() {
         needs.extend(["passwd", "systemd"].map(str::to_owned));

@@ -7,7 +7,6 @@ use rpm::{BuildConfig, CompressionType, Dependency, FileOptions, PackageBuilder}
 
 use super::contents::{Built, Format, Package};
 use super::legal::{Release, VERSION};
-use super::toolchain::GLIBC;
 
 /// Writes the `.rpm` into `directory`, and returns its path.
 pub fn build(package: &Package, built: &Built<'_>, directory: &Path) -> Result<PathBuf> {
@@ -80,7 +79,7 @@ fn summary(package: &Package) -> String {
     first.to_uppercase() + rest
 }
 
-/// Declares dependencies, replaced packages and the minimum glibc.
+/// Declares dependencies and replaced packages.
 fn add_depends(builder: &mut PackageBuilder, package: &Package, built: &Built<'_>) -> Result<()> {
     for name in package.needs {
         builder.requires(Dependency::eq(*name, VERSION));
@@ -89,7 +88,7 @@ fn add_depends(builder: &mut PackageBuilder, package: &Package, built: &Built<'_
         builder.provides(Dependency::eq(*name, VERSION)).conflicts(Dependency::any(*name));
     }
     if package.needs_glibc(built)? {
-        builder.requires(Dependency::any(format!("libc.so.6(GLIBC_{GLIBC})(64bit)")));
+        builder.requires(Dependency::any("libc.so.6()(64bit)"));
     }
     Ok(())
 }

@@ -90,7 +90,7 @@ fn dpkg_reads_the_deb() {
     let deb = find_package(&files, "quorate-server", ".deb");
     let dpkg = |option| repo::output(Command::new("dpkg-deb").arg(option).arg(deb)).unwrap();
     let fields = dpkg("-I");
-    for part in ["Package: quorate-server", "libc6 (>= 2.", "systemd", "postinst", "conffiles"] {
+    for part in ["Package: quorate-server", "libc6", "systemd", "postinst", "conffiles"] {
         assert!(fields.contains(part), "{part} in\n{fields}");
     }
     let listing = dpkg("-c");
@@ -115,7 +115,7 @@ fn the_rpm_parses() {
         assert!(paths.contains(&PathBuf::from(path)), "{path}");
     }
     let requires = metadata.get_requires().unwrap();
-    assert!(requires.iter().any(|need| need.name.starts_with("libc.so.6(GLIBC_2.")));
+    assert!(requires.iter().any(|need| need.name.starts_with("libc.so.6")));
     // CentOS 7 has rpm 4.11.
     for feature in requires.iter().filter(|need| need.name.starts_with("rpmlib(")) {
         assert!(["3.0.4-1", "4.0-1", "4.6.0-1"].contains(&&*feature.version), "{feature:?}");

@@ -1,4 +1,4 @@
-//! Cross-compiles the programs with `cargo zigbuild`. Zig supplies the C compiler, the linker and each target's C library.
+//! Cross-compiles static programs with `cargo zigbuild`. Zig supplies the C compiler, the linker and musl. `docs/releasing.md` has the reasons.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -6,61 +6,28 @@ use std::{env, fs};
 
 use anyhow::{Context, Result};
 
-use super::contents::SERVER_PROGRAM;
 use super::elf::Arch;
 use super::legal::Release;
 use crate::{prerequisites, reference, repo};
 
 /// Pinned pip requirements.
 const TOOLS: [&str; 2] = ["ziglang==0.15.2", "cargo-zigbuild==0.24.1"];
-/// The oldest glibc that a dynamic binary runs on: CentOS 7's.
-pub const GLIBC: &str = "2.17";
-
-/// The C library of the release's server. The tools are always static.
-pub const SERVER_LIBC: Libc = Libc::Musl;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Libc {
-    /// Linked statically
-    Musl,
-    /// Linked dynamically. The images cannot contain such a binary
-    Glibc,
-}
 
 pub struct Build<'a> {
     pub release: &'a Release,
     pub profile: &'a str,
-    pub server_libc: Libc,
 }
 
 impl Build<'_> {
     /// Builds the programs, and returns their paths.
-    pub fn run(&self, arch: Arch, programs: &[&str]) -> Result<Vec<PathBuf>> {
+    pub fn run(&self, arch: Arch, names: &[&str]) -> Result<Vec<PathBuf>> {
         prerequisites::install("release", &[prerequisites::MAKE, prerequisites::PERL])?;
-        let mut paths = Vec::new();
-        for libc in [Libc::Musl, Libc::Glibc] {
-            let libc_of = |name| if name == SERVER_PROGRAM { self.server_libc } else { Libc::Musl };
-            let names = Vec::from_iter(programs.iter().copied().filter(|n| libc_of(*n) == libc));
-            if !names.is_empty() {
-                let dir = self.zigbuild(arch, libc, &names)?;
-                paths.extend(names.iter().map(|name| dir.join(name)));
-            }
-        }
-        Ok(paths)
-    }
-
-    /// Returns the directory with the binaries.
-    fn zigbuild(&self, arch: Arch, libc: Libc, names: &[&str]) -> Result<PathBuf> {
-        let (abi, version) = match libc {
-            Libc::Musl => ("musl", String::new()),
-            Libc::Glibc => ("gnu", format!(".{GLIBC}")),
-        };
-        let target = format!("{}-unknown-linux-{abi}", arch.machine());
+        let target = format!("{}-unknown-linux-musl", arch.machine());
         repo::add_rust_target(&target)?;
         let tools = install()?;
         let mut cargo = Command::new(tools.join("bin/cargo-zigbuild"));
         cargo.current_dir(repo::root()).args(["zigbuild", "--locked", "--profile", self.profile]);
-        cargo.arg(format!("--target={target}{version}"));
+        cargo.args(["--target", &target]);
         cargo.args(names.iter().flat_map(|name| ["--package", name, "--bin", name]));
         // Keeps it from preferring a Zig that Python has installed elsewhere.
         cargo.env("PYTHONPATH", &tools).env("CARGO_ZIGBUILD_ZIG_PATH", tools.join("ziglang/zig"));
@@ -74,7 +41,8 @@ impl Build<'_> {
         cargo.env("SOURCE_DATE_EPOCH", self.release.unix_time.to_string());
         repo::run(&mut cargo)?;
         let dir = if self.profile == "dev" { "debug" } else { self.profile };
-        Ok(repo::target_dir().join(target).join(dir))
+        let dir = repo::target_dir().join(target).join(dir);
+        Ok(names.iter().map(|name| dir.join(name)).collect())
     }
 }
 

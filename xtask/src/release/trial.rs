@@ -8,7 +8,6 @@ use anyhow::{Context, Result, bail};
 
 use super::elf::Arch;
 use super::tarball;
-use super::toolchain::GLIBC;
 use crate::prerequisites::{self, Prerequisite};
 use crate::reference::{self, Version};
 use crate::{repo, stores};
@@ -152,7 +151,7 @@ fn centos_glibc() -> Result<PathBuf> {
     let dir = cached_root("centos-7", |fresh| {
         let platform = if Arch::Amd64.is_native() { "linux-64" } else { "linux-aarch64" };
         let mut create = reference::conda_create(&fresh.join("environment"));
-        repo::output(create.arg(format!("sysroot_{platform}={GLIBC}"))).map(drop)
+        repo::output(create.arg(format!("sysroot_{platform}=2.17"))).map(drop)
     })?;
     Ok(dir.join(format!("environment/{}-conda-linux-gnu/sysroot", env::consts::ARCH)))
 }
