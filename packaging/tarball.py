@@ -95,6 +95,9 @@ def back_up_and_recover(root: Root) -> None:
     # On a slow host, doctor may rightly warn.
     assert "3 of 3" in root.attempt(*ctl(1, "doctor")).stdout
     use_dashboard(root)
+    # doctor recognises a failed start by etcd's words, which are not musl's.
+    for address, words in [("127.0.0.1:1", "address already in use"), ("10.231.1.1:", "cannot assign requested address")]:
+        assert words in root.attempt("quorate-server", *flags("m1", "/unused", [f"m1=http://{address}2380"], address)).stderr
     manifest = json.loads(root.run(AGENT, "backup", "now", "--endpoints=127.0.0.1:12379", "--output=json", *store(root)))
     assert f"{manifest['tool_version']} ({manifest['tool_commit']})" in root.run(AGENT, "--version")
     root.run(*ctl(1, "put", "after", "not backed up"))

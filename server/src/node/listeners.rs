@@ -245,12 +245,15 @@ fn bind(url: &ListenUrl, reuse_port: bool) -> io::Result<Bound> {
         None => Address::Unix(&url.address),
     };
     Listener::bind(address, reuse_port).map_err(|error| {
-        let hint = if error.kind() == io::ErrorKind::AddrInUse {
-            ". Another process is listening on this address: stop it or choose another port."
-        } else {
-            ""
+        // `doctor` and operators search the log for etcd's words. musl has others.
+        let cause = match error.kind() {
+            io::ErrorKind::AddrInUse => {
+                "address already in use. Stop the process that listens there, or choose another port.".to_owned()
+            }
+            io::ErrorKind::AddrNotAvailable => "cannot assign requested address".to_owned(),
+            _ => error.to_string(),
         };
-        io::Error::new(error.kind(), format!("listen {url}: {error}{hint}"))
+        io::Error::new(error.kind(), format!("listen {url}: {cause}"))
     })
 }
 

@@ -63,7 +63,7 @@ mod rows {
     pub const PERMISSION: Reason = reason("permission", &["permission denied"],
         "it may not open one of its files",
         "Give the member's user access to the file and its directories. With SELinux, also check their labels.", Start);
-    pub const SPACE: Reason = reason("disk-full", &["no space left on device", "disk quota exceeded"],
+    pub const SPACE: Reason = reason("disk-full", &["no space left on device", "disk quota exceeded", "quota exceeded (os error"],
         "its disk is full", "[Free some space](#the-disk-is-full), but never delete files under `member/`.", Start);
     pub const DAMAGE: Reason = reason("damage",
         &["walpb: crc mismatch", "failed to read WAL", "read wal error", "wal: file not found", "snap: snapshot file doesn't exist",
