@@ -141,8 +141,6 @@ async fn a_stale_write_is_rejected_with_and_without_conditional_writes() {
     let proxy = FaultyS3Proxy::start(&server.url).await;
     let keys = tempfile::tempdir().expect("a temporary directory");
     let options = S3Options {
-        // Without a region the SDK would ask the instance metadata service.
-        region: Some("us-east-1".into()),
         endpoint: Some(proxy.url.clone()),
         key_files: Some(key_files(keys.path())),
         ..S3Options::default()

@@ -238,3 +238,17 @@ async fn a_profile_that_signs_in_is_rejected_with_a_remedy_that_works() {
     let agent = agent.with("--s3-access-key-id-file", text(&id));
     agent.with("--s3-secret-access-key-file", text(&key)).run(&["list"]).await.ok();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_outside_aws_does_not_ask_ec2_for_its_region() {
+    let server = StrictS3::start().await;
+    let metadata = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = metadata.local_addr().expect("its address");
+    let mut list = Agent::with_s3(&server, "prod").command(&["list"]);
+    list.env_remove("AWS_REGION").env_remove("AWS_EC2_METADATA_DISABLED");
+    list.env("AWS_EC2_METADATA_SERVICE_ENDPOINT", format!("http://{address}"));
+    let listed = tokio::task::spawn_blocking(move || testbed::output(&mut list));
+    listed.await.expect("the command has run").expect("a listing");
+    metadata.set_nonblocking(true).expect("a socket option");
+    assert!(metadata.accept().is_err(), "the agent connected to the metadata service");
+}

@@ -238,7 +238,7 @@ fn run_with_saved_settings(arguments: &[&str]) -> Result<serde_json::Value> {
     let program = own_program()?;
     let mut command = std::process::Command::new(&program);
     command.args(arguments).args(["--output=json", "--log-level=warn"]).env_clear();
-    for name in ["PATH", "TERM", "TMPDIR", "QUORATE_HOST_ROOT"] {
+    for name in ["PATH", "TERM", "TMPDIR", "QUORATE_HOST_ROOT", "AWS_EC2_METADATA_DISABLED"] {
         command.envs(std::env::var_os(name).map(|value| (name, value)));
     }
     let output = command.stderr(std::process::Stdio::inherit()).output();

@@ -3,6 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use aws_config::environment::EnvironmentVariableRegionProvider;
+use aws_config::meta::region::RegionProviderChain;
+use aws_config::profile::ProfileFileRegionProvider;
 use aws_config::retry::RetryConfig;
 use aws_config::stalled_stream_protection::StalledStreamProtectionConfig;
 use aws_config::timeout::TimeoutConfig;
@@ -46,6 +49,10 @@ pub async fn connect(options: &S3Options) -> Result<Client> {
         .stalled_stream_protection(StalledStreamProtectionConfig::disabled());
     if let Some(region) = &options.region {
         loader = loader.region(Region::new(region.clone()));
+    } else if options.endpoint.as_ref().is_some_and(|url| !url.contains(".amazonaws.")) {
+        // The SDK would also ask EC2's metadata service, which knows nothing of this store, and elsewhere times out.
+        let variables = RegionProviderChain::first_try(EnvironmentVariableRegionProvider::new());
+        loader = loader.region(variables.or_else(ProfileFileRegionProvider::new()));
     }
     let from_systemd =
         || systemd_credential(SYSTEMD_KEYS.0).zip(systemd_credential(SYSTEMD_KEYS.1));
