@@ -87,9 +87,11 @@ class Root(Host):
     def __init__(self, host: Host, name: str, tarball: Path, emulator: str | None = None) -> None:
         self.name, self.dir, self.emulator = name, host.logs / name, emulator
         super().__init__(host.logs, ["chroot", self.dir])
-        for directory in ("usr/local", "etc/ssl/certs", "proc", "dev", "tmp", "var/tmp"):
+        for directory in ("usr/local/bin", "etc/ssl/certs", "proc", "dev", "tmp", "var/tmp"):
             (self.dir / directory).mkdir(parents=True)
+        (self.dir / "usr/local/bin").chmod(0o2775)
         host.run("tar", "-xzf", tarball, "--strip-components=1", "-C", self.dir / "usr/local")
+        assert (self.dir / "usr/local/bin").stat().st_mode & 0o7777 == 0o2775, "the tarball changes existing directories"
         host.run("mount", "-t", "proc", "proc", self.dir / "proc")
         host.run("mount", "--bind", "/dev", self.dir / "dev")
         (self.dir / "etc/hosts").write_text("127.0.0.1 localhost s3.test\n")

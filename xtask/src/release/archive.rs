@@ -22,6 +22,10 @@ pub struct Archiver {
 impl Archiver {
     /// Archives the contents of `root` in the order of their names. `owner` gives the user and group ID of each path.
     pub fn tar(&self, root: &Path, to: &Path, owner: fn(&Path) -> u64) -> Result<()> {
+        self.write(root, to, owner, true)
+    }
+
+    fn write(&self, root: &Path, to: &Path, owner: fn(&Path) -> u64, has_dirs: bool) -> Result<()> {
         let file = File::create(to).with_context(|| to.display().to_string())?;
         let mut archive = tar::Builder::new(file);
         let mut pending = Vec::from_iter(sorted_entries(root)?.into_iter().rev());
@@ -37,8 +41,10 @@ impl Archiver {
                 header.set_entry_type(EntryType::Symlink);
                 archive.append_link(&mut header, name, fs::read_link(&path)?)?;
             } else if metadata.is_dir() {
-                header.set_entry_type(EntryType::Directory);
-                archive.append_data(&mut header, name, io::empty())?;
+                if has_dirs {
+                    header.set_entry_type(EntryType::Directory);
+                    archive.append_data(&mut header, name, io::empty())?;
+                }
                 pending.extend(sorted_entries(&path)?.into_iter().rev());
             } else {
                 header.set_entry_type(EntryType::Regular);
@@ -48,10 +54,11 @@ impl Archiver {
         Ok(archive.finish()?)
     }
 
-    /// Archives and compresses the contents of `root`, all owned by root.
+    /// Archives and compresses the files in `root`, all owned by root. Entries for directories would change the owners and modes
+    /// of existing ones, such as `/usr/local/bin`.
     pub fn tar_gz(&self, root: &Path, to: &Path) -> Result<()> {
         let plain = tempfile::NamedTempFile::new()?;
-        self.tar(root, plain.path(), |_| 0)?;
+        self.write(root, plain.path(), |_| 0, false)?;
         self.gzip(plain.path(), to)
     }
 
