@@ -273,7 +273,7 @@ fn own_container_warning(local: &SurveyedHost) -> Option<String> {
     let member =
         local.survey.member.as_ref().filter(|member| is_container && !member.setup.is_managed())?;
     Some(format!(
-        "this is the container of {}. If it stops with the member, cancel and run `recover` on its host",
+        "this is a container. If stopping {} stops it too, cancel, and run `recover` on its host",
         member.setup.name()
     ))
 }

@@ -268,8 +268,8 @@ fn a_recovery_inside_the_container_is_sent_to_the_host() -> Result<()> {
          tar --create --dereference /usr/bin/{AGENT} $libraries | docker cp - etcd:/
          docker exec etcd /usr/bin/{AGENT} recover --dry-run 2>&1"
     ))?;
-    ensure!(plan.contains("this is the container of node3"), "{plan}");
-    ensure!(!site.recover()?.contains("this is the container"));
+    ensure!(plan.contains("this is a container. If stopping node3"), "{plan}");
+    ensure!(!site.recover()?.contains("this is a container"));
     Ok(())
 }
 
