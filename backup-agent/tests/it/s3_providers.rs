@@ -244,7 +244,7 @@ async fn a_store_outside_aws_does_not_ask_ec2_for_its_region() {
     let server = StrictS3::start().await;
     let metadata = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = metadata.local_addr().expect("its address");
-    let mut list = Agent::with_s3(&server, "prod").command(&["list"]);
+    let mut list = Agent::with_s3_at(&server.url, "prod").command(&["list"]);
     list.env_remove("AWS_REGION").env_remove("AWS_EC2_METADATA_DISABLED");
     list.env("AWS_EC2_METADATA_SERVICE_ENDPOINT", format!("http://{address}"));
     let listed = tokio::task::spawn_blocking(move || testbed::output(&mut list));
