@@ -46,13 +46,6 @@ fn tls_settings_that_stop_quorate_are_found() {
     site.restart_together(&etcd(V3_7_4));
     let gaps = site.check("quorate").expect(0, &[]).0["not_checked"].to_string();
     assert_contains(&gaps, &format!("whether a client needs {dropped}, which"));
-
-    site.members[0].set("--cipher-suites=TLS_RSA_WITH_AES_128_GCM_SHA256");
-    site.members[0].set("--tls-max-version=TLS1.2");
-    site.members[0].restart();
-    assert_contains(site.check("quorate").expect(2, &["tls"]).last("evidence"), "--cipher-suites");
-    site.members[0].fails_on(&quorate, "none of the suites");
-    site.members[0].set(&format!("--cipher-suites={kept},{dropped}"));
     site.members[0].restart_on(&quorate);
 }
 

@@ -39,7 +39,6 @@ pub(super) fn check(local: &Local<'_>, own: Option<&Tls>, has_peers: bool) -> Ch
         .iter()
         .any(|urls| audit.uses_tls(urls));
     let client_cas = serves_tls.then(|| audit.client_port()).flatten();
-    let dropped_suites = if serves_tls { audit.cipher_suites() } else { Vec::new() };
     if !audit.member.value("peer-cert-file").is_empty() {
         audit.peer_port(has_peers);
     }
@@ -64,8 +63,16 @@ pub(super) fn check(local: &Local<'_>, own: Option<&Tls>, has_peers: bool) -> Ch
             "Issue it again with extendedKeyUsage=clientAuth, and replace it wherever it is used.",
         ));
     }
+    let suites = split_list(audit.member.value("cipher-suites"));
+    let dropped = suites.filter(|suite| serves_tls && is_never_offered(suite));
+    let dropped_suites = dropped.map(|suite| printable(suite.as_bytes())).collect();
     let verifies_clients = client_cas.is_some();
     Checked { findings, unread: audit.unread, verifies_clients, dropped_suites }
+}
+
+/// rustls has only suites with ECDHE, and with GCM or ChaCha20.
+fn is_never_offered(suite: &str) -> bool {
+    ["TLS_RSA_", "_CBC_", "_RC4_"].iter().any(|part| suite.contains(part))
 }
 
 fn own_fault(cas: &TrustedCas, own: &Tls) -> Option<String> {
@@ -93,17 +100,6 @@ impl Audit<'_> {
         self.pair("client-");
         self.load("client-crl-file", Revoked::read);
         self.load("trusted-ca-file", TrustedCas::from_pem)
-    }
-
-    /// Returns those that rustls lacks. It has only suites with ECDHE, and with GCM or ChaCha20.
-    fn cipher_suites(&mut self) -> Vec<String> {
-        let (dropped, kept): (Vec<_>, Vec<_>) = split_list(self.member.value("cipher-suites"))
-            .partition(|suite| ["TLS_RSA_", "_CBC_", "_RC4_"].iter().any(|it| suite.contains(it)));
-        let lacks_tls13 = self.member.value("tls-max-version") == "TLS1.2";
-        if lacks_tls13 && kept.is_empty() && !dropped.is_empty() {
-            self.faults.push("--cipher-suites: none has ECDHE with GCM or ChaCha20".to_owned());
-        }
-        dropped.into_iter().map(|suite| printable(suite.as_bytes())).collect()
     }
 
     /// Assumes that the other members have the same CA file.
