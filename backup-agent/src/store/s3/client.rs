@@ -52,7 +52,8 @@ pub async fn connect(options: &S3Options) -> Result<Client> {
     } else if options.endpoint.as_ref().is_some_and(|url| !url.contains(".amazonaws.")) {
         // The SDK would also ask EC2's metadata service, which knows nothing of this store, and elsewhere times out.
         let variables = RegionProviderChain::first_try(EnvironmentVariableRegionProvider::new());
-        loader = loader.region(variables.or_else(ProfileFileRegionProvider::new()));
+        let configured = variables.or_else(ProfileFileRegionProvider::new());
+        loader = loader.region(configured.or_else(Region::from_static(DEFAULT_REGION)));
     }
     let from_systemd =
         || systemd_credential(SYSTEMD_KEYS.0).zip(systemd_credential(SYSTEMD_KEYS.1));
