@@ -13,13 +13,10 @@ const PACKAGES: [&str; 2] = ["cargo-deny=0.19.0", "actionlint=1.7.12"];
 
 /// Downloads the tools and the crates of every platform, and returns the tools' directory.
 pub fn install() -> Result<PathBuf> {
-    let dir = repo::cache_dir().join("lint").join(PACKAGES.join("-").replace('=', "-"));
-    if !dir.exists() {
+    let dir = reference::cached_dir("lint", &PACKAGES.join("-").replace('=', "-"), |fresh| {
         let (packages, programs) = (PACKAGES.map(str::to_owned), ["cargo-deny", "actionlint"]);
-        reference::replace(&dir, |fresh| {
-            hosts::download(fresh, "cargo-deny and actionlint", &packages, &programs)
-        })?;
-    }
+        hosts::download(fresh, "cargo-deny and actionlint", &packages, &programs)
+    })?;
     repo::run(repo::cargo().args(["fetch", "--quiet", "--locked"]))?;
     Ok(dir)
 }

@@ -48,19 +48,28 @@ pub fn replace(target: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<
     fs::rename(fresh.keep(), target).with_context(|| target.display().to_string())
 }
 
-/// Installs pinned pip requirements under the cache's directory `kind` unless they are there, and returns where they are.
-pub fn pip_install(kind: &str, requirements: &[&str]) -> Result<PathBuf> {
-    let dir = repo::cache_dir().join(kind).join(requirements.join("-").replace("==", "-"));
+/// The cache's directory `kind/name`, which `fill` creates on first use.
+pub fn cached_dir(
+    kind: &str,
+    name: &str,
+    fill: impl FnOnce(&Path) -> Result<()>,
+) -> Result<PathBuf> {
+    let dir = repo::cache_dir().join(kind).join(name);
     if !dir.exists() {
-        println!("xtask: fetching {}", requirements.join(" "));
-        replace(&dir, |fresh| {
-            let mut pip = Command::new("python3");
-            pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]);
-            pip.arg("--root-user-action=ignore").arg("--target").arg(fresh).args(requirements);
-            repo::output(&mut pip).map(drop)
-        })?;
+        replace(&dir, fill)?;
     }
     Ok(dir)
+}
+
+/// Installs pinned pip requirements under the cache's directory `kind` unless they are there, and returns where they are.
+pub fn pip_install(kind: &str, requirements: &[&str]) -> Result<PathBuf> {
+    cached_dir(kind, &requirements.join("-").replace("==", "-"), |fresh| {
+        println!("xtask: fetching {}", requirements.join(" "));
+        let mut pip = Command::new("python3");
+        pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]);
+        pip.arg("--root-user-action=ignore").arg("--target").arg(fresh).args(requirements);
+        repo::output(&mut pip).map(drop)
+    })
 }
 
 /// Hard-links a cached version into `target`, or copies it if the two are on different file systems.

@@ -7,7 +7,7 @@ mod cache;
 mod command;
 mod obtain;
 
-pub use cache::{pip_install, replace, symlink};
+pub use cache::{cached_dir, pip_install, replace, symlink};
 pub use command::{Options, ensure, run};
 pub use obtain::{Version, conda_create, go_build, go_install, go_toolchain, unpack_debian};
 pub use testbed::reference_home as install_dir;

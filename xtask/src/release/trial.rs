@@ -140,7 +140,9 @@ fn lint(debs: &[&PathBuf], rpms: &[&PathBuf]) -> Result<()> {
 
 /// Alpine's shell and tools, as one static program.
 fn busybox() -> Result<PathBuf> {
-    let dir = cached_root("busybox", |fresh| reference::unpack_debian(&["busybox-static"], fresh))?;
+    let dir = reference::cached_dir("roots", "busybox", |fresh| {
+        reference::unpack_debian(&["busybox-static"], fresh)
+    })?;
     // Debian 13 has moved it.
     let mut paths = ["bin/busybox", "usr/bin/busybox"].into_iter().map(|path| dir.join(path));
     paths.find(|path| path.exists()).context("the package busybox-static has no busybox")
@@ -148,7 +150,7 @@ fn busybox() -> Result<PathBuf> {
 
 /// Returns a root directory with CentOS 7's glibc.
 fn centos_glibc() -> Result<PathBuf> {
-    let dir = cached_root("centos-7", |fresh| {
+    let dir = reference::cached_dir("roots", "centos-7", |fresh| {
         let platform = if Arch::Amd64.is_native() { "linux-64" } else { "linux-aarch64" };
         let mut create = reference::conda_create(&fresh.join("environment"));
         repo::output(create.arg(format!("sysroot_{platform}=2.17"))).map(drop)
@@ -156,18 +158,9 @@ fn centos_glibc() -> Result<PathBuf> {
     Ok(dir.join(format!("environment/{}-conda-linux-gnu/sysroot", env::consts::ARCH)))
 }
 
-/// A directory of the cache, which `fill` creates on first use.
-fn cached_root(name: &str, fill: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
-    let dir = repo::cache_dir().join("roots").join(name);
-    if !dir.exists() {
-        reference::replace(&dir, fill)?;
-    }
-    Ok(dir)
-}
-
 /// Returns the root directory of a pristine Debian, creating it on first use.
 fn debian_root() -> Result<PathBuf> {
-    cached_root(DEBIAN_RELEASE, |fresh| {
+    reference::cached_dir("roots", DEBIAN_RELEASE, |fresh| {
         println!("release: bootstrapping a Debian test system (400 MB, a few minutes)");
         let mut bootstrap = Command::new("debootstrap");
         bootstrap.args(["--variant=minbase", "--include=systemd,systemd-sysv,rpm", DEBIAN_RELEASE]);
