@@ -8,7 +8,6 @@ use std::process::ExitCode;
 use std::task::Poll;
 use std::time::Duration;
 
-use crossterm::event::EventStream;
 use futures::StreamExt;
 use jiff::Timestamp;
 use tokio::sync::mpsc;
@@ -36,7 +35,6 @@ pub async fn run(
     let (width, height) = crossterm::terminal::size()?;
     let mut waiting =
         VecDeque::from([Message::Resized(width, height), Message::OpenFile(path.into())]);
-    let mut input = EventStream::new();
     loop {
         app.world.now = Timestamp::now();
         while let Some(message) = waiting.pop_front() {
@@ -64,7 +62,7 @@ pub async fn run(
         tokio::select! {
             biased;
             Some(code) = signals.recv() => return Ok(ExitCode::from(code)),
-            event = input.next() => match event {
+            event = screen.input().next() => match event {
                 Some(event) => waiting.extend(message_of(event?)),
                 None => return Ok(ExitCode::SUCCESS),
             },
@@ -72,7 +70,7 @@ pub async fn run(
             () = tokio::time::sleep(TICK), if app.world.past.is_none() => {}
         }
         // A burst of key presses causes only one redraw.
-        while let Poll::Ready(Some(event)) = futures::poll!(input.next()) {
+        while let Poll::Ready(Some(event)) = futures::poll!(screen.input().next()) {
             waiting.extend(message_of(event?));
         }
     }

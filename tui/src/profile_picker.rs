@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use crossterm::event::{Event, EventStream, KeyCode, KeyEventKind, KeyModifiers};
+use crossterm::event::{Event, KeyCode, KeyEventKind, KeyModifiers};
 use futures::StreamExt;
 use ratatui::buffer::Buffer;
 use ratatui::text::{Line, Span};
@@ -27,11 +27,10 @@ pub async fn choose(
 ) -> io::Result<Option<String>> {
     let rows = rows(profiles, look);
     let mut list = List::default();
-    let mut input = EventStream::new();
     let (mut status_message, mut is_discarding_command) = (status_message, false);
     loop {
         screen.draw(|buffer| draw(profiles, &list, look, status_message, buffer))?;
-        let Some(event) = input.next().await else { return Ok(None) };
+        let Some(event) = screen.input().next().await else { return Ok(None) };
         let Event::Key(key) = event? else { continue };
         let is_interrupt =
             key.modifiers.contains(KeyModifiers::CONTROL) && key.code == KeyCode::Char('c');

@@ -8,7 +8,6 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossterm::event::EventStream;
 use futures::StreamExt;
 use jiff::civil::Time;
 use jiff::tz::TimeZone;
@@ -150,7 +149,6 @@ pub async fn run(
     update(&mut app, Message::Resized(width, height));
     let first = if let Some(at) = at { player.seek(at) } else { player.snapshot() };
     let mut waiting: Vec<Message> = first.map(Message::Snapshot).into_iter().collect();
-    let mut input = EventStream::new();
     let mut tick = tokio::time::interval(TICK);
     loop {
         while let Some(message) = waiting.pop() {
@@ -177,7 +175,7 @@ pub async fn run(
         tokio::select! {
             biased;
             Some(code) = signals.recv() => return Ok(End::Quit(ExitCode::from(code))),
-            event = input.next() => match event {
+            event = screen.input().next() => match event {
                 Some(event) => waiting.extend(message_of(event?)),
                 None => return Ok(End::Quit(ExitCode::SUCCESS)),
             },

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use crossterm::event::{Event, EventStream, MouseButton, MouseEventKind};
+use crossterm::event::{Event, MouseButton, MouseEventKind};
 use futures::StreamExt;
 use jiff::Timestamp;
 use quorate_client::{Client, Credentials};
@@ -109,7 +109,6 @@ pub async fn run(
     let mut snapshots = auditor.collector().snapshots();
     let (sender, mut answers) = mpsc::channel(ANSWERS_MAX);
     let mut effect_runner = EffectRunner::new(client, sender, auditor, screen);
-    let mut input = EventStream::new();
     effect_runner.screen.draw(|buffer| screens::draw(&app, buffer))?;
     panic_for_tests();
     let (mut drawn_at, mut is_draw_deferred) = (Instant::now(), false);
@@ -117,7 +116,7 @@ pub async fn run(
         let message = tokio::select! {
             biased;
             Some(code) = signals.recv() => return Ok(End::Quit(ExitCode::from(code))),
-            event = input.next() => match event {
+            event = effect_runner.screen.input().next() => match event {
                 Some(event) => message_of(event?),
                 None => return Ok(End::Quit(ExitCode::SUCCESS)),
             },
@@ -132,7 +131,7 @@ pub async fn run(
         let is_user_input = matches!(message, Some(Message::Key(_) | Message::Resized(..)));
         let mut waiting: VecDeque<Message> = message.into_iter().collect();
         // Poll with this task's waker. Any other waker would receive the wakeup for the next key instead.
-        while let Poll::Ready(Some(event)) = futures::poll!(input.next()) {
+        while let Poll::Ready(Some(event)) = futures::poll!(effect_runner.screen.input().next()) {
             waiting.extend(message_of(event?));
         }
         while let Ok(answer) = answers.try_recv() {
@@ -150,10 +149,7 @@ pub async fn run(
             }
         }
         if let Some(external) = effect_runner.external.take() {
-            // Stop reading the keyboard, or we would steal keys from the external program.
-            drop(input);
             effect_runner.run_external(external, &mut app)?;
-            input = EventStream::new();
         }
         is_draw_deferred = !is_user_input && drawn_at.elapsed() < REDRAW_INTERVAL_MIN;
         if !is_draw_deferred {

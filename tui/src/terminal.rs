@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crossterm::clipboard::CopyToClipboard;
 use crossterm::event::{
     DisableBracketedPaste, DisableMouseCapture, EnableBracketedPaste, EnableMouseCapture,
+    EventStream,
 };
 use crossterm::terminal::{EnterAlternateScreen, LeaveAlternateScreen};
 use crossterm::{cursor, execute, terminal};
@@ -35,6 +36,7 @@ const NOT_FOUND: i32 = 127;
 pub struct Screen {
     terminal: Terminal<CrosstermBackend<io::Stdout>>,
     has_mouse: bool,
+    input: Option<EventStream>,
 }
 
 impl Screen {
@@ -49,8 +51,13 @@ impl Screen {
         enter_dashboard_mode()?;
         let terminal = Terminal::new(CrosstermBackend::new(io::stdout()));
         terminal
-            .map(|terminal| Self { terminal, has_mouse: false })
+            .map(|terminal| Self { terminal, has_mouse: false, input: None })
             .inspect_err(|_| restore_terminal())
+    }
+
+    /// The terminal's events. All screens share one stream, because crossterm can miss a key that arrives between two streams.
+    pub fn input(&mut self) -> &mut EventStream {
+        self.input.get_or_insert_with(EventStream::new)
     }
 
     pub fn draw(&mut self, draw: impl FnOnce(&mut ratatui::buffer::Buffer)) -> io::Result<()> {
@@ -93,7 +100,7 @@ impl Screen {
         command
             .args(arguments)
             .envs(password.map(|password| ("QUORATE_BACKUP_PASSWORD", password)));
-        let ended = run_in_foreground(&mut command);
+        let ended = self.run_in_foreground(&mut command);
         let succeeded = ended.as_ref().is_ok_and(std::process::ExitStatus::success);
         let ended = match ended {
             Ok(status) => format!("{name} finished ({status})."),
@@ -110,7 +117,7 @@ impl Screen {
         let var = |name| std::env::var(name).ok().filter(|editor| !editor.trim().is_empty());
         let editor = var("VISUAL").or_else(|| var("EDITOR"));
         let editor = editor.as_deref().unwrap_or(system::EDITOR);
-        let ended = run_in_foreground(&mut system::editor(editor, path));
+        let ended = self.run_in_foreground(&mut system::editor(editor, path));
         self.reacquire()?;
         Ok(match ended {
             Ok(status) if status.success() => Ok(()),
@@ -120,6 +127,15 @@ impl Screen {
             Ok(status) => Err(format!("edit discarded: {editor} failed ({status})")),
             Err(error) => Err(format!("cannot start {editor}: {error}")),
         })
+    }
+
+    /// Runs a program in the restored terminal and waits for it.
+    fn run_in_foreground(&mut self, command: &mut Command) -> io::Result<ExitStatus> {
+        // Stop reading the keyboard, or we would steal the program's keys.
+        self.input = None;
+        restore_terminal();
+        IS_RELEASED.store(true, Ordering::SeqCst);
+        command.status()
     }
 
     fn reacquire(&mut self) -> io::Result<()> {
@@ -155,13 +171,6 @@ fn copy_with_tmux(text: &str) -> io::Result<bool> {
         input.write_all(text.as_bytes())?;
     }
     tmux.wait().map(|status| status.success())
-}
-
-/// Runs a program in the restored terminal and waits for it.
-fn run_in_foreground(command: &mut Command) -> io::Result<ExitStatus> {
-    restore_terminal();
-    IS_RELEASED.store(true, Ordering::SeqCst);
-    command.status()
 }
 
 fn enter_dashboard_mode() -> io::Result<()> {

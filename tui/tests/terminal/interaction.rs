@@ -82,6 +82,14 @@ fn a_cluster_is_chosen() {
     terminal.press("q");
     terminal.wait_for("ended-with=0");
     terminal.assert_clean(&settings);
+
+    // A key that is pressed while the cluster opens is not lost.
+    start_in(&terminal, home.path(), "");
+    terminal.wait_for("ENDPOINTS");
+    for key in ["j", "Enter", "q"] {
+        terminal.press(key);
+    }
+    terminal.wait_for("ended-with=0");
 }
 
 /// With authentication enabled, the dashboard says that credentials are needed. The password is masked, a wrong one is
