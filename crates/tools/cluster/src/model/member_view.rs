@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use quorate_client::{Config, Obstacle, knock};
 
 use super::{
-    ClusterId, ClusterSnapshot, Collector, CollectorOptions, Failure, ONCE_INTERVAL, Reach, Role,
-    STALL_AFTER, Scope, UnmatchedState,
+    ClusterId, ClusterSnapshot, Collector, CollectorOptions, Contact, Failure, ONCE_INTERVAL,
+    Reach, Role, STALL_AFTER, Scope, UnmatchedState,
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -153,10 +153,7 @@ impl Sign {
         let ports = &cluster.audit.ports;
         let is_learner =
             cluster.members.iter().any(|member| member.role.known() == Some(&Role::Learner));
-        match (
-            cluster.has_leader(),
-            cluster.unmatched_endpoints.first().map(|failing| &failing.state),
-        ) {
+        match (cluster.has_leader(), failure(cluster)) {
             _ if cluster.reachability().quorum == Reach::Working => Self::Clear(Standing::InQuorum),
             _ if is_learner => Self::Clear(Standing::Learner),
             (Some(false), _) => {
@@ -174,16 +171,31 @@ impl Sign {
                 "it accepts connections, but does not respond".into(),
                 2 * START_TIMEOUT,
             ),
-            (
-                None,
-                Some(UnmatchedState::Silent { reason } | UnmatchedState::Refused { reason, .. }),
-            ) => Self::Failed(reason.clone(), START_TIMEOUT),
-            (None, _) => Self::Pending,
+            (None, Some((_, reason))) => Self::Failed(reason.to_owned(), START_TIMEOUT),
+            (None, None) => Self::Pending,
         }
     }
 }
 
 /// Whether the endpoint accepts connections, but does not respond.
 fn is_silent(cluster: &ClusterSnapshot) -> bool {
-    cluster.unmatched_endpoints.iter().any(|endpoint| endpoint.failure == Some(Failure::NoAnswer))
+    matches!(failure(cluster), Some((Failure::NoAnswer, _)))
+}
+
+/// How and why the endpoint fails. Once it has responded, it is a member's address, even if that member then restarts.
+fn failure(cluster: &ClusterSnapshot) -> Option<(Failure, &str)> {
+    let mut addresses = cluster.members.iter().flat_map(|member| &member.addresses);
+    let of_member = addresses.find_map(|address| match &address.contact {
+        Contact::Fails { failure, reason, .. } => Some((*failure, reason.as_str())),
+        Contact::NotPolled | Contact::Answers => None,
+    });
+    of_member.or_else(|| {
+        let endpoint = cluster.unmatched_endpoints.first()?;
+        match &endpoint.state {
+            UnmatchedState::Silent { reason } | UnmatchedState::Refused { reason, .. } => {
+                Some((endpoint.failure?, reason.as_str()))
+            }
+            _ => None,
+        }
+    })
 }

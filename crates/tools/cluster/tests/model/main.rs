@@ -5,6 +5,7 @@ mod endpoints;
 mod forwarder;
 mod liveness;
 mod load;
+mod member_view;
 mod recording;
 mod tolerance;
 

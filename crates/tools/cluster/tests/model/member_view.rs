@@ -1,0 +1,28 @@
+//! Asks the survivor of a lost cluster whether it has a quorum.
+
+use std::time::Duration;
+
+use quorate_client::Config;
+use quorate_cluster::model::{MemberPorts, MemberView, Standing};
+use testbed::{Cluster, Version, reference};
+
+/// The kubelet restarts a survivor whose liveness probe fails. etcd 3.5 then serves no client until it has a leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_survivor_that_restarts_while_it_is_asked_has_no_quorum() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut cluster = Cluster::launch(&reference(Version::V3_5_1, "etcd"), dir.path(), 3, &[]);
+    cluster.kill(&[1, 2]);
+    let survivor = &mut cluster.members[0];
+    let config = Config::new(vec![survivor.client_url.clone()]);
+    let peer_urls = vec![survivor.peer_url.clone()];
+    let ports = MemberPorts { peer_urls, ..MemberPorts::of(&survivor.client_url) };
+
+    let view = tokio::spawn(async move { MemberView::confirm(&config, &ports).await });
+    // Long enough for a first response, and shorter than the election timeout.
+    tokio::time::sleep(Duration::from_millis(900)).await;
+    survivor.kill();
+    survivor.start();
+
+    let view = view.await.expect("a view");
+    assert!(matches!(view.standing, Standing::Leaderless { .. }), "{view:?}");
+}
