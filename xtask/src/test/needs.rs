@@ -138,6 +138,7 @@ const RUN_ALONE: &[&str] = &[
     "backup-agent/it recover_edge_cases::a_large_database",
     "ctl/own doctor::benchmark_",
     "kubectl-plugin/cluster_in_pods",
+    "server/clients java",
     "simulator/simulation many_",
     "xtask/commands bench::",
     "xtask/commands etcd_",
