@@ -131,7 +131,7 @@ fn doctor_sees_all_services_without_flags() -> Result<()> {
     shows(&["HEALTHY  3 of 3 alive, can lose 1"])?;
     quoratectl(host, "--endpoints 127.0.0.1:32379 user add root:secret")?;
     host.run("docker compose kill etcd1")?;
-    shows(&["2 of 3 alive, can lose 0", "etcd1 is down: its container"])?;
+    shows(&["2 of 3 alive, can lose 0", "etcd1 is stopped", "docker restart"])?;
     quoratectl(host, "--endpoints 127.0.0.1:32379 auth enable")?;
     host.run("docker compose kill etcd2")?;
     shows(&["CRITICAL  1 of 3 alive", "quorum lost: etcd1, etcd2 down"])
