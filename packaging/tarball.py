@@ -73,6 +73,10 @@ def start_s3(host: Host, versitygw: Path) -> None:
 
 
 def use_dashboard(root: Root) -> None:
+    if root.emulator:
+        # QEMU 7.2 lacks the ioctl TCGETS2, which raw mode needs.
+        assert "m3" in root.attempt("quorate-tui", "--endpoints=127.0.0.1:12379", "--once").stdout
+        return
     user, terminal = pty.openpty()
     termios.tcsetwinsize(terminal, (40, 140))
     os.set_blocking(user, False)
