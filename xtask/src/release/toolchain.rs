@@ -37,8 +37,8 @@ impl Build<'_> {
             cargo.env(format!("CFLAGS_{}", target.replace('-', "_")), "-mevex512");
         }
         cargo.env("QUORATE_COMMIT", &self.release.commit);
-        // OpenSSL would record the time of the build.
-        cargo.env("SOURCE_DATE_EPOCH", self.release.unix_time.to_string());
+        // OpenSSL would record the time of the build. With the commit's time, each commit would rebuild all C code.
+        cargo.env("SOURCE_DATE_EPOCH", "1");
         repo::run(&mut cargo)?;
         let dir = if self.profile == "dev" { "debug" } else { self.profile };
         let dir = repo::target_dir().join(target).join(dir);
