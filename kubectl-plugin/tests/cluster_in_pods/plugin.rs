@@ -205,7 +205,8 @@ fn kubeadm(laptop: &Namespace<'_>) -> Result<()> {
     laptop.kubectl(&format!("create configmap {name} {store}"))?;
     let keys = "--from-literal=s3-access-key-id=id --from-literal=s3-secret-access-key=secret";
     laptop.kubectl(&format!("create secret generic {name} {keys}"))?;
-    laptop.apply(&agent.replace("quorate-tools", Server::Quorate.image()))?;
+    let image = concat!("quorate-tools:", env!("CARGO_PKG_VERSION"));
+    laptop.apply(&agent.replace(image, Server::Quorate.image()))?;
     let inside = format!("kubectl exec daemonset/{name} -- quoratectl doctor -w json");
     same_diagnosis(laptop, "-n kube-system", || shell(laptop, &inside), "healthy")?;
     let saved = expect(laptop, &format!("{plugin} backup etcd.db"), 0, "Saved and verified")?;
