@@ -115,20 +115,24 @@ func (c *cluster) reAdd(member int) error {
 		if !slices.Contains(old.ClientURLs, c.members[member].endpoint) {
 			continue
 		}
-		if _, err := client.MemberRemove(ctx, old.ID); err != nil {
+		if err := changeMembers(func() (any, error) { return client.MemberRemove(ctx, old.ID) }); err != nil {
 			return err
 		}
 		c.members[member].isJoining = true
-		// Members must have been connected for five seconds.
-		return poll("the cluster to accept a member", 100*time.Millisecond, func() (bool, error) {
-			_, err := client.MemberAdd(ctx, old.PeerURLs)
-			if errors.Is(err, rpctypes.ErrUnhealthy) {
-				return false, nil
-			}
-			return true, err
-		})
+		return changeMembers(func() (any, error) { return client.MemberAdd(ctx, old.PeerURLs) })
 	}
 	return fmt.Errorf("%s is not a member", c.members[member].endpoint)
+}
+
+// changeMembers retries a change, which the cluster refuses until its members have been connected for five seconds.
+func changeMembers(change func() (any, error)) error {
+	return poll("the cluster to accept a change of members", 100*time.Millisecond, func() (bool, error) {
+		_, err := change()
+		if errors.Is(err, rpctypes.ErrUnhealthy) {
+			return false, nil
+		}
+		return true, err
+	})
 }
 
 // awaitCatchUp waits for a new member, and counts the snapshots that the others have sent, including failed ones.
