@@ -117,7 +117,8 @@ def back_up_and_recover(root: Root) -> None:
     assert recovery.wait(timeout=TIMEOUT) == 0
     assert values(root, *ctl(1)) == VALUES
     stop(*members)
-    print(f"tarball: {root.name}: doctor, the dashboard, a backup to S3 by name over TLS, and a recovery work")
+    dashboard = "the dashboard's --once" if root.emulator else "the dashboard"
+    print(f"tarball: {root.name}: doctor, {dashboard}, a backup to S3 by name over TLS, and a recovery work")
 
 
 def move_data(source: Root, target: Root) -> None:
