@@ -271,7 +271,8 @@ catalogue! {
     #[ignore = "long"]
     stale_peer_url: members::stale_peer_url,
         finds "member-up" "no member can connect to its peer URL" on ["m3"],
-        fix ByHand("register its new URL", members::update_peer_url);
+        fix ByHand("register its new URL", members::update_peer_url),
+        not on Quorate because "its peers connect to the URL that it advertises";
     #[ignore = "long"]
     waiting_for_a_quorum: members::power_cut_with_metrics,
         finds "reachable" "show no leader" on [],
@@ -284,4 +285,8 @@ catalogue! {
     peer_certificate_from_another_ca: certificates::foreign_peer_ca,
         finds "member-up" "its peer certificate is from another CA" on ["m3"],
         fix ByHand("Reissue its certificates with the other members' CA", certificates::restore_peer_ca);
+    #[ignore = "long"]
+    wrong_peer_listener: members::listen_on_another_peer_port,
+        finds "member-up" "no member can connect to its peer URL" on ["m3"],
+        fix ByHand("check its --listen-peer-urls", members::listen_at_peer_url);
 }

@@ -79,6 +79,24 @@ pub fn stale_peer_url(lab: &mut Lab) {
     move_peer_port(lab, "m3");
 }
 
+/// `m3` still advertises its registered peer URL.
+pub fn listen_on_another_peer_port(lab: &mut Lab) {
+    lab.cluster(3, &[]);
+    restart_with_peer_listener(lab, &free_url("http"));
+}
+
+pub fn listen_at_peer_url(lab: &mut Lab) {
+    let url = lab.member("m3").peer_url.clone();
+    restart_with_peer_listener(lab, &url);
+}
+
+fn restart_with_peer_listener(lab: &mut Lab, url: &str) {
+    let member = lab.member("m3");
+    member.kill();
+    member.set("listen-peer-urls", url);
+    member.start();
+}
+
 /// Runs the command that `doctor` builds from the settings of the member on this host.
 pub fn update_peer_url(lab: &mut Lab) {
     let command = eventually("the remedy", || {
