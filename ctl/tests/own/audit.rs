@@ -6,7 +6,8 @@ use super::doctor::{doctor_until, entry, etcd, fill, filled, has_finding, scans}
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
 use quorate_cluster::audit::{AuditOptions, Auditor, Comparison};
-use quorate_cluster::model::CollectorOptions;
+use quorate_cluster::findings::{Thresholds, evaluate};
+use quorate_cluster::model::{ClusterSnapshot, Collector, CollectorOptions};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::process::Command;
@@ -104,7 +105,8 @@ async fn check_finds_different_data_in_a_large_quorate_cluster() {
     assert!(client.maintenance().status().await.unwrap().db_size_in_use > 64 << 20);
 }
 
-/// Until its next write, the member reports the applied index from before the snapshot.
+/// Until the next log entry, the member reports the applied index from before the snapshot. `doctor` adds an entry
+/// at once, but an open dashboard only after a minute.
 #[tokio::test]
 #[ignore = "long"]
 async fn a_member_that_installed_a_snapshot_is_not_stalled() {
@@ -118,6 +120,10 @@ async fn a_member_that_installed_a_snapshot_is_not_stalled() {
     let status = first.maintenance().status().await.unwrap();
     let id = format!("{:x}", status.header.unwrap().member_id);
     ctl_ok(&["--endpoints", &urls.join(","), "move-leader", &id]);
+    let second = Duration::from_secs(1);
+    let dashboard =
+        Collector::start(CollectorOptions::new(first.config().clone(), second, second * 5));
+    dashboard.wait_until(second * 60, |cluster| cluster.is_committing.known().is_some()).await;
     let process = &mut cluster.members[2].process;
     process.signal(Signal::STOP).unwrap();
     // More than the messages that can be in flight, so that the member cannot catch up from the log.
@@ -128,12 +134,20 @@ async fn a_member_that_installed_a_snapshot_is_not_stalled() {
     }
     tokio::time::sleep(Duration::from_secs(6)).await;
     process.signal(Signal::CONT).unwrap();
-    let endpoint = format!("--endpoints={}", urls[0]);
-    doctor_until(&[&endpoint], |report| {
-        ["stall", "member-lag"].iter().all(|rule| entry(report, "passed", rule).is_some())
-    });
+    let rules = ["stall", "member-lag"];
+    let has_caught_up = |cluster: &ClusterSnapshot| {
+        let passed = evaluate(cluster, &Thresholds::default()).passed;
+        cluster.members.iter().all(|member| member.applied_index.known() > Some(&7000))
+            && rules.iter().all(|rule| passed.iter().any(|passed| passed.rule == *rule))
+    };
+    let seen = dashboard.wait_until(second * 45, has_caught_up).await;
+    assert!(has_caught_up(&seen), "{:#?}", evaluate(&seen, &Thresholds::default()));
     let status = third.maintenance().status().await.unwrap();
     assert!(status.raft_applied_index + 1000 < status.raft_index, "not staged: {status:?}");
+    let endpoint = format!("--endpoints={}", urls[0]);
+    doctor_until(&[&endpoint], |report| {
+        rules.iter().all(|rule| entry(report, "passed", rule).is_some())
+    });
 }
 
 /// Three etcd members with mutual TLS, and the flags of a client without its endpoints.
