@@ -76,7 +76,7 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ("backup-agent/it", &["monitoring::files::the_chart"], &[Need::Hosts]),
     ("backup-agent/it", &["standard_tools::"], &[AGE, ZSTD]),
     ("ctl/differential", &["discovery::"], &[Need::Root]),
-    ("ctl/incidents", &["catalogue::skewed_clock"], &[FAKETIME]),
+    ("ctl/incidents", &["catalogue::skewed_clock", "catalogue::backup_agent_"], &[FAKETIME]),
     // Most kernels let only root trace a process that is not a child.
     ("ctl/incidents", &["catalogue::slow_disk", "catalogue::stalled_"], &[STRACE, Need::Root]),
     ("ctl/incidents", &["generated::claims::claims_hold"], &[STRACE]),

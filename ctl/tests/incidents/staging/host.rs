@@ -68,6 +68,11 @@ pub fn skewed_clock(lab: &mut Lab) {
 
 /// The variables that shift a process's wall clock.
 fn shifted_clock(offset: &str) -> Vec<(String, String)> {
+    // The loader ignores a library that it cannot find.
+    std::process::Command::new("faketime")
+        .arg("--version")
+        .output()
+        .expect("faketime is installed");
     let variables = [
         ("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1"),
         ("FAKETIME", offset),
