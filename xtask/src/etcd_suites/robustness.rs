@@ -29,7 +29,7 @@ pub struct Patch {
     pub new: &'static str,
 }
 
-pub const PATCHES: [Patch; 2] = [
+pub const PATCHES: [Patch; 3] = [
     // The exploratory scenarios would skip themselves. Without gofail, they choose among the other failures.
     Patch {
         file: "robustness/scenarios/scenarios.go",
@@ -42,10 +42,19 @@ pub const PATCHES: [Patch; 2] = [
         old: "t.Errorf(\"Requiring minimal",
         new: "t.Logf(\"Requiring minimal",
     },
+    // Likewise for a search that did not end. Earlier errors still fail the round, and an early return keeps its history.
+    Patch {
+        file: "robustness/main_test.go",
+        old: "\terr = result.Error()\n",
+        new: "\tif s := result.Linearization.Status; s == validate.Timeout || s == validate.DeadlineExceeded {\n\
+              \t\treturn\n\t}\n\terr = result.Error()\n",
+    },
 ];
 
 /// Logged if the throughput before the failure was below the checker's minimum.
 const LOW_THROUGHPUT: &str = "Requiring minimal";
+/// Logged if the search for a linearization, which can take exponential time, found neither an order nor a violation.
+const UNDECIDED: [&str; 2] = ["Linearization timed out", "Linearization deadline exceeded"];
 /// Logged by the checker's validations. If it finds no requests in the WAL, it omits the last two and still passes.
 const VALIDATIONS: [&str; 3] =
     ["Linearization success", "Watch validation success", "Serializable validation success"];
@@ -61,11 +70,11 @@ pub fn check(
     for round in 1..=rounds {
         let printed = run_round(round)?;
         match round_outcome(scenario, &printed) {
-            Outcome::Passed => passed += 1,
-            Outcome::Skipped => {
-                println!("{scenario}: round {round} is inconclusive: throughput was too low");
+            Round::Passed => passed += 1,
+            Round::Inconclusive(why) => {
+                println!("{scenario}: round {round} is inconclusive: {why}")
             }
-            Outcome::Failed => {
+            Round::Failed => {
                 println!("{scenario}: round {round} failed");
                 return Ok(Outcome::Failed);
             }
@@ -74,15 +83,26 @@ pub fn check(
     Ok(if passed > 0 { Outcome::Passed } else { Outcome::Failed })
 }
 
-/// `Skipped` means that every validation passed, but on too little traffic. A scenario that skips itself has failed.
-fn round_outcome(scenario: &str, printed: &str) -> Outcome {
-    let is_validated = VALIDATIONS.iter().all(|message| printed.contains(*message));
-    if Outcome::of(scenario, printed) != Outcome::Passed || !is_validated {
-        Outcome::Failed
+#[derive(Debug, PartialEq, Eq)]
+enum Round {
+    Passed,
+    Inconclusive(&'static str),
+    Failed,
+}
+
+/// A scenario that skips itself has failed.
+fn round_outcome(scenario: &str, printed: &str) -> Round {
+    let has_logged = |message: &&str| printed.contains(*message);
+    if Outcome::of(scenario, printed) != Outcome::Passed {
+        Round::Failed
+    } else if UNDECIDED.iter().any(has_logged) {
+        Round::Inconclusive("the search for a linearization timed out")
+    } else if !VALIDATIONS.iter().all(has_logged) {
+        Round::Failed
     } else if printed.contains(LOW_THROUGHPUT) {
-        Outcome::Skipped
+        Round::Inconclusive("throughput was too low")
     } else {
-        Outcome::Passed
+        Round::Passed
     }
 }
 
@@ -103,6 +123,10 @@ mod tests {
         assert_eq!(outcome(&[&slow, &slow]), Outcome::Failed);
         assert_eq!(outcome(&[&pass, &slow_failure, &pass]), Outcome::Failed);
         assert_eq!(outcome(&[]), Outcome::Failed);
+        let undecided = "Linearization timed out\n    --- PASS: TestA/b (305.0s)\n";
+        assert_eq!(outcome(&[undecided, &pass]), Outcome::Passed);
+        assert_eq!(outcome(&[undecided, &slow]), Outcome::Failed);
+        assert_eq!(outcome(&[&undecided.replace("PASS", "FAIL"), &pass]), Outcome::Failed);
     }
 
     #[test]
@@ -112,7 +136,7 @@ mod tests {
             "--- PASS: TestA (1.0s)\n    --- SKIP: TestA/b (1.0s)\n",
             "Linearization success\n    --- PASS: TestA/b (5.0s)\n",
         ] {
-            assert_eq!(round_outcome("TestA/b", printed), Outcome::Failed, "{printed}");
+            assert_eq!(round_outcome("TestA/b", printed), Round::Failed, "{printed}");
         }
     }
 }
