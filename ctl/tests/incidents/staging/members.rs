@@ -67,11 +67,9 @@ pub fn restart_without_metrics(lab: &mut Lab) {
 
 /// Restarts the member with another peer port, without `member update`.
 pub fn move_peer_port(lab: &mut Lab, name: &str) {
-    let (member, url) = (lab.member(name), free_url("http"));
-    member.kill();
-    member.set("listen-peer-urls", &url);
-    member.set("initial-advertise-peer-urls", url);
-    member.start();
+    let url = free_url("http");
+    lab.member(name).set("initial-advertise-peer-urls", &url);
+    restart_with_peer_listener(lab, name, &url);
 }
 
 pub fn stale_peer_url(lab: &mut Lab) {
@@ -82,16 +80,16 @@ pub fn stale_peer_url(lab: &mut Lab) {
 /// `m3` still advertises its registered peer URL.
 pub fn listen_on_another_peer_port(lab: &mut Lab) {
     lab.cluster(3, &[]);
-    restart_with_peer_listener(lab, &free_url("http"));
+    restart_with_peer_listener(lab, "m3", &free_url("http"));
 }
 
 pub fn listen_at_peer_url(lab: &mut Lab) {
     let url = lab.member("m3").peer_url.clone();
-    restart_with_peer_listener(lab, &url);
+    restart_with_peer_listener(lab, "m3", &url);
 }
 
-fn restart_with_peer_listener(lab: &mut Lab, url: &str) {
-    let member = lab.member("m3");
+fn restart_with_peer_listener(lab: &mut Lab, name: &str, url: &str) {
+    let member = lab.member(name);
     member.kill();
     member.set("listen-peer-urls", url);
     member.start();
