@@ -31,10 +31,19 @@ const NOT_ADDED: Case = Case {
     edit: "",
 };
 
+/// The offset lies in the data of the second record, whatever the length of its checksum.
 const DAMAGED_WAL: Case = Case {
     report: "https://github.com/etcd-io/etcd/issues/11220",
-    stage: "stop; printf XXXX | dd of=$(ls $data/wal/*.wal) bs=1 seek=24 conv=notrunc; start",
+    stage: "stop; printf XXXX | dd of=$(ls $data/wal/*.wal) bs=1 seek=40 conv=notrunc; start",
     shows: &["node1 is down: its data is damaged", ".wal is damaged at offset", REJOIN],
+    edit: "",
+};
+
+/// The log ends before the record with the member's ID. etcd's repair leaves the same if that record looks torn.
+const TRUNCATED_WAL: Case = Case {
+    report: "https://github.com/etcd-io/etcd/issues/14102",
+    stage: "stop; truncate -s 16 $data/wal/*.wal; start",
+    shows: &["node1 is down: its data is damaged", "cannot use none as id", REJOIN],
     edit: "",
 };
 
@@ -85,7 +94,7 @@ fn check(server: PathBuf, cases: &[Case]) {
 #[test]
 #[ignore = "long"]
 fn etcd_has_lost_its_data_or_its_place() {
-    check(reference(V3_6_18, "etcd"), &[DATA_LOST, REMOVED, NOT_ADDED, DAMAGED_WAL]);
+    check(reference(V3_6_18, "etcd"), &[DATA_LOST, REMOVED, NOT_ADDED, DAMAGED_WAL, TRUNCATED_WAL]);
 }
 
 #[test]

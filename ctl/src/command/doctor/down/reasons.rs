@@ -69,7 +69,7 @@ mod rows {
         &["walpb: crc mismatch", "failed to read WAL", "read wal error", "wal: file not found", "snap: snapshot file doesn't exist",
           "failed to recover v3 backend from snapshot", "invalid database", "freepages: failed to get all reachable pages",
           "invalid page type", "assertion failed: Page expected to be", "is damaged at offset", "wrong checksum for revision",
-          ".values is truncated", ".values is missing", "the value index has a wrong checksum"],
+          ".values is truncated", ".values is missing", "the value index has a wrong checksum", "cannot use none as id"],
         "its data is damaged", "Delete nothing, and [check the disk](#damaged-files).", Replace);
     pub const REMOVED: Reason = reason("removed", &["the member has been permanently removed", "this member has been removed"],
         "it was removed from the cluster", "If that was intended, disable it. Its data cannot be used again.", Replace);
