@@ -38,9 +38,11 @@ pub fn run(options: &Options) -> Result<()> {
     let binaries = runner.report.step("build", || {
         let mut binaries = Binary::build_all()?;
         binaries.retain(|binary| binary.is_unit || !options.unit);
-        job::check_filters(&binaries, &options.filters, options.full)?;
         Ok(binaries)
     });
+    if let Some(binaries) = &binaries {
+        job::check_filters(binaries, &options.filters, options.full)?;
+    }
     if !options.skip_check {
         println!("test: == check");
         let mut skipped = Vec::new();

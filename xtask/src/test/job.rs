@@ -86,6 +86,14 @@ impl<'a> Job<'a> {
         command.envs(is_thorough.then_some((FULL_TESTS, "1")));
         Outcome::of(&mut command, &self.id, self.tests.len())
     }
+
+    /// The filter that selects its tests, quoted for a shell.
+    pub fn filter(&self) -> String {
+        match self.tests.as_slice() {
+            [test] => format!("'{}'", self.binary.id(test)),
+            _ => self.binary.name.clone(),
+        }
+    }
 }
 
 /// Fails if a filter would run nothing, so that a mistyped name does not look like a test that passed.
@@ -132,6 +140,16 @@ mod tests {
         let expected =
             [("tui/lib slow", true), ("tui/screens quick_a", false), ("tui/screens slow", true)];
         assert_eq!(ids(&["slow", "screens quick_a"]), expected.map(|(id, long)| (id.into(), long)));
+    }
+
+    #[test]
+    fn the_filter_of_a_job_selects_its_tests() {
+        let binaries = binaries();
+        for job in Job::all(&binaries, &[]) {
+            let selected = Job::all(&binaries, &[job.filter().replace('\'', "")]);
+            assert!(selected.iter().any(|other| other.id == job.id), "{}", job.id);
+            assert!(job.tests.len() > 1 || selected.len() == 1, "{}", job.id);
+        }
     }
 
     #[test]

@@ -15,7 +15,7 @@ use crate::repo;
 
 /// The timeout of one process. Split a test that takes more than half of it.
 const TIME_MAX: Duration = Duration::from_secs(15 * 60);
-/// How many trailing lines of output are printed for each failed test.
+/// How many lines of output are printed for each failed test.
 const LINES_SHOWN: usize = 60;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,18 +53,23 @@ pub struct Outcome {
 
 pub struct Failure {
     pub output: String,
-    /// The end of the output, and how the process ended.
+    /// The part of the output that explains the failure, and how the process ended.
     pub excerpt: String,
 }
 
-pub fn logs() -> PathBuf {
+fn logs() -> PathBuf {
     repo::target_dir().join("test-logs")
+}
+
+/// The file with the output of the job that has this ID.
+pub fn log(id: &str) -> PathBuf {
+    logs().join(format!("{}.log", id.replace([' ', ':', '/'], "-")))
 }
 
 impl Outcome {
     /// Runs a command that selects `n_tests` tests, and keeps its output in a log named after `id`.
     pub fn of(command: &mut Command, id: &str, n_tests: usize) -> Self {
-        let log = logs().join(format!("{}.log", id.replace([' ', ':', '/'], "-")));
+        let log = log(id);
         let start = Instant::now();
         let error = match run_with_timeout(command, &log) {
             Ok(status) => (!status.success()).then(|| status.to_string()),
@@ -90,16 +95,29 @@ impl Outcome {
         // The harness reports a test that called `testbed::skip` as passed.
         let passed = reported_passed.saturating_sub(skips.len());
         let failed = failed.max(usize::from(error.is_some()));
-        let failure = error.map(|error| {
-            let lines: Vec<_> = output.lines().collect();
-            let tail = &lines[lines.len().saturating_sub(LINES_SHOWN * failed)..];
-            Failure { output: output.to_owned(), excerpt: format!("{}\n{error}", tail.join("\n")) }
+        let failure = error.map(|error| Failure {
+            output: output.to_owned(),
+            excerpt: format!("{}\n{error}", excerpt(output, LINES_SHOWN * failed)),
         });
         let passed = passed.min(n_tests.saturating_sub(failed));
         let skipped = n_tests.saturating_sub(passed + failed);
         let (tally, is_sample) = (Tally { passed, failed, skipped }, output.contains(SAMPLED));
         Self { tally, time: Duration::ZERO, is_sample, skips, failure }
     }
+}
+
+/// The end of the output without backtraces, or the lines from the last panic if it is earlier. A test may print its servers'
+/// logs after it has panicked.
+fn excerpt(output: &str, n_lines: usize) -> String {
+    let mut in_backtrace = false;
+    let lines = Vec::from_iter(output.lines().filter(|line| {
+        in_backtrace = *line == "stack backtrace:" || in_backtrace && line.starts_with(' ');
+        !in_backtrace
+    }));
+    let tail = lines.len().saturating_sub(n_lines);
+    let panic = lines.iter().rposition(|line| line.contains(" panicked at "));
+    let start = panic.map_or(tail, |panic| panic.min(tail));
+    lines[start..lines.len().min(start + n_lines)].join("\n")
 }
 
 /// The passed and failed tests in the harness's summary: `ok. 3 passed; 0 failed; …`.
@@ -149,6 +167,16 @@ mod tests {
             assert_eq!(outcome.tally.to_string(), expected, "{output}");
             assert_eq!(outcome.failure.is_some(), outcome.tally.failed > 0, "{output}");
         }
+    }
+
+    #[test]
+    fn an_excerpt_has_the_panic_and_no_backtrace() {
+        let panic = "thread 'a' (4) panicked at a.rs:1:2:\nno quorum";
+        let frames = "   0: main\n             at a.rs:1:2\n".repeat(50);
+        let output = format!("start\n{panic}\nstack backtrace:\n{frames}log 1\n  log 2\nlog 3");
+        assert_eq!(excerpt(&output, 4), format!("{panic}\nlog 1\n  log 2"));
+        assert_eq!(excerpt(&output, 9), format!("start\n{panic}\nlog 1\n  log 2\nlog 3"));
+        assert_eq!(excerpt("start\nlog 1\nlog 2", 2), "log 1\nlog 2");
     }
 
     /// Runs itself in a child process, with and without the variable of `--full`.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 
 use super::job::Job;
-use super::outcome::{Outcome, Tally, logs};
+use super::outcome::{Outcome, Tally};
 
 #[derive(Default)]
 struct Row {
@@ -90,8 +90,7 @@ impl Report {
         println!("\n{}", self.summary());
         if !self.failures.is_empty() {
             let names: Vec<_> = self.failures.iter().map(|(name, _)| name.as_str()).collect();
-            let (logs, total) = (logs(), self.total());
-            bail!("failed: {}\nlogs are in {}\n{total}", names.join(", "), logs.display());
+            bail!("failed: {}\n{}", names.join(", "), self.total());
         }
         println!("{}", self.total());
         Ok(())

@@ -8,7 +8,7 @@ use anyhow::Result;
 
 use super::job::Job;
 use super::needs::{self, Need};
-use super::outcome::{Failure, Outcome, Tally};
+use super::outcome::{Failure, Outcome, Tally, log};
 use super::provision::Provisions;
 use super::record::Record;
 use super::report::Report;
@@ -118,10 +118,18 @@ impl Runner {
         outcome
     }
 
-    fn add(&mut self, job: &Job<'_>, outcome: Outcome) {
+    fn add(&mut self, job: &Job<'_>, mut outcome: Outcome) {
         self.durations.insert(job.id.clone(), outcome.time);
-        match outcome.failure {
-            Some(_) => self.failed.push(job.id.clone()),
+        match &mut outcome.failure {
+            Some(failure) => {
+                self.failed.push(job.id.clone());
+                failure.excerpt += &format!(
+                    "\nlog: {}\nto repeat: cargo xtask test --skip-check {}{}",
+                    log(&job.id).display(),
+                    if self.is_thorough { "--full " } else { "" },
+                    job.filter()
+                );
+            }
             None => self.note_if_flaky(job),
         }
         self.update_record(|record| record.add(&job.id, &outcome));
