@@ -111,7 +111,9 @@ impl Outcome {
 fn excerpt(output: &str, n_lines: usize) -> String {
     let mut in_backtrace = false;
     let lines = Vec::from_iter(output.lines().filter(|line| {
-        in_backtrace = *line == "stack backtrace:" || in_backtrace && line.starts_with(' ');
+        // anyhow capitalises this heading, and the panic handler does not.
+        let is_start = line.eq_ignore_ascii_case("stack backtrace:");
+        in_backtrace = is_start || in_backtrace && line.starts_with(' ');
         !in_backtrace
     }));
     let tail = lines.len().saturating_sub(n_lines);
