@@ -38,6 +38,11 @@ impl Access {
         MemberView::glance(&self.config([url]), &MemberPorts::of(url)).await
     }
 
+    /// Like [`Self::view`], but waits for a member that is slow or in an election.
+    pub async fn confirmed_view(&self, url: &str) -> MemberView {
+        MemberView::confirm(&self.config([url]), &MemberPorts::of(url)).await
+    }
+
     /// Creates a client, which connects on first use.
     pub async fn connect<S: Into<String>>(
         &self,

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use quorate_client::EtcdError;
 use quorate_cluster::membership::{Membership, is_majority};
-use quorate_cluster::model::{ClusterId, MemberState, Refusal, client_addresses};
+use quorate_cluster::model::{ClusterId, MemberState, Refusal, Standing, client_addresses};
 use quorate_host::moved_client_url;
 
 use crate::error::{AgentError, Result};
@@ -26,10 +26,13 @@ pub async fn find_cluster(access: &Access, urls: &[String]) -> Result<LiveCluste
     let lists = urls.iter().map(|url| async move {
         let (id, members) = list_as_root(access, url).await?;
         // etcd 3.4 returns its list without asking the other members.
-        match access.view(url).await.has_quorum() {
-            true => Ok(LiveCluster { id, endpoint: url.clone(), members }),
-            false => Err(AgentError::Cluster { what: "no quorum".into() }),
-        }
+        let what = match access.confirmed_view(url).await.standing {
+            Standing::InQuorum => return Ok(LiveCluster { id, endpoint: url.clone(), members }),
+            Standing::Leaderless { .. } => "no quorum".into(),
+            Standing::Learner => "it is a learner".into(),
+            Standing::Unknown(reason) => reason,
+        };
+        Err(AgentError::Cluster { what })
     });
     let (mut found, mut errors) = (Vec::<LiveCluster>::new(), Vec::new());
     let mut denied = None;

@@ -142,7 +142,11 @@ async fn plan(
 ) -> Result<Option<Rejoin>> {
     let member = local_member(survey, false)?;
     let own = MemberTarget::of(&member.setup);
-    let state = access.view(&member.setup.ports(true).await.endpoint).await;
+    let endpoint = member.setup.ports(true).await.endpoint;
+    let state = match member.is_running {
+        true => access.confirmed_view(&endpoint).await,
+        false => access.view(&endpoint).await,
+    };
     if state.has_quorum() && state.cluster_id == Some(cluster.id) {
         return Ok(None);
     }

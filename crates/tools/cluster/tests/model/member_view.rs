@@ -1,4 +1,4 @@
-//! Asks the survivor of a lost cluster whether it has a quorum.
+//! Asks a single member whether it has a quorum.
 
 use std::time::Duration;
 
@@ -25,4 +25,24 @@ async fn a_survivor_that_restarts_while_it_is_asked_has_no_quorum() {
 
     let view = view.await.expect("a view");
     assert!(matches!(view.standing, Standing::Leaderless { .. }), "{view:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_confirmation_outlasts_a_stall() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = Cluster::launch(&reference(Version::V3_5_1, "etcd"), dir.path(), 1, &[]);
+    let member = &cluster.members[0];
+    let config = Config::new(vec![member.client_url.clone()]);
+    let ports = MemberPorts::of(&member.client_url);
+
+    member.pause();
+    let glance = async {
+        let view = MemberView::glance(&config, &ports).await;
+        member.resume();
+        view
+    };
+    let (first, confirmed) = tokio::join!(glance, MemberView::confirm(&config, &ports));
+
+    assert!(matches!(first.standing, Standing::Unknown(_)), "{first:?}");
+    assert_eq!(confirmed.standing, Standing::InQuorum);
 }
