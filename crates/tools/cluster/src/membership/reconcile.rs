@@ -21,8 +21,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Enough for a probe to time out, and for the peers to report on that member afterwards.
 const STATE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Two polling rounds. A peer needs that long to show that it still reaches a member that seems to be down.
-const DOWN_CONFIRMED_AFTER: Duration = ONCE_INTERVAL.saturating_mul(2);
+/// Two polling rounds. A peer needs that long to show that it still reaches a member that seems to be down, or that the
+/// messages it received were the last ones of a member that has exited.
+const SILENCE_JUDGED_AFTER: Duration = ONCE_INTERVAL.saturating_mul(2);
 
 /// Used if the client has no timeout, because a request hangs while the cluster has no quorum.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -74,13 +75,9 @@ impl Membership {
         compare_voters(&self.client, &collector).await
     }
 
-    /// Polls until every member has a state (`settle`), and then, for up to `STATE_TIMEOUT`, until each state is final:
-    /// a member that seems down must stay silent for `DOWN_CONFIRMED_AFTER`.
+    /// Polls until every member has a state (`settle`), and then, for up to `STATE_TIMEOUT`, until each state is final.
     async fn wait_for_states(collector: &Collector) -> ClusterSnapshot {
-        let has_final_state = |member: &MemberSnapshot| match member.state.silence() {
-            Some(silence) if member.state.is_removable() => silence >= DOWN_CONFIRMED_AFTER,
-            _ => !member.state.is_undecided(),
-        };
+        let has_final_state = |member: &MemberSnapshot| is_final(&member.state);
         collector.settle().await;
         let snapshot = collector
             .wait_until(STATE_TIMEOUT, |cluster| cluster.members.iter().all(has_final_state));
@@ -218,6 +215,10 @@ impl Session {
     }
 }
 
+fn is_final(state: &MemberState) -> bool {
+    !state.is_undecided() && state.silence().is_none_or(|silence| silence >= SILENCE_JUDGED_AFTER)
+}
+
 /// Returns `Wait` if the cluster has no leader or no member responds, and `Fail` if an endpoint denies access.
 fn check_leader(cluster: &ClusterSnapshot) -> Result<(), Interruption> {
     if cluster.leader.known() == Some(&None) {
@@ -291,5 +292,20 @@ impl From<StepError> for Interruption {
             StepError::Call(error) => (*error).into(),
             other => Self::Wait(other.to_string()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_silence_shows_neither_life_nor_death() {
+        for (since, expected) in [(ONCE_INTERVAL, false), (SILENCE_JUDGED_AFTER, true)] {
+            assert_eq!(is_final(&MemberState::Dead { since }), expected);
+            assert_eq!(is_final(&MemberState::NotReady { since }), expected);
+            assert!(!is_final(&MemberState::Silent { since }));
+        }
+        assert!(is_final(&MemberState::Healthy));
     }
 }
