@@ -14,12 +14,19 @@ const QUOTA: &str = "--quota-backend-bytes=16777216";
 /// Unflushed writes do not count against the quota, so batches of one make the result deterministic.
 const FLUSH_EVERY_WRITE: &str = "--backend-batch-limit=1";
 
-/// The number of values of this size that fit before NOSPACE. Also checks that delete-only transactions still work then,
-/// because Kubernetes deletes only through transactions.
-async fn capacity(url: &str, value: usize) -> usize {
+fn put(key: String, value: Bytes) -> pb::RequestOp {
+    let put = pb::PutRequest { key: key.into(), value, ..Default::default() };
+    pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }
+}
+
+/// The number of values of this size that fit before NOSPACE, with `batch` in each transaction. Also checks that delete-only
+/// transactions still work then, because Kubernetes deletes only through transactions.
+async fn capacity(url: &str, value: usize, batch: usize) -> usize {
     let (caller, value) = (Caller::to(url).await, Bytes::from(vec![b'x'; value]));
-    for n in 0..10_000 {
-        if let Err(status) = caller.put(&format!("big{n}"), value.clone()).await {
+    for n in (0..10_000).step_by(batch) {
+        let success = (n..n + batch).map(|n| put(format!("big{n}"), value.clone())).collect();
+        if let Err(status) = caller.kv().txn(pb::TxnRequest { success, ..Default::default() }).await
+        {
             assert_eq!(status.message(), "etcdserver: mvcc: database space exceeded");
             let delete = pb::DeleteRangeRequest { key: "big0".into(), ..Default::default() };
             let delete = pb::request_op::Request::RequestDeleteRange(delete);
@@ -37,13 +44,21 @@ async fn capacity(url: &str, value: usize) -> usize {
 async fn large_values_fill_the_quota_as_in_etcd() {
     let dir = tempfile::tempdir().unwrap();
     let etcd = reference(Version::V3_7_4, "etcd");
-    let all = [35_000, 1_100_000, 10_000, 267_000];
-    for &value in thorough(&all[..2], &all) {
-        let dir_for = |who: &str| dir.path().join(format!("{who}{value}"));
-        let quorate = ours(&dir_for("quorate"), 1, &[QUOTA, FLUSH_EVERY_WRITE]);
+    let all = [
+        ("value-log", 35_000, 1),
+        ("value-log", 1_100_000, 1),
+        ("value-log", 267_000, 1),
+        // The value log pads each flush to whole pages, which would be a fifth of a single value of this size.
+        ("value-log", 10_000, 4),
+        ("inline", 10_000, 1),
+    ];
+    for &(layout, value, batch) in thorough(&all[..2], &all) {
+        let dir_for = |who: &str| dir.path().join(format!("{who}-{layout}-{value}"));
+        let layout = format!("--storage-layout={layout}");
+        let quorate = ours(&dir_for("quorate"), 1, &[QUOTA, FLUSH_EVERY_WRITE, &layout]);
         let etcd = Cluster::launch(&etcd, &dir_for("etcd"), 1, &[QUOTA, FLUSH_EVERY_WRITE]);
-        let ours = capacity(&quorate.client_urls()[0], value).await;
-        let theirs = capacity(&etcd.client_urls()[0], value).await;
+        let ours = capacity(&quorate.client_urls()[0], value, batch).await;
+        let theirs = capacity(&etcd.client_urls()[0], value, batch).await;
         println!("16 MiB hold {ours} values of {value} bytes, in etcd {theirs}");
         assert!(20 * ours >= 19 * theirs, "{ours} values of {value} bytes, in etcd {theirs}");
     }
@@ -87,12 +102,8 @@ async fn a_restored_database_fits() {
 /// Writes `n_txns` transactions of 100 values. Returns the status once it includes them.
 async fn fill(caller: &Caller, n_txns: usize, value: &[u8]) -> pb::StatusResponse {
     for txn in 0..n_txns {
-        let put = |n| {
-            let (key, value) = (format!("{txn}/{n}").into(), Bytes::copy_from_slice(value));
-            let put = pb::PutRequest { key, value, ..Default::default() };
-            pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }
-        };
-        let success = (0..100).map(put).collect();
+        let success =
+            (0..100).map(|n| put(format!("{txn}/{n}"), Bytes::copy_from_slice(value))).collect();
         caller.kv().txn(pb::TxnRequest { success, ..Default::default() }).await.unwrap();
     }
     // Starting a snapshot flushes the database.
