@@ -44,23 +44,25 @@ async fn capacity(url: &str, value: usize, batch: usize) -> usize {
 async fn large_values_fill_the_quota_as_in_etcd() {
     let dir = tempfile::tempdir().unwrap();
     let etcd = reference(Version::V3_7_4, "etcd");
+    // The layout, the value size, the values per flush, and the percentage of etcd's capacity.
     let all = [
-        ("value-log", 35_000, 1),
-        ("value-log", 1_100_000, 1),
-        ("value-log", 267_000, 1),
-        // The value log pads each flush to whole pages, which would be a fifth of a single value of this size.
-        ("value-log", 10_000, 4),
-        ("inline", 10_000, 1),
+        ("value-log", 35_000, 1, 95),
+        ("value-log", 1_100_000, 1, 95),
+        ("value-log", 267_000, 1, 95),
+        ("value-log", 10_000, 4, 95),
+        // The value log pads each flush to whole pages, so this value takes 12 KiB.
+        ("value-log", 10_000, 1, 80),
+        ("inline", 10_000, 1, 95),
     ];
-    for &(layout, value, batch) in thorough(&all[..2], &all) {
-        let dir_for = |who: &str| dir.path().join(format!("{who}-{layout}-{value}"));
+    for &(layout, value, batch, percent) in thorough(&all[..2], &all) {
+        let dir_for = |who: &str| dir.path().join(format!("{who}-{layout}-{value}-{batch}"));
         let layout = format!("--storage-layout={layout}");
         let quorate = ours(&dir_for("quorate"), 1, &[QUOTA, FLUSH_EVERY_WRITE, &layout]);
         let etcd = Cluster::launch(&etcd, &dir_for("etcd"), 1, &[QUOTA, FLUSH_EVERY_WRITE]);
         let ours = capacity(&quorate.client_urls()[0], value, batch).await;
         let theirs = capacity(&etcd.client_urls()[0], value, batch).await;
         println!("16 MiB hold {ours} values of {value} bytes, in etcd {theirs}");
-        assert!(20 * ours >= 19 * theirs, "{ours} values of {value} bytes, in etcd {theirs}");
+        assert!(100 * ours >= percent * theirs, "{ours} of {value} bytes, in etcd {theirs}");
     }
 }
 
