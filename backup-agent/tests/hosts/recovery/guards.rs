@@ -93,7 +93,8 @@ fn a_cluster_that_only_the_shell_cannot_reach_is_not_lost() -> Result<()> {
     }
     // A member that rejects our certificate has not said that it lacks a quorum.
     host.run("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=other -keyout other.key -out other.crt")?;
-    fails(host, "recover --yes --cert other.crt --key other.key", 7, "cannot ask node1")?;
+    let cause = "the client certificate other.crt was not issued by";
+    fails(host, "recover --yes --cert other.crt --key other.key", 7, cause)?;
     assert_eq!(host.run("systemctl show --property MainPID etcd")?, before);
     lab.write_keys(0, 1).map(drop)
 }
