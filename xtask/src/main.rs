@@ -10,6 +10,7 @@ mod random;
 mod reference;
 mod release;
 mod released;
+mod shard;
 mod simulate;
 mod soak;
 mod stores;

@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 
 use super::outcome::{Outcome, Summary, known_failures};
 use super::runner::{Runner, Suite, Test};
-use super::shard::Shard;
 use super::{prepare, robustness};
+use crate::shard::Shard;
 use crate::test::network;
 use crate::{reference, repo};
 

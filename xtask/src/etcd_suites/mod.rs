@@ -6,7 +6,6 @@ mod command;
 mod outcome;
 mod robustness;
 mod runner;
-mod shard;
 
 pub use build::prepare;
 pub use command::{Options, run};

@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 
 use super::planted;
 use crate::repo;
+use crate::shard::Shard;
 
 const SIMULATOR: &str = "quorate-simulator";
 const RELEASE_SELECTION: &[&str] = &[
@@ -38,12 +39,16 @@ pub struct Options {
     /// Plant known bugs in a copy of the source, and report how many seeds it takes to find each
     #[arg(long, conflicts_with_all = ["trace", "keep_going"])]
     planted: bool,
+    /// Look only for every Nth bug, starting with the Kth
+    #[arg(long, value_name = "K/N", default_value = "1/1", requires = "planted")]
+    shard: Shard,
 }
 
 pub fn run(options: &Options) -> Result<()> {
     if options.planted {
         return planted::find_bugs(
             &build_planted(options.release)?,
+            options.shard,
             options.seed.unwrap_or(1),
             options.runs.unwrap_or(5000),
         );

@@ -8,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::repo;
+use crate::shard::Shard;
 
 /// The environment variable that names the bug to switch on.
 const VARIABLE: &str = "PLANTED_BUG";
@@ -185,10 +186,10 @@ pub(super) fn copy_with_bugs() -> Result<PathBuf> {
 }
 
 /// Prints a Markdown table, and fails if a bug survives `runs` seeds.
-pub(super) fn find_bugs(simulator: &Path, first_seed: u64, runs: u64) -> Result<()> {
+pub(super) fn find_bugs(simulator: &Path, shard: Shard, first_seed: u64, runs: u64) -> Result<()> {
     let mut survivors = Vec::new();
     println!("| planted bug | seeds | the check that failed |\n|---|---|---|");
-    for Edit { bug, .. } in EDITS {
+    for Edit { bug, .. } in shard.select(EDITS.iter().collect()) {
         let mut command = Command::new(simulator);
         command.env(VARIABLE, bug).args([format!("--seed={first_seed}"), format!("--runs={runs}")]);
         command.args((*bug == NEEDS_A_ROLLBACK).then_some("--scenario=rollback"));

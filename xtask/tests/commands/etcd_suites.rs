@@ -1,8 +1,8 @@
 //! etcd's black-box suites against Quorate's server.
 
-crate::shards!([]; part_1 part_2 part_3 part_4 part_5 part_6);
+crate::shards!(["etcd-suites", &crate::server_flag()]; part_1 part_2 part_3 part_4 part_5 part_6);
 
 /// Only the tests of etcdctl itself, because the others would test the server a second time.
 mod with_quoratectl {
-    crate::shards!(["--own-tools", "--run=^TestCtl"]; part_1 part_2);
+    crate::shards!(["etcd-suites", &crate::server_flag(), "--own-tools", "--run=^TestCtl"]; part_1 part_2);
 }

@@ -2,10 +2,8 @@
 
 use crate::{server_flag, xtask};
 
-#[test]
-#[ignore = "long"]
-fn the_simulator_finds_every_planted_bug() {
-    xtask(&["simulate", "--planted", "--runs=400"]);
+mod the_simulator_finds_every_planted_bug {
+    crate::shards!(["simulate", "--planted", "--runs=400"]; part_1 part_2 part_3 part_4);
 }
 
 #[test]

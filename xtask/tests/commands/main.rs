@@ -24,21 +24,21 @@ fn server_flag() -> String {
     format!("--server={}", testbed::sibling_binary(XTASK, "quorate-server").display())
 }
 
-/// Generates one long test for each name. Together they run all of `cargo xtask etcd-suites` with these flags.
+/// Generates one long test for each name. Together they run all shards of the xtask command with these arguments.
 macro_rules! shards {
-    ($flags:expr; $($name:ident)*) => {
+    ($arguments:expr; $($name:ident)*) => {
         const SHARDS: &[&str] = &[$(stringify!($name)),*];
         $(#[test]
         #[ignore = "long"]
         fn $name() {
-            crate::run_shard(&$flags, SHARDS, stringify!($name));
+            crate::run_shard(&$arguments, SHARDS, stringify!($name));
         })*
     };
 }
 use shards;
 
-fn run_shard(flags: &[&str], shards: &[&str], name: &str) {
+fn run_shard(arguments: &[&str], shards: &[&str], name: &str) {
     let index = shards.iter().position(|shard| *shard == name).expect("the shard is listed");
     let shard = format!("--shard={}/{}", index + 1, shards.len());
-    xtask(&[&["etcd-suites", &server_flag(), &shard], flags].concat());
+    xtask(&[arguments, &[&shard]].concat());
 }
