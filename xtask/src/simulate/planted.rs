@@ -187,9 +187,11 @@ pub(super) fn copy_with_bugs() -> Result<PathBuf> {
 
 /// Prints a Markdown table, and fails if a bug survives `runs` seeds.
 pub(super) fn find_bugs(simulator: &Path, shard: Shard, first_seed: u64, runs: u64) -> Result<()> {
+    let edits = shard.select(EDITS.iter().collect());
+    ensure!(!edits.is_empty(), "--shard selects none of the {} bugs", EDITS.len());
     let mut survivors = Vec::new();
     println!("| planted bug | seeds | the check that failed |\n|---|---|---|");
-    for Edit { bug, .. } in shard.select(EDITS.iter().collect()) {
+    for Edit { bug, .. } in edits {
         let mut command = Command::new(simulator);
         command.env(VARIABLE, bug).args([format!("--seed={first_seed}"), format!("--runs={runs}")]);
         command.args((*bug == NEEDS_A_ROLLBACK).then_some("--scenario=rollback"));
@@ -214,6 +216,12 @@ fn first_failure(output: &str) -> Option<(u64, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shard_without_bugs_does_not_pass() {
+        let error = find_bugs(Path::new("unused"), "99/99".parse().unwrap(), 1, 1).unwrap_err();
+        assert!(error.to_string().starts_with("--shard selects none"), "{error}");
+    }
 
     #[test]
     fn every_bug_can_still_be_planted() {
