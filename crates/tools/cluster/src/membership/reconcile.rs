@@ -112,13 +112,15 @@ impl Membership {
     }
 
     async fn try_add(&self, peer_urls: &[String]) -> Result<MemberId, Interruption> {
-        let session = self.connect(&*self.locate(None).await).await?;
+        let cluster = self.locate(None).await;
+        let session = self.connect(&cluster).await?;
         let has_url =
             |member: &&Member| member.peer_ur_ls.iter().any(|url| peer_urls.contains(url));
         if let Some(member) = session.members.iter().find(has_url) {
             return Ok(MemberId(member.id));
         }
-        let added = add(&session.voter.cluster(), peer_urls, true).await?;
+        let added =
+            add(&session.client, &cluster, session.voter.cluster(), peer_urls, true).await?;
         Ok(MemberId(added.member.unwrap_or_default().id))
     }
 

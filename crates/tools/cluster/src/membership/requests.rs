@@ -9,16 +9,19 @@ use crate::model::{ClusterSnapshot, MemberId};
 use crate::plan::{StepError, Target};
 
 pub(crate) async fn add(
-    cluster: &ClusterClient,
+    client: &Client,
+    cluster: &ClusterSnapshot,
+    first: ClusterClient,
     peer_urls: &[String],
     is_learner: bool,
 ) -> Result<MemberAddResponse, ClientError> {
-    let send = || async move {
+    let request = |member: ClusterClient| async move {
         match is_learner {
-            true => cluster.member_add_learner(peer_urls.to_vec()).await,
-            false => cluster.member_add(peer_urls.to_vec()).await,
+            true => member.member_add_learner(peer_urls.to_vec()).await,
+            false => member.member_add(peer_urls.to_vec()).await,
         }
     };
+    let send = || send_change(client, cluster, first.clone(), None, request);
     match send().await {
         // An ID derives from the peer URLs and the current second, so it can be that of a member
         // that was just removed.
@@ -36,8 +39,37 @@ pub(crate) async fn remove(
     cluster: &ClusterSnapshot,
     id: MemberId,
 ) -> Result<MemberRemoveResponse, StepError> {
-    let other = leader_or_voter(client, cluster, Some(id)).await?;
-    Ok(other.cluster().member_remove(id.0).await?)
+    let first = leader_or_voter(client, cluster, Some(id)).await?.cluster();
+    let request = |member: ClusterClient| async move { member.member_remove(id.0).await };
+    Ok(send_change(client, cluster, first, Some(id), request).await?)
+}
+
+/// Sends a change to `first`, and then to one voter after another while the response is `unhealthy cluster`.
+///
+/// That response is only the receiving member's view of its connections. An etcd member can keep a restarted peer marked
+/// inactive although the link works (etcd-io/etcd#14523), so repeating the request there would never succeed.
+async fn send_change<T, F: Future<Output = Result<T, ClientError>>>(
+    client: &Client,
+    cluster: &ClusterSnapshot,
+    first: ClusterClient,
+    except: Option<MemberId>,
+    request: impl Fn(ClusterClient) -> F,
+) -> Result<T, ClientError> {
+    let mut result = request(first).await;
+    for voter in cluster.voters() {
+        if !matches!(&result, Err(error) if error.etcd() == Some(EtcdError::UnhealthyCluster)) {
+            break;
+        }
+        // The snapshot may have been taken as soon as the leader responded.
+        let may_respond = voter.state.is_reached() || voter.state.is_undecided();
+        if may_respond
+            && Some(voter.id) != except
+            && let Ok(voter) = Target::of(cluster, voter).connect(client).await
+        {
+            result = request(voter.cluster()).await;
+        }
+    }
+    result
 }
 
 /// Connects to the leader, or to another voter if the leader is excluded or unreachable from here.

@@ -105,7 +105,9 @@ pub(super) async fn execute(
             Ok(StepOutput::LeaderMoved(leader.maintenance().move_leader(to.0).await?))
         }
         Action::AddMember { peer_urls, is_learner } => {
-            Ok(StepOutput::Added(membership::add(&cluster, peer_urls, *is_learner).await?))
+            let snapshot = runner.poll().await;
+            let added = membership::add(client, &snapshot, cluster, peer_urls, *is_learner);
+            Ok(StepOutput::Added(added.await?))
         }
         Action::RemoveMember { id } => {
             let snapshot = runner.poll_except(Some(*id)).await;

@@ -5,6 +5,7 @@ mod advice;
 mod balancer;
 mod corrupt;
 mod data;
+mod inactive_peer;
 mod lost_response;
 mod membership;
 mod reconcile;

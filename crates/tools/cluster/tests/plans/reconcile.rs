@@ -10,7 +10,7 @@ use testbed::wait::Polling;
 
 use super::*;
 
-async fn finish<T>(call: impl AsyncFn() -> Result<Attempt<T>, MembershipError>) -> T {
+pub async fn finish<T>(call: impl AsyncFn() -> Result<Attempt<T>, MembershipError>) -> T {
     let attempt = async || match call().await.expect("the call does not fail") {
         Attempt::Done(value) => Ok(value),
         Attempt::NotYet(reason) => Err(reason),
