@@ -92,13 +92,15 @@ async fn expensive_reads_with_a_small_limit_run_elsewhere() {
     }
 }
 
-/// Makes every blocking read of a process hang, until this value is dropped.
+/// Makes every blocking read of a process hang, and every non-blocking one miss the page cache, until this value is dropped.
+/// Evicting the pages would not be enough: a non-blocking read starts a readahead, which a fast disk can finish in time.
 struct HungReads(Child);
 
 impl HungReads {
-    async fn of(process: &Process) -> HungReads {
+    async fn of(process: &Process, trace: &Path) -> HungReads {
         let mut strace = Command::new("strace");
-        strace.args(["-f", "-qq", "-o", "/dev/null", "-e", "trace=pread64"]);
+        strace.args(["-f", "-qq", "-e", "trace=pread64,preadv2", "-o"]).arg(trace);
+        strace.args(["-e", "inject=preadv2:error=EAGAIN"]);
         strace.args(["-e", "inject=pread64:delay_enter=300s", "-p"]);
         let hung = HungReads(strace.arg(process.pid().unwrap().to_string()).spawn().unwrap());
         until("strace", POLLING, async || {
@@ -114,14 +116,6 @@ impl Drop for HungReads {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
-    }
-}
-
-fn evict_from_page_cache(directory: &Path) {
-    for entry in fs::read_dir(directory).unwrap() {
-        let file = fs::File::open(entry.unwrap().path()).unwrap();
-        file.sync_all().unwrap();
-        rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
     }
 }
 
@@ -159,12 +153,12 @@ async fn a_hung_disk_read_does_not_stall_connections() {
     let grant = pb::LeaseGrantRequest { ttl: 600, id: 7 };
     leases.lease_grant(grant).await.unwrap();
     let mut events = watch(&caller, key(1000)).await;
-    evict_from_page_cache(&directory.path().join("m1/member/snap/state"));
-    let hung = HungReads::of(process).await;
+    let trace = directory.path().join("trace");
+    let hung = HungReads::of(process, &trace).await;
 
     caller.put("p/001000", "new").await.unwrap();
     let get = |n| pb::RangeRequest { key: key(n), ..Default::default() };
-    // Any one read may get through: the engine's cache may hold its page, or a fast disk may deliver it without a wait.
+    // Any one read may get through, because the engine's cache may hold its page.
     let points = [1500, 2000, 2500, 4000, 4500, 5000, 6000, 7000].map(|n| {
         let mut kv = caller.kv();
         tokio::spawn(async move { kv.range(get(n)).await })
@@ -192,6 +186,10 @@ async fn a_hung_disk_read_does_not_stall_connections() {
         .await
         .expect("a serving thread is blocked on the disk");
     assert!(points.iter().any(|point| !point.is_finished()), "no read needed the disk");
+    assert!(
+        fs::read_to_string(trace).unwrap().contains("RWF_NOWAIT"),
+        "the first attempt can block"
+    );
 
     drop(hung);
     for point in points {
