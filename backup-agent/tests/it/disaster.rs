@@ -164,7 +164,11 @@ fn idempotent(hook: &Hook) -> String {
 
 async fn round(version: &str, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
-    let disaster = Disaster::random(&mut random);
+    let mut disaster = Disaster::random(&mut random);
+    if version == "3.5.1" {
+        // Its bug needs a password, and matters most while several members have just joined.
+        (disaster.has_auth, disaster.n_members) = (true, 5);
+    }
     let work = tempfile::tempdir().expect("a temporary directory");
     let access = Access::new(&disaster, work.path());
     let mut extra: Vec<String> = Vec::new();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_client::{Client, ClientError, ClusterClient, EtcdError, MemberClient};
 use quorate_proto::etcdserverpb::{MemberAddResponse, MemberRemoveResponse};
 
-use crate::model::{ClusterSnapshot, MemberId};
+use crate::model::{ClusterSnapshot, MemberId, MemberState};
 use crate::plan::{StepError, Target};
 
 pub(crate) async fn add(
@@ -44,7 +44,7 @@ pub(crate) async fn remove(
     Ok(send_change(client, cluster, first, Some(id), request).await?)
 }
 
-/// Sends a change to `first`, and then to one voter after another while the response is `unhealthy cluster`.
+/// Sends a change to `first`, and to one voter after another if it responds with `unhealthy cluster`.
 ///
 /// That response is only the receiving member's view of its connections. An etcd member can keep a restarted peer marked
 /// inactive although the link works (etcd-io/etcd#14523), so repeating the request there would never succeed.
@@ -55,21 +55,22 @@ async fn send_change<T, F: Future<Output = Result<T, ClientError>>>(
     except: Option<MemberId>,
     request: impl Fn(ClusterClient) -> F,
 ) -> Result<T, ClientError> {
-    let mut result = request(first).await;
-    for voter in cluster.voters() {
-        if !matches!(&result, Err(error) if error.etcd() == Some(EtcdError::UnhealthyCluster)) {
-            break;
-        }
-        // The snapshot may have been taken as soon as the leader responded.
-        let may_respond = voter.state.is_reached() || voter.state.is_undecided();
-        if may_respond
-            && Some(voter.id) != except
-            && let Ok(voter) = Target::of(cluster, voter).connect(client).await
-        {
-            result = request(voter.cluster()).await;
+    let rejection = match request(first).await {
+        Err(error) if error.etcd() == Some(EtcdError::UnhealthyCluster) => error,
+        result => return result,
+    };
+    // The snapshot may have been taken as soon as the leader responded.
+    let may_respond = |state: &MemberState| state.is_reached() || state.is_undecided();
+    let others = cluster.voters().filter(|voter| Some(voter.id) != except);
+    for voter in others.filter(|voter| may_respond(&voter.state)) {
+        let Ok(voter) = Target::of(cluster, voter).connect(client).await else { continue };
+        match request(voter.cluster()).await {
+            // The reason may be this voter's alone. For example, etcd 3.5.1 rejects every token after it has joined.
+            Err(error) if is_transient(&error) || !error.is_outcome_unknown() => {}
+            result => return result,
         }
     }
-    result
+    Err(rejection)
 }
 
 /// Connects to the leader, or to another voter if the leader is excluded or unreachable from here.
