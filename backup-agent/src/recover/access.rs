@@ -16,11 +16,19 @@ use crate::error::{AgentError, Result};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Access {
     pub tls: Option<Tls>,
     /// Needed if auth is enabled.
     pub credentials: Option<Credentials>,
+    /// Applies to requests. The probes behind a [`MemberView`] have fixed timeouts.
+    pub dial_timeout: Duration,
+}
+
+impl Default for Access {
+    fn default() -> Self {
+        Self { tls: None, credentials: None, dial_timeout: Config::default().dial_timeout }
+    }
 }
 
 impl Access {
@@ -30,7 +38,8 @@ impl Access {
     }
 
     pub fn config<S: Into<String>>(&self, urls: impl IntoIterator<Item = S>) -> Config {
-        Config { tls: self.tls.clone(), credentials: self.credentials.clone(), ..Config::new(urls) }
+        let Self { tls, credentials, dial_timeout } = self.clone();
+        Config { tls, credentials, dial_timeout, ..Config::new(urls) }
     }
 
     /// What the member at `url` shows about its cluster.

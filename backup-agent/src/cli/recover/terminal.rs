@@ -82,8 +82,9 @@ impl Operator for Terminal<'_> {
     }
 
     fn access(&self, urls: Vec<String>) -> Result<Access> {
-        let Config { tls, credentials, .. } = self.access.config(urls)?;
-        Ok(Access { tls, credentials: self.typed_credentials.borrow().clone().or(credentials) })
+        let Config { tls, credentials, dial_timeout, .. } = self.access.config(urls)?;
+        let credentials = self.typed_credentials.borrow().clone().or(credentials);
+        Ok(Access { tls, credentials, dial_timeout })
     }
 
     fn keys(&self) -> Result<Keys> {

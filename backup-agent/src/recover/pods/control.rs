@@ -48,7 +48,7 @@ impl Sidecar {
     /// Asks every pod's member, because it may serve although its kubelet does not respond.
     pub async fn has_quorum(&self) -> Result<bool> {
         let EtcdctlVariables { tls, credentials, .. } = EtcdctlVariables::from_env();
-        let access = Access { tls, credentials };
+        let access = Access { tls, credentials, ..Access::default() };
         let others = self.other_pods().await?.into_iter().filter_map(|member| member.client_url);
         let urls: Vec<_> = others.chain([self.pod.client_url()]).collect();
         let views = join_all(urls.iter().map(|url| access.view(url))).await;

@@ -285,6 +285,8 @@ fn rejoin_replaces_only_a_failed_member() -> Result<()> {
     fails(&lab.hosts[fourth], &format!("{rejoin} --yes --replace node3"), 7, "it is running")?;
     lab.hosts[2].power_off()?;
     let host = &lab.hosts[fourth];
+    let lost = format!("rejoin --yes --dial-timeout 1 --endpoints {}", lab.hosts[2].client_url());
+    fails(host, &lost, 7, "connection timed out after 1s")?;
     fails(host, &format!("{rejoin} --yes"), 7, "while others do not respond")?;
 
     host.run("mv /usr/bin/etcd /root/")?;
