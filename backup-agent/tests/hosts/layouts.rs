@@ -1,51 +1,31 @@
 //! Checks the test hosts themselves: each layout forms a cluster that survives a power cut, and can prepare a replacement.
+//!
+//! One server is enough for that. The recovery tests start the others.
 
 use std::io::Write;
-use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::Result;
 use testbed::hosts::{Host, Lab, Layout, Plan};
-use testbed::{Version, reference, wait_for};
+use testbed::{Version, programs, reference, wait_for};
 
-use super::quorate_server;
-
-/// Generates one test for each server.
-macro_rules! on_servers {
-    ($check:ident; $($name:ident: $server:expr,)*) => {
-        $(#[test]
-        #[ignore = "long"]
-        fn $name() -> Result<()> {
-            $check(&$server)
-        })*
-    };
-}
-
-on_servers! { check_layouts;
-    every_layout_runs_etcd_3_5: reference(Version::V3_5_1, "etcd"),
-    every_layout_runs_etcd_3_6: reference(Version::V3_6_18, "etcd"),
-    every_layout_runs_etcd_3_7: reference(Version::V3_7_4, "etcd"),
-    every_layout_runs_quorate: quorate_server(),
-}
-
-on_servers! { check_hand_written_layouts;
-    every_hand_written_layout_runs_etcd_3_5: reference(Version::V3_5_1, "etcd"),
-    every_hand_written_layout_runs_etcd_3_7: reference(Version::V3_7_4, "etcd"),
-    every_hand_written_layout_runs_quorate: quorate_server(),
-}
-
-fn check_layouts(server: &Path) -> Result<()> {
+#[test]
+#[ignore = "long"]
+fn every_layout_runs_quorate() -> Result<()> {
     for layout in [Layout::Systemd, Layout::Podman, Layout::Kubeadm] {
         println!("{layout:?}");
-        check(Plan::new(layout, server.to_owned()))?;
+        check(Plan::new(layout, programs::server().to_owned()))?;
     }
     Ok(())
 }
 
-fn check_hand_written_layouts(server: &Path) -> Result<()> {
+#[test]
+#[ignore = "long"]
+fn every_hand_written_layout_runs_etcd_3_5() -> Result<()> {
+    let server = reference(Version::V3_5_1, "etcd");
     for layout in [Layout::DockerScript, Layout::PlainUnit, Layout::CfsslUnit, Layout::TunedUnit] {
         println!("{layout:?}");
-        let mut lab = Lab::start(Plan { api_servers: 0, ..Plan::new(layout, server.to_owned()) })?;
+        let mut lab = Lab::start(Plan { api_servers: 0, ..Plan::new(layout, server.clone()) })?;
         lab.hosts[2].power_off()?;
         let keys = lab.write_keys(0, 1)?;
         lab.hosts[2].power_on()?;

@@ -1,6 +1,5 @@
-//! Every disaster, for every server and layout. Each ends with three voters that hold every acknowledged write.
-//!
-//! A default run tests a sample of four combinations. A full run tests all of them, each with an API server and an informer.
+//! Every disaster on each server and in each layout, with an API server and an informer. Each ends
+//! with three voters that hold every acknowledged write.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -8,13 +7,13 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use testbed::hosts::{Lab, Layout, Plan};
-use testbed::{Version, output, thorough, wait_for};
+use testbed::{Version, output, programs, thorough, wait_for};
 
 use super::operator::{
     NONE, STORE, WAIT, bring_back, confirm_once, etcd, fails, kill_at, power_off, replicated_keys,
     run,
 };
-use crate::quorate_server;
+use super::pairs::missing_pairs;
 
 /// Causes a disaster and recovers from it. Returns the hosts of the three voters.
 type Disaster = fn(&mut Lab) -> Result<[usize; 3]>;
@@ -44,7 +43,7 @@ fn two_lost(lab: &mut Lab) -> Result<[usize; 3]> {
 /// Only the store is left. One host is reached through sudo, and one has never had the agent.
 fn all_lost(lab: &mut Lab) -> Result<[usize; 3]> {
     let [ca, cert, key] = lab.credentials().map(|path| path.display().to_string());
-    let mut backup = Command::new(env!("CARGO_BIN_EXE_quorate-backup-agent"));
+    let mut backup = Command::new(programs::agent());
     backup.args(["backup", "now", "--endpoints", &lab.hosts[0].client_url()]);
     backup.args(["--cacert", &ca, "--cert", &cert, "--key", &key]);
     output(backup.arg(format!("--store=file://{}", lab.dir().join("shared").display())))?;
@@ -187,30 +186,55 @@ fn check(layout: Layout, server: PathBuf, disaster: Disaster) -> Result<()> {
     Ok(())
 }
 
-/// Generates a module with one test per disaster.
+fn server(name: &str) -> PathBuf {
+    match name {
+        "etcd 3.5" => etcd(Version::V3_5_1),
+        "etcd 3.6" => etcd(Version::V3_6_18),
+        "etcd 3.7" => etcd(Version::V3_7_4),
+        "Quorate" => programs::server().to_owned(),
+        _ => panic!("unknown server {name}"),
+    }
+}
+
+/// Generates a module for each row with one test per disaster, and lists them all in `CASES`.
 macro_rules! cases {
-    ($name:ident, $layout:ident, $server:expr) => {
-        cases!($name, $layout, $server;
-            two_lost all_lost new_addresses old_host_returns old_majority_returns wizard_killed ssh_killed);
-    };
-    ($name:ident, $layout:ident, $server:expr; $($disaster:ident)*) => {
-        mod $name {
+    ($($name:ident: $layout:ident, $server:literal, $($disaster:ident)*;)*) => {
+        const CASES: &[[&str; 3]] =
+            &[$($([stringify!($layout), $server, stringify!($disaster)],)*)*];
+
+        $(mod $name {
             use super::*;
             $(#[test]
             #[ignore = "long"]
             fn $disaster() -> Result<()> {
-                check(Layout::$layout, $server, super::$disaster)
+                check(Layout::$layout, server($server), super::$disaster)
             })*
-        }
+        })*
     };
 }
 
-cases!(kubeadm_etcd_3_5, Kubeadm, etcd(Version::V3_5_1));
-cases!(kubeadm_etcd_3_6, Kubeadm, etcd(Version::V3_6_18));
-cases!(kubeadm_etcd_3_7, Kubeadm, etcd(Version::V3_7_4));
-cases!(kubeadm_quorate, Kubeadm, quorate_server());
-cases!(systemd_etcd_3_5, Systemd, etcd(Version::V3_5_1));
-cases!(systemd_etcd_3_6, Systemd, etcd(Version::V3_6_18));
-cases!(systemd_etcd_3_7, Systemd, etcd(Version::V3_7_4));
-cases!(systemd_quorate, Systemd, quorate_server());
-cases!(podman_etcd_3_6, Podman, etcd(Version::V3_6_18));
+// kubeadm costs the most, so systemd takes most of the pairs of server and disaster.
+// Keep `kubeadm_quorate::old_host_returns`: it found that `rejoin` ignored `--dial-timeout`.
+cases! {
+    kubeadm_etcd_3_5: Kubeadm, "etcd 3.5", two_lost old_majority_returns;
+    kubeadm_etcd_3_6: Kubeadm, "etcd 3.6", two_lost wizard_killed;
+    kubeadm_etcd_3_7: Kubeadm, "etcd 3.7", all_lost ssh_killed;
+    kubeadm_quorate: Kubeadm, "Quorate", new_addresses old_host_returns;
+    systemd_etcd_3_5: Systemd, "etcd 3.5",
+        all_lost new_addresses old_host_returns wizard_killed ssh_killed;
+    systemd_etcd_3_6: Systemd, "etcd 3.6", two_lost;
+    systemd_etcd_3_7: Systemd, "etcd 3.7",
+        two_lost new_addresses old_host_returns old_majority_returns wizard_killed;
+    systemd_quorate: Systemd, "Quorate",
+        two_lost all_lost old_majority_returns wizard_killed ssh_killed;
+    podman_etcd_3_6: Podman, "etcd 3.6",
+        two_lost all_lost new_addresses old_host_returns old_majority_returns wizard_killed ssh_killed;
+}
+
+/// Podman runs only one server here. `containers::matrix` recovers the others in Docker.
+#[test]
+fn the_cases_have_every_pair() {
+    let cases = Vec::from_iter(CASES.iter().map(|case| case.map(str::to_owned)));
+    let exempt = ["Podman with Quorate", "Podman with etcd 3.5", "Podman with etcd 3.7"];
+    assert_eq!(missing_pairs(&cases, [3, 4, 7]), exempt);
+}

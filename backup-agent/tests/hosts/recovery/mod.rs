@@ -7,6 +7,7 @@ mod guards;
 mod guidance;
 mod mistakes;
 mod operator;
+mod pairs;
 mod rancher;
 mod released;
 mod user_setups;

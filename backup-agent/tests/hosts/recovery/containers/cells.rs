@@ -1,10 +1,10 @@
 //! The choices of the container matrix, and a seeded sample that has every pair of them.
 
-use std::collections::BTreeSet;
-
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
+
+use crate::recovery::pairs::missing_pairs;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
@@ -90,11 +90,7 @@ pub fn sample(seed: u64) -> Vec<Cell> {
 fn the_sample_has_every_pair() {
     let sizes = [OWNERS.len(), NETWORKS.len(), STORAGES.len(), 2];
     for cells in (0..20).map(sample) {
-        for (one, other) in (0..sizes.len()).flat_map(|one| (0..one).map(move |other| (one, other)))
-        {
-            let pair = |cell: &Cell| [one, other].map(|at| cell.choices()[at].clone());
-            let pairs: BTreeSet<_> = cells.iter().map(pair).collect();
-            assert_eq!(pairs.len(), sizes[one] * sizes[other], "{cells:#?}");
-        }
+        let cases = Vec::from_iter(cells.into_iter().map(Cell::choices));
+        assert_eq!(missing_pairs(&cases, sizes), [""; 0]);
     }
 }
