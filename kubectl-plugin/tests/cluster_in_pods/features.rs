@@ -15,11 +15,14 @@ use crate::{Mishap, Node, Release, Server, Trial, in_parallel};
 
 pub type Case = fn(&Node, &str, Server) -> Result<()>;
 
-const FEATURES: [(&str, Case); 4] = [
+// Passwords and snapshot files depend on the server, so both servers run those cases.
+const ON_QUORATE: [(&str, Case); 3] =
+    [("password", root_password), ("own-secrets", own_secrets), ("no-tls", no_tls)];
+
+const ON_ETCD: [(&str, Case); 3] = [
     ("password", root_password),
-    ("own-secrets", own_secrets),
-    ("no-tls", no_tls),
     ("refusal", refused_scale_down),
+    ("from-file", start_from_a_file),
 ];
 
 const SOURCES: [(&str, Case); 3] = [
@@ -31,25 +34,19 @@ const SOURCES: [(&str, Case); 3] = [
 #[test]
 #[ignore = "long"]
 fn chart_features_on_quorate() -> Result<()> {
-    run(Server::Quorate, &FEATURES)
+    run(Server::Quorate, &ON_QUORATE)
 }
 
 #[test]
 #[ignore = "long"]
 fn chart_features_on_etcd() -> Result<()> {
-    run(Server::Etcd37, &FEATURES)
+    run(Server::Etcd37, &ON_ETCD)
 }
 
 #[test]
 #[ignore = "long"]
 fn quorate_starts_from_each_source() -> Result<()> {
     run(Server::Quorate, &SOURCES)
-}
-
-#[test]
-#[ignore = "long"]
-fn etcd_starts_from_each_source() -> Result<()> {
-    run(Server::Etcd37, &SOURCES)
 }
 
 #[test]

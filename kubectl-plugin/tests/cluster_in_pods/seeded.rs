@@ -13,7 +13,7 @@ use crate::{Mishap, Node, Server, Trial, in_parallel};
 #[test]
 #[ignore = "long"]
 fn random_mishaps_lose_no_write() -> Result<()> {
-    run(Tool::Helm, 6, Sequence::of)
+    run(Tool::Helm, Server::ALL.len() as u64, Sequence::of)
 }
 
 #[test]

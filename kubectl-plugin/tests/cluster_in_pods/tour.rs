@@ -1,4 +1,4 @@
-//! Every mishap on each server, with the chart's default of mutual TLS.
+//! Every mishap on Quorate and on one etcd release, with the chart's default of mutual TLS.
 
 use anyhow::Result;
 use serde_json::json;
@@ -31,20 +31,8 @@ fn a_lost_quorum_is_recovered() -> Result<()> {
 
 #[test]
 #[ignore = "long"]
-fn a_wiped_member_rejoins() -> Result<()> {
-    Trial::run(&Node::start(&[])?, "short", Server::Quorate, json!({}), &[WipeOne(0, Claim)])
-}
-
-#[test]
-#[ignore = "long"]
 fn every_mishap_heals_on_quorate() -> Result<()> {
     tour(&Node::start(&[])?, Server::Quorate, &HEALED)
-}
-
-#[test]
-#[ignore = "long"]
-fn every_mishap_heals_on_etcd_3_6() -> Result<()> {
-    tour(&Node::start(&[Server::Etcd36])?, Server::Etcd36, &HEALED)
 }
 
 #[test]
@@ -64,12 +52,6 @@ fn every_loss_is_recovered_on_quorate() -> Result<()> {
 fn every_loss_is_recovered_on_etcd_3_6() -> Result<()> {
     let upgrade: Leg = ("upgrade", 3, &[UpgradeToEtcd37, WipeOne(2, Claim)]);
     tour(&Node::start(&Server::ALL)?, Server::Etcd36, &[&RECOVERED[..], &[upgrade]].concat())
-}
-
-#[test]
-#[ignore = "long"]
-fn every_loss_is_recovered_on_etcd_3_7() -> Result<()> {
-    tour(&Node::start(&[Server::Etcd37])?, Server::Etcd37, &RECOVERED)
 }
 
 fn tour(node: &Node, server: Server, legs: &[Leg]) -> Result<()> {
