@@ -9,7 +9,7 @@ use testbed::{LATEST_RELEASE, released_server_dir};
 use crate::{reference, repo};
 
 /// Enables the features of dev-dependencies in that release, like [`repo::WITH_TEST_FEATURES`].
-const SELECTION: &[&str] = &["--workspace", "--test", "bump"];
+const SELECTION: &[&str] = &["--workspace", "--test", "launcher"];
 
 /// Builds the server unless it is cached, and links it to where the test expects it.
 pub fn ensure() -> Result<()> {

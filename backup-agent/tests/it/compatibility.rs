@@ -37,7 +37,7 @@ async fn stores_of_every_release_restore() {
         assert!(data_dir.join("member").is_dir());
         opened += 1;
     }
-    assert!(opened >= 4, "{} lacks a release", releases.display());
+    assert!(opened >= 5, "{} lacks a release", releases.display());
 }
 
 /// The store of f015747 has a snapshot at revision 11 and deltas up to 31. Revision N put the key `/app/N-1`.
@@ -73,14 +73,19 @@ async fn released_deltas_with_a_checkpoint_restore_to_a_revision() {
     }
 }
 
-/// The store of 70fe3ee6 has a pinned backup at revision 31, in which `/app/N` is `before N` for N up to 30. Revisions 32 to 56
-/// set `/app/1` to `/app/25` to `after N`, and 57 deleted `/app/3`.
 #[tokio::test(flavor = "multi_thread")]
 async fn released_store_keeps_its_pin_and_every_value() {
-    let dir = unpack_store(&testbed::repository().join("testing/released/70fe3ee6"));
+    assert_pin_and_values("70fe3ee6", "20261230T040435Z-31-f11e899f").await;
+    assert_pin_and_values("00a373a2", "20270101T064117Z-31-6560067d").await;
+}
+
+/// The store has a pinned backup at revision 31, in which `/app/N` is `before N` for N up to 30. Revisions 32 to 56
+/// set `/app/1` to `/app/25` to `after N`, and 57 deleted `/app/3`.
+async fn assert_pin_and_values(release: &str, pinned: &str) {
+    let dir = unpack_store(&testbed::repository().join("testing/released").join(release));
     let store = Agent::with_directory(&dir.path().join("store"));
     let listed = store.run(&["list", "--output", "json"]).await.ok().json();
-    assert_eq!(listed["pinned"], serde_json::json!(["20261230T040435Z-31-f11e899f"]));
+    assert_eq!(listed["pinned"], serde_json::json!([pinned]));
     // Revision 39 is in the middle of a delta.
     for revision in [31_i64, 39, 57] {
         let data_dir = dir.path().join(revision.to_string());
@@ -96,7 +101,7 @@ async fn released_store_keeps_its_pin_and_every_value() {
         let string = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let keys = crate::point_in_time::keys_in(&data_dir);
         let found = keys.values().map(|kv| (string(&kv.key), (string(&kv.value), kv.mod_revision)));
-        assert_eq!(found.collect::<BTreeMap<_, _>>(), expected, "revision {revision}");
+        assert_eq!(found.collect::<BTreeMap<_, _>>(), expected, "{release}, revision {revision}");
     }
 }
 

@@ -5,9 +5,9 @@ use std::process::Command;
 
 use anyhow::Result;
 use serde_json::{Value, json};
-use testbed::{kubernetes, output};
+use testbed::{LATEST_RELEASE, kubernetes, output};
 
-use crate::release::{chart, released_chart};
+use crate::release::{FIRST_CHART, chart, released_chart};
 
 fn helm(subcommand: &[&str], values: &str) -> Result<String> {
     let mut helm = Command::new(kubernetes("helm"));
@@ -66,9 +66,9 @@ fn wrong_values_are_rejected_by_name() {
     }
 }
 
-/// Renders today's chart with one of 70fe3ee6's values files, and the `--set` argument `overrides`.
-fn render_released(file: &str, overrides: &str) -> Result<String> {
-    let file = released_chart().join(file);
+/// Renders today's chart with one of a release's values files, and the `--set` argument `overrides`.
+fn render_released(commit: &str, file: &str, overrides: &str) -> Result<String> {
+    let file = released_chart(commit).join(file);
     helm(&["template", "db", &format!("--values={}", file.display())], overrides)
 }
 
@@ -80,7 +80,11 @@ fn assert_contains_all(manifests: &str, expected: &[&str]) {
 
 #[test]
 fn released_default_values_take_effect() -> Result<()> {
-    let manifests = render_released("values.yaml", "tls.renew=2027")?;
+    [FIRST_CHART, LATEST_RELEASE].into_iter().try_for_each(check_default_values)
+}
+
+fn check_default_values(commit: &str) -> Result<()> {
+    let manifests = render_released(commit, "values.yaml", "tls.renew=2027")?;
     let expected = [
         "replicas: 3",
         "- quorate-server",
@@ -93,9 +97,10 @@ fn released_default_values_take_effect() -> Result<()> {
     ];
     assert_contains_all(&manifests, &expected);
 
-    let own_secret = render_released("values.yaml", "tls.existingSecret=own-tls")?;
+    let own_secret = render_released(commit, "values.yaml", "tls.existingSecret=own-tls")?;
     assert_contains_all(&own_secret, &[r#"secretName: "own-tls""#]);
-    let plain = render_released("values.yaml", "tls.enabled=false,restore.waitForFile=true")?;
+    let plain =
+        render_released(commit, "values.yaml", "tls.enabled=false,restore.waitForFile=true")?;
     assert_contains_all(&plain, &["http://0.0.0.0:2379", "bootstrap: wait-for-file"]);
     Ok(())
 }
@@ -105,7 +110,7 @@ const REQUIRES_CLIENT_CERTIFICATES: &str = r#"\"client-transport-security\":{\"c
 
 #[test]
 fn released_custom_values_take_effect() -> Result<()> {
-    let manifests = render_released("custom-values.yaml", "tls.enabled=true")?;
+    let manifests = render_released(FIRST_CHART, "custom-values.yaml", "tls.enabled=true")?;
     let expected = [
         "replicas: 5",
         r#"image: "registry.test/tools:20270101""#,

@@ -15,8 +15,11 @@ pub fn chart() -> PathBuf {
     repository().join("packaging/helm/quorate")
 }
 
-pub fn released_chart() -> PathBuf {
-    repository().join("testing/released/70fe3ee6/chart")
+/// The release with chart 0.1.0, whose templates generate the Secrets. Later charts leave that to a hook.
+pub const FIRST_CHART: &str = "70fe3ee6";
+
+pub fn released_chart(commit: &str) -> PathBuf {
+    repository().join("testing/released").join(commit).join("chart")
 }
 
 /// What applies the chart.

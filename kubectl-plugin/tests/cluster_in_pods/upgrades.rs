@@ -1,26 +1,36 @@
-//! Upgrades from the released chart, and the changes that the hook refuses.
+//! Upgrades from the released charts, and the changes that the hook refuses.
 
 use anyhow::{Result, ensure};
 use serde_json::json;
-use testbed::output;
+use testbed::{LATEST_RELEASE, output};
 
 use crate::features::{Case, check_password_is_required, expect_failure, read};
 use crate::parallel::wait_for;
-use crate::release::{Tool, chart, released_chart};
+use crate::release::{FIRST_CHART, Tool, chart, released_chart};
 use crate::{Mishap, Node, Release, Server, Trial, in_parallel};
 
 const SERVERS: [Server; 2] = [Server::Quorate, Server::Etcd36];
 
+/// Covers every pair of chart, tool and server.
 #[test]
 #[ignore = "long"]
 fn the_released_chart_upgrades_with_its_secrets() -> Result<()> {
-    on_both_servers([("argo", released_under_argo_cd), ("helm", released_under_helm)])
+    run_cases(&[
+        ("first-argo", Server::Quorate, first_under_argo_cd),
+        ("first-helm", Server::Etcd36, first_under_helm),
+        ("latest-argo", Server::Etcd36, latest_under_argo_cd),
+        ("latest-helm", Server::Quorate, latest_under_helm),
+    ])
 }
 
 #[test]
 #[ignore = "long"]
 fn unsafe_changes_are_refused_and_repairs_are_not() -> Result<()> {
-    on_both_servers([("repair", repairs), ("forbidden", forbidden_changes)])
+    run_cases(&[
+        ("repair", Server::Quorate, repairs),
+        ("forbidden", Server::Quorate, forbidden_changes),
+        ("forbidden", Server::Etcd36, forbidden_changes),
+    ])
 }
 
 #[test]
@@ -29,30 +39,58 @@ fn the_image_tag_is_checked_without_a_quorum() -> Result<()> {
     without_quorum(&Node::start(&[Server::Etcd36])?, "leaderless", Server::Etcd36)
 }
 
-fn on_both_servers(cases: [(&str, Case); 2]) -> Result<()> {
+fn run_cases(cases: &[(&str, Server, Case)]) -> Result<()> {
     let node = Node::start(&SERVERS)?;
-    let cases = cases.iter().flat_map(|(name, case)| SERVERS.map(|server| (name, server, case)));
-    in_parallel(&Vec::from_iter(cases), |(name, server, case)| {
+    in_parallel(cases, |(name, server, case)| {
         case(&node, &format!("{name}-{server:?}").to_lowercase(), *server)
     })
 }
 
-/// Installs the released chart. Later upgrades use today's.
-fn start_released<'a>(node: &'a Node, name: &str, server: Server, tool: Tool) -> Result<Trial<'a>> {
+/// Installs the chart of `commit`. Later upgrades use today's.
+fn start_released<'a>(
+    node: &'a Node,
+    name: &str,
+    server: Server,
+    tool: Tool,
+    commit: &str,
+) -> Result<Trial<'a>> {
     let mut release = Release::prepare(node, name, server)?;
-    (release.tool, release.chart) = (tool, released_chart());
+    (release.tool, release.chart) = (tool, released_chart(commit));
     release.upgrade(json!({"replicaCount": 1, "auth": {"enabled": true}}))?;
     release.wait_until_whole()?;
     release.chart = chart();
     Trial::start(release)
 }
 
-fn released_under_helm(node: &Node, name: &str, server: Server) -> Result<()> {
-    let mut trial = start_released(node, name, server, Tool::Helm)?;
+/// With `--reuse-values`, the templates get none of today's default values.
+fn upgrade_reusing_values(release: &Release<'_>) -> Result<()> {
+    let mut helm = release.namespace.command("helm");
+    output(helm.args(["upgrade", "--reuse-values", "db"]).arg(chart())).map(drop)
+}
+
+fn latest_under_helm(node: &Node, name: &str, server: Server) -> Result<()> {
+    let trial = start_released(node, name, server, Tool::Helm, LATEST_RELEASE)?;
     let original = trial.release.secrets()?;
-    // With this flag, the templates get none of today's default values.
-    let mut helm = trial.release.namespace.command("helm");
-    output(helm.args(["upgrade", "--reuse-values", "db"]).arg(chart()))?;
+    upgrade_reusing_values(&trial.release)?;
+    ensure!(trial.release.secrets()? == original, "the upgrade changed a Secret");
+    trial.release.namespace.helm("rollback db 1")?;
+    ensure!(trial.release.secrets()? == original, "the rollback changed a Secret");
+    trial.finish()
+}
+
+fn latest_under_argo_cd(node: &Node, name: &str, server: Server) -> Result<()> {
+    let mut trial = start_released(node, name, server, Tool::ArgoCd, LATEST_RELEASE)?;
+    let original = trial.release.secrets()?;
+    trial.release.upgrade(json!({}))?;
+    ensure!(trial.release.secrets()? == original, "the sync changed or pruned a Secret");
+    trial.suffer(Mishap::DeletePod(0))?;
+    trial.finish()
+}
+
+fn first_under_helm(node: &Node, name: &str, server: Server) -> Result<()> {
+    let mut trial = start_released(node, name, server, Tool::Helm, FIRST_CHART)?;
+    let original = trial.release.secrets()?;
+    upgrade_reusing_values(&trial.release)?;
     ensure!(trial.release.secrets()? == original, "the upgrade changed a Secret");
 
     trial.release.upgrade(json!({"tls": {"extraDnsNames": ["etcd.test"], "renew": 1}}))?;
@@ -70,15 +108,15 @@ fn released_under_helm(node: &Node, name: &str, server: Server) -> Result<()> {
     trial.finish()
 }
 
-fn released_under_argo_cd(node: &Node, name: &str, server: Server) -> Result<()> {
-    let mut trial = start_released(node, name, server, Tool::ArgoCd)?;
+fn first_under_argo_cd(node: &Node, name: &str, server: Server) -> Result<()> {
+    let mut trial = start_released(node, name, server, Tool::ArgoCd, FIRST_CHART)?;
     let release = &mut trial.release;
     let original = release.secrets()?;
     release.upgrade(json!({}))?;
     ensure!(release.secrets()? == original, "the sync changed or pruned a Secret");
 
-    // The released chart regenerates everything at every rendering.
-    release.chart = released_chart();
+    // The first chart regenerates everything at every rendering.
+    release.chart = released_chart(FIRST_CHART);
     expect_failure(release.upgrade(json!({})), "immutable")?;
     expect_failure(release.namespace.kubectl("get cronjob db-defrag"), "not found")?;
     release.chart = chart();
