@@ -5,71 +5,72 @@ use super::probes::page;
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use quorate_proto::etcdserverpb as pb;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::path::Path;
 use std::time::{Duration, Instant};
 use tonic::Request;
 use tonic::client::Grpc;
 
-/// The longest gap between two responses, and the number of responses.
-async fn longest_pause<F: Future<Output = ()>>(
-    stop: Arc<AtomicBool>,
-    mut call: impl FnMut(u64) -> F,
-) -> (Duration, u64) {
-    let (mut longest, mut n) = (Duration::ZERO, 0);
-    while !stop.load(Ordering::Relaxed) {
-        let start = Instant::now();
-        call(n).await;
-        longest = longest.max(start.elapsed());
-        n += 1;
+const LIVE_KEYS: usize = 480;
+const VALUE_BYTES: usize = 100 << 10;
+/// The server reads up to 16 MiB ahead of what it has written, so it is still reading when half of this is written.
+const LIVE_BYTES: u64 = (LIVE_KEYS * VALUE_BYTES) as u64;
+
+/// Defragments once, and sends a write and a read as soon as the new value log `copy` has data. Returns the size of that file
+/// after both responses.
+async fn bytes_copied_when_served(caller: &Caller, copy: &Path, key: &str) -> u64 {
+    let copied = || copy.metadata().map_or(0, |file| file.len());
+    let get = async |key: &str| {
+        let request = pb::RangeRequest { key: key.to_owned().into(), ..Default::default() };
+        caller.kv().range(request).await.unwrap().into_inner().kvs.remove(0).value
+    };
+    let mut maintenance = caller.maintenance();
+    let defragmentation =
+        tokio::spawn(async move { maintenance.defragment(pb::DefragmentRequest {}).await });
+    while copied() < VALUE_BYTES as u64 && !defragmentation.is_finished() {
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    (longest, n)
+    let (written, read) = tokio::join!(caller.put(key, "v"), get("big0"));
+    let when_served = copied();
+    written.unwrap();
+    assert_eq!(read.len(), VALUE_BYTES);
+
+    defragmentation.await.unwrap().unwrap();
+    assert!(copied() >= LIVE_BYTES, "{} is not the new value log", copy.display());
+    assert_eq!(get(key).await, "v");
+    when_served
 }
 
-/// Reads and writes continue during defragmentation. Prints the longest pause and the total duration.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// Requires this order: the copy starts, a write and a read are sent, both complete, and the copy reaches half of the data. A
+/// server that blocks requests can never produce it. A busy host can delay the requests, so the test has several attempts.
+#[tokio::test]
 async fn defragmentation_does_not_block_requests() {
+    const ATTEMPTS: usize = 50;
     let dir = tempfile::tempdir().unwrap();
-    let cluster = ours(dir.path(), 1, &[]);
+    // On a slow disk, one WAL sync could outlast the copy.
+    let cluster = ours(dir.path(), 1, &["--unsafe-no-fsync"]);
     let caller = Caller::to(&cluster.client_urls()[0]).await;
-    let value = Bytes::from(vec![b'x'; 100 << 10]);
-    for n in 0..600 {
-        caller.put(&format!("big{}", n % 300), value.clone()).await.unwrap();
+    let value = Bytes::from(vec![b'x'; VALUE_BYTES]);
+    for n in 0..LIVE_KEYS * 3 / 2 {
+        caller.put(&format!("big{}", n % LIVE_KEYS), value.clone()).await.unwrap();
     }
     let revision = caller.status().await.header.unwrap().revision;
     let compaction = pb::CompactionRequest { revision, physical: true };
     caller.kv().compact(compaction).await.unwrap();
     let before = caller.status().await.db_size;
-    let stop = Arc::new(AtomicBool::new(false));
-    let (reader, writer) = (caller.clone(), caller.clone());
-    let reads = tokio::spawn(longest_pause(stop.clone(), move |n| {
-        let (reader, key) = (reader.clone(), format!("big{}", n % 300));
-        async move {
-            let request = pb::RangeRequest { key: key.into(), ..Default::default() };
-            assert_eq!(reader.kv().range(request).await.unwrap().into_inner().count, 1);
+
+    let state = cluster.members[0].data_dir.join("member/snap/state");
+    for attempt in 1..=ATTEMPTS {
+        // Each defragmentation creates the next generation of the database.
+        let copy = state.join(format!("{:06}.values", attempt + 1));
+        let copied = bytes_copied_when_served(&caller, &copy, &format!("small{attempt}")).await;
+        println!("attempt {attempt}: served with {copied} of {LIVE_BYTES} bytes copied");
+        if copied < LIVE_BYTES / 2 {
+            let after = caller.status().await.db_size;
+            assert!(after < before, "{before} to {after} bytes");
+            return;
         }
-    }));
-    let writes = tokio::spawn(longest_pause(stop.clone(), move |n| {
-        let writer = writer.clone();
-        async move { writer.put(&format!("small{n}"), "v").await.unwrap() }
-    }));
-    let start = Instant::now();
-    let mut n_rounds = 0;
-    while n_rounds < 3 {
-        caller.maintenance().defragment(pb::DefragmentRequest {}).await.unwrap();
-        n_rounds += 1;
     }
-    let took = start.elapsed();
-    stop.store(true, Ordering::Relaxed);
-    let (read_pause, n_reads) = reads.await.unwrap();
-    let (write_pause, n_writes) = writes.await.unwrap();
-    let after = caller.status().await.db_size;
-    println!(
-        "defragmentation of {before} to {after} bytes, three times in {took:?}: {n_reads} reads, longest {read_pause:?}; \
-         {n_writes} writes, longest {write_pause:?}"
-    );
-    assert!(n_reads > 10 && n_writes > 10, "{n_reads} reads, {n_writes} writes");
-    assert!(after < before, "{before} to {after} bytes");
+    panic!("requests waited for the copy in all {ATTEMPTS} defragmentations");
 }
 
 /// etcdctl gives up after 5 s by default. With `StopGRPCServiceOnDefrag`, gRPC health follows the same state as the gauge.
