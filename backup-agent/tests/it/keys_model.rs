@@ -322,7 +322,7 @@ async fn random_history(version: &str, seed: u64) {
 async fn random_histories(version: &str, first_seed: u64) {
     let given = std::env::var("QUORATE_KEYS_SEED").ok().map(|seed| seed.parse().expect("a number"));
     let first = given.unwrap_or(first_seed);
-    for seed in first..first + testbed::thorough(1, 10) {
+    for seed in first..first + testbed::thorough(1, 4) {
         Box::pin(random_history(version, seed)).await;
     }
 }

@@ -19,7 +19,8 @@ macro_rules! catalogue {
         $name:ident: $stage:expr,
         finds $rule:literal $cause:literal on $members:expr,
         fix $fix:expr
-        $(, not on $server:ident because $reason:literal)*;
+        $(, not on $server:ident because $reason:literal)*
+        $(, only on $only:ident because $why:literal)?;
     )*) => {
         const NAMES: &[&str] = &[$(stringify!($name)),*];
         $(
@@ -27,7 +28,8 @@ macro_rules! catalogue {
             $(#[$ignore])?
             fn $name() {
                 let impossible = &[$(($server, $reason)),*];
-                let incident = Incident { stage: $stage, rule: $rule, cause: $cause, members: $members.into(), fix: $fix, impossible };
+                let only = &[$(($only, $why))?];
+                let incident = Incident { stage: $stage, rule: $rule, cause: $cause, members: $members.into(), fix: $fix, impossible, only };
                 let name = stringify!($name);
                 incident.run(name, NAMES.iter().position(|other| *other == name).unwrap());
             }
@@ -69,11 +71,13 @@ catalogue! {
     #[ignore = "long"]
     two_voters: |lab| lab.cluster(2, &[]),
         finds "quorum" "only two voters" on [],
-        fix ByHand("Add a third member", members::add_voter);
+        fix ByHand("Add a third member", members::add_voter),
+        only on Etcd35 because "the rule only counts the voters";
     #[ignore = "long"]
     four_voters: |lab| lab.cluster(4, &[]),
         finds "quorum" "4 voters tolerate no more failures than 3" on [],
-        fix ByHand("Use an odd number of voters", members::add_voter);
+        fix ByHand("Use an odd number of voters", members::add_voter),
+        only on Quorate because "the rule only counts the voters";
     #[ignore = "long"]
     crashed_behind_a_balancer: members::crash_behind_balancer,
         finds "member-up" "is lost" on ["m3"],
@@ -119,7 +123,8 @@ catalogue! {
     #[ignore = "long"]
     quota_full_with_a_learner: space::history_fills_quota_with_learner,
         finds "alarm" "NOSPACE" on Alarmed,
-        fix Commands("reclaim space");
+        fix Commands("reclaim space"),
+        only on Etcd37 because "nospace_with_a_full_learner runs the plan on every server";
     #[ignore = "long"]
     quota_full_of_live_data: space::live_data_fills_quota,
         finds "alarm" "NOSPACE" on Alarmed,
@@ -142,7 +147,8 @@ catalogue! {
     #[ignore = "long"]
     unequal_quotas: space::unequal_quotas,
         finds "settings" "different quotas" on ["m3"],
-        fix ByHand("Restart m3 with --quota-backend-bytes=8589934592", space::raise_quota_of_m3);
+        fix ByHand("Restart m3 with --quota-backend-bytes=8589934592", space::raise_quota_of_m3),
+        only on Quorate because "quota_nearly_full reads every server's quota";
     #[ignore = "long"]
     unfinished_upgrade: members::unfinished_upgrade,
         finds "versions" "m3 3." on [],
@@ -162,21 +168,24 @@ catalogue! {
     #[ignore = "long"]
     backup_agent_stopped: host::stale_backup,
         finds "backup" "the last backup is 3" on [],
-        fix ByHand("Check the agent's log", host::start_backup_agent);
+        fix ByHand("Check the agent's log", host::start_backup_agent),
+        only on Etcd37 because "the rule reads the agent's status file";
 
     // Certificates and access
 
     #[ignore = "long"]
     server_certificate_expiring: |lab| certificates::about_to_expire(lab, "m3"),
         finds "certificate" "server certificate of m3 expires in 4d" on ["m3"],
-        fix ByHand("Replace the files of --cert-file", |lab| lab.reissue("m3", Leaf::default()));
+        fix ByHand("Replace the files of --cert-file", |lab| lab.reissue("m3", Leaf::default())),
+        only on Etcd35 because "server_certificate_expired reads every server's certificate";
     server_certificate_expired: |lab| spoil(lab, "m3", expired()),
         finds "certificate" "server certificate of m3 has expired" on ["m3"],
         fix ByHand("Replace the files of --cert-file", |lab| lab.reissue("m3", Leaf::default()));
     #[ignore = "long"]
     server_certificate_for_another_host: |lab| spoil(lab, "m3", for_another_host()),
         finds "certificate" "does not match the member's address" on ["m3"],
-        fix ByHand("Replace the files of --cert-file", |lab| lab.reissue("m3", Leaf::default()));
+        fix ByHand("Replace the files of --cert-file", |lab| lab.reissue("m3", Leaf::default())),
+        only on Quorate because "server_certificate_expired reads every server's certificate";
     #[ignore = "long"]
     peer_certificate_expired: |lab| spoil(lab, "peer-m3", expired()),
         finds "certificate" "peer certificate of m3 has expired" on ["m3"],
@@ -188,7 +197,8 @@ catalogue! {
     #[ignore = "long"]
     peer_certificate_without_client_usage: |lab| spoil(lab, "peer-m3", server_only()),
         finds "certificate" "does not allow clientAuth" on ["m3"],
-        fix ByHand("Replace the files of --peer-cert-file", |lab| lab.reissue("peer-m3", Leaf::default()));
+        fix ByHand("Replace the files of --peer-cert-file", |lab| lab.reissue("peer-m3", Leaf::default())),
+        only on Etcd37 because "peer_certificate_expired reads every server's certificate";
     #[ignore = "long"]
     client_certificate_expired: |lab| spoil(lab, "client-operator", expired()),
         finds "reachable" "client certificate has expired" on [],
@@ -196,7 +206,8 @@ catalogue! {
     #[ignore = "long"]
     ca_expiring: |lab| certificates::about_to_expire(lab, "ca"),
         finds "certificate" "CA certificate expires in 4d" on [],
-        fix ByHand("Add the new certificate to every --trusted-ca-file", certificates::renew_ca);
+        fix ByHand("Add the new certificate to every --trusted-ca-file", certificates::renew_ca),
+        only on Etcd37 because "the rule reads the operator's CA file";
     open_to_anyone: certificates::open_to_anyone,
         finds "anonymous-access" "can read and write" on ["m1"],
         fix ByHand("--client-cert-auth and --trusted-ca-file", certificates::require_certificates);
@@ -264,7 +275,8 @@ catalogue! {
     #[ignore = "long"]
     abandoned_leases: load::abandoned_leases,
         finds "lease-leak" "have no keys" on [],
-        fix Commands("revoke every lease without keys");
+        fix Commands("revoke every lease without keys"),
+        only on Etcd35 because "lease_leak and abandoned_leases_before_a_restart run on every server";
 
     // Reachability
 

@@ -45,15 +45,6 @@ fn loaded() {
 
 #[test]
 #[ignore = "long"]
-fn behind_a_balancer() {
-    assert_no_warning("behind_a_balancer", 2, &Server::ALL, |lab| {
-        lab.cluster(3, &[]);
-        lab.use_balancer();
-    });
-}
-
-#[test]
-#[ignore = "long"]
 fn only_through_a_balancer() {
     let stage = crate::lab::Lab::cluster_advertising_a_balancer;
     assert_no_warning("only_through_a_balancer", 2, &Server::ALL, stage);

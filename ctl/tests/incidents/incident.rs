@@ -18,6 +18,8 @@ pub struct Incident {
     pub fix: Fix,
     /// The servers that cannot have this incident, each with the reason.
     pub impossible: &'static [(Server, &'static str)],
+    /// At most one server, with the reason why the others would repeat the same path.
+    pub only: &'static [(Server, &'static str)],
 }
 
 #[derive(Debug)]
@@ -68,6 +70,10 @@ impl Incident {
         for (server, reason) in self.impossible {
             println!("{name} on {server:?}: impossible, because {reason}");
             servers.retain(|other| other != server);
+        }
+        if let [(server, reason)] = self.only {
+            println!("{name} only on {server:?}, because {reason}");
+            servers = vec![*server];
         }
         on_servers(name, turn, &servers, |lab| self.stage_and_fix(lab));
     }

@@ -1,7 +1,8 @@
 //! The incident catalogue. Every incident is staged on real servers. A freshly started `quoratectl doctor` and dashboard
 //! must both name its cause and its member, and the fix that they offer must end it.
 //!
-//! By default each incident runs on one server, in rotation. `cargo xtask test --full` runs it on all three.
+//! By default each incident runs on one server, in rotation. `cargo xtask test --full` runs it on all three,
+//! unless its row says otherwise.
 
 #![allow(
     clippy::unwrap_used,

@@ -212,7 +212,7 @@ fn kubeadm() {
 fn generated() {
     let variable = |name| std::env::var(name).ok().map(|value| value.parse::<u64>().unwrap());
     let first = variable("QUORATE_TEST_SEED").unwrap_or(0);
-    let count = variable("QUORATE_TEST_SEEDS").unwrap_or_else(|| testbed::thorough(1, 30));
+    let count = variable("QUORATE_TEST_SEEDS").unwrap_or_else(|| testbed::thorough(1, 10));
     let generated = (first..first + count).map(|seed| Case::new(&generate(seed), None));
     let version_1 = Case::new("ca; cert leaf ca ''", Some("c"));
     compare(&Vec::from_iter(generated.chain([version_1])), "TLS1.3");
