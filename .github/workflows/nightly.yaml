@@ -1,4 +1,4 @@
-# The long tests, as many as fit into a job. This workflow has never been run; it only passes actionlint.
+# All tests, in shards. This workflow has never been run; it only passes actionlint.
 name: nightly
 on:
   schedule:
@@ -8,6 +8,9 @@ permissions:
   contents: read
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix: {shard: [1, 2, 3, 4, 5, 6, 7, 8]}
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     steps:
@@ -15,4 +18,4 @@ jobs:
         # The upgrade test builds an earlier release.
         with: {fetch-depth: 0}
       - uses: ./.github/actions/prepare
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask test --rotation 200
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask test --skip-check --full --shard ${{ matrix.shard }}/8

@@ -6,7 +6,6 @@ mod clients;
 mod etcd_suites;
 mod fuzz;
 mod hosts;
-mod random;
 mod reference;
 mod release;
 mod released;
@@ -19,7 +18,7 @@ mod test;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use xtask_support::{durability, prerequisites, repo};
+use xtask_support::{durability, prerequisites, random, repo};
 
 // The load generator and the echo server allocate on every request, so they need a fast allocator.
 #[global_allocator]
@@ -29,7 +28,7 @@ const EXAMPLES: &str = "\
 Examples:
   cargo xtask demo                       Try Quorate on a temporary local cluster
   cargo xtask check --house              Check the house rules
-  cargo xtask test --unit                Run the unit tests
+  cargo xtask test client/lib            Run the checks and one suite
   cargo xtask test --full                Run all tests, or resume such a run
   cargo xtask simulate --seed 7 --trace  Replay one simulation
   cargo xtask bench --only steady,list   Compare updates and lists with etcd";

@@ -6,12 +6,10 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use testbed::hosts::{Lab, Layout, Plan};
 use testbed::{
-    Version, provide_artifacts, reference, repository, shell_blocks, thorough, wait_for,
+    Version, docs, provide_artifacts, reference, repository, shell_blocks, thorough, wait_for,
 };
 
-use super::quorate_server;
-
-const GUIDE: &str = include_str!("../../../docs/kubeadm.md");
+const GUIDE: &str = "docs/kubeadm.md";
 const KUBEADM_IMAGE: &str =
     concat!("docker.io/library/quorate-kubeadm:", env!("CARGO_PKG_VERSION"));
 const TOOLS_IMAGE: &str = concat!("quorate-tools:", env!("CARGO_PKG_VERSION"));
@@ -69,8 +67,7 @@ fn the_images_back_up_and_replace_kubeadms_etcd() -> Result<()> {
 }
 
 fn import_images(lab: &Lab) -> Result<()> {
-    let build_dir = quorate_server().with_file_name("");
-    provide_artifacts(&build_dir, "images", &lab.dir().join("shared/images"))?;
+    provide_artifacts("images", &lab.dir().join("shared/images"))?;
     let import = "for name in kubeadm tools; do
                       ctr --namespace k8s.io images import /mnt/shared/images/quorate-$name-*-$(dpkg --print-architecture).oci.tar
                   done";
@@ -98,7 +95,7 @@ fn deploy_agents(lab: &Lab) -> Result<()> {
 
 /// Runs a section's commands on the first host, or on every host.
 fn follow(lab: &Lab, heading: &str, variables: &str) -> Result<()> {
-    for block in shell_blocks(GUIDE, heading) {
+    for block in shell_blocks(&docs::read(GUIDE), heading) {
         let hosts = if block.note == "each" { &lab.hosts[..] } else { &lab.hosts[..1] };
         for host in hosts {
             host.run(&format!("{variables}\n{}", block.commands))?;

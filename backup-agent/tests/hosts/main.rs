@@ -4,10 +4,3 @@ mod containers;
 mod layouts;
 mod no_flags;
 mod recovery;
-
-use std::path::{Path, PathBuf};
-
-/// Quorate's server, which the workspace builds next to the agent.
-fn quorate_server() -> PathBuf {
-    Path::new(env!("CARGO_BIN_EXE_quorate-backup-agent")).with_file_name("quorate-server")
-}

@@ -3,9 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testbed::hosts::{Host, Lab, Layout, Plan};
-use testbed::{Version, reference, wait_for};
-
-use super::quorate_server;
+use testbed::{Version, programs, reference, wait_for};
 
 fn one_member(layout: Layout, server: std::path::PathBuf) -> Result<Lab> {
     Lab::start(Plan { members: 1, api_servers: 0, ..Plan::new(layout, server) })
@@ -111,7 +109,7 @@ fn setup_leads_to_scheduled_backups_that_survive_a_renewal() -> Result<()> {
 #[test]
 #[ignore = "long"]
 fn the_default_endpoint_is_kept_unless_an_ordinary_user_could_steer_root() -> Result<()> {
-    let lab = one_member(Layout::Systemd, quorate_server())?;
+    let lab = one_member(Layout::Systemd, programs::server().to_owned())?;
     let host = &lab.hosts[0];
     let backup = "quorate-backup-agent backup now --store file:///root/b";
     let variables = format!(

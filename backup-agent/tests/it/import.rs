@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::{Value, json};
+use testbed::programs;
 
 use crate::support::{Agent, Cluster, Hook, client, get_all, put_many, server_binary, text, tool};
 
@@ -11,7 +12,7 @@ const VERSION: &str = "3.5.1";
 
 /// Runs a shell command with the agent in its `PATH`, and returns standard output.
 pub fn shell(directory: &Path, line: &str) -> String {
-    let agent = Path::new(env!("CARGO_BIN_EXE_quorate-backup-agent"));
+    let agent = programs::agent();
     let path = std::env::var("PATH").expect("a PATH");
     let path = format!("{}:{path}", text(agent.parent().expect("a directory")));
     let mut command = Command::new("sh");

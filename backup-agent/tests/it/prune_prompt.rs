@@ -4,11 +4,13 @@ use std::io::{Read, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use testbed::programs;
+
 use crate::support::{Agent, Cluster, Running, client, put_many, text};
 
 /// Runs `prune` on a terminal, calls `at_prompt`, and confirms. Returns the screen.
 fn prune_on_terminal(store: &Path, at_prompt: impl FnOnce()) -> String {
-    let (agent, store) = (env!("CARGO_BIN_EXE_quorate-backup-agent"), text(store));
+    let (agent, store) = (text(programs::agent()), text(store));
     let line = format!("exec {agent} prune --keep-last 1 --keep-deltas 1ms --store {store}");
     let mut script = Command::new("timeout");
     script.args(["120", "script", "--quiet", "--return", "--command", &line, "/dev/null"]);

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
-use testbed::{Cluster, Pki, Plan, Version, reference};
+use testbed::{Cluster, Pki, Plan, Version, programs, reference};
 
 use crate::support::{
     ACCESS_KEY, Agent, BUCKET, FaultyS3Proxy, ProxyFault, S3Server, SECRET_KEY, StrictS3, text,
@@ -62,7 +62,7 @@ impl Host {
         variables: &[(&str, &str)],
         answers: &[(&str, &str)],
     ) -> (Option<i32>, String) {
-        let line = format!("exec {} setup {flags}", env!("CARGO_BIN_EXE_quorate-backup-agent"));
+        let line = format!("exec {} setup {flags}", programs::agent().display());
         let mut script = Command::new("timeout");
         script.args(["120", "script", "--quiet", "--return", "--command", &line, "/dev/null"]);
         script.env("QUORATE_HOST_ROOT", self.root.path()).env("AWS_EC2_METADATA_DISABLED", "true");

@@ -3,9 +3,11 @@
 use std::path::Path;
 use std::process::Command;
 
+use testbed::docs;
+
 use crate::support::{Agent, Cluster, client, get_all, put_many, text, tool};
 
-const PAGE: &str = include_str!("../../../docs/restore-standard-tools.md");
+const PAGE: &str = "docs/restore-standard-tools.md";
 const ETCD: &str = "3.7.4";
 
 /// Runs a script in `directory`, without the agent on its path. Returns what it printed.
@@ -22,7 +24,8 @@ fn shell(directory: &Path, script: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_kind_of_backup_is_restored_by_the_page() {
-    let blocks = PAGE.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let page = docs::read(PAGE);
+    let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let [list, choose, unpack, verify, restore] = Vec::from_iter(blocks)[..] else {
         panic!("the page has other steps")
     };

@@ -8,6 +8,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_client::proto::etcdserverpb as pb;
 use serde_json::Value;
+use testbed::programs;
 use testbed::wait::{Polling, until};
 
 use crate::point_in_time::keys_in;
@@ -72,8 +73,7 @@ impl Fixture {
 
 /// Runs a printed command in a shell that has none of the agent's settings, and returns its output.
 fn run_as_printed(command: &str) -> String {
-    let programs =
-        Path::new(env!("CARGO_BIN_EXE_quorate-backup-agent")).parent().expect("a directory");
+    let programs = programs::dir();
     let output =
         Command::new("/bin/sh").env_clear().env("PATH", programs).args(["-c", command]).output();
     let output = output.expect("a shell");

@@ -2,12 +2,12 @@
 //! the system resolver needs a mount namespace, so these tests require root.
 
 use crate::script::{self, Invocation, Run};
-use crate::side::{Ports, Security, Server, program, quorate_server, run_all, v2_program};
+use crate::side::{Ports, Security, Server, program, run_all, v2_program};
 use crate::{Link, Rules, differences, must_agree, report_differences, v2};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use testbed::{Dns, Service};
+use testbed::{Dns, Service, programs};
 
 /// Writes a wrapper script that runs `inner` with `dns` as the system resolver.
 fn within(dns: &Dns, inner: &Path, path: PathBuf) -> PathBuf {
@@ -63,7 +63,7 @@ fn compare(
 /// Without TLS, against both etcd and Quorate.
 #[test]
 fn endpoints_come_from_dns() {
-    for server in [program("etcd"), quorate_server()] {
+    for server in [program("etcd"), programs::server().to_owned()] {
         compare_on(&server, include_str!("scripts/discovery.txt"), None);
     }
 }
@@ -71,7 +71,7 @@ fn endpoints_come_from_dns() {
 #[test]
 fn endpoints_come_from_dns_with_tls() {
     let security = Arc::new(Security::make());
-    for server in [program("etcd"), quorate_server()] {
+    for server in [program("etcd"), programs::server().to_owned()] {
         compare_on(&server, include_str!("scripts/discovery_tls.txt"), Some(&security));
     }
 }

@@ -2,11 +2,11 @@
 //! data directories written by etcd 3.4.23, 3.5.1 and 3.7.4 and by Quorate.
 
 use crate::script::{self, Invocation, Run};
-use crate::side::{Ports, Server, program, quorate_server, run_all};
+use crate::side::{Ports, Server, program, run_all};
 use crate::{Link, differences};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use testbed::{Version, reference};
+use testbed::{Version, programs, reference};
 
 /// Runs the setup script, saves `<name>.db`, stops the server and keeps its data directory as
 /// `<name>`.
@@ -49,7 +49,7 @@ fn offline_commands_match_etcdutl() {
         ("etcd34", reference(Version::V3_4_23, "etcd")),
         ("etcd35", reference(Version::V3_5_1, "etcd")),
         ("etcd37", reference(Version::V3_7_4, "etcd")),
-        ("quorate", quorate_server()),
+        ("quorate", programs::server().to_owned()),
     ];
     std::thread::scope(|scope| {
         for (name, server) in &servers {

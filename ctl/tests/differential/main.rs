@@ -18,9 +18,10 @@ mod side;
 mod v2;
 
 use script::{Invocation, Run};
-use side::{Ports, Security, Side, program, quorate_server};
+use side::{Ports, Security, Side, program};
 use std::path::PathBuf;
 use std::sync::Arc;
+use testbed::programs;
 
 /// Normalizes a run by removing the intentional differences.
 type Rules = fn(&Invocation, Run) -> Run;
@@ -95,7 +96,7 @@ fn on_etcd(script: &str) {
 }
 
 fn on_quorate(script: &str) {
-    compare_on(quorate_server(), script, None);
+    compare_on(programs::server().to_owned(), script, None);
 }
 
 /// Compares quoratectl on Quorate with etcdctl on etcd.
@@ -103,7 +104,7 @@ fn end_to_end(script: &str) {
     let link = Link::make();
     let (etcd, etcdctl) = (program("etcd"), program("etcdctl"));
     let theirs = Side { name: "etcdctl on etcd", program: etcdctl, server: etcd, security: None };
-    let (server, program) = (quorate_server(), link.path("etcdctl"));
+    let (server, program) = (programs::server().to_owned(), link.path("etcdctl"));
     let ours = Side { name: "quoratectl on Quorate", program, server, security: None };
     compare(script, [theirs, ours]);
 }
@@ -113,7 +114,7 @@ fn on_etcd_with_tls(script: &str) {
 }
 
 fn on_quorate_with_tls(script: &str) {
-    compare_on(quorate_server(), script, Some(Arc::new(Security::make())));
+    compare_on(programs::server().to_owned(), script, Some(Arc::new(Security::make())));
 }
 
 /// Symlinks to quoratectl named `etcdctl` and `etcdutl`, which make it behave like those.
@@ -126,7 +127,7 @@ impl Link {
         let dir = tempfile::tempdir().unwrap();
         let link = Link { dir };
         for name in ["etcdctl", "etcdutl"] {
-            let program = env!("CARGO_BIN_EXE_quoratectl");
+            let program = programs::ctl();
             std::os::unix::fs::symlink(program, link.path(name)).unwrap();
         }
         link

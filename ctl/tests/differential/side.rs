@@ -8,7 +8,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use testbed::wait::{block_until, require};
-use testbed::{Leaf, Member, Pki, Process, Version, reference, sibling_binary};
+use testbed::{Leaf, Member, Pki, Process, Version, reference};
 
 /// Generous, because other tests may be loading the host.
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -24,11 +24,6 @@ pub fn program(name: &str) -> PathBuf {
 /// An etcd binary of the last release whose etcdctl supports the v2 API.
 pub fn v2_program(name: &str) -> PathBuf {
     reference(Version::V3_4_23, name)
-}
-
-/// The quorate-server binary, built next to quoratectl.
-pub fn quorate_server() -> PathBuf {
-    sibling_binary(env!("CARGO_BIN_EXE_quoratectl"), "quorate-server")
 }
 
 /// The ports of all sides.

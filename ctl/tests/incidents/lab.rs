@@ -7,9 +7,7 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, Patience, Tls};
 use tempfile::TempDir;
 use testbed::wait::{Polling, block_until};
-use testbed::{
-    Member, Pki, Process, Version, free_port, initial_cluster, reference, sibling_binary,
-};
+use testbed::{Member, Pki, Process, Version, free_port, initial_cluster, programs, reference};
 use tokio::runtime::Runtime;
 
 /// How long any condition may take. Generous, because the host may be busy.
@@ -29,14 +27,9 @@ impl Server {
         match self {
             Server::Etcd35 => reference(Version::V3_5_1, "etcd"),
             Server::Etcd37 => reference(Version::V3_7_4, "etcd"),
-            Server::Quorate => built("quorate-server"),
+            Server::Quorate => programs::server().to_owned(),
         }
     }
-}
-
-/// One of this workspace's binaries.
-pub fn built(name: &str) -> PathBuf {
-    sibling_binary(env!("CARGO_BIN_EXE_quoratectl"), name)
 }
 
 pub fn free_url(scheme: &str) -> String {

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use testbed::{Version, reference};
+use testbed::{Version, programs, reference};
 
-use crate::lab::{Lab, PATIENCE, built, eventually};
+use crate::lab::{Lab, PATIENCE, eventually};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tool {
@@ -104,7 +104,7 @@ impl Lab {
     pub fn tool(&self, name: &str, arguments: &[&str]) -> Command {
         let endpoints =
             if self.endpoints.is_empty() { &self.client_urls() } else { &self.endpoints };
-        let mut command = self.command(&built(name));
+        let mut command = self.command(&programs::named(name));
         command.args(arguments).arg(format!("--endpoints={}", endpoints.join(",")));
         command.args(&self.tool_flags).envs(self.tool_variables.iter().cloned());
         command
@@ -136,8 +136,11 @@ impl Lab {
     }
 
     fn path(&self) -> String {
-        let programs =
-            [built("quoratectl"), self.server.program(), reference(Version::V3_7_4, "etcdctl")];
+        let programs = [
+            programs::ctl().to_owned(),
+            self.server.program(),
+            reference(Version::V3_7_4, "etcdctl"),
+        ];
         let dirs = programs.map(|program| program.parent().unwrap().display().to_string());
         format!("{}:{}", dirs.join(":"), std::env::var("PATH").unwrap())
     }

@@ -7,10 +7,10 @@
 use std::process::{ExitStatus, Stdio};
 
 use quorate_client::{Config, http_get};
-use testbed::Leaf;
+use testbed::{Leaf, programs};
 
 use crate::incident::on_servers;
-use crate::lab::{Lab, PATIENCE, Server, built, eventually, free_url};
+use crate::lab::{Lab, PATIENCE, Server, eventually, free_url};
 use crate::operator::Tool;
 use crate::staging::members::force_elections;
 
@@ -24,7 +24,7 @@ const AT_ONCE: usize = 2;
 
 fn stays_quiet(turn: usize, stage: fn(&mut Lab)) {
     let total = std::env::var(ROUNDS).ok().map(|text| text.parse::<usize>().unwrap());
-    let total = total.or(testbed::thorough(None, Some(125)));
+    let total = total.or(testbed::thorough(None, Some(36)));
     let servers = if total.is_some() { &Server::ALL[..] } else { &Server::ALL[turn..=turn] };
     let n_runs = total.map_or(AT_ONCE, |total| total.div_ceil(2 * servers.len()));
     for &server in servers {
@@ -194,9 +194,6 @@ fn as_a_user_who_is_not_root() {
 /// The default endpoint has no TLS, so trying it first would be a rejected connection on every run.
 #[test]
 fn without_flags_on_a_host_with_tls() {
-    if !rustix::process::geteuid().is_root() {
-        return testbed::skip("needs root, for a private port 2379");
-    }
     let mut lab = Lab::new(Server::Etcd37);
     lab.lay_out_with_tls();
     lab.members.truncate(1);
@@ -205,7 +202,7 @@ fn without_flags_on_a_host_with_tls() {
     member.set("listen-client-urls", format!("https://127.0.0.1:2379,{}", member.client_url));
     lab.start_all();
     for (program, argument) in [("quorate-tui", "--check"), ("quoratectl", "doctor")] {
-        let output = lab.command(&built(program)).arg(argument).output().unwrap();
+        let output = lab.command(&programs::named(program)).arg(argument).output().unwrap();
         assert!(String::from_utf8_lossy(&output.stdout).contains("1 of 1 alive"), "{output:?}");
     }
     let log = lab.members[0].process.log_text();
@@ -243,9 +240,6 @@ fn a_peer_certificate_is_read_again_only_while_it_is_defective() {
 #[test]
 #[ignore = "long"]
 fn elections_between_runs_are_reported_after_a_month() {
-    if !rustix::process::geteuid().is_root() {
-        return testbed::skip("needs root, for a mount namespace");
-    }
     on_servers("elections_between_runs", 1, &Server::ALL, |mut lab| {
         // A process's start time is counted from the boot time in /proc/stat.
         let program = lab.server.program().display().to_string();

@@ -2,8 +2,10 @@
 
 use serde_json::Value;
 
+use testbed::programs;
+
 use crate::incident::{both_tools, on_servers};
-use crate::lab::{Lab, Server, built, eventually};
+use crate::lab::{Lab, Server, eventually};
 use crate::operator::{Diagnosis, Tool, text};
 use crate::staging::members;
 
@@ -37,13 +39,10 @@ fn one_member_back_after_a_power_cut() {
 
 #[test]
 fn check_without_flags_reports_the_outage_after_a_power_cut() {
-    if !rustix::process::geteuid().is_root() {
-        return testbed::skip("needs root, to be the only member on its host");
-    }
     let mut lab = Lab::new(Server::Etcd35);
     members::power_cut(&mut lab);
     eventually("the loss of quorum", || {
-        let output = lab.command(&built("quorate-tui")).arg("--check").output().unwrap();
+        let output = lab.command(programs::tui()).arg("--check").output().unwrap();
         let is_reported = String::from_utf8_lossy(&output.stdout).contains("quorum lost");
         (is_reported && output.status.code() == Some(2)).then_some(()).ok_or(format!("{output:?}"))
     });

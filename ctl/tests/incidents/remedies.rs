@@ -51,9 +51,6 @@ impl Drop for Tmpfs {
 #[test]
 #[ignore = "long"]
 fn a_disk_too_full_to_defragment_is_explained() {
-    if !rustix::process::geteuid().is_root() {
-        return testbed::skip("needs root, to mount a small disk");
-    }
     let mut lab = Lab::new(Server::Etcd37);
     lab.lay_out(1, "http", &small_quota(&lab));
     let disk = Tmpfs(lab.members[0].data_dir.clone());

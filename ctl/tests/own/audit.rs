@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use std::process::Command;
 use std::time::Duration;
-use testbed::{Cluster, Leaf, Pki, Plan, Process, Version, free_port, reference};
+use testbed::{Cluster, Leaf, Pki, Plan, Process, Version, free_port, programs, reference};
 
 /// Whether the report lists `text` for the `consistency` rule in `list`.
 pub(super) fn says(list: &'static str, text: &'static str) -> impl Fn(&Value) -> bool {
@@ -65,7 +65,7 @@ async fn only_one_member_scans_if_the_stored_hashes_are_missing() {
 
 /// Repeats `quorate-tui --check` until its exit code and its line satisfy `fits`.
 fn check_until(endpoint: &str, fits: impl Fn(i32, &str) -> bool) {
-    let mut check = Command::new(super::quorate_server().with_file_name("quorate-tui"));
+    let mut check = Command::new(programs::server().with_file_name("quorate-tui"));
     check.args(["--check", endpoint, "--timeout=30s"]);
     let mut lines = Vec::new();
     for _ in 0..10 {
@@ -93,7 +93,7 @@ async fn check_finds_different_data_in_a_large_quorate_cluster() {
         member.process.kill().unwrap();
     }
     for member in &mut cluster.members {
-        member.process.set_program(&super::quorate_server());
+        member.process.set_program(programs::server());
         member.process.add_argument("--feature-gates=InitialCorruptCheck=false");
         member.process.start().unwrap();
     }
@@ -224,7 +224,7 @@ fn both_tools_take_the_raft_timeouts() {
         format!("{{endpoints: '{url}', heartbeat-interval: 250, election-timeout: 2500}}");
     std::fs::write(&config, format!("profiles: {{tuned: {profile}}}")).unwrap();
     for flags in [&flags[..], &["--profile=tuned"]] {
-        let mut dashboard = Command::new(super::quorate_server().with_file_name("quorate-tui"));
+        let mut dashboard = Command::new(programs::server().with_file_name("quorate-tui"));
         dashboard.args(flags).arg("--output=json").arg("--config").arg(&config);
         let mut report = || serde_json::from_slice(&dashboard.output().unwrap().stdout).unwrap();
         assert!((0..5).any(|_| is_tuned(&report())), "{flags:?}");

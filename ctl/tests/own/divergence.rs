@@ -2,13 +2,13 @@
 
 use super::audit::says;
 use super::doctor::{MARK, doctor_until, entry, filled, has_finding, scans};
-use super::{ctl, ctl_ok, json, quorate_server, start_with_stable_leader};
+use super::{ctl, ctl_ok, json, start_with_stable_leader};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use testbed::wait::{Polling, block_until};
-use testbed::{Cluster, Member, Version, free_url, reference};
+use testbed::{Cluster, Member, Version, free_url, programs, reference};
 
 /// Restarts `m3` with another value for the marked key.
 pub(super) fn damage_m3(cluster: &mut Cluster, dir: &Path) {
@@ -47,7 +47,7 @@ fn when_connected(arguments: &[&str]) -> String {
 
 /// Runs a remedy's commands as printed, and returns their output.
 fn follow(remedy: &Value, dir: &Path) -> String {
-    let programs = [reference(Version::V3_7_4, "etcdctl"), quorate_server()];
+    let programs = [reference(Version::V3_7_4, "etcdctl"), programs::server().to_owned()];
     let path =
         std::env::join_paths(programs.iter().map(|program| program.parent().unwrap())).unwrap();
     let commands: Vec<_> = remedy["commands"].as_array().unwrap().iter().map(text).collect();
@@ -256,7 +256,7 @@ fn a_fix_for_two_alarms_is_printed_once() {
 #[test]
 fn the_survivor_of_a_second_founding_is_not_removed() {
     let dir = tempfile::tempdir().unwrap();
-    let mut cluster = start_with_stable_leader(&quorate_server(), dir.path());
+    let mut cluster = start_with_stable_leader(programs::server(), dir.path());
     let at = |n: usize| format!("--endpoints={}", cluster.client_urls()[n]);
     let (first, survivor) = (at(0), at(2));
     let put = ctl_ok(&[&survivor, "put", "old", "x", "-w", "json"]);

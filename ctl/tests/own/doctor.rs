@@ -2,7 +2,7 @@
 
 use super::audit::{dashboard_comparison, says};
 use super::divergence::damage_m3;
-use super::{ctl, ctl_ok, quorate_server, wait_until_caught_up};
+use super::{ctl, ctl_ok, wait_until_caught_up};
 use quorate_client::proto::etcdserverpb::{self as pb, request_op::Request};
 use quorate_client::{Client, Config, HttpEndpoint};
 use serde_json::Value;
@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use testbed::wait::{Polling, block_until, until};
-use testbed::{Cluster, Leaf, Pki, Plan, Version, free_port, free_ports, reference};
+use testbed::{Cluster, Leaf, Pki, Plan, Version, free_port, free_ports, programs, reference};
 
 /// Runs `doctor -w json`, and checks that the exit code is the reported one.
 fn doctor(arguments: &[&str]) -> Value {
@@ -57,7 +57,7 @@ fn restart(cluster: &mut Cluster) {
 #[test]
 #[ignore = "long"]
 fn healthy_tls_clusters_pass() {
-    for program in [reference(Version::V3_5_1, "etcd"), quorate_server()] {
+    for program in [reference(Version::V3_5_1, "etcd"), programs::server().to_owned()] {
         let dir = tempfile::tempdir().unwrap();
         let pki = Pki::new(&dir.path().join("pki")).unwrap();
         let plan = Plan { program: &program, members: 3, dir: dir.path(), extra: &[] };
@@ -73,7 +73,7 @@ fn healthy_tls_clusters_pass() {
         let statement = entry(&report, "passed", "certificate").unwrap()["statement"].to_string();
         assert!(statement.contains("server, peer, client, CA"), "{statement}");
         assert!(entry(&report, "not_applicable", "backup").is_some());
-        let is_quorate = program == quorate_server();
+        let is_quorate = program == programs::server();
         assert_eq!(entry(&report, "not_applicable", "release").is_some(), is_quorate);
         assert_eq!(entry(&report, "findings", "release").is_some(), !is_quorate);
     }
@@ -338,11 +338,8 @@ async fn benchmark_on_one_gib_of_etcd() {
 #[tokio::test]
 #[ignore = "long"]
 async fn benchmark_on_one_gib_of_quorate() {
-    let Some(program) = std::env::var_os("QUORATE_TEST_SERVER") else {
-        return testbed::skip("a benchmark that needs an optimised server in QUORATE_TEST_SERVER");
-    };
     let dir = tempfile::tempdir().unwrap();
-    let (cluster, _) = filled(program.as_ref(), dir.path(), 1 << 30).await;
+    let (cluster, _) = filled(programs::server(), dir.path(), 1 << 30).await;
     assert_quick_and_harmless(&cluster).await;
 }
 
@@ -461,7 +458,7 @@ fn an_unfinished_recovery_explains_a_silent_member() {
     std::fs::create_dir_all(&drop_ins).unwrap();
     std::fs::write(drop_ins.join("zz-quorate-stopped.conf"), "").unwrap();
     let endpoint = format!("--endpoints=127.0.0.1:{}", free_port());
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quoratectl"));
+    let mut command = Command::new(programs::ctl());
     command.args(["doctor", "-w", "json", &endpoint]).env("QUORATE_HOST_ROOT", root.path());
     let report: Value = serde_json::from_slice(&command.output().unwrap().stdout).unwrap();
     let advice = entry(&report, "findings", "reachable").unwrap()["advice"].as_str().unwrap();

@@ -1,7 +1,7 @@
 //! `du` on skewed data, compared with what was written, for etcd and Quorate.
 
 use super::doctor::metric;
-use super::{ctl, ctl_ok, json, quorate_server};
+use super::{ctl, ctl_ok, json};
 use quorate_client::proto::etcdserverpb::{self as pb, request_op::Request};
 use quorate_client::{Client, Config};
 use quorate_keyspace::Progress;
@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use testbed::{Cluster, Plan, Version, reference};
+use testbed::{Cluster, Plan, Version, programs, reference};
 
 /// The size of each live key, and of each old version or deletion.
 #[derive(Default)]
@@ -90,7 +90,7 @@ async fn start(program: &Path, dir: &Path) -> (Cluster, String, Client) {
 async fn sizes_are_exact_in_a_cluster_a_snapshot_and_a_killed_member() {
     let etcd = [Version::V3_4_23, Version::V3_5_1, Version::V3_7_4]
         .map(|version| reference(version, "etcd"));
-    for program in etcd.into_iter().chain([quorate_server()]) {
+    for program in etcd.into_iter().chain([programs::server().to_owned()]) {
         let directory = tempfile::tempdir().unwrap();
         let path = |name| directory.path().join(name).to_str().unwrap().to_owned();
         let (mut cluster, url, client) = start(&program, directory.path()).await;

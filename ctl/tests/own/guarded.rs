@@ -1,11 +1,9 @@
 //! `--dry-run` and `--guarded` against a real three-member cluster.
 
 use super::doctor::{etcd, metric};
-use super::{
-    ctl, ctl_ok, json, quorate_server, start, start_with_stable_leader, wait_until_caught_up,
-};
-use testbed::Version;
+use super::{ctl, ctl_ok, json, start, start_with_stable_leader, wait_until_caught_up};
 use testbed::wait::{Polling, block_until};
+use testbed::{Version, programs};
 
 /// A dry run prints the plan and changes nothing. A guarded run defragments the leader last, and is
 /// rejected up front if a member is down.
@@ -155,7 +153,7 @@ fn add_when_ready(args: &[&str]) -> String {
 #[test]
 fn guarded_leadership_transfer() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = start_with_stable_leader(&quorate_server(), dir.path());
+    let cluster = start_with_stable_leader(programs::server(), dir.path());
     let url = cluster.client_urls()[0].clone();
     let base = ["--endpoints", &url, "--command-timeout", "20s"];
     let status = json(&[&base[..], &["endpoint", "status", "--cluster"]].concat());

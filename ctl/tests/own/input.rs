@@ -4,10 +4,11 @@
 use super::{ctl, ctl_ok, start};
 use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
+use testbed::programs;
 
 /// A run with variables and standard input.
 fn run(args: &[&str], variables: &[(&str, &str)], input: &[u8]) -> Output {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_quoratectl"))
+    let mut child = Command::new(programs::ctl())
         .args(args)
         .envs(variables.iter().copied())
         .stdin(Stdio::piped())

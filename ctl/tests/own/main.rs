@@ -20,19 +20,14 @@ mod termination;
 mod upgrade;
 mod v2;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
-use testbed::Cluster;
 use testbed::wait::{Polling, block_until, require};
-
-/// The quorate-server binary, built next to quoratectl.
-fn quorate_server() -> PathBuf {
-    testbed::sibling_binary(env!("CARGO_BIN_EXE_quoratectl"), "quorate-server")
-}
+use testbed::{Cluster, programs};
 
 /// A Quorate cluster in `dir`.
 fn start(dir: &Path, members: usize) -> Cluster {
-    Cluster::launch(&quorate_server(), dir, members, &[])
+    Cluster::launch(programs::server(), dir, members, &[])
 }
 
 /// Three members that keep their leader even if a loaded host stalls it for longer than the default election timeout.
@@ -42,7 +37,7 @@ fn start_with_stable_leader(program: &Path, dir: &Path) -> Cluster {
 
 /// quoratectl under its own name, without the caller's variables.
 fn command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quoratectl"));
+    let mut command = Command::new(programs::ctl());
     command.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).args(arguments);
     command
 }

@@ -8,6 +8,7 @@ use quorate_proto::mvccpb::KeyValue;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use testbed::programs;
 
 /// Enough 1 kB rows that a debug build takes a few seconds to restore them.
 const LARGE_ROWS: i64 = 300_000;
@@ -46,7 +47,7 @@ fn status_is_refreshed() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = start(dir.path(), 1);
     let url = cluster.client_urls()[0].clone();
-    let mut child = Command::new(env!("CARGO_BIN_EXE_quoratectl"))
+    let mut child = Command::new(programs::ctl())
         .args(["--endpoints", &url, "endpoint", "status", "--watch=50ms"])
         .stdout(Stdio::piped())
         .spawn()
@@ -83,8 +84,7 @@ fn pages_and_scripts_are_generated() {
 #[test]
 fn a_full_disk_is_reported() {
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
-    let output =
-        Command::new(env!("CARGO_BIN_EXE_quoratectl")).arg("version").stdout(full).output();
+    let output = Command::new(programs::ctl()).arg("version").stdout(full).output();
     let output = output.unwrap();
     assert_eq!(output.status.code(), Some(6));
     assert!(String::from_utf8_lossy(&output.stderr).contains("No space left"), "{output:?}");
@@ -104,7 +104,7 @@ fn pipes_see_no_progress() {
 /// Runs quoratectl on a terminal until it exits or prints `awaited`. The result includes escape
 /// sequences.
 fn on_terminal(arguments: &[&str], awaited: &str) -> String {
-    let args = [&[env!("CARGO_BIN_EXE_quoratectl")], arguments].concat();
+    let args = [&[programs::ctl().to_str().unwrap()], arguments].concat();
     let line: Vec<String> = args.iter().map(|word| format!("'{word}'")).collect();
     let mut script = Command::new("timeout")
         .args(["60", "script", "--quiet", "--flush", "--command", &line.join(" "), "/dev/null"])

@@ -2,24 +2,24 @@
 //! real `etcdctl` available. Each page runs in private network and mount namespaces, so it has the
 //! ports, `/tmp` and `/etc/quorate` to itself.
 
-use std::path::Path;
 use std::process::Command;
-use testbed::{Version, reference};
+use testbed::{Version, docs, programs, reference};
 
-const TUTORIAL: &str = include_str!("../../../docs/getting-started.md");
-const RUNBOOK: &str = include_str!("../../../docs/operations.md");
-const TROUBLESHOOTING: &str = include_str!("../../../docs/troubleshooting.md");
-const BACKUPS: &str = include_str!("../../../docs/backup.md");
-const STORES: &str = include_str!("../../../docs/backup-stores.md");
-const RESTORE: &str = include_str!("../../../docs/restore.md");
-const RECOVERY: &str = include_str!("../../../docs/recovery-manual.md");
-const UNDO: &str = include_str!("../../../docs/undo.md");
+const TUTORIAL: &str = "docs/getting-started.md";
+const RUNBOOK: &str = "docs/operations.md";
+const TROUBLESHOOTING: &str = "docs/troubleshooting.md";
+const BACKUPS: &str = "docs/backup.md";
+const STORES: &str = "docs/backup-stores.md";
+const RESTORE: &str = "docs/restore.md";
+const RECOVERY: &str = "docs/recovery-manual.md";
+const UNDO: &str = "docs/undo.md";
 
 /// Timeout for one page. A page that hangs fails with its output so far.
 const TIMEOUT_SECONDS: &str = "200";
 
 /// The commands of a section: fenced or indented blocks, in their order.
 fn blocks(page: &str, title: &str) -> Vec<String> {
+    let page = docs::read(page);
     let mut lines = page.lines().skip_while(|line| line.trim_start_matches('#').trim() != title);
     assert!(lines.next().is_some(), "the page has no section {title:?}");
     let mut blocks = vec![String::new()];
@@ -41,6 +41,12 @@ fn blocks(page: &str, title: &str) -> Vec<String> {
     blocks
 }
 
+/// The runbook's first block, which defines the variables of the others.
+fn runbook_variables() -> String {
+    let page = docs::read(RUNBOOK);
+    page.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap().to_owned()
+}
+
 /// Shell comments start with a single `#`, so only `##` and `###` count as headings.
 fn is_not_heading(line: &str) -> bool {
     !line.starts_with("## ") && !line.starts_with("### ")
@@ -48,7 +54,7 @@ fn is_not_heading(line: &str) -> bool {
 
 /// Runs a script in private namespaces, with the Quorate and etcd binaries on its path.
 fn run_in_sandbox(script: &str) -> String {
-    let built = Path::new(env!("CARGO_BIN_EXE_quoratectl")).parent().unwrap();
+    let built = programs::dir();
     let etcd = reference(Version::V3_7_4, "etcdctl");
     let stage = include_str!("pages/stage.sh");
     let output = Command::new("timeout")
@@ -94,7 +100,7 @@ fn the_tutorial_works() {
 #[ignore = "long"]
 fn the_runbook_works() {
     let section = |title: &str| blocks(RUNBOOK, title);
-    let variables = RUNBOOK.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next());
+    let variables = runbook_variables();
     let tls = section("Three members with TLS");
     let [certificates, settings, start, users] = &tls[..] else { panic!("{tls:#?}") };
     let change = section("Change the members");
@@ -115,7 +121,7 @@ fn the_runbook_works() {
          {defragment}\n{upgrade}\n{nospace}\n{corrupt}\n\
          kill_member m2\nkill_member m3\nkill_member m1\ncd /tmp\n{rescue}\n\
          start_rescued\nETCDCTL_ENDPOINTS=https://10.0.0.1:2379 quoratectl get some --prefix --keys-only | grep -c some\n",
-        variables.unwrap(),
+        variables,
         users.replace("user add root ", "user add root < /tmp/password "),
     ));
     assert!(printed.trim_end().ends_with("20"), "{printed}");
@@ -171,7 +177,7 @@ fn the_backup_manual_works() {
          confirm\n\
          for n in 1 2 3; do start_as_shown m$n; done\n\
          wait $terminal || {{ cat /tmp/shown; exit 1; }}\ntr -d '\\r' < /tmp/shown\n",
-        RUNBOOK.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap(),
+        runbook_variables(),
         include_str!("pages/backups.sh"),
         include_str!("../../../packaging/agent/quorate-backup-agent.service"),
         include_str!("../../../packaging/agent/quorate-backup-agent.default"),

@@ -1,9 +1,9 @@
 //! `snapshot export --skip-damaged` saves everything but the damaged revisions, and names each key that may be wrong.
 
-use super::{command, ctl, ctl_ok, json, quorate_server};
+use super::{command, ctl, ctl_ok, json};
 use std::fs;
 use std::path::PathBuf;
-use testbed::{Cluster, Plan};
+use testbed::{Cluster, Plan, programs};
 
 /// A member that commits its database only when it compacts, so that later writes are only in its log.
 struct Member {
@@ -14,7 +14,7 @@ struct Member {
 impl Member {
     fn start() -> Member {
         let (dir, extra) = (tempfile::tempdir().unwrap(), ["--backend-batch-interval=1h".into()]);
-        let plan = Plan { program: &quorate_server(), members: 1, dir: dir.path(), extra: &extra };
+        let plan = Plan { program: programs::server(), members: 1, dir: dir.path(), extra: &extra };
         Member { cluster: Cluster::start(&plan).unwrap(), dir }
     }
 

@@ -4,7 +4,7 @@ use super::{ctl, ctl_ok, json, start};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use testbed::{Cluster, Member, Version, reference};
+use testbed::{Cluster, Member, Version, programs, reference};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -129,7 +129,7 @@ fn a_stopped_quorate_member_is_defragmented() {
     let hash = live_hash(&url);
     let dir = directory.path().join("m1");
     let link = directory.path().join("etcdutl");
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_quoratectl"), &link).unwrap();
+    std::os::unix::fs::symlink(programs::ctl(), &link).unwrap();
     let defrag = |timeout: &str| {
         let mut command = Command::new(&link);
         command.args(["defrag", "--timeout", timeout, "--data-dir"]).arg(&dir).output().unwrap()

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::time::Duration;
 use testbed::wait::{Polling, block_until};
-use testbed::{Version, reference};
+use testbed::{Version, programs, reference};
 
 const POLLING: Polling = Polling::secs(60).every_ms(30);
 
 /// etcdctl, and quoratectl under that name.
 fn programs(dir: &Path) -> [PathBuf; 2] {
     let link = dir.join("etcdctl");
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_quoratectl"), &link).unwrap();
+    std::os::unix::fs::symlink(programs::ctl(), &link).unwrap();
     [reference(Version::V3_7_4, "etcdctl"), link]
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 use testbed::wait::{block_until, require};
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, Version, programs, reference};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -19,7 +19,7 @@ fn etcd(dir: &Path, extra: &[&str]) -> Cluster {
 const V2: &str = "--enable-v2=true";
 
 fn command(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quoratectl"));
+    let mut command = Command::new(programs::ctl());
     command.env_clear().env("PATH", std::env::var_os("PATH").unwrap());
     command.env("ETCDCTL_API", "2").args(args);
     command
@@ -227,7 +227,7 @@ fn hints_can_be_pasted() {
         let text = output_of(&ctl(&[&["--endpoints", &url], args].concat()));
         let lines: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix('\t')).collect();
         assert!(!lines.is_empty(), "{text}");
-        let program = Path::new(env!("CARGO_BIN_EXE_quoratectl")).parent().unwrap();
+        let program = programs::dir();
         let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap());
         let mut shell = Command::new("sh");
         output_of(&shell.env("PATH", path).args(["-c", &lines.join("\n")]).output().unwrap())

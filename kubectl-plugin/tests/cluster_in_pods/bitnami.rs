@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 use quorate_client::{Client, Config, Credentials};
 use serde_json::{Value, json};
-use testbed::{output, repository};
+use testbed::{docs, output};
 
 use crate::load::{Load, Write, missing};
 use crate::parallel::{block_on, wait_for};
@@ -74,7 +74,7 @@ fn move_in_place(mut release: Release<'_>, case: &Case) -> Result<()> {
 
 /// The page's code blocks, for a release named `db`.
 fn code_blocks() -> Result<Vec<String>> {
-    let page = fs::read_to_string(repository().join("docs/helm-bitnami.md"))?;
+    let page = docs::read("docs/helm-bitnami.md");
     let page = page.replace("old-etcd", "db");
     let page = page.replace("packaging/helm/quorate", &chart().display().to_string());
     let blocks = page.split("```").skip(1).step_by(2);

@@ -11,8 +11,8 @@ use quorate_client::{Config, http_get};
 use serde_json::Value;
 use testbed::hosts::{Host, Lab, script};
 use testbed::{
-    Process, Version, free_ports, kubernetes, output, provide_artifacts, reference, repository,
-    wait_for,
+    Process, Version, free_ports, kubernetes, output, programs, provide_artifacts, reference,
+    repository, wait_for,
 };
 
 use crate::Namespace;
@@ -66,7 +66,7 @@ impl Node {
     /// Starts a node with a release's tools image, and uses the programs of its tarball.
     pub fn start_with_artifacts() -> Result<Self> {
         let mut node = Self::boot()?;
-        provide_artifacts(&node.programs, "tarball,images,chart", &node.artifact(""))?;
+        provide_artifacts("tarball,images,chart", &node.artifact(""))?;
         node.host().run(
             "cd /mnt/shared/artifacts; arch=$(dpkg --print-architecture)
              ctr --namespace k8s.io images import quorate-tools-*-$arch.oci.tar
@@ -87,8 +87,13 @@ impl Node {
         let mut proxy = Process::new("proxy", lab.dir(), &kubernetes("kubectl"), &arguments);
         proxy.start()?;
         let proxy_url = format!("http://127.0.0.1:{port}");
-        let node =
-            Self { _proxy: proxy, proxy_url, s3: OnceLock::new(), programs: build_dir(), lab };
+        let node = Self {
+            _proxy: proxy,
+            proxy_url,
+            s3: OnceLock::new(),
+            programs: programs::dir().to_owned(),
+            lab,
+        };
         wait_for("kubectl proxy", || node.get("/version"))?;
         Ok(node)
     }
@@ -122,11 +127,11 @@ impl Node {
     /// Assembles the image as `cargo xtask release` does.
     fn import_tools(&self) -> Result<()> {
         let mut assemble = Command::new(repository().join("packaging/container/root.sh"));
-        assemble.current_dir(repository()).arg(build_dir()).arg(self.image_root());
+        assemble.current_dir(repository()).arg(programs::dir()).arg(self.image_root());
         output(assemble.args(["quorate-backup-agent", "quorate-tui"]))?;
         let image = Server::Quorate.image();
         let settings = [("IMAGE_USER", "65532:65532"), ("IMAGE_WORKDIR", "/tmp")];
-        self.import(image, &build_dir().join("quorate-backup-agent"), &settings)?;
+        self.import(image, programs::agent(), &settings)?;
         let tag = format!("ctr --namespace k8s.io images tag {image} localhost/quorate-tools:next");
         self.host().run(&tag).map(drop)
     }
@@ -152,10 +157,4 @@ impl Node {
     fn image_root(&self) -> PathBuf {
         self.lab.dir().join("image")
     }
-}
-
-/// The directory with the workspace's binaries.
-fn build_dir() -> PathBuf {
-    let test = std::env::current_exe().expect("the test has a path");
-    test.ancestors().nth(2).expect("the test is in a build directory").to_owned()
 }

@@ -1,4 +1,4 @@
-//! Every mishap on Quorate and on one etcd release, with the chart's default of mutual TLS.
+//! Every mishap on Quorate and on etcd, with the chart's default of mutual TLS.
 
 use anyhow::Result;
 use serde_json::json;
@@ -45,6 +45,12 @@ fn every_mishap_heals_on_etcd_3_7() -> Result<()> {
 #[ignore = "long"]
 fn every_loss_is_recovered_on_quorate() -> Result<()> {
     tour(&Node::start(&[])?, Server::Quorate, &RECOVERED)
+}
+
+#[test]
+#[ignore = "long"]
+fn every_loss_is_recovered_on_etcd_3_7() -> Result<()> {
+    tour(&Node::start(&[Server::Etcd37])?, Server::Etcd37, &RECOVERED)
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Regression tests for etcd's six published vulnerabilities of 2026. Each exploit fails against Quorate, and succeeds
 //! against etcd 3.5.1 if that release is affected.
 
-use super::fixture::{Fixture, TIMEOUT, always, nested, old_etcd, ours, permission, put, range};
+use super::fixture::{Fixture, TIMEOUT, always, nested, old_etcd, permission, put, range};
 use quorate_proto::authpb::permission::Type::{Read, Readwrite, Write};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
@@ -11,7 +11,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use testbed::{Leaf, Member, Pair, Pki, Process, Version, free_ports, reference};
+use testbed::{Leaf, Member, Pair, Pki, Process, Version, free_ports, programs, reference};
 use tokio_stream::StreamExt;
 
 /// Returns the RPCs that succeed without a token.
@@ -47,7 +47,7 @@ async fn allowed_without_a_token(program: &Path) -> Vec<&'static str> {
 /// GHSA-q8m4-xhhv-38mg, CVE-2026-33413: RPCs without an authorization check.
 #[tokio::test]
 async fn ghsa_q8m4_xhhv_38mg_calls_without_authorisation() {
-    assert_eq!(allowed_without_a_token(&ours()).await, Vec::<&str>::new());
+    assert_eq!(allowed_without_a_token(programs::server()).await, Vec::<&str>::new());
     let old = allowed_without_a_token(&old_etcd()).await;
     for name in ["MemberList", "Alarm on", "LeaseGrant", "Compact"] {
         assert!(old.contains(&name), "control failed: the old etcd is not vulnerable: {old:?}");
@@ -79,7 +79,7 @@ async fn reached_by_nesting(program: &Path) -> Vec<String> {
 /// GHSA-rfx7-8w68-q57q, CVE-2026-33343: nested transactions skip the permission check.
 #[tokio::test]
 async fn ghsa_rfx7_8w68_q57q_nested_transactions() {
-    assert_eq!(reached_by_nesting(&ours()).await, Vec::<String>::new());
+    assert_eq!(reached_by_nesting(programs::server()).await, Vec::<String>::new());
     assert_eq!(reached_by_nesting(&old_etcd()).await.len(), 6);
 }
 
@@ -110,7 +110,7 @@ async fn gained_by_put(program: &Path) -> Vec<&'static str> {
 /// CVE-2026-44283: a put inside a transaction gets fewer permission checks than a plain put.
 #[tokio::test]
 async fn cve_2026_44283_put_inside_a_transaction() {
-    assert_eq!(gained_by_put(&ours()).await, Vec::<&str>::new());
+    assert_eq!(gained_by_put(programs::server()).await, Vec::<&str>::new());
     assert_eq!(gained_by_put(&old_etcd()).await, ["previous value", "lease"]);
 }
 
@@ -148,8 +148,8 @@ async fn sees_later_keys(program: &Path, range_end: &'static [u8]) -> bool {
 /// GHSA-xg4h-6gfc-h4m8: permission for one key allows an open-ended watch from that key.
 #[tokio::test]
 async fn ghsa_xg4h_6gfc_h4m8_watch_without_end() {
-    assert!(!sees_later_keys(&ours(), b"\0").await);
-    assert!(!sees_later_keys(&ours(), b"t").await);
+    assert!(!sees_later_keys(programs::server(), b"\0").await);
+    assert!(!sees_later_keys(programs::server(), b"t").await);
     assert!(
         sees_later_keys(&old_etcd(), b"\0").await,
         "control failed: the old etcd is not vulnerable"
@@ -215,14 +215,15 @@ fn ghsa_3wh4_j44w_pg92_revoked_certificate_on_the_grpc_listener() {
         format!("--trusted-ca-file={}", pki.ca().display()),
         "--client-cert-auth".to_owned(),
     ];
-    let (_unlisted, grpc, http) = start_single_node(&ours(), dir.path(), "unlisted", &flags);
+    let (_unlisted, grpc, http) =
+        start_single_node(programs::server(), dir.path(), "unlisted", &flags);
     assert_eq!(
         is_served(&pki, &revoked, grpc, http),
         (true, true),
         "control failed: the certificate is rejected even without the list"
     );
     flags.push(format!("--client-crl-file={}", list.display()));
-    let (_listed, grpc, http) = start_single_node(&ours(), dir.path(), "listed", &flags);
+    let (_listed, grpc, http) = start_single_node(programs::server(), dir.path(), "listed", &flags);
     assert_eq!(is_served(&pki, &good, grpc, http), (true, true));
     assert_eq!(is_served(&pki, &revoked, grpc, http), (false, false));
 }
@@ -246,7 +247,7 @@ fn ghsa_6vch_q96h_7gc3_half_open_handshakes() {
     };
     let (_old, port, _) = start_single_node(&old_etcd(), dir.path(), "old", &flags);
     let mut held = begun(port);
-    let (_ours, port, _) = start_single_node(&ours(), dir.path(), "ours", &flags);
+    let (_ours, port, _) = start_single_node(programs::server(), dir.path(), "ours", &flags);
     let mut ended = begun(port);
     ended.set_read_timeout(Some(TIMEOUT)).unwrap();
     // A TLS alert may arrive before the connection closes.
@@ -263,7 +264,7 @@ fn ghsa_6vch_q96h_7gc3_half_open_handshakes() {
 /// PR #22147: an endless request body on the peer port, where etcd reads bodies completely.
 #[test]
 fn pr_22147_endless_body_on_the_peer_port() {
-    let fixture = Fixture::start(&ours(), 1, &[]);
+    let fixture = Fixture::start(programs::server(), 1, &[]);
     let log = fixture.cluster.members[0].process.log_text();
     let at = log.find("m1=http://127.0.0.1:").unwrap() + "m1=http://127.0.0.1:".len();
     let peer: String = log[at..].chars().take_while(char::is_ascii_digit).collect();

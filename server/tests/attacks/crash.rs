@@ -1,9 +1,10 @@
 //! Authentication stays enforced across crashes, snapshots and leader changes.
 
-use super::fixture::{Caller, Fixture, TIMEOUT, ours, permission, range};
+use super::fixture::{Caller, Fixture, TIMEOUT, permission, range};
 use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
 use std::time::{Duration, Instant};
+use testbed::programs;
 use testbed::wait::{require, until};
 
 async fn auth_revision(caller: &Caller) -> (bool, u64) {
@@ -26,7 +27,7 @@ async fn check_permissions(anonymous: &Caller) {
 /// permissions and auth revision.
 #[tokio::test]
 async fn auth_survives_a_kill_right_after_it_is_enabled() {
-    let mut fixture = Fixture::start(&ours(), 1, &[]);
+    let mut fixture = Fixture::start(programs::server(), 1, &[]);
     fixture.with_alice(&[permission(Readwrite, "a", "")]).await;
     for _ in 0..3 {
         let before = auth_revision(&fixture.anonymous()).await;
@@ -52,7 +53,7 @@ async fn permissions_arrive_with_a_snapshot() {
         "--experimental-snapshot-catchup-entries=5",
         "--backend-batch-limit=10",
     ];
-    let mut fixture = Fixture::start(&ours(), 3, &flags);
+    let mut fixture = Fixture::start(programs::server(), 3, &flags);
     fixture.cluster.members[2].process.kill().unwrap();
     // A write that is relayed to a killed leader times out. A linearizable read waits for the next leader.
     fixture.anonymous().get("any").await.unwrap();
@@ -96,7 +97,7 @@ async fn permissions_arrive_with_a_snapshot() {
 /// A simple token stays valid after a leader change, unless its user was deleted.
 #[tokio::test]
 async fn tokens_outlive_their_leader() {
-    let mut fixture = Fixture::start(&ours(), 3, &[]);
+    let mut fixture = Fixture::start(programs::server(), 3, &[]);
     let (root, alice) = fixture.with_alice(&[permission(Readwrite, "a", "")]).await;
     root.add_user("mallory").await;
     root.grant_role("mallory", "r").await;

@@ -1,8 +1,9 @@
 //! Requests that are cheap to send but expensive to serve. The server must stay up, serve others and bound its memory.
 
-use super::fixture::{Fixture, TIMEOUT, always, nested, ours, put, range};
+use super::fixture::{Fixture, TIMEOUT, always, nested, put, range};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
+use testbed::programs;
 use testbed::wait::{Polling, until};
 
 /// Retries until the request is served, because it may be rejected under load.
@@ -15,7 +16,7 @@ async fn until_served<T, F: Future<Output = Result<T, tonic::Status>>>(call: imp
 /// cluster permanently, and sending one needs no login.
 #[tokio::test]
 async fn the_deepest_transaction_can_be_replayed() {
-    let mut fixture = Fixture::start(&ours(), 3, &[]);
+    let mut fixture = Fixture::start(programs::server(), 3, &[]);
     let mut accepted = Vec::new();
     for levels in 40..=52 {
         for innermost in [pb::TxnRequest::default(), always(vec![Op::RequestPut(put("a", "b"))])] {
@@ -42,7 +43,7 @@ async fn the_deepest_transaction_can_be_replayed() {
 #[tokio::test]
 #[ignore = "long"]
 async fn the_widest_transaction() {
-    let fixture = Fixture::start(&ours(), 1, &[]);
+    let fixture = Fixture::start(programs::server(), 1, &[]);
     let mut n = 0_u32;
     let mut leaf = |is_put: bool| {
         let op = || {
@@ -76,7 +77,7 @@ async fn the_widest_transaction() {
 /// Hundreds of unread range streams and snapshots exhaust neither the threads nor the memory that other clients need.
 #[tokio::test]
 async fn unread_responses_do_not_starve_other_clients() {
-    let fixture = Fixture::start(&ours(), 1, &["--max-answer-bytes-in-flight=33554432"]);
+    let fixture = Fixture::start(programs::server(), 1, &["--max-answer-bytes-in-flight=33554432"]);
     let reader = fixture.anonymous();
     let value = "x".repeat(400_000);
     for n in 0..12 {

@@ -18,10 +18,6 @@ use tonic::{Request, Status};
 /// Timeout for any single step on a loaded host.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub fn ours() -> PathBuf {
-    PathBuf::from(env!("CARGO_BIN_EXE_quorate-server"))
-}
-
 /// An etcd release that has most of the 2026 vulnerabilities.
 pub fn old_etcd() -> PathBuf {
     reference(Version::V3_5_1, "etcd")

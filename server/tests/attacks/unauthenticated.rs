@@ -1,12 +1,13 @@
 //! Calls every RPC without a token and with an invalid one, so that a new RPC without an authentication check fails at once.
 
-use super::fixture::{Caller, Fixture, TIMEOUT, always, ours, range};
+use super::fixture::{Caller, Fixture, TIMEOUT, always, range};
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use quorate_proto::v3electionpb as epb;
+use testbed::programs;
 use tokio_stream::StreamExt;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Code, Status};
@@ -123,7 +124,7 @@ async fn first_response(caller: &Caller, path: &str) -> (Option<Code>, String) {
 /// On every member, anonymous clients and forged tokens can use only the RPCs that need no authentication.
 #[tokio::test]
 async fn every_rpc_requires_authentication() {
-    let fixture = Fixture::start(&ours(), 3, &[]);
+    let fixture = Fixture::start(programs::server(), 3, &[]);
     fixture.with_alice(&[]).await;
     let paths = methods();
     assert!(paths.len() > 45, "{paths:?}");

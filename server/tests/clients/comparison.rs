@@ -4,17 +4,17 @@
 //! and always in a full test run, the program runs against both servers concurrently.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::{fs, thread};
 
-use testbed::{Client, reference, thorough};
+use testbed::{Client, programs, reference, thorough};
 
 use super::fixture::{self, ProgramOutput};
 
 /// Fails unless every check succeeds on both servers with the same output. `cargo xtask test` retries this failure.
 pub fn compare(client: Client) {
     let result = match ProgramOutput::load_cached(client).filter(|_| thorough(true, false)) {
-        Some(known) => check_outputs(client, &fixture::run(client, ours()), &known),
+        Some(known) => check_outputs(client, &fixture::run(client, programs::server()), &known),
         None => compare_with_running_etcd(client),
     };
     if let Err(report) = result {
@@ -23,15 +23,11 @@ pub fn compare(client: Client) {
     }
 }
 
-fn ours() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate-server"))
-}
-
 fn compare_with_running_etcd(client: Client) -> Result<(), String> {
     let etcd = reference(client.measure(), "etcd");
     let (theirs, ours) = thread::scope(|scope| {
         let theirs = scope.spawn(|| fixture::run(client, &etcd));
-        let ours = fixture::run(client, ours());
+        let ours = fixture::run(client, programs::server());
         (theirs.join().unwrap(), ours)
     });
     check_outputs(client, &ours, &theirs)?;

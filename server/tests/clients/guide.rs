@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 
-use testbed::{Version, reference, shell_blocks};
+use testbed::{Version, docs, programs, reference, shell_blocks};
 
-pub const GUIDE: &str = include_str!("../../../docs/kubernetes.md");
-const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
+pub const GUIDE: &str = "docs/kubernetes.md";
 
 /// A fake systemctl that runs the server with the config file as its environment.
 const SYSTEMCTL: &str = r#"#!/usr/bin/env bash
@@ -67,7 +66,7 @@ impl Hosts {
     pub fn run(&self, n: usize, commands: &str) -> String {
         let (all, own) = (self.dir.path(), self.dir(n));
         let etcdctl = reference(Version::V3_7_4, "etcdctl");
-        let programs = [&all.join("bin"), dir_of(Path::new(SERVER)), dir_of(&etcdctl)];
+        let programs = [&all.join("bin"), dir_of(programs::server()), dir_of(&etcdctl)];
         let programs = programs.map(|dir| dir.display().to_string()).join(":");
         let output = Command::new("bash")
             .args(["-euxo", "pipefail", "-c", commands])
@@ -91,7 +90,7 @@ impl Hosts {
 
     /// Runs a section's commands on the first host, or on all hosts concurrently.
     pub fn follow(&self, heading: &str) {
-        for block in shell_blocks(GUIDE, heading) {
+        for block in shell_blocks(&docs::read(GUIDE), heading) {
             let nodes = if block.note == "each" { 1..=3 } else { 1..=1 };
             thread::scope(|scope| {
                 for n in nodes {

@@ -1,12 +1,13 @@
 //! Tests k3s's datastore library against Quorate, with the flags from `docs/kubernetes.md`.
 
-use testbed::Client;
+use testbed::{Client, docs};
 
 use super::guide::{GUIDE, Hosts};
 
 /// The guide's flags with the test's addresses.
 fn flags(nodes: &Hosts) -> Vec<String> {
-    let (_, rest) = GUIDE.split_once("k3s server ").unwrap();
+    let page = docs::read(GUIDE);
+    let (_, rest) = page.split_once("k3s server ").unwrap();
     let (manual, _) = rest.split_once("```").unwrap();
     let network = nodes.hosts[0].strip_suffix('1').unwrap();
     let certs = nodes.dir.path().join("certs").display().to_string();

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use testbed::Client;
+use testbed::{Client, docs};
 
 use super::guide::{GUIDE, Hosts};
 
@@ -33,7 +33,8 @@ impl<'a> ControlPlane<'a> {
     /// The guide's configuration, plus settings that stop kubeadm from querying the Internet for the latest version, DNS for the
     /// host name, and containerd for its version.
     fn configuration(&self) -> String {
-        let (_, rest) = GUIDE.split_once("```yaml\n").unwrap();
+        let page = docs::read(GUIDE);
+        let (_, rest) = page.split_once("```yaml\n").unwrap();
         let (manual, _) = rest.split_once("```").unwrap();
         let (network, dir) = (self.nodes.hosts[0].strip_suffix('1').unwrap(), self.dir.display());
         let manual =

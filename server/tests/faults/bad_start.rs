@@ -10,10 +10,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use testbed::{Process, free_ports, free_url, member_flags};
+use testbed::{Process, free_ports, free_url, member_flags, programs};
 
 use super::disk::Tmpfs;
-use super::fixture::{READY_MAX, SERVER};
+use super::fixture::READY_MAX;
 
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -46,7 +46,7 @@ impl SingleNode {
     fn process(&self, extra: &[&str]) -> Process {
         let flags: Vec<String> =
             self.flags.iter().cloned().chain(extra.iter().map(|&f| f.to_owned())).collect();
-        Process::new("m1", self.dir.path(), Path::new(SERVER), &flags)
+        Process::new("m1", self.dir.path(), programs::server(), &flags)
     }
 
     /// Starts the member and waits until it is ready.

@@ -9,11 +9,10 @@ use rand::{Rng as _, SeedableRng as _};
 use serde_json::Value;
 use tempfile::TempDir;
 use testbed::wait::until;
-use testbed::{Cluster, Member, Plan, Process, free_url};
+use testbed::{Cluster, Member, Plan, Process, free_url, programs};
 
 use super::disk::{self, Component, Disk};
 
-pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
 /// Timeout for a member to serve again on a loaded host.
 pub const READY_MAX: Duration = Duration::from_secs(60);
 /// Time limit for something that takes a few seconds on an idle host.
@@ -32,7 +31,7 @@ pub fn seeded_rng(test: &str) -> StdRng {
 
 /// The server under test: `FAULT_SERVER` if it is set, otherwise this build.
 fn program() -> PathBuf {
-    std::env::var_os("FAULT_SERVER").map_or_else(|| SERVER.into(), PathBuf::from)
+    std::env::var_os("FAULT_SERVER").map_or_else(|| programs::server().into(), PathBuf::from)
 }
 
 /// A running cluster and its temporary directory.
@@ -60,7 +59,11 @@ impl Fixture {
         let shim = disk::compile_shim(&root);
         let variables =
             [("LD_PRELOAD", shim.to_str().unwrap()), ("DISK_FAULT_DIR", root.to_str().unwrap())];
-        Fixture::start_in(dir, members, extra, &variables)
+        let fixture = Fixture::start_in(dir, members, extra, &variables);
+        let maps = format!("/proc/{}/maps", fixture.cluster.members[0].process.pid().unwrap());
+        let is_loaded = std::fs::read_to_string(maps).unwrap().contains(shim.to_str().unwrap());
+        assert!(is_loaded, "a static server ignores LD_PRELOAD, so no fault could be injected");
+        fixture
     }
 
     fn start_in(

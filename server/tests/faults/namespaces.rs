@@ -5,9 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
-use testbed::{Member, Process};
+use testbed::{Member, Process, programs};
 
-use super::fixture::{READY_MAX, SERVER};
+use super::fixture::READY_MAX;
 
 /// One member in its namespace.
 pub struct IsolatedMember {
@@ -115,7 +115,12 @@ impl IsolatedCluster {
     ) -> Process {
         // `ip netns exec` execs the server, so signals reach it.
         Member::at(Path::new("ip"), self._dir.path(), &format!("m{n}"), client, peer)
-            .with_leading_arguments(&["netns", "exec", namespace, SERVER])
+            .with_leading_arguments(&[
+                "netns",
+                "exec",
+                namespace,
+                programs::server().to_str().unwrap(),
+            ])
             .with_flag("initial-cluster", initial)
             .process
     }

@@ -9,7 +9,7 @@ use quorate_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use std::path::Path;
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, Version, programs, reference};
 
 /// Requests, each with a label for the report.
 type Table = Vec<(&'static str, Call)>;
@@ -692,7 +692,7 @@ fn start(program: &Path, dir: &Path) -> Cluster {
 #[tokio::test]
 async fn responses_match_etcd() {
     let dir = tempfile::tempdir().unwrap();
-    let ours = start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), &dir.path().join("quorate"));
+    let ours = start(programs::server(), &dir.path().join("quorate"));
     let theirs = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"));
     let our_wire = Wire::connect(&ours.client_urls()[0]).await;
     let their_wire = Wire::connect(&theirs.client_urls()[0]).await;

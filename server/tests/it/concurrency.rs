@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use testbed::wait::{Polling, require, until};
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, Version, programs, reference};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn ours(dir: &Path, members: usize) -> Cluster {
-    Cluster::launch(Path::new(env!("CARGO_BIN_EXE_quorate-server")), dir, members, &[])
+    Cluster::launch(programs::server(), dir, members, &[])
 }
 
 /// Clients of the services on one channel.

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, Version, programs, reference};
 
 /// etcdctl's arguments and standard input.
 pub struct Line {
@@ -159,7 +159,7 @@ fn lines() -> Vec<Line> {
 #[ignore = "long"]
 fn output_equals_that_for_etcd() {
     let dir = tempfile::tempdir().unwrap();
-    let ours = start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), &dir.path().join("quorate"));
+    let ours = start(programs::server(), &dir.path().join("quorate"));
     let theirs = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"));
     let etcdctl = reference(Version::V3_7_4, "etcdctl");
     let (our_urls, their_urls) = (ours.client_urls().join(","), theirs.client_urls().join(","));
@@ -199,7 +199,7 @@ fn expect(program: &Path, endpoints: &str, args: &str, expected: &str) -> String
 
 fn drive(etcdctl: PathBuf) {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), dir.path());
+    let cluster = start(programs::server(), dir.path());
     let urls = cluster.client_urls();
     let all = urls.join(",");
     let run_line = |args: &str, expected: &str| expect(&etcdctl, &all, args, expected);

@@ -1,15 +1,14 @@
 //! A follower forwards its clients' lease requests on the connection that also carries its votes and pings.
 
 use http::Request;
-use std::path::Path;
 use std::time::Duration;
-use testbed::Cluster;
+use testbed::{Cluster, programs};
 use tokio::net::TcpStream;
 
 #[tokio::test]
 async fn a_thousand_forwarded_requests_do_not_block_the_next() {
     let dir = tempfile::tempdir().unwrap();
-    let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+    let program = programs::server();
     let cluster = Cluster::launch(program, dir.path(), 1, &[]);
     let url = &cluster.members[0].peer_url;
     let socket = TcpStream::connect(url.trim_start_matches("http://")).await.unwrap();

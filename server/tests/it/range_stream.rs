@@ -3,7 +3,7 @@
 use crate::wire::{Call, Wire, b, mask};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, Version, programs, reference};
 
 fn start(program: &Path, dir: &Path) -> Cluster {
     Cluster::launch(program, dir, 1, &[])
@@ -38,7 +38,7 @@ fn requests() -> Vec<pb::RangeRequest> {
 #[tokio::test]
 async fn streams_equal_those_of_etcd() {
     let dir = tempfile::tempdir().unwrap();
-    let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+    let quorate = programs::server();
     let ours = start(quorate, &dir.path().join("quorate"));
     let theirs = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"));
     let our = Wire::connect(&ours.client_urls()[0]).await;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use prost::Message;
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
-use testbed::Cluster;
+use testbed::{Cluster, programs};
 
 /// Sends a message byte for byte.
 async fn send(url: &str, method: &str, message: &[u8]) {
@@ -45,7 +45,7 @@ fn log_of(data_dir: &Path) -> Vec<u8> {
 #[tokio::test]
 async fn a_put_is_logged_as_it_was_sent() {
     let dir = tempfile::tempdir().unwrap();
-    let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+    let program = programs::server();
     let mut cluster = Cluster::launch(program, dir.path(), 3, &[]);
     let urls = cluster.client_urls();
     let value: Bytes = (0..40_000).map(|n| (n % 251) as u8).collect();

@@ -1,6 +1,6 @@
 //! Malicious and malformed input. The member must stay up, keep serving and bound its memory.
 
-use super::fixture::{CommandOutput, POLLING, SingleNode, etcdctl, ours, run};
+use super::fixture::{CommandOutput, POLLING, SingleNode, etcdctl, run};
 use super::wire::{
     CONTINUATION, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PING, PREFACE, RST_STREAM,
     SETTINGS, WINDOW_UPDATE, Wire, call_headers, frame,
@@ -10,7 +10,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 use testbed::wait::block_until;
-use testbed::{Leaf, Pki, Version, both_servers};
+use testbed::{Leaf, Pki, Version, both_servers, programs};
 
 /// The limit on a member's peak resident memory.
 const PEAK_MAX: u64 = 400 << 20;
@@ -57,7 +57,7 @@ fn after_pings(port: u16, with_call: bool, pings: usize) -> Option<String> {
 #[test]
 fn too_many_pings() {
     let dir = tempfile::tempdir().unwrap();
-    for (kind, program) in both_servers(ours()) {
+    for (kind, program) in both_servers() {
         let member = SingleNode::plain(&program, dir.path(), kind, &[]);
         for with_call in [false, true] {
             assert_eq!(after_pings(member.client, with_call, 3), None, "{kind} {with_call}");
@@ -76,7 +76,7 @@ fn too_many_pings() {
 #[ignore = "long"]
 fn floods_close_only_their_connection() {
     let dir = tempfile::tempdir().unwrap();
-    let mut member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
+    let mut member = SingleNode::plain(programs::server(), dir.path(), "m1", &[]);
     let headers = call_headers(RANGE, "application/grpc");
     let rapid_reset = |n: u32| {
         let stream = 2 * n + 1;
@@ -150,7 +150,7 @@ fn floods_close_only_their_connection() {
 #[test]
 fn header_bombs_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
-    let mut member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
+    let mut member = SingleNode::plain(programs::server(), dir.path(), "m1", &[]);
     // One long header into the table, then a thousand references to it.
     let mut block = vec![0x40, 1, b'a', 0x7f, 0xe1, 0x1e];
     block.extend_from_slice(&[b'x'; 4064]);
@@ -176,7 +176,7 @@ fn garbage_input_does_not_affect_other_clients() {
         format!("--key-file={}", server.key.display()),
     );
     let both = "--listen-client-urls=http://127.0.0.1:{client},https://127.0.0.1:{client}";
-    let mut member = SingleNode::plain(&ours(), dir.path(), "m1", &[both, &cert, &key]);
+    let mut member = SingleNode::plain(programs::server(), dir.path(), "m1", &[both, &cert, &key]);
     let peer = member.peer;
     let headers = call_headers(RANGE, "application/grpc");
     let open = frame(HEADERS, END_HEADERS, 1, &headers);
@@ -227,7 +227,7 @@ fn garbage_input_does_not_affect_other_clients() {
 #[test]
 fn other_content_types_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
-    for (kind, program) in both_servers(ours()) {
+    for (kind, program) in both_servers() {
         let member = SingleNode::plain(&program, dir.path(), kind, &[]);
         let flags = ["-sS", "--http2-prior-knowledge", "-o", "/dev/null", "-w", "%{http_code}"];
         let url = format!("http://127.0.0.1:{}{RANGE}", member.client);
@@ -256,7 +256,8 @@ fn half_open_connections_do_not_block_other_clients() {
         "--listen-client-urls=https://127.0.0.1:{client}",
         "--advertise-client-urls=https://127.0.0.1:{client}",
     ];
-    let mut member = SingleNode::plain(&ours(), dir.path(), "m1", &[urls[0], urls[1], &cert, &key]);
+    let mut member =
+        SingleNode::plain(programs::server(), dir.path(), "m1", &[urls[0], urls[1], &cert, &key]);
     let flags = vec![
         format!("--endpoints=https://127.0.0.1:{}", member.client),
         format!("--cacert={}", pki.ca().display()),
@@ -293,7 +294,7 @@ fn half_open_connections_do_not_block_other_clients() {
 #[test]
 fn slow_headers_do_not_block_other_clients() {
     let dir = tempfile::tempdir().unwrap();
-    let mut member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
+    let mut member = SingleNode::plain(programs::server(), dir.path(), "m1", &[]);
     let mut held = Vec::new();
     for _ in 0..1000 {
         let mut stream = TcpStream::connect(("127.0.0.1", member.client)).unwrap();
@@ -309,7 +310,7 @@ fn slow_headers_do_not_block_other_clients() {
 #[test]
 fn slow_headers_on_the_peer_port_time_out() {
     let dir = tempfile::tempdir().unwrap();
-    let member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
+    let member = SingleNode::plain(programs::server(), dir.path(), "m1", &[]);
     let mut stream = TcpStream::connect(("127.0.0.1", member.peer)).unwrap();
     stream.write_all(b"GET /members HTTP/1.1\r\nHost: a\r\nX-Slow: ").unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();

@@ -1,10 +1,10 @@
 //! Compares certificate name checks with etcd 3.7.4: allowed host names for clients and peers, and the rule that a peer's
 //! certificate must match its source address. Names resolve through a private hosts file in a mount namespace, which needs root.
 
-use super::fixture::{SingleNode, etcd, ours, private_hosts, run};
+use super::fixture::{SingleNode, etcd, private_hosts, run};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use testbed::{Leaf, Member, Pair, Pki, free_ports};
+use testbed::{Leaf, Member, Pair, Pki, free_ports, programs};
 
 const HOSTS: &str =
     "127.0.0.1 node1.cluster.test localhost node1.alias.test\n127.0.0.2 node2.cluster.test\n";
@@ -117,7 +117,7 @@ fn certificate_names_are_checked_as_in_etcd() {
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let results =
         |kind: &str, program: PathBuf| acceptance_matrix(&program, &dir.path().join(kind), &pki);
-    let (our, their) = (results("ours", ours()), results("etcd", etcd()));
+    let (our, their) = (results("ours", programs::server().to_owned()), results("etcd", etcd()));
     for (case, is_accepted) in &their {
         println!("{case}: {is_accepted}");
     }

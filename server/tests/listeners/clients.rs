@@ -1,8 +1,8 @@
 //! Clients that must be accepted: three etcdctl releases with certificates, and both protocols on one port.
 
-use super::fixture::{HTTP, HTTPS, SingleNode, etcdctl, flags, ours, run, secure_cluster};
+use super::fixture::{HTTP, HTTPS, SingleNode, etcdctl, flags, run, secure_cluster};
 use std::path::Path;
-use testbed::{Pki, Version, both_servers, free_port};
+use testbed::{Pki, Version, both_servers, free_port, programs};
 
 const VERSIONS: [Version; 3] = [Version::V3_7_4, Version::V3_5_1, Version::V3_4_23];
 
@@ -11,7 +11,7 @@ const VERSIONS: [Version; 3] = [Version::V3_7_4, Version::V3_5_1, Version::V3_4_
 fn etcdctl_connects_with_a_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let cluster = secure_cluster(&ours(), 3, dir.path(), &pki);
+    let cluster = secure_cluster(programs::server(), 3, dir.path(), &pki);
     let client = pki.client("root").unwrap();
     for (n, version) in VERSIONS.into_iter().enumerate() {
         for (m, url) in cluster.client_urls().into_iter().enumerate() {
@@ -43,7 +43,7 @@ fn a_certificate_is_required_only_if_configured() {
         // Setting a trusted CA is enough to require a certificate.
         ("ca", format!("--trusted-ca-file={}", pki.ca().display()), false),
     ] {
-        for (kind, program) in both_servers(ours()) {
+        for (kind, program) in both_servers() {
             let mut args = vec![format!("--cert-file={cert}"), format!("--key-file={key}")];
             args.extend(Some(extra.clone()).filter(|extra| !extra.is_empty()));
             let member = SingleNode::start(
@@ -90,7 +90,7 @@ fn one_port_serves_plaintext_and_tls() {
     let metrics = free_port();
     let ca = pki.ca();
     let ca = ca.to_str().unwrap();
-    for (kind, program) in both_servers(ours()) {
+    for (kind, program) in both_servers() {
         let both = ["http://localhost", "https://localhost"];
         let args = [
             format!("--cert-file={}", server.cert.display()),
@@ -139,7 +139,7 @@ fn grpc_and_http_can_use_separate_ports() {
     let (good, revoked) = (pki.client("good").unwrap(), pki.client("revoked").unwrap());
     let list = pki.revoke("revoked.crl", &[&revoked]).unwrap();
     let ca = pki.ca();
-    for (kind, program) in both_servers(ours()) {
+    for (kind, program) in both_servers() {
         let http = free_port();
         let mut args = vec![
             format!("--listen-client-http-urls=https://127.0.0.1:{http}"),
@@ -190,7 +190,7 @@ fn common_names_are_users() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let (root, nobody) = (pki.client("root").unwrap(), pki.client("nobody").unwrap());
-    for (kind, program) in both_servers(ours()) {
+    for (kind, program) in both_servers() {
         let cluster = secure_cluster(&program, 1, &dir.path().join(kind), &pki);
         let urls = cluster.client_urls();
         let ask =

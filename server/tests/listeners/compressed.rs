@@ -1,7 +1,7 @@
 //! Compressed RPCs behave as in etcd 3.7.4, and the size limit applies after decompression.
 
 use super::calls::{connect, flagged, open, send};
-use super::fixture::{SingleNode, etcd, ours};
+use super::fixture::{SingleNode, etcd};
 use bytes::{Bytes, BytesMut};
 use flate2::Compression;
 use flate2::read::GzDecoder;
@@ -11,6 +11,7 @@ use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use quorate_proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest, WatchRequest};
 use std::io::{Read, Write};
 use std::path::Path;
+use testbed::programs;
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
@@ -95,7 +96,8 @@ async fn ask(port: u16, path: &str, headers: &[(&str, &str)], message: Bytes) ->
 #[tokio::test]
 async fn compressed_rpcs_match_etcd() {
     let dir = tempfile::tempdir().unwrap();
-    let (ours, etcd) = (member(&ours(), dir.path(), "ours"), member(&etcd(), dir.path(), "etcd"));
+    let (ours, etcd) =
+        (member(programs::server(), dir.path(), "ours"), member(&etcd(), dir.path(), "etcd"));
     let gzip: &[(&str, &str)] = &[("grpc-encoding", "gzip"), ("grpc-accept-encoding", "gzip")];
     let range = RangeRequest { key: "key".into(), ..RangeRequest::default() }.encode_to_vec();
     let create = WatchCreateRequest { key: "key".into(), ..WatchCreateRequest::default() };
@@ -147,7 +149,7 @@ async fn a_client_that_compresses() {
     use quorate_proto::etcdserverpb as pb;
     use tonic::codec::CompressionEncoding::Gzip;
     let dir = tempfile::tempdir().unwrap();
-    let member = member(&ours(), dir.path(), "m1");
+    let member = member(programs::server(), dir.path(), "m1");
     let url = format!("http://127.0.0.1:{}", member.client);
     let channel = tonic::transport::Endpoint::new(url).unwrap().connect().await.unwrap();
     macro_rules! client {

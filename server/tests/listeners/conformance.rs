@@ -1,7 +1,7 @@
 //! Runs h2spec, the HTTP/2 and HPACK conformance suite, against the client port.
 
-use super::fixture::{SingleNode, ours};
-use testbed::Client;
+use super::fixture::SingleNode;
+use testbed::{Client, programs};
 
 /// Tests that fail by design.
 const KNOWN: [&str; 3] = [
@@ -17,7 +17,8 @@ const KNOWN: [&str; 3] = [
 fn http2_passes_h2spec() {
     let dir = tempfile::tempdir().unwrap();
     // h2spec allows two seconds for exceeding the limit, which is too short for the default of 100,000 on a busy host.
-    let member = SingleNode::plain(&ours(), dir.path(), "m1", &["--max-concurrent-streams=100"]);
+    let member =
+        SingleNode::plain(programs::server(), dir.path(), "m1", &["--max-concurrent-streams=100"]);
     let mut command = Client::H2spec.command();
     command.arg(format!("--port={}", member.client)).arg("--path=/version");
     let output = command.output().unwrap();

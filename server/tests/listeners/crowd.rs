@@ -1,7 +1,7 @@
 //! Scale tests: 10,000 idle connections, 100,000 watchers and many leases. The member must stay up with bounded memory. The
 //! measurements are printed.
 
-use super::fixture::{POLLING, SingleNode, etcdctl, ours};
+use super::fixture::{POLLING, SingleNode, etcdctl};
 use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::lease_client::LeaseClient;
 use quorate_proto::etcdserverpb::watch_client::WatchClient;
@@ -11,8 +11,8 @@ use quorate_proto::etcdserverpb::{
     WatchRequest,
 };
 use std::net::TcpStream;
-use testbed::Version;
 use testbed::wait::block_until;
+use testbed::{Version, programs};
 
 const CONNECTIONS: usize = 10_000;
 const WATCHERS: usize = 100_000;
@@ -23,7 +23,7 @@ const LEASES: usize = 30_000;
 const LEASE_WORKERS: usize = 500;
 
 fn member(dir: &std::path::Path) -> SingleNode {
-    SingleNode::plain(&ours(), dir, "m1", &[])
+    SingleNode::plain(programs::server(), dir, "m1", &[])
 }
 
 /// Resident memory in bytes.

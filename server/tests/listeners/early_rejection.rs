@@ -1,6 +1,6 @@
 //! A request that is rejected before its handler runs gets a complete response, however much of it has arrived.
 
-use super::fixture::{SingleNode, ours};
+use super::fixture::SingleNode;
 use super::wire::{DATA, END_HEADERS, END_STREAM, HEADERS, Wire, call_headers, frame, header};
 use std::time::Duration;
 use testbed::both_servers;
@@ -37,7 +37,7 @@ fn early_rejections_are_trailers_only() {
         ("unknown service", call("/etcdserverpb.Birds/Fly", &[])),
         ("unknown encoding", call("/etcdserverpb.KV/Put", &[("grpc-encoding", "br")])),
     ];
-    for (kind, program) in both_servers(ours()) {
+    for (kind, program) in both_servers() {
         let member = SingleNode::plain(&program, dir.path(), kind, &[]);
         for (what, headers) in &calls {
             assert_eq!(frames(member.client, headers), [(HEADERS, true)], "{kind}: {what}");

@@ -15,10 +15,6 @@ pub const POLLING: Polling = Polling::secs(60).every_ms(50);
 pub const HTTP: &str = "http://127.0.0.1";
 pub const HTTPS: &str = "https://127.0.0.1";
 
-pub fn ours() -> PathBuf {
-    PathBuf::from(env!("CARGO_BIN_EXE_quorate-server"))
-}
-
 /// Real etcd 3.7.4.
 pub fn etcd() -> PathBuf {
     reference(Version::V3_7_4, "etcd")
@@ -143,7 +139,7 @@ impl SingleNode {
 
 /// Lazily starts a single Quorate member named `ours`, then a single etcd member named `etcd`.
 pub fn both(dir: &Path, flags: &[&str]) -> impl Iterator<Item = (&'static str, SingleNode)> {
-    both_servers(ours())
+    both_servers()
         .into_iter()
         .map(move |(kind, program)| (kind, SingleNode::plain(&program, dir, kind, flags)))
 }

@@ -2,7 +2,7 @@
 //! requests immediately, and serve large ones once the stalled clients have been dropped.
 
 use super::calls::{connect, framed, open, send};
-use super::fixture::{POLLING, SingleNode, metric, ours};
+use super::fixture::{POLLING, SingleNode, metric};
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::client::SendRequest;
@@ -17,6 +17,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
+use testbed::programs;
 use testbed::wait::{Polling, block_until, require, until};
 
 /// `BUDGET` is the memory budget for in-flight requests or responses. `PEAK_MAX` limits the process's total memory.
@@ -31,7 +32,7 @@ fn member(dir: &Path) -> SingleNode {
         format!("--max-request-bytes-in-flight={BUDGET}"),
         format!("--max-answer-bytes-in-flight={BUDGET}"),
     );
-    SingleNode::plain(&ours(), dir, "m1", &[&requests, &answers])
+    SingleNode::plain(programs::server(), dir, "m1", &[&requests, &answers])
 }
 
 fn put(key: &str, bytes: usize) -> PutRequest {
@@ -252,7 +253,7 @@ async fn small_responses_overtake_large_ones() {
     const RANGE: &str = "/etcdserverpb.KV/Range";
     let dir = tempfile::tempdir().unwrap();
     let budget = "--max-answer-bytes-in-flight=2000000";
-    let member = SingleNode::plain(&ours(), dir.path(), "m1", &[budget]);
+    let member = SingleNode::plain(programs::server(), dir.path(), "m1", &[budget]);
     let port = member.client;
     for (key, bytes) in [("k1", 1_000_000), ("k2", 1_000_000), ("w", 6000)] {
         assert_eq!(call(port, PUT, &put(key, bytes)).await.0, "0");

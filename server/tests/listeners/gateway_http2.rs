@@ -1,14 +1,14 @@
 //! The JSON gateway over HTTP/2. With TLS it matches etcd 3.7.4. It also works without TLS, where etcd serves only gRPC.
 
 use super::calls;
-use super::fixture::{HTTP, HTTPS, SingleNode, ours, run};
+use super::fixture::{HTTP, HTTPS, SingleNode, run};
 use bytes::{Bytes, BytesMut};
 use h2::client::SendRequest;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
-use testbed::{Leaf, Pki, both_servers};
+use testbed::{Leaf, Pki, both_servers, programs};
 
 /// Path and body. A request without a body is a GET.
 const REQUESTS: &[(&str, Option<&str>)] = &[
@@ -58,7 +58,7 @@ fn the_gateway_speaks_http2() {
     let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
     let ca = pki.ca().display().to_string();
     let mut all = Vec::new();
-    for (kind, program) in both_servers(ours()) {
+    for (kind, program) in both_servers() {
         let args = [
             format!("--cert-file={}", server.cert.display()),
             format!("--key-file={}", server.key.display()),
@@ -107,7 +107,7 @@ async fn request_with_late_body(client: &SendRequest<Bytes>, path: &str) -> (u16
 #[test]
 fn rejected_requests_may_finish() {
     let dir = tempfile::tempdir().unwrap();
-    let member = SingleNode::plain(&ours(), dir.path(), "late", &[]);
+    let member = SingleNode::plain(programs::server(), dir.path(), "late", &[]);
     let refused = [
         ("/v3/no/such/path", 404),
         ("/nothing", 404),

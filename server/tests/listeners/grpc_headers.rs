@@ -1,7 +1,7 @@
 //! The request headers that gRPC defines: `grpc-timeout`, `:method` and `content-type`.
 
 use super::calls::{connect, framed, open, send};
-use super::fixture::{POLLING, SingleNode, both, etcdctl, metric, ours, run};
+use super::fixture::{POLLING, SingleNode, both, etcdctl, metric, run};
 use bytes::Bytes;
 use h2::client::ResponseFuture;
 use quorate_proto::etcdserverpb::watch_request::RequestUnion;
@@ -10,8 +10,8 @@ use quorate_proto::v3electionpb::{CampaignRequest, LeaderRequest};
 use quorate_proto::v3lockpb::LockRequest;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use testbed::Version;
 use testbed::wait::block_until;
+use testbed::{Version, programs};
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -121,7 +121,7 @@ async fn every_kind_of_rpc_ends_at_its_deadline() {
 #[test]
 fn a_gateway_stream_ends_at_its_deadline() {
     let dir = tempfile::tempdir().unwrap();
-    let member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
+    let member = SingleNode::plain(programs::server(), dir.path(), "m1", &[]);
     let url = format!("http://127.0.0.1:{}/v3/watch", member.client);
     let body = r#"{"create_request":{"key":"aw=="}}"#;
     let args = ["-sS", "--max-time", "30", "-H", "Grpc-Timeout: 2S", "-d", body, &url];

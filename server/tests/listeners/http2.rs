@@ -1,7 +1,7 @@
 //! HTTP/2 behaviour that ordinary clients rely on, checked against both Quorate and etcd. Floods are in `abuse`.
 
 use super::calls::framed;
-use super::fixture::{SingleNode, both, ours, run};
+use super::fixture::{SingleNode, both, run};
 use super::wire::{
     ACK, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PADDED, PING, PREFACE, RST_STREAM,
     SETTINGS, WINDOW_UPDATE, Wire, call_headers, frame,
@@ -15,7 +15,7 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-use testbed::{Cluster, Leaf, Pki};
+use testbed::{Cluster, Leaf, Pki, programs};
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -72,7 +72,7 @@ fn many_streams(first: u32) -> Vec<u32> {
 #[ignore = "long"]
 fn cancelling_many_reads_keeps_the_connection() {
     let dir = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::launch(&ours(), dir.path(), 2, &[]);
+    let mut cluster = Cluster::launch(programs::server(), dir.path(), 2, &[]);
     cluster.members[1].process.kill().unwrap();
     let (_, port) = cluster.members[0].client_url.rsplit_once(':').unwrap();
     let mut wire = Wire::established(port.parse().unwrap());
@@ -96,7 +96,7 @@ fn cancelling_many_reads_keeps_the_connection() {
 #[ignore = "long"]
 fn one_shot_lease_renewals_keep_the_connection() {
     let dir = tempfile::tempdir().unwrap();
-    let member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
+    let member = SingleNode::plain(programs::server(), dir.path(), "m1", &[]);
     let mut wire = Wire::established(member.client);
     wire.send(&frame(WINDOW_UPDATE, 0, 0, &(1_u32 << 30).to_be_bytes()));
     let request = framed(&LeaseKeepAliveRequest { id: 1 });

@@ -2,7 +2,7 @@
 
 use testbed::both_servers;
 
-use super::fixture::{SingleNode, ours};
+use super::fixture::SingleNode;
 use super::wire::{SETTINGS, Wire};
 
 const MAX_CONCURRENT_STREAMS: u16 = 3;
@@ -27,7 +27,7 @@ fn streams_max(port: u16) -> Option<u32> {
 #[test]
 fn the_stream_limit_is_announced() {
     let dir = tempfile::tempdir().unwrap();
-    for (kind, program) in both_servers(ours()) {
+    for (kind, program) in both_servers() {
         for (name, flag) in [("few", &["--max-concurrent-streams=7"][..]), ("many", &[])] {
             let name = format!("{kind}-{name}");
             let member = SingleNode::plain(&program, dir.path(), &name, flag);

@@ -1,10 +1,10 @@
 //! Expensive logins queue behind each other without delaying other requests.
 
-use super::fixture::{SingleNode, etcdctl, ours};
+use super::fixture::{SingleNode, etcdctl};
 use quorate_proto::etcdserverpb::AuthenticateRequest;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use std::time::Duration;
-use testbed::Version;
+use testbed::{Version, programs};
 use tonic::transport::Endpoint;
 
 /// Concurrent logins, each of which takes at least a second.
@@ -16,7 +16,7 @@ const CALLS: usize = 5;
 #[tokio::test(flavor = "multi_thread")]
 async fn logins_do_not_delay_other_requests() {
     let dir = tempfile::tempdir().unwrap();
-    let member = SingleNode::plain(&ours(), dir.path(), "m1", &["--bcrypt-cost=13"]);
+    let member = SingleNode::plain(programs::server(), dir.path(), "m1", &["--bcrypt-cost=13"]);
     let url = format!("http://127.0.0.1:{}", member.client);
     let flags = vec![format!("--endpoints={url}"), "--command-timeout=60s".to_owned()];
     etcdctl(Version::V3_7_4, &flags, "user add root:rootpw").assert_success();

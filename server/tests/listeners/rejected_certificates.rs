@@ -1,8 +1,8 @@
 //! Certificates that must be rejected on the client port and between members.
 
-use super::fixture::{HTTPS, POLLING, SingleNode, etcdctl, flags, ours};
+use super::fixture::{HTTPS, POLLING, SingleNode, etcdctl, flags};
 use testbed::wait::block_until;
-use testbed::{Cluster, Leaf, Member, Pki, Plan, Version, both_servers};
+use testbed::{Cluster, Leaf, Member, Pki, Plan, Version, both_servers, programs};
 
 /// Certificates that are from an untrusted CA, expired, revoked or server-only are rejected, and the log gives the reason.
 #[test]
@@ -19,7 +19,7 @@ fn clients_with_bad_certificates_are_rejected() {
     let foreign = foreign_ca.client("good").unwrap();
     let list = pki.revoke("revoked.crl", &[&revoked]).unwrap();
     let server = pki.server_flags().unwrap();
-    for (kind, program) in both_servers(ours()) {
+    for (kind, program) in both_servers() {
         let mut args = vec![format!("--client-crl-file={}", list.display())];
         args.extend(server.iter().cloned());
         let member = SingleNode::start(&program, dir.path(), kind, (&[HTTPS], HTTPS), &args);
@@ -64,13 +64,13 @@ fn peers_with_bad_certificates_stay_outside() {
     let expired = pki.issue(&Leaf { is_expired: true, ..leaf("expired") }).unwrap();
     let other_name = pki.issue(&Leaf { common_name: "other", ..leaf("other") }).unwrap();
     let elsewhere = pki.issue(&Leaf { names: &["10.1.2.3"], ..leaf("elsewhere") }).unwrap();
-    let program = ours();
+    let program = programs::server();
     let extra = [
         good.server_flags(&pki, "peer-"),
         vec!["--peer-cert-allowed-cn=member".into(), format!("--peer-crl-file={}", list.display())],
     ]
     .concat();
-    let plan = Plan { program: &program, members: 3, dir: dir.path(), extra: &extra };
+    let plan = Plan { program: program, members: 3, dir: dir.path(), extra: &extra };
     let mut cluster = Cluster::start_tls(&plan, &pki).unwrap();
     let client = pki.client("root").unwrap();
     for (pair, reason) in [
@@ -119,9 +119,9 @@ fn clients_reject_a_server_name_mismatch() {
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let elsewhere = Leaf { file: "elsewhere", names: &["elsewhere.example"], ..Leaf::default() };
     let elsewhere = pki.issue(&elsewhere).unwrap();
-    let program = ours();
+    let program = programs::server();
     let extra = elsewhere.server_flags(&pki, "");
-    let plan = Plan { program: &program, members: 1, dir: dir.path(), extra: &extra };
+    let plan = Plan { program: program, members: 1, dir: dir.path(), extra: &extra };
     let cluster = Cluster::start_tls(&plan, &pki).unwrap();
     let client = pki.client("root").unwrap();
     let mut flags = flags(&cluster.client_urls(), &pki, Some(&client));
@@ -137,9 +137,9 @@ fn one_self_signed_certificate_is_enough() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let all = pki.self_signed(&Leaf { file: "ca", ..Leaf::default() }).unwrap();
-    let program = ours();
+    let program = programs::server();
     let extra = [all.server_flags(&pki, ""), all.server_flags(&pki, "peer-")].concat();
-    let plan = Plan { program: &program, members: 3, dir: dir.path(), extra: &extra };
+    let plan = Plan { program: program, members: 3, dir: dir.path(), extra: &extra };
     let cluster = Cluster::start_tls(&plan, &pki).unwrap();
     let flags = flags(&cluster.client_urls(), &pki, Some(&all));
     for version in [Version::V3_7_4, Version::V3_5_1] {
@@ -158,7 +158,7 @@ fn without_any_ca_no_peer_is_trusted() {
     let start = |n: usize| {
         let client_url = format!("http://127.0.0.1:{}", ports[n + 2]);
         let mut member =
-            Member::at(&ours(), dir.path(), &format!("m{n}"), &client_url, &peer_url(n))
+            Member::at(programs::server(), dir.path(), &format!("m{n}"), &client_url, &peer_url(n))
                 .with_flag("initial-cluster", format!("m0={},m1={}", peer_url(0), peer_url(1)))
                 .with_flag("peer-cert-file", pair.cert.display())
                 .with_flag("peer-key-file", pair.key.display())

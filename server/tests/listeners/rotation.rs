@@ -1,9 +1,9 @@
 //! Rotates certificates and CAs while members and clients keep running.
 
-use super::fixture::{POLLING, etcdctl, flags, ours};
+use super::fixture::{POLLING, etcdctl, flags};
 use std::fs;
 use testbed::wait::block_until;
-use testbed::{Cluster, Leaf, Pki, Plan, Version};
+use testbed::{Cluster, Leaf, Pki, Plan, Version, programs};
 
 /// Rotates the certificates, keys and CAs of all members under load, without a failed request. Old and new clients are served
 /// while both CAs are trusted, and only new ones after the old CA is removed. An invalid file is logged and ignored.
@@ -14,7 +14,7 @@ fn ca_rotation_fails_no_request() {
     let new = Pki::new(&dir.path().join("new")).unwrap();
     // An election would fail the puts in flight, and a loaded host can stall a member for over a second.
     let extra = ["--election-timeout=5000".to_owned()];
-    let plan = Plan { program: &ours(), members: 3, dir: dir.path(), extra: &extra };
+    let plan = Plan { program: programs::server(), members: 3, dir: dir.path(), extra: &extra };
     let cluster = Cluster::start_tls(&plan, &old).unwrap();
     let (old_client, new_client) = (old.client("root").unwrap(), new.client("root").unwrap());
     let ca = old.ca();

@@ -1,8 +1,8 @@
 //! TLS settings at startup: self-signed certificates, versions, cipher suites and invalid flags.
 
-use super::fixture::{HTTP, HTTPS, SingleNode, etcd, etcdctl, ours, run, run_with_input};
+use super::fixture::{HTTP, HTTPS, SingleNode, etcd, etcdctl, run, run_with_input};
 use std::path::Path;
-use testbed::{Pki, Version, both_servers};
+use testbed::{Pki, Version, both_servers, programs};
 
 fn openssl(port: u16, args: &[&str]) -> String {
     let connect = format!("127.0.0.1:{port}");
@@ -17,7 +17,7 @@ fn openssl(port: u16, args: &[&str]) -> String {
 #[test]
 fn auto_tls() {
     let dir = tempfile::tempdir().unwrap();
-    for (kind, program) in both_servers(ours()) {
+    for (kind, program) in both_servers() {
         let args = ["--auto-tls", "--peer-auto-tls", "--self-signed-cert-validity=2"];
         let mut member = SingleNode::start(&program, dir.path(), kind, (&[HTTPS], HTTPS), &args);
         let shown = |port| {
@@ -64,7 +64,7 @@ fn auto_tls() {
 fn members_connect_with_self_signed_certificates() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let program = ours();
+    let program = programs::server();
     // Override the flags that point to the test's CA.
     let extra = ["", "peer-"].map(|kind| {
         let auth = if kind.is_empty() { "client-cert-auth" } else { "peer-client-cert-auth" };
@@ -77,7 +77,7 @@ fn members_connect_with_self_signed_certificates() {
         ]
     });
     let extra = extra.concat();
-    let plan = testbed::Plan { program: &program, members: 3, dir: dir.path(), extra: &extra };
+    let plan = testbed::Plan { program: program, members: 3, dir: dir.path(), extra: &extra };
     let cluster = testbed::Cluster::start_tls(&plan, &pki).unwrap();
     for url in cluster.client_urls() {
         let skip = vec![
@@ -107,7 +107,7 @@ fn versions_and_suites() {
         ("max", &["--tls-max-version=TLS1.2"][..], [true, false, true]),
         ("suite", &[chacha][..], [true, true, false]),
     ] {
-        for (kind, program) in both_servers(ours()) {
+        for (kind, program) in both_servers() {
             let args = [&[cert.as_str(), &key], extra].concat();
             let member = SingleNode::start(
                 &program,
@@ -164,7 +164,7 @@ fn invalid_flags_fail_with_etcds_messages() {
         ("--cipher-suites=NOPE".to_owned(), "unexpected TLS cipher suite"),
         ("--tls-min-version=SSL3".to_owned(), "unexpected TLS version"),
     ] {
-        for program in [ours(), etcd()] {
+        for program in [programs::server().to_owned(), etcd()] {
             let peers = "--listen-peer-urls=http://127.0.0.1:0";
             let args = line.split(' ').chain([data.as_str(), peers]).map(str::to_owned);
             let answer = run(&program, &args.collect::<Vec<_>>());
@@ -176,7 +176,7 @@ fn invalid_flags_fail_with_etcds_messages() {
     // A key that does not match the certificate. Both servers fail, with different messages.
     let line = with_urls(&[&cert, &wrong_key, &data, "--listen-peer-urls=http://127.0.0.1:0"]);
     let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
-    let answer = run(&ours(), &args);
+    let answer = run(programs::server(), &args);
     assert_eq!(answer.code, 1);
     assert!(answer.err.contains("does not match key"), "{}", answer.err);
 }

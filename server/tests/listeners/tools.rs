@@ -1,11 +1,11 @@
 //! Runs Quorate's tools against TLS clusters: Quorate with client certificates, and etcd with `--auto-tls`.
 
-use super::fixture::{CommandOutput, HTTP, HTTPS, SingleNode, ours, run, secure_cluster};
-use testbed::{Pki, both_servers, sibling_binary};
+use super::fixture::{CommandOutput, HTTP, HTTPS, SingleNode, run, secure_cluster};
+use testbed::{Pki, both_servers, programs};
 
 /// Runs one of the tools from the server's build directory.
 fn tool(name: &str, args: &[String]) -> CommandOutput {
-    run(&sibling_binary(env!("CARGO_BIN_EXE_quorate-server"), name), args)
+    run(&programs::named(name), args)
 }
 
 /// Every tool reads the cluster with these flags.
@@ -40,7 +40,7 @@ fn all_tools(endpoints: &str, members: usize, access: &[String], store: &std::pa
 fn tools_connect_with_a_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let cluster = secure_cluster(&ours(), 3, dir.path(), &pki);
+    let cluster = secure_cluster(programs::server(), 3, dir.path(), &pki);
     let access = pki.client("root").unwrap().client_flags(&pki);
     let endpoints = cluster.client_urls().join(",");
     all_tools(&endpoints, 3, &access, &dir.path().join("store"));
@@ -50,7 +50,7 @@ fn tools_connect_with_a_certificate() {
 #[test]
 fn tools_trust_etcds_self_signed_certificate() {
     let dir = tempfile::tempdir().unwrap();
-    for (kind, program) in both_servers(ours()) {
+    for (kind, program) in both_servers() {
         let dir = dir.path().join(kind);
         let args = ["--auto-tls"];
         let member = SingleNode::start(&program, &dir, "m1", (&[HTTPS], HTTP), &args);

@@ -1,14 +1,16 @@
 //! Cluster bootstrap through the discovery service and DNS, and systemd notifications.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, configure_member, ours};
+use super::fixture::{Caller, TIMEOUT, configure_member, ours};
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
-use testbed::{Cluster, Dns, Member, Process, Service, Version, free_port, free_ports, reference};
+use testbed::{
+    Cluster, Dns, Member, Process, Service, Version, free_port, free_ports, programs, reference,
+};
 
 fn member(dir: &Path, name: &str, service: &Cluster) -> Member {
     let endpoints = service.client_urls().join(",");
     let flags = [format!("--discovery-endpoints={endpoints}"), "--discovery-token=tok".to_owned()];
-    configure_member(Path::new(SERVER), dir, name, &flags)
+    configure_member(programs::server(), dir, name, &flags)
 }
 
 /// Three members bootstrap through the service. A fourth is rejected, and so is a token without a size.
@@ -66,7 +68,7 @@ async fn discovery_can_skip_tls_verification() {
         "--auto-tls".to_owned(),
     ];
     let mut service =
-        configure_member(Path::new(SERVER), &dir.path().join("service"), "service", &flags);
+        configure_member(programs::server(), &dir.path().join("service"), "service", &flags);
     service.process.start_and_wait(TIMEOUT).unwrap();
     let caller = Caller::to(&plain).await;
     caller.put("/_etcd/registry/tok/_config/size", "1").await.unwrap();
@@ -76,7 +78,7 @@ async fn discovery_can_skip_tls_verification() {
         "--discovery-insecure-transport=false".to_owned(),
         "--discovery-insecure-skip-tls-verify".to_owned(),
     ];
-    let mut member = configure_member(Path::new(SERVER), dir.path(), "a", &flags);
+    let mut member = configure_member(programs::server(), dir.path(), "a", &flags);
     member.process.start_and_wait(TIMEOUT).unwrap();
 }
 
@@ -103,7 +105,7 @@ async fn discovery_over_tls() {
     let pki = testbed::Pki::new(&dir.path().join("pki")).unwrap();
     let pair = pki.client("member").unwrap();
     let etcd = reference(Version::V3_7_4, "etcd");
-    for (kind, program) in [("etcd", etcd.as_path()), ("ours", Path::new(SERVER))] {
+    for (kind, program) in [("etcd", etcd.as_path()), ("ours", programs::server())] {
         let dir = dir.path().join(kind);
         std::fs::create_dir_all(&dir).unwrap();
         let plan = testbed::Plan { program, members: 1, dir: &dir, extra: &[] };
@@ -128,12 +130,12 @@ async fn discovery_over_tls() {
             format!("--discovery-cert={}", pair.cert.display()),
             format!("--discovery-key={}", pair.key.display()),
         ];
-        let mut foreign_member = configure_member(Path::new(SERVER), &dir, "foreign", &known);
+        let mut foreign_member = configure_member(programs::server(), &dir, "foreign", &known);
         foreign_member.process.start().unwrap();
         let flags = [known.as_slice(), &shown].concat();
         let mut members: Vec<Member> = ["a", "b"]
             .into_iter()
-            .map(|name| configure_member(Path::new(SERVER), &dir, name, &flags))
+            .map(|name| configure_member(programs::server(), &dir, name, &flags))
             .collect();
         for member in &mut members {
             member.process.start().unwrap();
@@ -161,7 +163,7 @@ fn systemd_is_notified() {
     let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
-    let mut member = configure_member(Path::new(SERVER), dir.path(), "m", &[]);
+    let mut member = configure_member(programs::server(), dir.path(), "m", &[]);
     member.process = member
         .process
         .with_variable("NOTIFY_SOCKET", &path.to_string_lossy())
@@ -201,7 +203,7 @@ async fn discovery_through_dns() {
         let client = format!("http://127.0.0.1:{}", clients[n]);
         let peer = format!("http://{}:{}", host(n), peers[n]);
         Member::at(Path::new("unshare"), dir.path(), &format!("m{n}"), &client, &peer)
-            .with_leading_arguments(&dns.arguments(Path::new(SERVER)))
+            .with_leading_arguments(&dns.arguments(programs::server()))
             .with_flag("listen-peer-urls", format!("http://127.0.0.1:{}", peers[n]))
             .with_flag("discovery-srv", "quorate.test")
             .process

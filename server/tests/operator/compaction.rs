@@ -1,11 +1,11 @@
 //! Compares automatic compaction with etcd 3.7.4: which revision is compacted, and when.
 
-use super::fixture::{Caller, SERVER, TIMEOUT};
+use super::fixture::{Caller, TIMEOUT};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use testbed::wait::{Polling, until};
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, Version, programs, reference};
 
 const RETENTION: Duration = Duration::from_secs(4);
 /// The number of compactions to observe.
@@ -15,7 +15,7 @@ const COMPACTIONS: usize = 3;
 fn both(dir: &Path, flags: &[&str]) -> [(&'static str, Cluster); 2] {
     let etcd = reference(Version::V3_7_4, "etcd");
     [
-        ("ours", Cluster::launch(Path::new(SERVER), &dir.join("ours"), 1, flags)),
+        ("ours", Cluster::launch(programs::server(), &dir.join("ours"), 1, flags)),
         ("etcd", Cluster::launch(&etcd, &dir.join("etcd"), 1, flags)),
     ]
 }

@@ -1,13 +1,13 @@
 //! Peer URLs and certificates with host names, against a DNS server on loopback. Members run in a mount namespace, which
 //! requires root.
 
-use super::fixture::{Caller, POLLING, SERVER, TIMEOUT};
+use super::fixture::{Caller, POLLING, TIMEOUT};
 use quorate_proto::etcdserverpb as pb;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use testbed::wait::until;
-use testbed::{Dns, Leaf, Member, Pki, Process, Version, free_ports, reference};
+use testbed::{Dns, Leaf, Member, Pki, Process, Version, free_ports, programs, reference};
 
 /// A DNS server and up to three members that use it.
 struct Network {
@@ -28,7 +28,7 @@ impl Network {
     }
 
     fn for_both_servers() -> [Network; 2] {
-        [Network::new(Path::new(SERVER)), Network::new(&reference(Version::V3_7_4, "etcd"))]
+        [Network::new(programs::server()), Network::new(&reference(Version::V3_7_4, "etcd"))]
     }
 
     /// Gives all members one peer certificate with these SANs.
@@ -130,7 +130,7 @@ async fn a_member_rejoins_with_slow_dns() {
 /// Switching between a peer's URLs does not cancel slow connection attempts, and skips a URL that does not resolve.
 #[tokio::test]
 async fn slow_dns_works_with_several_peer_urls() {
-    let network = Network::new(Path::new(SERVER));
+    let network = Network::new(programs::server());
     let urls = |n| vec![network.peer_url(n, "gone.other.test"), network.by_name(n)];
     let mut members = network.start_cluster(urls);
     network.restart_with_slow_dns(&mut members, Duration::from_millis(1300)).await;
@@ -141,7 +141,7 @@ async fn slow_dns_works_with_several_peer_urls() {
 #[tokio::test]
 #[ignore = "long"]
 async fn slow_dns_works_with_peer_tls() {
-    let mut network = Network::new(Path::new(SERVER));
+    let mut network = Network::new(programs::server());
     network.use_tls(&["*.quorate.test"]);
     let mut members = network.start_cluster(|n| vec![network.by_name(n)]);
     network.restart_with_slow_dns(&mut members, Duration::from_secs(4)).await;
@@ -180,7 +180,7 @@ async fn peer_urls_are_compared_by_address() {
 /// `restore` compares the two flags in the same way.
 #[tokio::test]
 async fn restore_compares_peer_urls_by_address() {
-    let network = Network::new(Path::new(SERVER));
+    let network = Network::new(programs::server());
     let (url, cluster) = (network.by_address(0), format!("m0={}", network.by_name(0)));
     let mut member = network.start(0, &url, &cluster, "new");
     member.wait_ready(TIMEOUT).unwrap();

@@ -1,7 +1,6 @@
 //! Compares the time of the first election after startup with etcd 3.7.4. The single-member case is tested in
 //! `raft`.
 
-use super::fixture::SERVER;
 use std::time::{Duration, Instant};
 use testbed::{Cluster, both_servers};
 
@@ -14,7 +13,7 @@ fn without_tick_advance_members_wait_a_full_election_timeout() {
     let election = Duration::from_secs(4);
     let timeout = format!("--election-timeout={}", election.as_millis());
     std::thread::scope(|scope| {
-        for (kind, program) in both_servers(SERVER) {
+        for (kind, program) in both_servers() {
             let (dir, timeout) = (dir.path().join(kind), &timeout);
             scope.spawn(move || {
                 let begun = Instant::now();

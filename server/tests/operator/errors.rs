@@ -1,7 +1,7 @@
 //! Provokes every error that etcd's clients know, on Quorate and etcd 3.7.4, and compares codes and messages. Errors that cannot
 //! be provoked are listed with the reason.
 
-use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, configure_member, until_logged};
+use super::fixture::{Caller, POLLING, TIMEOUT, configure_member, until_logged};
 use bytes::Bytes;
 use quorate_proto::authpb::{Permission, UserAddOptions};
 use quorate_proto::errors::EtcdError as E;
@@ -11,7 +11,7 @@ use quorate_proto::etcdserverpb::lease_client::LeaseClient;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use std::path::{Path, PathBuf};
 use testbed::wait::until;
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, Version, programs, reference};
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
@@ -338,7 +338,7 @@ async fn all(program: PathBuf, dir: PathBuf) -> Outcomes {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_error_equals_etcds() {
     let dir = tempfile::tempdir().unwrap();
-    let quorate = all(PathBuf::from(SERVER), dir.path().join("quorate"));
+    let quorate = all(PathBuf::from(programs::server()), dir.path().join("quorate"));
     let etcd = all(reference(Version::V3_7_4, "etcd"), dir.path().join("etcd"));
     let (our, their) = tokio::join!(quorate, etcd);
     assert_eq!(our.len(), their.len());

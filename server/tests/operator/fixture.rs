@@ -8,16 +8,15 @@ use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use std::path::Path;
 use std::time::Duration;
 use testbed::wait::{Polling, until};
-use testbed::{Cluster, Member, Process, free_ports};
+use testbed::{Cluster, Member, Process, free_ports, programs};
 use tonic::transport::Channel;
 
-pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
 /// Timeout for any single step on a loaded host.
 pub const TIMEOUT: Duration = Duration::from_secs(90);
 pub const POLLING: Polling = Polling::new(TIMEOUT).every_ms(50);
 
 pub fn ours(dir: &Path, members: usize, extra: &[&str]) -> Cluster {
-    Cluster::launch(Path::new(SERVER), dir, members, extra)
+    Cluster::launch(programs::server(), dir, members, extra)
 }
 
 /// A manually configured member, with every flag except those for bootstrap.

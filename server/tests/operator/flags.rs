@@ -1,9 +1,9 @@
 //! Compares with etcd 3.7.4 which command lines, variables and config files the binary rejects, and with which exit code.
 
-use super::fixture::{Caller, SERVER, TIMEOUT};
+use super::fixture::{Caller, TIMEOUT};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use testbed::{Process, Version, free_ports, reference};
+use testbed::{Process, Version, free_ports, programs, reference};
 
 /// Runs a program that is expected to exit, and returns its exit code and output.
 fn run(program: &Path, dir: &Path, args: &[&str], environment: &[(&str, &str)]) -> (i32, String) {
@@ -90,7 +90,7 @@ fn invalid_command_lines_exit_as_in_etcd() {
     let etcd = reference(Version::V3_7_4, "etcd");
     let mut wrong = Vec::new();
     for (args, text) in REFUSED {
-        let (our, our_text) = run(Path::new(SERVER), dir.path(), args, &[]);
+        let (our, our_text) = run(programs::server(), dir.path(), args, &[]);
         let (their, their_text) = run(&etcd, dir.path(), args, &[]);
         std::fs::remove_dir_all(dir.path().join("default.etcd")).ok();
         let is_printed = our_text.contains(text) && their_text.contains(text);
@@ -115,7 +115,7 @@ fn invalid_variables_exit_as_in_etcd() {
         (&["--name=q"], &[("ETCD_CONFIG_FILE", "/nonexistent"), ("ETCD_NAME", "z")]),
     ];
     for (args, environment) in cases {
-        let (our, text) = run(Path::new(SERVER), dir.path(), args, environment);
+        let (our, text) = run(programs::server(), dir.path(), args, environment);
         let (their, _) = run(&etcd, dir.path(), args, environment);
         assert_eq!(our, their, "{environment:?}: {text}");
     }
@@ -136,7 +136,7 @@ const STARTED: [Settings<'_>; 6] = [
 #[test]
 fn odd_settings_start_as_with_etcd() {
     let etcd = reference(Version::V3_7_4, "etcd");
-    let all = STARTED.iter().flat_map(|typed| [(SERVER.as_ref(), typed), (&*etcd, typed)]);
+    let all = STARTED.iter().flat_map(|typed| [(programs::server(), typed), (&*etcd, typed)]);
     for (program, (args, environment, file)) in all {
         let dir = tempfile::tempdir().unwrap();
         let ports = free_ports(2).unwrap();
@@ -199,7 +199,7 @@ async fn a_member_runs_from_a_config_file() {
     );
     std::fs::write(dir.path().join("etcd.conf.yml"), config).unwrap();
     let args = [format!("--config-file={}", at("etcd.conf.yml")), "--name=flag".to_owned()];
-    let mut process = Process::new("filed", dir.path(), Path::new(SERVER), &args);
+    let mut process = Process::new("filed", dir.path(), programs::server(), &args);
     process.log = dir.path().join("etcd.log");
     process.start_and_wait(TIMEOUT).unwrap();
     let log = process.log_text();

@@ -1,6 +1,6 @@
 //! Member and cluster IDs compared with etcd 3.7.4: how they derive from the flags, and `--force-new-cluster`.
 
-use super::fixture::{Caller, POLLING, SERVER, TIMEOUT};
+use super::fixture::{Caller, POLLING, TIMEOUT};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 use testbed::wait::until;
@@ -15,7 +15,7 @@ async fn ids_match_etcd() {
     let (client, peer) = (free_url(), free_url());
     let mut ids = Vec::new();
     for token in ["etcd-cluster", "another"] {
-        for (kind, program) in both_servers(SERVER) {
+        for (kind, program) in both_servers() {
             let dir = dir.path().join(token).join(kind);
             std::fs::create_dir_all(&dir).unwrap();
             let member = Member::at(&program, &dir, "m1", &client, &peer).single_node();
@@ -42,7 +42,7 @@ async fn value_of(on: &Caller, key: &'static str) -> Option<Vec<u8>> {
 #[ignore = "long"]
 async fn force_new_cluster_keeps_data_and_ids() {
     let dir = tempfile::tempdir().unwrap();
-    for (kind, program) in both_servers(SERVER) {
+    for (kind, program) in both_servers() {
         let mut cluster = Cluster::launch(Path::new(&program), &dir.path().join(kind), 3, &[]);
         let url = cluster.members[0].client_url.clone();
         let before = {

@@ -1,12 +1,12 @@
 //! A member with missing files, or with a snapshot copied into its directory, serves all of its data or does not start.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, configure_member, ours, until_logged};
+use super::fixture::{Caller, TIMEOUT, configure_member, ours, until_logged};
 use quorate_proto::etcdserverpb as pb;
 use quorate_server::storage::{Backend, BackendOptions};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use testbed::{Member, Process};
+use testbed::{Member, Process, programs};
 
 const NEEDS_DATABASE: &str = "requires a database at entry";
 const NEEDS_RESTORE: &str = "quorate-server restore";
@@ -65,9 +65,9 @@ async fn restored(dir: &Path) -> Member {
     put_keys(&caller, "old", 3).await;
     let file = dir.join("backup.db");
     fs::write(&file, snapshot(&caller).await).unwrap();
-    let node = configure_member(Path::new(SERVER), dir, "restored", &[]);
+    let node = configure_member(programs::server(), dir, "restored", &[]);
     let cluster = format!("--initial-cluster=restored={}", node.peer_url);
-    let mut restore = Command::new(SERVER);
+    let mut restore = Command::new(programs::server());
     restore.arg("restore").arg(&file).arg("--data-dir").arg(dir.join("restored"));
     restore.args(["--name=restored", &cluster, "--initial-advertise-peer-urls", &node.peer_url]);
     assert!(restore.status().unwrap().success());
@@ -120,7 +120,7 @@ async fn a_member_that_joined_with_a_snapshot_needs_its_database() {
     let dir = tempfile::tempdir().unwrap();
     let mut first = restored(dir.path()).await;
     first.process.start_and_wait(TIMEOUT).unwrap();
-    let node = configure_member(Path::new(SERVER), dir.path(), "joined", &[]);
+    let node = configure_member(programs::server(), dir.path(), "joined", &[]);
     let add = pb::MemberAddRequest { peer_ur_ls: vec![node.peer_url.clone()], is_learner: true };
     Caller::to(&first.client_url).await.cluster().member_add(add).await.unwrap();
     let initial = format!("restored={},joined={}", first.peer_url, node.peer_url);

@@ -1,6 +1,6 @@
 //! Three members with mutual TLS, the agent and the tools, on a network that has no IPv4.
 
-use super::fixture::{POLLING, SERVER, TIMEOUT};
+use super::fixture::{POLLING, TIMEOUT};
 use super::network::enter_new_network;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -9,9 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 use testbed::wait::{block_until, require};
-use testbed::{
-    Leaf, Member, Pki, Process, Version, initial_cluster, output, reference, sibling_binary,
-};
+use testbed::{Leaf, Member, Pki, Process, Version, initial_cluster, output, programs, reference};
 
 const ADDRESSES: &str = "for n in 1 2 3 4; do ip address add fd00::$n/64 dev eth0 nodad; done";
 const S3: &str = "[fd00::4]:9000";
@@ -66,7 +64,7 @@ impl Site {
 
     /// A tool without connection flags.
     fn command(&self, tool: &str, line: &str) -> Command {
-        let mut command = Command::new(sibling_binary(SERVER, tool));
+        let mut command = Command::new(programs::named(tool));
         command.args(line.split(' ')).envs(AGENT_VARIABLES).current_dir(&self.dir);
         command
     }
@@ -92,15 +90,11 @@ impl Site {
     }
 
     fn back_up(&self) {
-        let agent = sibling_binary(SERVER, "quorate-backup-agent");
+        let agent = programs::agent();
         let run =
             ["run", "--schedule=0 0 1 1 *", "--metrics-address=0.0.0.0:9379"].map(String::from);
-        let process = Process::new(
-            "agent",
-            self.dir.path(),
-            &agent,
-            &[&run, &self.client_flags[..]].concat(),
-        );
+        let process =
+            Process::new("agent", self.dir.path(), agent, &[&run, &self.client_flags[..]].concat());
         let mut process = AGENT_VARIABLES
             .iter()
             .fold(process, |process, (name, value)| process.with_variable(name, value));
@@ -178,7 +172,7 @@ fn everything_works(program: PathBuf) {
 fn quorate_works_without_ipv4() {
     enter_new_network(&format!("{ADDRESSES}; ip address del 127.0.0.1/8 dev lo"));
     assert!(TcpListener::bind("127.0.0.1:0").is_err());
-    everything_works(SERVER.into());
+    everything_works(programs::server().into());
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! Log lines about peers, startup warnings and fatal errors.
 
-use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, configure_member, configure_member_on};
+use super::fixture::{Caller, POLLING, TIMEOUT, configure_member, configure_member_on};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use testbed::wait::until;
-use testbed::{Cluster, Pki, Process, both_servers, free_ports};
+use testbed::{Cluster, Pki, Process, both_servers, free_ports, programs};
 
 const UNHEALTHY: &str = "prober detected unhealthy status";
 
@@ -29,7 +29,7 @@ async fn wait_for(process: &Process, message: &str, peer: &str, count: usize) ->
 /// earlier releases did.
 #[tokio::test]
 async fn peer_outages_are_logged_as_by_etcd() {
-    for (_, program) in both_servers(SERVER) {
+    for (_, program) in both_servers() {
         let dir = tempfile::tempdir().unwrap();
         let mut cluster = Cluster::launch(&program, dir.path(), 2, &[]);
         let status = Caller::to(&cluster.client_urls()[1]).await.status().await;
@@ -42,7 +42,7 @@ async fn peer_outages_are_logged_as_by_etcd() {
         let inactive = "peer became inactive (message send to peer failed)";
         let line = wait_for(observer, inactive, &id, 1).await;
         assert!(line["level"] == "warn" && line["error"].is_string(), "{line}");
-        if program == Path::new(SERVER) {
+        if program == programs::server() {
             assert!(active["peer"] == id && line["peer"] == id, "{active}\n{line}");
         }
         peer.start().unwrap();
@@ -54,7 +54,7 @@ async fn peer_outages_are_logged_as_by_etcd() {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_peer_that_never_responded_is_logged_as_by_etcd() {
-    for (_, program) in both_servers(SERVER) {
+    for (_, program) in both_servers() {
         let dir = tempfile::tempdir().unwrap();
         let ports = free_ports(3).unwrap();
         let (own, absent) = (ports[1], ports[2]);
@@ -100,12 +100,12 @@ fn fatal_errors_reach_every_log_target() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let listen = format!("--listen-peer-urls=http://{}", taken.local_addr().unwrap());
     let everywhere = "--log-outputs=stdout,stderr,a.log";
-    for (_, program) in both_servers(SERVER) {
+    for (_, program) in both_servers() {
         for log in fail(&program, &[&listen, everywhere, "--log-level=fatal"]) {
             assert_fatal(&log, "already in use");
         }
     }
-    let server = Path::new(SERVER);
+    let server = programs::server();
     for log in fail(server, &["--heartbeat-interval=0", everywhere]) {
         assert_fatal(&log, "--heartbeat-interval");
     }
@@ -119,7 +119,7 @@ fn fatal_errors_reach_every_log_target() {
 /// kubeadm's plaintext metrics port causes no warning about ignored certificates. A plaintext client port does.
 #[test]
 fn a_plaintext_metrics_port_logs_no_warning() {
-    for (_, program) in both_servers(SERVER) {
+    for (_, program) in both_servers() {
         for (scheme, expected) in [("https", 0), ("http", 2)] {
             let dir = tempfile::tempdir().unwrap();
             let ports = free_ports(2).unwrap();

@@ -1,14 +1,14 @@
 //! Probes of a member that is not ready, and unrelated files in its data directory. The metrics port must respond and the
 //! client port must accept connections, because a refused probe would cause a restart loop.
 
-use super::fixture::{SERVER, TIMEOUT, configure_member, configure_member_on};
+use super::fixture::{TIMEOUT, configure_member, configure_member_on};
 use rustix::process::Signal;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 use testbed::wait::{Polling, block_until};
-use testbed::{Member, Version, free_ports, reference};
+use testbed::{Member, Version, free_ports, programs, reference};
 
 /// Fetches a page and returns its headers and body. Fails after `timeout`.
 pub fn page(address: &str, path: &str, timeout: Duration) -> std::io::Result<String> {
@@ -57,7 +57,7 @@ fn pages(metrics: &str) -> Vec<(String, String)> {
 fn a_member_without_quorum_responds_to_probes() {
     let dir = tempfile::tempdir().unwrap();
     let etcd = reference(Version::V3_7_4, "etcd");
-    let both = [(&*etcd, "etcd"), (Path::new(SERVER), "quorate")].map(|(program, name)| {
+    let both = [(&*etcd, "etcd"), (programs::server(), "quorate")].map(|(program, name)| {
         let (member, metrics) = start_without_quorum(program, &dir.path().join(name));
         let seen = pages(&metrics);
         let client = member.client_url.trim_start_matches("http://");
@@ -81,7 +81,7 @@ fn unrelated_files_in_the_data_directory_are_ignored() {
         format!("--wal-dir={}", data.join("wal").display()),
         format!("--log-outputs=stderr,{}", data.join("etcd.log").display()),
     ];
-    let mut member = configure_member(Path::new(SERVER), dir.path(), "a", &flags);
+    let mut member = configure_member(programs::server(), dir.path(), "a", &flags);
     for _ in 0..2 {
         member.process.start_and_wait(TIMEOUT).unwrap();
         for rotation in [Signal::USR1, Signal::USR2] {

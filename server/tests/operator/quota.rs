@@ -1,13 +1,12 @@
 //! A quota holds as much data as in etcd, for any value size, and the database sizes mean the same.
 
-use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, configure_member, ours};
+use super::fixture::{Caller, POLLING, TIMEOUT, configure_member, ours};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use std::io::Write as _;
-use std::path::Path;
 use std::process::Command;
 use testbed::wait::until;
-use testbed::{Cluster, Version, reference, thorough};
+use testbed::{Cluster, Version, programs, reference, thorough};
 
 /// A quota of 16 MiB.
 const QUOTA: &str = "--quota-backend-bytes=16777216";
@@ -83,8 +82,8 @@ async fn a_restored_database_fits() {
     while let Some(piece) = pieces.message().await.unwrap() {
         file.write_all(&piece.blob).unwrap();
     }
-    let member = configure_member(Path::new(SERVER), dir.path(), "m1", &[QUOTA.to_owned()]);
-    let restored = Command::new(SERVER)
+    let member = configure_member(programs::server(), dir.path(), "m1", &[QUOTA.to_owned()]);
+    let restored = Command::new(programs::server())
         .args(["restore", path.to_str().unwrap(), "--name=m1"])
         .arg(format!("--initial-cluster=m1={}", member.peer_url))
         .arg(format!("--initial-advertise-peer-urls={}", member.peer_url))

@@ -1,11 +1,10 @@
 //! Replaces members one at a time, as when moving to new hosts.
 
-use super::fixture::{Caller, POLLING, SERVER, configure_member_on, ours, until_logged};
+use super::fixture::{Caller, POLLING, configure_member_on, ours, until_logged};
 use quorate_proto::etcdserverpb as pb;
-use std::path::Path;
 use std::time::Duration;
-use testbed::free_ports;
 use testbed::wait::until;
+use testbed::{free_ports, programs};
 
 /// How long members must have been connected before etcd allows a membership change (`HealthInterval`).
 const CONNECTED: Duration = Duration::from_secs(5);
@@ -52,7 +51,7 @@ async fn members_are_replaced_one_after_the_other() {
         let initial = format!("--initial-cluster={}", initial.join(","));
         let flags = [initial.as_str(), "--initial-cluster-state=existing", SLOW[0], SLOW[1]];
         let flags = flags.map(str::to_owned);
-        let mut member = configure_member_on(Path::new(SERVER), dir.path(), &name, &ports, &flags);
+        let mut member = configure_member_on(programs::server(), dir.path(), &name, &ports, &flags);
         member.process.start_and_wait(Duration::from_secs(60)).unwrap();
         added.push(member);
     }

@@ -1,6 +1,6 @@
 //! A member's safeguards: corruption checks, automatic recovery from NOSPACE, learner promotion, and downgrades as in etcd.
 
-use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, configure_member, ours};
+use super::fixture::{Caller, POLLING, TIMEOUT, configure_member, ours};
 use super::probes::page;
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
 use testbed::wait::until;
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, Version, programs, reference};
 
 use prost::Message as _;
 
@@ -207,7 +207,7 @@ async fn learners_are_promoted() {
         caller.put(&format!("k{n}"), "v").await.unwrap();
     }
     let first = caller.members(true).await.remove(0);
-    let second = configure_member(Path::new(SERVER), dir.path(), "second", &[]);
+    let second = configure_member(programs::server(), dir.path(), "second", &[]);
     let peer_ur_ls = vec![second.peer_url.clone()];
     let added = pb::MemberAddRequest { peer_ur_ls, is_learner: true };
     caller.cluster().member_add(added).await.unwrap();

@@ -1,6 +1,6 @@
 //! `request stats` and `apply request took too long`, compared with real etcd.
 
-use super::fixture::{Caller, POLLING, SERVER};
+use super::fixture::{Caller, POLLING};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
@@ -8,7 +8,7 @@ use quorate_proto::etcdserverpb::request_op::Request as Op;
 use serde_json::Value;
 use std::path::Path;
 use testbed::wait::until;
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, Version, programs, reference};
 
 const EVERYTHING_IS_SLOW: [&str; 2] =
     ["--warning-apply-duration=1ns", "--warning-unary-request-duration=1ns"];
@@ -103,7 +103,7 @@ fn take_released_fields(line: &mut Value) {
 
 #[tokio::test]
 async fn slow_requests_are_logged_with_etcds_fields() {
-    let ours = log_of(Path::new(SERVER)).await;
+    let ours = log_of(programs::server()).await;
     let theirs = log_of(&reference(Version::V3_7_4, "etcd")).await;
     for message in MESSAGES {
         let (mut ours, theirs) = (lines(&ours, message), lines(&theirs, message));

@@ -1,10 +1,9 @@
 //! Certificate files on a file system that hangs.
 
-use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, configure_member_on, until_logged};
-use std::path::Path;
+use super::fixture::{Caller, POLLING, TIMEOUT, configure_member_on, until_logged};
 use std::process::Command;
 use testbed::wait::until;
-use testbed::{Leaf, Pki, free_ports};
+use testbed::{Leaf, Pki, free_ports, programs};
 
 /// The member keeps serving, accepts new TLS connections and can be stopped. Opening a FIFO blocks like a dead NFS mount.
 #[tokio::test]
@@ -16,7 +15,7 @@ async fn a_hung_certificate_file_blocks_nothing() {
     let mut flags = pki.server_flags().unwrap();
     flags.push(format!("--listen-client-urls=http://127.0.0.1:{},{client}", ports[0]));
     flags.push(format!("--listen-peer-urls={peer}"));
-    let mut member = configure_member_on(Path::new(SERVER), dir.path(), "m", &ports, &flags);
+    let mut member = configure_member_on(programs::server(), dir.path(), "m", &ports, &flags);
     member.process.start_and_wait(TIMEOUT).unwrap();
 
     let cert = flags.iter().find_map(|flag| flag.strip_prefix("--cert-file=")).unwrap();

@@ -1,6 +1,6 @@
 //! Upgrades a cluster of an earlier release one member at a time, under load.
 
-use super::fixture::{Caller, POLLING, SERVER, TIMEOUT};
+use super::fixture::{Caller, POLLING, TIMEOUT};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_proto::etcdserverpb as pb;
@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use testbed::Cluster;
 use testbed::wait::until;
+use testbed::{Cluster, programs};
 use tonic::transport::Channel;
 
 /// A member that misses a few dozen entries needs a snapshot.
@@ -118,7 +118,7 @@ async fn restart_with_snapshot(
 async fn a_cluster_upgrades_one_member_at_a_time_under_load() {
     let latest = || testbed::released_server_dir().join("quorate-server").into();
     let old = std::env::var_os("QUORATE_TEST_OLD_SERVER").unwrap_or_else(latest);
-    let (old, new, dir) = (Path::new(&old), Path::new(SERVER), tempfile::tempdir().unwrap());
+    let (old, new, dir) = (Path::new(&old), programs::server(), tempfile::tempdir().unwrap());
     let mut cluster = Cluster::launch(old, dir.path(), 3, &FLAGS);
     let callers: Vec<_> = cluster.client_urls().iter().map(|url| lazy(url)).collect();
     let (acknowledged, seen) = (Writes::default(), Writes::default());

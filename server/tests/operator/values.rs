@@ -1,11 +1,11 @@
 //! Integers, booleans and durations in flags and variables, compared with etcd 3.7.4, and the defaults in `--help`.
 
-use super::fixture::{SERVER, TIMEOUT, configure_member};
+use super::fixture::{TIMEOUT, configure_member};
 use quorate_server::config::FLAGS;
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
-use testbed::{Version, reference};
+use testbed::{Version, programs, reference};
 
 const INTEGERS: &[&str] = &[
     "0",
@@ -76,7 +76,7 @@ fn values_are_accepted_as_by_etcd() {
     let mut differences = Vec::new();
     for (flag, values) in CASES {
         for flag in values.iter().map(|value| format!("{flag}{value}")) {
-            let (ours, theirs) = (outcome(Path::new(SERVER), &flag), outcome(&etcd, &flag));
+            let (ours, theirs) = (outcome(programs::server(), &flag), outcome(&etcd, &flag));
             if ours != theirs {
                 differences.push(format!("{flag}: etcd {theirs:?}, Quorate {ours:?}"));
             }
@@ -88,7 +88,7 @@ fn values_are_accepted_as_by_etcd() {
 /// Both servers start with octal, hexadecimal, negative and underscore-separated values, and read the same numbers.
 #[test]
 fn integers_have_the_same_values_as_in_etcd() {
-    for program in [SERVER.into(), reference(Version::V3_7_4, "etcd")] {
+    for program in [programs::server().into(), reference(Version::V3_7_4, "etcd")] {
         let dir = tempfile::tempdir().unwrap();
         let flags =
             ["--snapshot-count=010000", "--backend-batch-limit=-1", "--grpc-keepalive-timeout=-1s"];
@@ -109,7 +109,7 @@ fn integers_have_the_same_values_as_in_etcd() {
 /// `--help` shows the default of every flag that has one.
 #[test]
 fn help_shows_defaults() {
-    let output = Command::new(SERVER).arg("--help").output().unwrap();
+    let output = Command::new(programs::server()).arg("--help").output().unwrap();
     let help = String::from_utf8(output.stdout).unwrap();
     let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
     for flag in FLAGS.iter().filter(|flag| !flag.default.is_empty()) {

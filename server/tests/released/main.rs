@@ -11,7 +11,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use testbed::{Member, Process, wait};
+use testbed::{Member, Process, programs, wait};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -50,7 +50,7 @@ impl Written {
     fn members(&self, dir: &Path) -> Vec<Process> {
         let urls = self.client_urls.iter().zip(&self.peer_urls);
         let member = |(i, (client, peer)): (usize, (&String, &String))| {
-            let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+            let program = programs::server();
             Member::at(program, dir, &format!("m{}", i + 1), client, peer)
                 .with_flag("initial-cluster", &self.initial_cluster)
                 .with_flag("initial-cluster-token", &self.token)
@@ -206,6 +206,6 @@ async fn data_of_every_release_opens_intact() {
             opened += 1;
         }
     }
-    assert!(opened >= 16, "{} contains too few data directories", releases.display());
+    assert!(opened >= 20, "{} contains too few data directories", releases.display());
     assert_founding_id_is_enforced(&releases.join("70fe3ee6")).await;
 }

@@ -1,17 +1,16 @@
 //! Three etcd members that keep their command lines when the binary is replaced.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
 use tempfile::TempDir;
 use testbed::wait::until;
-use testbed::{Cluster, Member, Version, reference};
+use testbed::{Cluster, Member, Version, programs, reference};
 
 use super::accounts::{client, disable_auth};
 use super::query;
 
-pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
 /// Timeout for a member to serve again on a loaded host.
 pub const READY_MAX: Duration = Duration::from_secs(60);
 
@@ -60,7 +59,7 @@ impl Fixture {
     /// Switches all members to the Quorate binary, keeping their command lines.
     pub fn switch_to_quorate(&mut self) {
         for member in &mut self.cluster.members {
-            member.process.set_program(Path::new(SERVER));
+            member.process.set_program(programs::server());
         }
         self.cluster.start_again(&[0, 1, 2]);
     }

@@ -5,9 +5,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use testbed::{Version, reference, shell_blocks};
+use testbed::{Version, docs, programs, reference, shell_blocks};
 
-use super::fixture::{READY_MAX, SERVER};
+use super::fixture::READY_MAX;
 use super::query;
 use super::single_node::SingleNode;
 
@@ -35,8 +35,8 @@ esac
 
 /// The shell blocks of one section of the guide, joined. Blocks that are meant for later are omitted.
 fn section(title: &str) -> String {
-    let guide = include_str!("../../../docs/migration.md");
-    let now = shell_blocks(guide, title).into_iter().filter(|block| block.note.is_empty());
+    let guide = docs::read("docs/migration.md");
+    let now = shell_blocks(&guide, title).into_iter().filter(|block| block.note.is_empty());
     let commands: String = now.map(|block| block.commands).collect();
     assert!(!commands.is_empty(), "section {title:?} has no commands");
     commands
@@ -62,7 +62,7 @@ impl Host {
         fs::write(&systemctl, SYSTEMCTL).unwrap();
         fs::set_permissions(&systemctl, fs::Permissions::from_mode(0o755)).unwrap();
         let quorate = units.join("bin").join("quorate-server");
-        std::os::unix::fs::symlink(fs::canonicalize(SERVER).unwrap(), quorate).unwrap();
+        std::os::unix::fs::symlink(fs::canonicalize(programs::server()).unwrap(), quorate).unwrap();
         Host { node, units, version }
     }
 
@@ -84,7 +84,7 @@ impl Host {
             .env("ETCDCTL_API", "3")
             .env("UNITS", &self.units)
             .env("ETCD", program("etcd"))
-            .env("QUORATE", fs::canonicalize(SERVER).unwrap())
+            .env("QUORATE", fs::canonicalize(programs::server()).unwrap())
             // Several endpoints, as in a real cluster, because some commands accept only one.
             .env("ENDPOINTS", format!("{0},{0}", self.node.url))
             .env("DATA_DIR", &self.node.data)

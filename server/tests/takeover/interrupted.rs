@@ -1,13 +1,12 @@
 //! Migrations of a real etcd directory that are killed, run out of disk space, or find the directory in use.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use testbed::{Version, reference};
+use testbed::{Version, programs, reference};
 
-use super::fixture::SERVER;
 use super::single_node::SingleNode;
 
 /// Enough keys for a migration to take a while.
@@ -24,7 +23,7 @@ async fn a_killed_migration_can_be_restarted() {
     etcd.kill().unwrap();
     let mut killed = 0;
     for delay in (0..40).map(|n| Duration::from_millis(n * n)) {
-        let mut process = node.process(Path::new(SERVER));
+        let mut process = node.process(programs::server());
         process.start().unwrap();
         std::thread::sleep(delay);
         process.kill().unwrap();
@@ -35,7 +34,7 @@ async fn a_killed_migration_can_be_restarted() {
         assert!(node.data.join("member/snap/db").is_file());
     }
     assert!(killed > 0, "no migration was interrupted");
-    let _running = node.start(Path::new(SERVER));
+    let _running = node.start(programs::server());
     assert_eq!(node.state().await, state);
     assert!(node.is_migrated() && !node.data.join("member.takeover").exists());
 }
@@ -66,7 +65,7 @@ async fn a_full_disk_leaves_etcds_directory_intact() {
     let room = rustix::fs::statvfs(&mount).unwrap();
     let room = room.f_bavail * room.f_frsize;
     fs::write(&filler, vec![1; usize::try_from(room).unwrap() - (4 << 20)]).unwrap();
-    let mut process = node.process(Path::new(SERVER));
+    let mut process = node.process(programs::server());
     process.start().unwrap();
     assert!(!process.wait().unwrap().success());
     let log = fs::read_to_string(&process.log).unwrap();
@@ -79,7 +78,7 @@ async fn a_full_disk_leaves_etcds_directory_intact() {
     assert_eq!(node.state().await, state);
     etcd.kill().unwrap();
     tmpfs("remount,size=600m");
-    let _running = node.start(Path::new(SERVER));
+    let _running = node.start(programs::server());
     assert_eq!(node.state().await, state);
 }
 
@@ -98,7 +97,7 @@ async fn a_running_etcd_keeps_its_directory() {
     node.put(3).await;
     let mut other = SingleNode::new();
     other.data.clone_from(&node.data);
-    let mut process = other.process(Path::new(SERVER));
+    let mut process = other.process(programs::server());
     process.start().unwrap();
     assert!(!process.wait().unwrap().success());
     let log = fs::read_to_string(&process.log).unwrap();

@@ -5,10 +5,10 @@ use std::process::Command;
 
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
 use serde_json::Value;
-use testbed::{Version, reference};
+use testbed::{Version, programs, reference};
 
 use super::content::{alarm, alarms, fill, leased_keys, put_request, same_rows, save, write_more};
-use super::fixture::{READY_MAX, SERVER};
+use super::fixture::READY_MAX;
 use super::query;
 use super::single_node::SingleNode;
 
@@ -22,7 +22,7 @@ fn run(program: &Path, args: &[&str]) -> String {
 
 /// Restores a snapshot with `quorate-server restore`.
 fn restore_with_ours(snapshot: &Path, node: &SingleNode, extra: &[&str]) {
-    restore_with(Path::new(SERVER), &["restore"], snapshot, node, extra);
+    restore_with(programs::server(), &["restore"], snapshot, node, extra);
 }
 
 fn restore_with(
@@ -97,7 +97,7 @@ async fn round_trip(version: Version) {
                 restore_with(&utl, &["snapshot", "restore"], &paths.of_etcd, &node, &[]);
             }
         }
-        let process = node.start(Path::new(SERVER));
+        let process = node.start(programs::server());
         assert_eq!(node.state().await, state, "{name}: HashKV after the migration");
         assert_eq!(alarms(&node.url).await, [0x77]);
         assert_eq!(leased_keys(&node.url).await, ["leased"]);

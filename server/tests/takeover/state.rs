@@ -2,17 +2,16 @@
 //! WAL directory, and a database received from a leader.
 
 use std::fs;
-use std::path::Path;
 
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
 use quorate_proto::etcdserverpb::{AuthEnableRequest, AuthenticateRequest, MemberListRequest};
 use testbed::wait::until;
-use testbed::{Version, reference};
+use testbed::{Version, programs, reference};
 
 use super::content::{alarm, alarms, fill, leased_keys, put_request, save, write_more};
-use super::fixture::{Fixture, READY_MAX, SERVER};
+use super::fixture::{Fixture, READY_MAX};
 use super::load::Load;
 use super::query;
 use super::single_node::SingleNode;
@@ -35,7 +34,7 @@ async fn migrate_full_state(version: Version) {
     query::get(&node.url, "k1", false, READY_MAX).await.unwrap_err();
     etcd.kill().unwrap();
 
-    let _quorate = node.start(Path::new(SERVER));
+    let _quorate = node.start(programs::server());
     // Requests still need a login, with the password that etcd hashed.
     let mut kv = query::kv(&node.url, READY_MAX);
     kv.put(put_request("k1", "nobody's")).await.unwrap_err();

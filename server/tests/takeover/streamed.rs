@@ -1,16 +1,16 @@
 //! A snapshot streamed during writes is consistent at one revision, however slowly it is read.
 
 use std::collections::HashMap;
-use std::path::Path;
 
 use prost::Message as _;
 use quorate_etcd_files::snapfile::SnapshotFile;
 use quorate_proto::etcdserverpb::SnapshotRequest;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_proto::mvccpb::KeyValue;
+use testbed::programs;
 
 use super::content::rows;
-use super::fixture::{READY_MAX, SERVER};
+use super::fixture::READY_MAX;
 use super::load::Load;
 use super::query;
 use super::single_node::SingleNode;
@@ -24,7 +24,7 @@ const PAUSES: usize = 5;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_under_writes_is_consistent() {
     let node = SingleNode::new();
-    let _process = node.start(Path::new(SERVER));
+    let _process = node.start(programs::server());
     node.put(KEYS).await;
     let urls = [node.url.clone()];
     let load = Load::start(&urls, "load", None).await;

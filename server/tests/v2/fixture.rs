@@ -2,13 +2,11 @@
 
 use std::path::Path;
 use testbed::wait::{Polling, block_until};
-use testbed::{Cluster, Version, reference};
-
-pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
+use testbed::{Cluster, Version, programs, reference};
 
 /// A Quorate cluster.
 pub fn ours(dir: &Path, members: usize, extra: &[&str]) -> Cluster {
-    start(Path::new(SERVER), dir, members, extra)
+    start(programs::server(), dir, members, extra)
 }
 
 /// A single etcd member, as the reference.

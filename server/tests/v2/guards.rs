@@ -1,16 +1,15 @@
 //! When the v2 API is unavailable, who may use it, and its size limits.
 
 use super::client::{StreamingResponse, ask, wait_for_expiry};
-use super::fixture::{SERVER, ours};
-use std::path::Path;
-use testbed::Cluster;
+use super::fixture::ours;
 use testbed::wait::{Polling, block_until, require};
+use testbed::{Cluster, programs};
 
 /// The API requires `--enable-v2`, as in etcd since 3.4.
 #[test]
 fn the_v2_api_is_disabled_by_default() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = Cluster::launch(Path::new(SERVER), dir.path(), 1, &[]);
+    let cluster = Cluster::launch(programs::server(), dir.path(), 1, &[]);
     for line in ["GET /", "PUT /a < value=1", "GET ~/v2/machines", "GET ~/v2/members"] {
         let answer = ask(&cluster.members[0].client_url, line);
         assert_eq!((answer.status, &answer.body[..]), (404, "404 page not found\n"), "{line}");
@@ -74,7 +73,7 @@ fn with_authentication_only_root_passes() {
 #[test]
 fn the_first_use_needs_all_members() {
     let dir = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::launch(Path::new(SERVER), dir.path(), 3, &[]);
+    let mut cluster = Cluster::launch(programs::server(), dir.path(), 3, &[]);
     cluster.members[2].process.kill().unwrap();
     // Add the flag later, as in an upgraded cluster.
     let process = &mut cluster.members[0].process;
@@ -140,7 +139,7 @@ fn migration_does_not_drop_v2_keys_silently() {
     let directory = dir.path().join("m1");
     let limit = std::time::Duration::from_secs(60);
     let process = &mut etcd.members[0].process;
-    process.set_program(Path::new(SERVER));
+    process.set_program(programs::server());
     process.start().unwrap();
     process.wait_ready(limit).unwrap_err();
     let refused = process.log_text();

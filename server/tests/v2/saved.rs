@@ -1,7 +1,7 @@
 //! v2 keys survive a kill, a snapshot, and an export from a stopped member.
 
 use super::client::{StreamingResponse, ask};
-use super::fixture::{SERVER, ours};
+use super::fixture::ours;
 use quorate_etcd_files::datadir::TailPolicy;
 use quorate_proto::etcdserverpb::SnapshotRequest;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -10,7 +10,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use testbed::Cluster;
+use testbed::{Cluster, programs};
 
 const READY_MAX: Duration = Duration::from_secs(60);
 const ALL: &str = "GET /?recursive=true&sorted=true";
@@ -73,11 +73,11 @@ async fn save(url: &str, path: &Path) {
 /// Starts a member on a restored data directory.
 fn restored(dir: &Path, file: &Path) -> Cluster {
     // Started once only to get its command line.
-    let mut cluster = Cluster::launch(Path::new(SERVER), dir, 1, &["--enable-v2=true"]);
+    let mut cluster = Cluster::launch(programs::server(), dir, 1, &["--enable-v2=true"]);
     let process = &mut cluster.members[0].process;
     process.kill().unwrap();
     std::fs::remove_dir_all(dir.join("m1")).unwrap();
-    let done = Command::new(SERVER)
+    let done = Command::new(programs::server())
         .args(["restore", file.to_str().unwrap(), "--name=m1"])
         .args(["--initial-cluster=m1=http://127.0.0.1:1"])
         .args(["--initial-advertise-peer-urls=http://127.0.0.1:1"])

@@ -16,6 +16,7 @@ fn fixed_seeds_pass() {
 }
 
 #[test]
+#[ignore = "needs `cargo xtask test`, because its result can differ between runs"]
 fn fresh_seeds_pass() {
     assert!(simulate(&["--runs", "10"]).contains("10 seeds passed"));
 }

@@ -39,6 +39,7 @@ rm -f "$root"/etc/ssh/ssh_host_* "$root/var/lib/dbus/machine-id"
 : > "$root/etc/machine-id"
 : > "$root/etc/resolv.conf"
 umount "$root/proc"
+bash "$here/libc.sh" "$root"
 
 mkdir "$root"/opt/{kubernetes,images}
 cp "$kubernetes"/{kubeadm,kubectl,kubelet} "$root/opt/kubernetes/"

@@ -6,17 +6,17 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::output;
+use crate::{output, programs};
 
 /// Names a directory with a release's artifacts. `cargo xtask release --try` sets it.
 pub const ARTIFACTS: &str = "QUORATE_TEST_ARTIFACTS";
 
 /// Fills the new directory `to` with the artifacts in [`ARTIFACTS`]. Without that variable, it assembles these kinds from the
-/// debug binaries in `build_dir`.
-pub fn provide_artifacts(build_dir: &Path, kinds: &str, to: &Path) -> Result<()> {
+/// programs under test.
+pub fn provide_artifacts(kinds: &str, to: &Path) -> Result<()> {
     let Some(dir) = std::env::var_os(ARTIFACTS) else {
-        let mut release = Command::new(build_dir.join("xtask"));
-        release.args(["release", "--dev", "--only", kinds, "--programs"]).arg(build_dir);
+        let mut release = Command::new(programs::build_dir().join("xtask"));
+        release.args(["release", "--dev", "--only", kinds, "--programs"]).arg(programs::dir());
         return output(release.arg("--to").arg(to)).map(drop);
     };
     fs::create_dir(to)?;

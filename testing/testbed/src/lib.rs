@@ -5,18 +5,19 @@ mod artifacts;
 mod clients;
 mod cluster;
 mod dns;
+pub mod docs;
 mod full_tests;
-mod guide;
 pub mod hosts;
 mod kubernetes;
 mod member;
+mod notes;
 mod output;
 mod pki;
 mod port;
 mod process;
+pub mod programs;
 mod reference;
 mod repository;
-mod skip;
 pub mod temporary;
 mod usage;
 mod versitygw;
@@ -26,20 +27,20 @@ pub use artifacts::{ARTIFACTS, provide_artifacts};
 pub use clients::{Client, prometheus, prometheus_dir};
 pub use cluster::{Cluster, Plan};
 pub use dns::{Dns, Service};
-pub use full_tests::{FULL_TESTS, SAMPLED, thorough};
-pub use guide::{Block, shell_blocks};
+pub use docs::{Block, shell_blocks};
+pub use full_tests::{FULL_TESTS, thorough};
 pub use kubernetes::{ApiServer, KUBERNETES, Kubeconfig, kubernetes, kubernetes_dir};
 pub use member::{Member, initial_cluster, member_flags};
+pub use notes::Notes;
 pub use output::output;
 pub use pki::{Leaf, Pair, Pki};
 pub use port::{free_port, free_ports, free_url};
 pub use process::Process;
 pub use reference::{
     LATEST_RELEASE, Version, both_servers, reference, reference_by_name, reference_home,
-    released_server_dir, sibling_binary,
+    released_server_dir,
 };
 pub use repository::repository;
-pub use skip::{SKIPPED, skip};
 pub use usage::Usage;
 pub use versitygw::{VERSITYGW, versitygw, versitygw_dir};
 pub use wait::wait_for;

@@ -1,8 +1,10 @@
-//! Locates this workspace's binaries, and the real etcd binaries that tests compare with. `cargo xtask reference` installs those.
+//! Locates the real etcd binaries that tests compare with. `cargo xtask reference` installs them.
 
-use std::path::{Path, PathBuf};
+use std::fmt;
+use std::path::PathBuf;
+use std::str::FromStr;
 
-use super::repository::repository;
+use crate::{notes, programs, repository};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
@@ -14,11 +16,14 @@ pub enum Version {
     V3_5_37,
     /// From PyPI.
     V3_5_1,
-    /// Debian's.
+    /// Debian 12's.
     V3_4_23,
 }
 
 impl Version {
+    pub const ALL: [Self; 5] =
+        [Self::V3_7_4, Self::V3_6_18, Self::V3_5_37, Self::V3_5_1, Self::V3_4_23];
+
     /// `X.Y.Z`.
     pub fn name(self) -> &'static str {
         match self {
@@ -31,39 +36,52 @@ impl Version {
     }
 }
 
+impl fmt::Display for Version {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(self.name())
+    }
+}
+
+impl FromStr for Version {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let found = Self::ALL.into_iter().find(|version| version.name() == text);
+        found.ok_or_else(|| format!("expected one of {}", Self::ALL.map(Self::name).join(", ")))
+    }
+}
+
 /// The path of `etcd`, `etcdctl` or `etcdutl` of a version.
 ///
 /// # Panics
-/// If the binary is missing, so that the test cannot pass without comparing.
+/// If the binary is missing, so that the test cannot pass without comparing. `cargo xtask test` then installs the release and
+/// starts the test again, or reports it as skipped.
 pub fn reference(version: Version, program: &str) -> PathBuf {
     reference_by_name(version.name(), program)
 }
 
 /// Like [`reference()`], for a version written as `X.Y.Z`.
 pub fn reference_by_name(version: &str, program: &str) -> PathBuf {
-    let path = reference_home().join(version).join(program);
+    let dir = reference_home().join(version);
+    if !dir.exists() {
+        notes::add(notes::MISSING_ETCD, version);
+    }
+    let path = dir.join(program);
     assert!(path.exists(), "{} is missing. Run `cargo xtask reference` first.", path.display());
     path
 }
 
-/// This Quorate server labelled `ours`, then etcd 3.7.4 labelled `etcd`, for a test that runs on both.
-pub fn both_servers(ours: impl Into<PathBuf>) -> [(&'static str, PathBuf); 2] {
-    [("ours", ours.into()), ("etcd", reference(Version::V3_7_4, "etcd"))]
+/// Quorate's server labelled `ours`, then etcd 3.7.4 labelled `etcd`, for a test that runs on both.
+pub fn both_servers() -> [(&'static str, PathBuf); 2] {
+    [("ours", programs::server().to_owned()), ("etcd", reference(Version::V3_7_4, "etcd"))]
 }
 
 /// The commit of Quorate's latest release.
-pub const LATEST_RELEASE: &str = "70fe3ee6";
+pub const LATEST_RELEASE: &str = "00a373a2";
 
 /// The directory with that release's `quorate-server`, which `cargo xtask test` builds when a test needs it.
 pub fn released_server_dir() -> PathBuf {
     reference_home().join(format!("quorate-{LATEST_RELEASE}"))
-}
-
-/// The workspace binary `name`, which is built next to `binary`. Panics if it is missing.
-pub fn sibling_binary(binary: &str, name: &str) -> PathBuf {
-    let path = Path::new(binary).with_file_name(name);
-    assert!(path.is_file(), "{} is missing. Run `cargo build --workspace --bins`.", path.display());
-    path
 }
 
 /// The directory with etcd and the other third-party test binaries.

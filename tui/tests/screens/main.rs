@@ -228,7 +228,7 @@ fn table_layout_is_stable() {
 /// names the screen, and `QUORATE_UPDATE_SCREENS=1` regenerates them.
 #[test]
 fn the_manual_shows_the_real_screens() {
-    let path = testbed::repository().join("docs/dashboard.md");
+    let path = testbed::docs::path("docs/dashboard.md");
     let manual = std::fs::read_to_string(&path).expect("the manual is there");
     let mut drawn = String::new();
     let mut rest = manual.as_str();

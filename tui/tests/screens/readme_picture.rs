@@ -19,7 +19,7 @@ const LINES: u16 = 45;
 
 #[test]
 fn the_readme_shows_the_real_dashboard() {
-    let path = testbed::repository().join("docs/images/dashboard.svg");
+    let path = testbed::docs::path("docs/images/dashboard.svg");
     let mut app = replayed(Path::new("tests/screens/readme_recording.gz"));
     // Hide the replay controls, to show the screen as it looks on a live cluster.
     app.world.playing = None;
@@ -54,7 +54,7 @@ fn replayed(recording: &Path) -> App {
 /// Every screen can be drawn from the recordings of earlier releases.
 #[test]
 fn released_recordings_are_drawn() {
-    ["f015747", "51b29e9", "70fe3ee6"].into_iter().for_each(assert_is_drawn);
+    ["f015747", "51b29e9", "70fe3ee6", "00a373a2"].into_iter().for_each(assert_is_drawn);
 }
 
 #[test]

@@ -8,10 +8,15 @@ use std::time::{Duration, Instant};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
 use testbed::temporary::{Cluster, Setup};
-use testbed::{Version, free_url, reference, thorough};
+use testbed::{Version, free_url, programs, reference, thorough};
 
+use crate::start_in;
 use crate::tmux::Terminal;
-use crate::{quorate_server, start_in};
+
+/// The servers for an action whose plan the incident catalogue runs on the newer etcd releases.
+fn oldest_etcd_and_quorate() -> [PathBuf; 2] {
+    [reference(Version::V3_4_23, "etcd"), programs::server().to_owned()]
+}
 
 /// The servers that the dashboard supports.
 pub fn servers() -> Vec<PathBuf> {
@@ -20,7 +25,7 @@ pub fn servers() -> Vec<PathBuf> {
     etcd.iter()
         .copied()
         .map(|version| reference(version, "etcd"))
-        .chain([quorate_server()])
+        .chain([programs::server().to_owned()])
         .collect()
 }
 
@@ -121,7 +126,7 @@ fn has_survivor(screen: &str, role: &str) -> bool {
 #[test]
 #[ignore = "long"]
 fn a_dead_member_is_replaced() {
-    for server in servers() {
+    for server in oldest_etcd_and_quorate() {
         let setup = Setup { server: server.clone(), n_members: 3, flags: vec![] };
         let mut cluster = Cluster::start_as(setup);
         let home = tempfile::tempdir().expect("a directory");
@@ -156,9 +161,9 @@ fn a_dead_member_is_replaced() {
 #[ignore = "long"]
 fn writes_are_allowed_again() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    for server in servers() {
+    for server in oldest_etcd_and_quorate() {
         let mut flags = vec!["--quota-backend-bytes=16777216".to_owned()];
-        if server == quorate_server() {
+        if server == programs::server() {
             // Otherwise Quorate would disarm the alarm automatically.
             flags.push("--nospace-disarm-after=0s".into());
         }
@@ -192,7 +197,7 @@ fn writes_are_allowed_again() {
 fn writes_continue_during_defragmentation() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     for server in servers() {
-        let is_etcd = server != quorate_server();
+        let is_etcd = server != programs::server();
         let cluster = Cluster::start_as(Setup { server, n_members: 3, flags: vec![] });
         let config = Config::new(cluster.endpoints());
         let client = runtime.block_on(Client::connect(config)).expect("a client");

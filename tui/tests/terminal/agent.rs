@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
+use testbed::programs;
 use testbed::temporary::Cluster;
 
+use crate::start_in;
 use crate::tmux::Terminal;
-use crate::{sibling_binary, start_in};
 
 /// Writes a profile that backs up into the test's directory.
 fn write_profile(home: &Path, endpoint: &str, agent: &Path) {
@@ -23,10 +24,10 @@ fn write_profile(home: &Path, endpoint: &str, agent: &Path) {
 /// aborted with Ctrl-C. The dashboard returns unchanged each time, and restores the terminal on exit.
 #[test]
 fn terminal_is_restored_after_running_the_agent() {
-    let agent = sibling_binary("quorate-backup-agent");
+    let agent = programs::agent();
     let cluster = Cluster::start(1);
     let home = tempfile::tempdir().expect("a directory");
-    write_profile(home.path(), &cluster.endpoint(0), &agent);
+    write_profile(home.path(), &cluster.endpoint(0), agent);
     let terminal = Terminal::open(120, 40);
     let settings = terminal.line_settings();
     start_in(&terminal, home.path(), "--profile trial --write");

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use rustix::process::{Pid, Signal, kill_process};
 use testbed::temporary::{Cluster, Setup};
-use testbed::{Version, reference};
+use testbed::{Version, programs, reference};
 use unicode_width::UnicodeWidthStr;
 
 use crate::actions::{confirm, open, quit};
+use crate::start_in;
 use crate::tmux::Terminal;
-use crate::{quorate_server, start_in};
 
 /// Runs `etcdctl` and returns its output.
 pub fn etcdctl(endpoint: &str, words: &[&str]) -> String {
@@ -30,7 +30,7 @@ fn make(terminal: &Terminal, line: &str) {
 #[test]
 #[ignore = "long"]
 fn key_change_is_undone() {
-    for server in [reference(Version::V3_7_4, "etcd"), quorate_server()] {
+    for server in [reference(Version::V3_7_4, "etcd"), programs::server().to_owned()] {
         let cluster = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
         let endpoint = cluster.endpoint(0);
         let read = || etcdctl(&endpoint, &["get", "--print-value-only", "/limit"]);
@@ -71,7 +71,7 @@ fn key_change_is_undone() {
 #[test]
 #[ignore = "long"]
 fn other_clients_changes_are_restored() {
-    for server in [reference(Version::V3_7_4, "etcd"), quorate_server()] {
+    for server in [reference(Version::V3_7_4, "etcd"), programs::server().to_owned()] {
         let cluster = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
         let endpoint = cluster.endpoint(0);
         let read = || etcdctl(&endpoint, &["get", "--print-value-only", "/host"]);
@@ -178,7 +178,7 @@ fn a_value_is_edited() {
 /// expired, it is restored without one.
 #[test]
 fn latest_deleted_value_is_restored() {
-    for server in [reference(Version::V3_7_4, "etcd"), quorate_server()] {
+    for server in [reference(Version::V3_7_4, "etcd"), programs::server().to_owned()] {
         let cluster = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
         let endpoint = cluster.endpoint(0);
         let others = |n| (0..n).for_each(|_| drop(etcdctl(&endpoint, &["put", "/other", "x"])));

@@ -3,10 +3,11 @@
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, prefix_end};
 use std::time::Duration;
+use testbed::programs;
 use testbed::temporary::{Cluster, Setup};
 
 use crate::tmux::Terminal;
-use crate::{quorate_server, servers, start_in};
+use crate::{servers, start_in};
 
 /// Stores 24 MB of values, then lists them repeatedly, with a few writes in between.
 async fn list_repeatedly(endpoints: Vec<String>, stored: std::sync::mpsc::SyncSender<()>) {
@@ -36,7 +37,7 @@ async fn list_repeatedly(endpoints: Vec<String>, stored: std::sync::mpsc::SyncSe
 #[ignore = "long"]
 fn large_reads_are_shown() {
     for server in servers() {
-        let is_quorate = server == quorate_server();
+        let is_quorate = server == programs::server();
         let cluster = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)

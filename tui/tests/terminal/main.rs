@@ -10,16 +10,19 @@ mod interaction;
 mod keys;
 mod load;
 mod past;
+mod screen;
 mod slow_cluster;
 mod tmux;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+use testbed::programs;
 use testbed::temporary::{Cluster, Setup};
 
 use actions::{confirm, quit, servers, wait_for_end};
+use screen::leader;
 use tmux::Terminal;
 
 /// The dashboard's request timeout.
@@ -27,7 +30,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Starts the dashboard, followed by a command that prints its exit code. Its files go into `home`.
 fn start_in(terminal: &Terminal, home: &Path, arguments: &str) {
-    let program = env!("CARGO_BIN_EXE_quorate-tui");
+    let program = programs::tui().display();
     let home = home.display();
     terminal.type_line(&format!(
         "clear; export HOME={home}; unset XDG_CONFIG_HOME XDG_STATE_HOME; cd {home}; {program} --refresh 250ms \
@@ -37,7 +40,7 @@ fn start_in(terminal: &Terminal, home: &Path, arguments: &str) {
 }
 
 fn start(terminal: &Terminal, prefix: &str, cluster: &Cluster) {
-    let program = env!("CARGO_BIN_EXE_quorate-tui");
+    let program = programs::tui().display();
     let endpoints = cluster.endpoints().join(",");
     let command = format!(
         "{prefix} {program} --refresh 250ms --timeout {}s --endpoints {endpoints}",
@@ -84,43 +87,6 @@ fn member_failure_is_shown_live() {
     terminal.press("q");
     terminal.wait_for("ended-with=0");
     terminal.assert_clean(&settings);
-}
-
-/// The Quorate server binary, built next to the dashboard.
-fn quorate_server() -> PathBuf {
-    sibling_binary("quorate-server")
-}
-
-/// Another workspace binary, built next to the dashboard.
-fn sibling_binary(name: &str) -> PathBuf {
-    testbed::sibling_binary(env!("CARGO_BIN_EXE_quorate-tui"), name)
-}
-
-/// A Quorate cluster shows its members too, and the new leader after the old one is killed.
-#[test]
-#[ignore = "long"]
-fn quorate_cluster() {
-    let setup = Setup { server: quorate_server(), n_members: 3, flags: vec![] };
-    let mut cluster = Cluster::start_as(setup);
-    let terminal = Terminal::open(120, 36);
-    start(&terminal, "", &cluster);
-    terminal.wait_for("3 of 3 alive, can lose 1");
-    let screen = terminal.wait_until("a leader", |screen| leader(screen).is_some());
-    let old = leader(&screen).expect("the screen shows a leader");
-    cluster.kill(old - 1);
-    terminal.wait_for("2 of 3 alive, can lose 0");
-    terminal.wait_until("a new leader", |screen| leader(screen).is_some_and(|new| new != old));
-    cluster.restart(old - 1);
-    terminal.wait_for("3 of 3 alive, can lose 1");
-    terminal.press("q");
-    terminal.wait_for("ended-with=0");
-}
-
-/// The number of the member whose row says "leader".
-fn leader(screen: &str) -> Option<usize> {
-    let mut rows = screen.lines().filter(|line| line.contains(" leader "));
-    let row = rows.find(|line| line.contains(['●', '◆', '▲']))?;
-    row.split_whitespace().find_map(|word| word.strip_prefix('n')?.parse::<usize>().ok())
 }
 
 /// A plan cannot be confirmed in read-only mode. In write mode `y` moves the leader, and the audit log records it.
@@ -355,7 +321,7 @@ fn no_color_keeps_bold() {
 /// Without a terminal the program says what to use instead.
 #[test]
 fn no_terminal_no_dashboard() {
-    let output = std::process::Command::new(env!("CARGO_BIN_EXE_quorate-tui"))
+    let output = std::process::Command::new(programs::tui())
         .args(["--endpoints", "127.0.0.1:2379"])
         .stdin(std::process::Stdio::null())
         .output()
@@ -371,7 +337,7 @@ fn non_interactive_output() {
     let cluster = Cluster::start(1);
     let endpoint = cluster.endpoint(0);
     let run = |arguments: &[&str]| {
-        let output = std::process::Command::new(env!("CARGO_BIN_EXE_quorate-tui"))
+        let output = std::process::Command::new(programs::tui())
             .args(["--refresh", "200ms", "--timeout", &format!("{}s", REQUEST_TIMEOUT.as_secs())])
             .args(arguments)
             .output()

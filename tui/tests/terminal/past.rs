@@ -6,12 +6,12 @@ use std::process::Command;
 use jiff::Timestamp;
 use testbed::temporary::{Cluster, Setup};
 use testbed::wait::{Polling, block_until};
-use testbed::{Process, Version, reference};
+use testbed::{Process, Version, programs, reference};
 
 use crate::actions::{confirm, type_the_name};
 use crate::keys::etcdctl;
+use crate::start_in;
 use crate::tmux::Terminal;
-use crate::{quorate_server, sibling_binary, start_in};
 
 const POLLING: Polling = Polling::secs(60).every_ms(100);
 
@@ -56,7 +56,7 @@ impl Scene {
     }
 
     fn agent(&self, line: &str) -> String {
-        let mut command = Command::new(sibling_binary("quorate-backup-agent"));
+        let mut command = Command::new(programs::agent());
         let output = command.args(self.agent_arguments(line)).output().expect("the agent runs");
         String::from_utf8(output.stdout).expect("text")
     }
@@ -93,7 +93,7 @@ impl Scene {
 }
 
 fn servers() -> [PathBuf; 2] {
-    [reference(Version::V3_7_4, "etcd"), quorate_server()]
+    [reference(Version::V3_7_4, "etcd"), programs::server().to_owned()]
 }
 
 #[test]
@@ -154,8 +154,8 @@ fn record_a_mistake(scene: &Scene) -> (Process, Timestamp) {
     let endpoints = format!("--endpoints {}", scene.cluster.endpoint(0));
     let arguments =
         scene.agent_arguments(&format!("run --schedule @yearly --delta-every 1s {endpoints}"));
-    let program = sibling_binary("quorate-backup-agent");
-    let mut agent = Process::new("agent", scene.home.path(), &program, &arguments);
+    let program = programs::agent();
+    let mut agent = Process::new("agent", scene.home.path(), program, &arguments);
     scene.etcdctl("put /app/config old");
     agent.start().expect("the agent starts");
     block_until("a backup", POLLING, || scene.agent("keys").contains("/app/config"));
@@ -226,7 +226,7 @@ fn run_the_plans_command(scene: &Scene) {
     scene.enter(":restore-keys /app/users/", "Creates 2 keys");
     scene.terminal.press("c");
     let command = scene.terminal.copied("restore-keys /app/users/");
-    let binaries = sibling_binary("quorate-backup-agent").with_file_name("");
+    let binaries = programs::dir();
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", &format!("{} --yes", command.trim())]).env("PATH", binaries);
     let output = shell.current_dir(scene.home.path()).output().expect("a shell");
@@ -239,7 +239,7 @@ fn run_the_plans_command(scene: &Scene) {
 
 #[test]
 fn a_stopped_restore_is_resumed() {
-    let scene = Scene::new(quorate_server());
+    let scene = Scene::new(programs::server().to_owned());
     scene.etcdctl("put /app/a one");
     scene.etcdctl(&format!("snapshot save {}", scene.path("etcd.db").display()));
     scene.etcdctl("del /app/a");
@@ -267,7 +267,7 @@ fn a_stopped_restore_is_resumed() {
 
 #[test]
 fn a_member_of_another_cluster_is_not_restored_from() {
-    let scene = Scene::new(quorate_server());
+    let scene = Scene::new(programs::server().to_owned());
     let mut other = Cluster::start(1);
     etcdctl(&other.endpoint(0), &["put", "/app/a", "staging"]);
     other.stop(0);
@@ -284,7 +284,7 @@ fn a_member_of_another_cluster_is_not_restored_from() {
 
 #[test]
 fn a_terminating_namespace_is_reported() {
-    let scene = Scene::new(quorate_server());
+    let scene = Scene::new(programs::server().to_owned());
     let namespace = |name: &str, more: &str| {
         let object = format!(
             r#"{{"apiVersion":"v1","kind":"Namespace","metadata":{{"name":"{name}"{more}}}}}"#
@@ -303,7 +303,7 @@ fn a_terminating_namespace_is_reported() {
 
 #[test]
 fn owned_objects_need_a_restart_of_the_controllers() {
-    let scene = Scene::new(quorate_server());
+    let scene = Scene::new(programs::server().to_owned());
     let owned = r#","ownerReferences":[{"apiVersion":"a.io/v1","kind":"Widget","uid":"a"}]"#;
     for (name, more) in [("a", ""), ("b", owned)] {
         let object = format!(
@@ -325,7 +325,7 @@ fn owned_objects_need_a_restart_of_the_controllers() {
 /// A store that accepts connections and never responds.
 #[test]
 fn a_missing_or_hung_store_blocks_nothing() {
-    let scene = Scene::new(quorate_server());
+    let scene = Scene::new(programs::server().to_owned());
     let store = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = store.local_addr().expect("an address");
     scene.terminal.type_line(

@@ -1,4 +1,4 @@
-//! Builds the binaries, starts the demo environment, and runs the interactive or the headless demo.
+//! Starts the demo environment, and runs the interactive or the headless demo.
 
 use std::path::PathBuf;
 use std::process::{Child, Command};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use tokio::signal::unix::{SignalKind, signal};
-use xtask_support::{prerequisites, repo};
+use xtask_support::repo;
 
 use crate::environment::{Environment, Programs};
 use crate::headless;
@@ -31,20 +31,21 @@ pub struct Options {
     /// Inject no failures while the dashboard is open
     #[arg(long)]
     calm: bool,
-    /// Use the existing binaries without building
-    #[arg(long)]
-    no_build: bool,
+    /// Use the programs in this directory, such as a release's, instead of building them
+    #[arg(long, value_name = "DIR", conflicts_with = "release")]
+    programs: Option<PathBuf>,
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    let profile = if options.release { "release" } else { "debug" };
-    if !options.no_build {
-        prerequisites::install("demo", &[prerequisites::MAKE])?;
-        println!("demo: building (the first build takes a few minutes)");
-        let binaries = ["quorate-server", "quorate-backup-agent", "quorate-tui"];
-        repo::build_binaries(&binaries, options.release)?;
-    }
-    let programs = Programs::in_dir(&repo::target_dir().join(profile), options.server.clone());
+    let dir = match &options.programs {
+        Some(dir) => dir.clone(),
+        None if options.release => {
+            repo::build_binaries(&["quorate-server", "quorate-backup-agent", "quorate-tui"], true)?
+        }
+        // The launcher has built them together with this program.
+        None => std::env::current_exe()?.with_file_name(""),
+    };
+    let programs = Programs::in_dir(&dir, options.server.clone());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
         // However the demo ends, dropping the environment kills its processes and removes its directory.

@@ -1,4 +1,4 @@
-//! The demo environment: three members, an S3 server, the backup agent and a write load, in one temporary directory.
+//! The demo environment: three members, the backup agent with its store, and a write load, in one temporary directory.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -13,9 +13,10 @@ use testbed::{Cluster, Plan, Process};
 use xtask_support::durability::{Ledger, Load, Pace};
 
 use crate::mistake;
-use crate::object_store::{ACCESS_KEY, BUCKET, ObjectStore, SECRET_KEY};
 
 const MEMBERS: usize = 3;
+/// The directory of the backups. An S3 server would have to be compiled first.
+const STORE: &str = "backups";
 /// About 40 puts per second: visible on the dashboard, but light on the host.
 const LIGHT_LOAD: Pace = Pace { writers: 4, pause: Duration::from_millis(100), counter_base: 0 };
 /// Small enough to fill up during the demo.
@@ -24,7 +25,7 @@ const QUOTA_BYTES: u64 = 64 << 20;
 const AGENT_STOP_MAX: Duration = Duration::from_secs(10);
 const AGENT_RUN_MAX: Duration = Duration::from_secs(60);
 
-type Variables = [(&'static str, String); 7];
+type Variables = [(&'static str, String); 3];
 
 pub struct Programs {
     pub server: PathBuf,
@@ -50,7 +51,6 @@ pub struct Environment {
     pub programs: Programs,
     agent: Process,
     load: Option<Load>,
-    store: ObjectStore,
     // Last, so that it is dropped after everything that writes to it.
     dir: TempDir,
 }
@@ -67,12 +67,11 @@ impl Environment {
         println!("demo: members are ready at {}", urls.join(" "));
         mistake::create_orders(&Client::connect(Config::new(urls.clone())).await?).await?;
 
-        let store = ObjectStore::start(&dir.path().join("s3")).await?;
-        println!("demo: S3 store at {}, bucket {BUCKET}", store.url);
+        std::fs::create_dir(dir.path().join(STORE))?;
         let flags = ["run", "--schedule", "* * * * *", "--delta-every", "2s"].map(str::to_owned);
         let mut agent = Process::new("backup-agent", dir.path(), &programs.agent, &flags);
         for (name, value) in
-            variables(dir.path(), &urls, &store).into_iter().chain([status_file(dir.path())])
+            variables(dir.path(), &urls).into_iter().chain([status_file(dir.path())])
         {
             agent = agent.with_variable(name, &value);
         }
@@ -82,7 +81,7 @@ impl Environment {
         let ledger = Arc::new(Ledger::default());
         let load = Some(Load::start(&urls, &ledger, LIGHT_LOAD)?);
         println!("demo: writing about 40 keys per second");
-        Ok(Self { cluster, ledger, programs, agent, load, store, dir })
+        Ok(Self { cluster, ledger, programs, agent, load, dir })
     }
 
     pub fn work_dir(&self) -> &Path {
@@ -99,7 +98,7 @@ impl Environment {
     }
 
     fn agent_variables(&self) -> Variables {
-        variables(self.dir.path(), &self.cluster.client_urls(), &self.store)
+        variables(self.dir.path(), &self.cluster.client_urls())
     }
 
     /// Runs a command of the agent on the demo's cluster and store, and returns its output.
@@ -143,7 +142,6 @@ impl Environment {
             Err(anyhow::anyhow!("the backup agent exited unexpectedly:\n{}", self.agent.log_end()))
         };
         let cluster = self.cluster.stop();
-        drop(self.store);
         let path = self.dir.path().display().to_string();
         self.dir.close().with_context(|| format!("cannot remove {path}"))?;
         agent.and(cluster)
@@ -154,15 +152,11 @@ fn status_file(dir: &Path) -> (&'static str, String) {
     ("QUORATE_BACKUP_STATUS_FILE", dir.join("status.json").to_string_lossy().into_owned())
 }
 
-/// The agent's settings. They are environment variables, because other users can read a process's arguments.
-fn variables(dir: &Path, urls: &[String], store: &ObjectStore) -> Variables {
+/// The agent's settings. They are environment variables, so that the dashboard passes them on.
+fn variables(dir: &Path, urls: &[String]) -> Variables {
     [
         ("QUORATE_BACKUP_ENDPOINTS", urls.join(",")),
-        ("QUORATE_BACKUP_STORE", format!("s3://{BUCKET}/demo")),
-        ("QUORATE_BACKUP_S3_ENDPOINT", store.url.clone()),
+        ("QUORATE_BACKUP_STORE", format!("file://{}", dir.join(STORE).display())),
         ("QUORATE_BACKUP_SPOOL_DIR", dir.to_string_lossy().into_owned()),
-        ("AWS_ACCESS_KEY_ID", ACCESS_KEY.to_owned()),
-        ("AWS_SECRET_ACCESS_KEY", SECRET_KEY.to_owned()),
-        ("AWS_EC2_METADATA_DISABLED", "true".to_owned()),
     ]
 }

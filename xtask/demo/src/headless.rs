@@ -78,7 +78,7 @@ async fn take_backup(env: &Environment) -> Result<Backup> {
     let revision =
         manifest["snapshot"]["revision"].as_i64().context("the manifest has no revision")?;
     let id = manifest["id"].as_str().context("the manifest has no id")?.to_owned();
-    println!("demo: step 3: uploaded backup {id} at revision {revision} ({:.1?})", start.elapsed());
+    println!("demo: step 3: stored backup {id} at revision {revision} ({:.1?})", start.elapsed());
     Ok(Backup { id, revision })
 }
 

@@ -7,7 +7,6 @@ mod command;
 mod environment;
 mod headless;
 mod mistake;
-mod object_store;
 mod tour;
 
 use std::process::ExitCode;

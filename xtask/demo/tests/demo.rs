@@ -6,9 +6,8 @@ use std::process::Command;
 fn the_headless_demo_succeeds_and_cleans_up() {
     let places = tempfile::tempdir().unwrap();
     let demo = Command::new(env!("CARGO_BIN_EXE_xtask-demo"))
-        .args(["--headless", "5"])
-        // `cargo xtask test` has already built everything. Otherwise the demo builds what it needs.
-        .args(std::env::var_os("QUORATE_IS_BUILT").map(|_| "--no-build"))
+        .args(["--headless", "5", "--programs"])
+        .arg(testbed::programs::dir())
         // The demo creates all its files under TMPDIR.
         .env("TMPDIR", places.path())
         .output()

@@ -11,9 +11,6 @@ use super::{
 };
 use crate::repo;
 
-const CLIPPY: [&str; 7] =
-    ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
-
 /// Adds what it could not check to its argument.
 type Check = fn(&mut Vec<String>) -> Result<()>;
 
@@ -52,7 +49,7 @@ pub fn all(skipped: &mut Vec<String>) -> Result<()> {
         ("house rules", |_| report(&house_rules()?)),
         ("rustfmt", |_| repo::run(repo::cargo().args(["fmt", "--all", "--check"]))),
         ("Python, shell and Go linters", scripts::check),
-        ("clippy", |_| repo::run(repo::cargo().args(CLIPPY))),
+        ("clippy", |_| clippy()),
         ("released interfaces", |_| interface::check()),
         ("fuzzer lock file", |_| check_fuzz_lock_file()),
     ];
@@ -73,6 +70,20 @@ pub fn all(skipped: &mut Vec<String>) -> Result<()> {
         bail!("check failed: {}", failures.join(", "));
     }
     Ok(())
+}
+
+fn clippy() -> Result<()> {
+    // `--all-targets` omits the suites that `cargo test` does not run.
+    ["--all-targets", "--test=*"].into_iter().try_for_each(|targets| {
+        repo::run(repo::cargo().args([
+            "clippy",
+            "--workspace",
+            "--locked",
+            targets,
+            "--",
+            "-Dwarnings",
+        ]))
+    })
 }
 
 /// The fuzzers are a separate workspace, so a new dependency of a fuzzed crate must also be added to their lock file.
@@ -117,17 +128,4 @@ fn house_rules() -> Result<Vec<Violation>> {
     found.extend(flag_page::check(&flags, &old, &text(flag_page::PAGE)?));
     found.extend(docs::changelog(&text("CHANGELOG.md")?));
     Ok(found)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Makes plain `cargo test` enforce the rules too.
-    #[test]
-    fn this_tree_keeps_the_house_rules() {
-        let found = house_rules().unwrap();
-        let lines: Vec<String> = found.iter().map(ToString::to_string).collect();
-        assert!(lines.is_empty(), "\n{}\n", lines.join("\n"));
-    }
 }

@@ -65,10 +65,7 @@ pub fn print(options: &Options) -> Result<()> {
 fn public_names(programs: Option<PathBuf>) -> Result<BTreeSet<String>> {
     let programs = match programs {
         Some(programs) => programs,
-        None => {
-            repo::build_all()?;
-            repo::target_dir().join("debug")
-        }
+        None => repo::build_binaries(&crate::release::all_programs(), false)?,
     };
     let mut found = BTreeSet::new();
     for flag in server_flags()? {

@@ -9,14 +9,9 @@ use anyhow::{Context, Result, ensure};
 use testbed::hosts::{COMPOSE, compose_dir, script, system_dir};
 use testbed::{KUBERNETES, kubernetes_dir};
 
-use crate::prerequisites::{self, Prerequisite};
+use crate::prerequisites::{self, DEBOOTSTRAP};
 use crate::{reference, repo};
 
-pub const DEBOOTSTRAP: Prerequisite = Prerequisite {
-    program: "debootstrap",
-    package: "debootstrap",
-    why: "creating the test system",
-};
 const ADD_ONS: [&str; 2] = ["kubernetes-helm=4.2.0", "coredns=1.8.4"];
 const PROGRAMS: [&str; 9] = [
     "coredns",

@@ -2,4 +2,4 @@
 
 mod command;
 
-pub use command::{DEBOOTSTRAP, Options, download, run};
+pub use command::{Options, download, run};

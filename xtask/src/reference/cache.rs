@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use testbed::reference_home;
+use testbed::{Version, reference_home};
 
-use super::obtain::Version;
+use super::obtain::{programs, sources};
 use crate::repo;
 
 pub fn version_dir(version: Version) -> PathBuf {
@@ -19,7 +19,7 @@ pub fn version_dir(version: Version) -> PathBuf {
 /// The cache directory. Its name includes a hash of the build's sources, so changing them triggers a rebuild.
 pub fn cached(version: Version) -> Result<PathBuf> {
     let mut hash = DefaultHasher::new();
-    for file in version.sources() {
+    for file in sources(version) {
         let path = repo::root().join("xtask/reference").join(file);
         hash.write(&fs::read(&path).with_context(|| path.display().to_string())?);
     }
@@ -29,7 +29,7 @@ pub fn cached(version: Version) -> Result<PathBuf> {
 
 /// Whether all binaries of the version exist and are executable.
 pub fn is_complete(version: Version, dir: &Path) -> bool {
-    version.programs().iter().all(|name| {
+    programs(version).iter().all(|name| {
         fs::metadata(dir.join(name))
             .is_ok_and(|data| data.len() > 0 && data.permissions().mode() & 0o111 != 0)
     })
@@ -75,7 +75,7 @@ pub fn pip_install(kind: &str, requirements: &[&str]) -> Result<PathBuf> {
 /// Hard-links a cached version into `target`, or copies it if the two are on different file systems.
 pub fn link(version: Version, cached: &Path, target: &Path) -> Result<()> {
     replace(target, |fresh| {
-        for name in version.programs() {
+        for name in programs(version) {
             let (from, to) = (cached.join(name), fresh.join(name));
             if fs::hard_link(&from, &to).is_err() {
                 fs::copy(&from, &to).with_context(|| from.display().to_string())?;

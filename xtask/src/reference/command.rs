@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::Result;
+use testbed::Version;
 
-use super::cache;
-use super::obtain::{self, Version};
+use super::{cache, obtain};
 
-#[derive(clap::Args, Default)]
+#[derive(clap::Args)]
 pub struct Options {
     /// Install only these versions [default: all]
     #[arg(long, value_delimiter = ',')]
@@ -38,7 +38,7 @@ pub fn ensure(version: Version, force: bool) -> Result<PathBuf> {
     }
     let cached = cache::cached(version)?;
     if force || !cache::is_complete(version, &cached) {
-        println!("etcd {version}: installing ({})", version.recipe());
+        println!("etcd {version}: installing ({})", obtain::recipe(version));
         cache::replace(&cached, |fresh| obtain::install_into(version, fresh))?;
     }
     cache::link(version, &cached, &target)?;

@@ -243,7 +243,7 @@ impl Item {
         match self.from {
             Source::Program(name) => built.programs.join(name),
             Source::Settings(name) => built.generated_dir.join(name).join(generated::SETTINGS),
-            Source::Tree(path) => repo::root().join(path),
+            Source::Tree(path) => testbed::docs::path(path),
             Source::Link(to) => PathBuf::from(to),
         }
     }
@@ -313,7 +313,7 @@ mod tests {
         for package in &PACKAGES {
             for item in package.items {
                 if let Source::Tree(path) = item.from {
-                    assert!(repo::root().join(path).is_file(), "{path}");
+                    assert!(testbed::docs::path(path).is_file(), "{path}");
                 }
                 let same = package.items.iter().filter(|other| other.to == item.to);
                 assert_eq!(same.count(), 1, "{}", item.to);

@@ -10,7 +10,6 @@ use anyhow::{Context, Result};
 use super::elf::Arch;
 use super::legal::VERSION;
 use super::{archive, tarball};
-use crate::repo;
 
 const CHECKSUMS: &str = "SHA256SUMS";
 const KREW_MANIFEST: &str = "quorate.krew.yaml";
@@ -33,7 +32,7 @@ pub fn write(dir: &Path, base_url: Option<&str>) -> Result<Vec<PathBuf>> {
 }
 
 pub fn notes_of_this_release() -> Result<String> {
-    let changelog = fs::read_to_string(repo::root().join("CHANGELOG.md"))?;
+    let changelog = fs::read_to_string(testbed::docs::path("CHANGELOG.md"))?;
     notes(&changelog, VERSION).with_context(|| format!("CHANGELOG.md has no `## {VERSION}`"))
 }
 

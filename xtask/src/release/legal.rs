@@ -78,13 +78,16 @@ fn project_notices(package: &str, built: &Built<'_>, format: Format) -> Result<V
                 from: tree.join("LICENSE"),
                 to: format!("/usr/share/licenses/{package}/LICENSE"),
             },
-            ExtraFile { from: tree.join("CHANGELOG.md"), to: format!("{docs}/CHANGELOG.md") },
+            ExtraFile {
+                from: testbed::docs::path("CHANGELOG.md"),
+                to: format!("{docs}/CHANGELOG.md"),
+            },
         ]);
     }
     let dir = built.generated_dir.join("papers").join(package);
     fs::create_dir_all(&dir)?;
     let (upstream, debian) = (dir.join("changelog.gz"), dir.join("changelog.Debian.gz"));
-    generated::write_gzip(&fs::read(tree.join("CHANGELOG.md"))?, &upstream)?;
+    generated::write_gzip(&fs::read(testbed::docs::path("CHANGELOG.md"))?, &upstream)?;
     generated::write_gzip(debian_changelog(package, built.release)?.as_bytes(), &debian)?;
     Ok(vec![
         ExtraFile { from: tree.join("packaging/copyright"), to: format!("{docs}/copyright") },

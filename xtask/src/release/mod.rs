@@ -21,4 +21,5 @@ mod toolchain;
 mod trial;
 
 pub use command::{Options, run};
+pub use contents::all_programs;
 pub use trial::prepare as prepare_trial;

@@ -63,6 +63,7 @@ fn setup_writes_what_the_oldest_systemd_knows() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn commands_use_options_that_the_oldest_systemd_has() {
     let mut grep = repo::git();
     grep.args([

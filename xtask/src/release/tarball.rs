@@ -9,7 +9,6 @@ use super::contents::{Built, Format, all_programs};
 use super::elf::Arch;
 use super::legal::{self, VERSION};
 use super::{archive, generated};
-use crate::repo;
 
 /// The name of the tarball's only top-level directory.
 pub fn top_dir(arch: Arch) -> String {
@@ -32,7 +31,7 @@ pub fn build(built: &Built<'_>, dir: &Path) -> Result<PathBuf> {
     }
     let docs = top.join("share/doc/quorate");
     for name in ["CHANGELOG.md", "LICENSE", "README.md"] {
-        archive::copy(&repo::root().join(name), &docs.join(name))?;
+        archive::copy(&testbed::docs::path(name), &docs.join(name))?;
     }
     fs::write(docs.join("third-party"), legal::third_party(&all_programs(), built)?)?;
     let file = dir.join(file_name(built.arch));

@@ -4,16 +4,16 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 
 use super::elf::Arch;
 use super::tarball;
 use crate::prerequisites::{self, Prerequisite};
-use crate::reference::{self, Version};
+use crate::reference::{self, DEBIAN_RELEASE, Version};
 use crate::{repo, stores};
 
 const PREREQUISITES: [Prerequisite; 12] = [
-    crate::hosts::DEBOOTSTRAP,
+    prerequisites::DEBOOTSTRAP,
     Prerequisite {
         program: "systemd-nspawn",
         package: "systemd-container",
@@ -47,7 +47,6 @@ const QEMU: Prerequisite = Prerequisite {
     package: "qemu-user-static",
     why: "running the other architecture",
 };
-const DEBIAN_RELEASE: &str = "bookworm";
 const KUBERNETES_TESTS: [&str; 2] = ["cluster_in_pods artifacts::", "hosts containers::"];
 
 /// Installs the linters, the container engine, etcd and an S3 server. Returns the root directory of the test system.
@@ -143,9 +142,7 @@ fn busybox() -> Result<PathBuf> {
     let dir = reference::cached_dir("roots", "busybox", |fresh| {
         reference::unpack_debian(&["busybox-static"], fresh)
     })?;
-    // Debian 13 has moved it.
-    let mut paths = ["bin/busybox", "usr/bin/busybox"].into_iter().map(|path| dir.join(path));
-    paths.find(|path| path.exists()).context("the package busybox-static has no busybox")
+    Ok(dir.join("bin/busybox"))
 }
 
 /// Returns a root directory with CentOS 7's glibc.
@@ -164,6 +161,7 @@ fn debian_root() -> Result<PathBuf> {
         println!("release: bootstrapping a Debian test system (400 MB, a few minutes)");
         let mut bootstrap = Command::new("debootstrap");
         bootstrap.args(["--variant=minbase", "--include=systemd,systemd-sysv,rpm", DEBIAN_RELEASE]);
-        repo::output(bootstrap.arg(fresh)).map(drop)
+        repo::output(bootstrap.arg(fresh))?;
+        repo::run(Command::new("bash").arg(testbed::hosts::script("libc.sh")).arg(fresh))
     })
 }

@@ -1,6 +1,5 @@
 //! `cargo xtask soak`: crashes members repeatedly under write load, for more rounds than the tests do.
 
 mod command;
-mod fault;
 
 pub use command::{Options, run};

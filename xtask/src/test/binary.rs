@@ -16,6 +16,8 @@ pub struct Binary {
     /// The last part of its crate's directory, and the suite or the kind of target: `server/faults` or `tui/lib`.
     pub name: String,
     pub is_unit: bool,
+    /// Whether `cargo test` runs it. The other suites have `test = false`, because they need more than the build does.
+    pub is_in_cargo_test: bool,
     pub tests: Vec<Listed>,
     /// Its crate's directory, relative to the repository.
     pub dir: PathBuf,
@@ -25,7 +27,16 @@ pub struct Binary {
 /// A test that a binary lists.
 pub struct Listed {
     pub name: String,
-    pub is_ignored: bool,
+    pub ignored: Option<Ignored>,
+}
+
+/// The reason in a test's `#[ignore]` attribute.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ignored {
+    /// `"long"`, which leaves the test to `--full` and `--rotation`.
+    Long,
+    /// `"needs …"`: a quick test that `cargo test` cannot run.
+    Prerequisite,
 }
 
 /// The parts of cargo's message about a compiled target.
@@ -46,13 +57,14 @@ struct Profile {
 struct Target {
     name: String,
     kind: Vec<String>,
+    test: bool,
 }
 
 impl Binary {
     /// Builds the whole workspace, and returns its test binaries.
     pub fn build_all() -> Result<Vec<Self>> {
         let mut cargo = repo::cargo();
-        cargo.args(["test", "--workspace", "--locked", "--no-run"]);
+        cargo.args(["test", "--workspace", "--locked", "--no-run", "--lib", "--bins", "--test=*"]);
         cargo.arg("--message-format=json-render-diagnostics");
         let output = cargo.stdin(Stdio::null()).stderr(Stdio::inherit()).output()?;
         anyhow::ensure!(output.status.success(), "the build failed (see above)");
@@ -80,6 +92,7 @@ impl Binary {
         Ok(Self {
             name: format!("{crate_name}/{}", if is_unit { kind } else { target.name }),
             is_unit,
+            is_in_cargo_test: target.test,
             tests: list(&program)?,
             dir: dir.canonicalize()?.strip_prefix(repo::root().canonicalize()?)?.to_owned(),
             program,
@@ -95,16 +108,26 @@ impl Binary {
     pub fn command(&self, isolate: fn(&Path) -> Command) -> Command {
         let (mut command, dir) = (isolate(&self.program), repo::root().join(&self.dir));
         command.current_dir(&dir).env("CARGO_MANIFEST_DIR", &dir);
-        command.env("QUORATE_REFERENCE_DIR", reference::install_dir()).env("QUORATE_IS_BUILT", "1");
+        command.env("QUORATE_REFERENCE_DIR", reference::install_dir());
         command
     }
 
-    /// A binary with these tests, each with whether it is ignored.
+    /// A binary with these tests, each with whether it is long.
     #[cfg(test)]
     pub fn example(name: &str, is_unit: bool, tests: &[(&str, bool)]) -> Self {
-        let listed = |&(name, is_ignored): &(&str, bool)| Listed { name: name.into(), is_ignored };
+        let listed = |&(name, is_long): &(&str, bool)| Listed {
+            name: name.into(),
+            ignored: is_long.then_some(Ignored::Long),
+        };
         let (tests, dir) = (tests.iter().map(listed).collect(), Path::new(name).with_file_name(""));
-        Self { name: name.to_owned(), is_unit, tests, dir, program: PathBuf::new() }
+        Self {
+            name: name.to_owned(),
+            is_unit,
+            is_in_cargo_test: is_unit,
+            tests,
+            dir,
+            program: PathBuf::new(),
+        }
     }
 }
 
@@ -116,7 +139,29 @@ fn list(program: &Path) -> Result<Vec<Listed>> {
         Ok(names.map(str::to_owned).collect())
     };
     let ignored = names(&["--ignored"])?;
-    let tests =
-        names(&[])?.into_iter().map(|name| Listed { is_ignored: ignored.contains(&name), name });
-    Ok(tests.filter(|test| !(test.is_ignored && test.name.ends_with(CHILD_PROCESS))).collect())
+    // The harness prints the reasons only when it is asked to run these tests. Without a name, it would run all.
+    let reasons = match ignored.as_slice() {
+        [] => String::new(),
+        names => repo::output(Command::new(program).arg("--exact").args(names))?,
+    };
+    let tests = names(&[])?.into_iter().map(|name| {
+        let has_need = reasons.contains(&format!("test {name} ... ignored, needs "));
+        let reason = if has_need { Ignored::Prerequisite } else { Ignored::Long };
+        Listed { ignored: ignored.contains(&name).then_some(reason), name }
+    });
+    Ok(tests.filter(|test| test.ignored.is_none() || !test.name.ends_with(CHILD_PROCESS)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ignored_test_is_listed_with_its_reason() {
+        let tests = list(&std::env::current_exe().unwrap()).unwrap();
+        let reason = |name| tests.iter().find(|test| test.name.ends_with(name)).unwrap().ignored;
+        assert_eq!(reason("an_ignored_test_is_listed_with_its_reason"), None);
+        assert_eq!(reason("rpm_reads_the_rpm"), Some(Ignored::Prerequisite));
+        assert_eq!(reason("a_second_assembly_has_the_same_checksums"), Some(Ignored::Long));
+    }
 }

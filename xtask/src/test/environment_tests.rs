@@ -17,7 +17,7 @@ const KEPT: [&str; 7] = [
     "QUORATE_CACHE_DIR",
     "QUORATE_DISASTER_ROUNDS",
     "QUORATE_SEED",
-    "QUORATE_TEST_SERVER",
+    testbed::programs::VARIABLE,
     testbed::FULL_TESTS,
     "AWS_LC_SYS_CFLAGS",
 ];

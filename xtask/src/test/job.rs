@@ -1,13 +1,25 @@
 //! Divides the tests into processes. Each integration test gets its own process, network namespace and PID namespace, so ports
 //! never collide and no child outlives its test. The quick unit tests of a crate share one process.
 
-use anyhow::{Result, ensure};
-use testbed::FULL_TESTS;
+use std::path::PathBuf;
 
-use super::binary::{Binary, Listed};
+use anyhow::{Result, ensure};
+use testbed::{FULL_TESTS, programs};
+
+use super::binary::{Binary, Ignored, Listed};
 use super::needs::{self, Need};
 use super::network;
 use super::outcome::Outcome;
+use crate::shard::Shard;
+
+/// How all jobs of a run are started.
+#[derive(Clone)]
+pub struct Settings {
+    /// Whether a test runs all its rounds and etcd releases instead of a sample.
+    pub is_thorough: bool,
+    /// The directory with the programs under test, unless they are this build's.
+    pub programs: Option<PathBuf>,
+}
 
 /// The tests that run in one process.
 pub struct Job<'a> {
@@ -16,8 +28,9 @@ pub struct Job<'a> {
     pub binary: &'a Binary,
     pub tests: Vec<&'a str>,
     pub needs: Vec<Need>,
-    /// Whether the test has an `#[ignore]` attribute, which leaves it to `--full` and `--rotation`.
     pub is_long: bool,
+    /// Whether `cargo test --workspace` runs its tests too.
+    pub is_in_cargo_test: bool,
     /// Whether it would starve other tests of CPU time.
     pub runs_alone: bool,
 }
@@ -35,13 +48,21 @@ impl<'a> Job<'a> {
             let singles =
                 binary.tests.iter().filter(is_selected).map(|test| Self::of(binary, test));
             let (shared, singles): (Vec<_>, Vec<_>) =
-                singles.partition(|job| binary.is_unit && !job.is_long && job.needs.is_empty());
+                singles.partition(|job| binary.is_unit && job.is_in_cargo_test);
             jobs.extend(singles);
             if !shared.is_empty() {
                 let id = binary.id(&format!("({} tests)", shared.len()));
                 let tests = shared.into_iter().flat_map(|job| job.tests).collect();
                 let needs = Vec::new();
-                jobs.push(Self { id, binary, tests, needs, is_long: false, runs_alone: true });
+                jobs.push(Self {
+                    id,
+                    binary,
+                    tests,
+                    needs,
+                    is_long: false,
+                    is_in_cargo_test: true,
+                    runs_alone: true,
+                });
             }
         }
         jobs.sort_by(|one, other| one.id.cmp(&other.id));
@@ -53,8 +74,9 @@ impl<'a> Job<'a> {
         Self {
             binary,
             tests: vec![&test.name],
-            needs: needs::of(&id, binary.is_unit),
-            is_long: test.is_ignored,
+            needs: needs::of(&id),
+            is_long: test.ignored == Some(Ignored::Long),
+            is_in_cargo_test: binary.is_in_cargo_test && test.ignored.is_none(),
             runs_alone: needs::runs_alone(&id),
             id,
         }
@@ -70,8 +92,7 @@ impl<'a> Job<'a> {
         }
     }
 
-    /// With `is_thorough`, a test runs all its rounds and etcd releases instead of a sample.
-    pub fn run(&self, is_thorough: bool) -> Outcome {
+    pub fn run(&self, settings: &Settings) -> Outcome {
         let isolate =
             if self.binary.is_unit { network::without_network } else { network::isolated };
         let mut command = self.binary.command(isolate);
@@ -83,7 +104,8 @@ impl<'a> Job<'a> {
             let n_threads = 3 * std::thread::available_parallelism().map_or(1, usize::from);
             command.arg(format!("--test-threads={n_threads}"));
         }
-        command.envs(is_thorough.then_some((FULL_TESTS, "1")));
+        command.envs(settings.is_thorough.then_some((FULL_TESTS, "1")));
+        command.envs(settings.programs.iter().map(|dir| (programs::VARIABLE, dir)));
         Outcome::of(&mut command, &self.id, self.tests.len())
     }
 
@@ -94,6 +116,12 @@ impl<'a> Job<'a> {
             _ => self.binary.name.clone(),
         }
     }
+}
+
+/// The jobs of one shard. It gets an equal part of each class of cost, and depends only on the source, so that all hosts agree.
+pub fn of_shard(mut jobs: Vec<Job<'_>>, shard: Shard) -> Vec<Job<'_>> {
+    jobs.sort_by_key(|job| (job.runs_alone, job.is_long));
+    shard.select(jobs)
 }
 
 /// Fails if a filter would run nothing, so that a mistyped name does not look like a test that passed.
@@ -133,6 +161,17 @@ mod tests {
             ("tui/screens slow", true),
         ];
         assert_eq!(ids(&[]), expected.map(|(id, is_long)| (id.to_owned(), is_long)));
+    }
+
+    #[test]
+    fn shards_divide_the_long_tests_evenly() {
+        let tests = [("a", true), ("b", false), ("c", true), ("d", false)];
+        let binaries = [Binary::example("tui/screens", false, &tests)];
+        let shards = ["1/2", "2/2"].map(|shard| {
+            let jobs = of_shard(Job::all(&binaries, &[]), shard.parse().unwrap());
+            String::from_iter(jobs.into_iter().flat_map(|job| job.tests))
+        });
+        assert_eq!(shards, ["ba", "dc"]);
     }
 
     #[test]

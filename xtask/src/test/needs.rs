@@ -1,17 +1,18 @@
 //! What each test needs besides the workspace's binaries. A run installs only what its tests need,
-//! and skips the tests whose needs this host cannot meet.
+//! and skips the tests whose needs this host cannot meet. A test need not list releases of etcd, because it asks for them when it
+//! runs: see [`testbed::reference`].
 
-use testbed::Client;
+use testbed::{Client, Version};
 
 use crate::check::Platform;
-use crate::prerequisites::{MAKE, Prerequisite};
+use crate::prerequisites::{MAKE, PIP, Prerequisite};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     /// Permission to create namespaces and mounts.
     Root,
     Program(Prerequisite),
-    Etcd,
+    Etcd(Version),
     S3Server,
     /// The Debian system that the test hosts boot, and the Kubernetes binaries.
     Hosts,
@@ -37,13 +38,16 @@ const CFSSL: Need = program("cfssl", "golang-cfssl", "making certificates as its
 const CPP: Need = program("c++", "build-essential", "building the fuzzers");
 const DPKG: Need = program("dpkg-deb", "dpkg", "building and reading the .deb");
 const FAKETIME: Need = program("faketime", "faketime", "simulating a wrong clock");
+const GIT: Need = program("git", "git", "listing the files to check");
 const JAVAC: Need = program("javac", "default-jdk-headless", "the jetcd client");
 const MAVEN: Need = program("mvn", "maven", "downloading jetcd");
 const NODE: Need = program("node", "nodejs", "the Node.js etcd3 client");
 const NPM: Need = program("npm", "npm", "downloading the Node.js etcd3 client");
+const OPENSSL: Need = program("openssl", "openssl", "an independent TLS implementation");
 const PROTOC: Need = program("protoc", "protobuf-compiler", "building the etcd-client crate");
 const PROTOS: Need =
     program("/usr/include/google/protobuf/descriptor.proto", "libprotobuf-dev", "protoc's imports");
+const RPM: Need = program("rpm", "rpm", "inspecting the .rpm");
 const SSH: Need = program("ssh-keygen", "openssh-client", "the test hosts' keys");
 const STRACE: Need = program("strace", "strace", "simulating a hung disk");
 const TMUX: Need = program("tmux", "tmux", "the dashboard in a real terminal");
@@ -54,19 +58,15 @@ pub const BASIC: &[Need] = &[
     DPKG,
     Need::Program(MAKE),
     program("curl", "curl", "an independent HTTP client"),
-    program("git", "git", "listing the files to check"),
+    GIT,
     program("ip", "iproute2", "network namespaces"),
-    program("openssl", "openssl", "probing a port's TLS versions"),
-    program("pip3", "python3-pip", "downloading the linters, and wheels that contain etcd"),
-    program("rpm", "rpm", "inspecting the .rpm"),
+    OPENSSL,
+    Need::Program(PIP),
+    RPM,
     program("script", "bsdutils", "progress bars on a terminal"),
 ];
 
-/// Integration suites that need no etcd. All others do.
-const WITHOUT_ETCD: &[&str] =
-    &["demo/", "kubernetes/go_types", "launcher/", "simulator/", "tui/screens"];
-
-/// A binary, the prefixes of its tests' names, and what else those tests need.
+/// A binary, the prefixes of its tests' names, and what those tests need.
 const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ("backup-agent/hosts", &[""], &[Need::Hosts, Need::S3Server, Need::Client(Client::Informer)]),
     ("backup-agent/it", &[""], &[Need::S3Server]),
@@ -75,14 +75,27 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ("backup-agent/it", &["monitoring::"], &[Need::Prometheus, Need::Client(Client::Grafana)]),
     ("backup-agent/it", &["monitoring::files::the_chart"], &[Need::Hosts]),
     ("backup-agent/it", &["standard_tools::"], &[AGE, ZSTD]),
+    ("cluster/lib", &["audit::certificates::tests::only_the_newest"], &[OPENSSL]),
     ("ctl/differential", &["discovery::"], &[Need::Root]),
     ("ctl/incidents", &["catalogue::skewed_clock", "catalogue::backup_agent_"], &[FAKETIME]),
     // Most kernels let only root trace a process that is not a child.
     ("ctl/incidents", &["catalogue::slow_disk", "catalogue::stalled_"], &[STRACE, Need::Root]),
     ("ctl/incidents", &["generated::claims::claims_hold"], &[STRACE]),
+    (
+        "ctl/incidents",
+        &[
+            "generated::claims::",
+            "paging::elections_between_runs",
+            "paging::without_flags_on_a_host",
+            "reachability::check_without_flags",
+            "remedies::a_disk_too_full",
+        ],
+        &[Need::Root],
+    ),
     ("ctl/own", &["down::"], &[Need::Hosts]),
-    ("ctl/own", &["pages::"], &[Need::Root]),
+    ("ctl/own", &["pages::", "upgrade::data::quorate_needs_to_rename"], &[Need::Root]),
     ("ctl/own", &["upgrade::set_ups::"], &[Need::Hosts]),
+    ("installation/layouts", &["trust::a_group_may_write"], &[Need::Root]),
     ("kubectl-plugin/cluster_in_pods", &[""], &[Need::Hosts, Need::S3Server, TMUX]),
     ("kubernetes/go_types", &[""], &[Need::Client(Client::KubernetesTypes)]),
     ("server/clients", &["go_3_5"], &[Need::Client(Client::Go35)]),
@@ -113,6 +126,9 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ("server/takeover", &["interrupted::a_full_disk"], &[Need::Root]),
     ("tui/terminal", &[""], &[TMUX]),
     ("xtask/bin", &["release::tests::"], &[DPKG]),
+    ("xtask/bin", &["release::tests::rpm_"], &[RPM]),
+    ("xtask/bin", &["release::systemd_tests::commands_", "test::record::"], &[GIT]),
+    ("xtask/commands", &["bench::", "etcd_"], &[Need::Etcd(Version::V3_7_4)]),
     ("xtask/commands", &["bench::"], &[Need::Client(Client::Load)]),
     ("xtask/commands", &["bench::the_api_server"], &[Need::Hosts]),
     ("xtask/commands", &["bench::the_slow_disk"], &[Need::Root]),
@@ -147,14 +163,36 @@ const RUN_ALONE: &[&str] = &[
     "xtask/commands platforms::",
 ];
 
+/// Tests that use a hook of debug builds, or preload a library, which a static program ignores.
+const ONLY_DEBUG: &[&str] = &[
+    "ctl/incidents catalogue::backup_agent_stopped",
+    "ctl/incidents catalogue::skewed_clock",
+    "server/faults leases::a_leader_with_a_hung_disk",
+    "server/faults leases::a_lock_has_one_holder_when",
+    "server/faults membership::a_promotion_does_not_bring_back",
+    "server/faults membership::an_update_does_not_bring_back",
+    "server/faults raft_logging::a_slow_sync",
+    "server/faults sick_member::a_hung_follower",
+    "server/faults slow_disk::",
+    "server/faults stalled_disk::",
+    "tui/terminal panics_",
+];
+const ONLY_OPTIMISED: &[&str] = &["ctl/own doctor::benchmark_on_one_gib_of_quorate"];
+
 /// What the test with this ID needs.
-pub fn of(id: &str, is_unit: bool) -> Vec<Need> {
+pub fn of(id: &str) -> Vec<Need> {
     let (binary, test) = id.split_once(' ').unwrap_or_default();
-    let needs_etcd = !is_unit && !starts_with_any(id, WITHOUT_ETCD);
     let rows =
         NEEDS.iter().filter(|(name, tests, _)| *name == binary && starts_with_any(test, tests));
-    let others = rows.flat_map(|(_, _, needs)| *needs).copied();
-    needs_etcd.then_some(Need::Etcd).into_iter().chain(others).collect()
+    rows.flat_map(|(_, _, needs)| *needs).copied().collect()
+}
+
+/// Why the test cannot run on these programs. Nothing can be installed for it, so CI skips it too.
+pub fn other_programs(id: &str, is_optimised: bool) -> Option<&'static str> {
+    match is_optimised {
+        true => starts_with_any(id, ONLY_DEBUG).then_some("needs debug programs"),
+        false => starts_with_any(id, ONLY_OPTIMISED).then_some("needs optimised --programs"),
+    }
 }
 
 pub fn runs_alone(id: &str) -> bool {
@@ -201,18 +239,17 @@ mod tests {
 
     #[test]
     fn a_test_needs_only_its_own_client() {
-        let java = [Need::Etcd, JAVAC, MAVEN, Need::Client(Client::Java)];
-        assert_eq!(resolve(of("server/clients java", false)), java);
-        assert_eq!(of("server/clients guide::the_guide_works", false), [Need::Etcd]);
-        assert_eq!(of("server/faults java", false), [Need::Etcd]);
-        assert_eq!(of("server/lib java", true), []);
+        let java = [JAVAC, MAVEN, Need::Client(Client::Java)];
+        assert_eq!(resolve(of("server/clients java")), java);
+        assert_eq!(of("server/clients guide::the_guide_works"), []);
+        assert_eq!(of("server/faults java"), []);
     }
 
     #[test]
     fn shared_needs_are_installed_once() {
         let tests = ["ctl/own upgrade::set_ups::a", "backup-agent/it kubernetes::b"];
-        let needs = resolve(tests.into_iter().flat_map(|id| of(id, false)));
-        assert_eq!(needs, [Need::Etcd, Need::Root, SSH, Need::Hosts, Need::S3Server]);
+        let needs = resolve(tests.into_iter().flat_map(of));
+        assert_eq!(needs, [Need::Root, SSH, Need::Hosts, Need::S3Server]);
     }
 
     /// A client that no row names would never be built.

@@ -1,6 +1,5 @@
 //! Runs a test process, and counts the tests that passed, failed or did not run.
 
-use std::collections::BTreeMap;
 use std::ops::AddAssign;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
@@ -9,7 +8,7 @@ use std::{fmt, fs, thread};
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
-use testbed::{SAMPLED, SKIPPED};
+use testbed::Notes;
 
 use crate::repo;
 
@@ -44,10 +43,7 @@ impl fmt::Display for Tally {
 pub struct Outcome {
     pub tally: Tally,
     pub time: Duration,
-    /// Whether a test ran only some of its rounds. See [`testbed::thorough`].
-    pub is_sample: bool,
-    /// The reason of each test that called [`testbed::skip`], by the test's name.
-    pub skips: BTreeMap<String, String>,
+    pub notes: Notes,
     pub failure: Option<Failure>,
 }
 
@@ -70,14 +66,15 @@ impl Outcome {
     /// Runs a command that selects `n_tests` tests, and keeps its output in a log named after `id`.
     pub fn of(command: &mut Command, id: &str, n_tests: usize) -> Self {
         let log = log(id);
-        let start = Instant::now();
-        let error = match run_with_timeout(command, &log) {
+        let (notes, start) = (log.with_extension("notes"), Instant::now());
+        let error = match run_with_timeout(command, &log, &notes) {
             Ok(status) => (!status.success()).then(|| status.to_string()),
             Err(error) => Some(format!("{error:#}")),
         };
         let output = fs::read(&log).unwrap_or_default();
         Self {
             time: start.elapsed(),
+            notes: Notes::parse(&fs::read_to_string(notes).unwrap_or_default()),
             ..Self::parse(&String::from_utf8_lossy(&output), error, n_tests)
         }
     }
@@ -85,15 +82,10 @@ impl Outcome {
     /// Derives the tally from the harness's output. `error` says why the process failed, and counts
     /// as at least one failed test. Selected tests that neither passed nor failed count as skipped.
     fn parse(output: &str, error: Option<String>, n_tests: usize) -> Self {
-        let marked = output.lines().filter_map(|line| line.strip_prefix(SKIPPED)?.split_once(": "));
-        let skips: BTreeMap<_, _> =
-            marked.map(|(test, reason)| (test.to_owned(), reason.to_owned())).collect();
         let counts = output.rsplit_once("test result: ").and_then(|(_, result)| counts(result));
         // Status 0 is not enough: a test may have exited the process before the summary.
         let error = error.or_else(|| counts.is_none().then(|| "exited without a result".into()));
-        let (reported_passed, failed) = counts.unwrap_or_default();
-        // The harness reports a test that called `testbed::skip` as passed.
-        let passed = reported_passed.saturating_sub(skips.len());
+        let (passed, failed) = counts.unwrap_or_default();
         let failed = failed.max(usize::from(error.is_some()));
         let failure = error.map(|error| Failure {
             output: output.to_owned(),
@@ -101,8 +93,7 @@ impl Outcome {
         });
         let passed = passed.min(n_tests.saturating_sub(failed));
         let skipped = n_tests.saturating_sub(passed + failed);
-        let (tally, is_sample) = (Tally { passed, failed, skipped }, output.contains(SAMPLED));
-        Self { tally, time: Duration::ZERO, is_sample, skips, failure }
+        Self { tally: Tally { passed, failed, skipped }, failure, ..Self::default() }
     }
 }
 
@@ -128,8 +119,10 @@ fn counts(result: &str) -> Option<(usize, usize)> {
     count(" passed;").zip(count(" failed;"))
 }
 
-fn run_with_timeout(command: &mut Command, log: &Path) -> Result<ExitStatus> {
+fn run_with_timeout(command: &mut Command, log: &Path, notes: &Path) -> Result<ExitStatus> {
     fs::create_dir_all(logs())?;
+    fs::write(notes, "").with_context(|| notes.display().to_string())?;
+    command.env(Notes::VARIABLE, notes);
     let file = fs::File::create(log).with_context(|| log.display().to_string())?;
     command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
     let mut child = command.spawn().context("cannot start the test")?;
@@ -190,20 +183,23 @@ mod tests {
         }
         let mut child = Command::new(std::env::current_exe().unwrap());
         child.args(["--exact", NAME]).env("IS_CHILD", "1");
-        assert!(Outcome::of(child.env_remove(testbed::FULL_TESTS), NAME, 1).is_sample);
-        assert!(!Outcome::of(child.env(testbed::FULL_TESTS, "1"), NAME, 1).is_sample);
+        assert!(Outcome::of(child.env_remove(testbed::FULL_TESTS), NAME, 1).notes.is_sample);
+        assert!(!Outcome::of(child.env(testbed::FULL_TESTS, "1"), NAME, 1).notes.is_sample);
     }
 
-    /// Runs itself in a child process, where it skips while the harness captures its output.
+    /// Runs itself in a child process, which finds no etcd.
     #[test]
-    fn a_test_that_calls_skip_is_counted_as_skipped() {
-        const NAME: &str = "test::outcome::tests::a_test_that_calls_skip_is_counted_as_skipped";
+    fn a_test_reports_its_pages_and_a_missing_etcd() {
+        const NAME: &str = "test::outcome::tests::a_test_reports_its_pages_and_a_missing_etcd";
+        let version = testbed::Version::V3_4_23;
         if std::env::var_os("IS_CHILD").is_some() {
-            return testbed::skip("needs root: really");
+            return drop((testbed::docs::path("README.md"), testbed::reference(version, "etcd")));
         }
         let mut child = Command::new(std::env::current_exe().unwrap());
-        let outcome = Outcome::of(child.args(["--exact", NAME]).env("IS_CHILD", "1"), NAME, 1);
-        assert_eq!(outcome.tally, Tally { passed: 0, failed: 0, skipped: 1 });
-        assert_eq!(outcome.skips, [(NAME.into(), "needs root: really".into())].into());
+        child.args(["--exact", NAME]).env("IS_CHILD", "1");
+        let outcome = Outcome::of(child.env("QUORATE_REFERENCE_DIR", "/nonexistent"), NAME, 1);
+        let pages = ["README.md".to_owned()].into();
+        assert_eq!(outcome.notes, Notes { is_sample: false, pages, missing_etcd: Some(version) });
+        assert_eq!(outcome.tally.passed, 0);
     }
 }

@@ -74,6 +74,10 @@ impl Provisions {
         Ok(())
     }
 
+    pub fn has_met(&self, need: Need) -> bool {
+        self.0.contains(&(need, None))
+    }
+
     /// Why a test with these needs cannot run.
     pub fn obstacle(&self, needs: &[Need]) -> Option<&str> {
         let mut tried = self.0.iter().filter(|(need, _)| needs.contains(need));
@@ -85,7 +89,7 @@ impl Provisions {
 fn describe(need: Need) -> Option<String> {
     Some(match need {
         Need::Root | Need::Program(_) | Need::Platform(_) => return None,
-        Need::Etcd => "five releases of etcd (Go builds of a few minutes)".into(),
+        Need::Etcd(version) => format!("etcd {version} ({})", reference::recipe(version)),
         Need::S3Server => "the S3 server versitygw (a Go build of a few minutes)".into(),
         Need::Hosts => "Kubernetes and a Debian system (about 1 GB; installs debootstrap)".into(),
         Need::Prometheus => "Prometheus (two Debian packages, unpacked only)".into(),
@@ -121,10 +125,12 @@ fn meet(need: Need) -> Result<(), Obstacle> {
                 Obstacle::Missing(format!("the Rust target {}", platform.target()))
             });
         }
-        Need::Etcd => (reference::run(&Default::default()), &["pip3", "apt-get", "go"]),
+        Need::Etcd(version) => {
+            (reference::ensure(version, false).map(drop), reference::toolchain(version))
+        }
         Need::S3Server => (stores::run(&Default::default()), &["go"]),
-        Need::Hosts => (hosts::run(&Default::default()), &["micromamba", "apt-get"]),
-        Need::Prometheus => (clients::ensure_prometheus(false), &["apt-get"]),
+        Need::Hosts => (hosts::run(&Default::default()), &["micromamba", "debootstrap"]),
+        Need::Prometheus => (clients::ensure_prometheus(false), reference::DEBIAN_TOOLCHAIN),
         Need::EtcdSuites => (etcd_suites::prepare(), &["go"]),
         Need::Fuzzers => (fuzz::build().map(drop), &[]),
         Need::PlantedBugs => (simulate::build_planted(false).map(drop), &[]),
@@ -147,7 +153,8 @@ fn meet(need: Need) -> Result<(), Obstacle> {
 mod tests {
     use super::*;
 
-    const NEEDS: &[Need] = &[Need::Root, Need::Hosts, Need::Etcd];
+    const ETCD: Need = Need::Etcd(testbed::Version::V3_7_4);
+    const NEEDS: &[Need] = &[Need::Root, Need::Hosts, ETCD];
 
     fn without_root(need: Need) -> Result<(), Obstacle> {
         assert_ne!(need, Need::Hosts, "installed, although no test can use it");
@@ -158,8 +165,8 @@ mod tests {
     fn a_missing_prerequisite_skips_only_the_tests_that_need_it() {
         let mut provisions = Provisions::default();
         provisions.meet_all(NEEDS, false, without_root).unwrap();
-        assert_eq!(provisions.obstacle(&[Need::Etcd, Need::Hosts]), Some("needs root"));
-        assert_eq!(provisions.obstacle(&[Need::Etcd]), None);
+        assert_eq!(provisions.obstacle(&[ETCD, Need::Hosts]), Some("needs root"));
+        assert_eq!(provisions.obstacle(&[ETCD]), None);
     }
 
     #[test]
@@ -172,7 +179,7 @@ mod tests {
     fn a_failed_installation_fails_outside_ci_too() {
         let mut provisions = Provisions::default();
         let fail = |_| Err(Obstacle::Failed(anyhow::anyhow!("syntax error")));
-        assert!(provisions.meet_all(&[Need::Etcd, Need::S3Server], false, fail).is_err());
+        assert!(provisions.meet_all(&[ETCD, Need::S3Server], false, fail).is_err());
         assert!(provisions.obstacle(&[Need::S3Server]).is_some());
     }
 }

@@ -1,9 +1,11 @@
-//! Records results for the exact source tree, so that `--full` and `--rotation` skip what has passed on it.
+//! Records results, so that `--full` and `--rotation` skip what has passed. A result holds for the exact source and programs, and
+//! for those pages of the documentation that the test read.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -15,6 +17,11 @@ use crate::repo;
 
 /// Results are saved once they represent this much test time, because each save checks the source tree.
 const UNSAVED_MAX: Duration = Duration::from_secs(10);
+/// The documentation, as git's pathspecs.
+const DOCS: [&str; 2] = ["docs", ":(glob)*.md"];
+
+/// Git's hash of each page, by its path.
+type Pages = BTreeMap<String, String>;
 
 /// One run of a job, and one line of the file.
 #[derive(Clone, Serialize, Deserialize)]
@@ -23,11 +30,20 @@ pub struct Entry {
     pub tally: Tally,
     pub time: Duration,
     is_sample: bool,
+    pages: Pages,
+}
+
+impl Entry {
+    fn holds_for(&self, pages: &Pages) -> bool {
+        self.pages.iter().all(|(path, hash)| pages.get(path) == Some(hash))
+    }
 }
 
 pub struct Record {
-    /// Git's hash of the files. Without uncommitted changes, it equals `git rev-parse HEAD^{tree}`.
+    /// Git's hash of all files but the documentation.
     pub tree: String,
+    /// The documentation when the run began.
+    pages: Pages,
     source: Source,
     file: PathBuf,
     /// The results of earlier runs, oldest first.
@@ -36,22 +52,28 @@ pub struct Record {
 }
 
 impl Record {
-    /// Opens the record in `dir` for the current content of the git checkout `root`.
-    pub fn open(root: &Path, dir: &Path) -> Result<Self> {
+    /// Opens the record in `dir` for the current content of the git checkout `root`, and of any `programs` from outside it.
+    pub fn open(root: &Path, programs: &[PathBuf], dir: &Path) -> Result<Self> {
         let source = Source { root: root.to_owned(), scratch: tempfile::tempdir()? };
-        let tree = source.hash()?;
+        let (tree, pages) = source.hash()?;
+        let mut name = tree.clone();
+        for program in programs {
+            let hash = repo::output(source.git().arg("hash-object").arg(program))?;
+            name += &format!("-{hash:.12}");
+        }
         fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
-        let file = dir.join(format!("{tree}.jsonl"));
+        let file = dir.join(format!("{name}.jsonl"));
         let mut earlier: BTreeMap<_, Vec<_>> = BTreeMap::new();
         // An interrupted run can leave a partial line.
         for entry in fs::read_to_string(&file)
             .unwrap_or_default()
             .lines()
             .flat_map(serde_json::from_str::<Entry>)
+            .filter(|entry| entry.holds_for(&pages))
         {
             earlier.entry(entry.id.clone()).or_default().push(entry);
         }
-        Ok(Self { tree, source, file, earlier, unsaved: Vec::new() })
+        Ok(Self { tree, pages, source, file, earlier, unsaved: Vec::new() })
     }
 
     /// The earlier run in which all the job's tests passed with all their rounds, unless the job has failed since.
@@ -66,17 +88,26 @@ impl Record {
     }
 
     pub fn add(&mut self, id: &str, outcome: &Outcome) -> Result<()> {
-        let Outcome { tally, time, is_sample, .. } = *outcome;
-        self.unsaved.push(Entry { id: id.to_owned(), tally, time, is_sample });
+        let Outcome { tally, time, ref notes, .. } = *outcome;
+        let mut pages = self.pages.clone();
+        pages.retain(|path, _| notes.pages.contains(path));
+        self.unsaved.push(Entry {
+            id: id.to_owned(),
+            tally,
+            time,
+            is_sample: notes.is_sample,
+            pages,
+        });
         let unsaved: Duration = self.unsaved.iter().map(|entry| entry.time).sum();
         if unsaved < UNSAVED_MAX { Ok(()) } else { self.save() }
     }
 
-    /// Fails if the source has changed, because tests read scripts and documentation from it.
+    /// Fails if the source has changed, because tests read scripts from it.
     pub fn save(&mut self) -> Result<()> {
-        ensure!(self.source.hash()? == self.tree, "the source changed during the run");
+        let (tree, pages) = self.source.hash()?;
+        ensure!(tree == self.tree, "the source changed during the run");
         let mut lines = String::new();
-        for entry in self.unsaved.drain(..) {
+        for entry in self.unsaved.drain(..).filter(|entry| entry.holds_for(&pages)) {
             // The line break comes first, to end a partial line.
             lines += &format!("\n{}", serde_json::to_string(&entry)?);
         }
@@ -93,17 +124,21 @@ struct Source {
 }
 
 impl Source {
-    /// Covers tracked and untracked files, but not ignored ones.
-    fn hash(&self) -> Result<String> {
-        let git = |arguments: &[&str]| {
-            let mut git = std::process::Command::new("git");
-            git.current_dir(&self.root).env("GIT_OBJECT_DIRECTORY", self.scratch.path());
-            repo::output(
-                git.env("GIT_INDEX_FILE", self.scratch.path().join("index")).args(arguments),
-            )
-        };
-        git(&["add", "--all"])?;
-        Ok(git(&["write-tree"])?.trim().to_owned())
+    /// Hashes the documentation, and all other files as one tree. Covers tracked and untracked files, but not ignored ones.
+    fn hash(&self) -> Result<(String, Pages)> {
+        repo::output(self.git().args(["add", "--all"]))?;
+        let listed = repo::output(self.git().args(["ls-files", "--stage", "-z"]).args(DOCS))?;
+        let pages = listed.split('\0').filter_map(|line| line.split_once('\t'));
+        let pages = pages.map(|(hash, path)| (path.to_owned(), hash.to_owned())).collect();
+        repo::output(self.git().args(["rm", "-rf", "--cached", "--ignore-unmatch"]).args(DOCS))?;
+        Ok((repo::output(self.git().arg("write-tree"))?.trim().to_owned(), pages))
+    }
+
+    fn git(&self) -> Command {
+        let mut git = Command::new("git");
+        git.current_dir(&self.root).env("GIT_OBJECT_DIRECTORY", self.scratch.path());
+        git.env("GIT_INDEX_FILE", self.scratch.path().join("index"));
+        git
     }
 }
 
@@ -127,13 +162,21 @@ mod tests {
         }
 
         fn open(&self) -> Record {
-            Record::open(self.0.path(), &self.0.path().join("target")).unwrap()
+            self.open_with(&[])
+        }
+
+        fn open_with(&self, programs: &[PathBuf]) -> Record {
+            Record::open(self.0.path(), programs, &self.0.path().join("target")).unwrap()
         }
 
         /// Records a result in a run that is then interrupted.
         fn run(&self, id: &str, outcome: Outcome) {
             self.open().add(id, &outcome).unwrap();
         }
+    }
+
+    fn passed_with(notes: &str) -> Outcome {
+        Outcome { notes: testbed::Notes::parse(notes), ..outcome(1, 0, 0) }
     }
 
     fn outcome(passed: usize, failed: usize, skipped: usize) -> Outcome {
@@ -145,12 +188,13 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs git"]
     fn only_a_complete_pass_is_not_repeated() {
         let checkout = Checkout::new();
         checkout.run("passed", outcome(1, 0, 0));
-        checkout.run("passed", Outcome { is_sample: true, ..outcome(1, 0, 0) });
+        checkout.run("passed", passed_with("sample"));
         checkout.run("skipped", outcome(1, 0, 1));
-        checkout.run("sampled", Outcome { is_sample: true, ..outcome(1, 0, 0) });
+        checkout.run("sampled", passed_with("sample"));
         checkout.run("flaky", outcome(1, 0, 0));
         checkout.run("flaky", outcome(0, 1, 0));
         let record = checkout.open();
@@ -164,6 +208,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs git"]
     fn a_result_belongs_to_one_source_tree() {
         let checkout = Checkout::new();
         checkout.run("first", outcome(1, 0, 0));
@@ -178,6 +223,39 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs git"]
+    fn an_edit_of_a_page_voids_only_the_tests_that_read_it() {
+        let checkout = Checkout::new();
+        fs::create_dir(checkout.0.path().join("docs")).unwrap();
+        for page in ["README.md", "docs/a.md", "docs/b.md"] {
+            checkout.write(page, "old");
+            checkout.run(page, passed_with(&format!("page {page}")));
+        }
+        let mut running = checkout.open();
+        checkout.write("README.md", "edited");
+        checkout.write("docs/a.md", "edited");
+        running.add("no page", &outcome(1, 0, 0)).unwrap();
+        running.add("meanwhile", &passed_with("page docs/a.md")).unwrap();
+        assert_eq!(Vec::from_iter(checkout.open().earlier.into_keys()), ["docs/b.md", "no page"]);
+
+        checkout.write("docs/a.md", "old");
+        assert!(checkout.open().passed("docs/a.md").is_some());
+        assert!(checkout.open().passed("meanwhile").is_none());
+    }
+
+    #[test]
+    #[ignore = "needs git"]
+    fn a_result_belongs_to_the_programs_under_test() {
+        let (checkout, program) = (Checkout::new(), tempfile::NamedTempFile::new().unwrap());
+        let open = || checkout.open_with(&[program.path().to_owned()]);
+        open().add("test", &outcome(1, 0, 0)).unwrap();
+        assert!(open().passed("test").is_some() && checkout.open().passed("test").is_none());
+        fs::write(&program, "rebuilt").unwrap();
+        assert!(open().passed("test").is_none());
+    }
+
+    #[test]
+    #[ignore = "needs git"]
     fn a_partial_line_loses_no_other_result() {
         let checkout = Checkout::new();
         fs::write(checkout.open().file, "{\"id\":").unwrap();

@@ -71,9 +71,6 @@ impl Report {
 
     pub fn add(&mut self, job: &Job<'_>, outcome: Outcome) {
         self.count(job, outcome.tally, outcome.time);
-        for reason in outcome.skips.into_values() {
-            *self.skips.entry(reason).or_default() += 1;
-        }
         self.failures.extend(outcome.failure.map(|failure| (job.id.clone(), failure.excerpt)));
     }
 

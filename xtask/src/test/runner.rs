@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::job::Job;
+use super::job::{Job, Settings};
 use super::needs::{self, Need};
 use super::outcome::{Failure, Outcome, Tally, log};
 use super::provision::Provisions;
 use super::record::Record;
 use super::report::Report;
 use super::{pool, retry};
+use crate::release::all_programs;
 use crate::repo;
 
 /// The file in the cache with each job's last duration. It only affects the order of the next run, so its errors are ignored.
@@ -24,19 +26,19 @@ pub struct Runner {
     pub record: Option<Record>,
     /// The IDs of the jobs that failed, or whose prerequisites did.
     pub failed: Vec<String>,
-    is_thorough: bool,
+    settings: Settings,
     provisions: Provisions,
     durations: BTreeMap<String, Duration>,
 }
 
 impl Runner {
-    pub fn new(is_thorough: bool) -> Self {
+    pub fn new(settings: Settings) -> Self {
         let durations = fs::read_to_string(repo::cache_dir().join(DURATIONS)).unwrap_or_default();
         let mut runner = Self {
             report: Report::new(),
             record: None,
             failed: Vec::new(),
-            is_thorough,
+            settings,
             provisions: Provisions::default(),
             durations: serde_json::from_str(&durations).unwrap_or_default(),
         };
@@ -47,16 +49,19 @@ impl Runner {
 
     fn open_record(&mut self) -> Option<Record> {
         let mut names = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
+        let names_in =
+            |dir: &PathBuf| Vec::from_iter(all_programs().iter().map(|name| dir.join(name)));
+        let programs = &self.settings.programs.as_ref().map(names_in).unwrap_or_default();
         let record = match names.find(|name| changes_tests(name)) {
             Some(name) => Err(anyhow::anyhow!("{name} is set")),
-            None => Record::open(&repo::root(), &repo::target_dir().join("test-results")),
+            None => Record::open(&repo::root(), programs, &repo::target_dir().join("test-results")),
         };
         let note = |error| self.report.notes.push(format!("results are not recorded: {error:#}"));
         record.map_err(note).ok()
     }
 
     /// Returns whether the step passed.
-    fn provide(&mut self, needs: &[Need]) -> bool {
+    pub fn provide(&mut self, needs: &[Need]) -> bool {
         self.report.step("prerequisites", || self.provisions.provide(needs)).is_some()
     }
 
@@ -82,29 +87,46 @@ impl Runner {
         n_done
     }
 
+    /// Returns how many jobs had their turn.
     fn run<'a>(&mut self, jobs: &[&'a Job<'a>], deadline: Option<Instant>) -> usize {
-        let is_provided =
-            self.provide(&needs::resolve(jobs.iter().flat_map(|job| job.needs.iter().copied())));
-        let mut possible = jobs.to_vec();
-        possible.retain(|job| {
-            let Some(reason) = self.provisions.obstacle(&job.needs) else { return true };
-            println!("{:9}  {}: skipped ({reason})", "", job.id);
-            self.report.skip(job, reason);
-            self.failed.extend((!is_provided).then(|| job.id.clone()));
-            false
-        });
-        let (is_thorough, mut to_retry) = (self.is_thorough, Vec::new());
-        let work = |job: &&Job<'_>| print(job, job.run(is_thorough));
-        let done = |job: &&'a Job<'a>, outcome: Outcome| match retry_reason(job, &outcome) {
-            Some(_) => to_retry.push((*job, outcome)),
-            None => self.add(job, outcome),
+        let possible = self.prepare(jobs.iter().map(|job| (*job, job.needs.clone())).collect());
+        let (settings, mut to_retry, mut lacking) = (self.settings.clone(), Vec::new(), Vec::new());
+        let work = |job: &&Job<'_>| job.run(&settings);
+        let done = |job: &&'a Job<'a>, outcome: Outcome| {
+            let need = outcome.notes.missing_etcd.map(Need::Etcd);
+            if let Some(need) = need.filter(|need| !self.provisions.has_met(*need)) {
+                return lacking.push((*job, vec![need]));
+            }
+            let outcome = print(job, outcome);
+            match retry_reason(job, &outcome) {
+                Some(_) => to_retry.push((*job, outcome)),
+                None => self.add(job, outcome),
+            }
         };
         let n_started = pool::run(&possible, deadline, |job| job.runs_alone, work, done);
         for (job, outcome) in to_retry {
             let outcome = self.retry(job, outcome);
             self.add(job, outcome);
         }
+        if !lacking.is_empty() {
+            let again = self.prepare(lacking);
+            self.run(&again, None);
+        }
         jobs.len() - (possible.len() - n_started)
+    }
+
+    /// Installs the jobs' needs, reports those that cannot run as skipped, and returns the others.
+    fn prepare<'a>(&mut self, mut jobs: Vec<(&'a Job<'a>, Vec<Need>)>) -> Vec<&'a Job<'a>> {
+        let is_provided =
+            self.provide(&needs::resolve(jobs.iter().flat_map(|(_, needs)| needs.clone())));
+        jobs.retain(|(job, needs)| {
+            let Some(reason) = self.provisions.obstacle(needs) else { return true };
+            println!("{:9}  {}: skipped ({reason})", "", job.id);
+            self.report.skip(job, reason);
+            self.failed.extend((!is_provided).then(|| job.id.clone()));
+            false
+        });
+        jobs.into_iter().map(|(job, _)| job).collect()
     }
 
     /// Runs the job again, alone, for as long as [`retry`] allows it.
@@ -113,7 +135,7 @@ impl Runner {
             let Some((reason, failure)) = retry_reason(job, &outcome) else { break };
             println!("test: retrying {} after this failure:\n{}", job.id, failure.excerpt);
             self.report.notes.push(format!("RETRIED {}: {reason}", job.id));
-            outcome = print(job, job.run(self.is_thorough));
+            outcome = print(job, job.run(&self.settings));
         }
         outcome
     }
@@ -124,9 +146,15 @@ impl Runner {
             Some(failure) => {
                 self.failed.push(job.id.clone());
                 failure.excerpt += &format!(
-                    "\nlog: {}\nto repeat: cargo xtask test --skip-check {}{}",
+                    "\nlog: {}\nto repeat: cargo xtask test --skip-check {}{}{}",
                     log(&job.id).display(),
-                    if self.is_thorough { "--full " } else { "" },
+                    if self.settings.is_thorough { "--full " } else { "" },
+                    String::from_iter(
+                        self.settings
+                            .programs
+                            .iter()
+                            .map(|dir| format!("--programs '{}' ", dir.display()))
+                    ),
                     job.filter()
                 );
             }
@@ -180,13 +208,6 @@ fn print(job: &Job<'_>, outcome: Outcome) -> Outcome {
         Tally { passed: 1.., .. } => "ok",
         _ => "skipped",
     };
-    let skips =
-        outcome.skips.iter().map(|(test, reason)| format!("\n{:11}skipped {test}: {reason}", ""));
-    println!(
-        "{:>7.1} s  {}: {verdict}{}",
-        outcome.time.as_secs_f64(),
-        job.id,
-        String::from_iter(skips)
-    );
+    println!("{:>7.1} s  {}: {verdict}", outcome.time.as_secs_f64(), job.id);
     outcome
 }

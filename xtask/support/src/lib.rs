@@ -1,5 +1,6 @@
-//! The code that `xtask` and the demo share.
+//! The code that `xtask` shares with the demo and the server's scenario.
 
 pub mod durability;
 pub mod prerequisites;
+pub mod random;
 pub mod repo;

@@ -29,12 +29,6 @@ pub fn cargo() -> Command {
     command
 }
 
-/// Builds all binaries and tests in one invocation. Building the binaries separately would select different features for shared
-/// dependencies and compile half of them twice.
-pub fn build_all() -> Result<()> {
-    run(cargo().args(["test", "--workspace", "--no-run", "--locked", "--quiet"]))
-}
-
 /// Builds only these binaries, and returns their directory. Dependencies get the same features as in
 /// `cargo test --workspace` or `cargo build --release`, so the artifacts of those commands are reused.
 pub fn build_binaries(names: &[&str], is_release: bool) -> Result<PathBuf> {
@@ -105,10 +99,15 @@ pub fn output(command: &mut Command) -> Result<String> {
     Ok(text)
 }
 
-/// Whether a program is on the `PATH`.
-pub fn has_program(name: &str) -> bool {
+/// Searches the `PATH`, and `/usr/sbin`, which a regular user's may lack.
+pub fn find_program(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|dir| dir.join(name).is_file())
+    let dirs = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
+    dirs.map(|dir| dir.join(name)).find(|file| file.is_file())
+}
+
+pub fn has_program(name: &str) -> bool {
+    find_program(name).is_some()
 }
 
 /// Prints an error without the backtrace that returning it from `main` would add.

@@ -1,6 +1,5 @@
-//! Runs the benchmarks at a tiny size against the debug server, and checks that they measure something and clean up.
+//! Runs the benchmarks at a tiny size, and checks that they measure something and clean up.
 
-use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
@@ -15,12 +14,9 @@ fn bench(arguments: &[&str]) -> Vec<Value> {
 
 /// Returns one part of a benchmark's report.
 fn report(benchmark: &str, arguments: &[&str], part: &str) -> Vec<Value> {
-    let xtask = Path::new(crate::XTASK);
-    let server = xtask.with_file_name("quorate-server");
-    assert!(server.exists(), "{} is missing. Run `cargo test --workspace`.", server.display());
     let temporary = tempfile::tempdir().expect("create a directory");
-    let mut command = Command::new(xtask);
-    command.args([benchmark, "--skip-etcd", "--server"]).arg(server).args(arguments);
+    let mut command = Command::new(crate::XTASK);
+    command.args([benchmark, "--skip-etcd", &crate::server_flag()]).args(arguments);
     let output =
         testbed::output(command.env("TMPDIR", temporary.path())).expect("run the benchmark");
     let left: Vec<_> = temporary.path().read_dir().expect("list the directory").collect();

@@ -19,9 +19,9 @@ fn xtask(arguments: &[&str]) {
     assert!(status.success(), "xtask {}: {status}", arguments.join(" "));
 }
 
-/// The flag that makes a command use the debug server instead of building one.
+/// The flag that makes a command use the server under test instead of building one.
 fn server_flag() -> String {
-    format!("--server={}", testbed::sibling_binary(XTASK, "quorate-server").display())
+    format!("--server={}", programs::server().display())
 }
 
 /// Generates one long test for each name. Together they run all shards of the xtask command with these arguments.
@@ -36,6 +36,7 @@ macro_rules! shards {
     };
 }
 use shards;
+use testbed::programs;
 
 fn run_shard(arguments: &[&str], shards: &[&str], name: &str) {
     let index = shards.iter().position(|shard| *shard == name).expect("the shard is listed");

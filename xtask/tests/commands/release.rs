@@ -1,4 +1,4 @@
-//! The artifacts, made from the debug binaries: the packages on a real Debian, the image under Podman, and the tarball in an
+//! The artifacts, made from the programs under test: the packages on a real Debian, the image under Podman, and the tarball in an
 //! empty root.
 
 fn try_release(only: &str) {
@@ -7,6 +7,7 @@ fn try_release(only: &str) {
         "release",
         "--dev",
         "--try",
+        &format!("--programs={}", testbed::programs::dir().display()),
         "--only",
         only,
         &format!("--to={}", dir.path().display()),

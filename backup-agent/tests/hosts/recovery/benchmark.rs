@@ -15,7 +15,7 @@ const VALUE_BYTES: usize = 6 << 10;
 /// etcd's limit on the operations of one transaction.
 const BATCH: usize = 128;
 
-/// `QUORATE_TEST_BENCH_MIB` sets the size, and `QUORATE_TEST_BENCH_AGENT` names an optimised binary. With
+/// `QUORATE_TEST_BENCH_MIB` sets the size, and `--programs` selects an optimised agent. With
 /// `QUORATE_TEST_BENCH_STORE`, there is a store with a backup, which the rescued data is compared with.
 #[test]
 #[ignore = "long"]
@@ -46,10 +46,6 @@ fn first_write() -> Result<()> {
         });
         let txn = TxnRequest { success: puts.collect(), ..TxnRequest::default() };
         testbed::wait_for("a write", || Ok(runtime.block_on(client.kv().txn(txn.clone()))?))?;
-    }
-    if let Some(agent) = std::env::var_os("QUORATE_TEST_BENCH_AGENT") {
-        lab.hosts[0].remove_agent()?;
-        std::fs::copy(agent, lab.hosts[0].path("/usr/bin/quorate-backup-agent"))?;
     }
     let store = std::env::var_os("QUORATE_TEST_BENCH_STORE").map_or("", |_| STORE);
     if !store.is_empty() {

@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use rustix::fs::{XattrFlags, getxattr, setxattr};
-use testbed::Version;
 use testbed::hosts::{Lab, Layout, Plan};
+use testbed::{Version, programs};
 
 use super::operator::{
     AGENT, NONE, WAIT, confirm_once, etcd, fails, kill_at, power_off, replicated_keys, run, start,
     wait_for_no_quorum,
 };
-use crate::quorate_server;
 
 const LABEL: (&str, &[u8]) = ("security.selinux", b"system_u:object_r:var_lib_t:s0\0");
 const DATA: &str = "/var/lib/etcd/default";
@@ -185,8 +184,10 @@ fn undo(mut lab: Lab) -> Result<Lab> {
 #[test]
 #[ignore = "long"]
 fn undo_does_not_overlook_a_later_member_when_the_data_is_damaged() -> Result<()> {
-    let mut lab =
-        Lab::start(Plan { api_servers: 0, ..Plan::new(Layout::Systemd, quorate_server()) })?;
+    let mut lab = Lab::start(Plan {
+        api_servers: 0,
+        ..Plan::new(Layout::Systemd, programs::server().to_owned())
+    })?;
     lab.etcdctl(0, &["put", "marked", "a-sound-value"])?;
     let keys = replicated_keys(&lab, 2)?;
     power_off(&mut lab, &[1, 2])?;

@@ -8,13 +8,12 @@ use std::process::Stdio;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use testbed::hosts::{Host, Lab, Layout, Plan};
-use testbed::{Process, Version, wait_for};
+use testbed::{Process, Version, programs, wait_for};
 
 use super::operator::{
     AGENT, NONE, confirm_script, etcd, fails, power_off, printed_undo, rejoin_with_edits,
     replicated_keys, run, wait_for_no_quorum,
 };
-use crate::quorate_server;
 
 const LOST: [usize; 2] = [0, 1];
 const SURVIVOR: usize = 2;
@@ -234,16 +233,16 @@ macro_rules! cases {
 cases! {
     docker_script_etcd_3_5: DockerScript, etcd(Version::V3_5_1);
     #[ignore = "long"] docker_script_etcd_3_7: DockerScript, etcd(Version::V3_7_4);
-    #[ignore = "long"] docker_script_quorate: DockerScript, quorate_server();
+    #[ignore = "long"] docker_script_quorate: DockerScript, programs::server().to_owned();
     #[ignore = "long"] plain_unit_etcd_3_5: PlainUnit, etcd(Version::V3_5_1);
     #[ignore = "long"] plain_unit_etcd_3_7: PlainUnit, etcd(Version::V3_7_4);
-    #[ignore = "long"] plain_unit_quorate: PlainUnit, quorate_server();
+    #[ignore = "long"] plain_unit_quorate: PlainUnit, programs::server().to_owned();
     #[ignore = "long"] cfssl_unit_etcd_3_5: CfsslUnit, etcd(Version::V3_5_1);
     #[ignore = "long"] cfssl_unit_etcd_3_7: CfsslUnit, etcd(Version::V3_7_4);
-    #[ignore = "long"] cfssl_unit_quorate: CfsslUnit, quorate_server();
+    #[ignore = "long"] cfssl_unit_quorate: CfsslUnit, programs::server().to_owned();
     #[ignore = "long"] tuned_unit_etcd_3_5: TunedUnit, etcd(Version::V3_5_1);
     #[ignore = "long"] tuned_unit_etcd_3_7: TunedUnit, etcd(Version::V3_7_4);
-    #[ignore = "long"] tuned_unit_quorate: TunedUnit, quorate_server();
+    #[ignore = "long"] tuned_unit_quorate: TunedUnit, programs::server().to_owned();
 }
 
 /// No process shows how the member runs, so the container and its script are the only evidence.

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use serde_json::Value;
-use testbed::{Client, Cluster, Pki, Plan, Process, prometheus, repository};
+use testbed::{Client, Cluster, Pki, Plan, Process, programs, prometheus, repository};
 
 use super::prometheus::{Prometheus, shipped, start_process};
 use crate::support::{QUORATE, free_ports, server_binary};
@@ -96,9 +96,9 @@ impl Fixture {
             "--collector.disable-defaults".to_owned(),
             "--collector.filesystem".to_owned(),
         ];
-        let program = env!("CARGO_BIN_EXE_quorate-backup-agent");
+        let program = programs::agent();
         let parts = vec![
-            start_process("agent", path, program.as_ref(), &[&agent[..], &root].concat()),
+            start_process("agent", path, program, &[&agent[..], &root].concat()),
             start_process("machine", path, &prometheus("prometheus-node-exporter"), &machine),
         ];
         let rules = fs::read_to_string(shipped("alerts.yaml")).expect("the rules");
@@ -162,7 +162,7 @@ fn check_rules(prometheus: &Prometheus) {
         }
         let runbook = rule["annotations"]["runbook"].as_str().expect("a runbook");
         let (page, heading) = runbook.split_once('#').expect("a heading");
-        let page = fs::read_to_string(repository().join(page)).expect("a page");
+        let page = testbed::docs::read(page);
         let headings = page.lines().filter(|line| line.starts_with('#')).map(anchor);
         assert!(headings.into_iter().any(|known| known == heading), "{runbook}");
     }
@@ -235,8 +235,8 @@ fn a_ca_that_ends_is_reported_for_both_servers() {
         format!("--metrics-address=127.0.0.1:{agent}"),
     ];
     flags.extend(pki.client("root").expect("a certificate").client_flags(&pki));
-    let program = env!("CARGO_BIN_EXE_quorate-backup-agent");
-    let _agent = start_process("agent", path, program.as_ref(), &flags);
+    let program = programs::agent();
+    let _agent = start_process("agent", path, program, &flags);
     let job = |name, port| {
         format!("{{job_name: {name}, static_configs: [{{targets: ['127.0.0.1:{port}']}}]}}")
     };

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
+use testbed::programs;
 use testbed::wait::{Polling, require, until};
 
 use super::s3::{BUCKET, S3Server, credentials};
@@ -68,7 +69,7 @@ impl Agent {
 
     /// The command, not started yet.
     pub fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-backup-agent"));
+        let mut command = Command::new(programs::agent());
         // The agent must not find the member or the backup service of the host that runs the tests.
         command.env("QUORATE_HOST_ROOT", "/nonexistent");
         command.args(arguments).args(&self.arguments).envs(self.environment.clone());
@@ -83,7 +84,7 @@ impl Agent {
 
     /// Runs a command that the agent printed, in a shell that has none of its settings.
     pub async fn shell(line: &str) -> RunOutput {
-        let binary = std::path::Path::new(env!("CARGO_BIN_EXE_quorate-backup-agent"));
+        let binary = programs::agent();
         let mut command = Command::new("/bin/sh");
         command.args(["-c", line]).env_clear().env("PATH", binary.parent().expect("a directory"));
         Self::finish(command).await

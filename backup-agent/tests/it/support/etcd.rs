@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 pub use testbed::reference_by_name as tool;
 use testbed::wait::{Polling, until};
-use testbed::{Member, initial_cluster, sibling_binary};
+use testbed::{Member, initial_cluster, programs};
 
 /// Selects quorate-server in place of an etcd version.
 pub const QUORATE: &str = "quorate";
@@ -19,11 +19,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Path of a server: a real etcd by its version, or [`QUORATE`].
 pub fn server_binary(version: &str) -> PathBuf {
-    if version != QUORATE {
-        return tool(version, "etcd");
-    }
-    let built = || sibling_binary(env!("CARGO_BIN_EXE_quorate-backup-agent"), "quorate-server");
-    std::env::var_os("QUORATE_TEST_SERVER").map_or_else(built, PathBuf::from)
+    if version == QUORATE { programs::server().to_owned() } else { tool(version, "etcd") }
 }
 
 /// Ports that were free a moment ago.

@@ -22,9 +22,6 @@ fn setting(name: &str, default: u64) -> u64 {
 #[test]
 #[ignore = "long"]
 fn claims_hold() {
-    if !rustix::process::geteuid().is_root() {
-        return testbed::skip("needs root, for network namespaces");
-    }
     let first = setting("QUORATE_TEST_SEED", 0);
     let end = first + setting("QUORATE_TEST_SEEDS", 6);
     let next = AtomicU64::new(first);
@@ -44,9 +41,6 @@ fn claims_hold() {
 
 /// Runs one fault on three members, on one server or on all.
 fn single_fault(turn: usize, step: Step, vantage: Vantage) {
-    if !rustix::process::geteuid().is_root() {
-        return testbed::skip("needs root, for network namespaces");
-    }
     for &server in testbed::thorough(&Server::ALL[turn..=turn], &Server::ALL) {
         run(&Scenario { server, size: 3, steps: vec![step], vantage });
     }

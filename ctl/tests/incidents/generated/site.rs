@@ -9,12 +9,12 @@ use std::process::Output;
 
 use serde_json::Value;
 use tempfile::TempDir;
-use testbed::{Pki, Process};
+use testbed::{Pki, Process, programs};
 
 use super::member::Member;
 use super::namespace::Namespace;
 use super::scenario::{Scenario, Step, Vantage};
-use crate::lab::{PATIENCE, Server, built, eventually};
+use crate::lab::{PATIENCE, Server, eventually};
 
 /// Rules that drop all packets come before those that drop only large ones.
 const DROP_ALL: &str = "priority 100 blackhole";
@@ -203,7 +203,7 @@ impl Site {
             vec!["--endpoints", &url, "--command-timeout", timeout, "--dial-timeout", timeout];
         arguments.extend(self.has_users.then_some("--user=root:secret"));
         arguments.extend(self.tls_flags.iter().map(String::as_str));
-        self.router.run(&built("quoratectl"), &[&arguments, words].concat())
+        self.router.run(programs::ctl(), &[&arguments, words].concat())
     }
 
     /// Writes through one member, from the router, which no fault separates from a running member.
@@ -255,7 +255,7 @@ impl Site {
     /// `root` hides the processes of the other hosts, and of other sites.
     fn doctor(&self, host: usize, root: &Path, flags: &[&str]) -> Value {
         let (root, program) =
-            (format!("QUORATE_HOST_ROOT={}", root.display()), built("quoratectl"));
+            (format!("QUORATE_HOST_ROOT={}", root.display()), programs::ctl().to_owned());
         let words = [&root, program.to_str().unwrap(), "doctor", "-w", "json", "--skip-hashes"];
         let output = self.hosts[host].run(Path::new("env"), &[&words, flags].concat());
         serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))

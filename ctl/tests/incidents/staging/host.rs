@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
-use testbed::Process;
+use testbed::{Process, programs};
 
 use super::load::ordinary_traffic;
-use crate::lab::{Lab, address, built, eventually};
+use crate::lab::{Lab, address, eventually};
 use crate::network::Condition;
 
 /// Delays the WAL syncs of `m3` with strace, which unlike a preloaded library also works on Go programs. The backend is
@@ -107,7 +107,7 @@ fn backup_agent(lab: &Lab, variables: &[(String, String)]) -> Process {
         format!("--store=file://{dir}/backups"),
         format!("--status-file={dir}/status.json"),
     ];
-    let agent = Process::new("agent", lab.dir(), &built("quorate-backup-agent"), &arguments);
+    let agent = Process::new("agent", lab.dir(), programs::agent(), &arguments);
     let mut agent =
         variables.iter().fold(agent, |agent, (name, value)| agent.with_variable(name, value));
     agent.start().unwrap();

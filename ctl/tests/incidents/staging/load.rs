@@ -6,7 +6,9 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, WatchOptions, prefix_end};
 use rustix::process::Signal;
 
-use crate::lab::{Lab, Server, built, put_request};
+use testbed::programs;
+
+use crate::lab::{Lab, Server, put_request};
 
 /// Sends requests through the member at this index until the clients are stopped.
 fn repeat<F: Future<Output = ()> + Send>(
@@ -117,8 +119,7 @@ pub fn abandoned_leases_before_a_restart(lab: &mut Lab) {
 pub fn slow_watcher(lab: &mut Lab) {
     lab.cluster(1, &[]);
     let url = lab.members[0].client_url.clone();
-    let watcher =
-        lab.spawn("watcher", &built("quoratectl"), &["--endpoints", &url, "watch", "/hot"]);
+    let watcher = lab.spawn("watcher", programs::ctl(), &["--endpoints", &url, "watch", "/hot"]);
     while !watcher.log_text().contains("PUT") {
         lab.put("/hot", Vec::new()).unwrap();
     }

@@ -1,11 +1,10 @@
 //! The reasons that lie between a member's data or certificate and its cluster. The two other members keep serving.
 
 use super::operator::{Case, PLAIN, SetUp, lab};
-use crate::quorate_server;
 use std::path::PathBuf;
 use testbed::Version::{V3_5_37, V3_6_18};
 use testbed::hosts::Layout;
-use testbed::reference;
+use testbed::{programs, reference};
 
 const REJOIN: &str = "sudo quorate-backup-agent rejoin";
 
@@ -106,5 +105,5 @@ fn etcd_has_the_wrong_files() {
 #[test]
 #[ignore = "long"]
 fn quorate_has_the_wrong_files() {
-    check(quorate_server(), &[EXPIRED_PEER_CERTIFICATE, OTHER_CLUSTER, REMOVED]);
+    check(programs::server().to_owned(), &[EXPIRED_PEER_CERTIFICATE, OTHER_CLUSTER, REMOVED]);
 }

@@ -1,11 +1,10 @@
 //! The reasons that lie in one member's settings and files. The same cases run under systemd and in Docker.
 
 use super::operator::{Case, PLAIN, SetUp, assert_shows, lab, printed};
-use crate::quorate_server;
 use std::path::PathBuf;
 use testbed::Version::{V3_4_23, V3_5_37, V3_6_18, V3_7_4};
 use testbed::hosts::{Lab, Layout};
-use testbed::{Leaf, Pki, reference};
+use testbed::{Leaf, Pki, programs, reference};
 
 /// `add` appends a variable to the member's settings, and `drop` removes what was appended last.
 const CASES: &[Case] = &[
@@ -232,7 +231,7 @@ fn the_unit_or_the_release_is_at_fault() {
 #[test]
 #[ignore = "long"]
 fn quorate_under_systemd() {
-    UNIT.check(&debian(quorate_server()).hosts[0], CASES);
+    UNIT.check(&debian(programs::server().to_owned()).hosts[0], CASES);
 }
 
 /// `doctor` runs at once, so it meets the crash loop at any point.

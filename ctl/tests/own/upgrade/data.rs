@@ -1,13 +1,13 @@
 //! The traps in a data directory: v2 data, stale members, and layouts that Quorate cannot migrate.
 
 use super::site::{Site, assert_contains, etcd};
-use crate::{command, ctl, quorate_server};
+use crate::{command, ctl};
 use quorate_client::{Config, http_get};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use testbed::Version::{V3_4_23, V3_5_1, V3_5_37, V3_6_18};
-use testbed::{output, reference, wait_for};
+use testbed::{output, programs, reference, wait_for};
 
 const BAD_LOG: &str = "detected disallowed v2 WAL";
 const BAD_SNAPSHOT: &str = "illegal v2store content";
@@ -165,10 +165,10 @@ fn quorate_does_not_start_with_v2_keys_and_the_v2_api() {
     site.check("quorate").expect(0, &[]);
     site.v2(&["set", "/app", "1"]);
     let report = site.check("quorate").expect(2, &["v2"]);
-    site.members[0].fails_on(&quorate_server(), "contains v2 API keys");
+    site.members[0].fails_on(programs::server(), "contains v2 API keys");
     site.follow(report.last("advice"));
     site.check("quorate").expect(0, &["v2"]);
-    site.restart_together(&quorate_server());
+    site.restart_together(programs::server());
     site.members[0].set("--enable-v2=true");
     site.members[0].restart();
     site.v2(&["set", "/app", "1"]);
@@ -178,11 +178,11 @@ fn quorate_does_not_start_with_v2_keys_and_the_v2_api() {
 struct Disk(PathBuf);
 
 impl Disk {
-    fn mount(path: &Path) -> Option<Self> {
+    fn mount(path: &Path) -> Self {
         std::fs::create_dir_all(path).unwrap();
         let mut mount = Command::new("mount");
-        output(mount.args(["-t", "tmpfs", "-o", "size=400m", "tmpfs"]).arg(path)).ok()?;
-        Some(Self(path.to_owned()))
+        output(mount.args(["-t", "tmpfs", "-o", "size=400m", "tmpfs"]).arg(path)).unwrap();
+        Self(path.to_owned())
     }
 }
 
@@ -196,15 +196,13 @@ impl Drop for Disk {
 #[ignore = "long"]
 fn quorate_needs_to_rename_the_directory_and_room_for_a_copy() {
     let mut site = Site::plan(V3_5_37, 1, &[]);
-    let Some(disk) = Disk::mount(&site.members[0].data_dir().join("member")) else {
-        return testbed::skip("needs root");
-    };
+    let disk = Disk::mount(&site.members[0].data_dir().join("member"));
     site.roll(V3_5_37);
     assert_contains(
         site.check("quorate").expect(2, &["migration"]).last("evidence"),
         "mount point",
     );
-    site.members[0].exits_on(&quorate_server(), "is a mount point");
+    site.members[0].exits_on(programs::server(), "is a mount point");
 
     let script = "mkdir -p data/member && mv snap wal data/member";
     output(Command::new("sh").args(["-c", script]).current_dir(&disk.0)).unwrap();
@@ -222,7 +220,7 @@ fn quorate_needs_to_rename_the_directory_and_room_for_a_copy() {
     let script = "fallocate -l $(($(df --output=avail . | tail -1) - 4096))K ballast";
     output(Command::new("sh").args(["-c", script]).current_dir(&disk.0)).unwrap();
     assert_contains(site.check("quorate").expect(2, &["migration"]).last("evidence"), " free");
-    site.members[0].exits_on(&quorate_server(), "No space left");
+    site.members[0].exits_on(programs::server(), "No space left");
     std::fs::remove_file(disk.0.join("ballast")).unwrap();
-    site.restart_together(&quorate_server());
+    site.restart_together(programs::server());
 }

@@ -1,11 +1,11 @@
 //! Removed flags, variables and config file keys.
 
 use super::site::{Site, assert_contains, etcd};
-use crate::quorate_server;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 use testbed::Version::{self, V3_4_23, V3_5_37, V3_6_18, V3_7_4};
+use testbed::programs;
 
 /// The flags in a binary's `--help`, with their defaults.
 fn documented(program: &Path) -> BTreeMap<String, String> {
@@ -83,10 +83,10 @@ fn flags_that_quorate_rejects() {
     let token =
         format!("--auth-token=jwt,sign-method=HS256,priv-key={},typo=1", key.path().display());
     let extra = ["--v2-deprecation=not-yet", "--discovery-fallback=proxy", &token];
-    rejected_flags_are_named(V3_5_37, "quorate", &quorate_server(), &extra);
+    rejected_flags_are_named(V3_5_37, "quorate", programs::server(), &extra);
     let extra = ["--log-output=stderr", "--logger=capnslog"];
-    rejected_flags_are_named(V3_4_23, "quorate", &quorate_server(), &extra);
-    rejected_flags_are_named(V3_6_18, "quorate", &quorate_server(), &[]);
+    rejected_flags_are_named(V3_4_23, "quorate", programs::server(), &extra);
+    rejected_flags_are_named(V3_6_18, "quorate", programs::server(), &[]);
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! Clean upgrades, and the traps that show from any host: health, releases and authentication.
 
 use super::site::{Site, assert_contains, etcd};
-use crate::{ctl, quorate_server, wait_until_caught_up};
+use crate::{ctl, wait_until_caught_up};
 use testbed::Version::{V3_4_23, V3_5_1, V3_5_37, V3_6_18, V3_7_4};
+use testbed::programs;
 
 #[test]
 #[ignore = "long"]
@@ -20,7 +21,7 @@ fn a_clean_cluster_is_ready_for_every_step_and_takes_it() {
     assert_eq!(site.text("v3.7", 0), "DONE  every member already runs etcd 3.7\n");
     let text = site.text("Quorate", 0);
     assert!(text.starts_with("READY  the cluster can be") && text.lines().count() == 2, "{text}");
-    site.restart_together(&quorate_server());
+    site.restart_together(programs::server());
     assert_eq!(site.ctl(&["get", "key"]), "key\nvalue\n");
     assert_contains(site.check("3.7").expect(2, &["version"]).last("advice"), "--for-etcd 3.7");
 }

@@ -5,12 +5,12 @@ use std::process::Command;
 use std::time::Duration;
 use testbed::Version::V3_7_4;
 use testbed::wait::{block_until, require};
-use testbed::{Leaf, Pki, output, sibling_binary};
+use testbed::{Leaf, Pki, output, programs};
 
 #[test]
 #[ignore = "long"]
 fn tls_settings_that_stop_quorate_are_found() {
-    let quorate = sibling_binary(env!("CARGO_BIN_EXE_quoratectl"), "quorate-server");
+    let quorate = programs::server();
     let mut site = Site::plan(V3_7_4, 1, &[]);
     let dir = site.dir.path().join("pki");
     let pki = Pki::new(&dir).unwrap();
@@ -37,7 +37,7 @@ fn tls_settings_that_stop_quorate_are_found() {
         site.members[0].set(&setting);
         site.members[0].restart();
         assert_contains(site.check("quorate").expect(2, &["tls"]).last("evidence"), evidence);
-        site.members[0].fails_on(&quorate, message);
+        site.members[0].fails_on(quorate, message);
         site.members[0].remove(setting.split('=').next().unwrap());
     }
     let (kept, dropped) =
@@ -46,7 +46,7 @@ fn tls_settings_that_stop_quorate_are_found() {
     site.restart_together(&etcd(V3_7_4));
     let gaps = site.check("quorate").expect(0, &[]).0["not_checked"].to_string();
     assert_contains(&gaps, &format!("whether a client needs {dropped}, which"));
-    site.members[0].restart_on(&quorate);
+    site.members[0].restart_on(quorate);
 }
 
 /// etcd accepts a version 1 certificate with the subject of its CA.

@@ -3,9 +3,8 @@
 use quorate_client::{Client, Config, Credentials, EtcdError, WatchOptions};
 use quorate_proto::authpb::{Permission, permission::Type};
 use quorate_proto::etcdserverpb as pb;
-use std::path::Path;
 use std::time::Duration;
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, Version, programs, reference};
 
 async fn client(cluster: &Cluster, user: Option<(&str, &str)>) -> Client {
     let credentials = user.map(|(user, password)| Credentials::Password {
@@ -23,7 +22,7 @@ fn put(key: &'static str, value: &'static str) -> pb::PutRequest {
 #[tokio::test]
 async fn our_client_logs_in() {
     let dir = tempfile::tempdir().unwrap();
-    let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+    let program = programs::server();
     let cluster =
         Cluster::launch(program, dir.path(), 3, &["--bcrypt-cost=4", "--auth-token-ttl=1"]);
     let open = client(&cluster, None).await;
@@ -62,7 +61,7 @@ async fn our_client_logs_in() {
 #[ignore = "long"]
 async fn a_watch_reconnects_after_its_token_has_expired() {
     let (oldest, newest) = (Version::V3_4_23, Version::V3_7_4);
-    let quorate = env!("CARGO_BIN_EXE_quorate-server").into();
+    let quorate = programs::server().into();
     for program in [quorate, reference(oldest, "etcd"), reference(newest, "etcd")] {
         let dir = tempfile::tempdir().unwrap();
         let flags = ["--bcrypt-cost=4", "--auth-token-ttl=2"];

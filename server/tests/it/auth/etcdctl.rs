@@ -2,8 +2,8 @@
 //! authentication. Output and exit codes must match etcd 3.7.4, and older etcdctl releases must work.
 
 use crate::etcdctl::{Line, error_line, mask, run};
-use std::path::{Path, PathBuf};
-use testbed::{Cluster, Pki, Plan, Version, reference};
+use std::path::Path;
+use testbed::{Cluster, Pki, Plan, Version, programs, reference};
 
 /// The certificate to present, and the command line.
 type Step = (&'static str, &'static str);
@@ -158,17 +158,13 @@ fn with(flags: Vec<String>, text: &'static str, input: &'static str) -> Line {
     Line { args, input }
 }
 
-fn quorate() -> PathBuf {
-    PathBuf::from(env!("CARGO_BIN_EXE_quorate-server"))
-}
-
 /// Every command has the same output and exit code.
 #[test]
 #[ignore = "long"]
 fn auth_output_equals_that_for_etcd() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let ours = fixture(&quorate(), &dir.path().join("quorate"), &pki);
+    let ours = fixture(programs::server(), &dir.path().join("quorate"), &pki);
     let etcd = reference(Version::V3_7_4, "etcd");
     let theirs = fixture(&etcd, &dir.path().join("etcd"), &pki);
     let etcdctl = reference(Version::V3_7_4, "etcdctl");
@@ -195,7 +191,7 @@ fn auth_output_equals_that_for_etcd() {
 fn drive(version: Version) {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let fixture = fixture(&quorate(), &dir.path().join("quorate"), &pki);
+    let fixture = fixture(programs::server(), &dir.path().join("quorate"), &pki);
     let etcdctl = reference(version, "etcdctl");
     let certificate = certificates(&pki);
     let expect = |who: &str, text: &'static str, code: i32, expected: &str| {

@@ -10,7 +10,7 @@ use quorate_proto::authpb::permission::Type::{Read, Readwrite, Write};
 use quorate_proto::etcdserverpb as pb;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use testbed::{Member, Version, reference};
+use testbed::{Member, Version, programs, reference};
 
 async fn save(wire: &Wire, file: &Path) {
     let request = wire.request(pb::SnapshotRequest {});
@@ -111,7 +111,7 @@ async fn snapshots_keep_users_both_ways() {
     let users = |name: &str| without_hashes(rows(&file(name), "authUsers"));
     assert_eq!(users("ours.db"), users("theirs.db"));
 
-    let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+    let quorate = programs::server();
     let mut tool = Command::new(quorate);
     tool.arg("restore");
     std::fs::create_dir_all(file("here")).unwrap();

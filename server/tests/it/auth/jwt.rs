@@ -13,7 +13,7 @@ use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 use std::time::Duration;
-use testbed::Cluster;
+use testbed::{Cluster, programs};
 
 /// A key pair as PEM files.
 struct Keys {
@@ -166,7 +166,7 @@ async fn renew(wire: &Wire, ids: Vec<i64>) -> (Vec<i64>, Option<String>) {
 #[tokio::test]
 async fn renewals_share_the_verification_of_their_token() {
     let (keys, dir) = (Keys::new("ES512"), tempfile::tempdir().unwrap());
-    let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+    let program = programs::server();
     let cluster = Cluster::launch(program, dir.path(), 1, &[&keys.flag(true), "--bcrypt-cost=4"]);
     let wire = Wire::connect(&cluster.client_urls()[0]).await;
     let mut calls = accounts("rootpw", "pw", vec![grant("r", Readwrite, "k", "")]);

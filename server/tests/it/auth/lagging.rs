@@ -79,7 +79,7 @@ fn check_responses(all: &[(&str, Responses)]) {
 #[tokio::test]
 async fn a_token_at_a_member_that_is_behind() {
     let mut all = Vec::new();
-    for (kind, program) in both_servers(env!("CARGO_BIN_EXE_quorate-server")) {
+    for (kind, program) in both_servers() {
         let dir = tempfile::tempdir().unwrap();
         let cluster = Cluster::launch(&program, dir.path(), 3, &["--bcrypt-cost=4"]);
         let mut wires = Vec::new();
@@ -127,7 +127,7 @@ async fn secure(url: &str, pki: &Pki, pair: &Pair) -> Wire {
 #[tokio::test]
 async fn a_certificate_at_a_member_that_is_behind() {
     let mut all = Vec::new();
-    for (kind, program) in both_servers(env!("CARGO_BIN_EXE_quorate-server")) {
+    for (kind, program) in both_servers() {
         let dir = tempfile::tempdir().unwrap();
         let pki = Pki::new(&dir.path().join("pki")).unwrap();
         let (root, user) = (pki.client("root").unwrap(), pki.client("u").unwrap());

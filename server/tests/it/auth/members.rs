@@ -5,9 +5,8 @@ use crate::wire::{AuthCall, Call, Wire};
 use AuthCall::Enable;
 use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
-use std::path::Path;
-use testbed::Cluster;
 use testbed::wait::{Polling, until};
+use testbed::{Cluster, programs};
 
 struct Members {
     cluster: Cluster,
@@ -17,7 +16,7 @@ struct Members {
 impl Members {
     fn start(extra: &[&str]) -> Members {
         let dir = tempfile::tempdir().unwrap();
-        let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+        let program = programs::server();
         let extra = [&["--bcrypt-cost=4"], extra].concat();
         Members { cluster: Cluster::launch(program, dir.path(), 3, &extra), _dir: dir }
     }

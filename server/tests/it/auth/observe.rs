@@ -9,7 +9,7 @@ use quorate_proto::v3electionpb::LeaderRequest;
 use quorate_proto::v3electionpb::election_client::ElectionClient;
 use std::path::Path;
 use std::time::Duration;
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, Version, programs, reference};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -50,7 +50,7 @@ async fn responses(program: &Path, dir: &Path) -> (String, Option<String>) {
 #[tokio::test]
 async fn an_observer_ends_when_its_permission_is_revoked() {
     let dir = tempfile::tempdir().unwrap();
-    let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+    let quorate = programs::server();
     let our = responses(quorate, &dir.path().join("ours")).await;
     let their = responses(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd")).await;
     println!("etcd: {their:?}");

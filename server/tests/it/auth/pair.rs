@@ -5,8 +5,7 @@ use bytes::Bytes;
 use quorate_proto::authpb::{Permission, UserAddOptions, permission::Type};
 use quorate_proto::etcdserverpb as pb;
 use std::collections::HashMap;
-use std::path::Path;
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, Version, programs, reference};
 
 /// Sends no token. This constant and the next two can be used in place of a user name.
 pub const ANONYMOUS: &str = "";
@@ -35,7 +34,7 @@ impl Pair {
     pub async fn start(extra: &[&str]) -> Pair {
         let dir = tempfile::tempdir().unwrap();
         let extra = [&["--bcrypt-cost=4"], extra].concat();
-        let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+        let quorate = programs::server();
         let our_cluster = Cluster::launch(quorate, &dir.path().join("quorate"), 1, &extra);
         let etcd = reference(Version::V3_7_4, "etcd");
         let their_cluster = Cluster::launch(&etcd, &dir.path().join("etcd"), 1, &extra);

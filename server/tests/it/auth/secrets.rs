@@ -5,7 +5,7 @@ use crate::wire::{AuthCall, Call, Wire};
 use AuthCall::{Enable, GrantRole};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
-use testbed::Cluster;
+use testbed::{Cluster, programs};
 
 fn files(dir: &Path) -> Vec<std::path::PathBuf> {
     let mut found = Vec::new();
@@ -58,7 +58,7 @@ async fn run_scenario(wire: &Wire) -> (Vec<&'static str>, Vec<String>) {
 
 async fn check(extra: &[&str]) {
     let dir = tempfile::tempdir().unwrap();
-    let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+    let program = programs::server();
     // Log everything, and treat every request as slow.
     let verbose_flags =
         ["--bcrypt-cost=4", "--log-level=debug", "--warning-unary-request-duration=1ns"];

@@ -6,9 +6,8 @@ use AuthCall::{Disable, Enable, GrantRole, RevokeRole, RoleAdd, UserDelete};
 use quorate_proto::authpb::permission::Type::{Read, Write};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::watch_request::RequestUnion;
-use std::path::Path;
 use std::time::Duration;
-use testbed::Cluster;
+use testbed::{Cluster, programs};
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
@@ -83,7 +82,7 @@ async fn put(wire: &Wire, key: &str) {
 /// A member with root and with user `u`, which may read `[k, m)` and `mark`.
 async fn fixture() -> Fixture {
     let dir = tempfile::tempdir().unwrap();
-    let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+    let program = programs::server();
     let cluster = Cluster::launch(program, dir.path(), 1, &["--bcrypt-cost=4"]);
     let open = Wire::connect(&cluster.client_urls()[0]).await;
     let mut calls =

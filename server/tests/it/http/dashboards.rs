@@ -3,9 +3,8 @@
 
 use super::raw::{ask, post, send};
 use super::scrape::Scrape;
-use std::path::Path;
 use testbed::wait::{Polling, block_until, require};
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, Version, programs, reference};
 
 /// A metric, its type, its required labels, and required label values.
 type RequiredMetric =
@@ -75,7 +74,7 @@ fn missing(scrape: &Scrape) -> Vec<String> {
 #[test]
 fn metrics_for_etcds_dashboard_and_alerts_exist() {
     let dir = tempfile::tempdir().unwrap();
-    let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server")).to_owned();
+    let quorate = programs::server().to_owned();
     for (kind, program) in [("ours", quorate), ("etcd", reference(Version::V3_7_4, "etcd"))] {
         let mut cluster =
             Cluster::launch(&program, &dir.path().join(kind), 3, &["--metrics=extensive"]);

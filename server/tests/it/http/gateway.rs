@@ -5,14 +5,14 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
-use testbed::{Cluster, Version, reference, wait_for};
+use testbed::{Cluster, Version, programs, reference, wait_for};
 
 type Table = Vec<(&'static str, HttpRequest)>;
 
 /// One member of each server, with the same flags.
 pub fn both(dir: &Path, extra: &[&str]) -> (Cluster, Cluster) {
     let start = |program: &Path, name: &str| Cluster::launch(program, &dir.join(name), 1, extra);
-    let ours = start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), "ours");
+    let ours = start(programs::server(), "ours");
     let etcd = start(&reference(Version::V3_7_4, "etcd"), "etcd");
     // A member is healthy before it has set the cluster and storage versions that `/version` reports.
     for cluster in [&ours, &etcd] {

@@ -4,7 +4,7 @@
 use super::raw::{ask, get, mask, post};
 use std::path::Path;
 use testbed::wait::{Polling, block_until, require};
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, Version, programs, reference};
 
 const PAGES: &[&str] = &[
     "/health",
@@ -80,7 +80,7 @@ fn health_pages_equal_etcds_in_every_state() {
     };
     // Otherwise Quorate would disarm the alarm, because the quota is not really exceeded.
     let stays = ["--nospace-disarm-after=0s"];
-    let mut ours = start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), "ours", &stays);
+    let mut ours = start(programs::server(), "ours", &stays);
     let mut etcd = start(&reference(Version::V3_7_4, "etcd"), "etcd", &[]);
     compare("well", &ours, &etcd);
     for (state, kind) in [("out of space", 1), ("corrupt", 2)] {

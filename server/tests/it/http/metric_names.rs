@@ -3,16 +3,17 @@
 use super::raw::{ask, post};
 use super::scrape::Scrape;
 use std::path::Path;
-use testbed::{Cluster, Plan, Version, reference};
+use testbed::{Cluster, Plan, Version, docs, programs, reference};
 
 /// The metrics that a fresh member must expose: those without labels, and labelled ones that have a value from the start.
 const REFERENCE: &str = include_str!("metric_reference.txt");
 /// Lists the etcd metrics that Quorate lacks, and why.
-const METRICS_DOC: &str = include_str!("../../../../docs/metrics.md");
+const METRICS_DOC: &str = "docs/metrics.md";
 
 /// The names in the first table of `docs/metrics.md`. A trailing `*` is a wildcard.
 fn absent() -> Vec<String> {
-    let table = METRICS_DOC.split("| absent | why |").nth(1).unwrap();
+    let page = docs::read(METRICS_DOC);
+    let table = page.split("| absent | why |").nth(1).unwrap();
     let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
     rows.map(|row| row.split('`').nth(1).unwrap().to_owned()).collect()
 }
@@ -62,7 +63,7 @@ fn exercise(cluster: &Cluster) -> Scrape {
 fn names_types_labels_and_buckets_are_etcds() {
     let dir = tempfile::tempdir().unwrap();
     let extra = ["--metrics=extensive".to_owned()];
-    let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+    let quorate = programs::server();
     let ours = start(quorate, &dir.path().join("ours"), 3, &extra);
     let etcd = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 3, &extra);
     let (ours, etcd) = (exercise(&ours), exercise(&etcd));
@@ -98,7 +99,7 @@ fn names_types_labels_and_buckets_are_etcds() {
 #[test]
 fn a_fresh_member_shows_the_reference_list() {
     let dir = tempfile::tempdir().unwrap();
-    let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
+    let quorate = programs::server();
     let cluster = start(quorate, dir.path(), 1, &[]);
     let scrape = Scrape::of(&cluster.members[0].client_url);
     let absent = absent();

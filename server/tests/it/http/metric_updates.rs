@@ -4,8 +4,8 @@ use super::raw::{ask, get, post, send};
 use super::scrape::Scrape;
 use std::path::Path;
 use std::time::Duration;
-use testbed::Cluster;
 use testbed::wait::{block_until, require};
+use testbed::{Cluster, programs};
 
 /// Timeout for the background effects of an operation.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 type MetricIncrease = (&'static str, &'static [(&'static str, &'static str)], f64);
 
 fn start(dir: &Path, members: usize, extra: &[&str]) -> Cluster {
-    Cluster::launch(Path::new(env!("CARGO_BIN_EXE_quorate-server")), dir, members, extra)
+    Cluster::launch(programs::server(), dir, members, extra)
 }
 
 fn ok(url: &str, path: &str, body: &str) {

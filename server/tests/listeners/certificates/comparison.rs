@@ -1,14 +1,12 @@
 //! Tries certificates in every role. The reference is `etcdctl` with etcd, and Quorate replaces one of the two at a time.
 
 use super::cases::INTENDED;
-use crate::fixture::{POLLING, etcd, ours, private_hosts, run};
+use crate::fixture::{POLLING, etcd, private_hosts, run};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use testbed::wait::block_until;
-use testbed::{
-    Member, Version, free_port, free_url, initial_cluster, output, reference, sibling_binary,
-};
+use testbed::{Member, Version, free_port, free_url, initial_cluster, output, programs, reference};
 
 const HOSTS: &str = "127.0.0.1 m1.etcd.test m_1.etcd.test etcd.test localhost m1.etcd.test.\n";
 /// A failure that mentions none of these is not a verdict. It may be a timeout on a busy host.
@@ -119,7 +117,7 @@ impl Bench {
             flag("trusted-ca-file", dir, "bundle.pem"),
             flag("client-crl-file", &good, "list.crl"),
         ];
-        for (n, program) in [etcd(), ours()].iter().enumerate() {
+        for (n, program) in [etcd(), programs::server().to_owned()].iter().enumerate() {
             let start = |name: &str, flags: &[String]| {
                 let urls = [&free_url().replace("http", "https"), &free_url()].map(String::clone);
                 let member = bench.member(program, dir, &format!("{name}-{n}"), urls);
@@ -174,7 +172,7 @@ impl Bench {
 
     /// The verdicts of `etcdctl` with etcd, `etcdctl` with Quorate, and `quoratectl` with each.
     fn connect(&self, servers: &[Member], host: &str, flags: &[String]) -> Vec<Verdict> {
-        let quoratectl = sibling_binary(env!("CARGO_BIN_EXE_quorate-server"), "quoratectl");
+        let quoratectl = programs::ctl().to_owned();
         let tools = [(reference(Version::V3_7_4, "etcdctl"), GO_CAUSES), (quoratectl, &[])];
         let pairs = tools.iter().flat_map(|tool| servers.iter().map(move |server| (tool, server)));
         let verdicts = pairs.map(|((tool, own_causes), server)| {
@@ -229,6 +227,6 @@ impl Bench {
                 }
             })
         };
-        [etcd(), ours()].map(verdict).into()
+        [etcd(), programs::server().to_owned()].map(verdict).into()
     }
 }

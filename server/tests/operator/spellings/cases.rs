@@ -233,6 +233,14 @@ fn paths(all: Spellings) -> Spellings {
 }
 
 impl Case {
+    /// Whether other flags take this spelling through the same code.
+    pub fn is_repeat(&self) -> bool {
+        if self.flag == "listen-client-http-urls" {
+            return self.text.starts_with("http://") && !self.text.contains(',');
+        }
+        self.with == OVER_TLS && !self.flag.contains("crl") && !self.text.is_empty()
+    }
+
     /// All settings of the member, with `text` as the flag's value.
     pub fn settings(&self, text: &str) -> Settings {
         let mut settings = usual_settings();

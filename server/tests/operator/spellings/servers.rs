@@ -1,18 +1,19 @@
-//! Runs every case on both servers: at a first start, at a migration and, if a restore takes the flag, after a restore.
+//! Runs the cases on both servers: at a first start, at a migration and, if a restore takes the flag, after a restore.
 //!
-//! `QUORATE_TEST_SEED` decides which cases use flags, variables or a config file. Three consecutive seeds cover all
-//! combinations. `QUORATE_TEST_CASE` selects the cases whose `flag=value` contains it.
+//! `QUORATE_TEST_SEED` decides which cases use flags, variables or a config file, and which half of the repeats
+//! runs. Six consecutive seeds cover all combinations.
+//! `QUORATE_TEST_CASE` selects the cases whose `flag=value` contains it.
 
 use super::cases::{self, Case, Expect, OTHER_FLAGS, Settings, usual_settings};
 use super::lab::{Form, Lab, etcd};
 use super::outcome::Outcome;
-use crate::fixture::{SERVER, TIMEOUT};
+use crate::fixture::TIMEOUT;
 use parking_lot::Mutex;
 use quorate_server::config::{FLAGS, Kind};
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use testbed::sibling_binary;
+use testbed::programs;
 
 /// A start mostly waits, so this many labs run at a time.
 const LABS: usize = 4;
@@ -41,7 +42,7 @@ impl Trial<'_> {
     }
 
     fn check(&self) -> Result<(), String> {
-        let (quorate, etcd) = (Path::new(SERVER), &etcd("etcd"));
+        let (quorate, etcd) = (programs::server(), &etcd("etcd"));
         let ours = self.first_start(quorate, &self.written);
         if let Expect::Refused(message) = self.case.expect {
             let is_stricter = self.first_start(etcd, &self.written).has_started();
@@ -77,11 +78,11 @@ impl Trial<'_> {
         };
         let expected =
             Vec::from_iter([&self.written].into_iter().chain(&self.equivalent).map(by_etcdutl));
-        let ctl = sibling_binary(SERVER, "quoratectl");
+        let ctl = programs::ctl();
         let tools: [(&Path, &[&str]); 2] =
-            [(&ctl, &["snapshot", "restore"]), (Path::new(SERVER), &["restore"])];
+            [(ctl, &["snapshot", "restore"]), (programs::server(), &["restore"])];
         for (tool, command) in tools {
-            let ours = self.restore(tool, command, Path::new(SERVER), &self.written);
+            let ours = self.restore(tool, command, programs::server(), &self.written);
             agree(&command.join(" "), &ours, &Vec::from_iter(&expected), 0)?;
         }
         Ok(())
@@ -144,6 +145,7 @@ fn compare(group: &str) {
     let seed: usize = std::env::var("QUORATE_TEST_SEED").map_or(0, |seed| seed.parse().unwrap());
     let selected = std::env::var("QUORATE_TEST_CASE").unwrap_or_default();
     let all = FLAGS.iter().flat_map(|flag| cases::of(flag.name)).zip(seed..);
+    let all = all.filter(|(case, turn)| !case.is_repeat() || turn % 2 == 0 || !selected.is_empty());
     let label = |case: &Case| format!("{}={}", case.flag, case.text);
     let cases =
         all.filter(|(case, _)| group_of(case.flag) == group && label(case).contains(&selected));
@@ -247,7 +249,7 @@ fn doctor_predicts_which_paths_are_migrated() {
         lab.run(&etcd("etcd"), &settings, Form::Flags);
         let mut running = lab.start(&etcd("etcd"), &settings, Form::Flags).unwrap();
         let doctor = ["doctor", "--upgrade-to=quorate", "--write-out=json"];
-        let report = lab.run_tool(&sibling_binary(SERVER, "quoratectl"), &doctor).stdout;
+        let report = lab.run_tool(programs::ctl(), &doctor).stdout;
         let report: serde_json::Value = serde_json::from_slice(&report).unwrap();
         let has_rule = |list: &str| report[list].to_string().contains("upgrade-migration");
         assert!(
@@ -255,7 +257,7 @@ fn doctor_predicts_which_paths_are_migrated() {
             "{value}: {report}"
         );
         running.stop(TIMEOUT).unwrap();
-        let migrated = lab.run(Path::new(SERVER), &settings, Form::Flags);
+        let migrated = lab.run(programs::server(), &settings, Form::Flags);
         assert_eq!(migrated.has_started(), can_migrate, "{value}: {}", migrated.log);
         assert!(migrated.log.contains(refusal.unwrap_or_default()), "{value}: {}", migrated.log);
     }
@@ -275,9 +277,9 @@ fn doctor_predicts_that_a_value_must_be_utf_8() {
     };
     let mut running = with_latin_1(&etcd("etcd")).unwrap();
     let doctor = ["doctor", "--upgrade-to=quorate"];
-    let report = lab.run_tool(&sibling_binary(SERVER, "quoratectl"), &doctor).stdout;
+    let report = lab.run_tool(programs::ctl(), &doctor).stdout;
     let report = String::from_utf8(report).unwrap();
     assert!(report.contains("--log-outputs is not UTF-8"), "{report}");
     running.stop(TIMEOUT).unwrap();
-    assert!(with_latin_1(Path::new(SERVER)).is_err_and(|log| log.contains("is not UTF-8")));
+    assert!(with_latin_1(programs::server()).is_err_and(|log| log.contains("is not UTF-8")));
 }

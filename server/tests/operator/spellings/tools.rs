@@ -4,11 +4,10 @@
 use super::cases::{PATHS, usual_settings};
 use super::lab::{Form, Lab, etcd};
 use super::outcome::walk;
-use crate::fixture::SERVER;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use testbed::{Member, sibling_binary};
+use testbed::{Member, programs};
 
 #[rustfmt::skip]
 const ENDPOINTS: &[&str] = &[
@@ -41,10 +40,6 @@ const DIFFERENCES: &[(&str, bool, bool)] = &[
 const CERTIFICATES: [&str; 3] =
     ["--cacert=$PKI/ca.pem", "--cert=$PKI/server.pem", "--key=$PKI/server.key"];
 
-fn quoratectl() -> PathBuf {
-    sibling_binary(SERVER, "quoratectl")
-}
-
 #[test]
 #[ignore = "long"]
 fn endpoints_match_etcdctl() {
@@ -71,7 +66,7 @@ fn endpoints_match_etcdctl() {
             command.args(&flags).args(["--dial-timeout=20s", "--command-timeout=20s", "get", "k"]);
             command.current_dir(&lab.work).stderr(std::process::Stdio::piped()).spawn().unwrap()
         };
-        (text, works, [etcd("etcdctl"), quoratectl()].map(spawn))
+        (text, works, [etcd("etcdctl"), programs::ctl().to_owned()].map(spawn))
     });
     let mut failures = Vec::new();
     for (text, works, children) in Vec::from_iter(started) {
@@ -116,7 +111,7 @@ fn paths_match_etcdctl_and_etcdutl() {
                 let files = walk(&lab.work).into_iter().filter(|path| is_done && path.is_file());
                 (is_done, BTreeSet::from_iter(files))
             };
-            let (theirs, ours) = (run(&etcd(tool)), run(&quoratectl()));
+            let (theirs, ours) = (run(&etcd(tool)), run(programs::ctl()));
             if theirs != ours {
                 let files = Vec::from_iter(theirs.1.symmetric_difference(&ours.1).take(3));
                 failures.push(format!("{line} {path:?}: {:?} {files:?}", (theirs.0, ours.0)));

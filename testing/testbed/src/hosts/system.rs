@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use super::network::{HOSTS_MAX, Network};
-use crate::{KUBERNETES, output, reference_home, repository};
+use crate::{KUBERNETES, output, programs, reference_home, repository};
 
 /// The release of Docker Compose.
 pub const COMPOSE: &str = "5.5.1";
@@ -28,7 +28,7 @@ pub fn script(name: &str) -> PathBuf {
 pub fn system_dir() -> Result<PathBuf> {
     let mut hash = DefaultHasher::new();
     hash.write(KUBERNETES.as_bytes());
-    for name in ["root.sh", "image.sh"] {
+    for name in ["root.sh", "image.sh", "libc.sh"] {
         hash.write(&fs::read(script(name)).context(name)?);
     }
     Ok(reference_home().join(format!("hosts-{:016x}", hash.finish())))
@@ -43,10 +43,8 @@ pub(super) fn create_layer(layer: &Path, network: &Network, server: &Path) -> Re
     let names: String = names.collect();
     fs::write(layer.join("etc/hosts"), format!("127.0.0.1 localhost\n{names}"))?;
 
-    let test = std::env::current_exe()?;
-    let build_dir = test.ancestors().nth(2).context("the test is not in a build directory")?;
     for name in TOOLS {
-        link(&build_dir.join(name), &layer.join("usr/bin").join(name))?;
+        link(&programs::named(name), &layer.join("usr/bin").join(name))?;
     }
     for (name, path) in AGENT_FILES {
         link(&repository().join("packaging/agent").join(name), &layer.join(path))?;

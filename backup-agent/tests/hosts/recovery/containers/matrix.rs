@@ -9,11 +9,10 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use testbed::hosts::{Lab, Layout, Plan};
-use testbed::{Version, wait_for};
+use testbed::{Version, programs, wait_for};
 
 use super::cells::{Cell, Network, Owner, Storage, sample};
 use super::deployment::Deployment;
-use crate::quorate_server;
 use crate::recovery::operator::{AGENT, etcd, fails, printed_rejoin, rejoin_with_edits, run};
 
 const WAIT: &str = "--wait 60";
@@ -183,6 +182,6 @@ cells! {
     engine: Engine, etcd(Version::V3_7_4);
     compose: Compose, etcd(Version::V3_5_37);
     unit_with_rm: UnitWithRm, etcd(Version::V3_6_18);
-    unit_without_rm: UnitWithoutRm, quorate_server();
+    unit_without_rm: UnitWithoutRm, programs::server().to_owned();
     podman_unit: PodmanUnit, etcd(Version::V3_6_18);
 }

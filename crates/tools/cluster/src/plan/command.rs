@@ -213,6 +213,7 @@ mod tests {
 
     /// Every quoted word survives a round trip through the shell.
     #[test]
+    #[ignore = "needs bash"]
     fn shell_quoting_round_trips() {
         let words = [
             "",

@@ -9,17 +9,13 @@ use quorate_cluster::findings::{ClusterState, Report, Thresholds, evaluate};
 use quorate_cluster::model::{ClusterSnapshot, MemberState, PeerContact, Refusal, UnmatchedState};
 use quorate_cluster::plan::{Check, Operation, Verdict, plan};
 use testbed::temporary::{Cluster, Setup};
-use testbed::{Leaf, Pki, Plan, Version, free_port, free_url, reference};
+use testbed::{Leaf, Pki, Plan, Version, free_port, free_url, programs, reference};
 
 use crate::forwarder::{ForwardMode, Forwarder};
 use crate::{is_healthy, named, wait_for, watch, watch_with};
 
-/// Both server binaries. quorate-server is in the parent of the test binaries' directory.
 pub fn servers() -> [PathBuf; 2] {
-    let tests = std::env::current_exe().expect("this program has a path");
-    let quorate = tests.ancestors().nth(2).expect("target/PROFILE").join("quorate-server");
-    assert!(quorate.is_file(), "{} is missing: build it first", quorate.display());
-    [reference(Version::V3_7_4, "etcd"), quorate]
+    [reference(Version::V3_7_4, "etcd"), programs::server().to_owned()]
 }
 
 fn report(snapshot: &ClusterSnapshot) -> Report {

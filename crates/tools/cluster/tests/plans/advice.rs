@@ -3,7 +3,7 @@
 use quorate_cluster::findings::{Finding, Remedy, Thresholds, evaluate};
 use quorate_cluster::model::{MemberId, MemberSnapshot, Role};
 use quorate_cluster::plan::script;
-use testbed::free_url;
+use testbed::{free_url, programs};
 
 use super::corrupt::add_learner;
 use super::*;
@@ -37,7 +37,8 @@ fn change_membership(command: &str) {
 async fn with_learner(server: &Path, n_voters: usize) -> (Cluster, Client, MemberId) {
     let quota = format!("--quota-backend-bytes={QUOTA}");
     let flags = [&quota, "--nospace-disarm-after=0"];
-    let mut cluster = start(server, n_voters, &flags[..1 + usize::from(server == quorate())]);
+    let mut cluster =
+        start(server, n_voters, &flags[..1 + usize::from(server == programs::server())]);
     let client = Client::connect(Config::new([cluster.endpoint(0)])).await.expect("an endpoint");
     let peer = free_url();
     let initial = add_learner(&cluster, &peer);
@@ -108,7 +109,7 @@ async fn nospace_is_recovered_while_the_voter_stays_down() {
             |snapshot: &ClusterSnapshot| finding(snapshot, "alarm").evidence.contains("room again");
         let alarm = finding(&*until(&client, has_room).await, "alarm");
         assert!(alarm.advice.contains("(n3) may still be full"), "{alarm:#?}");
-        if server != quorate() {
+        if server != programs::server() {
             change_membership(&commands(&alarm, "remove learner n4"));
         }
         let snapshot = until_allowed(&client, &DISARM).await;
@@ -122,7 +123,7 @@ async fn nospace_is_recovered_while_the_voter_stays_down() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_full_learner_is_promoted_only_once_it_has_room() {
-    let (mut cluster, client, member) = with_learner(&quorate(), 1).await;
+    let (mut cluster, client, member) = with_learner(programs::server(), 1).await;
     fill(&client).await;
     done(&client, &Operation::RecoverNospace).await;
     let is_compacted = |member: &MemberSnapshot| {
@@ -135,7 +136,8 @@ async fn a_full_learner_is_promoted_only_once_it_has_room() {
     assert!(finding(&snapshot, "learner").remedies.is_empty());
 
     cluster.stop(1);
-    let (quoratectl, dir) = (quorate().with_file_name("quoratectl"), cluster.dir().join("n4"));
+    let (quoratectl, dir) =
+        (programs::server().with_file_name("quoratectl"), cluster.dir().join("n4"));
     shell(&format!("{} defrag --data-dir {}", quoratectl.display(), dir.display()));
     cluster.restart(1);
     let learner = finding(&*until_allowed(&client, &promote).await, "learner");

@@ -1,7 +1,7 @@
 //! Per-member steps behind a load balancer: etcd's gateway balances connections, and its gRPC proxy balances requests.
 
 use quorate_client::{ClientError, MemberError, http_get};
-use testbed::{Process, free_port};
+use testbed::{Process, free_port, programs};
 
 use super::*;
 
@@ -63,7 +63,7 @@ async fn every_member_is_defragmented_once() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_request_never_reaches_another_member() {
-    let cluster = start(&quorate(), 3, &[]);
+    let cluster = start(programs::server(), 3, &[]);
     let client = client(&cluster).await;
     let id = settled(&client).await.members[0].id.0;
     let (_proxy, proxy) = balancer("grpc-proxy", &cluster).await;

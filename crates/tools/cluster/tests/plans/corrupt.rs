@@ -7,7 +7,7 @@ use quorate_cluster::audit::{HASH_TIMEOUT, compare_hashes};
 use quorate_cluster::model::{AlarmKind, MemberId, Value};
 use quorate_proto::mvccpb::KeyValue;
 use quorate_storage::{Backend, BackendOptions, Batch, Keyspace};
-use testbed::free_url;
+use testbed::{free_url, programs};
 
 use super::membership::run_with_start;
 use super::*;
@@ -86,7 +86,11 @@ async fn corrupt_member_is_replaced() {
             peer_urls: vec![peer.clone()],
         };
         let impact = plan(&snapshot, &cure(odd)).effects.concat();
-        assert_eq!(impact.contains("pauses each etcd voter"), *server != quorate(), "{impact}");
+        assert_eq!(
+            impact.contains("pauses each etcd voter"),
+            *server != programs::server(),
+            "{impact}"
+        );
         let (record, refused) = run(&client, &cure(innocent)).await;
         assert!(refused.is_err() && record.steps.len() == 1, "{record:#?}");
         // The step's `etcdctl` equivalent prints each voter's hash.

@@ -21,30 +21,22 @@ use quorate_client::{Client, Config};
 use quorate_cluster::model::{ClusterSnapshot, Collector, MemberState};
 use quorate_cluster::plan::{AuditRecord, Operation, PlanError, Progress, Runner, plan};
 use testbed::temporary::{Cluster, Setup};
-use testbed::{Version, reference};
+use testbed::{Version, programs, reference};
 use tokio::sync::{mpsc, watch};
 
 /// The snapshot timeout, allowing for a busy host.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// quorate-server is in the parent of the test binaries' directory.
-fn quorate() -> PathBuf {
-    let tests = std::env::current_exe().expect("this program has a path");
-    let quorate = tests.ancestors().nth(2).expect("target/PROFILE").join("quorate-server");
-    assert!(quorate.is_file(), "{} is missing: build it first", quorate.display());
-    quorate
-}
-
 /// The newest etcd, and Quorate.
 fn both() -> [PathBuf; 2] {
-    [reference(Version::V3_7_4, "etcd"), quorate()]
+    [reference(Version::V3_7_4, "etcd"), programs::server().to_owned()]
 }
 
 /// Every server that the plans must support.
 fn all() -> [PathBuf; 4] {
     let etcd = [Version::V3_4_23, Version::V3_5_1, Version::V3_7_4];
     let [a, b, c] = etcd.map(|version| reference(version, "etcd"));
-    [a, b, c, quorate()]
+    [a, b, c, programs::server().to_owned()]
 }
 
 fn start(server: &Path, n_members: usize, flags: &[&str]) -> Cluster {
@@ -140,7 +132,7 @@ async fn done(client: &Client, act: &Operation) -> AuditRecord {
 fn shell(line: &str) -> String {
     let etcdctl = reference(Version::V3_7_4, "etcdctl");
     let dir = etcdctl.parent().expect("a directory").display().to_string();
-    let built = quorate().parent().expect("a directory").display().to_string();
+    let built = programs::server().parent().expect("a directory").display().to_string();
     let path = format!("{dir}:{built}:{}", std::env::var("PATH").unwrap_or_default());
     let output = Command::new("bash").args(["-c", line]).env("PATH", path).output();
     let output = output.expect("bash runs");

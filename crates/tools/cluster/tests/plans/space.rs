@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use quorate_cluster::findings::{Thresholds, evaluate};
 use quorate_cluster::model::Role;
 use quorate_cluster::plan::Outcome;
-use testbed::{free_url, thorough};
+use testbed::{free_url, programs, thorough};
 
 use super::*;
 
@@ -43,7 +43,8 @@ async fn rolling_defragmentation_under_load() {
         let record = done(&client, &Operation::Defragment { members: vec![] }).await;
         let n_meanwhile = n_written.load(Ordering::Relaxed) - n_before;
         is_over.store(true, Ordering::Relaxed);
-        let (mut errors, is_etcd) = (writing.await.expect("the load ends"), server != quorate());
+        let (mut errors, is_etcd) =
+            (writing.await.expect("the load ends"), server != programs::server());
         // During a leadership transfer, etcd rejects proposals, and silently drops the one that a follower has just forwarded.
         errors.retain(|error| !(is_etcd && error.to_string().contains("proposal dropped")));
         assert!(errors.len() <= usize::from(is_etcd), "{errors:?}");
@@ -59,7 +60,7 @@ async fn rolling_defragmentation_under_load() {
 /// A plan does not start when it is stopped, in read-only mode, or with a member down.
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_and_stopped() {
-    let server = quorate();
+    let server = programs::server().to_owned();
     let mut cluster = start(&server, 3, &[]);
     let client = client(&cluster).await;
     let snapshot = settled(&client).await;
@@ -172,7 +173,7 @@ async fn nospace_with_a_full_learner() {
         }
         let snapshot = caught_up(&client).await;
         assert_eq!(snapshot.alarms.known(), Some(&Vec::new()));
-        assert_eq!(snapshot.members.len(), if server == quorate() { 2 } else { 1 });
+        assert_eq!(snapshot.members.len(), if server == programs::server() { 2 } else { 1 });
     }
 }
 

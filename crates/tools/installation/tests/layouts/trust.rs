@@ -76,9 +76,7 @@ fn a_manifest_planted_in_tmp_neither_steers_nor_blocks() {
 fn a_group_may_write_only_if_all_its_members_are_trusted() {
     let host = control_plane();
     let set_group = |gid| std::os::unix::fs::chown(host.path("/etc/kubernetes"), None, Some(gid));
-    if set_group(120).is_err() {
-        return testbed::skip("only root can give a directory to any group");
-    }
+    set_group(120).expect("root can give a directory to any group");
     host.write("/etc/group", "etcd:x:120:root\n");
     assert_eq!(host.single().name, "cp1");
     host.write("/etc/group", "etcd:x:120:root,mallory\n");

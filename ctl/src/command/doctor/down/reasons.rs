@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn the_troubleshooting_page_has_the_tables() {
-        let path = testbed::repository().join("docs/troubleshooting.md");
+        let path = testbed::docs::path("docs/troubleshooting.md");
         let page = std::fs::read_to_string(&path).unwrap();
         let mut expected = page.clone();
         for (heading, reasons) in

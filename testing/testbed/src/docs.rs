@@ -1,4 +1,21 @@
-//! Extracts shell blocks from Markdown, so that tests can run the commands in the docs.
+//! Reads the documentation and extracts its shell blocks, so that tests can run its commands.
+
+use std::path::PathBuf;
+
+use crate::{notes, repository};
+
+/// The full path of a file in the repository. Tests must reach the documentation through this function, which makes `--full`
+/// repeat them after that file has changed.
+pub fn path(page: &str) -> PathBuf {
+    notes::add(notes::PAGE, page);
+    repository().join(page)
+}
+
+/// # Panics
+/// If the page is missing.
+pub fn read(page: &str) -> String {
+    std::fs::read_to_string(path(page)).expect(page)
+}
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Block {
