@@ -229,12 +229,12 @@ fn runtime_interface(programs: &Path, dir: &Path) -> Result<Vec<String>> {
     Ok(found)
 }
 
-/// Collects the path of every value. All items of an array share one path.
+/// Collects the path of every value. All items of an array share one path, and so do the entries of a map by URL.
 fn fields(value: &Value, path: &str, paths: &mut BTreeSet<String>) {
     match value {
         Value::Object(map) => {
             for (name, value) in map {
-                let path = format!("{path}.{name}");
+                let path = format!("{path}.{}", if name.contains("://") { "URL" } else { name });
                 paths.insert(path.clone());
                 fields(value, &path, paths);
             }
@@ -307,9 +307,12 @@ mod tests {
 
     #[test]
     fn paths_of_json() {
-        let value = serde_json::json!({"a": [{"b": 1}, {"c": null}], "d": {}});
+        let value = serde_json::json!({"a": [{"b": 1}, {"c": null}], "d": {"http://a:1": {}}});
         let mut paths = BTreeSet::new();
         fields(&value, "", &mut paths);
-        assert_eq!(paths.into_iter().collect::<Vec<_>>(), [".a", ".a[].b", ".a[].c", ".d"]);
+        assert_eq!(
+            paths.into_iter().collect::<Vec<_>>(),
+            [".a", ".a[].b", ".a[].c", ".d", ".d.URL"]
+        );
     }
 }
