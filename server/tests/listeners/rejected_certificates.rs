@@ -70,7 +70,7 @@ fn peers_with_bad_certificates_stay_outside() {
         vec!["--peer-cert-allowed-cn=member".into(), format!("--peer-crl-file={}", list.display())],
     ]
     .concat();
-    let plan = Plan { program: program, members: 3, dir: dir.path(), extra: &extra };
+    let plan = Plan { program, members: 3, dir: dir.path(), extra: &extra };
     let mut cluster = Cluster::start_tls(&plan, &pki).unwrap();
     let client = pki.client("root").unwrap();
     for (pair, reason) in [
@@ -121,7 +121,7 @@ fn clients_reject_a_server_name_mismatch() {
     let elsewhere = pki.issue(&elsewhere).unwrap();
     let program = programs::server();
     let extra = elsewhere.server_flags(&pki, "");
-    let plan = Plan { program: program, members: 1, dir: dir.path(), extra: &extra };
+    let plan = Plan { program, members: 1, dir: dir.path(), extra: &extra };
     let cluster = Cluster::start_tls(&plan, &pki).unwrap();
     let client = pki.client("root").unwrap();
     let mut flags = flags(&cluster.client_urls(), &pki, Some(&client));
@@ -139,7 +139,7 @@ fn one_self_signed_certificate_is_enough() {
     let all = pki.self_signed(&Leaf { file: "ca", ..Leaf::default() }).unwrap();
     let program = programs::server();
     let extra = [all.server_flags(&pki, ""), all.server_flags(&pki, "peer-")].concat();
-    let plan = Plan { program: program, members: 3, dir: dir.path(), extra: &extra };
+    let plan = Plan { program, members: 3, dir: dir.path(), extra: &extra };
     let cluster = Cluster::start_tls(&plan, &pki).unwrap();
     let flags = flags(&cluster.client_urls(), &pki, Some(&all));
     for version in [Version::V3_7_4, Version::V3_5_1] {

@@ -77,7 +77,7 @@ fn members_connect_with_self_signed_certificates() {
         ]
     });
     let extra = extra.concat();
-    let plan = testbed::Plan { program: program, members: 3, dir: dir.path(), extra: &extra };
+    let plan = testbed::Plan { program, members: 3, dir: dir.path(), extra: &extra };
     let cluster = testbed::Cluster::start_tls(&plan, &pki).unwrap();
     for url in cluster.client_urls() {
         let skip = vec![
