@@ -1,9 +1,10 @@
 //! Builds the latest release's server from this repository's history, for the upgrade test.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use testbed::{LATEST_RELEASE, released_server_dir};
 
 use crate::{reference, repo};
@@ -22,9 +23,20 @@ pub fn ensure() -> Result<()> {
             git.args(["archive", "--prefix=source/", LATEST_RELEASE, "--output"]);
             repo::run(git.arg(&archive))?;
             repo::run(Command::new("tar").arg("-xf").arg(&archive).current_dir(&home))?;
+            use_todays_profiles(&home.path().join("source/Cargo.toml"))?;
             let server = repo::build_copy(home.path(), "quorate-server", SELECTION)?;
             Ok(fs::copy(server, fresh.join("quorate-server")).map(drop)?)
         })?;
     }
     reference::symlink(&cached, &released_server_dir())
+}
+
+/// With other profiles, the release would share no compiled dependency with this checkout.
+fn use_todays_profiles(manifest: &Path) -> Result<()> {
+    const PROFILES: &str = "\n[profile.";
+    let released = fs::read_to_string(manifest)?;
+    let today = fs::read_to_string(repo::root().join("Cargo.toml"))?;
+    let parts = released.split_once(PROFILES).zip(today.split_once(PROFILES));
+    let ((workspace, _), (_, profiles)) = parts.context("a manifest has no profiles")?;
+    Ok(fs::write(manifest, [workspace, PROFILES, profiles].concat())?)
 }
