@@ -81,7 +81,8 @@ async fn dashboard(env: &mut Environment, with_tour: bool) -> Result<()> {
     let program = &std::path::absolute(&env.programs.dashboard)?;
     let mut command = Command::new(program);
     command.arg("--endpoints").arg(env.cluster.client_urls().join(","));
-    // Undo files and exports go to the working directory, which the demo removes.
+    // Undo files, exports and the audit log go to the working directory, which the demo removes.
+    command.env("XDG_STATE_HOME", env.work_dir());
     command.envs(env.dashboard_variables()).current_dir(env.work_dir());
     let notes = env.work_dir().join("notes");
     let tour = with_tour.then(|| Tour::new(notes.clone())).transpose()?;
