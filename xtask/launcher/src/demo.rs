@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 /// The CPU time of the first build, from docs/figures.md.
-const CPU_MINUTES: usize = 25;
+const CPU_MINUTES: usize = 26;
 /// The longest chain of crates, which more cores do not shorten.
 const MINUTES_MIN: usize = 4;
 
