@@ -161,16 +161,14 @@ pub fn user_password(user: &str, password: &str) -> Outcome<Option<Credentials>>
     if user.is_empty() {
         return Ok(None);
     }
-    let (user, password) = if !password.is_empty() {
-        (user.to_owned(), password.to_owned())
-    } else if let Some((user, password)) = user.split_once(':') {
-        (user.to_owned(), password.to_owned())
-    } else {
-        (user.to_owned(), crate::password::read_from_user("Password: ")?)
+    let (user, password) = quorate_input::split_login(user, password);
+    let password = match password {
+        Some(password) => password.to_owned(),
+        None => crate::password::read_from_user("Password: ")?,
     };
     // With an empty password, etcd's client skips authentication and sends anonymous requests.
     if password.is_empty() {
         return Ok(None);
     }
-    Ok(Some(Credentials::Password { user, password }))
+    Ok(Some(Credentials::Password { user: user.to_owned(), password }))
 }

@@ -60,7 +60,7 @@ pub fn read_text_line() -> Option<Outcome<String>> {
 
 /// Reads a password from stdin. The newline is optional, because `printf` writes none.
 pub fn read_password() -> Outcome<String> {
-    Ok(decode_utf8(read_line_bytes())?.trim_end_matches(['\r', '\n']).to_owned())
+    Ok(quorate_input::strip_line_ending(&decode_utf8(read_line_bytes())?).to_owned())
 }
 
 fn decode_utf8(bytes: Vec<u8>) -> Outcome<String> {

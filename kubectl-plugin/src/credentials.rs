@@ -82,6 +82,7 @@ impl Search<'_> {
         let settings = self.settings;
         let user = settings.variable("ETCDCTL_USER").unwrap_or("root");
         let user_password = if let Some(path) = settings.variable("ETCD_ROOT_PASSWORD_FILE") {
+            // Bitnami's start script reads the file with the shell, which strips only line feeds.
             Some(("root", self.read(path).await?.text.trim_end_matches('\n').to_owned()))
         } else {
             let root = settings.variable("ETCD_ROOT_PASSWORD").map(|password| ("root", password));

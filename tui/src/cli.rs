@@ -7,6 +7,7 @@ use clap::{CommandFactory, Parser, ValueEnum};
 use clap_complete::Shell;
 use quorate_client::{Config, Credentials, Tls};
 use quorate_cluster::findings::Thresholds;
+use quorate_input::{secret_in_file, split_login};
 
 use crate::etcdctl_flags::EtcdctlFlags;
 use crate::file_config::Profile;
@@ -279,24 +280,21 @@ impl Flags {
     ) -> Result<Option<Credentials>, FlagError> {
         let Some(user) = &self.user else { return Ok(None) };
         let from_file = self.password_file.as_deref().map(read_password).transpose()?;
-        if let Some((user, password)) = user.split_once(':') {
-            if is_user_from_arguments {
-                return Err(FlagError::PasswordInArguments);
-            }
-            // etcdctl also accepts ETCDCTL_USER=name:password.
-            let (user, password) = (user.to_owned(), password.to_owned());
-            return Ok(Some(Credentials::Password { user, password }));
+        // Unlike in etcdctl, ETCDCTL_USER=name:password takes precedence over a separate password.
+        let (user, joined) = split_login(user, "");
+        if joined.is_some() && is_user_from_arguments {
+            return Err(FlagError::PasswordInArguments);
         }
-        let password = from_file.or(password);
-        let password = password.ok_or_else(|| FlagError::PasswordMissing(user.clone()))?;
-        Ok(Some(Credentials::Password { user: user.clone(), password }))
+        let password = joined.map(str::to_owned).or(from_file).or(password);
+        let password = password.ok_or_else(|| FlagError::PasswordMissing(user.to_owned()))?;
+        Ok(Some(Credentials::Password { user: user.to_owned(), password }))
     }
 }
 
 fn read_password(path: &Path) -> Result<String, FlagError> {
-    let text = std::fs::read_to_string(path)
-        .map_err(|source| FlagError::PasswordFile { path: path.to_owned(), source })?;
-    Ok(text.lines().next().unwrap_or_default().to_owned())
+    std::fs::read(path)
+        .and_then(|bytes| secret_in_file(&bytes).map_err(std::io::Error::other))
+        .map_err(|source| FlagError::PasswordFile { path: path.to_owned(), source })
 }
 
 fn theme(text: &str) -> Result<ThemeName, &'static str> {

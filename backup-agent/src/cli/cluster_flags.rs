@@ -10,7 +10,7 @@ use quorate_cluster::connection::{EtcdctlVariables, Target};
 use tokio::sync::OnceCell;
 
 use crate::error::{AgentError, Result};
-use crate::system::secret::{first_line, systemd_credential};
+use crate::system::secret::{read_password, systemd_credential};
 
 pub(super) const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:2379";
 
@@ -163,9 +163,9 @@ impl AccessFlags {
         let systemd = systemd_credential(SYSTEMD_PASSWORD);
         let password =
             match (&self.password_file, std::env::var("QUORATE_BACKUP_PASSWORD"), systemd) {
-                (Some(path), _, _) => first_line(path)?,
+                (Some(path), _, _) => read_password(path)?,
                 (None, Ok(password), _) => password,
-                (None, Err(_), Some(path)) => first_line(&path)?,
+                (None, Err(_), Some(path)) => read_password(&path)?,
                 (None, Err(_), None) => {
                     return Err(AgentError::configuration(
                         "no password was given for --user",

@@ -56,7 +56,9 @@ pub fn ask_secret(question: &str) -> Result<String> {
     let _ = tcsetattr(&stdin, OptionalActions::Now, &visible);
     eprintln!();
     match terminator {
-        Some(b'\n') => Ok(String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned()),
+        Some(b'\n') => {
+            Ok(quorate_input::strip_line_ending(&String::from_utf8_lossy(&line)).to_owned())
+        }
         _ => Err(AgentError::Cancelled),
     }
 }

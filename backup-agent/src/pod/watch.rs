@@ -167,6 +167,8 @@ async fn enable_auth(client: &Client) -> Result<bool, ClientError> {
     if auth.status().await?.enabled {
         return Ok(false);
     }
+    // A Secret made with `echo` ends in a line break, which nobody could type at a prompt.
+    let password = quorate_input::strip_line_ending(password);
     match auth.user_add(user, Some(password)).await {
         Err(error) if error.etcd() == Some(EtcdError::UserNameAlreadyExists) => {
             auth.user_change_password(user, password).await?;

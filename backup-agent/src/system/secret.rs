@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_input::decode;
+use quorate_input::{NotText, bare_secret, decode, secret_in_file};
 
 use crate::error::{AgentError, Result};
 
@@ -12,21 +12,32 @@ use crate::error::{AgentError, Result};
 /// # Errors
 /// The file cannot be read, or its first line is empty.
 pub fn first_line(path: &Path) -> Result<String> {
-    let text = read_text(path)?;
-    let line = text.lines().next().unwrap_or_default();
-    if line.trim().is_empty() {
+    Ok(bare_secret(&read_password(path)?).to_owned())
+}
+
+/// Like [`first_line`], but keeps what may be part of a password.
+pub fn read_password(path: &Path) -> Result<String> {
+    let line = read_with(path, secret_in_file)?;
+    if bare_secret(&line).trim().is_empty() {
         return Err(AgentError::configuration(
             format!("the first line of {} is empty", path.display()),
             "Put the secret alone on the first line.",
         ));
     }
-    Ok(line.to_owned())
+    Ok(line)
 }
 
 /// Reads a secret file as text, with or without a BOM, in UTF-8 or UTF-16.
 pub fn read_text(path: &Path) -> Result<String> {
+    read_with(path, decode)
+}
+
+fn read_with(
+    path: &Path,
+    parse: fn(&[u8]) -> std::result::Result<String, NotText>,
+) -> Result<String> {
     let bytes = std::fs::read(path).map_err(AgentError::io("read", path))?;
-    decode(&bytes).map_err(|error| {
+    parse(&bytes).map_err(|error| {
         let what = format!("{}: {error}", path.display());
         AgentError::configuration(what, "Save the file as text.")
     })

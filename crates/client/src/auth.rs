@@ -154,8 +154,19 @@ fn issued_at_index(token: &str) -> Option<u64> {
     token.rsplit_once('.')?.1.parse().ok()
 }
 
-/// Exchanges the password for a token.
+/// Exchanges the password for a token. Tries its next candidate only if the cluster rejects one.
 async fn log_in(client: &Client, user: &str, password: &str) -> Result<String> {
+    let mut result: Result<String> = Err(EtcdError::AuthFailed.into());
+    for candidate in quorate_input::password_candidates(password) {
+        result = fetch_token(client, user, candidate).await;
+        if !matches!(&result, Err(error) if error.etcd() == Some(EtcdError::AuthFailed)) {
+            break;
+        }
+    }
+    result
+}
+
+async fn fetch_token(client: &Client, user: &str, password: &str) -> Result<String> {
     let anonymous = Client { session: Session::new(None).into(), ..client.clone() };
     let mut response = anonymous.auth().authenticate(user, password).await;
     if matches!(&response, Err(error) if error.etcd() == Some(EtcdError::NotSupportedForLearner)) {

@@ -80,7 +80,8 @@ pub enum Credentials {
     Password {
         /// User name.
         user: String,
-        /// The password.
+        /// The password. If it has a line ending or a byte-order mark, the client tries it without
+        /// them first, and then as given.
         password: String,
     },
     /// An externally issued token (JWT), sent unchanged.

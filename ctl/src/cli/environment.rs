@@ -46,12 +46,12 @@ pub(super) fn complete(
     Ok(extended)
 }
 
-/// Strips the quotes and whitespace that environment files leave around a value. Secrets lose only
-/// their line ending, because spaces and quotes may be part of them.
+/// Strips the quotes and whitespace that environment files leave around a value. A password keeps
+/// them, because they may be part of it.
 fn clean_value<'a>(flag: &str, value: &'a OsStr) -> &'a OsStr {
-    let is_secret = matches!(flag, "user" | "password" | "auth-jwt-token");
+    let is_login = matches!(flag, "user" | "password");
     match value.to_str() {
-        Some(text) if is_secret => OsStr::new(text.trim_end_matches(['\r', '\n'])),
+        Some(text) if is_login => OsStr::new(quorate_input::secret_in_variable(text)),
         Some(text) => OsStr::new(quorate_input::tidy(text).value),
         None => value,
     }

@@ -32,7 +32,7 @@ pub fn show_settings(session: &Session) {
     }
     let path = |path: &Option<String>| path.clone().unwrap_or_default();
     let secret = |text: &str| if text.is_empty() { "" } else { "***" }.to_owned();
-    let user = flags.user.split(':').next().unwrap_or_default().to_owned();
+    let user = quorate_input::split_login(&flags.user, "").0.to_owned();
     let settings = [
         ("AUTH_JWT_TOKEN", secret(&flags.auth_jwt_token)),
         ("CACERT", path(&flags.cacert)),

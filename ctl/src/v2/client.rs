@@ -80,8 +80,8 @@ pub struct Limits {
 pub struct Client {
     transport: Transport,
     endpoints: Vec<Endpoint>,
-    /// The `Authorization` header, if a user was given.
-    authorization: Option<String>,
+    /// The `Authorization` header for each candidate of the password. The first one is sent.
+    authorizations: Vec<String>,
     limits: Limits,
     is_debug: bool,
 }
@@ -95,10 +95,14 @@ impl Client {
         limits: Limits,
         is_debug: bool,
     ) -> Client {
-        let authorization = user.map(|(name, password)| {
-            format!("Basic {}", STANDARD.encode(format!("{name}:{password}")))
-        });
-        Client { transport, endpoints, authorization, limits, is_debug }
+        let mut authorizations = Vec::new();
+        if let Some((name, password)) = user {
+            for candidate in quorate_input::password_candidates(&password) {
+                let encoded = STANDARD.encode(format!("{name}:{candidate}"));
+                authorizations.push(format!("Basic {encoded}"));
+            }
+        }
+        Client { transport, endpoints, authorizations, limits, is_debug }
     }
 
     /// The endpoints in use, joined by `separator`.
@@ -198,7 +202,15 @@ impl Client {
         endpoint: &Endpoint,
         request: &HttpRequest,
     ) -> Result<HttpResponse, RequestError> {
-        let response = self.exchange(endpoint, request).await?;
+        let mut response = self.exchange(endpoint, request).await?;
+        // An unauthorized request had no effect, so even a write can be sent again.
+        for _ in 1..self.authorizations.len() {
+            if response.status != StatusCode::UNAUTHORIZED {
+                break;
+            }
+            self.authorizations.rotate_left(1);
+            response = self.exchange(endpoint, request).await?;
+        }
         let url = response.endpoint.clone();
         match response.status {
             StatusCode::INTERNAL_SERVER_ERROR | StatusCode::SERVICE_UNAVAILABLE => {
@@ -246,7 +258,7 @@ impl Client {
         let host = &url[url::Position::BeforeHost..url::Position::AfterPort];
         let mut builder = http::Request::builder().method(&request.method).uri(target);
         builder = builder.header(HOST, host);
-        if let Some(value) = &self.authorization {
+        if let Some(value) = self.authorizations.first() {
             builder = builder.header(AUTHORIZATION, value);
         }
         let (content_type, body) = match &request.body {

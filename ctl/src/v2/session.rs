@@ -7,6 +7,7 @@ use super::error::{Failure, Outcome, RequestError, exit};
 use super::tls::{Files, Tls};
 use super::transport::Transport;
 use crate::terminal::print_error;
+use quorate_input::{secret_in_variable, split_login, strip_line_ending};
 use std::time::Duration;
 
 /// Where members listen by default; 4001 was etcd's port before 2.0.
@@ -117,13 +118,10 @@ impl Session {
 
     fn user(&self) -> Outcome<Option<(String, String)>> {
         let user = self.setting("username");
-        match user.split_once(':') {
+        match split_login(&user, "") {
             _ if user.is_empty() => Ok(None),
-            Some((name, password)) => Ok(Some((name.to_owned(), password.to_owned()))),
-            None => {
-                let password = prompt_password("Password: ")?;
-                Ok(Some((user, password)))
-            }
+            (name, Some(password)) => Ok(Some((name.to_owned(), password.to_owned()))),
+            (name, None) => Ok(Some((name.to_owned(), prompt_password("Password: ")?))),
         }
     }
 
@@ -145,5 +143,8 @@ pub fn prompt_password(prompt: &str) -> Outcome<String> {
 /// The value of a flag's environment variable, unless it is unset or empty.
 fn variable(flag: &str) -> Option<String> {
     let value = crate::cli::variable_of(flag)?;
-    Some(value.to_string_lossy().trim_end_matches(['\r', '\n']).to_owned())
+    let text = value.to_string_lossy();
+    let text =
+        if flag == "username" { secret_in_variable(&text) } else { strip_line_ending(&text) };
+    Some(text.to_owned())
 }

@@ -14,6 +14,7 @@ mod input;
 mod leases;
 mod output;
 mod pages;
+mod passwords;
 mod salvage;
 mod stopped;
 mod termination;

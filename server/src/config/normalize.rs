@@ -15,8 +15,7 @@ pub(super) fn normalize(
     warnings: &mut Vec<String>,
 ) -> Result<String, ConfigError> {
     if flag == "discovery-password" {
-        // Spaces and quotes can be part of a password, but a line ending cannot.
-        return Ok(value.trim_end_matches(['\r', '\n']).to_owned());
+        return Ok(quorate_input::secret_in_variable(&value).to_owned());
     }
     let tidied = quorate_input::tidy(&value);
     let Some(stripped) = tidied.stripped else { return Ok(value) };
@@ -58,7 +57,7 @@ mod tests {
         assert_eq!(normalized("data-dir", "/nowhere/x\r"), "/nowhere/x");
         assert_eq!(normalized("name", "\"a\""), "a");
         assert_eq!(normalized("name", "a b"), "a b");
-        assert_eq!(normalized("discovery-password", " \"a\"\r"), " \"a\"");
+        assert_eq!(normalized("discovery-password", " \"a\"\r"), " \"a\"\r");
         assert_eq!(warnings.len(), 2);
         assert!(warnings[0].contains("ETCD_X has a carriage return at its end"), "{warnings:?}");
     }

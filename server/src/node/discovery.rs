@@ -9,6 +9,7 @@ use crate::tls::{DialError, Pair, UnverifiedDialer};
 use hyper_util::rt::TokioIo;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
 use quorate_host::MemberUrl;
+use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::{AuthenticateRequest, PutRequest, RangeRequest};
@@ -197,11 +198,20 @@ impl Registry<'_> {
     }
 
     async fn authenticate(&mut self) -> std::result::Result<(), Status> {
-        let (name, password) = (self.service.user.clone(), self.service.password.clone());
-        let request = AuthenticateRequest { name, password };
-        let answer = AuthClient::new(self.channel.clone()).authenticate(request).await?;
-        self.auth_token = answer.into_inner().token.parse().ok();
-        Ok(())
+        let service = self.service;
+        for candidate in quorate_input::password_candidates(&service.password) {
+            let request =
+                AuthenticateRequest { name: service.user.clone(), password: candidate.to_owned() };
+            match AuthClient::new(self.channel.clone()).authenticate(request).await {
+                Ok(answer) => {
+                    self.auth_token = answer.into_inner().token.parse().ok();
+                    return Ok(());
+                }
+                Err(status) if status.message() == EtcdError::AuthFailed.text() => {}
+                Err(status) => return Err(status),
+            }
+        }
+        Err(EtcdError::AuthFailed.into())
     }
 
     /// Returns the create revision, key and value of each match.

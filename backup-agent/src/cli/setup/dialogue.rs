@@ -32,6 +32,7 @@ impl Dialogue {
 
     pub fn set_secret(&mut self, flag: &str, secret: &str) -> Result<()> {
         let file = self.scratch.path().join(flag);
+        let secret = quorate_input::strip_line_ending(secret);
         write_atomic(&file, format!("{secret}\n").as_bytes())?;
         self.settings.set_path(flag, Some(&file));
         Ok(())

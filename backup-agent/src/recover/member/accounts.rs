@@ -58,7 +58,7 @@ impl Administrators {
         let Some(users) = &self.0 else { return Ok(()) };
         let reason = match &access.credentials {
             Some(Credentials::Password { user, password }) => match users.get(user) {
-                Some(hash) if bcrypt::verify(password, hash).unwrap_or(false) => return Ok(()),
+                Some(hash) if matches_hash(password, hash) => return Ok(()),
                 Some(_) => format!("the password of {user:?} is wrong"),
                 None => format!("{user:?} is not a user with the root role"),
             },
@@ -79,5 +79,24 @@ impl Administrators {
             format!("the cluster has authentication enabled, and {reason}"),
             advice::PASS_CREDENTIALS,
         ))
+    }
+}
+
+/// Whether a login with `password` would succeed.
+fn matches_hash(password: &str, hash: &str) -> bool {
+    let candidates = quorate_input::password_candidates(password);
+    candidates.into_iter().any(|candidate| bcrypt::verify(candidate, hash).unwrap_or(false))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_ending_may_or_may_not_be_part_of_the_password() {
+        for (password, is_accepted) in [("word", true), ("word\n", true), ("word ", false)] {
+            let hash = bcrypt::hash(password, 4).expect("a hash");
+            assert_eq!(matches_hash("word\n", &hash), is_accepted, "{password:?}");
+        }
     }
 }

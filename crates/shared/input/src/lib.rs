@@ -7,9 +7,14 @@
 mod decode;
 mod duration;
 mod literal;
+mod secret;
 mod tidy;
 
 pub use decode::{NotText, decode};
 pub use duration::{NotDuration, parse_duration};
 pub use literal::{NotInteger, parse_bool, parse_int, parse_uint};
+pub use secret::{
+    bare_secret, password_candidates, secret_in_file, secret_in_variable, split_login,
+    strip_line_ending,
+};
 pub use tidy::{Stripped, Trimmed, split_list, tidy};

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use quorate_client::{Config, Credentials, Tls};
-use quorate_input::{split_list, tidy};
+use quorate_input::{secret_in_variable, split_list, split_login, tidy};
 
 /// The value of `ETCDCTL_<NAME>` without stray quotes and whitespace, or `None` if it is unset or empty.
 pub fn etcdctl_variable(name: &str) -> Option<String> {
@@ -55,14 +55,9 @@ impl EtcdctlVariables {
 
 /// `ETCDCTL_USER` with `ETCDCTL_PASSWORD`, or in the form `name:password`. Spaces and quotes may be part of a password.
 fn credentials() -> Option<Credentials> {
-    let secret = |name| {
-        let value = std::env::var(name).ok()?;
-        Some(value.trim_end_matches(['\r', '\n']).to_owned()).filter(|value| !value.is_empty())
-    };
-    let user = secret("ETCDCTL_USER")?;
-    let (user, password) = match secret("ETCDCTL_PASSWORD") {
-        Some(password) => (user, password),
-        None => user.split_once(':').map(|(user, password)| (user.into(), password.into()))?,
-    };
-    Some(Credentials::Password { user, password })
+    let [user, password] =
+        ["ETCDCTL_USER", "ETCDCTL_PASSWORD"].map(|name| std::env::var(name).unwrap_or_default());
+    let user = Some(secret_in_variable(&user)).filter(|user| !user.is_empty())?;
+    let (user, password) = split_login(user, secret_in_variable(&password));
+    Some(Credentials::Password { user: user.to_owned(), password: password?.to_owned() })
 }
