@@ -5,7 +5,7 @@
 
 use super::deprecated::{DEPRECATED_FLAGS, DeprecatedFlag, Replacement};
 use super::restore::{self, RestoreArgs};
-use super::{FLAGS, Flag, Kind, Support, file, normalize};
+use super::{FLAGS, Flag, Kind, Support, file, normalize, parse_url_list};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use quorate_input::{parse_bool, parse_duration, parse_int, parse_uint};
 use std::collections::{BTreeMap, HashSet};
@@ -95,6 +95,7 @@ pub fn parse(
         None => from_flags_and_env(&matches, &environment, &mut warnings)?,
     };
     warn_ignored_flags(&values, &mut warnings);
+    warn_nonstandard_urls(&values, &mut warnings);
     Ok(Invocation::Serve(values, warnings))
 }
 
@@ -329,6 +330,23 @@ fn syntax_error(name: &'static str, value: &str, source: Source, reason: &str) -
     match source {
         Source::Flag => ConfigError::Syntax(format!("{text}. See quorate-server --help.")),
         _ => ConfigError::Invalid(text),
+    }
+}
+
+/// One warning for each URL that would prevent a rollback to etcd, or that clients may be unable to dial.
+fn warn_nonstandard_urls(values: &Values, warnings: &mut Vec<String>) {
+    for name in FLAGS.iter().map(|flag| flag.name).filter(|name| name.ends_with("-urls")) {
+        let urls = values.get(name).and_then(|(text, _)| parse_url_list(text).ok());
+        for url in urls.into_iter().flatten().filter(|url| !url.is_valid_for_etcd()) {
+            let example = match url.is_unix() {
+                true => "/run/etcd.sock",
+                false if name.starts_with("listen") => "0.0.0.0:PORT, IPV4:PORT or [IPV6]:PORT",
+                false => "HOST:PORT or [IPV6]:PORT",
+            };
+            warnings.push(format!(
+                "--{name} has {url}, which etcd would reject; write an address such as {example}"
+            ));
+        }
     }
 }
 

@@ -105,23 +105,10 @@ impl Reader<'_> {
     }
 
     pub(super) fn listen_urls(&self, flag: &'static str) -> Result<Vec<ListenUrl>, ConfigError> {
-        self.checked_urls(flag, ListenUrl::check_bindable)
-    }
-
-    pub(super) fn advertised_urls(
-        &self,
-        flag: &'static str,
-    ) -> Result<Vec<ListenUrl>, ConfigError> {
-        self.checked_urls(flag, ListenUrl::check_advertisable)
-    }
-
-    fn checked_urls(
-        &self,
-        flag: &'static str,
-        check: fn(&ListenUrl) -> Result<(), UrlError>,
-    ) -> Result<Vec<ListenUrl>, ConfigError> {
         let urls = self.urls(flag)?;
-        urls.iter().try_for_each(check).map_err(|error| ConfigError::Urls(flag, error))?;
+        urls.iter()
+            .try_for_each(ListenUrl::check_bindable)
+            .map_err(|error| ConfigError::Urls(flag, error))?;
         Ok(urls)
     }
 

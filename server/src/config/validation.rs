@@ -151,7 +151,7 @@ impl Config {
     pub fn from_values(values: &Values) -> Result<Config, ConfigError> {
         let read = Reader(values);
         let name = read.text("name");
-        let advertise_peer = read.advertised_urls("initial-advertise-peer-urls")?;
+        let advertise_peer = read.urls("initial-advertise-peer-urls")?;
         let data_dir = data_dir(&read, &name);
         check_advertised(&read)?;
         let (heartbeat, election) = heartbeat_and_election(&read)?;
@@ -172,7 +172,7 @@ impl Config {
             listen_metrics_urls: read.listen_urls("listen-metrics-urls")?,
             security: Security::read(&read)?,
             initial_advertise_peer_urls: advertise_peer,
-            advertise_client_urls: read.advertised_urls("advertise-client-urls")?,
+            advertise_client_urls: read.urls("advertise-client-urls")?,
             initial_cluster: initial_cluster(&read, &name),
             initial_cluster_is_new: one_of(&read, "initial-cluster-state", ["new", "existing"])?
                 == "new",
@@ -325,6 +325,22 @@ mod tests {
         assert_eq!(config.request_timeout(), Duration::from_secs(7));
         assert_eq!(config.lease_ttl_min(), 2);
         assert_eq!(config.quota_bytes, 2 << 30);
+    }
+
+    #[test]
+    fn a_url_without_a_host_is_accepted_with_a_warning() {
+        let args = [
+            "--listen-client-urls=http://:2379",
+            "--listen-client-http-urls=http://:2382",
+            "--listen-metrics-urls=http://:2381",
+            "--listen-peer-urls=http://:2380",
+            "--advertise-client-urls=http://:2379",
+            "--initial-advertise-peer-urls=http://:2380",
+        ];
+        assert_eq!(config(&args).unwrap().listen_client_urls[0].address, ":2379");
+        let parsed = parse(args.iter().map(|s| (*s).to_owned()), []).unwrap();
+        let Invocation::Serve(_, warnings) = parsed else { panic!("not a serve") };
+        assert_eq!(warnings.len(), args.len(), "{warnings:?}");
     }
 
     /// Conflicting values are rejected with etcd's messages.

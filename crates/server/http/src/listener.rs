@@ -12,7 +12,7 @@ pub(super) const ACCEPT_QUEUE: usize = 1024;
 #[derive(Clone, Copy, Debug)]
 pub enum Address<'a> {
     /// Host and port. As in etcd, `0.0.0.0` and `::` both mean every address of both families, and an empty
-    /// port means any free one.
+    /// port means any free one. An empty host is the same as `0.0.0.0`.
     Tcp(&'a str, &'a str),
     Unix(&'a str),
 }
@@ -67,6 +67,7 @@ impl Listener {
 
     fn bind_tcp(host: &str, port: &str, reuse_port: bool) -> io::Result<Bound> {
         let ip = match host {
+            "" => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
             "localhost" => localhost(),
             _ => host.parse::<IpAddr>().map_err(io::Error::other)?.to_canonical(),
         };
@@ -189,7 +190,7 @@ mod tests {
     #[tokio::test]
     async fn wildcards_listen_on_both_families() {
         let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
-        for host in ["0.0.0.0", "::", "::ffff:0.0.0.0"] {
+        for host in ["0.0.0.0", "::", "::ffff:0.0.0.0", ""] {
             let bound = Listener::bind(Address::Tcp(host, "0"), false).unwrap();
             let Listener::Tcp(listener) = &bound.listen().unwrap() else { panic!("not TCP") };
             for ip in ["127.0.0.1"].into_iter().chain(has_ipv6.then_some("::1")) {

@@ -1,4 +1,4 @@
-//! The spellings of each flag. `like` and `refused` list the differences from etcd that `docs/differences.md` explains.
+//! The spellings of each flag. `like`, `refused` and `accepted` list the differences from etcd that `docs/differences.md` explains.
 //!
 //! `PORT` is the flag's usual port, `$PWD` the working directory and `$PKI` the certificates' directory. `Lab::reset`
 //! creates the files that the paths refer to.
@@ -15,6 +15,8 @@ pub enum Expect {
     Like(&'static str),
     /// etcd starts, and Quorate exits with this message.
     Refused(&'static str),
+    /// etcd exits, and Quorate starts with a warning, because an earlier release started.
+    Accepted,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -40,15 +42,20 @@ const PLAIN: &str = "http://127.0.0.1:PORT";
 const URLS: &[&str] = &[
     "", "HTTP://127.0.0.1:PORT", "https://127.0.0.1:PORT", "127.0.0.1:PORT", "http:/127.0.0.1:PORT", "tcp://127.0.0.1:PORT",
     "http://127.0.0.1:PORT/", "http://127.0.0.1:PORT?x", "http://127.0.0.1:PORT # comment", "http://me:word@127.0.0.1:PORT",
-    "http://127.0.0.1", "http://127.0.0.1:", "http://127.0.0.1:0PORT", "http://127.0.0.1:+PORT", "http://127.0.0.1:99999",
-    "http://127.0.0.1:http", "http://:PORT", "http://0.0.0.0:PORT", "http://10.9.0.1:PORT", "http://10.9.0.2:PORT",
+    "http://127.0.0.1", "http://127.0.0.1:", "http://127.0.0.1:0PORT", "http://127.0.0.1:99999",
+    "http://127.0.0.1:http", "http://0.0.0.0:PORT", "http://10.9.0.1:PORT", "http://10.9.0.2:PORT",
     "http://127.1:PORT", "http://127.0.0.01:PORT", "http://localhost:PORT", "http://LOCALHOST:PORT",
     "http://Etcd_1.example.:PORT", "http://größe.example:PORT", "http://${HOST}:PORT", "http://<host>:PORT",
-    "http://[::]:PORT", "http://[FD00:0::0001]:PORT", "http://[::ffff:127.0.0.1]:PORT", "http://::1:PORT", "http://[::1]",
-    "http://[127.0.0.1]:PORT", "http://[fe80::1%eth0]:PORT", "http://[fe80::1%25eth0]:PORT",
+    "http://[::]:PORT", "http://[FD00:0::0001]:PORT", "http://[::ffff:127.0.0.1]:PORT", "http://[::1]",
+    "http://[fe80::1%eth0]:PORT", "http://[fe80::1%25eth0]:PORT",
     "http://[::1]:PORT, http://127.0.0.1:PORT\r", "http://[::1]:PORT http://127.0.0.1:PORT",
     "http://0.0.0.0:PORT,http://127.0.0.1:PORT", "http://localhost:PORT,http://127.0.0.1:PORT",
-    "unix://localhost:PORT", "unix://localhost:name", "unix://größe.sock",
+    "unix://localhost:PORT", "unix://größe.sock",
+];
+
+#[rustfmt::skip]
+const NONSTANDARD_URLS: &[&str] = &[
+    "http://:PORT", "http://::1:PORT", "http://[127.0.0.1]:PORT", "http://127.0.0.1:+PORT", "unix://localhost:name",
 ];
 
 const MESSY_URLS: Pairs = &[
@@ -142,13 +149,17 @@ impl Spellings {
         texts.iter().fold(self, |all, text| all.add(text, Expect::Refused(message)))
     }
 
+    fn accepted(self, texts: &[&'static str]) -> Self {
+        texts.iter().fold(self, |all, text| all.add(text, Expect::Accepted))
+    }
+
     /// Sets the other flags for the spellings that follow.
     fn with(self, with: Pairs) -> Self {
         Self { with, ..self }
     }
 
     fn urls(self) -> Self {
-        self.same(URLS).like(MESSY_URLS)
+        self.same(URLS).like(MESSY_URLS).accepted(NONSTANDARD_URLS)
     }
 
     fn urls_with_socket_paths(self) -> Self {
@@ -164,6 +175,7 @@ pub fn of(flag: &'static str) -> Vec<Case> {
     let wildcards = &["http://0.0.0.0:PORT", "http://[::]:PORT"];
     let all = match flag {
         "listen-client-urls" => (all.urls().same(SOCKET_URLS).same(both_schemes))
+            .like(&[("http://:PORT", "http://0.0.0.0:PORT")])
             .with(DEFAULT_CLIENT)
             .same(wildcards)
             .with(BY_SRV)
@@ -175,7 +187,9 @@ pub fn of(flag: &'static str) -> Vec<Case> {
             .with(LISTED_BY_ADDRESS)
             .same(wildcards),
         "listen-metrics-urls" => all.urls_with_socket_paths(),
-        "advertise-client-urls" | "initial-advertise-peer-urls" => all.urls().same(SOCKET_URLS),
+        "advertise-client-urls" | "initial-advertise-peer-urls" => {
+            all.urls().same(SOCKET_URLS).accepted(&["http://[fe80::1%eth0]:PORT"])
+        }
         "initial-cluster" => (all.same(INITIAL_CLUSTERS))
             .like(&[("", "m=http://127.0.0.1:2380")])
             .like(&[(" m =http://127.0.0.1:2380", "m=http://127.0.0.1:2380")])

@@ -51,6 +51,13 @@ impl Trial<'_> {
                 .then_some(())
                 .ok_or(format!("etcd starts: {is_stricter}; {}", ours.log));
         }
+        if self.case.expect == Expect::Accepted {
+            let etcd_starts = self.first_start(etcd, &self.written).has_started();
+            let is_as_listed = !etcd_starts && ours.has_started();
+            return is_as_listed
+                .then_some(())
+                .ok_or(format!("etcd starts: {etcd_starts}; {}", ours.log));
+        }
         let expected = self.first_start(etcd, self.equivalent.as_ref().unwrap_or(&self.written));
         agree("first start", &ours, &[&expected], 0)?;
         if expected.has_started() {
@@ -158,7 +165,7 @@ fn compare(group: &str) {
             let (form, written) = (form_of(&case, turn), case.settings(case.text));
             let equivalent = match case.expect {
                 Expect::Like(text) => Some(case.settings(text)),
-                Expect::Same | Expect::Refused(_) => None,
+                Expect::Same | Expect::Refused(_) | Expect::Accepted => None,
             };
             if let Err(failure) = (Trial { lab: &lab, case, form, written, equivalent }).check() {
                 println!("{:?} in {form:?}: {failure}", label(&case));

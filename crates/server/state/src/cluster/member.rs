@@ -39,9 +39,13 @@ pub struct ConfChangeContext {
     pub is_promote: bool,
 }
 
-/// Whether there is at least one URL, and etcd would accept them all.
+/// Whether there is at least one URL, and all are valid. Unlike in a flag, an IPv6 address needs its brackets.
 pub fn peer_urls_are_valid(urls: &[String]) -> bool {
-    !urls.is_empty() && urls.iter().all(|url| ListenUrl::parse(url).is_ok())
+    let is_unambiguous = |url: ListenUrl| {
+        url.address.starts_with('[')
+            || url.host_and_port().is_none_or(|(host, _)| !host.contains(':'))
+    };
+    !urls.is_empty() && urls.iter().all(|url| ListenUrl::parse(url).is_ok_and(is_unambiguous))
 }
 
 #[cfg(test)]
@@ -64,6 +68,7 @@ mod tests {
             assert!(!peer_urls_are_valid(&[bad.to_owned()]), "{bad}");
         }
         assert!(!peer_urls_are_valid(&[]));
+        assert!(!peer_urls_are_valid(&["http://fd00::1:2".to_owned()]));
         for good in ["http://127.0.0.1:2380", "https://[::1]:1", "unix://localhost:20000"] {
             assert!(peer_urls_are_valid(&[good.to_owned()]), "{good}");
         }

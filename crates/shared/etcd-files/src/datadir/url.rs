@@ -27,8 +27,6 @@ pub enum UrlError {
     /// A listen URL must have an IP address, not a host name.
     #[error("expected IP in URL for binding ({0})")]
     NotAnIp(String),
-    #[error("unexpected empty host ({0})")]
-    EmptyHost(String),
     #[error("no valid URLs given")]
     Empty,
 }
@@ -45,9 +43,37 @@ pub struct ListenUrl {
 
 impl ListenUrl {
     /// # Errors
-    /// etcd would reject the URL.
+    /// etcd would reject the URL, and it names no usable address.
     pub fn parse(text: &str) -> Result<ListenUrl, UrlError> {
         let text = text.trim();
+        Self::parse_as_etcd(text).or_else(|error| Self::parse_verbatim(text).ok_or(error))
+    }
+
+    /// Whether etcd would accept this spelling in a listen or advertise flag.
+    pub fn is_valid_for_etcd(&self) -> bool {
+        Self::parse_as_etcd(&self.text).is_ok() && !matches!(self.host_and_port(), Some(("", _)))
+    }
+
+    /// The spellings that Go rejects and releases up to 0.1.4 accepted, such as `http://[10.0.0.1]:2379`,
+    /// `http://::1:2379` and `unix://a:b`.
+    fn parse_verbatim(text: &str) -> Option<ListenUrl> {
+        let (scheme, address) = text.split_once("://")?;
+        let scheme = scheme.to_ascii_lowercase();
+        let text = format!("{scheme}://{address}");
+        let url = ListenUrl { text, scheme, address: address.to_owned() };
+        let is_usable = match url.scheme.as_str() {
+            "unix" | "unixs" => true,
+            "http" | "https" if !address.contains('/') => {
+                let (host, port) = url.host_and_port()?;
+                let is_name = host.bytes().all(|byte| is_plain(byte, b"-_."));
+                (is_name || is_ipv6(host)) && port.parse::<u16>().is_ok()
+            }
+            _ => false,
+        };
+        is_usable.then_some(url)
+    }
+
+    fn parse_as_etcd(text: &str) -> Result<ListenUrl, UrlError> {
         let (scheme, rest) = text.split_once(':').unwrap_or_default();
         let scheme = scheme.to_ascii_lowercase();
         let is_unix = match scheme.as_str() {
@@ -100,21 +126,14 @@ impl ListenUrl {
     }
 
     /// # Errors
-    /// The host is neither an IP address nor `localhost`.
+    /// The host is a name other than `localhost`. An empty host means every address.
     pub fn check_bindable(&self) -> Result<(), UrlError> {
         match self.host_and_port() {
-            Some((host, _)) if host != "localhost" && host.parse::<IpAddr>().is_err() => {
+            Some((host, _))
+                if !matches!(host, "" | "localhost") && host.parse::<IpAddr>().is_err() =>
+            {
                 Err(UrlError::NotAnIp(self.to_string()))
             }
-            _ => Ok(()),
-        }
-    }
-
-    /// # Errors
-    /// The URL names no host that others could connect to.
-    pub fn check_advertisable(&self) -> Result<(), UrlError> {
-        match self.host_and_port() {
-            Some(("", _)) => Err(UrlError::EmptyHost(self.to_string())),
             _ => Ok(()),
         }
     }
@@ -129,7 +148,7 @@ impl fmt::Display for ListenUrl {
 /// Parses a comma-separated list, sorts it and removes duplicates.
 ///
 /// # Errors
-/// The first URL that etcd would reject, or an empty list.
+/// The first invalid URL, or an empty list.
 pub fn parse_url_list(text: &str) -> Result<Vec<ListenUrl>, UrlError> {
     let urls = quorate_input::split_list(text).map(ListenUrl::parse);
     let mut urls = urls.collect::<Result<Vec<_>, _>>()?;
@@ -158,11 +177,15 @@ fn is_valid_host(host: &str, is_unix: bool) -> bool {
         _ => return false,
     };
     let is_name = match name.strip_prefix('[').and_then(|name| name.strip_suffix(']')) {
-        Some(zoned) => split_before(zoned, &['%']).0.parse::<Ipv6Addr>().is_ok(),
+        Some(zoned) => is_ipv6(zoned),
         None => !name.contains('[') && (is_unix || !name.contains(':')),
     };
     let is_allowed = |byte: u8| is_plain(byte, HOST_MARKS) || byte == b'%' || !byte.is_ascii();
     is_name && name.bytes().all(is_allowed) && port.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+fn is_ipv6(zoned: &str) -> bool {
+    split_before(zoned, &['%']).0.parse::<Ipv6Addr>().is_ok()
 }
 
 fn is_plain(byte: u8, marks: &[u8]) -> bool {
@@ -204,9 +227,8 @@ mod tests {
         assert_eq!(parse_url_list("").unwrap_err(), UrlError::Empty);
         assert!(matches!(parse_url_list("127.0.0.1:2379"), Err(UrlError::Scheme(_))));
         assert!(matches!(parse_url_list("http://a:1/x"), Err(UrlError::Path(_))));
-        assert!(matches!(parse_url_list("http://[fe80::1%eth0]:1"), Err(UrlError::Escape(_))));
-        for url in ["http://a", "http://::1:1", "http://[10.0.0.1]:1", "http://a:+1", "unix://a:b"]
-        {
+        assert!(matches!(parse_url_list("http://a%zz:1"), Err(UrlError::Escape(_))));
+        for url in ["http://a", "http://::1", "http://[::1]", "http://a:b", "http://${HOST}:1"] {
             assert!(matches!(parse_url_list(url), Err(UrlError::Address(_))), "{url}");
         }
         assert!(parse_url_list("unix://localhost:20000").unwrap()[0].is_unix());
@@ -226,12 +248,31 @@ mod tests {
         }
     }
 
+    /// Member IDs are hashes of the text, so it must stay as written.
+    #[test]
+    fn spellings_of_earlier_releases_are_accepted() {
+        for (text, host) in [
+            ("http://:1", Some("")),
+            ("http://::1:1", Some("::1")),
+            ("http://[10.0.0.1]:1", Some("10.0.0.1")),
+            ("http://[fe80::1%eth0]:1", Some("fe80::1%eth0")),
+            ("http://a:+1", Some("a")),
+            ("unix://a:b", None),
+        ] {
+            let url = ListenUrl::parse(text).unwrap();
+            assert_eq!(url.to_string(), text);
+            assert_eq!(url.host_and_port().map(|(host, _)| host), host);
+            assert!(!url.is_valid_for_etcd(), "{text}");
+        }
+        assert!(ListenUrl::parse("http://[fe80::1%25eth0]:1").unwrap().is_valid_for_etcd());
+    }
+
     /// `localhost` and IP addresses can be bound, but other host names cannot.
     #[test]
     fn binding() {
         let check = |text: &str| ListenUrl::parse(text).unwrap().check_bindable();
         assert!(check("http://example.com:1").is_err());
-        assert!(check("http://:1").is_err());
+        assert!(check("http://:1").is_ok());
         assert!(check("http://localhost:1").is_ok());
         assert!(check("http://[::1]:1").is_ok());
     }
