@@ -229,9 +229,15 @@ impl S3Flags {
             named.push(address);
             replicas.push(Replica::new(store, spec.keep()?));
         }
-        // Needing more stores than there are fails the health check. It must stop neither backups nor restores.
-        let n_needed = self.stores_needed.unwrap_or(replicas.len()).max(1);
-        if let ([Replica { store, keep: None, .. }], 1) = (replicas.as_slice(), n_needed) {
+        // A command may name only some of the stores for which a variable or config file sets the number.
+        let (n_stores, n_asked) = (replicas.len(), self.stores_needed.unwrap_or(replicas.len()));
+        if n_asked > n_stores {
+            tracing::warn!(
+                "--stores-needed is {n_asked}, but --store names only {n_stores}: add the other stores, or lower it"
+            );
+        }
+        let n_needed = n_asked.min(n_stores).max(1);
+        if let [Replica { store, keep: None, .. }] = replicas.as_slice() {
             return Ok(Arc::clone(store));
         }
         Ok(Arc::new(MultiStore::new(replicas, n_needed)))

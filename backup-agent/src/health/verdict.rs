@@ -252,13 +252,6 @@ fn too_few_stores(
     max_age: SignedDuration,
     recorded: Option<i64>,
 ) -> Option<AgentError> {
-    let n_stores = stores.len().max(1);
-    if n_needed > n_stores {
-        return Some(AgentError::configuration(
-            format!("--stores-needed is {n_needed}, but --store names only {n_stores}"),
-            "Add the other stores to --store, or lower --stores-needed.",
-        ));
-    }
     let stale = require_in_stores(stores, n_needed, "have a recent backup", |store| {
         store.is_recent(max_age)
     });

@@ -50,3 +50,13 @@ async fn a_failing_store_does_not_block_the_others() {
     both.run(&["prune", "--keep-last", "2", "--yes"]).await.ok();
     assert_eq!((list(&near).await.len(), list(&far).await.len()), (2, 1));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn needing_more_stores_than_are_named_is_a_warning() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let agent = Agent::with_directory(dir.path()).with("--stores-needed", "2");
+    agent.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
+    let log = agent.run(&["check"]).await.ok().stderr;
+    assert!(log.contains("names only 1"), "{log}");
+}

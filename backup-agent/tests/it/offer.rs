@@ -126,10 +126,6 @@ async fn a_denied_store_is_reported_although_one_is_enough() {
     let n_alerts = || inbox.events().iter().filter(|event| *event == "store_failed").count();
     until("the agent's alert", Polling::secs(60), async || n_alerts() == 2).await;
     drop(running);
-
-    let too_few = Agent::with_directory(dir.path()).with("--stores-needed", "2");
-    too_few.run(&["backup", "now", "--endpoints", &endpoints]).await.ok();
-    assert!(too_few.run(&["check"]).await.fails(2).stderr.contains("names only 1"));
 }
 
 /// More changes than fit into memory are made and compacted while the store is frozen in the first upload.
