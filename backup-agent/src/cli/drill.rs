@@ -92,6 +92,6 @@ fn print_report(report: &DrillReport, kind: &str, binary: &Path) {
         None => println!("  data      equal to the live cluster's"),
         Some(reason) => println!("  data      not compared with the live cluster: {reason}"),
     }
-    println!("  write     accepted");
+    println!("  write     {}", if report.has_written { "accepted" } else { "not tested" });
     println!("  serving   {seconds:.1} s after the download began");
 }

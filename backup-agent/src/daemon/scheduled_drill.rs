@@ -47,6 +47,7 @@ pub async fn drill_if_due(
     let (scope, target) = (selector(&manifest.cluster_id), &target(&catalogue, manifest, keys));
     let request = Request { store, keys, scope: Some(&scope), target, directory: spool.path() };
     let report = drill.run(&request, &catalogue).await?;
+    report.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     tracing::info!(id = %report.id, revision = report.revision, seconds = report.seconds, not_compared = report.not_compared, "restore drill passed");
     report.record(store, &catalogue).await.map(Some)
 }

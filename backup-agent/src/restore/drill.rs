@@ -20,7 +20,7 @@ use crate::format::manifest::SnapshotFacts;
 use crate::format::timeline_name::cluster_of;
 use crate::resolve::{Materialized, Request, materialize, resolve};
 use crate::restore::data_dir::{Target, restore, token_for};
-use crate::restore::loopback_server::{LoopbackOptions, LoopbackServer};
+use crate::restore::loopback_server::{LoopbackOptions, LoopbackServer, is_auth_error};
 use crate::snapshot::SnapshotContent;
 use crate::store::SnapshotStore;
 
@@ -30,6 +30,8 @@ const NAME: &str = "drill";
 const PEER_URL: &str = "http://127.0.0.1:2380";
 /// Written to the temporary server only.
 const TEST_KEY: &str = "quorate-drill";
+const NEEDS_ROOT: &str =
+    "auth is enabled in this backup: pass --user root to compare HashKV and test a write";
 
 pub struct Drill<'a> {
     pub binary: &'a Path,
@@ -51,8 +53,11 @@ pub struct DrillReport {
     /// The revisions after this one came from deltas.
     pub backup_revision: i64,
     pub as_of: Timestamp,
-    /// HashKV as the server computed it. `None` if the compact revision differs.
+    /// HashKV as the server computed it. `None` if the compact revision differs, or the request was denied.
     pub hash_kv: Option<u32>,
+    /// False if the write was denied. JSON reports that in `warnings`.
+    #[serde(skip)]
+    pub has_written: bool,
     /// The quota that the server ran with. `None` for its default.
     pub quota_bytes: Option<u64>,
     /// Why the data was not compared with the live cluster. `None` if it is equal.
@@ -173,17 +178,23 @@ async fn test(
     let seconds = started.elapsed().as_secs_f64();
     let client = server.client().await?;
     let facts = SnapshotFacts { revision, compact_revision, ..state.base.snapshot.clone() };
-    let response = hash_at(&client.maintenance(), &facts).await;
+    let response = unless_denied(hash_at(&client.maintenance(), &facts).await);
     let response = response.map_err(|error| server.rejected("cannot hash its data", &error))?;
-    let is_comparable = response.compact_revision == compact_revision;
-    if is_comparable && response.hash != hash_kv {
+    let comparable =
+        response.as_ref().filter(|response| response.compact_revision == compact_revision);
+    let served_hash = comparable.map(|response| response.hash);
+    if let Some(hash) = served_hash.filter(|hash| *hash != hash_kv) {
         return Err(AgentError::damaged(format!(
-            "the server computes HashKV {}, but the restored data has {hash_kv}",
-            response.hash
+            "the server computes HashKV {hash}, but the restored data has {hash_kv}"
         )));
     }
-    let written = write(&client, state).await;
-    written.map_err(|error| server.rejected("rejects writes after the restore", &error))?;
+    let written = unless_denied(write(&client, state).await);
+    let written =
+        written.map_err(|error| server.rejected("rejects writes after the restore", &error))?;
+    let mut warnings = state.warnings.clone();
+    if response.is_none() || written.is_none() {
+        warnings.push(NEEDS_ROOT.to_owned());
+    }
     Ok(DrillReport {
         id: state.base.id.to_string(),
         timeline: state.base.cluster_id.clone(),
@@ -191,12 +202,21 @@ async fn test(
         revision,
         backup_revision: state.base.snapshot.revision,
         as_of: state.as_of,
-        hash_kv: is_comparable.then_some(response.hash),
+        hash_kv: served_hash,
+        has_written: written.is_some(),
         quota_bytes: None,
         not_compared: None,
-        warnings: state.warnings.clone(),
+        warnings,
         seconds,
     })
+}
+
+/// `None` if the request lacks credentials or permissions, which is no fault of the backup.
+fn unless_denied<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match result {
+        Err(error) if is_auth_error(&error) => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 /// First disarms a NOSPACE alarm from the backup, as `restore` tells the operator to.

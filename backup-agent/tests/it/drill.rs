@@ -138,7 +138,7 @@ async fn a_scheduled_drill_replays_the_deltas_of_the_previous_backup() {
 /// etcd 3.4 reports its status to anyone, so only the later requests fail.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
-async fn a_drill_that_cannot_write_does_not_pass() {
+async fn a_drill_without_the_password_passes_with_a_warning() {
     let cluster = Cluster::start("3.4.23", 1).await;
     cluster.enable_auth("secret").await;
     let dir = tempfile::tempdir().expect("a directory");
@@ -148,7 +148,10 @@ async fn a_drill_that_cannot_write_does_not_pass() {
     let root = |agent: Agent| agent.with("--user", "root").with("--password-file", text(&password));
     root(store.clone()).run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
     let drill = store.clone().with("--server-binary", text(&server_binary("3.4.23")));
-    assert!(drill.run(&["drill"]).await.fails(7).stderr.contains("--user"));
-    assert!(store.run(&["status"]).await.ok().stdout.contains("Last drill      none"));
-    root(drill).run(&["drill"]).await.ok();
+    let partial = drill.run(&["drill"]).await.ok();
+    assert!(
+        partial.stdout.contains("write     not tested") && partial.stderr.contains("--user root")
+    );
+    let full = root(drill).run(&["drill"]).await.ok();
+    assert!(full.stdout.contains("write     accepted") && !full.stderr.contains("--user root"));
 }
