@@ -280,7 +280,7 @@ pub fn read_command_line() -> Result<CommandLine> {
         // Bypasses `Settings::parse`, which strips the environment variables that the help must list.
         laid_out.try_get_matches().expect_err("the arguments ask for help").exit()
     };
-    adopt_settings(&command, &mut settings)?;
+    adopt_settings(&command, &settings)?;
     settings.add_config_file(&command)?;
     let matches = settings.parse(laid_out).unwrap_or_else(|error| error.exit());
     if let Some(given) = matches.subcommand_matches("run")

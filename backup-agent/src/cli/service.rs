@@ -17,7 +17,7 @@ use quorate_installation::{Problem, ServiceSettings, host_root, read_service, re
 use super::cluster_flags::DEFAULT_ENDPOINT;
 use super::recover::RecoverCommand;
 use super::settings::{self, Settings};
-use super::variables::{flags, variable};
+use super::variables::variable;
 use crate::error::{AgentError, Result};
 use crate::system::secret::is_blank;
 
@@ -106,8 +106,10 @@ pub fn variables(service: &ServiceSettings) -> Result<BTreeMap<String, String>> 
     Ok(variables)
 }
 
-/// Adds the service's settings as a layer, if they apply. May restart the process: see [`adopt_environment`].
-pub fn adopt_settings(command: &Command, settings: &mut Settings) -> Result<()> {
+/// Restarts the process with the service's variables, if they apply. The caller's own variables and flags still win.
+///
+/// The new process has a store or a config file, so it does not restart again.
+pub fn adopt_settings(command: &Command, settings: &Settings) -> Result<()> {
     let store_flags = ["store", "config"];
     if store_flags.iter().any(|flag| settings.is_given(flag) || is_set(&variable(flag)))
         || !uses_settings(command, settings)
@@ -122,51 +124,39 @@ pub fn adopt_settings(command: &Command, settings: &mut Settings) -> Result<()> 
         }
     };
     let mut variables = variables(&service)?;
-    let named = named_endpoints(settings, &variables);
-    let has_own_password = is_overridden(&variable("password"), &variables);
+    let named = named_endpoints(settings);
     let is_other_cluster = remove_cluster_settings_if_other(&mut variables, &named)?;
     if !store_flags.iter().any(|flag| variables.contains_key(&variable(flag))) {
         return Ok(());
     }
     // A password file would take precedence over the caller's password.
-    if has_own_password {
+    if is_set(&variable("password")) {
         variables.remove(&variable("password-file"));
     }
-    adopt_environment(command, &variables)?;
     let source = service.files.last().map(|file| format!(" ({})", file.display()));
     let exception = if is_other_cluster { ", except for its endpoints and login" } else { "" };
     if !settings.values("log-level").iter().any(|level| level == "warn" || level == "error") {
         eprintln!("using the settings of {UNIT}{}{exception}", source.unwrap_or_default());
     }
-    settings.add_service(&variables)
+    adopt_environment(&variables)
 }
 
 fn is_set(name: &str) -> bool {
     std::env::var(name).is_ok_and(|value| !tidy(&value).value.is_empty())
 }
 
-/// Whether the caller has set a variable. The service's own value does not count, because [`adopt_environment`] sets it.
-fn is_overridden(name: &str, service: &BTreeMap<String, String>) -> bool {
-    is_set(name) && std::env::var(name).ok().as_ref() != service.get(name)
-}
-
-/// Restarts the process with those of the service's variables that belong to no flag, unless all are set.
+/// Restarts the process with those of the service's variables that are not set, if there are any.
 ///
-/// The libraries that use `AWS_PROFILE`, `HTTPS_PROXY`, `SSL_CERT_FILE` or `TZ` read only the environment, which a
-/// process cannot change safely. The packaged settings have no such variable.
-fn adopt_environment(command: &Command, service: &BTreeMap<String, String>) -> Result<()> {
-    let flags = flags(command);
-    let has_flag =
-        |name: &str| flags.iter().any(|arg| arg.get_env().is_some_and(|env| env == name));
+/// Hooks, and the libraries that use `AWS_PROFILE`, `HTTPS_PROXY`, `SSL_CERT_FILE` or `TZ`, read only the environment,
+/// which a process cannot change safely.
+fn adopt_environment(service: &BTreeMap<String, String>) -> Result<()> {
     // systemd does not pass invalid assignments to the service either.
     let is_valid = |name: &str, value: &str| {
         name.starts_with(|first: char| !first.is_ascii_digit())
             && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
             && !value.contains('\0')
     };
-    let missing = service
-        .iter()
-        .filter(|(name, value)| is_valid(name, value) && !has_flag(name) && !is_set(name));
+    let missing = service.iter().filter(|(name, value)| is_valid(name, value) && !is_set(name));
     let missing = Vec::from_iter(missing);
     if missing.is_empty() {
         return Ok(());
@@ -178,7 +168,7 @@ fn adopt_environment(command: &Command, service: &BTreeMap<String, String>) -> R
 }
 
 /// The endpoints that the caller has set with `--endpoints`, its variable or `ETCDCTL_ENDPOINTS`.
-fn named_endpoints(settings: &Settings, service: &BTreeMap<String, String>) -> Vec<String> {
+fn named_endpoints(settings: &Settings) -> Vec<String> {
     // `rejoin` takes the new endpoints of this host's cluster, and needs the service's credentials for them.
     if !settings.has_flag("endpoints") || settings.subcommand.as_deref() == Some("rejoin") {
         return Vec::new();
@@ -186,11 +176,7 @@ fn named_endpoints(settings: &Settings, service: &BTreeMap<String, String>) -> V
     let given = settings.values("endpoints").iter();
     let given = given.map(|url| tidy(&url.to_string_lossy()).value.to_owned());
     let given = Vec::from_iter(given.filter(|url| !url.is_empty()));
-    if given.is_empty() && is_overridden("ETCDCTL_ENDPOINTS", service) {
-        EtcdctlVariables::from_env().endpoints
-    } else {
-        given
-    }
+    if given.is_empty() { EtcdctlVariables::from_env().endpoints } else { given }
 }
 
 /// Removes the service's endpoints, TLS files and credentials if one of the `named` endpoints is not the service's. Returns whether it did.

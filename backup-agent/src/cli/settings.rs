@@ -1,5 +1,5 @@
-//! Resolves each flag from the first layer that sets it: the command line, its variable, the installed service (see
-//! `service`), the TOML config file, the default.
+//! Resolves each flag from the first layer that sets it: the command line, its variable, the TOML config file, the
+//! default. The installed service's settings arrive as variables: see `service`.
 //!
 //! Every flag that has a variable also has a key in the file.
 
@@ -23,7 +23,6 @@ pub type Setting = (String, Vec<String>);
 enum Source {
     Flag,
     Variable,
-    Service,
     File,
     Default,
 }
@@ -70,17 +69,8 @@ impl Settings {
         let (subcommand, arguments) =
             (matches.subcommand_name().map(str::to_owned), arguments.to_vec());
         let mut settings = Self { subcommand, resolved, definitions, file: Vec::new(), arguments };
-        settings.add_layer(Source::Variable, |arg| {
-            variables::values_of(arg, |name| std::env::var_os(name))
-        })?;
+        settings.add_layer(Source::Variable, variables::values_of)?;
         Ok(Some(settings))
-    }
-
-    /// Adds the installed service's variables.
-    pub fn add_service(&mut self, service: &BTreeMap<String, String>) -> Result<()> {
-        self.add_layer(Source::Service, |arg| {
-            variables::values_of(arg, |name| service.get(name.to_str()?).map(OsString::from))
-        })
     }
 
     /// Adds the config file, if a layer names one. An empty key does not set its flag.
@@ -124,10 +114,7 @@ impl Settings {
 
     /// Whether the flag was set on the command line or by a variable, including the service's.
     pub fn is_given(&self, name: &str) -> bool {
-        matches!(
-            self.resolved.get(name),
-            Some((Source::Flag | Source::Variable | Source::Service, _))
-        )
+        matches!(self.resolved.get(name), Some((Source::Flag | Source::Variable, _)))
     }
 
     pub fn values(&self, name: &str) -> &[OsString] {
@@ -151,10 +138,7 @@ impl Settings {
             };
             arg.env(None)
         });
-        let variables = self
-            .resolved
-            .iter()
-            .filter(|(_, (source, _))| matches!(source, Source::Variable | Source::Service));
+        let variables = self.resolved.iter().filter(|(_, (source, _))| *source == Source::Variable);
         let flags = variables.flat_map(|(name, (_, values))| {
             let flag = OsString::from(format!("--{name}="));
             values.iter().map(move |value| OsString::from_iter([&flag, value].map(|part| &**part)))

@@ -4,7 +4,7 @@
 //! clap would read them verbatim, and its error for an invalid value names the flag instead of the variable.
 
 use std::error::Error;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 
 use clap::{Arg, ArgAction, Command};
 use quorate_input::{split_list, tidy};
@@ -23,12 +23,9 @@ pub fn variable(flag: &str) -> String {
 }
 
 /// The cleaned values of a flag's variable. `NAME=` in an environment file means unset, not an empty value.
-pub fn values_of(
-    arg: &Arg,
-    lookup: impl Fn(&OsStr) -> Option<OsString>,
-) -> Result<Option<Vec<OsString>>> {
+pub fn values_of(arg: &Arg) -> Result<Option<Vec<OsString>>> {
     let (Some(variable), Some(long)) = (arg.get_env(), arg.get_long()) else { return Ok(None) };
-    let raw = match lookup(variable).map(OsString::into_string) {
+    let raw = match std::env::var_os(variable).map(OsString::into_string) {
         Some(Ok(raw)) if !tidy(&raw).value.is_empty() => raw,
         Some(Err(not_text)) => return Ok(Some(vec![not_text])),
         _ => return Ok(None),

@@ -68,7 +68,7 @@ async fn an_empty_recipient_list_logs_a_warning() {
 
 /// The order is the caller, the service's variables, and the service's config file.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_service_is_a_layer_and_its_other_variables_reach_the_environment() {
+async fn the_service_is_a_layer_and_its_variables_reach_hooks() {
     let root = tempfile::tempdir().expect("a temporary directory");
     let path = |name: &str| root.path().join(name).display().to_string();
     let config =
@@ -99,7 +99,7 @@ async fn the_service_is_a_layer_and_its_other_variables_reach_the_environment() 
     );
 
     let log = agent.run(&["backup", "now"]).await.fails(1).stderr;
-    assert!(log.contains("[a $b \"c\"] [CET] []\n"), "{log}");
+    assert!(log.contains("[a $b \"c\"] [CET] [2]\n"), "{log}");
     assert!(log.contains("KEEP_DAYLY is not a known setting"), "{log}");
     assert!(log.matches("using the settings").count() == 1 && !log.contains("except"), "{log}");
 }
