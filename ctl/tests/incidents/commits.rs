@@ -45,10 +45,9 @@ fn the_probe_changes_nothing_and_needs_no_permissions() {
     }
 }
 
-/// etcd does not start to serve if it has joined with a snapshot of more than 5,000 entries, until the next entry.
-#[test]
-#[ignore = "long"]
-fn a_learner_of_an_idle_cluster_is_promoted() {
+/// etcd does not start to serve if it has joined with a snapshot of more than 5,000 entries, until the next entry. `None` if its
+/// first proposal has won the race against the snapshot, and so has become that entry.
+fn cluster_with_a_waiting_learner() -> Option<Lab> {
     let mut lab = Lab::new(Server::Etcd37);
     lab.cluster(1, &["--snapshot-count=100", "--snapshot-catchup-entries=10", "--unsafe-no-fsync"]);
     let kv = lab.client(0).kv();
@@ -59,7 +58,19 @@ fn a_learner_of_an_idle_cluster_is_promoted() {
     lab.endpoints = lab.client_urls();
     lab.add_member(true, &[]);
     lab.member("m2").start();
-    eventually("the rejected proposal", || lab.members[1].process.has_logged("too many requests"));
+    let log = &lab.members[1].process;
+    let is_waiting = eventually("the learner's first proposal", || {
+        let serves = log.has_logged("ready to serve client requests").map(|()| false);
+        serves.or_else(|_| log.has_logged("too many requests").map(|()| true))
+    });
+    is_waiting.then_some(lab)
+}
+
+#[test]
+#[ignore = "long"]
+fn a_learner_of_an_idle_cluster_is_promoted() {
+    let lab = (0..20).find_map(|_| cluster_with_a_waiting_learner());
+    let mut lab = lab.expect("etcd's learner has never had to wait");
     let members = lab.runtime.block_on(lab.client(0).cluster().member_list()).unwrap().members;
     let id = members.iter().find(|member| member.is_learner).unwrap().id;
     lab.follow(&[&format!(

@@ -169,7 +169,7 @@ impl Incident {
 }
 
 /// Rules that measure the speed of the host, which other tests can really slow down.
-pub const HOST_RULES: [&str; 3] = ["fsync", "commit", "read-latency"];
+pub const HOST_RULES: [&str; 4] = ["fsync", "commit", "read-latency", "peer-latency"];
 
 /// This rule keeps reporting the elections that an incident caused, even after the incident has ended.
 const AFTERMATH_RULE: &str = "leader-changes";
