@@ -67,6 +67,7 @@ pub fn run(options: &Options) -> Result<()> {
         jobs = job::of_shard(jobs, shard);
     }
     jobs.retain(|job| !(options.skip_cargo_test && job.is_in_cargo_test));
+    ensure!(!jobs.is_empty(), "these options select no test");
     let mut jobs = Vec::from_iter(&jobs);
     if !is_thorough {
         for job in jobs.extract_if(.., |job| job.is_long) {
@@ -80,6 +81,8 @@ pub fn run(options: &Options) -> Result<()> {
         reason.inspect(|reason| runner.report.skip(job, reason)).is_none()
     });
     if let Some(minutes) = options.rotation {
+        // A test that had to ask for a release would run again after the deadline.
+        runner.provide(&Version::ALL.map(Need::Etcd));
         let time = Duration::from_secs(60) * minutes;
         if let Err(error) = rotation::run(&mut runner, &jobs, time, &options.since) {
             runner.report.step::<()>("rotation", || Err(error));
