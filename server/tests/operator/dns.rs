@@ -127,6 +127,28 @@ async fn a_member_rejoins_with_slow_dns() {
     }
 }
 
+/// The leader's host can take DNS with it.
+#[tokio::test]
+async fn a_failover_needs_no_dns() {
+    let network = Network::new(programs::server());
+    let mut members = network.start_cluster(|n| vec![network.by_name(n)]);
+    for member in &members {
+        let count = |text| member.log_text().matches(text).count();
+        let are_active = async || count("peer became active") == count("peer became inactive") + 2;
+        until("two active peers", POLLING, are_active).await;
+    }
+    network.dns.set_empty(true);
+    let caller = Caller::to(&network.client_url(0)).await;
+    let (listed, leader) = (caller.members(true).await, caller.status().await.leader);
+    let is_leader =
+        |n: &usize| listed.iter().any(|it| it.id == leader && it.name == format!("m{n}"));
+    let leader = (0..3).find(is_leader).unwrap();
+    members[leader].kill().unwrap();
+    for survivor in (0..3).filter(|n| *n != leader) {
+        network.wait_for_write(survivor).await;
+    }
+}
+
 /// Switching between a peer's URLs does not cancel slow connection attempts, and skips a URL that does not resolve.
 #[tokio::test]
 async fn slow_dns_works_with_several_peer_urls() {

@@ -27,6 +27,7 @@ pub enum Named {
     BlackholedLeader,
     DistantMembers,
     HostPause,
+    NoNewConnections,
     RenewalBurst,
     Rollback,
 }
@@ -37,6 +38,7 @@ pub async fn run(named: Option<Named>) {
         Some(Named::BlackholedLeader) => targeted::failover_time(LeaderFault::Blackholed).await,
         Some(Named::DistantMembers) => targeted::distant_members().await,
         Some(Named::HostPause) => targeted::host_pause().await,
+        Some(Named::NoNewConnections) => targeted::no_new_connections().await,
         Some(Named::RenewalBurst) => targeted::renewal_burst().await,
         Some(Named::Rollback) => targeted::rollback().await,
         None => chosen_by_seed().await,

@@ -83,6 +83,13 @@ fn blackholed_leader_does_not_delay_its_successor() {
 }
 
 #[test]
+fn a_failover_needs_no_new_connection() {
+    for trace in (1..=5).map(|seed| scenario("no-new-connections", seed)) {
+        assert!(trace.contains("the survivors serve"), "{trace}");
+    }
+}
+
+#[test]
 fn a_seed_gives_the_same_trace_in_another_process() {
     let trace = |seed| simulate(&["--child", "--trace", "--seed", seed]);
     let traces = ["1", "2", "3"].map(trace);

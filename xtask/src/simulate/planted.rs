@@ -152,8 +152,16 @@ const EDITS: &[Edit] = &[
         correct: "let step_max = self.heartbeat * 3 / 2;",
         faulty: "CORRECT let step_max = if BUG { Duration::MAX } else { step_max };",
     },
+    Edit {
+        bug: NEEDS_GRPC,
+        file: "crates/server/raft/src/grpc/pings.rs",
+        correct: "if !is_delivering",
+        faulty: "CORRECT && !BUG",
+    },
 ];
 
+/// Only one scenario runs the gRPC transport.
+const NEEDS_GRPC: &str = "the connection for entries is opened on first use";
 /// One in 60 rollbacks shows this bug, and one in ten seeds chooses a rollback. So all of its seeds run that scenario.
 const NEEDS_A_ROLLBACK: &str = "entries with equal IDs count as equal";
 
@@ -195,6 +203,7 @@ pub(super) fn find_bugs(simulator: &Path, shard: Shard, first_seed: u64, runs: u
         let mut command = Command::new(simulator);
         command.env(VARIABLE, bug).args([format!("--seed={first_seed}"), format!("--runs={runs}")]);
         command.args((*bug == NEEDS_A_ROLLBACK).then_some("--scenario=rollback"));
+        command.args((*bug == NEEDS_GRPC).then_some("--scenario=no-new-connections"));
         match first_failure(&String::from_utf8_lossy(&command.output()?.stdout)) {
             Some((seed, reason)) => println!("| {bug} | {} | {reason} |", seed - first_seed + 1),
             None => survivors.push(*bug),

@@ -12,11 +12,12 @@ use quorate_server::api::{LoginOptions, Router, SharedContext, TokenKind};
 use quorate_server::clock::Clock;
 use quorate_server::metrics::Metrics;
 use quorate_server::node::{Member, Platform, StopReason, backend_options};
+use quorate_server::raft::grpc::{Identity, PeerEndpoint, peer_service};
 use quorate_server::storage::BackendOptions;
 use quorate_server::tasks::AutoCompaction;
 
 use super::transport::Transport;
-use super::{CLOCK_DRIFT, CLUSTER, Settings, restore};
+use super::{CLOCK_DRIFT, CLUSTER, Settings, restore, sockets};
 use crate::check::record_revisions;
 use crate::world::disk::{Backup, SimulatedDisk};
 use crate::world::{self, Process, random, trace};
@@ -62,6 +63,8 @@ pub(super) struct Server {
     pub(super) context: Option<SharedContext>,
     /// Set once the member has joined, which is when the client port opens.
     pub(super) router: Option<Router>,
+    /// Only with [`Settings::uses_grpc`].
+    pub(super) peer_port: Option<PeerEndpoint>,
 }
 
 impl Machine {
@@ -86,7 +89,7 @@ impl Machine {
             snapshots_received: AtomicU64::new(0),
             is_removed: AtomicBool::new(false),
             dir_state: Mutex::new(dir_state),
-            server: Mutex::new(Server { process, context: None, router: None }),
+            server: Mutex::new(Server { process, context: None, router: None, peer_port: None }),
         };
         machine.create_directory(cluster, settings, is_restored)?;
         Ok(Box::leak(Box::new(machine)))
@@ -171,7 +174,7 @@ impl Machine {
         let process = Process::start(self.number, rate);
         let old = std::mem::replace(
             &mut *self.server.lock(),
-            Server { process, context: None, router: None },
+            Server { process, context: None, router: None, peer_port: None },
         );
         std::mem::forget(old);
         process.spawn(async move {
@@ -201,10 +204,16 @@ impl Machine {
     async fn run(&'static self, process: &'static Process) -> Result<()> {
         let cluster = CLUSTER.wait();
         let config = cluster.settings.config(&format!("m{}", self.number))?;
+        let identity =
+            Identity { cluster_id: cluster.initial.cluster_id, member_id: self.member_id };
+        let grpc = cluster.settings.uses_grpc.then(|| sockets::transport(identity, &config));
         let platform = Platform {
             cluster_id: cluster.initial.cluster_id,
             member_id: self.member_id,
-            transport: Transport::start(self),
+            transport: match grpc.clone() {
+                Some(grpc) => Arc::new(grpc),
+                None => Transport::start(self),
+            },
             clock: Arc::new(ProcessClock(process)),
             backend: BackendOptions {
                 disk: Arc::new(self.disk.clone()),
@@ -230,6 +239,8 @@ impl Machine {
         }
         self.check_vote_survived(&context).await;
         self.server.lock().context = Some(context.clone());
+        self.server.lock().peer_port =
+            grpc.map(|grpc| peer_service(identity, context.raft.peer_handler(), grpc));
         let serve = async {
             member.joined().await?;
             self.server.lock().router = Some(Router::new(context)?);

@@ -4,6 +4,7 @@ mod client;
 mod machine;
 mod restore;
 mod settings;
+mod sockets;
 mod supervisor;
 mod transport;
 

@@ -22,6 +22,8 @@ pub struct Settings {
     pub is_restored: bool,
     /// Disks go back in time, so there is no single history to record, and a member may stop when it notices.
     pub has_rollbacks: bool,
+    /// The members use the production gRPC transport. It is slower, and knows no bandwidth or duplicates.
+    pub uses_grpc: bool,
 }
 
 impl Settings {
@@ -48,6 +50,7 @@ impl Settings {
             has_clock_drift: chance(50),
             is_restored: false,
             has_rollbacks: false,
+            uses_grpc: false,
         }
     }
 

@@ -32,6 +32,8 @@ pub enum NetFault {
     Firewall { from: usize, to: usize },
     /// The machine is switched off, so it does not even reset its streams.
     Off(usize),
+    /// Established gRPC connections work, but new ones fail, as without DNS or with an expired certificate.
+    NoNewConnections,
     /// Messages between members are delayed, lost and duplicated.
     Flaky,
     /// Every message between members takes this many milliseconds, and every other message one.

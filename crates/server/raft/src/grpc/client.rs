@@ -1,5 +1,4 @@
-//! The client side of the peer transport: append streams, unary RPCs with timeouts, and liveness pings. Connections are
-//! made by the dialer.
+//! The client side of the peer transport: append streams, and unary RPCs with timeouts. Connections are made by the dialer.
 
 use std::collections::HashMap;
 use std::error::Error as _;
@@ -9,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt, TryFutureExt};
@@ -18,17 +17,16 @@ use quorate_proto::quoratepb as pb;
 use quorate_proto::quoratepb::peer_client::PeerClient;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior, timeout};
+use tokio::time::timeout;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::connection::{Connection, close_when_dead};
+use super::connection::{Connection, keep_open};
 use super::dialer::{ChannelSettings, Dialer};
 use super::peer::PeerLink;
-use super::prober::Prober;
 use super::wire::{
-    BULK, CALLER, CLUSTER, FOUNDING, Identity, KIND_PING, MESSAGE_MAX, REMOVED, SETTLED, TARGET,
+    BULK, CALLER, CLUSTER, FOUNDING, Identity, MESSAGE_MAX, REMOVED, SETTLED, TARGET,
 };
 use crate::Membership;
 use crate::founding::FoundingSource;
@@ -37,11 +35,8 @@ use crate::peer::transport::{
 };
 use quorate_state::types::MemberId;
 
-/// Minimum interval between two pings of a peer.
-const PING_MIN: Duration = Duration::from_millis(100);
-/// Delay before pinging a peer that closed its stream. A leader closes the stream when it removes this member. The
-/// delay lets the leader apply the removal first, so that its response to the ping reports the removal.
-const HANG_UP_DELAY: Duration = Duration::from_millis(20);
+/// The control connection outlasts a pause about as long as etcd's does, because a new one may be impossible.
+const KEEPALIVE_TIMEOUT_MIN: Duration = Duration::from_secs(4);
 
 /// The gRPC transport to the peers. Clones share all state.
 #[derive(Clone)]
@@ -49,18 +44,18 @@ pub struct GrpcTransport {
     inner: Arc<Inner>,
 }
 
-struct Inner {
+pub(super) struct Inner {
     identity: Identity,
     founding: OnceLock<FoundingSource>,
     dialer: Arc<dyn Dialer>,
-    heartbeat: Duration,
-    election: Duration,
+    pub heartbeat: Duration,
+    pub election: Duration,
     runtime: Handle,
     peers: RwLock<HashMap<MemberId, Arc<PeerLink>>>,
-    removed: watch::Sender<bool>,
-    round_trips: OnceLock<RoundTripObserver>,
+    pub removed: watch::Sender<bool>,
+    pub round_trips: OnceLock<RoundTripObserver>,
     /// The body of a ping.
-    advertised: OnceLock<Bytes>,
+    pub advertised: OnceLock<Bytes>,
 }
 
 /// Callback for a peer's round-trip time. Must not block.
@@ -110,13 +105,13 @@ impl GrpcTransport {
 }
 
 impl Inner {
-    fn peer(&self, id: MemberId) -> Result<Arc<PeerLink>, PeerError> {
+    pub fn peer(&self, id: MemberId) -> Result<Arc<PeerLink>, PeerError> {
         let unknown = || PeerError::Unreachable("not a known cluster member".to_owned());
         self.peers.read().get(&id).cloned().ok_or_else(unknown)
     }
 
-    /// Creates a connection. A bulk connection also gets a task that closes it once it is dead.
-    fn connect(
+    /// Creates a connection. A bulk connection also gets a task that opens it, and closes it once it is dead.
+    pub fn connect(
         self: &Arc<Self>,
         peer: &PeerLink,
         lane: Lane,
@@ -127,22 +122,24 @@ impl Inner {
             lane,
             connect_timeout: time_limit,
             ping_interval: time_limit,
-            ping_timeout: 2 * time_limit,
+            ping_timeout: KEEPALIVE_TIMEOUT_MIN.max(2 * time_limit),
         };
         let connection = Connection::new(self.dialer.dial(url, &settings)?);
         if lane == Lane::Bulk {
             let (inner, to, bytes) = (Arc::downgrade(self), peer.id, peer.delivered_bytes.clone());
             let ping = move |channel| {
-                let request = inner.upgrade().map(|inner| inner.request(to, inner.ping_request()));
+                let inner = inner.upgrade();
                 async move {
-                    let Some(request) = request else { return false };
-                    PeerClient::new(channel).forward(request).await.is_ok()
+                    let inner = inner.ok_or(PeerError::Timeout)?;
+                    let request = inner.request(to, inner.ping_request());
+                    let response = PeerClient::new(channel).forward(request).await;
+                    response.map(drop).map_err(|status| inner.to_peer_error(&status))
                 }
                 .boxed()
             };
             let delivered = move || bytes.load(Ordering::Relaxed);
             let watched = Arc::downgrade(&connection);
-            self.runtime.spawn(close_when_dead(watched, time_limit, ping, delivered));
+            self.runtime.spawn(keep_open(watched, time_limit, ping, delivered));
         }
         Ok(connection)
     }
@@ -184,7 +181,7 @@ impl Inner {
     }
 
     /// Like `send`, but boxed and without the connection.
-    fn call<Req: Send + 'static, Resp: Send + 'static>(
+    pub fn call<Req: Send + 'static, Resp: Send + 'static>(
         self: &Arc<Self>,
         to: MemberId,
         lane: Lane,
@@ -264,62 +261,6 @@ impl Inner {
             peer.sent_bytes.fetch_add(size(request) as u64, Ordering::Relaxed);
         };
         requests.inspect(count).boxed()
-    }
-
-    fn ping_request(&self) -> pb::ForwardRequest {
-        let body = self.advertised.get().cloned().unwrap_or_default();
-        pb::ForwardRequest { kind: KIND_PING, body }
-    }
-
-    /// Pings a peer periodically until it leaves the membership.
-    async fn ping_loop(self: Arc<Self>, peer: Arc<PeerLink>) {
-        let limit = self.election.max(PING_MIN);
-        let mut ticks = tokio::time::interval((5 * self.heartbeat).max(PING_MIN).min(limit));
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut prober = Prober::default();
-        loop {
-            // Rate limit: a peer that can reach us but is unreachable itself must not cause a ping loop.
-            let earliest = Instant::now() + PING_MIN;
-            let link_event = async {
-                tokio::select! {
-                    () = peer.appeared.notified() => {}
-                    () = peer.hung_up.notified() => tokio::time::sleep(HANG_UP_DELAY).await,
-                }
-                tokio::time::sleep_until(earliest).await;
-            };
-            tokio::select! {
-                _ = ticks.tick() => {}
-                () = link_event => {}
-            }
-            if !self.peers.read().get(&peer.id).is_some_and(|known| Arc::ptr_eq(known, &peer)) {
-                return;
-            }
-            let start = Instant::now();
-            let ping = self.call(
-                peer.id,
-                Lane::Control,
-                self.ping_request(),
-                Some(limit),
-                |mut client, request| async move { client.forward(request).await }.boxed(),
-            );
-            match ping.await {
-                Ok(mut response) => {
-                    let delivered = response.body.try_get_u64().unwrap_or_default();
-                    peer.delivered_bytes.store(delivered, Ordering::Relaxed);
-                    let round_trip = start.elapsed();
-                    if let Some(observer) = self.round_trips.get() {
-                        observer(peer.id, round_trip);
-                    }
-                    prober.succeeded(&peer, round_trip);
-                }
-                Err(error) => {
-                    prober.failed(&peer, &error);
-                    if error == PeerError::Removed {
-                        self.removed.send_if_modified(|removed| !std::mem::replace(removed, true));
-                    }
-                }
-            }
-        }
     }
 }
 

@@ -36,16 +36,19 @@ pub trait Dialer: Send + Sync + 'static {
     fn dial(&self, url: &str, settings: &ChannelSettings) -> Result<Channel, PeerError>;
 }
 
-fn endpoint(uri: Uri, settings: &ChannelSettings) -> Endpoint {
-    let endpoint = Endpoint::from(uri);
-    match settings.lane {
-        Lane::Control => endpoint
-            .http2_keep_alive_interval(settings.ping_interval)
-            .keep_alive_timeout(settings.ping_timeout)
-            .keep_alive_while_idle(true),
-        Lane::Bulk => endpoint
-            .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW),
+impl ChannelSettings {
+    /// The HTTP/2 settings of the lane.
+    pub fn endpoint(&self, uri: Uri) -> Endpoint {
+        let endpoint = Endpoint::from(uri);
+        match self.lane {
+            Lane::Control => endpoint
+                .http2_keep_alive_interval(self.ping_interval)
+                .keep_alive_timeout(self.ping_timeout)
+                .keep_alive_while_idle(true),
+            Lane::Bulk => endpoint
+                .initial_stream_window_size(STREAM_WINDOW)
+                .initial_connection_window_size(CONNECTION_WINDOW),
+        }
     }
 }
 
@@ -73,6 +76,6 @@ impl Dialer for TlsDialer {
             let attempt = AbortOnDropHandle::new(tokio::spawn(attempt));
             async move { Ok::<_, tower::BoxError>(TokioIo::new(attempt.await??)) }
         });
-        Ok(endpoint(uri, settings).connect_with_connector_lazy(connect))
+        Ok(settings.endpoint(uri).connect_with_connector_lazy(connect))
     }
 }

@@ -9,6 +9,7 @@ mod connection;
 mod delivery;
 mod dialer;
 mod peer;
+mod pings;
 mod prober;
 mod server;
 mod wire;

@@ -145,14 +145,9 @@ impl PeerLink {
         if route.0 != connections.current {
             return;
         }
-        let is_broken = match error {
-            Some(PeerError::Unreachable(_)) => true,
-            // A timeout counts against the URL only if the URL has responded before. Until then, the connection attempt
-            // may still be running, and switching would cancel it. If the URL does not work, that attempt fails with
-            // its own error.
-            Some(PeerError::Timeout) => connections.has_responded,
-            _ => false,
-        };
+        // A timeout does not count, because switching would close a connection that is merely slow, or cancel an attempt. A dead
+        // connection and a failed attempt end with their own errors.
+        let is_broken = matches!(error, Some(PeerError::Unreachable(_)));
         let position = route.0 % connections.urls.len().max(1);
         if error.is_none()
             && !std::mem::replace(&mut connections.has_responded, true)

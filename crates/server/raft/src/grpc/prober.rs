@@ -1,4 +1,4 @@
-//! Logs the results of pinging one peer, with etcd's messages and fields. The pings are sent by `client`.
+//! Logs the results of pinging one peer, with etcd's messages and fields. The pings are sent by `pings`.
 
 use std::time::Duration;
 

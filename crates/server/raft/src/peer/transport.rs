@@ -84,7 +84,7 @@ pub(crate) fn until_failure<T: 'static>(
 
 #[derive(Clone, Debug, Default)]
 pub struct PeerStats {
-    /// Since when the peer has been responding; `None` while it is not.
+    /// Since when the peer has been responding on both lanes; `None` while it is not.
     pub active_since: Option<Instant>,
     /// Time of the peer's last request of any kind to this member. `None` if there was none, or the transport does not
     /// track it.

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::cluster::eventually;
 use super::machine::{TestDisk, TestMachine, put};
-use crate::grpc::{GrpcTransport, Identity, PeerEndpoint, peer_service};
+use crate::grpc::{ChannelSettings, Dialer, GrpcTransport, Identity, PeerEndpoint, peer_service};
 use crate::peer::transport::PeerTransport;
 use crate::*;
 use quorate_state::cluster::{ConfChangeContext, Member};
@@ -311,6 +311,41 @@ async fn peer_that_closes_a_stream_is_pinged() {
     open(listener, peer_service(identity, nodes[1].raft.peer_handler(), long_timeout_transport));
     drop(caller.append(9, Lane::Bulk, Box::pin(futures::stream::empty())).await.unwrap());
     eventually("another ping", || (*pings.borrow() > 1).then_some(())).await;
+    for node in &nodes {
+        node.raft.shutdown().await;
+    }
+}
+
+/// Sends the bulk lane to a port of its own.
+struct Detour(SocketAddr);
+
+impl Dialer for Detour {
+    fn dial(
+        &self,
+        url: &str,
+        settings: &ChannelSettings,
+    ) -> Result<tonic::transport::Channel, PeerError> {
+        let detour = format!("http://{}", self.0);
+        let url = if settings.lane == Lane::Bulk { &detour } else { url };
+        Dialer::dial(&TlsDialer::default(), url, settings)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_is_active_only_while_entries_can_reach_it() {
+    let (nodes, listener) = (three().await, listen().await);
+    let (identity, address) =
+        (Identity { cluster_id: 77, member_id: 9 }, listener.local_addr().unwrap());
+    let bulk_port = open(listener, nodes[0].service.clone());
+    let transport = GrpcTransport::new(identity, Arc::new(Detour(address)), HEARTBEAT, ELECTION);
+    let peer = Peer { peer_urls: vec![format!("http://{}", nodes[0].address)], ..Peer::default() };
+    transport.update_peers(&Membership { members: [(1, peer)].into() });
+    let active_since = || transport.stats(1).active_since;
+    eventually("an active peer", active_since).await;
+    bulk_port.cancel();
+    eventually("an inactive peer", || active_since().is_none().then_some(())).await;
+    open(bind_again(address).await, nodes[0].service.clone());
+    eventually("a new connection", active_since).await;
     for node in &nodes {
         node.raft.shutdown().await;
     }
