@@ -106,6 +106,13 @@ pub enum StoreCause {
     Full,
     /// The object is in an archive storage class.
     Archived,
+    /// The store's host name does not resolve.
+    Unresolved,
+    CertificateUntrusted,
+    CertificateExpired,
+    CertificateName,
+    /// It is rejected for another reason, such as its key usage or its algorithm.
+    CertificateInvalid,
 }
 
 impl From<TargetError> for AgentError {
@@ -284,6 +291,19 @@ impl AgentError {
         }
     }
 
+    /// True if a store's certificate was rejected. That is an outage, but not one that ends within seconds.
+    pub fn is_bad_certificate(&self) -> bool {
+        use StoreCause as C;
+        let Self::Store { cause: Some(cause), .. } = self else { return false };
+        matches!(
+            cause,
+            C::CertificateUntrusted
+                | C::CertificateExpired
+                | C::CertificateName
+                | C::CertificateInvalid
+        )
+    }
+
     /// True if a retry may succeed without operator action.
     pub fn is_retryable(&self) -> bool {
         match self {
@@ -347,6 +367,21 @@ fn store_hint(cause: Option<StoreCause>, retryable: bool) -> &'static str {
         }
         Some(StoreCause::Archived) => {
             "Retrieve the objects that `list` shows as archived, with `aws s3api restore-object` or the provider's console. Keep recent backups and deltas out of the lifecycle rule."
+        }
+        Some(StoreCause::Unresolved) => {
+            "Check the host name in --s3-endpoint or --s3-region, and the name servers in /etc/resolv.conf."
+        }
+        Some(StoreCause::CertificateUntrusted) => {
+            "Pass the store's CA certificate with --s3-cacert FILE. If its certificate is self-signed, pass that one."
+        }
+        Some(StoreCause::CertificateExpired) => {
+            "Check this host's clock. If it is right, renew the store's certificate or its CA, and the copy in --s3-cacert."
+        }
+        Some(StoreCause::CertificateName) => {
+            "Use one of the certificate's names in --s3-endpoint, or reissue it with this name as a subjectAltName."
+        }
+        Some(StoreCause::CertificateInvalid) => {
+            "Check that --s3-cacert is the store's CA. If it is, reissue the store's certificate without this fault."
         }
         None if retryable => {
             "Check that the store is running and reachable from this host, then run the command again."

@@ -4,16 +4,16 @@ use std::fmt;
 use std::time::Duration;
 
 use aws_sdk_s3::primitives::{ByteStream, SdkBody};
-use aws_smithy_runtime_api::client::http::{HttpConnector, SharedHttpConnector};
-use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
-use axum::http::{Request, Uri, header};
+use hyper::{Request, Response, Uri, header};
 use quorate_cluster::text::printable;
+use quorate_host::TrustedCas;
+use rustls::CertificateError;
 use serde_json::{Map, Value};
 use tokio::time::{Instant, timeout_at};
 
 use super::format::{Format, Rejection};
 use crate::error::{AgentError, Result};
-use crate::system::http::{connector, root_cause};
+use crate::system::http::{Http, certificate_error, root_cause};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 const TRIES: u32 = 3;
@@ -30,7 +30,7 @@ pub struct Webhook {
     url: String,
     host: String,
     format: Format,
-    connector: SharedHttpConnector,
+    http: Http,
 }
 
 impl fmt::Debug for Webhook {
@@ -57,7 +57,12 @@ impl Webhook {
             return Err(invalid("contains credentials, which are not supported"));
         }
         let host = parsed.host().ok_or_else(|| invalid("has no host"))?.to_owned();
-        Ok(Self { format: Format::of_host(&host), url, host, connector: connector(None)? })
+        Ok(Self {
+            format: Format::of_host(&host),
+            url,
+            host,
+            http: Http::new(TrustedCas::from_system())?,
+        })
     }
 
     /// Overrides the format that the URL's host implies.
@@ -85,22 +90,20 @@ impl Webhook {
     }
 
     async fn try_once(&self, payload: Option<&str>) -> Result<(), Rejection> {
-        let failed = |reason| Rejection { reason, advice: None, retry_after: Some(PAUSE) };
         let deadline = Instant::now() + RESPONSE_TIMEOUT;
         let response = timeout_at(deadline, self.send(payload)).await;
-        let response =
-            response.unwrap_or_else(|_| Err(format!("no answer within {RESPONSE_TIMEOUT:?}")));
-        let mut response = response.map_err(failed)?;
+        let timed_out = |_| failed(format!("no answer within {RESPONSE_TIMEOUT:?}"));
+        let (response, body) = response.map_err(timed_out)??.into_parts();
         let (body, rejection) = match payload {
             Some(_) => {
-                let body = timeout_at(deadline, read(response.take_body())).await;
+                let body = timeout_at(deadline, read(body)).await;
                 let body = body.unwrap_or_default();
                 let rejection = self.format.rejection(&body);
                 (body, rejection)
             }
             None => (Vec::new(), None),
         };
-        let reason = match (response.status().as_u16(), rejection) {
+        let reason = match (response.status.as_u16(), rejection) {
             (200..=299, rejection) => return rejection.map_or(Ok(()), Err),
             (status @ 300..=399, _) => {
                 format!("answered {status}: use the URL that it redirects to")
@@ -111,12 +114,13 @@ impl Webhook {
                 None => format!("answered {status}"),
             },
         };
-        let seconds = response.headers().get("retry-after").and_then(|text| text.parse().ok());
+        let seconds =
+            response.headers.get("retry-after").and_then(|text| text.to_str().ok()?.parse().ok());
         let retry_after = Some(seconds.map_or(PAUSE, Duration::from_secs));
         Err(Rejection { retry_after, ..failed(reason) })
     }
 
-    async fn send(&self, payload: Option<&str>) -> Result<HttpResponse, String> {
+    async fn send(&self, payload: Option<&str>) -> Result<Response<SdkBody>, Rejection> {
         let request = match payload {
             None => Request::get(&self.url).body(SdkBody::empty()),
             Some(json) => Request::post(&self.url)
@@ -124,9 +128,15 @@ impl Webhook {
                 .header(header::CONTENT_LENGTH, json.len())
                 .body(SdkBody::from(json)),
         };
-        let request = request.ok().and_then(|request| HttpRequest::try_from(request).ok());
-        let request = request.ok_or("the URL is not valid")?;
-        self.connector.call(request).await.map_err(|error| root_cause(&error))
+        let request = request.map_err(|_| failed("the URL is not valid".into()))?;
+        self.http.send(request).await.map_err(|error| match certificate_error(&error) {
+            Some(cause) => {
+                let advice = (*cause == CertificateError::UnknownIssuer)
+                    .then_some("add its CA to the system's, or set SSL_CERT_FILE");
+                Rejection { reason: root_cause(&error), advice, retry_after: None }
+            }
+            None => failed(root_cause(&error)),
+        })
     }
 
     /// One printable line. A service may quote the URL or its token, so both are removed.
@@ -140,6 +150,10 @@ impl Webhook {
         let advice = advice.map(|advice| format!("; {advice}")).unwrap_or_default();
         format!("{}: {}{advice}", self.host, printable(reason.as_bytes()))
     }
+}
+
+fn failed(reason: String) -> Rejection {
+    Rejection { reason, advice: None, retry_after: Some(PAUSE) }
 }
 
 /// The start of a body, as far as it can be read.

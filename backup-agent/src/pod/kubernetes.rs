@@ -7,7 +7,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use aws_sdk_s3::primitives::{ByteStream, SdkBody};
-use aws_smithy_runtime_api::client::http::{HttpConnector, SharedHttpConnector};
 use axum::http::{Method, Request, StatusCode, header};
 use bytes::Bytes;
 use jiff::Timestamp;
@@ -19,7 +18,7 @@ use super::record::{Record, Scale};
 use super::release::variable;
 use super::{Pod, Release};
 use crate::error::{AgentError, Result};
-use crate::system::http::{direct_connector, root_cause};
+use crate::system::http::{Http, read_cas, root_cause};
 use crate::system::secret::first_line;
 
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -34,7 +33,7 @@ const CREATION_SPREAD: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
 pub struct Kubernetes {
-    connector: SharedHttpConnector,
+    http: Http,
     server: String,
     release: Release,
 }
@@ -49,7 +48,7 @@ impl Kubernetes {
         let host = variable("KUBERNETES_SERVICE_HOST")?;
         let host = if host.contains(':') { format!("[{host}]") } else { host };
         Ok(Self {
-            connector: direct_connector(&Path::new(SERVICE_ACCOUNT).join("ca.crt"))?,
+            http: Http::direct(read_cas(&Path::new(SERVICE_ACCOUNT).join("ca.crt"))?)?,
             server: format!("https://{host}:{}", variable("KUBERNETES_SERVICE_PORT")?),
             release: release.clone(),
         })
@@ -208,8 +207,8 @@ impl Kubernetes {
             .header(header::USER_AGENT, "quorate-backup-agent")
             .body(body.map_or_else(SdkBody::empty, |body| body.to_string().into()));
         let exchange = async {
-            let response = self.connector.call(request?.try_into()?).await?;
-            let status = StatusCode::from_u16(response.status().as_u16())?;
+            let response = self.http.send(request?).await?;
+            let status = response.status();
             let body = ByteStream::new(response.into_body()).collect().await?.into_bytes();
             Ok::<_, Box<dyn std::error::Error + Send + Sync>>(Response { status, body })
         };

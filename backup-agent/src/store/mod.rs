@@ -16,7 +16,7 @@ pub use directory::{DirectoryStore, unreadable_directory};
 pub use location::{StoreLocation, open_store};
 pub use multi_store::MultiStore;
 pub use options::{LockMode, ObjectLock, S3Checksum, S3Options, STORE_TIMEOUT};
-pub use s3::S3Store;
+pub use s3::{S3Store, http_client};
 pub use shared_pins::PinsAcrossStores;
 pub use snapshot_store::{
     ObjectFacts, Observed, Replica, RequiredSetting, SnapshotStore, StoredObject, check_name,

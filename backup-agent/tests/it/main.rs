@@ -42,6 +42,7 @@ mod restore;
 mod restore_keys;
 mod rollbacks;
 mod rotation;
+mod s3_connections;
 mod s3_faults;
 mod s3_providers;
 mod s3_store;

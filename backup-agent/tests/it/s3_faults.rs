@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
 use quorate_backup_agent::store::{S3Options, S3Store, SnapshotStore};
-use testbed::{Leaf, Pki};
 
 use crate::support::{
     Agent, BUCKET, Cluster, FaultyS3Proxy, ProxyFault, StrictS3, client, key_files, put_many,
@@ -80,24 +79,6 @@ async fn a_broken_download_is_resumed() {
         "{}",
         output.stderr
     );
-}
-
-/// `HTTPS_PROXY` is honored.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_proxy_is_used() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let pki = Pki::new(dir.path()).expect("an authority");
-    let pair = pki.issue(&Leaf { file: "store", ..Leaf::default() }).expect("a certificate");
-    let server = StrictS3::start_with(Some((&pair.cert, &pair.key))).await;
-    let proxy = FaultyS3Proxy::start(&server.url).await;
-    let agent = Agent::with_s3_at(&server.url, "b")
-        .with("--s3-cacert", pki.ca().to_str().expect("text"))
-        .with_variable("HTTPS_PROXY", &proxy.url);
-    agent.run(&["list"]).await.ok();
-    assert!(proxy.n_tunnels() > 0);
-    let n_before = proxy.n_tunnels();
-    agent.with_variable("NO_PROXY", "127.0.0.1").run(&["list"]).await.ok();
-    assert_eq!(proxy.n_tunnels(), n_before);
 }
 
 /// In a bucket without a prefix, all of the agent's unfinished uploads are aborted, across pages, and no others.

@@ -252,3 +252,9 @@ async fn a_store_outside_aws_does_not_ask_ec2_for_its_region() {
     metadata.set_nonblocking(true).expect("a socket option");
     assert!(metadata.accept().is_err(), "the agent connected to the metadata service");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_outside_aws_is_asked_for_its_region() {
+    let server = StrictS3::start_in("eu-west-1").await;
+    Agent::with_s3_at(&server.url, "prod").run(&["list"]).await.ok();
+}

@@ -156,12 +156,12 @@ fn issued_at_index(token: &str) -> Option<u64> {
 
 /// Exchanges the password for a token. Tries its next candidate only if the cluster rejects one.
 async fn log_in(client: &Client, user: &str, password: &str) -> Result<String> {
-    let mut result: Result<String> = Err(EtcdError::AuthFailed.into());
-    for candidate in quorate_input::password_candidates(password) {
+    let mut candidates = quorate_input::password_candidates(password).into_iter();
+    let mut result = fetch_token(client, user, candidates.next().unwrap_or(password)).await;
+    while result.as_ref().is_err_and(|error| error.etcd() == Some(EtcdError::AuthFailed))
+        && let Some(candidate) = candidates.next()
+    {
         result = fetch_token(client, user, candidate).await;
-        if !matches!(&result, Err(error) if error.etcd() == Some(EtcdError::AuthFailed)) {
-            break;
-        }
     }
     result
 }

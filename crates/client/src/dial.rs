@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 /// An open connection of any kind.
@@ -32,6 +33,11 @@ pub(crate) struct DialError {
 }
 
 impl DialError {
+    pub(crate) fn at(self, endpoint: &str) -> crate::ClientError {
+        let DialError { cause, obstacle } = self;
+        crate::ClientError::Connect { endpoint: endpoint.to_owned(), cause, obstacle }
+    }
+
     pub(crate) fn of_handshake(error: &io::Error) -> DialError {
         let cause = format!("TLS handshake failed: {}", describe_handshake_error(error));
         DialError { cause, obstacle: obstacle::of_io(error) }
@@ -41,8 +47,7 @@ impl DialError {
 /// Finds a dial failure among the sources of `error`. A rejected client certificate counts too: the
 /// server reports it after the handshake, but before reading any request.
 pub(crate) fn dial_cause(error: &(dyn std::error::Error + 'static)) -> Option<DialError> {
-    let mut next = Some(error);
-    while let Some(error) = next {
+    for error in quorate_host::causes(error) {
         if let Some(dial) = error.downcast_ref::<DialError>() {
             return Some(dial.clone());
         }
@@ -51,7 +56,6 @@ pub(crate) fn dial_cause(error: &(dyn std::error::Error + 'static)) -> Option<Di
         {
             return Some(DialError::of_handshake(error));
         }
-        next = error.source();
     }
     None
 }
@@ -105,35 +109,33 @@ impl Dialer {
     pub(crate) async fn dial_with_expiry(
         &self,
     ) -> std::result::Result<(Connection, Option<i64>), DialError> {
-        // What a timeout means depends on how far the attempt got.
-        let mut on_timeout = Obstacle::NoConnection;
-        let attempt = async {
-            let connection = self.open().await.map_err(|error| DialError {
-                cause: error.to_string(),
-                obstacle: obstacle::of_io(&error),
-            })?;
-            on_timeout = Obstacle::NoAnswer;
-            let Some((tls, name)) = &self.tls else { return Ok((connection, None)) };
-            let stream = TlsConnector::from(tls.current())
-                .connect(name.clone(), connection)
-                .await
-                .map_err(|error| DialError::of_handshake(&error))?;
-            let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-            let expiry = leaf.and_then(crate::tls::expiry_of);
-            Ok((Box::new(stream) as Connection, expiry))
+        let timed_out = |obstacle| DialError {
+            cause: format!("connection timed out after {:?}", self.timeout),
+            obstacle,
         };
-        let outcome = tokio::time::timeout(self.timeout, attempt).await;
-        outcome.unwrap_or_else(|_| {
-            let cause = format!("connection timed out after {:?}", self.timeout);
-            Err(DialError { cause, obstacle: on_timeout })
-        })
+        let start = Instant::now();
+        let connection = Box::pin(self.open()).await.map_err(|error| match error.kind() {
+            io::ErrorKind::TimedOut => timed_out(Obstacle::NoConnection),
+            _ => DialError { cause: error.to_string(), obstacle: obstacle::of_io(&error) },
+        })?;
+        let Some((tls, name)) = &self.tls else { return Ok((connection, None)) };
+        let handshake = TlsConnector::from(tls.current()).connect(name.clone(), connection);
+        let stream = timeout(self.timeout.saturating_sub(start.elapsed()), handshake)
+            .await
+            .map_err(|_| timed_out(Obstacle::NoAnswer))?
+            .map_err(|error| DialError::of_handshake(&error))?;
+        let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+        let expiry = leaf.and_then(crate::tls::expiry_of);
+        Ok((Box::new(stream), expiry))
     }
 
     async fn open(&self) -> io::Result<Connection> {
         match &self.endpoint.target {
-            Target::Tcp { host, port } => relay::connect(host, *port).await,
+            Target::Tcp { host, port } => relay::connect_within(host, *port, self.timeout).await,
             #[cfg(unix)]
-            Target::Unix(path) => Ok(Box::new(tokio::net::UnixStream::connect(path).await?)),
+            Target::Unix(path) => {
+                Ok(Box::new(timeout(self.timeout, tokio::net::UnixStream::connect(path)).await??))
+            }
             #[cfg(windows)]
             Target::Unix(_) => {
                 Err(io::Error::other("Unix sockets are not supported on Windows: use http://"))

@@ -174,8 +174,7 @@ impl ClientError {
     /// Converts a status, and determines from its sources whether the request was sent.
     pub(crate) fn from_status(endpoint: &str, status: Status) -> Self {
         if let Some(dial) = crate::dial::dial_cause(&status) {
-            let (cause, obstacle) = (dial.cause, dial.obstacle);
-            return ClientError::Connect { endpoint: endpoint.to_owned(), cause, obstacle };
+            return dial.at(endpoint);
         }
         let unsent = was_unsent(&status);
         let status = match broken_connection(&status) {

@@ -3,7 +3,7 @@
 
 use crate::call::Client;
 use crate::config::Config;
-use crate::dial::Dialer;
+use crate::dial::{DialError, Dialer};
 use crate::endpoint::Endpoint;
 use crate::error::{ClientError, Result};
 use bytes::Bytes;
@@ -12,14 +12,12 @@ use http::header::{
     ACCEPT_ENCODING, AUTHORIZATION, AsHeaderName, CONTENT_ENCODING, DATE, HOST, HeaderMap,
 };
 use http::response::Parts;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
+use http_body_util::{BodyExt, Full, Limited};
+use quorate_host::{BoxError, HttpClient, HttpConnection, find_cause, http_client};
 use std::borrow::Cow;
 use std::io::Read;
 use std::time::Duration;
 use tokio::sync::Mutex;
-use tokio::task::JoinSet;
 
 /// Maximum body size. A busy etcd's metrics are about 200 KiB.
 const BODY_LIMIT_BYTES: usize = 16 * 1024 * 1024;
@@ -62,16 +60,18 @@ pub async fn http_get(
 /// An HTTP client for polling one endpoint. Keeps the connection open between requests.
 pub struct HttpEndpoint {
     endpoint: Endpoint,
-    dialer: Dialer,
-    kept: Mutex<Option<KeptConnection>>,
+    client: HttpClient,
+    /// Locked during a request, so that all share one connection, and reach the same member behind a balancer.
+    is_connected: Mutex<bool>,
 }
 
-/// A connection that is kept between requests.
-struct KeptConnection {
-    sender: SendRequest<Empty<Bytes>>,
-    certificate_ends: Option<i64>,
-    // Drives the connection, and is aborted on drop.
-    _driver: JoinSet<()>,
+/// When the server's certificate expires, in Unix seconds.
+#[derive(Clone, Copy)]
+struct Expiry(Option<i64>);
+
+async fn connect(dialer: Dialer) -> std::result::Result<HttpConnection, DialError> {
+    let (stream, expiry) = dialer.dial_with_expiry().await?;
+    Ok(HttpConnection::with_extension(stream, Expiry(expiry)))
 }
 
 impl HttpEndpoint {
@@ -82,7 +82,8 @@ impl HttpEndpoint {
     pub fn new(config: &Config, endpoint: &str) -> Result<Self> {
         let endpoint = Endpoint::parse(endpoint, config)?;
         let dialer = Dialer::new(&endpoint, config, b"http/1.1")?;
-        Ok(Self { endpoint, dialer, kept: Mutex::new(None) })
+        let client = http_client(move |_| connect(dialer.clone()));
+        Ok(Self { endpoint, client, is_connected: Mutex::new(false) })
     }
 
     /// Fetches `path` (with its leading slash) within `timeout`. Any HTTP status counts as success.
@@ -133,20 +134,25 @@ impl HttpEndpoint {
                 None => None,
             };
             let token = token.as_deref();
-            let mut slot = self.kept.lock().await;
-            // The server may have closed the kept connection, which is detected only on use.
-            if let Some(mut kept) = slot.take()
-                && kept.sender.ready().await.is_ok()
-                && let Ok(response) = self.exchange(&mut kept, path, token).await
-            {
-                *slot = Some(kept);
-                return Ok(response);
+            let mut is_connected = self.is_connected.lock().await;
+            loop {
+                let was_connected = std::mem::take(&mut *is_connected);
+                let error = match self.exchange(path, token).await {
+                    Ok(response) => {
+                        *is_connected = true;
+                        return Ok(response);
+                    }
+                    Err(error) => error,
+                };
+                if let Some(error) = find_cause::<DialError>(&*error) {
+                    return Err(error.clone().at(&self.endpoint.text));
+                }
+                // That the kept connection is dead may show only on use.
+                if !was_connected {
+                    let cause = error.source().unwrap_or(&*error).to_string();
+                    return Err(self.failed(path, cause, false));
+                }
             }
-            let mut fresh = self.connect().await?;
-            let response = self.exchange(&mut fresh, path, token).await;
-            let response = response.map_err(|cause| self.failed(path, cause.to_string(), false))?;
-            *slot = Some(fresh);
-            Ok(response)
         };
         match tokio::time::timeout(timeout, fetch).await {
             Ok(response) => response,
@@ -159,50 +165,28 @@ impl HttpEndpoint {
         ClientError::Http { method: "GET", url, cause, timed_out }
     }
 
-    async fn connect(&self) -> Result<KeptConnection> {
-        let connect_error = |cause, obstacle| ClientError::Connect {
-            endpoint: self.endpoint.text.clone(),
-            cause,
-            obstacle,
-        };
-        let (connection, certificate_ends) = self
-            .dialer
-            .dial_with_expiry()
-            .await
-            .map_err(|error| connect_error(error.cause, error.obstacle))?;
-        let io = TokioIo::new(connection);
-        let (sender, driver) = http1::handshake(io)
-            .await
-            .map_err(|error| connect_error(error.to_string(), crate::Obstacle::Other))?;
-        let mut tasks = JoinSet::new();
-        tasks.spawn(async move {
-            // The pending request reports any connection error.
-            let _ = driver.await;
-        });
-        Ok(KeptConnection { sender, certificate_ends, _driver: tasks })
-    }
-
     async fn exchange(
         &self,
-        connection: &mut KeptConnection,
         path: &str,
         token: Option<&str>,
-    ) -> std::result::Result<(HttpAnswer, HeaderMap), Box<dyn std::error::Error + Send + Sync>>
-    {
-        let mut request = http::Request::get(path)
+    ) -> std::result::Result<(HttpAnswer, HeaderMap), BoxError> {
+        // The dialer ignores the URI's scheme and host.
+        let mut request = http::Request::get(format!("http://endpoint{path}"))
             .header(HOST, self.endpoint.authority())
             .header(ACCEPT_ENCODING, "gzip");
         if let Some(token) = token {
             request = request.header(AUTHORIZATION, token);
         }
-        let request = request.body(Empty::<Bytes>::new())?;
-        let (Parts { status, headers, .. }, body) =
-            connection.sender.send_request(request).await?.into_parts();
+        let request = request.body(Full::default())?;
+        let (Parts { status, headers, extensions, .. }, body) =
+            self.client.request(request).await?.into_parts();
         let (status, date) = (status.as_u16(), text_of(&headers, DATE).map(str::to_owned));
         let body = Limited::new(body, BODY_LIMIT_BYTES).collect().await?.to_bytes();
+        // Another task returns the connection to the pool.
+        tokio::task::yield_now().await;
         let is_gzip = text_of(&headers, CONTENT_ENCODING) == Some("gzip");
         let body = if is_gzip { gunzip(&body)? } else { body };
-        let certificate_ends = connection.certificate_ends;
+        let certificate_ends = extensions.get().and_then(|Expiry(time)| *time);
         Ok((HttpAnswer { status, body, date, certificate_ends }, headers))
     }
 }

@@ -13,8 +13,8 @@
 //! - The server's error message reaches the caller unchanged ([`ClientError::message`]).
 //! - Every wait is bounded by the dial timeout, the request timeout, or dropping the future.
 //!
-//! The crate prints nothing and reads no files except the TLS files named in [`Config`]. Its only
-//! environment variable selects a [`relay`].
+//! The crate prints nothing and reads no files except the resolver's and those named in [`Config`].
+//! Its only environment variable selects a [`relay`].
 
 #![warn(missing_docs)]
 
@@ -57,7 +57,9 @@ pub use lease::{KeepAlive, LeaseClient};
 pub use lock::{ElectionClient, LockClient, Observe};
 pub use maintenance::MaintenanceClient;
 pub use member::{MemberClient, MemberError};
-pub use obstacle::{Obstacle, Obstacle as ConnectFailure, diagnose, knock, knock as probe};
+pub use obstacle::{
+    Obstacle, Obstacle as ConnectFailure, diagnose, knock, knock as probe, try_connect,
+};
 pub use paced_file::PacedFile;
 pub use quorate_proto as proto;
 pub use quorate_proto::errors::EtcdError;

@@ -100,10 +100,21 @@ pub(crate) fn of_tls(error: &rustls::Error) -> Obstacle {
 /// # Errors
 /// Why the connection failed.
 pub async fn knock(config: &Config, endpoint: &str, limit: Duration) -> Result<(), Obstacle> {
+    try_connect(config, endpoint, limit).await.map_err(|error| match error {
+        ClientError::Connect { obstacle, .. } => obstacle,
+        _ => Obstacle::Other,
+    })
+}
+
+/// Like [`knock`], with the error's message.
+///
+/// # Errors
+/// The configuration is invalid, or the connection failed.
+pub async fn try_connect(config: &Config, endpoint: &str, limit: Duration) -> crate::Result<()> {
     let config = Config { dial_timeout: limit, ..config.clone() };
-    let endpoint = Endpoint::parse(endpoint, &config).map_err(|_| Obstacle::Other)?;
-    let dialer = Dialer::new(&endpoint, &config, b"h2").map_err(|_| Obstacle::Other)?;
-    dialer.dial().await.map(drop).map_err(|error| error.obstacle)
+    let endpoint = Endpoint::parse(endpoint, &config)?;
+    let dialer = Dialer::new(&endpoint, &config, b"h2")?;
+    dialer.dial().await.map(drop).map_err(|error| error.at(&endpoint.text))
 }
 
 /// Finds out why requests to `endpoint` fail, using a few separate connections and no login. Takes

@@ -13,28 +13,32 @@
 
 use std::io;
 use std::path::Path;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use std::time::Duration;
+
+pub use quorate_host::Duplex;
 
 /// The environment variable with the path of the relay's socket.
 pub const VARIABLE: &str = "QUORATE_RELAY";
-
-/// Both directions of a connection.
-pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 /// Opens a TCP connection, through the relay if there is one. An IPv6 `host` has no brackets.
 ///
 /// # Errors
 /// The port refuses the connection, or the host is unreachable.
 pub async fn connect(host: &str, port: u16) -> io::Result<Box<dyn Duplex>> {
+    connect_within(host, port, Duration::MAX).await
+}
+
+pub(crate) async fn connect_within(
+    host: &str,
+    port: u16,
+    limit: Duration,
+) -> io::Result<Box<dyn Duplex>> {
     #[cfg(unix)]
     if let Some(socket) = std::env::var_os(VARIABLE) {
-        return Ok(Box::new(unix::connect(socket.as_ref(), host, port).await?));
+        let connecting = unix::connect(socket.as_ref(), host, port);
+        return Ok(Box::new(tokio::time::timeout(limit, connecting).await??));
     }
-    let stream = TcpStream::connect((host, port)).await?;
-    stream.set_nodelay(true)?;
-    Ok(Box::new(stream))
+    Ok(Box::new(quorate_host::connect(host, port, limit).await?))
 }
 
 /// Reads a certificate or key, from the relay if it has the file.

@@ -10,7 +10,7 @@ use crate::go::quote;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Method, StatusCode};
 use http_body_util::Full;
 use serde::Deserialize;
@@ -256,8 +256,8 @@ impl Client {
     ) -> Result<http::Request<Full<Bytes>>, RequestError> {
         let target = &url[url::Position::BeforePath..url::Position::AfterQuery];
         let host = &url[url::Position::BeforeHost..url::Position::AfterPort];
-        let mut builder = http::Request::builder().method(&request.method).uri(target);
-        builder = builder.header(HOST, host);
+        let uri = format!("{}://{host}{target}", url.scheme());
+        let mut builder = http::Request::builder().method(&request.method).uri(uri);
         if let Some(value) = self.authorizations.first() {
             builder = builder.header(AUTHORIZATION, value);
         }

@@ -189,6 +189,7 @@ async fn discover_cluster(config: &Config, advertised: &[String]) -> Result<(Ini
         }
         Some(Discovery::Srv { domain, service_name }) => {
             let dns = Dns::from_system()
+                .await
                 .context("failed to read /etc/resolv.conf for --discovery-srv")?;
             let query = (domain.as_str(), service_name.as_str());
             let cluster = srv::initial_cluster(&dns, query, &config.name, advertised).await?;

@@ -5,18 +5,17 @@
 
 use super::error::{Context as _, Result};
 use crate::config::DiscoveryService;
-use crate::tls::{DialError, Pair, UnverifiedDialer};
+use crate::tls::{DiscoveryDialer, Pair};
 use hyper_util::rt::TokioIo;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
-use quorate_host::MemberUrl;
+use quorate_host::{MemberUrl, ServerTrust, TrustedCas};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::{AuthenticateRequest, PutRequest, RangeRequest};
-use std::sync::Arc;
 use std::time::Duration;
 use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
+use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Request, Status};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -31,7 +30,8 @@ fn refusal(reason: &str, hint: &str) -> super::error::NodeError {
 /// The registry of one discovery token.
 struct Registry<'a> {
     service: &'a DiscoveryService,
-    channel: Channel,
+    /// The first is in use. There is at least one.
+    channels: Vec<Channel>,
     auth_token: Option<MetadataValue<Ascii>>,
 }
 
@@ -46,7 +46,7 @@ pub(super) async fn initial_cluster(
     name: &str,
     advertised: &[String],
 ) -> Result<InitialUrls> {
-    let mut registry = Registry { service, channel: connect(service)?, auth_token: None };
+    let mut registry = Registry { service, channels: connect(service)?, auth_token: None };
     let pairs: Vec<String> = advertised.iter().map(|url| format!("{name}={url}")).collect();
     let (key, value) = (registry.key(&format!("members/{member_id:x}")), pairs.join(","));
     if !service.user.is_empty() {
@@ -82,82 +82,50 @@ pub(super) async fn initial_cluster(
     }
 }
 
-fn connect(service: &DiscoveryService) -> Result<Channel> {
-    let is_tls = |url: &str| url.starts_with("https://") || !service.is_insecure_transport;
-    if service.skips_tls_verify && service.endpoints.iter().any(|url| is_tls(url)) {
-        return connect_unverified(service);
-    }
-    let mut endpoints = Vec::new();
-    for url in &service.endpoints {
-        let endpoint = endpoint(service, url)?;
-        endpoints.push(if is_tls(url) {
-            endpoint
-                .tls_config(tls(service)?)
-                .context("invalid TLS settings for the discovery service")?
-        } else {
-            endpoint
+/// One channel for each endpoint. None connects before it is used.
+fn connect(service: &DiscoveryService) -> Result<Vec<Channel>> {
+    let default_scheme = if service.is_insecure_transport { "http" } else { "https" };
+    let channel = |text: &String| {
+        let MemberUrl { scheme, address, .. } = MemberUrl::new(text);
+        let url = format!("{}://{address}", scheme.unwrap_or(default_scheme).to_lowercase());
+        let (dialer, limit) = (dialer(service, &url)?, service.dial_timeout);
+        let connect = tower::service_fn(move |_: Uri| {
+            let (dialer, url) = (dialer.clone(), url.clone());
+            async move { dialer.dial(&url, limit).await.map(TokioIo::new) }
         });
-    }
-    Ok(Channel::balance_list(endpoints.into_iter()))
+        // The scheme is http because the connector adds TLS itself.
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))
+            .with_context(|| format!("--discovery-endpoints {address}"))?
+            .timeout(service.request_timeout)
+            .http2_keep_alive_interval(service.keepalive_time)
+            .keep_alive_timeout(service.keepalive_timeout);
+        Ok(endpoint.connect_with_connector_lazy(connect))
+    };
+    service.endpoints.iter().map(channel).collect()
 }
 
-fn endpoint(service: &DiscoveryService, url: &str) -> Result<Endpoint> {
-    // tonic ignores its TLS settings unless the scheme is https.
-    let url = match MemberUrl::new(url).scheme {
-        Some(_) => url.to_owned(),
-        None if service.is_insecure_transport => format!("http://{url}"),
-        None => format!("https://{url}"),
-    };
-    let endpoint = Endpoint::from_shared(url.clone())
-        .with_context(|| format!("--discovery-endpoints {url}"))?
-        .connect_timeout(service.dial_timeout)
-        .timeout(service.request_timeout)
-        .http2_keep_alive_interval(service.keepalive_time)
-        .keep_alive_timeout(service.keepalive_timeout);
-    Ok(endpoint)
-}
-
-/// Connects to the first endpoint that responds, without verifying its certificate.
-fn connect_unverified(service: &DiscoveryService) -> Result<Channel> {
-    tracing::warn!("--discovery-insecure-skip-tls-verify: the discovery service is not verified");
-    let pair = match (&service.cert, &service.key) {
-        (Some(cert), Some(key)) => Some(Pair { cert: cert.clone(), key: key.clone() }),
-        _ => None,
-    };
-    let dialer = UnverifiedDialer::new(pair.as_ref())
-        .context("invalid TLS settings for the discovery service")?;
-    let address = |url: &String| MemberUrl::new(url).address.to_owned();
-    let addresses: Arc<[String]> = service.endpoints.iter().map(address).collect();
-    let limit = service.dial_timeout;
-    let connect = tower::service_fn(move |_: Uri| {
-        let (dialer, addresses) = (dialer.clone(), Arc::clone(&addresses));
-        async move {
-            let mut last_error = DialError::Timeout(limit);
-            for address in addresses.iter() {
-                match dialer.dial(address, limit).await {
-                    Ok(socket) => return Ok(TokioIo::new(socket)),
-                    Err(error) => last_error = error,
-                }
-            }
-            Err(last_error)
+/// The TLS files are read only if `url` needs them.
+fn dialer(service: &DiscoveryService, url: &str) -> Result<DiscoveryDialer> {
+    let is_tls = url.starts_with("https://");
+    let trust = match &service.cacert {
+        _ if !is_tls => ServerTrust::verifying(TrustedCas::none()),
+        _ if service.skips_tls_verify => {
+            tracing::warn!(
+                url,
+                "--discovery-insecure-skip-tls-verify: the service is not verified"
+            );
+            ServerTrust::insecure()
         }
-    });
-    // The scheme is http because the connector adds TLS itself.
-    Ok(endpoint(service, "http://discovery")?.connect_with_connector_lazy(connect))
-}
-
-fn tls(service: &DiscoveryService) -> Result<ClientTlsConfig> {
-    let read = |path: &std::path::Path| {
-        std::fs::read(path).with_context(|| format!("failed to read {}", path.display()))
+        Some(path) => {
+            let failed = || format!("failed to read {}", path.display());
+            let pem = std::fs::read(path).with_context(failed)?;
+            ServerTrust::verifying(TrustedCas::from_pem(&pem).with_context(failed)?)
+        }
+        None => ServerTrust::verifying(TrustedCas::from_system()),
     };
-    let mut tls = ClientTlsConfig::new();
-    if let Some(ca) = &service.cacert {
-        tls = tls.ca_certificate(Certificate::from_pem(read(ca)?));
-    }
-    if let (Some(cert), Some(key)) = (&service.cert, &service.key) {
-        tls = tls.identity(Identity::from_pem(read(cert)?, read(key)?));
-    }
-    Ok(tls)
+    let files = service.cert.clone().zip(service.key.clone()).filter(|_| is_tls);
+    DiscoveryDialer::new(trust, files.map(|(cert, key)| Pair { cert, key }).as_ref())
+        .context("invalid TLS settings for the discovery service")
 }
 
 impl Registry<'_> {
@@ -186,6 +154,7 @@ impl Registry<'_> {
                 Err(status) if is_transient(&status) => {
                     let reason = status.message();
                     tracing::warn!(what, reason, "discovery service is not responding; retrying");
+                    self.channels.rotate_left(1);
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(RETRY_PAUSE_MAX);
                 }
@@ -202,7 +171,7 @@ impl Registry<'_> {
         for candidate in quorate_input::password_candidates(&service.password) {
             let request =
                 AuthenticateRequest { name: service.user.clone(), password: candidate.to_owned() };
-            match AuthClient::new(self.channel.clone()).authenticate(request).await {
+            match AuthClient::new(self.channels[0].clone()).authenticate(request).await {
                 Ok(answer) => {
                     self.auth_token = answer.into_inner().token.parse().ok();
                     return Ok(());
@@ -226,7 +195,7 @@ impl Registry<'_> {
                 range_end: range_end.clone().into(),
                 ..RangeRequest::default()
             };
-            let mut kv = KvClient::new(registry.channel.clone());
+            let mut kv = KvClient::new(registry.channels[0].clone());
             let answer = kv.range(registry.request(request)).await?.into_inner();
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
             Ok(answer
@@ -273,7 +242,7 @@ impl Registry<'_> {
     async fn register(&self, key: &str, value: &str) -> std::result::Result<(), Status> {
         let (key, value) = (key.to_owned().into(), value.to_owned().into());
         let request = PutRequest { key, value, ..PutRequest::default() };
-        KvClient::new(self.channel.clone()).put(self.request(request)).await.map(drop)
+        KvClient::new(self.channels[0].clone()).put(self.request(request)).await.map(drop)
     }
 }
 

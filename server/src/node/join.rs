@@ -4,15 +4,13 @@
 
 use super::error::{Context as _, Result, refuse};
 use crate::tls::TlsDialer;
-use bytes::Bytes;
 use http::{Request, Response};
-use http_body_util::{BodyExt, Empty, Limited};
+use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls, url_to_dial};
 use quorate_etcd_files::rows::Member;
-use quorate_host::same_urls;
+use quorate_host::{HttpClient, HttpConnection, MemberUrl, http_client, same_urls};
+use std::error::Error as _;
 use std::time::Duration;
 
 /// Header with the cluster id in hex.
@@ -22,9 +20,9 @@ pub(super) const IS_LEADER_HEADER: &str = "x-quorate-is-leader";
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// Time limit for connecting to a member.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time limit for the response, as in etcd. It includes the DNS lookups with which the other member verifies this
-/// member's certificate.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for the response. It includes the DNS lookups of both sides: the other member makes some to verify this member's
+/// certificate.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a new member waits for the other members to report whether it has already been bootstrapped. Usually they
 /// are not running yet.
 const BOOTSTRAP_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,19 +37,20 @@ struct MemberList {
 
 /// Sends a `GET`. The connection stays open until the response has been read.
 async fn get(dialer: &TlsDialer, peer_url: &str, path: &str) -> Result<Response<Incoming>> {
-    let peer_url = &url_to_dial(peer_url);
-    let socket =
-        dialer.dial(peer_url, b"http/1.1", CONNECT_TIMEOUT).await.context("failed to connect")?;
-    let host = peer_url.split_once("://").map_or(peer_url.as_str(), |(_, address)| address);
-    let request = Request::get(path)
-        .header(http::header::HOST, host)
-        .body(Empty::<Bytes>::new())
+    let (dialer, url) = (dialer.clone(), url_to_dial(peer_url));
+    let request = Request::get(format!("http://peer{path}"))
+        .header(http::header::HOST, MemberUrl::new(&url).address)
+        .body(Full::default())
         .context("invalid peer URL")?;
-    let (mut sender, driver) =
-        http1::handshake(TokioIo::new(socket)).await.context("no response")?;
-    tokio::spawn(driver);
-    let answer = tokio::time::timeout(RESPONSE_TIMEOUT, sender.send_request(request)).await;
-    answer.context("request timed out")?.context("no response")
+    let client: HttpClient = http_client(move |_| {
+        let (dialer, url) = (dialer.clone(), url.clone());
+        async move { dialer.dial(&url, b"http/1.1", CONNECT_TIMEOUT).await.map(HttpConnection::new) }
+    });
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, client.request(request)).await;
+    response.context("request timed out")?.or_else(|error| {
+        let what = if error.is_connect() { "failed to connect" } else { "no response" };
+        Err(error.source().unwrap_or(&error).to_string()).context(what)
+    })
 }
 
 /// Fetches the cluster ID and the member list from one peer.

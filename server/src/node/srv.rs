@@ -5,7 +5,7 @@
 
 use super::error::{Context as _, Result, refuse};
 use quorate_etcd_files::datadir::InitialUrls;
-use quorate_host::{Dns, Target};
+use quorate_host::{Dns, MemberUrl, Target};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -24,10 +24,10 @@ async fn targets(dns: &Dns, service: &str, domain: &str) -> Result<Vec<Target>> 
 }
 
 async fn addresses(dns: &Dns, host: &str) -> Vec<IpAddr> {
-    dns.addresses(host).await.unwrap_or_else(|error| {
+    let found = dns.addresses(host, 0).await.inspect_err(|error| {
         tracing::warn!(host, %error, "failed to resolve a host of the cluster");
-        Vec::new()
-    })
+    });
+    found.into_iter().flatten().map(|address| address.ip()).collect()
 }
 
 /// Builds the initial cluster from DNS, with this member under `name`.
@@ -47,8 +47,8 @@ pub(super) async fn initial_cluster(
     // This member's advertised URLs by resolved address and port, to recognize its SRV records.
     let mut own = BTreeMap::new();
     for url in advertised {
-        let Some((scheme, host, port)) = parts(url) else { continue };
-        for address in addresses(dns, host).await {
+        let Some((scheme, host, port)) = MemberUrl::new(url).http_parts() else { continue };
+        for address in addresses(dns, host.trim_matches(['[', ']'])).await {
             own.insert((address, port), (scheme, url));
         }
     }
@@ -95,29 +95,19 @@ pub(super) async fn initial_cluster(
     Ok(members)
 }
 
-/// Splits a validated URL into scheme, host and port.
-fn parts(url: &str) -> Option<(&str, &str, u16)> {
-    let (scheme, address) = url.split_once("://")?;
-    let (host, port) = address.rsplit_once(':')?;
-    Some((scheme, host.trim_start_matches('[').trim_end_matches(']'), port.parse().ok()?))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hickory_resolver::TokioResolver;
-    use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig};
-    use hickory_resolver::net::runtime::TokioRuntimeProvider;
-    use hickory_resolver::proto::op::{Message, MessageType, OpCode, ResponseCode};
-    use hickory_resolver::proto::rr::rdata::{A, SRV};
-    use hickory_resolver::proto::rr::{Name, RData, Record};
+    use hickory_proto::op::{Message, MessageType, OpCode, ResponseCode};
+    use hickory_proto::rr::rdata::{A, SRV};
+    use hickory_proto::rr::{Name, RData, Record};
     use std::net::Ipv4Addr;
     use tokio::net::UdpSocket;
 
     /// A DNS server on loopback that knows three members of `example.test` under the service name `prod`.
     async fn serve_dns() -> Dns {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        let port = socket.local_addr().unwrap().port();
+        let address = socket.local_addr().unwrap();
         tokio::spawn(async move {
             let mut buffer = [0; 4096];
             while let Ok((n, from)) = socket.recv_from(&mut buffer).await {
@@ -125,12 +115,7 @@ mod tests {
                 socket.send_to(&answer(&question).to_vec().unwrap(), from).await.unwrap();
             }
         });
-        let mut connection = ConnectionConfig::udp();
-        connection.port = port;
-        let server = NameServerConfig::new("127.0.0.1".parse().unwrap(), true, vec![connection]);
-        let config = ResolverConfig::from_parts(None, vec![], vec![server]);
-        let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
-        Dns::new(builder.build().unwrap())
+        Dns::at(address)
     }
 
     fn answer(question: &Message) -> Message {

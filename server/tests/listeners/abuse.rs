@@ -275,7 +275,6 @@ fn half_open_connections_do_not_block_other_clients() {
         }
     }
     etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();
-    // The server has already closed all but the newest connections, and the newest ones time out soon.
     block_until("the half-open connections to close", POLLING, || {
         held.retain_mut(|stream| {
             stream.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
@@ -286,6 +285,7 @@ fn half_open_connections_do_not_block_other_clients() {
         held.is_empty()
     });
     block_until("the timeout", POLLING, || member.process.has_logged("TLS handshake timed out"));
+    assert!(!member.process.log_text().contains("dropped the oldest"), "a crowd lost handshakes");
     let peak = member.process.usage().unwrap().peak_rss_bytes;
     assert!(member.process.is_running() && peak < PEAK_MAX, "{} MiB", peak >> 20);
 }

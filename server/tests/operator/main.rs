@@ -19,6 +19,7 @@ mod network;
 mod online;
 mod probes;
 mod quota;
+mod resolvers;
 mod restarts;
 mod rolling;
 mod safeguards;

@@ -1,16 +1,22 @@
 //! Runs Docker and Podman.
 
-use std::io::{Read, Write};
-use std::os::unix::net::UnixStream;
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use futures::TryFutureExt;
+use http_body_util::BodyExt;
+use hyper::{Request, StatusCode, header};
+use quorate_host::{BoxError, HttpClient, HttpConnection, block_on, http_client};
 use serde_json::Value;
+use tokio::net::UnixStream;
+use tokio::time::timeout;
 
 use super::state;
 use crate::error::{AgentError, Result};
 use crate::recover::member::ContainerSpec;
 use crate::system::durable::write_atomic;
+use crate::system::http::root_cause;
 use crate::system::{config_file, program};
 
 /// The engine that detection has asked, whatever `DOCKER_HOST` or a context says.
@@ -113,23 +119,25 @@ impl Engine<'_> {
 
 /// Docker's client has no command that takes a container's configuration whole.
 fn create_through_api(name: &str, request: &Value) -> Result<()> {
-    let (body, mut response) = (request.to_string(), String::new());
-    let exchanged = UnixStream::connect(DOCKER_SOCKET).and_then(|mut socket| {
-        socket.set_read_timeout(Some(API_TIMEOUT))?;
-        let length = body.len();
-        let head = format!(
-            "POST /containers/create?name={name} HTTP/1.0\r\nHost: docker\r\n\
-             Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n"
-        );
-        socket.write_all((head + &body).as_bytes())?;
-        socket.read_to_string(&mut response)
+    let client: HttpClient = http_client(|_| {
+        UnixStream::connect(DOCKER_SOCKET).map_ok(|socket| HttpConnection::new(Box::new(socket)))
     });
-    exchanged.map_err(AgentError::io("send a request to", Path::new(DOCKER_SOCKET)))?;
-    if response.split(' ').nth(1) == Some("201") {
+    let request = Request::post(format!("http://docker/containers/create?name={name}"))
+        .header(header::CONTENT_TYPE, "application/json")
+        .body(request.to_string().into());
+    let exchange = async {
+        let response = client.request(request?).await?;
+        Ok::<_, BoxError>((response.status(), response.collect().await?.to_bytes()))
+    };
+    let exchanged = block_on(async {
+        timeout(API_TIMEOUT, exchange).await?.map_err(|error| io::Error::other(root_cause(&*error)))
+    });
+    let (status, body) =
+        exchanged.map_err(AgentError::io("send a request to", Path::new(DOCKER_SOCKET)))?;
+    if status == StatusCode::CREATED {
         return Ok(());
     }
-    let reason =
-        program::last_lines(response.rsplit("\r\n\r\n").next().unwrap_or_default().as_bytes());
+    let reason = program::last_lines(&body);
     Err(AgentError::host(
         format!("Docker cannot create the container {name}: {reason}"),
         "Fix the cause, then run this command again.",

@@ -1,10 +1,10 @@
 //! The URLs at which a member is reached. Its advertised URL is for the cluster's clients, and may
 //! be a wildcard, or a name that only containers resolve.
 
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 
 use quorate_cluster::model::MemberPorts;
-use quorate_host::{MemberUrl, default_route_address, is_local, is_loopback};
+use quorate_host::{MemberUrl, default_route_address, is_local, is_loopback, lookup_host_blocking};
 use quorate_installation::Installation;
 
 use super::MemberSetup;
@@ -73,7 +73,7 @@ impl MemberSetup {
 }
 
 fn resolve(url: &str) -> Option<IpAddr> {
-    Some(format!("{}:0", MemberUrl::new(url).host).to_socket_addrs().ok()?.next()?.ip())
+    Some(lookup_host_blocking(MemberUrl::new(url).host, 0).ok()?.first()?.ip())
 }
 
 /// The address at which the peers know this host, or else that of its default route.

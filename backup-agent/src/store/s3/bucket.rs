@@ -58,10 +58,10 @@ impl HiddenVersions {
 }
 
 impl S3Store {
-    /// Opens the store; no request is sent yet.
+    /// Opens the store, even if it is down.
     pub async fn open(bucket: &str, prefix: &str, options: &S3Options) -> Result<Self> {
         Ok(Self {
-            client: connect(options).await?,
+            client: Box::pin(connect(bucket, options)).await?,
             bucket: bucket.to_owned(),
             prefix: prefix.to_owned(),
             options: options.clone(),

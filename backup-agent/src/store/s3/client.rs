@@ -13,12 +13,13 @@ use aws_config::{BehaviorVersion, Region};
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::{Credentials, RequestChecksumCalculation, ResponseChecksumValidation};
 use aws_sdk_s3::error::{DisplayErrorContext, ProvideErrorMetadata, SdkError};
-use aws_smithy_runtime_api::client::http::http_client_fn;
+use aws_smithy_runtime_api::client::result::DispatchFailure;
 
+use super::connector;
 use crate::error::{AgentError, Result, StoreCause};
 use crate::store::options::S3Options;
 use crate::store::snapshot_store::RequiredSetting;
-use crate::system::http::{CONNECT_TIMEOUT, connector};
+use crate::system::http::{CONNECT_TIMEOUT, root_cause};
 use crate::system::secret::{first_line, systemd_credential};
 
 /// The minimum throughput, in bytes per second. A slower request times out.
@@ -32,6 +33,8 @@ const NOT_IMPLEMENTED: u16 = 501;
 /// The error code for an object in an archive storage class. It is never retried, regardless of the HTTP status.
 const ARCHIVED: &str = "InvalidObjectState";
 const DEFAULT_REGION: &str = "us-east-1";
+/// A store that hangs delays the others by this much.
+const REGION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Names of the systemd credentials that hold the S3 keys.
 const SYSTEMD_KEYS: (&str, &str) = ("s3-access-key-id", "s3-secret-access-key");
 
@@ -39,26 +42,29 @@ const SYSTEMD_KEYS: (&str, &str) = ("s3-access-key-id", "s3-secret-access-key");
 ///
 /// Credentials come from, in this order: the key files named by flags; the systemd credentials `s3-access-key-id`
 /// and `s3-secret-access-key`; the AWS chain (environment, profile files, web identity, container, instance).
-pub async fn connect(options: &S3Options) -> Result<Client> {
-    let connector = connector(options.ca_file.as_deref())?;
+pub async fn connect(bucket: &str, options: &S3Options) -> Result<Client> {
     let mut loader = aws_config::defaults(BehaviorVersion::latest())
-        .http_client(http_client_fn(move |_, _| connector.clone()))
+        .http_client(connector::http_client(options.ca_file.as_deref())?)
         .retry_config(RetryConfig::standard().with_max_attempts(ATTEMPTS_MAX))
         .timeout_config(timeouts(options.timeout, 0))
         // This protection aborts uploads over slow links. The per-attempt timeout detects stalls instead.
         .stalled_stream_protection(StalledStreamProtectionConfig::disabled());
+    let mut is_region_guessed = false;
     if let Some(region) = &options.region {
         loader = loader.region(Region::new(region.clone()));
     } else if options.endpoint.as_ref().is_some_and(|url| !url.contains(".amazonaws.")) {
         // The SDK would also ask EC2's metadata service, which knows nothing of this store, and elsewhere times out.
         let variables = RegionProviderChain::first_try(EnvironmentVariableRegionProvider::new());
-        let configured = variables.or_else(ProfileFileRegionProvider::new());
-        loader = loader.region(configured.or_else(Region::from_static(DEFAULT_REGION)));
+        let configured = variables.or_else(ProfileFileRegionProvider::new()).region().await;
+        is_region_guessed = configured.is_none();
+        loader = loader.region(configured.unwrap_or(Region::from_static(DEFAULT_REGION)));
     }
     let from_systemd =
         || systemd_credential(SYSTEMD_KEYS.0).zip(systemd_credential(SYSTEMD_KEYS.1));
     if let Some(keys) = options.key_files.clone().or_else(from_systemd) {
         loader = loader.credentials_provider(read_keys(&keys)?);
+    } else if let Some(keys) = keys_from_variables() {
+        loader = loader.credentials_provider(keys);
     }
     let shared = loader.load().await;
     let mut config = aws_sdk_s3::config::Builder::from(&shared)
@@ -72,7 +78,19 @@ pub async fn connect(options: &S3Options) -> Result<Client> {
     if let Some(endpoint) = &options.endpoint {
         config = config.endpoint_url(endpoint);
     }
+    if is_region_guessed && let Some(region) = expected_region(config.clone(), bucket).await {
+        config = config.region(region);
+    }
     Ok(Client::from_conf(config.build()))
+}
+
+/// The region that the store names, if it rejects the default one.
+async fn expected_region(config: aws_sdk_s3::config::Builder, bucket: &str) -> Option<Region> {
+    let client = Client::from_conf(config.retry_config(RetryConfig::disabled()).build());
+    let request = Box::pin(client.list_objects_v2().bucket(bucket).max_keys(1).send());
+    let error = tokio::time::timeout(REGION_TIMEOUT, request).await.ok()?.err()?;
+    let setting = required_setting(&error).filter(|setting| setting.flag == "s3-region")?;
+    Some(Region::new(setting.value))
 }
 
 /// Timeouts for a request that sends `body_bytes`. One attempt gets half of the total, which leaves time to retry on a dead connection.
@@ -88,6 +106,17 @@ pub fn timeouts(silence_max: Duration, body_bytes: u64) -> TimeoutConfig {
 fn read_keys((id_file, secret_file): &(PathBuf, PathBuf)) -> Result<Credentials> {
     let key = |file| first_line(file).map(|line| line.trim().to_owned());
     Ok(Credentials::new(key(id_file)?, key(secret_file)?, None, None, "quorate-key-files"))
+}
+
+/// The SDK would keep a line ending as part of a key.
+fn keys_from_variables() -> Option<Credentials> {
+    let read = |name: &str| {
+        let value = std::env::var(name).ok()?;
+        Some(quorate_input::bare_secret(&value).to_owned()).filter(|key| !key.trim().is_empty())
+    };
+    let (id, key) = (read("AWS_ACCESS_KEY_ID")?, read("AWS_SECRET_ACCESS_KEY")?);
+    let token = read("AWS_SESSION_TOKEN").map(|token| token.trim().to_owned());
+    Some(Credentials::new(id, key, token, None, "quorate-variables"))
 }
 
 /// The error's causes, without the outermost error, which has no detail.
@@ -192,11 +221,26 @@ where
                 cause: Some(StoreCause::SignInProfile),
             };
         }
+        // A rejected certificate is an outage too. It must not pass for an unreadable backup, or for a missing feature.
+        SdkError::DispatchFailure(failure) if is_of_the_store(failure) => {
+            return AgentError::Store {
+                store: store.to_owned(),
+                what: format!("{action}: {}", root_cause(error)),
+                retryable: true,
+                cause: connector::cause_of(error),
+            };
+        }
         SdkError::DispatchFailure(_) | SdkError::ResponseError(_) => (causes(error), true),
         _ => (causes(error), false),
     };
     let (what, cause) = (format!("{action}: {description}"), store_cause(&description));
     AgentError::Store { store: store.to_owned(), what, retryable, cause }
+}
+
+/// False if it is the request for credentials that has failed.
+fn is_of_the_store(failure: &DispatchFailure) -> bool {
+    let source = failure.as_connector_error().and_then(std::error::Error::source);
+    source.is_some_and(|source| source.is::<hyper_util::client::legacy::Error>())
 }
 
 /// The SDK is built without its two providers that sign in with a browser, and reports them as missing features.

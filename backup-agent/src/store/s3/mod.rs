@@ -3,6 +3,7 @@
 mod bucket;
 mod client;
 mod conditional;
+mod connector;
 mod delete_markers;
 mod listing;
 mod lock;
@@ -10,3 +11,4 @@ mod store;
 mod upload;
 
 pub use bucket::S3Store;
+pub use connector::http_client;

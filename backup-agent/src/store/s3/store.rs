@@ -61,7 +61,9 @@ impl S3Store {
             match result {
                 Ok(()) => return Ok(()),
                 Err(error)
-                    if error.is_retryable() && last_byte_at.elapsed() < self.options.timeout =>
+                    if error.is_retryable()
+                        && !error.is_bad_certificate()
+                        && last_byte_at.elapsed() < self.options.timeout =>
                 {
                     tracing::warn!(%key, offset, %error, "download interrupted, resuming");
                     tokio::time::sleep(pause).await;

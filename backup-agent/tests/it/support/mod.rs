@@ -17,7 +17,7 @@ pub use fault_proxy::{FaultyS3Proxy, ProxyFault};
 pub use hook::Hook;
 pub use observed::{Inbox, Observed, YEARLY};
 pub use running::Running;
-pub use s3::{ACCESS_KEY, BUCKET, Fault, S3Server, SECRET_KEY, key_files};
+pub use s3::{ACCESS_KEY, BUCKET, Fault, S3Server, SECRET_KEY, credentials, key_files};
 pub use strict_s3::StrictS3;
 
 /// A path as a command-line argument.

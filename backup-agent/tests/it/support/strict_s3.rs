@@ -21,6 +21,8 @@ pub struct StrictS3 {
     _versions: TempDir,
 }
 
+const REGION: &str = "us-east-1";
+
 impl StrictS3 {
     /// Starts a server with one empty bucket.
     pub async fn start() -> Self {
@@ -29,25 +31,32 @@ impl StrictS3 {
 
     /// Like `start`, but serves TLS with this certificate and key, if they are given.
     pub async fn start_with(certificate: Option<(&Path, &Path)>) -> Self {
-        let root = tempfile::tempdir().expect("a temporary directory");
-        std::fs::create_dir(root.path().join(BUCKET)).expect("a bucket");
-        Self::serve(root, certificate, false).await
+        Self::serve(root_with_bucket(), certificate, false, REGION).await
+    }
+
+    pub async fn start_in(region: &str) -> Self {
+        Self::serve(root_with_bucket(), None, false, region).await
     }
 
     /// A server whose bucket has Object Lock, with or without versioning.
     pub async fn start_with_lock(has_versions: bool) -> Self {
         let root = tempfile::tempdir().expect("a temporary directory");
-        let server = Self::serve(root, None, has_versions).await;
+        let server = Self::serve(root, None, has_versions, REGION).await;
         let create = server.client().create_bucket().bucket(BUCKET);
         create.object_lock_enabled_for_bucket(true).send().await.expect("a bucket");
         server
     }
 
-    async fn serve(root: TempDir, certificate: Option<(&Path, &Path)>, has_versions: bool) -> Self {
+    async fn serve(
+        root: TempDir,
+        certificate: Option<(&Path, &Path)>,
+        has_versions: bool,
+        region: &str,
+    ) -> Self {
         let versions = tempfile::tempdir().expect("a temporary directory");
         let [port] = free_ports();
         let mut command = Command::new(testbed::versitygw());
-        command.args(["--access", ACCESS_KEY, "--secret", SECRET_KEY, "--region", "us-east-1"]);
+        command.args(["--access", ACCESS_KEY, "--secret", SECRET_KEY, "--region", region]);
         command.args(["--port", &format!("127.0.0.1:{port}"), "--health", "/health"]);
         if let Some((certificate, key)) = certificate {
             command.arg("--cert").arg(certificate).arg("--key").arg(key);
@@ -85,13 +94,19 @@ impl StrictS3 {
     pub fn client(&self) -> aws_sdk_s3::Client {
         let config = aws_sdk_s3::Config::builder()
             .behavior_version(BehaviorVersion::latest())
-            .region(Region::new("us-east-1"))
+            .region(Region::new(REGION))
             .credentials_provider(Credentials::new(ACCESS_KEY, SECRET_KEY, None, None, "test"))
-            .http_client(aws_smithy_http_client::Builder::new().build_http())
+            .http_client(quorate_backup_agent::store::http_client(None).expect("a client"))
             .endpoint_url(&self.url)
             .force_path_style(true);
         aws_sdk_s3::Client::from_conf(config.build())
     }
+}
+
+fn root_with_bucket() -> TempDir {
+    let root = tempfile::tempdir().expect("a temporary directory");
+    std::fs::create_dir(root.path().join(BUCKET)).expect("a bucket");
+    root
 }
 
 impl Drop for StrictS3 {

@@ -2,7 +2,7 @@
 
 use quorate_tls::{Acceptor, Admitted, Peek, Socket};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
 /// The listen backlog, and the length of each serving thread's queue.
@@ -105,7 +105,7 @@ impl Listener {
 
 /// The address that clients find under `localhost`. Like Go, this prefers IPv4.
 fn localhost() -> IpAddr {
-    let found = ("localhost", 0).to_socket_addrs().into_iter().flatten();
+    let found = quorate_host::lookup_host_blocking("localhost", 0).into_iter().flatten();
     found.map(|found| found.ip()).min_by_key(IpAddr::is_ipv6).unwrap_or(Ipv4Addr::LOCALHOST.into())
 }
 

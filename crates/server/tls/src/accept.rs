@@ -7,14 +7,15 @@ use super::peer_address::AddressCheck;
 use super::reload::TlsReloader;
 use super::verify::RejectionReason;
 use parking_lot::Mutex;
-use quorate_host::{CertificateInfo, describe_handshake_error};
+use quorate_host::{CertificateInfo, Duplex, describe_handshake_error};
 use rustix::net::RecvFlags;
+use rustix::process::{Resource, getrlimit};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, Interest};
+use tokio::io::Interest;
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -25,13 +26,10 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a port that accepts both TLS and plain text waits for the first byte. It equals the header timeout of etcd's
 /// HTTP servers.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(300);
-/// Maximum number of pending handshakes per listener.
-const PENDING_MAX: usize = 1024;
+/// Bounds the memory of a listener's pending handshakes. When a member fails, all its clients arrive here at once.
+const PENDING_MAX: u64 = 16_384;
 /// The record type "handshake", with which every TLS connection starts.
 const TLS_FIRST_BYTE: u8 = 0x16;
-
-pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
 
 /// A TCP or Unix connection, with or without TLS.
 pub type Socket = Box<dyn Duplex>;
@@ -79,9 +77,10 @@ struct Handshake {
 }
 
 impl Handshakes {
-    fn begin(&self) -> Handshake {
+    /// `n_files` is the open file limit, of which stalled handshakes must leave a part to other clients.
+    fn begin(&self, n_files: u64) -> Handshake {
         let mut pending = self.pending.lock();
-        if pending.eviction_tokens.len() >= PENDING_MAX
+        if pending.eviction_tokens.len() as u64 >= PENDING_MAX.min(n_files - n_files / 8)
             && let Some((_, oldest)) = pending.eviction_tokens.pop_first()
         {
             oldest.cancel();
@@ -140,7 +139,8 @@ impl Acceptor {
         remote: Option<SocketAddr>,
     ) -> Option<Admitted<S>> {
         let Some(reloader) = &self.tls else { return Some(Admitted::Plain(stream)) };
-        let handshake = self.handshakes.begin();
+        let handshake =
+            self.handshakes.begin(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX));
         let outcome = tokio::select! {
             outcome = self.negotiate(reloader, stream, remote) => outcome,
             () = handshake.evicted.cancelled() => {
@@ -237,4 +237,19 @@ async fn perform_handshake<S: Duplex>(
     stream.map_err(|error| {
         rejected(why.lock().take().unwrap_or_else(|| describe_handshake_error(&error)))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn handshakes_are_dropped_only_for_lack_of_memory_or_descriptors() {
+        for (n_files, n_kept) in [(u64::MAX, 16_384), (4096, 3584)] {
+            let handshakes = Handshakes::default();
+            let crowd = Vec::from_iter((0..=n_kept).map(|_| handshakes.begin(n_files)));
+            let dropped = crowd.iter().filter(|handshake| handshake.evicted.is_cancelled());
+            assert_eq!(Vec::from_iter(dropped.map(|handshake| handshake.number)), [0]);
+        }
+    }
 }

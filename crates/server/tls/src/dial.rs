@@ -2,13 +2,12 @@
 
 use super::accept::Socket;
 use super::reload::TlsReloader;
-use quorate_host::{describe_handshake_error, lookup_host};
+use quorate_host::{connect_any, describe_handshake_error, lookup_host_within};
 use rustls::pki_types::ServerName;
-use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpSocket, TcpStream, UnixStream};
+use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
@@ -119,40 +118,18 @@ impl TlsDialer {
         }
     }
 
-    /// Tries the host's addresses in the resolver's order.
     async fn connect_tcp(&self, address: &str, limit: Duration) -> Result<TcpStream, DialError> {
         let failed = |reason: String| DialError::Refused(format!("dial tcp {address}: {reason}"));
         let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
         let port = port.ok_or_else(|| failed("invalid port".to_owned()))?;
-        let found = timeout(LOOKUP_TIMEOUT, lookup_host(host_of(address), port)).await;
-        let found = found.map_err(|_| failed("DNS lookup timed out".to_owned()))?;
-        let mut reason = "no address in the same family as the local address".to_owned();
-        for to in found.map_err(|error| failed(error.to_string()))? {
-            if self.source.is_some_and(|source| source.is_ipv4() != to.is_ipv4()) {
-                continue;
-            }
-            reason = match timeout(limit, connect_from(self.source, to)).await {
-                Ok(Ok(stream)) => return Ok(stream),
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => DialError::Timeout(limit).to_string(),
-            };
-        }
-        Err(failed(reason))
+        let found = lookup_host_within(host_of(address), port, LOOKUP_TIMEOUT).await;
+        let found = found.map_err(|error| failed(error.to_string()))?;
+        connect_any(&found, self.source, limit).await.map_err(|error| failed(error.to_string()))
     }
-}
-
-async fn connect_from(source: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
-    let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    if let Some(source) = source {
-        socket.bind(SocketAddr::new(source, 0))?;
-    }
-    let stream = socket.connect(to).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
 }
 
 /// The host of `host:port`, without the brackets of an IPv6 address.
-pub(super) fn host_of(address: &str) -> &str {
+fn host_of(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     host.trim_start_matches('[').trim_end_matches(']')
 }

@@ -5,6 +5,7 @@
 
 mod accept;
 mod dial;
+mod discovery;
 mod error;
 mod expiry;
 mod material;
@@ -13,13 +14,12 @@ mod peer_address;
 mod reload;
 mod self_signed;
 mod suites;
-mod unverified;
 mod verify;
 
 pub use accept::{Acceptor, Admitted, Peek, Socket};
 pub use dial::{DialError, TlsDialer};
+pub use discovery::DiscoveryDialer;
 pub use error::TlsError;
 pub use options::{Allowed, Pair, TlsOptions, Version};
 pub use reload::TlsReloader;
 pub use self_signed::make_self_signed;
-pub use unverified::UnverifiedDialer;

@@ -1,25 +1,29 @@
-//! Host services that all binaries share, so that they behave alike: DNS, certificate trust and systemd notifications.
+//! Host services that all binaries share, so that they behave alike: name lookups, TCP and HTTP connections, certificate trust and
+//! systemd notifications.
 
-#[cfg(feature = "dns")]
+mod blocking;
 mod dns;
-#[cfg(feature = "dns")]
-mod lookup;
+mod http;
 mod member_url;
 #[cfg(unix)]
 mod service_manager;
+mod tcp;
 mod tls;
 mod urls;
 
-#[cfg(feature = "dns")]
-pub use dns::{Dns, DnsError, Target, first_name_server};
-#[cfg(feature = "dns")]
-pub use lookup::{lookup_address, lookup_host};
+pub use blocking::block_on;
+pub use dns::{
+    Dns, Target, is_lookup_failure, lookup_address, lookup_host, lookup_host_blocking,
+    lookup_host_within,
+};
+pub use http::{BoxError, Duplex, HttpClient, HttpConnection, causes, find_cause, http_client};
 pub use member_url::{
     MemberUrl, default_route_address, host_of, is_local, is_loopback, listen_urls,
     loopback_address, moved_client_url,
 };
 #[cfg(unix)]
 pub use service_manager::ServiceManager;
+pub use tcp::{connect, connect_any};
 pub use tls::{
     CertificateInfo, KeyError, Revoked, Role, ServerTrust, TrustedCas, Usage, certificates,
     check_certificate, describe_certificate_error, describe_handshake_error, key_pair,

@@ -1,6 +1,6 @@
 //! Parses a member's client or peer URL, and derives its listen URLs and its client URL after a move.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 
 /// The parts of a URL, or of an endpoint such as `10.0.0.1:2379`.
 ///
@@ -61,7 +61,7 @@ pub fn is_loopback(url: &str) -> bool {
 
 /// Whether the URL names an address of this host. Only those can be bound.
 pub fn is_local(url: &str) -> bool {
-    let addresses = format!("{}:0", host_of(url)).to_socket_addrs();
+    let addresses = crate::lookup_host_blocking(host_of(url), 0);
     addresses.into_iter().flatten().any(|address| UdpSocket::bind(address).is_ok())
 }
 

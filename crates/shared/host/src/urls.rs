@@ -3,10 +3,10 @@
 //! The functions block while they resolve names, so async code must call them on a blocking thread.
 
 use std::io;
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use crate::MemberUrl;
+use crate::{MemberUrl, lookup_host_blocking};
 
 /// How long failed lookups are retried. In Kubernetes, a pod's DNS record often appears after the pod has started.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -79,8 +79,10 @@ impl TcpUrl<'_> {
     fn resolve(&self, deadline: Instant) -> io::Result<Vec<IpAddr>> {
         let TcpUrl { url, host, port, .. } = *self;
         loop {
-            match (host, port).to_socket_addrs() {
-                Ok(found) => return Ok(found.map(|found| found.ip().to_canonical()).collect()),
+            match lookup_host_blocking(host, port) {
+                Ok(found) => {
+                    return Ok(found.iter().map(|found| found.ip().to_canonical()).collect());
+                }
                 Err(error) if Instant::now() >= deadline => {
                     return Err(io::Error::other(format!("failed to resolve {url}: {error}")));
                 }

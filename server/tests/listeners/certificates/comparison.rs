@@ -9,6 +9,8 @@ use testbed::wait::block_until;
 use testbed::{Member, Version, free_port, free_url, initial_cluster, output, programs, reference};
 
 const HOSTS: &str = "127.0.0.1 m1.etcd.test m_1.etcd.test etcd.test localhost m1.etcd.test.\n";
+/// The host's configuration of OpenSSL, which must have no effect.
+const FIPS: &str = "openssl_conf = a\n[a]\nalg_section = b\n[b]\ndefault_properties = fips=yes\n";
 /// A failure that mentions none of these is not a verdict. It may be a timeout on a busy host.
 const CAUSES: &[&str] =
     &["tls: ", "x509: ", "crypto/rsa: ", "revoked", "cannot use", "cannot be used"];
@@ -103,6 +105,7 @@ impl Bench {
         let good = make(dir, "good", recipe);
         let bundle = cases.iter().flat_map(|case| fs::read(case.join("trusted.pem")).unwrap());
         fs::write(dir.join("bundle.pem"), Vec::from_iter(bundle)).unwrap();
+        fs::write(dir.join("fips.cnf"), FIPS).unwrap();
         let mut bench = Bench {
             dir: dir.to_owned(),
             unshare: private_hosts(dir, HOSTS),
@@ -140,6 +143,7 @@ impl Bench {
     ) -> Member {
         Member::at(Path::new("unshare"), dir, name, &client, &peer)
             .with_leading_arguments(&[&self.unshare[..], &[program.display().to_string()]].concat())
+            .with_variable("OPENSSL_CONF", self.dir.join("fips.cnf").to_str().unwrap())
             .with_flag("tls-max-version", self.tls_version)
             // The gateway would connect to its own member, and log rejections that belong to no case.
             .with_arguments(&["--enable-grpc-gateway=false", "--unsafe-no-fsync"])
@@ -165,9 +169,29 @@ impl Bench {
         let attempt = |_| {
             let before = stalls();
             let ca = [flag("cacert", case, "trusted.pem")];
-            Some(self.connect(&self.presenting, host, &ca)).filter(|_| stalls() == before)
+            let mut verdicts = self.connect(&self.presenting, host, &ca);
+            verdicts.push(self.as_store(case, host));
+            Some(verdicts).filter(|_| stalls() == before)
         };
         (0..5).find_map(attempt).expect("every reload has stalled")
+    }
+
+    /// The verdict of the agent's S3 client. etcd stands in for the store, and responds with 404 after a handshake.
+    fn as_store(&self, case: &Path, host: &str) -> Verdict {
+        let mut agent = Command::new("unshare");
+        agent.args(&self.unshare).arg(programs::agent());
+        agent.args([
+            "list",
+            "--store=s3://b/p",
+            "--s3-region=r",
+            "--store-timeout=12",
+            "--s3-endpoint",
+        ]);
+        agent.arg(self.presenting[0].client_url.replace("127.0.0.1", host));
+        agent.arg(flag("s3-cacert", case, "trusted.pem"));
+        agent.envs([("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b"), ("NO_PROXY", "*")]);
+        let error = String::from_utf8(agent.output().unwrap().stderr).unwrap();
+        if error.contains("HTTP 404") { Ok(()) } else { Err(error) }
     }
 
     /// The verdicts of `etcdctl` with etcd, `etcdctl` with Quorate, and `quoratectl` with each.

@@ -30,16 +30,20 @@ impl TrustedCas {
         TrustedCas(Arc::default())
     }
 
+    /// These CAs, and the system's.
+    pub fn with_system(&self) -> TrustedCas {
+        let mut list = read_system();
+        list.extend(self.list().iter().flat_map(|ca| Certificate::read(&ca.der)));
+        TrustedCas(Arc::new(list.into()))
+    }
+
     /// Trusts nothing.
     pub fn none() -> TrustedCas {
         TrustedCas(Arc::new(Vec::new().into()))
     }
 
     fn list(&self) -> &[Certificate] {
-        self.0.get_or_init(|| {
-            let found = rustls_native_certs::load_native_certs().certs;
-            found.iter().filter_map(|der| Certificate::read(der).ok()).collect()
-        })
+        self.0.get_or_init(read_system)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -121,6 +125,10 @@ impl TrustedCas {
         });
         anchors.map(move |anchor| path::build(leaf, &intermediates, anchor))
     }
+}
+
+fn read_system() -> Vec<Certificate> {
+    rustls_native_certs::load_native_certs().certs.iter().flat_map(Certificate::read).collect()
 }
 
 fn read_all<'a>(

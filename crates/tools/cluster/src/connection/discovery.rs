@@ -3,7 +3,7 @@
 //!
 //! Source: `etcd:client/pkg/srv/srv.go` (`GetClient`), `etcd:etcdctl/ctlv3/command/global.go`.
 
-use quorate_host::{Dns, DnsError, first_name_server};
+use quorate_host::{Dns, Target};
 
 /// Scheme and service of the records.
 const SERVICES: [(&str, &str); 2] = [("https", "etcd-client-ssl"), ("http", "etcd-client")];
@@ -19,18 +19,17 @@ pub struct Discovered {
 /// # Errors
 /// Both SRV lookups failed. The text is etcdctl's.
 pub async fn discover(domain: &str, name: &str, accepts_http: bool) -> Result<Discovered, String> {
-    let dns = Dns::from_system().map_err(|error| {
-        format!("cannot read the DNS configuration: {error}. Check /etc/resolv.conf.")
-    })?;
+    let dns = Dns::from_system().await.map_err(|error| error.to_string())?;
     let (mut urls, mut reasons) = (Vec::new(), Vec::new());
     for (scheme, service) in SERVICES {
         let service = match name {
             "" => service.to_owned(),
             name => format!("{service}-{name}"),
         };
-        match targets(&dns, &format!("_{service}._tcp.{domain}")).await {
-            Ok(targets) => urls.extend(targets.iter().map(|target| format!("{scheme}://{target}"))),
-            Err(reason) => reasons.push(reason),
+        let url = |Target { host, port }| format!("{scheme}://{host}:{port}");
+        match dns.targets(&format!("_{service}._tcp.{domain}")).await {
+            Ok(targets) => urls.extend(targets.into_iter().map(url)),
+            Err(error) => reasons.push(error.to_string()),
         }
     }
     if reasons.len() == SERVICES.len() {
@@ -39,22 +38,4 @@ pub async fn discover(domain: &str, name: &str, accepts_http: bool) -> Result<Di
     let is_accepted = |url: &String| accepts_http || !url.starts_with("http://");
     let (endpoints, ignored) = urls.into_iter().partition(is_accepted);
     Ok(Discovered { endpoints, ignored })
-}
-
-/// Returns `host:port` targets in priority order, or Go's error message.
-async fn targets(dns: &Dns, name: &str) -> Result<Vec<String>, String> {
-    let found = dns.targets(name).await.map_err(|error| {
-        let server_suffix =
-            first_name_server().map_or_else(String::new, |server| format!(" on {server}:53"));
-        format!("lookup {name}{server_suffix}: {}", reason(&error))
-    })?;
-    Ok(found.into_iter().map(|target| format!("{}:{}", target.host, target.port)).collect())
-}
-
-fn reason(error: &DnsError) -> String {
-    match error {
-        error if error.is_no_records_found() => "no such host".to_owned(),
-        DnsError::Timeout => "i/o timeout".to_owned(),
-        other => other.to_string(),
-    }
 }

@@ -1,5 +1,6 @@
 //! Rule about the endpoints. If none works, it also reports what the other ports show about the cluster.
 
+use quorate_host::is_lookup_failure;
 use quorate_installation::HELD_BY_RECOVERY;
 
 use super::outsiders::outsider;
@@ -126,6 +127,16 @@ fn no_response(
             ),
         };
         return finding("an endpoint accepts connections, but none responds").advice(advice);
+    }
+    let is_unresolved = |entry: &&UnmatchedEndpoint| match &entry.state {
+        UnmatchedState::Silent { reason } => is_lookup_failure(reason),
+        _ => false,
+    };
+    if silent.iter().all(is_unresolved) && !snapshot.audit.ports.is_held_by_recovery {
+        return finding("an endpoint's host name does not resolve").advice(
+            "Check the name in --endpoints, its record in DNS or /etc/hosts, and the name servers in /etc/resolv.conf. \
+             A container's name resolves only in its network, while it runs. Do not restart a member while DNS is down.",
+        );
     }
     let is_closed_here = |entry: &&UnmatchedEndpoint| {
         is_loopback(&entry.endpoint) && entry.failure == Some(Failure::ConnectionRefused)

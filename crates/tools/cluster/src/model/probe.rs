@@ -11,8 +11,9 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use quorate_client::{
     Client, ClientError, ClusterClient, Code, Config, KvClient, MaintenanceClient, Obstacle,
-    diagnose, knock,
+    diagnose, try_connect,
 };
+use quorate_host::is_lookup_failure;
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb as pb;
 use tokio::sync::watch;
@@ -232,14 +233,26 @@ impl Probe {
 
     /// Classifies a timeout by checking whether the host accepts connections.
     async fn classify_timeout(&self, kind: ProbeKind) -> ProbeError {
-        let reason = format!("no response within {:.1} s", self.timeout.as_secs_f64());
-        // A server that is still waiting to join its cluster accepts connections, but completes no TLS handshake.
-        let accepts_connections = kind != ProbeKind::Status
-            || matches!(
-                knock(&self.config, &self.endpoint, DIAGNOSIS_TIMEOUT).await,
-                Ok(()) | Err(Obstacle::NoAnswer)
-            );
-        let failure = if accepts_connections { Failure::NoAnswer } else { Failure::NoConnection };
+        let silence = format!("no response within {:.1} s", self.timeout.as_secs_f64());
+        let connect = |limit| try_connect(&self.config, &self.endpoint, limit);
+        let connected = match kind {
+            ProbeKind::Status => match connect(DIAGNOSIS_TIMEOUT).await {
+                // DNS is to blame only if it takes as long as the probe did.
+                Err(error) if is_lookup_failure(&reason(&error)) => connect(self.timeout).await,
+                connected => connected,
+            },
+            _ => Ok(()),
+        };
+        let (failure, reason) = match connected {
+            // A server that is still waiting to join its cluster accepts connections, but completes no TLS handshake.
+            Ok(()) | Err(ClientError::Connect { obstacle: Obstacle::NoAnswer, .. }) => {
+                (Failure::NoAnswer, silence)
+            }
+            Err(error) if is_lookup_failure(&reason(&error)) => {
+                (Failure::NoConnection, reason(&error))
+            }
+            Err(_) => (Failure::NoConnection, silence),
+        };
         ProbeError { failure, reason }
     }
 

@@ -4,7 +4,7 @@ use super::certificates::{self, CLIENTS};
 use super::fault::Fault;
 use super::fix::Context;
 use super::log::{Clue, Log};
-use super::reasons::{Next, PEER_TLS, TIMEOUT};
+use super::reasons::{Next, PEER_TLS, TIMEOUT, UNRESOLVED_PEER};
 use super::{data, flags, listeners, redact};
 use jiff::Timestamp;
 use quorate_cluster::findings::{Finding, Severity};
@@ -47,7 +47,10 @@ pub(super) fn explain(context: &Context<'_>, is_listed: bool) -> Explanation {
     // systemd's timeout is only the consequence of whatever the member was waiting for.
     let has_waited =
         state == State::Waiting || exit.as_ref().is_some_and(|exit| exit.reason == Some(&TIMEOUT));
-    let clue = has_waited.then(|| log.wait()).flatten().or(exit);
+    let mut wait = has_waited.then(|| log.wait()).flatten();
+    // A lost peer can take its name with it, so this is never the cause.
+    let unresolved = wait.take_if(|clue| clue.reason == Some(&UNRESOLVED_PEER));
+    let clue = wait.or(exit);
     let (mut faults, denied) = inspect(context, is_listed, state, clue.as_ref());
     // A peer certificate is not checked when the member starts. It explains only a member that has never joined.
     let explains = |fault: &Fault| match fault.id {
@@ -61,6 +64,9 @@ pub(super) fn explain(context: &Context<'_>, is_listed: bool) -> Explanation {
         None => faults.iter().position(explains).filter(|_| state != State::Stopped),
     };
     let mut cause = at.map(|at| faults.remove(at)).or(logged.map(Fault::of));
+    faults.extend(
+        unresolved.map(|it| Fault::of(&UNRESOLVED_PEER).evidence(quote(context, Some(&it)))),
+    );
     if state != State::Waiting && is_held_by_recovery(&host_root()) {
         let held = Fault::new("recovery", "an unfinished recovery keeps it stopped");
         (cause, faults) =

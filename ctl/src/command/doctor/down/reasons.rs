@@ -86,6 +86,9 @@ mod rows {
         &["prober detected unhealthy status … certificate", "health check for peer … certificate"],
         "it and its peers do not accept each other's certificates",
         "On both sides, check the peer certificate's expiry, names and CA, and the clock.", Start);
+    pub const UNRESOLVED_PEER: Reason = reason("unresolved-peer", &["prober detected unhealthy status … lookup", "health check for peer … lookup"],
+        "the host name of a peer does not resolve",
+        "Check its record in DNS or `/etc/hosts`, and the name servers in `/etc/resolv.conf`. A container's name resolves only while it runs.", Nothing);
 
     /// The first row that matches a line counts, so the general ones come last.
     pub const EXITS: &[&Reason] = &[
@@ -186,6 +189,7 @@ mod rows {
         &PEER_TLS,
         &reason("unresolved", &["failed to resolve URL Host", "failed resolving host"],
             "a host name in its peer URLs does not resolve", "Add the name to DNS or `/etc/hosts`, or correct it.", Start),
+        &UNRESOLVED_PEER,
     ];
 }
 
