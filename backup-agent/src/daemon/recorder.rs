@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::backfill::{Progress, keep_stores_complete};
 use super::backup_requests::BackupRequests;
 use super::interruption::Interruption;
+use super::reload::Connections;
 use super::session::{Session, SessionState};
 use super::status_file::StatusFile;
 use crate::format::encryption::Keys;
@@ -31,7 +32,7 @@ const STALL_MARGIN: Duration = Duration::from_secs(30);
 
 pub struct Recorder {
     pub client: Client,
-    pub store: Arc<dyn SnapshotStore>,
+    pub reloads: watch::Receiver<Arc<Connections>>,
     pub progress: watch::Sender<Progress>,
     pub status: StatusFile,
     pub keys: Keys,
@@ -44,10 +45,15 @@ pub struct Recorder {
 }
 
 impl Recorder {
+    /// The store with its newest keys and CAs, which may be what the buffered changes are waiting for.
+    pub fn store(&self) -> Arc<dyn SnapshotStore> {
+        Arc::clone(&self.reloads.borrow().store)
+    }
+
     /// Records until `stop` is cancelled, and then stores what it has received.
     pub async fn run(mut self, stop: CancellationToken) {
         let watchdog = watchdog(self.status.clone(), self.every + STALL_MARGIN);
-        let (store, status) = (Arc::clone(&self.store), self.status.clone());
+        let (store, status) = (self.store(), self.status.clone());
         let backfill =
             keep_stores_complete(store, self.progress.subscribe(), status, self.outage_max);
         tokio::select! {

@@ -175,7 +175,7 @@ impl Daemon {
         let Some(every) = self.options.delta_every else { return };
         let recorder = Recorder {
             client: self.connections.client.clone(),
-            store: Arc::clone(&self.store),
+            reloads: self.reloader.subscribe(),
             progress: watch::Sender::default(),
             status: self.status.clone(),
             keys: self.connections.backup_options.packing.keys.clone(),

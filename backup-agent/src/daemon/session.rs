@@ -158,7 +158,7 @@ impl<'a> Session<'a> {
     /// damaged after they were written. If the check fails, the next session records the missing changes again, or
     /// requests a full backup.
     async fn check_restorable(&self) -> Result<(), Interruption> {
-        let catalogue = Catalogue::read(self.recorder.store.as_ref()).await.map_err(broken)?;
+        let catalogue = Catalogue::read(self.recorder.store().as_ref()).await.map_err(broken)?;
         let restorable = restorable_revision(&catalogue, self.recording.timeline());
         let stored = self.recording.stored_revision();
         if restorable >= stored {
@@ -253,14 +253,19 @@ impl<'a> Session<'a> {
         // Look up the leases through any member, because this session's member may just have failed.
         let cluster = self.recorder.client.with_timeout(Some(REQUEST_TIMEOUT));
         delta.leases = lease_ttls(&cluster, delta).await;
+        // A stop gets one more attempt. It may come from a reload that ends the outage, and the buffered changes can then follow.
+        let mut is_last_attempt = self.stop.is_cancelled();
         while let Err(error) = self.write_delta().await {
             tracing::error!(%error, "cannot store changes");
             self.recorder.status.update(|status| status.recording_error = Some(error.to_string()));
+            if is_last_attempt {
+                return Err(Interruption::Stopped);
+            }
             let pause = tokio::time::sleep(STORE_RETRY_PAUSE);
-            self.stop.run_until_cancelled(pause).await.ok_or(Interruption::Stopped)?;
+            is_last_attempt = self.stop.run_until_cancelled(pause).await.is_none();
         }
-        let (store, timeline) = (self.recorder.store.as_ref(), self.recording.timeline());
-        if is_superseded(store, timeline).await.map_err(broken)? {
+        let (store, timeline) = (self.recorder.store(), self.recording.timeline());
+        if is_superseded(store.as_ref(), timeline).await.map_err(broken)? {
             return Err(Interruption::Outdated);
         }
         self.publish().await;
@@ -273,7 +278,7 @@ impl<'a> Session<'a> {
         let timeline = self.recording.timeline().to_owned();
         let Some(delta) = self.recording.pending() else { return Ok(()) };
         let (name, bytes) = delta.encode(&timeline, Timestamp::now(), &self.recorder.keys)?;
-        let trouble = put_to_each(&self.recorder.store, &name.object, &bytes.into()).await?;
+        let trouble = put_to_each(&self.recorder.store(), &name.object, &bytes.into()).await?;
         if let Some(trouble) = &trouble {
             tracing::warn!(%trouble, "changes are stored, but not in every store");
         }
@@ -296,7 +301,7 @@ impl<'a> Session<'a> {
         let checkpoint =
             self.recording.checkpoint(SignedDuration::try_from(self.recorder.every).ok());
         let name = checkpoint_object(self.recording.timeline());
-        put_to_each(&self.recorder.store, &name, &checkpoint.encode()).await?;
+        put_to_each(&self.recorder.store(), &name, &checkpoint.encode()).await?;
         // Stays `None` until a revision is confirmed, so that `publish` then writes a checkpoint at once.
         self.checkpointed_at = self.recording.confirmed().map(|_| Instant::now());
         Ok(())
@@ -362,7 +367,7 @@ async fn connect(
 }
 
 async fn resume(recorder: &Recorder, cluster_id: &str) -> Result<Recording, Interruption> {
-    let store = recorder.store.as_ref();
+    let store = &*recorder.store();
     let catalogue = Catalogue::read(store).await.map_err(broken)?;
     let timeline = catalogue.current_timeline(cluster_id).ok_or(NeedsBackup::NoBase)?;
     let evidence = Evidence::read(store, &catalogue, timeline, &recorder.keys).await;

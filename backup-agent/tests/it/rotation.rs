@@ -1,9 +1,12 @@
 //! Secrets that are replaced while `run` is running.
 
+use quorate_client::proto::etcdserverpb as pb;
 use rustix::process::Signal;
 use testbed::{Leaf, Pki};
 
-use crate::support::{Agent, Cluster, Observed, StrictS3, YEARLY, key_files, put_many, text};
+use crate::support::{
+    Agent, Cluster, Observed, StrictS3, YEARLY, client, key_files, put_many, text,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
@@ -64,4 +67,42 @@ async fn rotated_secrets_reach_backups_and_the_recorder() {
     running.until(|status| status["n_stored"].as_u64() > n_stored).await;
     let last = put_many(&root("new").await, "k", 3, 10).await;
     running.until(|status| status["recorded_revision"] == last && status["healthy"] == true).await;
+}
+
+/// The cluster has compacted these changes, so the agent's buffer has the only copy.
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_that_wait_for_a_new_ca_are_kept() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let issue = || {
+        let pki = Pki::new(&directory.path().join("pki")).expect("a CA");
+        (pki.ca(), pki.issue(&Leaf { file: "store", ..Leaf::default() }).expect("a certificate"))
+    };
+    let ((ca, pair), trusted) = (issue(), directory.path().join("trusted"));
+    std::fs::copy(&ca, &trusted).expect("copied");
+    let mut server = StrictS3::start_with(Some((&pair.cert, &pair.key))).await;
+    let [store, agent] =
+        [(); 2].map(|()| Agent::with_s3_at(&server.url, "b").with("--s3-cacert", text(&trusted)));
+    let agent = agent.with("--endpoints", &cluster.endpoints());
+    let running = Observed::start(&agent, &[YEARLY[0], YEARLY[1], "--delta-every", "200ms"]);
+    running.until(|status| status["recorded_at"].is_string()).await;
+
+    issue();
+    server.restart().await;
+    let client = client(&cluster.endpoints()).await;
+    put_many(&client, "first", 1, 10).await;
+    running.until(|status| status["recording_error"].to_string().contains("x509")).await;
+    let put = pb::PutRequest { key: "buffered".into(), value: "kept".into(), ..Default::default() };
+    let buffered = client.kv().put(put).await.expect("a put").header.expect("a header").revision;
+    let revision = put_many(&client, "last", 3, 10).await;
+    client
+        .kv()
+        .compact(pb::CompactionRequest { revision, physical: true })
+        .await
+        .expect("compacted");
+
+    std::fs::copy(&ca, &trusted).expect("copied");
+    running.until(|status| status["recorded_revision"] == revision).await;
+    let found = store.run(&["get", "buffered", "--raw", "--revision", &buffered.to_string()]).await;
+    assert_eq!(found.ok().stdout, "kept");
 }

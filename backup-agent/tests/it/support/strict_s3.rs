@@ -16,6 +16,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// The server; killed when it is dropped.
 pub struct StrictS3 {
     pub url: String,
+    port: u16,
+    command: Command,
     process: Child,
     root: TempDir,
     _versions: TempDir,
@@ -72,13 +74,26 @@ impl StrictS3 {
         let scheme = if certificate.is_some() { "https" } else { "http" };
         let server = Self {
             url: format!("{scheme}://127.0.0.1:{port}"),
+            port,
+            command,
             process,
             root,
             _versions: versions,
         };
-        let connect = async || tokio::net::TcpStream::connect(("127.0.0.1", port)).await;
-        until("versitygw to listen", START_TIMEOUT, connect).await;
+        server.listening().await;
         server
+    }
+
+    /// Keeps the objects, and reads the certificate again.
+    pub async fn restart(&mut self) {
+        self.process.kill().and_then(|()| self.process.wait()).expect("versitygw exits");
+        self.process = self.command.spawn().expect("versitygw starts");
+        self.listening().await;
+    }
+
+    async fn listening(&self) {
+        let connect = async || tokio::net::TcpStream::connect(("127.0.0.1", self.port)).await;
+        until("versitygw to listen", START_TIMEOUT, connect).await;
     }
 
     pub fn pid(&self) -> u32 {
