@@ -10,6 +10,7 @@ use quorate_client::{ClientError, EtcdError, Obstacle};
 use quorate_cluster::connection::TargetError;
 use quorate_cluster::model::Refusal;
 use quorate_cluster::plugin::Plugin;
+use quorate_host::is_lookup_failure;
 
 use crate::advice;
 
@@ -108,6 +109,8 @@ pub enum StoreCause {
     Archived,
     /// The store's host name does not resolve.
     Unresolved,
+    /// The proxy cannot be reached, or opens no tunnel.
+    Proxy,
     CertificateUntrusted,
     CertificateExpired,
     CertificateName,
@@ -236,6 +239,9 @@ impl AgentError {
                 });
                 Some(&HINT)
             }
+            Self::Cluster { what } if what.split(": ").any(is_lookup_failure) => Some(
+                "Check the host names in --endpoints, the name servers in /etc/resolv.conf, and that the members are running.",
+            ),
             Self::Cluster { .. } => Some(cluster_hint(Refusal::Other)),
             Self::Denied { refusal, .. } => Some(cluster_hint(*refusal)),
             Self::NoQuorum => {
@@ -368,11 +374,14 @@ fn store_hint(cause: Option<StoreCause>, retryable: bool) -> &'static str {
         Some(StoreCause::Archived) => {
             "Retrieve the objects that `list` shows as archived, with `aws s3api restore-object` or the provider's console. Keep recent backups and deltas out of the lifecycle rule."
         }
+        Some(StoreCause::Proxy) => {
+            "Check the proxy in HTTPS_PROXY, HTTP_PROXY or ALL_PROXY. To bypass it, add the store's host to NO_PROXY."
+        }
         Some(StoreCause::Unresolved) => {
             "Check the host name in --s3-endpoint or --s3-region, and the name servers in /etc/resolv.conf."
         }
         Some(StoreCause::CertificateUntrusted) => {
-            "Pass the store's CA certificate with --s3-cacert FILE. If its certificate is self-signed, pass that one."
+            "--s3-cacert FILE must have the store's current CA certificate, or its self-signed certificate."
         }
         Some(StoreCause::CertificateExpired) => {
             "Check this host's clock. If it is right, renew the store's certificate or its CA, and the copy in --s3-cacert."

@@ -97,7 +97,7 @@ impl Dialer {
             return Ok(HttpConnection::to_proxy(stream));
         }
         let tunnel = timeout(CONNECT_TIMEOUT, open_tunnel(stream, &proxy, server.clone())).await;
-        let stream = tunnel.map_err(|_| "the proxy does not respond")??;
+        let stream = tunnel.unwrap_or_else(|_| Err("no response".into())).map_err(ProxyError)?;
         Ok(HttpConnection::new(self.secure(&server, stream).await?))
     }
 
@@ -146,8 +146,8 @@ fn host_of(uri: &Uri) -> &str {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("cannot connect to the proxy")]
-struct ProxyError(#[source] BoxError);
+#[error("cannot use the proxy")]
+pub struct ProxyError(#[source] BoxError);
 
 #[derive(Debug, thiserror::Error)]
 #[error("{}", describe_handshake_error(.0))]

@@ -28,11 +28,11 @@ pub async fn connect(host: &str, port: u16) -> io::Result<Box<dyn Duplex>> {
     connect_within(host, port, Duration::MAX).await
 }
 
-pub(crate) async fn connect_within(
-    host: &str,
-    port: u16,
-    limit: Duration,
-) -> io::Result<Box<dyn Duplex>> {
+/// Like [`connect`], with a time limit.
+///
+/// # Errors
+/// As [`connect`]. After `limit`, the error tells whether the lookup or the connection was pending.
+pub async fn connect_within(host: &str, port: u16, limit: Duration) -> io::Result<Box<dyn Duplex>> {
     #[cfg(unix)]
     if let Some(socket) = std::env::var_os(VARIABLE) {
         let connecting = unix::connect(socket.as_ref(), host, port);

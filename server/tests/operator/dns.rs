@@ -149,6 +149,28 @@ async fn a_failover_needs_no_dns() {
     }
 }
 
+/// The member responds at its address, but clients that use its name do not reach it.
+#[test]
+fn doctor_reports_a_name_that_fails_while_its_member_serves() {
+    let network = Network::new(programs::server());
+    let address = network.client_url(0);
+    let name = address.replace("127.0.0.1", "m0.quorate.test");
+    let member =
+        Member::at(programs::server(), network.dir.path(), "m0", &address, &network.by_address(0));
+    let _member = member.single_node().with_flag("advertise-client-urls", &name).started();
+    network.dns.set_empty(true);
+    for (endpoints, is_reported) in [(format!("{name},{address}"), true), (address, false)] {
+        let mut doctor = Command::new("unshare");
+        doctor.args(network.dns.arguments(programs::ctl())).args([
+            "doctor",
+            "--endpoints",
+            &endpoints,
+        ]);
+        let report = String::from_utf8(doctor.output().unwrap().stdout).unwrap();
+        assert_eq!(report.contains("host name does not resolve"), is_reported, "{report}");
+    }
+}
+
 /// Switching between a peer's URLs does not cancel slow connection attempts, and skips a URL that does not resolve.
 #[tokio::test]
 async fn slow_dns_works_with_several_peer_urls() {

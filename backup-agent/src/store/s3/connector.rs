@@ -14,7 +14,7 @@ use quorate_host::{TrustedCas, find_cause, is_lookup_failure};
 use rustls::CertificateError;
 
 use crate::error::{Result, StoreCause};
-use crate::system::http::{Http, certificate_error, read_cas, root_cause};
+use crate::system::http::{Http, ProxyError, certificate_error, read_cas, root_cause};
 
 pub fn http_client(ca_file: Option<&Path>) -> Result<SharedHttpClient> {
     let cas = ca_file.map_or_else(|| Ok(default_cas()), read_cas)?;
@@ -78,6 +78,7 @@ pub(super) fn cause_of(error: &(dyn Error + 'static)) -> Option<StoreCause> {
         }
         Some(C::UnknownIssuer | C::BadSignature) => Some(StoreCause::CertificateUntrusted),
         Some(_) => Some(StoreCause::CertificateInvalid),
+        None if find_cause::<ProxyError>(error).is_some() => Some(StoreCause::Proxy),
         None => is_lookup_failure(&root_cause(error)).then_some(StoreCause::Unresolved),
     }
 }

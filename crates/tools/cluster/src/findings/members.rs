@@ -50,6 +50,16 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         let Some((severity, title, advice)) = describe_state(snapshot, member, is_working) else {
             return loopback_peer_url(snapshot, member);
         };
+        let is_unresolved = member.addresses.iter().any(|it| it.contact.failed_lookup().is_some());
+        // This host cannot resolve the names of its containers anyway.
+        let advice = &*match is_unresolved
+            && !snapshot.audit.ports.is_stopped_container(&member.peer_urls)
+        {
+            true => {
+                format!("Its name does not resolve here: if DNS is down, fix that first. {advice}")
+            }
+            false => advice.to_owned(),
+        };
         let finding = Finding::new("member-up", severity, title)
             .about([member.id])
             .evidence(peer_reports(snapshot, member));

@@ -7,8 +7,8 @@ use super::outsiders::outsider;
 use super::recovery::{advise_recovery, if_lost_for_good};
 use super::{Finding, Severity, Thresholds, Verdict};
 use crate::model::{
-    ClusterSnapshot, Failure, MemberSnapshot, Reach, Refusal, UnmatchedEndpoint, UnmatchedState,
-    is_loopback,
+    ClusterSnapshot, Failure, MemberSnapshot, Origin, Reach, Refusal, UnmatchedEndpoint,
+    UnmatchedState, is_loopback,
 };
 use crate::plugin::Plugin;
 
@@ -49,12 +49,30 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     });
     findings
         .extend(found.map(|found| found.subject("silent").evidence(evidence(snapshot, &lines))));
+    findings.extend(reached_only_otherwise(snapshot));
     for (refusal, lines) in refusing {
         let title = format!("cannot access the cluster: {}", refusal.label());
         let finding = Finding::new("reachable", severity, title).subject(refusal.subject());
         findings.push(finding.evidence(lines.join(", ")).advice(refusal.advice()));
     }
     Verdict::Checked(findings)
+}
+
+fn unresolved(severity: Severity) -> Finding {
+    Finding::new("reachable", severity, "an endpoint's host name does not resolve").advice(
+        "Check the name in --endpoints, its record in DNS or /etc/hosts, and the name servers in /etc/resolv.conf. \
+         A container's name resolves only in its network, while it runs. Do not restart a member while DNS is down.",
+    )
+}
+
+/// Reports the given names that do not resolve, although their members respond at other addresses.
+fn reached_only_otherwise(snapshot: &ClusterSnapshot) -> Option<Finding> {
+    let responding = snapshot.members.iter().filter(|member| member.term.known().is_some());
+    let given =
+        responding.flat_map(|member| &member.addresses).filter(|it| it.origin == Origin::Given);
+    let reasons = Vec::from_iter(given.filter_map(|address| address.contact.failed_lookup()));
+    (!reasons.is_empty())
+        .then(|| unresolved(Severity::Warning).subject("unresolved").evidence(reasons.join(", ")))
 }
 
 /// Whether the endpoint belongs to a member on this host, which is reported as not responding anyway.
@@ -105,7 +123,7 @@ fn outage(snapshot: &ClusterSnapshot) -> Option<Finding> {
 fn check_the_others() -> String {
     format!(
         "The other members may be serving without it. Check that they run, and then their peer certificates, their \
-         peer URLs and the network between them. {}",
+         peer URLs, DNS and the network between them. {}",
         if_lost_for_good()
     )
 }
@@ -133,10 +151,7 @@ fn no_response(
         _ => false,
     };
     if silent.iter().all(is_unresolved) && !snapshot.audit.ports.is_held_by_recovery {
-        return finding("an endpoint's host name does not resolve").advice(
-            "Check the name in --endpoints, its record in DNS or /etc/hosts, and the name servers in /etc/resolv.conf. \
-             A container's name resolves only in its network, while it runs. Do not restart a member while DNS is down.",
-        );
+        return unresolved(severity);
     }
     let is_closed_here = |entry: &&UnmatchedEndpoint| {
         is_loopback(&entry.endpoint) && entry.failure == Some(Failure::ConnectionRefused)

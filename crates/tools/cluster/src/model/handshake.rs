@@ -53,12 +53,11 @@ pub(crate) async fn handshake(
         .with_custom_certificate_verifier(capture.clone())
         .with_client_cert_resolver(offer.clone());
     let name = ServerName::try_from(host.clone()).map_err(io::Error::other)?;
-    let connect = async {
-        let stream = relay::connect(&host, port).await?;
-        TlsConnector::from(Arc::new(config)).connect(name, stream).await
-    };
+    let deadline = tokio::time::Instant::now() + timeout;
+    let stream = relay::connect_within(&host, port, timeout).await?;
+    let connect = TlsConnector::from(Arc::new(config)).connect(name, stream);
     // Used only if no chain was captured: a handshake that fails after that point has served its purpose.
-    let failure = match tokio::time::timeout(timeout, connect).await {
+    let failure = match tokio::time::timeout_at(deadline, connect).await {
         Ok(Ok(mut stream)) => {
             // Closing with unread data resets the connection, which can fail the server's side of the handshake.
             let close = async {

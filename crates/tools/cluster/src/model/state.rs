@@ -311,6 +311,16 @@ pub enum Contact {
     },
 }
 
+impl Contact {
+    /// The error, if the address's host name does not resolve.
+    pub fn failed_lookup(&self) -> Option<&str> {
+        match self {
+            Self::Fails { reason, .. } if quorate_host::is_lookup_failure(reason) => Some(reason),
+            _ => None,
+        }
+    }
+}
+
 /// Kinds of failure, each of which implies something different about the member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
