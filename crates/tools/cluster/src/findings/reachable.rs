@@ -7,8 +7,8 @@ use super::outsiders::outsider;
 use super::recovery::{advise_recovery, if_lost_for_good};
 use super::{Finding, Severity, Thresholds, Verdict};
 use crate::model::{
-    ClusterSnapshot, Failure, MemberSnapshot, Origin, Reach, Refusal, UnmatchedEndpoint,
-    UnmatchedState, is_loopback,
+    Address, ClusterSnapshot, Failure, MemberSnapshot, Reach, Refusal, UnmatchedEndpoint,
+    UnmatchedState, is_loopback, is_same,
 };
 use crate::plugin::Plugin;
 
@@ -67,9 +67,10 @@ fn unresolved(severity: Severity) -> Finding {
 
 /// Reports the given names that do not resolve, although their members respond at other addresses.
 fn reached_only_otherwise(snapshot: &ClusterSnapshot) -> Option<Finding> {
+    let is_given =
+        |it: &&Address| snapshot.access.endpoints.iter().any(|url| is_same(url, &it.url));
     let responding = snapshot.members.iter().filter(|member| member.term.known().is_some());
-    let given =
-        responding.flat_map(|member| &member.addresses).filter(|it| it.origin == Origin::Given);
+    let given = responding.flat_map(|member| &member.addresses).filter(is_given);
     let reasons = Vec::from_iter(given.filter_map(|address| address.contact.failed_lookup()));
     (!reasons.is_empty())
         .then(|| unresolved(Severity::Warning).subject("unresolved").evidence(reasons.join(", ")))
