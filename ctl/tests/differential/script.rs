@@ -210,7 +210,8 @@ impl Invocation {
 
     /// Switches the line to the v2 API.
     pub fn in_v2(mut self) -> Invocation {
-        self.environment.push(("ETCDCTL_API".to_owned(), "2".to_owned()));
+        // A line's own variables come later, and win.
+        self.environment.insert(0, ("ETCDCTL_API".to_owned(), "2".to_owned()));
         self.is_v2 = true;
         self
     }

@@ -26,7 +26,8 @@ fn compare(text: &str, security: Option<Arc<Security>>) {
 
 /// Removes the intentional differences. `ctl/tests/own/v2.rs` covers the more lenient parsing.
 pub fn apply(_: &Invocation, mut run: Run) -> Run {
-    let stdout = String::from_utf8_lossy(&run.stdout).into_owned();
+    // The v3 commands follow etcdctl 3.7, which names a learner as such.
+    let stdout = String::from_utf8_lossy(&run.stdout).replace("added as learner", "added");
     run.stdout = match stdout.find("NAME:\n") {
         // Help texts differ, but commands, flags and arguments must match.
         Some(at) => format!("{}{}", &stdout[..at], outline(&stdout[at..])),
