@@ -11,8 +11,9 @@ use super::name_server::{NameServer, Reply};
 use super::set_up::{HOST_NAME, SetUp, generate, observed};
 use crate::network::enter_new_network;
 
-/// A member that joins asks its peer for the member list, and exits if it cannot.
-const JOIN: &str = "--name=a --initial-cluster-state=existing --unsafe-no-fsync \
+/// A member that joins asks its peer for the member list, and exits if it cannot within 10 s. The dial timeout derives
+/// from the election timeout. By default, it would end etcd's lookup while a silent name server is still awaited.
+const JOIN: &str = "--name=a --initial-cluster-state=existing --unsafe-no-fsync --election-timeout=10000 \
     --listen-client-urls=http://127.0.0.1:2379 --advertise-client-urls=http://127.0.0.1:2379 \
     --listen-peer-urls=http://127.0.0.1:2380 --initial-advertise-peer-urls=http://127.0.0.1:2380 \
     --initial-cluster=a=http://127.0.0.1:2380,b=URL";

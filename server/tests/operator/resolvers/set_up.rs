@@ -63,7 +63,8 @@ pub fn generate(seed: u64) -> SetUp {
         ),
         pick(rng, &["", "options ndots:5", "options edns0 ndots:2", "options ndots:0 unknown"]),
         pick(rng, &["", "", "options use-vc", "options single-request-reopen trust-ad"]),
-        "options timeout:2 attempts:1",
+        // Six queries in a row to a silent server must fit into the 10 s for which a joining member waits.
+        "options timeout:1 attempts:1",
     ];
     let entry = ["", "", "", "#127.2.0.1 {}", "127.2.0.1 x # {}", "127.2.0.1 {}.a.test", "x {}"];
     let entry =
