@@ -176,7 +176,10 @@ fn source(workspace: &Workspace, compared: Option<&Comparison>) -> String {
     let is_recommended = sources.first().is_some_and(|best| best.revision == revision);
     let remark = match (&workspace.inventory, compared, stored) {
         _ if base.is_some() => String::new(),
-        (Inventory::Survivor(_), ..) if !request.has_store => "; no --store to compare with".into(),
+        (Inventory::Survivor(_), ..) if !request.has_store => match request.mode() {
+            Mode::Pods(_) => "; no backup store to compare with".into(),
+            _ => "; no --store to compare with".into(),
+        },
         (Inventory::Survivor(_), _, Some(stored)) if stored.revision <= revision => {
             let relation = if stored.revision < revision { "newer than" } else { "as new as" };
             let at = stored.as_of.map(|at| format!(" of {}", time(at))).unwrap_or_default();
