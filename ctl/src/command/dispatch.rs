@@ -11,12 +11,17 @@ use crate::cli::{Cli, Command, Global, Utl, UtlCommand};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::{Format, Printer};
+use futures::future::join_all;
+use quorate_client::try_connect;
 use quorate_cluster::model::diagnose_rejection;
 use std::ffi::OsString;
 use std::time::Duration;
 
 /// How long offline commands wait for a file lock. This is etcdutl's default.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a command that has already timed out looks for the cause.
+const CAUSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs an `etcdutl` command. None of them needs a running member.
 pub fn run_utl(utl: Utl, program: &'static str) -> Outcome {
@@ -95,7 +100,21 @@ async fn connect_and_run(
              `sudo {program} --local ...` to use its own, or `sudo quoratectl detect` to see them"
         );
     }
+    if failure.is_timeout && failure.cause.is_empty() {
+        failure.cause = connection_error(&session).await.unwrap_or_default();
+    }
     Err(if failure.cause.is_empty() { failure } else { explain(failure, &session).await })
+}
+
+/// Why no endpoint accepts a connection, if that is so. A timeout has no cause if its last attempt
+/// was still connecting, which is common on a slow link.
+async fn connection_error(session: &Session) -> Option<String> {
+    let (config, endpoints) = (session.client.config(), session.endpoints());
+    let attempts = endpoints
+        .iter()
+        .map(|endpoint| async { try_connect(config, endpoint, config.dial_timeout).await.err() });
+    let errors = tokio::time::timeout(CAUSE_TIMEOUT, join_all(attempts)).await.ok()?;
+    Option::<Vec<_>>::from_iter(errors)?.first().map(ToString::to_string)
 }
 
 /// Diagnoses why the first endpoint does not respond. When a certificate is rejected, the request

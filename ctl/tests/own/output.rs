@@ -217,3 +217,15 @@ fn a_single_renewal_times_out() {
         super::ctl(&[&closed, "--command-timeout=300ms", "lease", "keep-alive", "--once", "1"]);
     assert_eq!(output.status.code(), Some(2), "{output:?}");
 }
+
+#[test]
+fn a_timeout_during_a_handshake_names_why_no_connection_works() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoints = format!("--endpoints=https://{}", listener.local_addr().unwrap());
+    // The first handshake outlasts the command, and later connections are refused.
+    let _first_connection = std::thread::spawn(move || listener.accept());
+    let output = ctl(&[&endpoints, "--dial-timeout=1m", "--command-timeout=2s", "put", "a", "b"]);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(errors.contains("Error: context deadline exceeded"), "{errors}");
+    assert!(errors.contains("Connection refused"), "{errors}");
+}
