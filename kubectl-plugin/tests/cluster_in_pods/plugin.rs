@@ -290,7 +290,7 @@ fn same_diagnosis(
     let diagnose = |mut doctor: Command| {
         let ran = doctor.output()?;
         let report: Value = serde_json::from_slice(&ran.stdout).context(format!("{ran:?}"))?;
-        println!("{}: {}", laptop.name, report["findings"]);
+        println!("{}: {}, not checked: {}", laptop.name, report["findings"], report["not_checked"]);
         let list = |name: &str| report[name].as_array().into_iter().flatten();
         let problems = list("findings").filter(|finding| finding["severity"] != "info");
         let problems = Vec::from_iter(problems.map(|finding| &finding["title"]));
