@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::style::Style;
+use ratatui::style::{Color, Style};
 use ratatui::symbols::Marker;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Axis, Chart, Dataset, GraphType, Widget};
@@ -123,12 +123,7 @@ impl Plot {
                 area.skip();
             }
         }
-        for is_on_top in [false, true] {
-            let traces = self.traces.iter().enumerate();
-            for (index, trace) in traces.filter(|(_, trace)| trace.is_on_top == is_on_top) {
-                canvas.trace(index, trace, buffer);
-            }
-        }
+        canvas.traces(&self.traces, buffer);
     }
 
     /// The symbol that stands for a trace in a legend.
@@ -218,51 +213,75 @@ struct Canvas<'a> {
     look: &'a Appearance,
 }
 
-impl Canvas<'_> {
-    fn trace(&self, index: usize, trace: &Trace, buffer: &mut Buffer) {
+/// Points that are drawn in one style. `x` goes from 0 to 1.
+struct Stroke {
+    /// No line joins two runs.
+    runs: Vec<Vec<(f64, f64)>>,
+    graph_type: GraphType,
+    /// The marker for terminals without UTF-8.
+    ascii: char,
+    style: Style,
+}
+
+impl Stroke {
+    fn of(index: usize, trace: &Trace) -> Self {
         let last = trace.samples.len().saturating_sub(1).max(1) as f64;
         let samples = trace.samples.iter().enumerate();
-        let points: Vec<(f64, f64)> =
-            samples.filter_map(|(at, value)| Some((at as f64, (*value)?))).collect();
-        let graph_type = match trace.shape {
-            Shape::Line => GraphType::Line,
-            Shape::Area => GraphType::Area,
-        };
-        // Each unbroken run is a separate dataset, so that no line crosses a gap.
-        let runs = points.chunk_by(|left, right| right.0 - left.0 < 1.5);
-        let datasets = runs.map(|run| Dataset::default().data(run).graph_type(graph_type));
-        self.paint(datasets, last, ascii_marker(index), trace.style, buffer);
+        let points = Vec::from_iter(samples.map(|(at, value)| Some((at as f64 / last, (*value)?))));
+        let runs = points.split(Option::is_none).filter(|run| !run.is_empty());
+        Self {
+            runs: runs.map(|run| run.iter().flatten().copied().collect()).collect(),
+            graph_type: match trace.shape {
+                Shape::Line => GraphType::Line,
+                Shape::Area => GraphType::Area,
+            },
+            ascii: ascii_marker(index),
+            style: trace.style,
+        }
+    }
+}
+
+impl Canvas<'_> {
+    fn traces(&self, traces: &[Trace], buffer: &mut Buffer) {
+        let mut ordered = Vec::from_iter(traces.iter().enumerate());
+        ordered.sort_by_key(|(_, trace)| trace.is_on_top);
+        let strokes = ordered.into_iter().map(|(index, trace)| Stroke::of(index, trace));
+        self.paint(&Vec::from_iter(strokes), buffer);
     }
 
     fn dotted_line(&self, value: f64, buffer: &mut Buffer) {
         let last = i64::from(self.rect.width) * DOTS_PER_COLUMN - 1;
-        let points: Vec<(f64, f64)> = (0..=last).step_by(4).map(|x| (x as f64, value)).collect();
-        let dots = std::iter::once(Dataset::default().data(&points));
-        self.paint(dots, last as f64, '.', self.look.theme.quiet, buffer);
+        let dots = Stroke {
+            runs: vec![(0..=last).step_by(4).map(|x| (x as f64 / last as f64, value)).collect()],
+            graph_type: GraphType::Scatter,
+            ascii: '.',
+            style: self.look.theme.quiet,
+        };
+        self.paint(&[dots], buffer);
     }
 
-    /// Renders the datasets off screen and copies their cells, because a [`Chart`] applies only a colour, and the plain
-    /// theme has only modifiers. `ascii` is the marker for terminals without UTF-8.
-    fn paint<'a>(
-        &self,
-        datasets: impl Iterator<Item = Dataset<'a>>,
-        x_max: f64,
-        ascii: char,
-        style: Style,
-        buffer: &mut Buffer,
-    ) {
-        let marker =
-            if self.look.symbols.is_utf8 { Marker::Braille } else { Marker::Custom(ascii) };
+    /// Renders the strokes off screen and copies their cells, because a [`Chart`] applies only a colour, and the plain
+    /// theme has only modifiers. Off screen, a cell's colour is the index of the last stroke that crosses it.
+    fn paint(&self, strokes: &[Stroke], buffer: &mut Buffer) {
+        let is_utf8 = self.look.symbols.is_utf8;
+        let datasets = (0..=u8::MAX).zip(strokes).flat_map(|(index, stroke)| {
+            let marker = if is_utf8 { Marker::Braille } else { Marker::Custom(stroke.ascii) };
+            stroke.runs.iter().map(move |run| {
+                let dataset = Dataset::default().data(run).graph_type(stroke.graph_type);
+                dataset.marker(marker).style(Color::Indexed(index))
+            })
+        });
         let mut layer = Buffer::empty(self.rect);
-        Chart::new(datasets.map(|dataset| dataset.marker(marker)).collect())
-            .x_axis(Axis::default().bounds([0.0, x_max]))
+        Chart::new(datasets.collect())
+            .x_axis(Axis::default().bounds([0.0, 1.0]))
             .y_axis(Axis::default().bounds([0.0, self.top]))
             .render(self.rect, &mut layer);
         for (position, drawn) in self.rect.positions().zip(layer.content()) {
-            if drawn.symbol() != " "
+            if let Color::Indexed(index) = drawn.fg
+                && let Some(stroke) = strokes.get(usize::from(index))
                 && let Some(cell) = buffer.cell_mut(position)
             {
-                cell.set_symbol(drawn.symbol()).set_style(Style::reset().patch(style));
+                cell.set_symbol(drawn.symbol()).set_style(Style::reset().patch(stroke.style));
             }
         }
     }
@@ -270,24 +289,46 @@ impl Canvas<'_> {
 
 #[cfg(test)]
 mod tests {
+    use ratatui::style::Modifier;
+
     use super::*;
     use crate::style::{Colours, ThemeName};
+
+    fn line(samples: &[Option<f64>]) -> Trace {
+        Trace {
+            name: Span::default(),
+            value: Span::default(),
+            samples: samples.to_vec(),
+            shape: Shape::Line,
+            style: Style::new(),
+            is_on_top: false,
+        }
+    }
+
+    fn drawn(width: u16, traces: &[Trace]) -> Buffer {
+        let look = Appearance::new(ThemeName::Plain, Colours::Sixteen, false);
+        let rect = Rect::new(0, 0, width, 2);
+        let mut buffer = Buffer::empty(rect);
+        Canvas { rect, top: 8.0, look: &look }.traces(traces, &mut buffer);
+        buffer
+    }
 
     /// Zero is drawn on the bottom row, and a missing sample is not drawn at all.
     #[test]
     fn a_gap_is_not_zero() {
-        let look = Appearance::new(ThemeName::Plain, Colours::Sixteen, false);
-        let rect = Rect::new(0, 0, 7, 2);
-        let trace = Trace {
-            name: Span::default(),
-            value: Span::default(),
-            samples: vec![Some(0.0), Some(0.0), None, None, None, Some(8.0), Some(8.0)],
-            shape: Shape::Line,
-            style: Style::new(),
-            is_on_top: false,
-        };
-        let mut buffer = Buffer::empty(rect);
-        Canvas { rect, top: 8.0, look: &look }.trace(0, &trace, &mut buffer);
-        assert_eq!(crate::once::rows(&buffer).collect::<Vec<_>>(), ["     11", "11"]);
+        let trace = line(&[Some(0.0), Some(0.0), None, None, None, Some(8.0), Some(8.0)]);
+        assert_eq!(Vec::from_iter(crate::once::rows(&drawn(7, &[trace]))), ["     11", "11"]);
+    }
+
+    #[test]
+    fn a_shared_cell_has_the_marker_and_style_of_the_trace_on_top() {
+        let on_top =
+            Trace { style: Style::new().bold(), is_on_top: true, ..line(&[Some(8.0), None]) };
+        let buffer = drawn(2, &[on_top, line(&[Some(8.0), Some(8.0)])]);
+        let cell = |x| &buffer[(x, 0)];
+        assert_eq!(
+            [0, 1].map(cell).map(|cell| (cell.symbol(), cell.fg, cell.modifier)),
+            [("1", Color::Reset, Modifier::BOLD), ("2", Color::Reset, Modifier::empty())]
+        );
     }
 }
