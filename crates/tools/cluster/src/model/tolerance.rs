@@ -59,9 +59,15 @@ pub(super) fn of(model: &Reachability) -> Tolerance {
     // One direction is often enough for etcd, but a member can also keep writing to a stream whose reader is gone.
     let are_connected = |one, other| works(one, other) && works(other, one);
     let working = voters(model, |state| state == Reach::Working);
+    let possible = possible_voters(model);
+    if working == possible && has_full_mesh(&working, working.len(), &are_connected) {
+        // It does not matter which voters fail. This spares an idle dashboard the search.
+        let spare = working.len().saturating_sub(needed).min(FAILURES_MAX);
+        return Tolerance { at_least: spare, at_most: spare };
+    }
     Tolerance {
         at_least: max_failures(&working, &|rest| has_full_mesh(rest, needed, &are_connected)),
-        at_most: max_failures(&possible_voters(model), &|rest| may_elect(model, rest)),
+        at_most: max_failures(&possible, &|rest| may_elect(model, rest)),
     }
 }
 
