@@ -7,8 +7,11 @@ use testbed::{Usage, programs};
 
 use crate::tmux::Terminal;
 
-/// Long enough for several rounds, and short enough for every test run.
-const WINDOW: Duration = Duration::from_secs(20);
+/// The dashboard starts with all its checks, including those that repeat only hourly.
+const START_UP: Duration = Duration::from_secs(10);
+
+/// The other checks repeat at least this often, so each has its true share of the window.
+const WINDOW: Duration = Duration::from_secs(60);
 
 #[test]
 #[ignore = "long"]
@@ -18,6 +21,7 @@ fn idle_cpu_and_memory_are_low() {
     let program = programs::tui().display();
     terminal.type_line(&format!("clear; {program} --endpoints {}", cluster.endpoints().join(",")));
     terminal.wait_for("7 of 7 alive");
+    std::thread::sleep(START_UP);
     let pid = u32::try_from(terminal.child()).expect("a process id");
     let (before, start) = (Usage::of(pid).expect("the dashboard runs"), Instant::now());
     std::thread::sleep(WINDOW);
