@@ -44,9 +44,14 @@ pub fn check(manifests: &[(String, String)]) -> Vec<Violation> {
     ours.flat_map(|(path, text)| crate_manifest(path, text, manifests)).collect()
 }
 
+fn dependencies(manifest: &str) -> impl Iterator<Item = (usize, String)> {
+    let sections = ["[dependencies]", "[target.'cfg(unix)'.dependencies]"];
+    sections.into_iter().flat_map(|section| entries(manifest, section))
+}
+
 fn crate_manifest(path: &str, text: &str, manifests: &[(String, String)]) -> Vec<Violation> {
     let mut found = Vec::new();
-    for (line, name) in entries(text, "[dependencies]") {
+    for (line, name) in dependencies(text) {
         let declaration = format!("[package]\nname = \"{name}\"");
         let used = manifests.iter().find(|(_, text)| text.contains(&declaration));
         if used.is_some_and(|(used, _)| !Product::of(path).may_use(Product::of(used))) {
@@ -78,7 +83,7 @@ pub fn crate_table(architecture: &str, manifests: &[(String, String)]) -> Vec<Vi
     let mut found = Vec::new();
     for (path, text) in manifests.iter().filter(|(path, _)| !path.starts_with(THIRD_PARTY)) {
         let dir = path.trim_end_matches("/Cargo.toml");
-        let entries = entries(text, "[dependencies]").into_iter().map(|(_, name)| name);
+        let entries = dependencies(text).map(|(_, name)| name);
         let actual: BTreeSet<String> = entries.filter(is_ours).map(|name| short(&name)).collect();
         let (n, line) = row(dir).unwrap_or_default();
         let cell = line.split('|').nth(3).unwrap_or_default();
