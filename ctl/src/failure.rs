@@ -35,6 +35,8 @@ pub struct Failure {
     pub hint: String,
     /// Whether the error is a timeout, without a command's own description around it.
     pub is_timeout: bool,
+    /// Whether the cluster has failed to serve the request, as opposed to rejecting it.
+    pub is_unanswered: bool,
 }
 
 impl Failure {
@@ -45,7 +47,8 @@ impl Failure {
     pub fn of_request(code: u8, error: &ClientError) -> Failure {
         let is_timeout = error.code() == Code::DeadlineExceeded
             || error.etcd() == Some(EtcdError::DeadlineExceeded);
-        Failure { is_timeout, ..Failure::new(code, error_text(error)) }
+        let is_unanswered = is_timeout || error.is_unavailable();
+        Failure { is_timeout, is_unanswered, ..Failure::new(code, error_text(error)) }
     }
 
     pub fn bad_args(text: impl Into<String>) -> Failure {

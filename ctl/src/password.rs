@@ -29,7 +29,7 @@ impl Drop for RawModeGuard {
 }
 
 /// Reads a line without echo. Returns `None` if interrupted.
-fn read_hidden() -> io::Result<Option<String>> {
+pub fn read_hidden() -> io::Result<Option<String>> {
     enable_raw_mode()?;
     let _raw = RawModeGuard;
     let mut text = String::new();

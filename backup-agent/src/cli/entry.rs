@@ -3,26 +3,15 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use quorate_advice::{Executable, Invocation, Place, Program, QUORATE};
+use quorate_advice::{Executable, Invocation, Place};
 use quorate_backup::error::BackupError;
-use quorate_recovery::host::STATE_DIR;
 
 use super::command::{CommandLine, execute, init_logs, read_command_line};
 use super::failure::Failure;
 
-/// The copy that `recover --ssh` has left on this host is on no `PATH`, so printed commands name it by a link beside it.
-fn uploaded_program() -> Option<Program> {
-    let own = std::env::current_exe().ok().filter(|own| own.starts_with(STATE_DIR))?;
-    let link = own.with_file_name(QUORATE);
-    (link.exists() || std::os::unix::fs::symlink(&own, &link).is_ok()).then_some(Program::At(link))
-}
-
 /// Runs one command line.
 pub fn run(invocation: &Invocation) -> ExitCode {
-    let mut detected = Place::detect(invocation.executable);
-    if invocation.executable == Executable::Combined && detected.program == Program::Released {
-        detected.program = uploaded_program().unwrap_or(Program::Released);
-    }
+    let detected = Place::detect(invocation.executable);
     let line = match read_command_line(invocation) {
         Ok(line) => line,
         Err(error) => return Failure::from(error).report(&detected),

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use quorate_advice::Place;
 use quorate_backup::error::BackupError;
 use quorate_recovery::error::RecoveryError;
+use quorate_recovery::host::CommandError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
@@ -21,10 +22,13 @@ impl Failure {
             Self::Backup(error) => (error.hint(), error.exit_code()),
             Self::Recovery(error) => (error.hint(), error.exit_code()),
         };
-        eprintln!("error: {self}");
-        if let Some(hint) = hint {
-            eprintln!("hint: {}", hint.render(place));
+        let error =
+            CommandError { what: self.to_string(), hint: hint.map(|hint| hint.render(place)) };
+        eprintln!("error: {}", error.what);
+        if let Some(hint) = &error.hint {
+            eprintln!("hint: {hint}");
         }
+        error.send();
         ExitCode::from(code)
     }
 }

@@ -98,6 +98,18 @@ fn the_log_settings_of_the_service_stay_with_it() {
 }
 
 #[test]
+fn a_request_that_times_out_names_doctor() {
+    let nobody = free_url();
+    let shown =
+        on_terminal(&format!("quorate ctl put a b --endpoints={nobody} --command-timeout=1s"), &[]);
+    assert!(
+        shown.contains("hint: `")
+            && shown.contains(&format!("--endpoints={nobody} doctor` says why")),
+        "{shown}"
+    );
+}
+
+#[test]
 fn doctor_speaks_and_ctl_logs_as_etcdctl_does() {
     let mistyped = [("ETCDCTL_ENDPOINT", "a:1")];
     let nobody = free_url();

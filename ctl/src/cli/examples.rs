@@ -21,6 +21,7 @@ const CTL: &[&str] = &[
     "detect",
     "detect -w json",
     "doctor",
+    "doctor --ssh",
     "doctor --upgrade-to 3.6",
     "doctor --endpoints https://10.0.0.1:2379 --cacert ca.pem --bundle support.tar.gz",
     "downgrade cancel",

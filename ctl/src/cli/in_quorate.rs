@@ -5,8 +5,18 @@ use clap::Command;
 use crate::{IN_QUORATE, PROGRAM};
 
 /// The only flags in `quorate doctor -h`.
-const DOCTOR_SHORT_HELP: [&str; 9] =
-    ["verbose", "bundle", "upgrade-to", "endpoints", "cacert", "cert", "key", "user", "write-out"];
+const DOCTOR_SHORT_HELP: [&str; 10] = [
+    "verbose",
+    "ssh",
+    "bundle",
+    "upgrade-to",
+    "endpoints",
+    "cacert",
+    "cert",
+    "key",
+    "user",
+    "write-out",
+];
 
 /// Names `quorate ctl` in the descriptions that quote a command.
 pub(super) fn rename(mut command: Command) -> Command {

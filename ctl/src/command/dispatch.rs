@@ -14,8 +14,10 @@ use crate::print::{Format, Printer};
 use futures::future::join_all;
 use quorate_advice::Call;
 use quorate_client::try_connect;
+use quorate_cluster::findings::doctor_command;
 use quorate_cluster::model::diagnose_rejection;
 use std::ffi::OsString;
+use std::io::IsTerminal;
 use std::time::Duration;
 
 /// How long offline commands wait for a file lock. This is etcdutl's default.
@@ -102,6 +104,11 @@ async fn connect_and_run(
             "the member on this host does not accept the default endpoint and TLS settings. Run \
              `{local}` to use its own, or `{detect}` to see them"
         );
+    }
+    // A script gets what etcdctl prints.
+    if failure.is_unanswered && failure.hint.is_empty() && std::io::stderr().is_terminal() {
+        let doctor = doctor_command(session.client.config(), session.place());
+        failure.hint = format!("`{doctor}` says why");
     }
     if failure.is_timeout && failure.cause.is_empty() {
         failure.cause = connection_error(&session).await.unwrap_or_default();

@@ -11,7 +11,7 @@ use quorate_host::is_loopback;
 use quorate_recovery::Operator;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::host::{
-    CommandOutput, Destination, Host, Hosts, Operation, OwnCommand, Survey,
+    CommandError, CommandOutput, Destination, Host, Hosts, Operation, OwnCommand, Survey,
 };
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -306,7 +306,7 @@ async fn run<T: DeserializeOwned>(
 ) -> Result<T> {
     let output: CommandOutput = host.run(Operation::Run(command)).await?;
     if output.exit_code != Some(0) {
-        let (what, hint) = error_and_hint(&output.stderr);
+        let (what, hint) = error_and_hint(&output);
         return Err(RecoveryError::host(format!("{destination}: {what}"), hint));
     }
     serde_json::from_str(&output.stdout).map_err(|error| {
@@ -315,14 +315,12 @@ async fn run<T: DeserializeOwned>(
     })
 }
 
-/// Reads what `Failure::report` has printed.
-fn error_and_hint(stderr: &str) -> (String, Hint) {
-    let printable = |letter: &char| *letter == '\n' || is_printable(*letter);
-    let stderr = format!("\n{}", String::from_iter(stderr.chars().filter(printable)));
-    let Some((_, report)) = stderr.rsplit_once("\nerror: ") else {
-        let last = stderr.trim_end().lines().last().unwrap_or_default();
-        return (format!("the command ended unexpectedly. {last}"), Hint::default());
+fn error_and_hint(output: &CommandOutput) -> (String, Hint) {
+    let printable =
+        |text: &str| String::from_iter(text.chars().filter(|it| *it == '\n' || is_printable(*it)));
+    let Some(CommandError { what, hint }) = &output.error else {
+        let last = output.stderr.trim_end().lines().last().unwrap_or_default();
+        return (format!("the command ended unexpectedly. {}", printable(last)), Hint::default());
     };
-    let (what, hint) = report.split_once("\nhint: ").unwrap_or((report, ""));
-    (what.trim().to_owned(), hint.trim().into())
+    (printable(what), printable(hint.as_deref().unwrap_or_default()).into())
 }

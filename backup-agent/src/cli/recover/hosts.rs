@@ -3,7 +3,7 @@
 use quorate_recovery::decision::{Better, Decision};
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::host::Destination;
-use quorate_recovery::situation::{Growth, Situation, connections, destination_of, visit};
+use quorate_recovery::situation::{Growth, Situation, connections, visit};
 use quorate_recovery::{Task, list, rejoin};
 use quorate_survey::ssh::operator_name;
 use quorate_survey::{Data, Host, ListedBy, Serving};
@@ -207,7 +207,7 @@ impl Wizard<'_> {
             growth = Some(Growth {
                 endpoint: cluster.url.clone(),
                 cluster_id: cluster.cluster_id.clone(),
-                returned: hosts.filter_map(|host| destination_of(&host.address)).collect(),
+                returned: hosts.filter_map(|host| host.address.destination()).collect(),
             });
         }
         self.ask_purpose(&cluster.cluster_id, growth.as_ref().map(|growth| (ADD_HOSTS, growth)))

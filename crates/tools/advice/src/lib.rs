@@ -25,7 +25,7 @@ pub use flags::{Flag, Flags, Repeat};
 pub use hint::Hint;
 pub use invocation::Invocation;
 pub use place::{CHART_VARIABLE, Management, Place, Via, WORKLOAD_VARIABLE, Workload};
-pub use program::{Executable, Program, QUORATE, RUN_AS, Tool};
+pub use program::{Executable, Program, QUORATE, RUN_AS, STATE_DIR, Tool};
 pub use render::ByHand;
 pub use reset::Reset;
 pub use step::{

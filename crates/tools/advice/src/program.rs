@@ -4,10 +4,16 @@ use std::env;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use serde::{Deserialize, Serialize};
+
 use crate::shell::{join, quote};
 
 /// The program that contains every tool.
 pub const QUORATE: &str = "quorate";
+
+/// Where recoveries keep their state, and `--ssh` its copy of this program. Only root can read it. The path is fixed, so
+/// that `recover` finds its journal from any working directory.
+pub const STATE_DIR: &str = "/var/lib/quorate-recovery";
 
 /// As the first argument, makes `quorate` behave as the tool that is named next, whatever its file is called.
 pub const RUN_AS: &str = "--run-as";
@@ -43,7 +49,7 @@ impl Tool {
 }
 
 /// How printed commands name our tools.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Program {
     /// As commands of `quorate`, which is on the `PATH`.
     Quorate,
@@ -145,9 +151,20 @@ impl Executable {
             Ok(path) if self == Self::Combined && Tool::of_file(&typed).is_none() => {
                 Program::At(path)
             }
+            Ok(path) if self == Self::Combined && path.starts_with(STATE_DIR) => {
+                link_beside(&path).map_or(Program::Released, Program::At)
+            }
             _ => Program::Released,
         }
     }
+}
+
+/// The copy that `--ssh` has left on this host is on no `PATH`, so printed commands name it by a link beside it.
+fn link_beside(own: &Path) -> Option<PathBuf> {
+    let link = own.with_file_name(QUORATE);
+    #[cfg(unix)]
+    let _ = std::os::unix::fs::symlink(own, &link);
+    link.exists().then_some(link)
 }
 
 /// macOS reports the link by which a program was started.

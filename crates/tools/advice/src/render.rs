@@ -54,6 +54,7 @@ impl Step {
             Self::Stop(supervisor) => sudo(supervisor.stop_command().ok_or(
                 "Once the data is saved, stop its process by hand, before the next step.",
             )?),
+            Self::Recreate(supervisor) => sudo(recreate(supervisor)?),
             Self::ReadLog(supervisor) => sudo(supervisor.log_command().ok_or("")?),
             Self::Repair(repair) => repair.line(),
             Self::RestartUnit(unit) => sudo(format!("systemctl restart {}", quote(unit))),
@@ -83,6 +84,21 @@ impl Step {
 
 fn sudo(command: impl AsRef<str>) -> String {
     format!("sudo {}", command.as_ref())
+}
+
+fn recreate(supervisor: &Supervisor) -> Result<String, ByHand> {
+    match supervisor {
+        Supervisor::Unit { .. } => Ok("systemctl daemon-reload".to_owned()),
+        Supervisor::Container { runtime, compose: Some(compose), .. }
+            if !compose.files.is_empty() =>
+        {
+            Ok(compose.create_command(runtime, &compose.service))
+        }
+        Supervisor::Container { runtime, .. } => Err(ByHand(format!(
+            "Before the last command, create the container again with `{runtime} create`, and do not start it."
+        ))),
+        Supervisor::StaticPod { .. } | Supervisor::None => Err(ByHand::default()),
+    }
 }
 
 fn after_reload(verb: &str, unit: &str) -> String {
@@ -144,6 +160,16 @@ impl Repair {
                 sudo(format!("chown {flag}{uid}{group} {}", quote(path)))
             }
             Self::KubeadmRenew(name) => sudo(format!("kubeadm certs renew {}", quote(name))),
+            Self::Enable(unit) => sudo(format!("systemctl enable {}", quote(unit))),
+            Self::AddWants(unit) => {
+                sudo(format!("systemctl add-wants multi-user.target {}", quote(unit)))
+            }
+            Self::Unmask(unit) => sudo(format!("systemctl unmask {}", quote(unit))),
+            Self::Restart(unit) => sudo(format!("systemctl restart {}", quote(unit))),
+            Self::ReloadUnits => sudo("systemctl daemon-reload"),
+            Self::RestartPolicy(name) => {
+                sudo(format!("docker update --restart unless-stopped {}", quote(name)))
+            }
         }
     }
 }

@@ -29,6 +29,8 @@ pub enum Step {
     /// Starts or restarts a member.
     Start(Start),
     Stop(Supervisor),
+    /// Applies an edit of a stopped container's definition, without starting it.
+    Recreate(Supervisor),
     ReadLog(Supervisor),
     Repair(Repair),
     RestartUnit(String),
@@ -200,6 +202,17 @@ pub enum Repair {
     },
     /// With kubeadm's name for the certificate.
     KubeadmRenew(String),
+    /// These four name a unit.
+    Enable(String),
+    /// For a unit that cannot be enabled.
+    AddWants(String),
+    Unmask(String),
+    /// Applies the edit that the fix calls for.
+    Restart(String),
+    /// Makes systemd read the edit that the fix calls for.
+    ReloadUnits,
+    /// Makes Docker start this container at boot.
+    RestartPolicy(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

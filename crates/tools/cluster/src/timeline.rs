@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::findings::{Finding, Location, Report, Rule, Severity, Thresholds, evaluate};
+use crate::findings::{Finding, Location, Memory, Report, Rule, Severity, Thresholds, evaluate};
 use crate::model::{
     Alarm, ClusterSnapshot, Measure, MemberId, MemberSnapshot, MemberState, Series, Value,
 };
@@ -42,6 +42,7 @@ pub struct Timeline {
     events: Events,
     series: Series,
     report: Report,
+    memory: Memory,
     resolved: VecDeque<Finding>,
     last: Option<PreviousState>,
 }
@@ -73,7 +74,15 @@ impl Timeline {
     pub fn new(thresholds: Thresholds) -> Self {
         let report = evaluate(&ClusterSnapshot::empty(), &thresholds);
         let (events, resolved) = (Events::default(), VecDeque::new());
-        Self { thresholds, events, series: Series::default(), report, resolved, last: None }
+        Self {
+            thresholds,
+            events,
+            series: Series::default(),
+            report,
+            memory: Memory::default(),
+            resolved,
+            last: None,
+        }
     }
 
     /// Updates the timeline with the next snapshot.
@@ -144,7 +153,9 @@ impl Timeline {
 
     /// Re-evaluates the rules. Ongoing findings keep their start time, and create another event if they get worse.
     fn update_findings(&mut self, cluster: &ClusterSnapshot) {
-        let before = std::mem::replace(&mut self.report, evaluate(cluster, &self.thresholds));
+        let mut report = evaluate(cluster, &self.thresholds);
+        self.memory.amend(cluster, &mut report);
+        let before = std::mem::replace(&mut self.report, report);
         let mut new_or_worse = Vec::new();
         for finding in &mut self.report.findings {
             let previous = before.findings.iter().find(|old| old.is_same(finding));

@@ -1,14 +1,15 @@
 //! Checks a member's URLs against this host's addresses and open ports.
 
 use crate::fault::Fault;
+use crate::log::Message;
 use crate::reasons::{ADDRESS, Next, PORT, Reason};
-use crate::settings;
+use crate::{files, settings};
 use quorate_host::{MemberUrl, is_local};
 use quorate_input::split_list;
-use quorate_installation::{Installation, PortHolder, host_root, port_holder};
+use quorate_installation::{Installation, PortHolder, foreign_holder, host_root};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 /// Each setting with etcd's default.
@@ -47,21 +48,65 @@ fn listen_urls(member: &Installation) -> impl Iterator<Item = &str> {
     })
 }
 
-/// For a member that is not running. `logged` is the reason for the last exit.
-pub(crate) fn check(member: &Installation, logged: Option<&Reason>) -> Vec<Fault> {
+/// For a member that is not running. `logged` is the reason for the last exit, with its message.
+pub(crate) fn check(member: &Installation, logged: Option<(&Reason, &Message)>) -> Vec<Fault> {
     if !shares_network(member) {
         return Vec::new();
     }
-    let address = missing_address(member).or_else(|| {
+    let logged_as = |wanted: &Reason| {
+        logged.filter(|(reason, _)| *reason == wanted).map(|(_, message)| message)
+    };
+    let address = missing_address(member).or_else(|| logged_address(member, logged_as(&ADDRESS)?));
+    let in_use = logged_as(&PORT);
+    let port = listen_urls(member).find_map(|url| taken_port(member, url, in_use.is_some()));
+    address.into_iter().chain(port.or_else(|| logged_port(member, in_use?))).collect()
+}
+
+/// The address in a message such as `listen tcp 10.0.0.1:2380: bind: …`.
+fn named_address(message: &Message) -> Option<SocketAddr> {
+    let words = message.text.split([' ', '/', '"']);
+    words.filter_map(|word| word.trim_end_matches([':', ',']).parse().ok()).next()
+}
+
+/// Tests the address that the log names, if the settings have none that this host lacks.
+fn logged_address(member: &Installation, message: &Message) -> Option<Fault> {
+    let address = named_address(message)?;
+    if is_local(&format!("http://{address}")) {
         let fix =
             "If the address comes up late at boot, start the member after `network-online.target`.";
-        (logged == Some(&ADDRESS))
-            .then(|| Fault::past(&ADDRESS, "its address was missing").fix(fix))
-    });
-    let port = listen_urls(member).find_map(|url| taken_port(member, url, logged == Some(&PORT)));
-    let port =
-        port.or_else(|| (logged == Some(&PORT)).then(|| Fault::past(&PORT, "its port was in use")));
-    address.into_iter().chain(port).collect()
+        return Some(Fault::past(&ADDRESS, "its address was missing").fix(fix));
+    }
+    let ip = address.ip();
+    if files::are_settings_newer(member, message.at) {
+        let fault = Fault::past(&ADDRESS, &format!("it listened on {ip}"));
+        return Some(fault.evidence("Its settings have changed since"));
+    }
+    let fault = Fault::of(&ADDRESS)
+        .cause(format!("it listens on {ip}, which is not an address of this host"));
+    Some(fault.fix("Its settings do not have that address. Check what `localhost` is in /etc/hosts, or put an address of this host into the listen URLs."))
+}
+
+/// Tests the port that the log names, if those in the settings are free.
+fn logged_port(member: &Installation, message: &Message) -> Option<Fault> {
+    let url = format!("http://{}", named_address(message)?);
+    match foreign_holder(&url, member) {
+        None => Some(Fault::past(&PORT, "its port was in use")),
+        Some(_) if files::are_settings_newer(member, message.at) => Some(
+            Fault::past(&PORT, "its port was in use").evidence("Its settings have changed since"),
+        ),
+        Some(_) => taken_port(member, &url, true),
+    }
+}
+
+/// A port that the next start adds, and that another program has.
+pub(crate) fn newly_taken_port(running: &Installation, next: &Installation) -> Option<Fault> {
+    let is_new = |url: &&str| {
+        listen_urls(running).all(|old| MemberUrl::new(old).port != MemberUrl::new(url).port)
+    };
+    listen_urls(next)
+        .filter(is_new)
+        .filter(|_| shares_network(running))
+        .find_map(|url| taken_port(next, url, true))
 }
 
 fn foreign_ip(url: &str) -> Option<IpAddr> {
@@ -116,6 +161,25 @@ fn with_replacement(member: &Installation, old: IpAddr, with_nat: &str) -> Fault
     if own.is_empty() { fault } else { fault.evidence(format!("This host has {own}")) }
 }
 
+/// The URL of a peer as this host has to dial it to see what the member sees. `None` if the member has its own network.
+pub(crate) fn as_member_dials(member: &Installation, url: &str) -> Option<String> {
+    if member.container.as_ref().is_some_and(|own| own.has_own_network) {
+        return None;
+    }
+    let host = MemberUrl::new(url).host;
+    // A container has its own copy of this file.
+    let file = member.pid.map(|pid| host_root().join(format!("proc/{pid}/root/etc/hosts")));
+    let hosts = file.and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
+    let address = hosts.lines().find_map(|line| {
+        let mut words = line.split('#').next()?.split_whitespace();
+        let address = words.next()?.parse::<Ipv4Addr>().ok()?;
+        words.any(|name| name.eq_ignore_ascii_case(host)).then_some(address)
+    });
+    Some(address.map_or(url.to_owned(), |address| {
+        url.replacen(&format!("//{host}"), &format!("//{address}"), 1)
+    }))
+}
+
 /// The IPv4 addresses other than loopback. In the kernel's routing table, each is followed by a line that ends in `LOCAL`.
 fn own_addresses() -> BTreeSet<String> {
     let table = std::fs::read_to_string("/proc/net/fib_trie").unwrap_or_default();
@@ -126,8 +190,8 @@ fn own_addresses() -> BTreeSet<String> {
 }
 
 fn taken_port(member: &Installation, url: &str, is_logged: bool) -> Option<Fault> {
-    let PortHolder { user, process, unit } = port_holder(url)?;
-    // In a crash loop, the member's next attempt may hold the port for a moment.
+    let PortHolder { user, process, unit, .. } = foreign_holder(url, member)?;
+    // Detection may have missed a member's process.
     let may_be_member = process
         .as_ref()
         .is_none_or(|(_, name)| ["etcd", "quorate-server"].contains(&name.as_str()));

@@ -1,20 +1,34 @@
 //! The faults in the TLS files of a member and of its known clients.
 
 use crate::fault::Fault;
+use crate::files::not_mounted;
 use crate::reasons::{KEY, MISSING_FILE, Next, PEER_TLS};
+use crate::system::{changed_at, process_start};
 use crate::tls::{
     self, CLIENT_CA, Chain, Defect, Files, PEER, PEER_CA, PEER_CLIENT, Rejection, SERVER, Unusable,
 };
 use jiff::Timestamp;
 use quorate_advice::Repair;
+use quorate_advice::text::short_duration;
 use quorate_host::{CertificateInfo, KeyError, MemberUrl, Role, host_of, is_local, is_loopback};
 use quorate_installation::{ClientFiles, Installation, Kind, client_files};
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// The ID of the faults that keep clients out, but do not keep the member from starting.
 pub(crate) const CLIENTS: &str = "client-certificate";
+
+/// kubeadm's name for each certificate of etcd's CA, and its file, from the directory of the server's.
+const KUBEADM_CERTIFICATES: [(&str, &str); 4] = [
+    ("etcd-server", "server.crt"),
+    ("etcd-peer", "peer.crt"),
+    ("etcd-healthcheck-client", "healthcheck-client.crt"),
+    ("apiserver-etcd-client", "../apiserver-etcd-client.crt"),
+];
+/// A certificate is due for renewal this long before it expires, or in the last tenth of a short life.
+const RENEWAL_SECONDS: i64 = 30 * 86_400;
 
 /// Why a running member accepts no client with TLS.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,9 +88,7 @@ impl<'a> Checker<'a> {
         let own = || {
             let has_expired = tls::has_expired(&self.get(SERVER)?.leaf());
             let fault = self.as_server().filter(|_| has_expired)?;
-            // kubeadm issues its certificates together, so they also expire together.
-            let repairs = self.all_faults().into_iter().flat_map(|other| other.repairs).collect();
-            Some(Lockout { fault: Fault { repairs, ..fault }, is_shared: false })
+            Some(Lockout { fault, is_shared: false })
         };
         let shared = |fault| Lockout { fault, is_shared: true };
         let stale = || self.stale_ca(started?, presented?).map(shared);
@@ -95,7 +107,56 @@ impl<'a> Checker<'a> {
                 && (!setting.starts_with("peer-") || tls::serves_peers(self.member))
         };
         let files = self.files.unusable.iter().filter(move |(setting, _)| is_used(setting));
-        files.filter_map(|(setting, file)| cannot_load(&label(setting), file))
+        files.filter_map(|(setting, file)| {
+            let fault = cannot_load(&label(setting), file)?;
+            let is_missing = fault.id == MISSING_FILE.id;
+            is_missing
+                .then(|| not_mounted(self.member, self.member.value(setting)))
+                .flatten()
+                .or(Some(fault))
+        })
+    }
+
+    /// A member reads its CAs only when it starts, so it still has the old ones.
+    pub(crate) fn replaced_peer_ca(&self) -> Option<Fault> {
+        let cas = self.get(PEER_CA).filter(|_| tls::serves_peers(self.member))?;
+        changed_at(&cas.path).filter(|at| Some(*at) > self.member.pid.and_then(process_start))?;
+        let chain = self.get(PEER)?;
+        let rejection = chain.verify(&[], None, Some(cas)).err();
+        let rejection = rejection.filter(|it| matches!(it, Rejection::OtherCa(_)))?;
+        Some(Fault {
+            needs_peers: true,
+            ..self.rejected(PEER_TLS.id, &label(PEER), chain, &rejection)
+        })
+    }
+
+    /// The connections that it has open were made with an earlier certificate.
+    pub(crate) fn lacks_client_usage(&self) -> Option<Fault> {
+        let is_client_too =
+            self.member.value(PEER_CLIENT).is_empty() && self.get(PEER_CA).is_some();
+        let chain = self.get(PEER).filter(|_| is_client_too && tls::serves_peers(self.member))?;
+        let info =
+            Some(chain.leaf()).filter(|info| info.usage.is_some_and(|it| !it.client_auth))?;
+        let cause = "after a restart, its peers would reject it: its peer certificate does not allow clientAuth";
+        let fault = Fault::new(PEER_TLS.id, cause)
+            .evidence(describe(&chain.path, &info))
+            .fix("Reissue it with both serverAuth and clientAuth.");
+        Some(Fault { needs_peers: true, ..without_restart(fault) })
+    }
+
+    /// The command that renews every certificate of etcd's CA that is due on this host, if its installer has one.
+    pub(crate) fn renewal(&self) -> Option<Repair> {
+        let dir = self.get(SERVER)?.path.parent().filter(|_| self.member.kind == Kind::Kubeadm)?;
+        let is_due = |(_, file): &(&str, &str)| {
+            Chain::read(&dir.join(file)).is_ok_and(|chain| is_due(&chain.leaf()))
+        };
+        let name = match Vec::from_iter(KUBEADM_CERTIFICATES.into_iter().filter(is_due))[..] {
+            [] => return None,
+            [(name, _)] => name,
+            // kubeadm has issued the others of the node on the same day.
+            _ => "all",
+        };
+        Some(Repair::KubeadmRenew(name.to_owned()))
     }
 
     /// Its server certificate may have another CA than its clients'.
@@ -176,7 +237,42 @@ impl<'a> Checker<'a> {
         };
         let clients = self.member.tls.iter().flat_map(|_| client_files());
         let clients = clients.filter(|client| client.endpoints.iter().any(is_own));
-        clients.filter_map(|client| self.of_client(&client)).collect()
+        let mut faults = Vec::from_iter(clients.filter_map(|client| self.of_client(&client)));
+        faults.extend(self.of_health_check());
+        faults
+    }
+
+    /// `kubectl quorate` and the agent's DaemonSet connect with it. If this program does, it is checked as that.
+    fn of_health_check(&self) -> Option<Fault> {
+        let cas = self.get(CLIENT_CA).filter(|_| self.member.kind == Kind::Kubeadm)?;
+        let file = cas.path.with_file_name(KUBEADM_CERTIFICATES[2].1);
+        let is_used_here =
+            self.member.tls.as_ref().is_some_and(|tls| tls.cert.as_ref() == Some(&file));
+        let chain = Chain::read(&file).ok().filter(|_| !is_used_here)?;
+        self.as_client("the client certificate for health checks and backups", &chain)
+    }
+
+    /// Without a CA, the member asks for no certificate.
+    fn as_client(&self, label: &str, chain: &Chain) -> Option<Fault> {
+        if let Err(rejection) = chain.verify(&[Role::Client], None, Some(self.get(CLIENT_CA)?)) {
+            return Some(self.rejected(CLIENTS, label, chain, &rejection));
+        }
+        let info = Some(chain.leaf()).filter(is_due)?;
+        let left =
+            Duration::from_secs((info.not_after - Timestamp::now().as_second()).unsigned_abs());
+        let fault = Fault::new(CLIENTS, format!("{label} expires in {}", short_duration(left)));
+        let repairs = Vec::from_iter(self.renewal_of(&chain.path));
+        Some(without_restart(Fault {
+            repairs,
+            ..fault.evidence(describe(&chain.path, &info)).fix("Renew it.")
+        }))
+    }
+
+    fn renewal_of(&self, certificate: &Path) -> Option<Repair> {
+        let is_kubeadms = KUBEADM_CERTIFICATES
+            .iter()
+            .any(|(_, file)| Path::new(file).file_name() == certificate.file_name());
+        self.renewal().filter(|_| is_kubeadms)
     }
 
     fn of_client(&self, ClientFiles { name, tls, .. }: &ClientFiles) -> Option<Fault> {
@@ -186,11 +282,8 @@ impl<'a> Checker<'a> {
             let (presented, cas) = (read(&tls.cert)?, read(&tls.ca)?);
             if let Some(chain) = &presented {
                 tls.key.iter().try_for_each(|key| chain.check_key(key))?;
-                // Without a CA, the member asks for no certificate.
-                if let Some(Err(rejection)) =
-                    self.get(CLIENT_CA).map(|cas| chain.verify(&[Role::Client], None, Some(cas)))
-                {
-                    return Ok(Some(self.rejected(CLIENTS, &own, chain, &rejection)));
+                if let Some(fault) = self.as_client(&own, chain) {
+                    return Ok(Some(fault));
                 }
             }
             Ok(self.get(SERVER).and_then(|chain| {
@@ -218,11 +311,21 @@ impl<'a> Checker<'a> {
                 Fault::new(id, format!("{label} {problem}")).evidence(describe(path, &info))
             }
         };
+        if info.not_before > Timestamp::now().as_second() {
+            return without_restart(fault.fix(
+                "Correct the clock of this host, or of the one that has issued it. In the latter case, issue it again.",
+            ));
+        }
         let has_expired = tls::has_expired(&info);
-        let fault = reissue(fault, self.member, path, has_expired);
+        let fault = reissue(fault, self.member, self.renewal_of(path), has_expired);
         let renews_at_start = has_expired && matches!(self.member.kind, Kind::K3s | Kind::Rke2);
         if id == CLIENTS && !renews_at_start { without_restart(fault) } else { fault }
     }
+}
+
+fn is_due(info: &CertificateInfo) -> bool {
+    let notice = RENEWAL_SECONDS.min((info.not_after - info.not_before) / 10);
+    info.not_after - Timestamp::now().as_second() < notice.max(0)
 }
 
 /// Certificates are read again for each connection.
@@ -283,15 +386,6 @@ fn cannot_load(label: &str, Unusable { path, defect }: &Unusable) -> Option<Faul
     Some(Fault::of(&KEY).cause(format!("the key of {label} {problem}")).evidence(evidence))
 }
 
-/// `mv` and `cp -p` keep the modification time, so this is the time of the inode.
-fn changed_at(file: &Path) -> Option<Timestamp> {
-    let metadata = file.metadata().ok()?;
-    #[cfg(unix)]
-    return Timestamp::from_second(std::os::unix::fs::MetadataExt::ctime(&metadata)).ok();
-    #[cfg(not(unix))]
-    metadata.modified().ok()?.try_into().ok()
-}
-
 fn renew_ca(id: &str, file: &Path, last: &CertificateInfo) -> Fault {
     Fault::new(id, format!("the CA {} has expired", file.display())).evidence(describe(file, last)).fix(
         "Renew the CA certificate with its existing key (`openssl x509 -in OLD -signkey KEY -days 3650 -out NEW`), and install it \
@@ -309,18 +403,14 @@ fn describe(file: &Path, info: &CertificateInfo) -> String {
 }
 
 /// Adds the advice for a certificate that the other side rejects.
-fn reissue(fault: Fault, member: &Installation, cert: &Path, has_expired: bool) -> Fault {
-    let stem = cert.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
-    let prefix = match stem {
-        "server" | "peer" => Some("etcd-"),
-        "apiserver-etcd-client" => Some(""),
-        _ => None,
-    };
-    match (member.kind, prefix) {
-        (Kind::Kubeadm, Some(prefix)) if has_expired => {
-            let repairs = vec![Repair::KubeadmRenew(format!("{prefix}{stem}"))];
-            Fault { repairs, ..fault.fix("Renew it.") }
-        }
+fn reissue(
+    fault: Fault,
+    member: &Installation,
+    renewal: Option<Repair>,
+    has_expired: bool,
+) -> Fault {
+    match (member.kind, renewal) {
+        (_, Some(renewal)) if has_expired => Fault { repairs: vec![renewal], ..fault.fix("Renew it.") },
         (Kind::K3s | Kind::Rke2, _) if has_expired => {
             fault.fix(format!("{} renews it when it starts.", member.kind))
         }

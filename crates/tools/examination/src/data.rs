@@ -2,13 +2,15 @@
 //!
 //! The member may start at any moment, so nothing here takes a lock or writes.
 
-use crate::fault::Fault;
-use crate::reasons::{DAMAGE, PERMISSION, Reason, SPACE};
+use crate::fault::{Fault, Weight};
+use crate::reasons::{DAMAGE, Next, PERMISSION, READ_ONLY, Reason, SPACE};
+use crate::{files, settings, system};
 use quorate_advice::Repair;
 use quorate_etcd_files::Error;
 use quorate_etcd_files::bbolt::Database;
 use quorate_etcd_files::datadir::DataDir;
 use quorate_etcd_files::disk::{Disk, OsDisk};
+use quorate_etcd_files::rows::Member;
 use quorate_etcd_files::wal::Reader;
 use quorate_installation::{Installation, Mount, Owner};
 use std::path::{Path, PathBuf};
@@ -16,6 +18,10 @@ use std::sync::Arc;
 
 /// etcd allocates its next WAL segment when it starts.
 const SEGMENT_BYTES: u64 = 64 * MB;
+/// The step in which a large database grows.
+const GROWTH_BYTES: u64 = 16 * MB;
+/// The next segment, and the one that etcd then prepares.
+const RESERVE_BYTES: u64 = 2 * SEGMENT_BYTES;
 const MB: u64 = 1_000_000;
 /// With less, neither server can write for long.
 const FREE_BYTES_MIN: u64 = 1 << 20;
@@ -30,9 +36,9 @@ pub fn identity(member: &Installation) -> Option<(u64, u64)> {
     Some((found.cluster_id(), found.node_id()))
 }
 
-/// How many members its database lists, if that can be read.
-pub(crate) fn n_members(member: &Installation) -> Option<usize> {
-    Some(data_dir(member)?.stored_members().ok()?.len()).filter(|n_members| *n_members > 0)
+/// The members that its database lists. Empty if that cannot be read.
+pub fn stored_members(member: &Installation) -> Vec<Member> {
+    data_dir(member).and_then(|dir| dir.stored_members().ok()).unwrap_or_default()
 }
 
 /// The mount that holds a path of this host, and the rest of that path.
@@ -49,6 +55,38 @@ pub fn is_ephemeral(member: &Installation, path: &Path) -> bool {
     mount_of(member, path).is_some_and(|(mount, _)| {
         mount.container == Path::new("/")
             || member.container.iter().any(|own| !own.lasting_mounts.contains(&mount.container))
+    })
+}
+
+pub(crate) fn has_ephemeral_data(member: &Installation) -> bool {
+    !member.has_data_on_host() || is_ephemeral(member, &member.data_dir)
+}
+
+/// The data directory as its container sees it.
+pub(crate) fn dir_inside(member: &Installation) -> PathBuf {
+    match mount_of(member, &member.data_dir) {
+        Some((mount, below)) => mount.container.components().chain(below.components()).collect(),
+        None => member.data_dir.clone(),
+    }
+}
+
+/// The sentence that gives a container a volume for its data.
+pub(crate) fn volume_advice(member: &Installation) -> String {
+    let name = member.name.replace('/', "-");
+    let inside = dir_inside(member);
+    format!(
+        "Add the volume /var/lib/etcd-{name}:{} to {}.",
+        inside.display(),
+        settings::definition(member)
+    )
+}
+
+/// Whether it has a data directory, but certainly no segment of the WAL.
+pub(crate) fn lacks_wal(member: &Installation) -> bool {
+    let is_segment = |entry: std::fs::DirEntry| entry.path().extension() == Some("wal".as_ref());
+    data_dir(member).is_some_and(|dir| match dir.wal().read_dir() {
+        Ok(entries) => !entries.flatten().any(is_segment),
+        Err(error) => error.kind() == std::io::ErrorKind::NotFound && dir.member().is_dir(),
     })
 }
 
@@ -74,7 +112,7 @@ pub(crate) fn check(
     seeks_damage: bool,
 ) -> Vec<Fault> {
     let denied = logged.filter(|(reason, _)| **reason == PERMISSION).map(|(_, message)| message);
-    let mut faults = Vec::from_iter(denied.and_then(|message| unreadable_file(member, message)));
+    let mut faults = Vec::from_iter(denied.and_then(|message| files::denied(member, message)));
     if let Some(dir) = data_dir(member) {
         faults.extend(foreign_owner(member, &dir, denied.is_some() && faults.is_empty()));
         faults.extend(denied.filter(|_| faults.is_empty()).and_then(|_| closed_parent(member)));
@@ -89,22 +127,8 @@ pub(crate) fn check(
     faults
 }
 
-/// A certificate or key that the message names, and that belongs to another user.
-fn unreadable_file(member: &Installation, message: &str) -> Option<Fault> {
-    let owner = member.owner.filter(|owner| owner.uid != 0)?;
-    let mut paths = member
-        .settings
-        .keys()
-        .filter(|name| name.ends_with("-file"))
-        .map(|name| member.value(name));
-    let file = member.host_path(paths.find(|path| !path.is_empty() && message.contains(path))?)?;
-    let (uid, _) =
-        system::ownership(&file).filter(|(uid, mode)| *uid != owner.uid && mode & 0o004 == 0)?;
-    let fault = Fault::of(&PERMISSION).cause(format!("it may not read {}", file.display()));
-    let evidence = format!("It runs as user {}, and the file belongs to user {uid}", owner.uid);
-    let repairs =
-        vec![Repair::Chown { uid: owner.uid, gid: None, path: file, is_recursive: false }];
-    Some(Fault { repairs, ..fault.evidence(evidence).fix("Give the file to the member's user.") })
+pub(crate) fn closed_to_user(member: &Installation) -> Option<Fault> {
+    foreign_owner(member, &data_dir(member)?, false)
 }
 
 /// Groups and ACLs can grant access too. So unless the server was denied, only files that are closed to all but their
@@ -158,18 +182,61 @@ fn missing_directory(member: &Installation, logged: &Reason) -> Option<Fault> {
 }
 
 fn full_disk(member: &Installation, dir: &DataDir, is_logged: bool) -> Option<Fault> {
-    let is_root = member.owner.is_none_or(|owner| owner.uid == 0);
     let limit = if is_logged { SEGMENT_BYTES } else { FREE_BYTES_MIN };
     [dir.root(), &dir.wal()].into_iter().find_map(|path| {
-        let lack = match system::free_space(path, is_root)? {
-            (_, Some(0)) => "no free inodes".to_owned(),
-            (free, _) if free < limit => {
+        let space = system::space(path, runs_as_root(member))?;
+        let lack = match (space.free_inodes, space.free_bytes) {
+            (Some(0), _) => "no free inodes".to_owned(),
+            (_, free) if free < limit => {
                 format!("{} MB free, and needs {} MB to start", free / MB, SEGMENT_BYTES / MB)
             }
             _ => return None,
         };
         Some(Fault::of(&SPACE).evidence(format!("{} has {lack}", path.display())))
     })
+}
+
+fn runs_as_root(member: &Installation) -> bool {
+    member.owner.is_none_or(|owner| owner.uid == 0)
+}
+
+/// For a member that runs. What counts is what the server allocates next, and not the share of the disk that is in use.
+pub(crate) fn at_next_write(member: &Installation) -> Option<Fault> {
+    let mut dirs = [Some(&member.data_dir), member.wal_dir.as_ref()].into_iter().flatten();
+    let fault = dirs.find_map(|dir| {
+        let space = system::space(dir, runs_as_root(member))?;
+        let full = |weight, cause: &str, lack: String| {
+            let fault =
+                Fault::of(&SPACE).cause(cause).evidence(format!("{} has {lack}", dir.display()));
+            Some(Fault { weight, ..fault })
+        };
+        let free = format!(
+            "{} MB free. The server allocates {} MB at a time",
+            space.free_bytes / MB,
+            SEGMENT_BYTES / MB
+        );
+        let is_full = "its disk is full, so it will fail at one of the next writes";
+        match space.free_bytes {
+            _ if space.is_read_only && is_read_only_inside(member, dir) => {
+                Some(Fault { weight: Weight::Critical, ..Fault::of(&READ_ONLY) })
+            }
+            _ if space.free_inodes == Some(0) => {
+                full(Weight::Critical, is_full, "no free inodes".into())
+            }
+            ..GROWTH_BYTES => full(Weight::Critical, is_full, free),
+            GROWTH_BYTES..RESERVE_BYTES => full(Weight::Warning, "its disk is almost full", free),
+            _ => None,
+        }
+    })?;
+    Some(Fault { next: Next::Nothing, ..fault })
+}
+
+/// This program may run in a service that has the host's files read-only.
+fn is_read_only_inside(member: &Installation, dir: &Path) -> bool {
+    let inside =
+        mount_of(member, dir).map_or(dir.to_owned(), |(mount, below)| mount.container.join(below));
+    let path = format!("/proc/{}/root{}", member.pid.unwrap_or_default(), inside.display());
+    system::space(Path::new(&path), true).is_some_and(|space| space.is_read_only)
 }
 
 /// The damage that certainly stops a server: in the database's meta pages, or in the last WAL segment.
@@ -188,36 +255,4 @@ fn damage(dir: &DataDir) -> Option<Fault> {
         matches!(&error, Error::Damaged { path, .. } if *path == last).then_some(error)
     };
     Some(Fault::of(&DAMAGE).evidence(in_database().or_else(in_wal)?.to_string()))
-}
-
-#[cfg(unix)]
-mod system {
-    use std::os::unix::fs::MetadataExt;
-    use std::path::Path;
-
-    /// The owner's ID and the mode.
-    pub fn ownership(path: &Path) -> Option<(u32, u32)> {
-        path.metadata().ok().map(|metadata| (metadata.uid(), metadata.mode()))
-    }
-
-    /// The free bytes, and the free inodes if the file system has a fixed number.
-    pub fn free_space(path: &Path, is_root: bool) -> Option<(u64, Option<u64>)> {
-        let disk = rustix::fs::statvfs(path).ok().filter(|disk| disk.f_blocks > 0)?;
-        let blocks = if is_root { disk.f_bfree } else { disk.f_bavail };
-        Some((blocks.saturating_mul(disk.f_frsize), (disk.f_files > 0).then_some(disk.f_ffree)))
-    }
-}
-
-/// Members are detected only on Linux.
-#[cfg(not(unix))]
-mod system {
-    use std::path::Path;
-
-    pub fn ownership(_: &Path) -> Option<(u32, u32)> {
-        None
-    }
-
-    pub fn free_space(_: &Path, _: bool) -> Option<(u64, Option<u64>)> {
-        None
-    }
 }

@@ -4,9 +4,11 @@
 //! opens a connection, takes a lock or changes a file, so it is safe beside a member that runs or may start.
 //!
 //! For a member that does not serve, [`examine`] starts from its last attempt to start: `log` finds the line that ended it, and
-//! `reasons` knows what that line means. `addresses`, `flags`, `data` and `certificates` then look at the host as it is now, to
-//! name the address, flag or file at fault, and to find what would stop the next attempt. For a running member, they and
-//! `open_files` find what its clients or its next start would meet.
+//! `reasons` knows what that line means. `addresses`, `flags`, `files`, `data` and `certificates` then look at the host as it
+//! is now, to name the address, flag or file at fault, and to find what would stop the next attempt.
+//!
+//! For a running member, `history` explains its restarts. `outlook` applies the same checks to the settings of its next start,
+//! of which `edits` judges those that have changed, and asks what its next write and a reboot would do.
 //!
 //! The result is plain data. What it means for the cluster, and the commands that follow, are up to the caller.
 
@@ -14,30 +16,37 @@ mod addresses;
 mod agent;
 mod certificates;
 mod data;
+mod edits;
 mod fault;
+mod files;
 mod flags;
+mod history;
 mod log;
 mod log_reader;
 mod member;
 mod open_files;
+mod outlook;
 mod reasons;
 mod redact;
 pub mod settings;
 mod start;
 mod supervisor;
+mod system;
 pub mod tls;
 pub mod upgrade;
 
 pub use addresses::{ForeignAddress, missing_address};
 pub use agent::{BACKUP_UNIT, BackupService, Recovery, RecoveryKind};
 pub use certificates::Lockout;
-pub use data::{identity, is_ephemeral, mount_of};
-pub use fault::Fault;
+pub use data::{identity, is_ephemeral, mount_of, stored_members};
+pub use fault::{Fault, Weight};
+pub use history::RESTARTS;
 pub use log::Level;
 pub use log_reader::{LogEntry, LogReader, MemberLog};
-pub use member::{Examined, Quote, State, Symptom, examine, examine_serving};
+pub use member::{Examined, Peer, Quote, State, Symptom, examine, examine_serving};
 pub use open_files::Deleted;
-pub use reasons::{NO_PEERS, Next, PEER_CERTIFICATE, START_TIMEOUT};
+pub use outlook::VOLATILE_DATA;
+pub use reasons::{NO_PEERS, NOT_ACCEPTED, Next, PEER_CERTIFICATE, START_TIMEOUT};
 pub use redact::archived_log;
 pub use start::{failed_start, obstacle};
 pub use supervisor::supervisor_of;

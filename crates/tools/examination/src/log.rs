@@ -3,7 +3,7 @@
 //! A server's log is full of harmless errors, and quotes its clients' keys. So a line counts only if its level says
 //! that it ended the attempt, and only if it was written shortly before that end.
 
-use crate::reasons::{DEPENDENCY, EXITS, KUBELET, Reason, WAITS};
+use crate::reasons::{DEPENDENCY, EXITS, KUBELET, Reason, SLOW_DISK, WAITS};
 use jiff::{SignedDuration, Timestamp};
 use quorate_installation::{Attempt, Ending, LogLine, Writer};
 use serde_json::Value;
@@ -11,7 +11,12 @@ use serde_json::Value;
 /// Longer than a shutdown after a fatal error, and than the interval at which a waiting member repeats its warnings.
 const WINDOW: SignedDuration = SignedDuration::from_secs(30);
 
+/// etcd logs each write that takes more than a second.
+const SLOW_WRITES_MIN: usize = 3;
+
 const READY: &str = "ready to serve client requests";
+/// The first message of etcd since 3.5 and of Quorate, and of earlier releases.
+const STARTED: [&str; 2] = ["Running:", "etcd Version:"];
 const SIGNALLED: [&str; 3] =
     ["received signal; shutting down", "received terminated signal", "received interrupt signal"];
 /// The beginnings of messages that are fatal although their level is lower.
@@ -55,13 +60,20 @@ pub(crate) struct Clue<'a> {
 /// The messages of an attempt since it was last ready.
 pub(crate) struct Log {
     messages: Vec<Message>,
-    pub was_ready: bool,
+    pub ready_at: Option<Timestamp>,
+    /// Whether the log reaches back to the start.
+    pub has_start: bool,
+    signal: Option<Message>,
     is_running: bool,
     /// If not, only a fatal message can show that it has.
     may_have_failed: bool,
 }
 
 impl Message {
+    fn is_start(&self) -> bool {
+        STARTED.iter().any(|start| self.text.starts_with(start))
+    }
+
     pub(crate) fn parse(line: &LogLine) -> Self {
         let (level, text) = match (line.writer, json(&line.text)) {
             (Writer::Supervisor, _) => (Level::Supervisor, line.text.clone()),
@@ -121,8 +133,19 @@ fn text(line: &str) -> (Level, String) {
 
 impl Log {
     pub(crate) fn of(attempt: &Attempt, now: Timestamp) -> Self {
+        Self::new(attempt.log.iter().flatten().map(Message::parse).collect(), attempt, now)
+    }
+
+    /// For a log that may begin with earlier attempts.
+    pub(crate) fn of_last_run(attempt: &Attempt, now: Timestamp) -> Self {
         let mut all = Vec::from_iter(attempt.log.iter().flatten().map(Message::parse));
+        Self::new(all.split_off(all.iter().rposition(Message::is_start).unwrap_or(0)), attempt, now)
+    }
+
+    fn new(mut all: Vec<Message>, attempt: &Attempt, now: Timestamp) -> Self {
+        let has_start = all.iter().any(Message::is_start);
         let ready = all.iter().rposition(|message| message.text.starts_with(READY));
+        let ready_at = ready.map(|at| all[at].at);
         let mut messages = all.split_off(ready.map_or(0, |at| at + 1));
         let is_running = attempt.ending == Ending::Running;
         // The supervisor's first message after the server's last one dates the exit.
@@ -131,19 +154,34 @@ impl Log {
             .iter()
             .rposition(is_own)
             .map(|at| messages.get(at + 1).unwrap_or(&messages[at]).at);
-        let end = exit.filter(|_| !is_running).unwrap_or(now);
+        // A start that retries with a backoff can be silent for minutes.
+        let is_starting = has_start && ready_at.is_none();
+        let end = exit.filter(|_| !is_running || is_starting).unwrap_or(now);
         // A server that shuts down logs errors about its own closed sockets.
-        let mut is_signalled = false;
+        let mut signal = None;
         messages.retain(|message| {
-            is_signalled |= SIGNALLED.iter().any(|start| message.text.starts_with(start));
-            !is_own(message) || (!is_signalled && end.duration_since(message.at) < WINDOW)
+            if signal.is_none() && SIGNALLED.iter().any(|start| message.text.starts_with(start)) {
+                signal = Some(message.clone());
+            }
+            !is_own(message) || (signal.is_none() && end.duration_since(message.at) < WINDOW)
         });
         let may_have_failed = match attempt.ending {
             Ending::Failed(_) => true,
-            Ending::Unknown => !is_signalled,
+            Ending::Unknown => signal.is_none(),
             Ending::Running | Ending::Stopped => false,
         };
-        Self { messages, was_ready: ready.is_some(), is_running, may_have_failed }
+        Self { messages, ready_at, has_start, signal, is_running, may_have_failed }
+    }
+
+    /// The message with which the server has reacted to SIGTERM or SIGINT.
+    pub(crate) fn signal(&self) -> Option<Clue<'_>> {
+        Some(Clue { reason: None, message: self.signal.as_ref()? })
+    }
+
+    /// The last recent warning or error, for when nothing else explains the member.
+    pub(crate) fn last_complaint(&self) -> Option<Clue<'_>> {
+        let is_complaint = |it: &&Message| matches!(it.level, Level::Warning | Level::Error);
+        Some(Clue { reason: None, message: self.messages.iter().rfind(is_complaint)? })
     }
 
     /// Why the process has exited, or was not started.
@@ -181,13 +219,22 @@ impl Log {
 
     /// Why the member does not join its peers.
     pub(crate) fn wait(&self) -> Option<Clue<'_>> {
-        WAITS.iter().find_map(|&reason| {
-            let is_clue = |message: &&Message| {
-                matches!(message.level, Level::Warning | Level::Error)
-                    && reason.matches(&message.text)
-            };
-            Some(Clue { reason: Some(reason), message: self.messages.iter().rfind(is_clue)? })
-        })
+        WAITS.iter().find_map(|reason| self.warning(reason))
+    }
+
+    pub(crate) fn slow_disk(&self) -> Option<Clue<'_>> {
+        self.warning(&SLOW_DISK)
+    }
+
+    fn warning(&self, reason: &'static Reason) -> Option<Clue<'_>> {
+        let is_clue = |message: &&Message| {
+            matches!(message.level, Level::Warning | Level::Error) && reason.matches(&message.text)
+        };
+        let mut clues = self.messages.iter().rev().filter(is_clue);
+        let message = clues.next()?;
+        // Any disk has a slow write now and then.
+        let is_outlier = *reason == SLOW_DISK && clues.count() < SLOW_WRITES_MIN - 1;
+        (!is_outlier).then_some(Clue { reason: Some(reason), message })
     }
 }
 

@@ -2,16 +2,19 @@
 
 use crate::addresses::{self, ForeignAddress};
 use crate::certificates::{CLIENTS, Checker, Lockout};
-use crate::fault::Fault;
+use crate::fault::{Fault, Weight};
 use crate::log::{Clue, Log};
 use crate::open_files::{self, Deleted};
-use crate::reasons::{PEER_TLS, TIMEOUT, UNRESOLVED_PEER};
+use crate::outlook::Outlook;
+use crate::reasons::{MISSING_FILE, PEER_TLS, SLOW_DISK, TIMEOUT, UNRESOLVED_PEER};
 use crate::settings::{self, Places};
 use crate::supervisor::supervisor_of;
-use crate::{data, flags, redact};
+use crate::system::process_start;
+use crate::{data, files, flags, history, outlook, redact};
 use jiff::{SignedDuration, Timestamp};
-use quorate_advice::Supervisor;
-use quorate_installation::{Attempt, Ending, Installation, host_root, last_attempt};
+use quorate_advice::{Repair, Supervisor};
+use quorate_etcd_files::rows::Member;
+use quorate_installation::{Attempt, Control, Ending, Installation, last_attempt};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -32,13 +35,17 @@ pub struct Examined {
     pub state: State,
     pub pid: Option<u32>,
     pub started: Option<Timestamp>,
+    /// Whether the log of its last start shows that it has been ready.
+    pub has_served: bool,
     /// How the supervisor describes the failure, such as `exit status 1`.
     pub failure: Option<String>,
     /// Why it does not serve, if that is known.
     pub cause: Option<Fault>,
     /// The line of its log that ended the last start, or that says what it waits for.
     pub quote: Option<Quote>,
-    /// What would stop its next start, or keeps some clients out.
+    /// The last warning in its log, if no line explains it.
+    pub complaint: Option<Quote>,
+    /// What would stop its next write or start, keeps some clients out, or has restarted it.
     pub faults: Vec<Fault>,
     /// A recent line of its log which shows that another cluster takes it for a member.
     pub foreign_peers: Option<Quote>,
@@ -55,19 +62,41 @@ pub struct Examined {
     pub places: Places,
     /// By setting.
     pub certificates: BTreeMap<String, PathBuf>,
+    /// Renews all of them, and its clients', that are due.
+    pub renewal: Option<Repair>,
+    /// Its heartbeat interval and its election timeout.
+    pub raft_timeouts_ms: Option<[u64; 2]>,
+    /// The quota of its next start, if its settings now have another.
+    pub new_quota_bytes: Option<u64>,
     pub data_dir: PathBuf,
     /// As its container sees it.
     pub data_dir_inside: PathBuf,
     pub is_data_missing: bool,
+    /// It has other data than that.
+    pub is_wal_missing: bool,
     /// If its own is missing, a directory beside it that has a member's data.
     pub data_nearby: Option<PathBuf>,
     /// Its data does not outlast its container.
     pub is_data_ephemeral: bool,
+    /// The sentence that gives its container a volume, if so.
+    pub volume_advice: String,
     /// According to its database, which is read only if it does not run.
     pub n_members: Option<usize>,
     pub peer_urls: Vec<String>,
     /// Names and peer URLs. They may be long out of date, because only the first start uses them.
     pub initial_cluster: Vec<(String, String)>,
+    /// Whether it would join a cluster, and not found one, if it had no data.
+    pub joins: bool,
+    /// The other members in its data, or else in its settings. Empty if this host cannot dial them as it does.
+    pub peers: Vec<Peer>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Peer {
+    pub name: String,
+    pub url: String,
+    /// `url` with the address that the member's own hosts file has for it.
+    pub dialled: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,11 +127,17 @@ pub struct Symptom<'a> {
 /// Examines a member that responds. Its log is read only if it `is_alone` in its cluster, because the warnings there may
 /// otherwise be about a broken peer.
 pub fn examine_serving(member: &Installation, is_alone: bool) -> Examined {
-    let foreign_peers =
-        is_alone.then(|| last_attempt(member, Timestamp::now())).and_then(|attempt| {
-            Some(quote(&attempt, &Log::of(&attempt, Timestamp::now()).foreign_request()?))
-        });
-    Examined { foreign_peers, ..running(member, &Checker::new(member)) }
+    let mut found = running(member, &Checker::new(member));
+    if is_alone {
+        let attempt = last_attempt(member, Timestamp::now());
+        let log = Log::of(&attempt, Timestamp::now());
+        found.foreign_peers = log.foreign_request().map(|clue| quote(&attempt, &clue));
+        found.faults.extend(log.slow_disk().map(|clue| {
+            let evidence = format!("From {}: {}", attempt.source, quote(&attempt, &clue).text);
+            Fault::of(&SLOW_DISK).evidence(evidence)
+        }));
+    }
+    found
 }
 
 /// Examines a member that does not respond. `since` is a time before it was detected. Blocks for up to eight seconds if it
@@ -136,14 +171,20 @@ pub(crate) fn examine_with(
     let mut wait = has_waited.then(|| log.wait()).flatten();
     // A lost peer can take its name with it, so this is never the cause.
     let unresolved = wait.take_if(|clue| clue.reason == Some(&UNRESOLVED_PEER));
-    let clue = wait.or(exit);
+    // Unlike other supervisors, the kubelet does not record whether a stop was meant to last.
+    let is_pod = matches!(member.control, Control::StaticPod { .. });
+    let signal = log.signal().filter(|_| is_pod && state == State::Failed && exit.is_none());
+    let signalled = signal.as_ref().map(|_| history::signalled(member));
+    // A liveness probe fails while the member waits for its disk.
+    let clue = wait.or(exit).or(signal.map(|signal| log.slow_disk().unwrap_or(signal)));
     let mut faults = inspect(member, state, clue.as_ref(), seeks_damage);
-    faults.extend(tls.all_faults());
+    let known = faults.clone();
+    faults.extend(tls.all_faults().into_iter().filter(|fault| !known.contains(fault)));
 
     // A peer certificate is not checked when the member starts. It explains only a member that has never joined.
     let explains = |fault: &Fault| match fault.id.as_str() {
         CLIENTS => false,
-        id if id == PEER_TLS.id => has_waited && !log.was_ready,
+        id if id == PEER_TLS.id => has_waited && log.ready_at.is_none(),
         _ => true,
     };
     let logged = clue.as_ref().and_then(|clue| clue.reason);
@@ -151,7 +192,7 @@ pub(crate) fn examine_with(
         Some(reason) => faults.iter().position(|fault| fault.id == reason.id),
         None => faults.iter().position(explains).filter(|_| state != State::Stopped),
     };
-    let cause = at.map(|at| faults.remove(at)).or(logged.map(Fault::of));
+    let cause = at.map(|at| faults.remove(at)).or(logged.map(Fault::of)).or(signalled);
     faults.extend(
         unresolved.map(|clue| Fault::of(&UNRESOLVED_PEER).evidence(quote(&attempt, &clue).text)),
     );
@@ -159,6 +200,7 @@ pub(crate) fn examine_with(
         state,
         pid: member.pid.filter(|_| state == State::Running),
         started: attempt.started,
+        has_served: log.ready_at.is_some(),
         failure: if let Ending::Failed(how) = &attempt.ending { Some(how.clone()) } else { None },
         // With TLS 1.3, a rejected client may see only a closed connection.
         lockout: (state == State::Running && logged == Some(&PEER_TLS))
@@ -166,19 +208,25 @@ pub(crate) fn examine_with(
             .flatten()
             .filter(|it| it.is_shared),
         cause,
+        complaint: log
+            .last_complaint()
+            .filter(|_| clue.is_none())
+            .map(|clue| quote(&attempt, &clue)),
         quote: clue.map(|clue| quote(&attempt, &clue)),
         faults,
         unchecked: unchecked(member, &attempt, &tls),
         is_log_unreadable: attempt.log.is_err(),
         is_data_missing: state != State::Running && data::is_missing(member),
+        is_wal_missing: state != State::Running && data::lacks_wal(member),
         data_nearby: data::nearby(member),
-        n_members: (state != State::Running).then(|| data::n_members(member)).flatten(),
-        ..outline(member, &tls)
+        ..outline(member, &tls, state)
     }
 }
 
-/// What does not depend on the member's state.
-fn outline(member: &Installation, tls: &Checker<'_>) -> Examined {
+/// What does not depend on its log.
+fn outline(member: &Installation, tls: &Checker<'_>, state: State) -> Examined {
+    let stored = data::stored_members(member);
+    let is_data_ephemeral = data::has_ephemeral_data(member);
     let open = member.pid.map_or(Ok(None), open_files::deleted);
     let certificates = tls.files.certificates.iter();
     Examined {
@@ -186,16 +234,20 @@ fn outline(member: &Installation, tls: &Checker<'_>) -> Examined {
         pid: member.pid,
         is_denied: open.is_err() || tls.denied().next().is_some(),
         deleted: open.ok().flatten(),
-        is_data_ephemeral: !member.has_data_on_host()
-            || data::is_ephemeral(member, &member.data_dir),
+        is_data_ephemeral,
+        volume_advice: if is_data_ephemeral { data::volume_advice(member) } else { String::new() },
+        renewal: tls.renewal(),
+        raft_timeouts_ms: settings::raft_timeouts_ms(member),
+        n_members: Some(stored.len()).filter(|n_members| *n_members > 0 && state != State::Running),
+        joins: member.value("initial-cluster-state") == "existing",
+        peers: peers(member, stored),
         supervisor: supervisor_of(member),
         places: Places::of(member),
         certificates: certificates
             .map(|(name, chain)| (name.clone(), chain.path.clone()))
             .collect(),
         data_dir: member.data_dir.clone(),
-        data_dir_inside: data::mount_of(member, &member.data_dir)
-            .map_or(member.data_dir.clone(), |(mount, below)| mount.container.join(below)),
+        data_dir_inside: data::dir_inside(member),
         peer_urls: member.peer_urls.clone(),
         initial_cluster: settings::initial_cluster(member),
         ..Examined::default()
@@ -206,15 +258,25 @@ fn running(member: &Installation, tls: &Checker<'_>) -> Examined {
     let mut faults = Vec::from_iter(addresses::missing_address(member));
     let foreign_address = addresses::foreign_address(member).filter(|_| faults.is_empty());
     faults.extend(tls.hidden_faults());
-    faults.extend(settings::pending(member).map(|configured| {
-        let fault = Fault::new("pending-settings", "it still runs with its package's defaults");
-        let evidence = format!(
-            "It listens for peers only on loopback, but its settings now have {}",
-            configured.peer_urls.join(",")
-        );
-        fault.evidence(evidence).fix("Restart it, so that its settings apply.")
-    }));
-    Examined { faults, foreign_address, ..outline(member, tls) }
+    faults.extend(history::check(member));
+    let Outlook { faults: future, new_quota_bytes } = outlook::check(member, tls, &faults);
+    faults.extend(future);
+    Examined { faults, foreign_address, new_quota_bytes, ..outline(member, tls, State::Running) }
+}
+
+fn peers(member: &Installation, stored: Vec<Member>) -> Vec<Peer> {
+    let own_id = data::identity(member).map(|(_, id)| id);
+    let mut known = settings::initial_cluster(member);
+    if !stored.is_empty() {
+        let others = stored.into_iter().filter(|other| Some(other.id) != own_id);
+        known = others.filter_map(|it| Some((it.name, it.peer_urls.into_iter().next()?))).collect();
+    }
+    known.retain(|(name, url)| *name != member.name && !member.peer_urls.contains(url));
+    known.sort();
+    let peer = |(name, url): (String, String)| {
+        Some(Peer { dialled: addresses::as_member_dials(member, &url)?, name, url })
+    };
+    known.into_iter().filter_map(peer).collect()
 }
 
 /// In a crash loop, the process may be running just now. Waits for such a process to exit or to become ready.
@@ -225,26 +287,13 @@ fn settled_attempt(member: &Installation, since: Timestamp) -> Attempt {
         let log = Log::of(&attempt, now);
         let is_starting = attempt.ending == Ending::Running
             && attempt.started.is_some_and(|at| now.duration_since(at) < START_TIME)
-            && !log.was_ready
+            && log.ready_at.is_none()
             && log.exit().is_none();
         if !is_starting || began.elapsed() > START_TIME.unsigned_abs() {
             return attempt;
         }
         std::thread::sleep(POLL_INTERVAL);
     }
-}
-
-/// The end of a long log does not show it.
-fn process_start(pid: u32) -> Option<Timestamp> {
-    const TICKS_PER_SECOND: i64 = 100;
-    let read = |file: &str| std::fs::read_to_string(host_root().join("proc").join(file)).ok();
-    let boot: i64 =
-        read("stat")?.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
-    // This is field 22. The program's name, which is field 2, may have spaces.
-    let ticks: i64 =
-        read(&format!("{pid}/stat"))?.rsplit_once(") ")?.1.split(' ').nth(19)?.parse().ok()?;
-    // Both numbers are rounded down.
-    Timestamp::from_second(boot + ticks / TICKS_PER_SECOND + 1).ok()
 }
 
 /// The faults in its settings and its data.
@@ -255,17 +304,24 @@ fn inspect(
     seeks_damage: bool,
 ) -> Vec<Fault> {
     if state == State::Running {
-        return Vec::from_iter(addresses::missing_address(member));
+        // etcd reads its key for each connection.
+        let found = [files::closed_to_user(member), addresses::missing_address(member)];
+        let full_disk =
+            data::at_next_write(member).filter(|fault| fault.weight == Weight::Critical);
+        return found.into_iter().flatten().chain(full_disk).collect();
     }
-    let logged = clue.and_then(|clue| Some((clue.reason?, clue.message.text.as_str())));
+    let logged = clue.and_then(|clue| Some((clue.reason?, clue.message)));
     let mut faults =
         Vec::from_iter(logged.and_then(|(reason, message)| flags::check(member, reason, message)));
-    faults.extend(addresses::check(member, logged.map(|(reason, _)| reason)));
+    let not_found = logged.filter(|(reason, _)| **reason == MISSING_FILE);
+    faults.extend(not_found.and_then(|(_, message)| files::not_found(member, message)));
+    faults.extend(addresses::check(member, logged));
+    let logged = logged.map(|(reason, message)| (reason, message.text.as_str()));
     faults.extend(data::check(member, logged, seeks_damage));
     faults
 }
 
-fn quote(attempt: &Attempt, Clue { message, .. }: &Clue<'_>) -> Quote {
+pub(crate) fn quote(attempt: &Attempt, Clue { message, .. }: &Clue<'_>) -> Quote {
     let mut text = redact::scrub(&message.text);
     if let Some((cut, _)) = text.char_indices().nth(QUOTE_CHARS_MAX) {
         text.replace_range(cut.., "…");

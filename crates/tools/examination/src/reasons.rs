@@ -23,6 +23,8 @@ pub enum Next<Name = String> {
     Start,
     /// The fix is an edit of this setting or its neighbours, which the start has to apply.
     Edit(Name),
+    /// The fix is an edit of its container's definition, such as a mount.
+    Recreate,
     /// The member has to get the data from the others.
     Replace,
     /// The operator has a decision to make.
@@ -33,6 +35,7 @@ pub enum Next<Name = String> {
 pub const START_TIMEOUT: &str = "timeout";
 pub const PEER_CERTIFICATE: &str = "peer-certificate";
 pub const NO_PEERS: &str = "no-peers";
+pub const NOT_ACCEPTED: &str = "not-accepted";
 
 const fn reason(
     id: &'static str,
@@ -48,7 +51,7 @@ use Next::{Edit, Nothing, Replace, Start};
 
 #[rustfmt::skip]
 mod rows {
-    use super::{Edit, NO_PEERS, Nothing, PEER_CERTIFICATE, Reason, Replace, START_TIMEOUT, Start, reason};
+    use super::{Edit, NO_PEERS, NOT_ACCEPTED, Nothing, PEER_CERTIFICATE, Reason, Replace, START_TIMEOUT, Start, reason};
 
     pub const KUBELET: Reason = reason("kubelet", &["the kubelet is not running"],
         "the kubelet is not running", "Start it. If it fails, read `journalctl -u kubelet`.", Start);
@@ -79,7 +82,7 @@ mod rows {
           ".values is truncated", ".values is missing", "the value index has a wrong checksum", "cannot use none as id"],
         "its data is damaged", "Delete nothing, and [check the disk](#damaged-files).", Replace);
     pub const REMOVED: Reason = reason("removed", &["the member has been permanently removed", "this member has been removed"],
-        "it was removed from the cluster", "If that was intended, disable it. Its data cannot be used again.", Replace);
+        "it was removed from the cluster", "Its data cannot be used again. If it should stay out of the cluster, only disable its service.", Replace);
     pub const MISSING_FILE: Reason = reason("missing-file", &["no such file or directory"],
         "a file that it needs is missing", "Put the file back, or correct its path.", Start);
     pub const KEY: Reason = reason("key",
@@ -95,17 +98,42 @@ mod rows {
         "On both sides, check the peer certificate's expiry, names and CA, and the clock. A member reads its CA file only when it starts.", Start);
     pub const DATA_LOST: Reason = reason("data-lost", &["has already been bootstrapped", "lost entries that it had acknowledged", "tocommit(…) is out of range"],
         "its data is missing, or older than the cluster remembers",
-        "If its disk is not mounted or `--data-dir` has changed, correct that instead.", Replace);
+        "If its disk is not mounted or `--data-dir` has changed, correct only that, and start it.", Replace);
     pub const UNRESOLVED_PEER: Reason = reason("unresolved-peer", &["prober detected unhealthy status … lookup", "health check for peer … lookup"],
         "the host name of a peer does not resolve",
         "Check its record in DNS or `/etc/hosts`, and the name servers in `/etc/resolv.conf`. A container's name resolves only while it runs.", Nothing);
+    pub const SLOW_DISK: Reason = reason("slow-disk", &["slow fdatasync", "sync duration of"],
+        "its disk takes seconds for a write",
+        "Stop whatever else loads that disk, or move the data to a faster one. Neither a restart nor a recovery helps.", Nothing);
+    pub const NAME: Reason = reason("name", &["couldn't find local name"],
+        "its name is not in --initial-cluster", "Make `--name` and its entry in `--initial-cluster` agree.", Edit("initial-cluster"));
+    pub const BINARY: Reason = reason("binary", &["Failed at step EXEC", "status=203/EXEC", "exec format error", "executable file not found"],
+        "its binary cannot be executed", "Check that it exists, is executable, and was built for this CPU.", Start);
+    pub const LISTEN_NAME: Reason = reason("listen-name", &["expected IP in URL for binding"],
+        "a listen URL has no IP address", "Use an address or 0.0.0.0. Host names belong in the advertised URLs.", Edit("listen-client-urls"));
+    pub const ADVERTISE_URL: Reason = reason("advertise-url", &["--advertise-client-urls is required"],
+        "it has no advertised client URL", "Set `--advertise-client-urls` to the URL that clients use.", Edit("listen-client-urls"));
+    pub const NO_CERTIFICATE: Reason = reason("no-certificate", &["KeyFile and CertFile are not presented"],
+        "an https URL has no certificate",
+        "Set `--cert-file` and `--key-file`, or `--peer-cert-file` and `--peer-key-file` for the peer port. A config file has them \
+         under `client-transport-security` and `peer-transport-security`.", Edit("listen-peer-urls"));
+    pub const READ_ONLY: Reason = reason("read-only", &["read-only file system"],
+        "its file system is read-only",
+        "Check `dmesg` for disk errors, and mount it read-write. A unit may need `ReadWritePaths=`.", Start);
+    pub const WAL_MISSING: Reason = reason("wal-missing", &["no WAL found in"],
+        "its write-ahead log is missing", "If that log is on another disk, mount it or set `--wal-dir` instead.", Replace);
+    pub const INVALID_SETTING: Reason = reason("invalid-setting", &["invalid value", "failed to verify flags", "error verifying flags"],
+        "a setting is invalid", "Correct the setting that the message names.", Edit(""));
+    pub const NO_CLUSTER: Reason = reason(NOT_ACCEPTED, &["incompatible with current running cluster"],
+        "it has no data, and finds no cluster of a compatible version to join",
+        "If the cluster is new, set `--initial-cluster-state` to `new` on every member. If it has had data, do not: run `recover`. \
+         A member that joins needs the cluster's minor release.", Edit("initial-cluster-state"));
 
     /// The first row that matches a line counts, so the general ones come last.
     pub const EXITS: &[&Reason] = &[
         &KUBELET,
         &DEPENDENCY,
-        &reason("binary", &["Failed at step EXEC", "status=203/EXEC", "exec format error", "executable file not found"],
-            "its binary cannot be executed", "Check that it exists, is executable, and was built for this CPU.", Start),
+        &BINARY,
         &reason("working-directory", &["Failed at step CHDIR", "status=200/CHDIR"],
             "it cannot enter the unit's WorkingDirectory", "Mount that directory's disk or, for a new member, create it.", Start),
         &reason("user", &["Failed at step USER", "status=217/USER"],
@@ -118,20 +146,14 @@ mod rows {
         &reason("stray-argument", &["is not a valid flag"],
             "its command has a word that is not a flag",
             "Look for a space in a list or after a backslash. A switch takes its value after `=`.", Edit("")),
-        &reason("listen-name", &["expected IP in URL for binding"],
-            "a listen URL has no IP address", "Use an address or 0.0.0.0. Host names belong in the advertised URLs.", Edit("listen-client-urls")),
-        &reason("advertise-url", &["--advertise-client-urls is required"],
-            "it has no advertised client URL", "Set `--advertise-client-urls` to the URL that clients use.", Edit("listen-client-urls")),
+        &LISTEN_NAME,
+        &ADVERTISE_URL,
         &ADDRESS,
         &PORT,
         &reason("data-in-use", &["is in use by another process"],
             "another process has its data directory", "Stop that process.", Start),
-        &reason("no-certificate", &["KeyFile and CertFile are not presented"],
-            "an https URL has no certificate",
-            "Set `--cert-file` and `--key-file`, or `--peer-cert-file` and `--peer-key-file` for the peer port. A config file has them \
-             under `client-transport-security` and `peer-transport-security`.", Edit("listen-peer-urls")),
-        &reason("name", &["couldn't find local name"],
-            "its name is not in --initial-cluster", "Make `--name` and its entry in `--initial-cluster` agree.", Edit("initial-cluster")),
+        &NO_CERTIFICATE,
+        &NAME,
         &reason("peer-url", &["but missing from --initial-", "to match --initial-cluster", "--initial-cluster must include"],
             "its peer URL differs from the one in --initial-cluster",
             "Make `--initial-advertise-peer-urls` and its entry in `--initial-cluster` agree. Host names must resolve.", Edit("initial-cluster")),
@@ -144,6 +166,7 @@ mod rows {
             "If the cluster has never formed, give all members a new token instead.", Replace),
         &reason("not-added", &["member count is unequal", "error validating peerURLs"],
             "its --initial-cluster differs from the cluster's member list", "A member must be added before its first start.", Replace),
+        &NO_CLUSTER,
         &DATA_LOST,
         &reason("data-lost-no-leader", &["has lost its data, and the other members have no leader"],
             "it has lost its data, and the others have no leader", "Start the other members first.", Replace),
@@ -153,12 +176,9 @@ mod rows {
              `{ctl} snapshot export --with-tail` before you replace any member.", Nothing),
         &REMOVED,
         &PERMISSION,
-        &reason("read-only", &["read-only file system"],
-            "its file system is read-only",
-            "Check `dmesg` for disk errors, and mount it read-write. A unit may need `ReadWritePaths=`.", Start),
+        &READ_ONLY,
         &SPACE,
-        &reason("wal-missing", &["no WAL found in"],
-            "its write-ahead log is missing", "If that log is on another disk, mount it or set `--wal-dir` instead.", Replace),
+        &WAL_MISSING,
         &reason("snap-missing", &["requires a database at entry", "has no CURRENT file", "Put the missing file back"],
             "files in member/snap are missing or old", "If you have them, put them back instead.", Replace),
         &reason("wal-mismatch", &["does not match the state", "raft stopped unexpectedly"],
@@ -175,7 +195,7 @@ mod rows {
             &["not written by a compatible version", "unknown request type", "version \"3.…\" is not supported", "invalid downgrade",
               "cluster cannot be downgraded"],
             "a newer release wrote its data",
-            "Install that release again. To go from Quorate to an older etcd, restore [with `--for-etcd`](migration.md#back-to-etcd).", Start),
+            "Install that release again: the one that it ran before. To go from Quorate to an older etcd, restore [with `--for-etcd`](migration.md#back-to-etcd).", Start),
         &reason("layout", &["exceed 90 % of the quota"],
             "its database would not fit the quota in another layout",
             "Raise the quota while you [convert the database layout](compatibility.md#convert-the-database-layout).", Edit("quota-backend-bytes")),
@@ -187,8 +207,7 @@ mod rows {
         &DAMAGE,
         &MISSING_FILE,
         &KEY,
-        &reason("invalid-setting", &["invalid value", "failed to verify flags", "error verifying flags"],
-            "a setting is invalid", "Correct the setting that the message names.", Edit("")),
+        &INVALID_SETTING,
     ];
 
     /// Warnings that explain a member only while it does not serve. A healthy one logs them about a broken peer.
@@ -200,6 +219,11 @@ mod rows {
         &PEER_TLS,
         &reason("unresolved", &["failed to resolve URL Host", "failed resolving host"],
             "a host name in its peer URLs does not resolve", "Add the name to DNS or `/etc/hosts`, or correct it.", Start),
+        &reason("discovery-unreachable", &["failed to get … from discovery serv"],
+            "it cannot reach its discovery service",
+            "Check the discovery URL, and the firewall or proxy on the way there. Or list the members in `--initial-cluster` instead. \
+             No recovery is needed.", Edit("initial-cluster")),
+        &SLOW_DISK,
         &UNRESOLVED_PEER,
     ];
 }

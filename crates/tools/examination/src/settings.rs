@@ -1,7 +1,7 @@
 //! A member's settings as the operator has written them: in which form, and where.
 
 use quorate_installation::syntax::{Flag, parse_flags, variable_name};
-use quorate_installation::{Control, Installation, SettingSource, detect_configured, host_root};
+use quorate_installation::{Control, Installation, SettingSource, host_root, next_start};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -97,7 +97,7 @@ pub fn of(installation: &Installation) -> Vec<Setting> {
     settings
 }
 
-fn running_flags(pid: u32) -> Option<Vec<Flag>> {
+pub(crate) fn running_flags(pid: u32) -> Option<Vec<Flag>> {
     let bytes = std::fs::read(host_root().join(format!("proc/{pid}/cmdline"))).ok()?;
     let text = String::from_utf8_lossy(&bytes);
     Some(parse_flags(&Vec::from_iter(text.split_terminator('\0').skip(1).map(str::to_owned))))
@@ -105,12 +105,25 @@ fn running_flags(pid: u32) -> Option<Vec<Flag>> {
 
 /// Where the operator changes a setting.
 pub fn place(installation: &Installation, setting: &Setting) -> String {
-    if let Control::Embedded { .. } = installation.control {
-        return format!("the etcd-arg settings of {}", installation.kind);
+    match (&installation.control, &setting.file) {
+        (Control::Embedded { .. }, _) => format!("the etcd-arg settings of {}", installation.kind),
+        (_, Some(file)) => file.display().to_string(),
+        (_, None) => definition(installation),
     }
-    let Some(container) = installation.container.as_ref().filter(|_| setting.file.is_none()) else {
-        let command = format!("the command that starts {}", installation.name);
-        return setting.file.as_ref().map_or(command, |file| file.display().to_string());
+}
+
+/// Like [`place`], for a setting that may be unset.
+pub(crate) fn place_of(installation: &Installation, name: &str) -> String {
+    Places::of(installation).get(name).text.clone()
+}
+
+/// Where the operator changes the command that starts the member, and its container's mounts.
+pub(crate) fn definition(installation: &Installation) -> String {
+    let Some(container) = &installation.container else {
+        return match &installation.control {
+            Control::StaticPod { manifest } => manifest.display().to_string(),
+            _ => format!("the command that starts {}", installation.name),
+        };
     };
     let service =
         container.compose.as_ref().and_then(|own| Some((&own.service, own.files.first()?)));
@@ -119,6 +132,15 @@ pub fn place(installation: &Installation, setting: &Setting) -> String {
         (None, Some(file)) => file.display().to_string(),
         (None, None) => format!("the definition of container {}", container.name),
     }
+}
+
+/// The heartbeat interval and the election timeout. `None` if they are unknown.
+pub(crate) fn raft_timeouts_ms(member: &Installation) -> Option<[u64; 2]> {
+    let get = |name: &str, default: u64| match member.value(name) {
+        "" => (!member.has_unknown_settings).then_some(default),
+        value => quorate_input::parse_int(value).ok()?.try_into().ok().filter(|ms| *ms > 0),
+    };
+    Some([get("heartbeat-interval", 100)?, get("election-timeout", 1000)?])
 }
 
 /// The first of the member's files that has this text outside a comment. `likely` is tried first.
@@ -185,14 +207,7 @@ pub fn initial_cluster(member: &Installation) -> Vec<(String, String)> {
 /// A package starts its member on loopback when it is installed. If the operator has configured that member since, and not
 /// restarted it, returns it with the settings of its next start.
 pub fn pending(running: &Installation) -> Option<Installation> {
-    let is_on_loopback =
-        |member: &Installation| member.peer_urls.iter().all(|url| quorate_host::is_loopback(url));
-    let is_service = running.container.is_none() && running.control != Control::Unmanaged;
-    if running.pid.is_none() || !is_service || !is_on_loopback(running) {
-        return None;
-    }
-    detect_configured().installations.into_iter().find(|configured| {
-        (&configured.control, &configured.data_dir) == (&running.control, &running.data_dir)
-            && !is_on_loopback(configured)
-    })
+    running.pid?;
+    let next = next_start(running).ok()??.member;
+    crate::outlook::is_pending(running, &next).then_some(next)
 }

@@ -17,6 +17,8 @@ pub(crate) struct Candidate {
     pub evidence: Vec<String>,
     pub launch: Launch,
     pub settings: Settings,
+    /// The server's binary, if a unit names it by its path on this host.
+    pub program: Option<PathBuf>,
     pub network: Network,
     /// Whether it starts at boot.
     pub is_enabled: bool,
@@ -53,6 +55,7 @@ impl Candidate {
             evidence: vec![origin],
             settings: launch.settings(host)?,
             launch,
+            program: None,
             network: Network::Host,
             is_enabled: false,
             is_tentative: false,

@@ -44,11 +44,6 @@ pub fn detect_with_ephemeral() -> Detection {
     detect_among(host, processes, Ephemeral::Included)
 }
 
-/// Like [`detect`], but ignores running servers. The members have the settings of their next start.
-pub fn detect_configured() -> Detection {
-    detect_among(Host::new(&host_root()), Vec::new(), Ephemeral::Ignored)
-}
-
 fn detect_among(
     host: Host,
     mut processes: Vec<sources::Process>,

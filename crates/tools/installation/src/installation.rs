@@ -109,6 +109,14 @@ pub struct Container {
     pub address: Option<IpAddr>,
     /// The mount points in the container whose content outlasts a stop and a start by its owner.
     pub lasting_mounts: Vec<PathBuf>,
+    /// If not, every start creates a new container.
+    #[serde(default)]
+    pub is_reused: bool,
+}
+
+/// Whether a volume has the name that an engine makes up for one without a name.
+pub fn is_anonymous_volume(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// For example: `cp1 (kubeadm, running, data in /var/lib/etcd)`.

@@ -7,9 +7,11 @@
 //! `data_search` finds its data. `describe` turns each remaining one into an [`Installation`].
 //! Every file is read through `host`, which ignores files that an ordinary user could have written.
 //!
-//! `attempt` asks a member's supervisor how its last start went.
+//! `attempt` asks a member's supervisor how its last starts went, and `boot` whether it would start the member after a
+//! reboot. `next_start` has the settings of that start.
 
 mod attempt;
+mod boot;
 mod candidate;
 mod clients;
 mod credentials;
@@ -24,27 +26,34 @@ mod installation;
 mod launch;
 mod listener;
 mod merge;
+mod next_start;
 mod program;
 mod service_settings;
 mod sources;
 pub mod syntax;
 mod user_recovery;
 
-pub use attempt::{Attempt, Ending, LogLine, Writer, last_attempt, unit_journal};
+pub use attempt::{
+    Attempt, Ending, LogLine, Restarts, Writer, last_attempt, requested_stops, restarts,
+    unit_journal,
+};
+pub use boot::{BootObstacle, boot_obstacle, mounted_by_hand};
 pub use clients::{ClientFiles, LocalClient, client_files, local_clients, local_clients_in};
 pub use detection::{
-    DetectError, Detection, Problem, ProblemKind, detect, detect_configured, detect_in,
-    detect_with_ephemeral, host_root,
+    DetectError, Detection, Problem, ProblemKind, detect, detect_in, detect_with_ephemeral,
+    host_root,
 };
 pub use former_cluster::FormerCluster;
 pub use hold::{HELD_BY_RECOVERY, is_held_by_recovery};
 pub use installation::{
     ClientTls, Container, Control, Installation, Kind, Mount, Owner, Product, Server, Setting,
-    SettingSource,
+    SettingSource, is_anonymous_volume,
 };
 pub use listener::{
-    PortHolder, UntrustedListener, foreign_listener, port_holder, untrusted_listener,
+    PortHolder, UntrustedListener, foreign_holder, foreign_listener, port_holder,
+    untrusted_listener,
 };
+pub use next_start::{NextStart, next_start};
 pub use quorate_advice::Compose;
 pub use service_settings::{ServiceSettings, read_service, read_trusted};
 pub use sources::ProductSettings;

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use quorate_host::MemberUrl;
 use url::Url;
 
-use crate::detection::host_root;
+use crate::detection::{detect_with_ephemeral, host_root};
 use crate::host::{Host, file_name};
 use crate::installation::Installation;
 use crate::sources::{program_name, services};
@@ -47,7 +47,24 @@ pub fn untrusted_listener(endpoint: &str, members: &[Installation]) -> Option<Un
 pub fn foreign_listener(endpoint: &str, member: &Installation) -> Option<String> {
     let host = Host::new(&host_root());
     let is_stopped = member.pid.is_none() && host.exists(&host.path("/proc/1/status"));
-    listener_at(&host, endpoint).filter(|_| is_stopped).map(|uid| host.user_name(uid))
+    let uid = listener_at(&host, endpoint).filter(|_| is_stopped)?;
+    foreign_holder(endpoint, member).map(|_| host.user_name(uid))
+}
+
+/// Like [`port_holder`], for a member that was stopped when it was detected. In a crash loop, it may have started since.
+pub fn foreign_holder(url: &str, member: &Installation) -> Option<PortHolder> {
+    let holder = port_holder(url)?;
+    let has_port = |now: &Installation| {
+        // The engine listens for a container that has its own network.
+        let is_published = now.container.as_ref().is_some_and(|own| own.has_own_network);
+        (&now.control, &now.name) == (&member.control, &member.name)
+            && now.pid.is_some_and(|pid| {
+                is_published || holder.process.as_ref().is_none_or(|(other, _)| *other == pid)
+            })
+    };
+    let is_own = detect_with_ephemeral().installations.iter().any(has_port);
+    // An attempt that this detection has missed has ended, and its socket with it.
+    port_holder(url).filter(|now| !is_own && now.socket == holder.socket)
 }
 
 /// Whatever keeps a server from binding a port.
@@ -58,6 +75,7 @@ pub struct PortHolder {
     /// The ID and the program. Only root can see another user's process.
     pub process: Option<(u32, String)>,
     pub unit: Option<String>,
+    socket: String,
 }
 
 /// Finds a socket that conflicts with a listen URL of this host.
@@ -79,6 +97,7 @@ pub fn port_holder(url: &str) -> Option<PortHolder> {
         user: host.user_name(socket.uid),
         process: dir.and_then(|dir| file_name(&dir).parse().ok().zip(program_name(&dir))),
         unit: cgroups.and_then(|cgroups| services(&cgroups).next().map(str::to_owned)),
+        socket: link,
     })
 }
 

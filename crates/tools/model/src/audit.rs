@@ -24,6 +24,14 @@ pub struct Audit {
     pub ports: super::Ports,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host: Option<super::HostReport>,
+    /// Whether `doctor --ssh` has tried the other hosts, so that no step has to send the operator there.
+    #[serde(skip)]
+    pub is_over_ssh: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_hosts: Vec<super::OtherHost>,
+    /// The member on whose host this snapshot was taken, if that is not the operator's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub seen_from: Option<String>,
     pub certificates: Option<Dated<Certificates>>,
     pub anonymous_access: Option<Dated<AnonymousAccess>>,
     pub leases: Option<Dated<Result<LeaseCount, Gap>>>,

@@ -3,7 +3,9 @@
 use quorate_examination::{BackupService, Examined, Recovery};
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterId, ClusterSnapshot, MemberId, MemberState, Refusal, UnmatchedState, is_same};
+use super::{
+    ClusterId, ClusterSnapshot, Gap, MemberId, MemberState, Port, Refusal, UnmatchedState, is_same,
+};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -42,7 +44,34 @@ pub struct HostMember {
     /// Its peer port is at the URL in its settings, and not at the address that it is registered with.
     pub has_moved: bool,
     pub strangers: Vec<Stranger>,
+    /// Asked only while it does not serve, or the cluster has no quorum.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub peers: Vec<PeerAnswer>,
     pub examined: Examined,
+}
+
+/// What another member's peer port shows to this host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerAnswer {
+    /// Escaped for display.
+    pub name: String,
+    pub url: String,
+    pub port: Port,
+    /// Whether anything else there has answered.
+    pub is_host_up: bool,
+    /// Whether any member that it lists has ever served. `None` if it does not reveal that.
+    pub has_formed: Option<bool>,
+}
+
+/// A host that `doctor --ssh` has examined, or has tried to.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct OtherHost {
+    /// Its member's name, escaped for display. `None` for the operator's own host.
+    pub name: Option<String>,
+    /// The cluster and that host, as they were seen there.
+    #[serde(skip)]
+    pub view: Option<Box<ClusterSnapshot>>,
+    pub failure: Option<Gap>,
 }
 
 /// A running server that a member's `--initial-cluster` names, but that is not in its cluster.
@@ -101,6 +130,11 @@ impl Sighting {
 }
 
 impl HostMember {
+    /// The peers whose hosts are up, but whose peer ports neither accept nor refuse connections.
+    pub fn blocked_peers(&self) -> impl Iterator<Item = &PeerAnswer> {
+        self.peers.iter().filter(|peer| peer.is_host_up && peer.port == Port::Unreachable)
+    }
+
     pub fn serves(&self, url: &str) -> bool {
         self.client_urls.iter().any(|own| is_same(own, url))
     }

@@ -68,14 +68,14 @@ pub use audit::{
 };
 pub use collector::{Collector, CollectorOptions};
 pub use history::LEADER_CHANGE_WINDOW;
-pub use host::{HostMember, HostReport, Sighting, Stranger};
+pub use host::{HostMember, HostReport, OtherHost, PeerAnswer, Sighting, Stranger};
 pub use id::{ClusterId, MemberId};
 pub use load::{
     LeaseLoad, MemberLoad, MethodLoad, PeerRoundTrip, SlowRequest, SlowWatcher, Source, Top, Usage,
 };
 pub use member_view::{MemberPorts, MemberView, Standing};
 pub use once::ONCE_INTERVAL;
-pub use port_survey::{ask_stranger, probe_port};
+pub use port_survey::{ask_peer, ask_stranger, probe_port};
 pub use ports::{Issuer, LocalMember, PeerIdentity, PeerPortMember, Port, Ports};
 pub use probe::diagnose_rejection;
 pub use progress::Progress;

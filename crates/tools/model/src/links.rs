@@ -11,8 +11,8 @@ use super::heartbeats::conclusive_after;
 use super::reachability::Transport;
 use super::tolerance::POLL_SKEW;
 use super::{
-    ClusterSnapshot, Evidence, Link, MemberReach, MemberSnapshot, MemberState, Port, Reach, Role,
-    STALL_AFTER,
+    ClusterSnapshot, Evidence, Link, MemberId, MemberReach, MemberSnapshot, MemberState, Port,
+    Reach, Role, STALL_AFTER,
 };
 
 /// What a member's metrics show about its connection to a peer.
@@ -171,6 +171,15 @@ impl ClusterSnapshot {
             None => false,
         };
         is_wrong && may_run(member) && n_disconnected(self, member, STALL_AFTER) > 0
+    }
+
+    /// Whether these peer URLs would work only on the member's own host, although all its peers are elsewhere.
+    pub fn would_cut_off(&self, id: MemberId, peer_urls: &[String]) -> bool {
+        let is_local = |url: &String| quorate_host::is_on_every_host(url);
+        let mut others = self.members.iter().filter(|member| member.id != id).peekable();
+        others.peek().is_some()
+            && !others.any(|member| member.peer_urls.iter().all(is_local))
+            && peer_urls.iter().all(is_local)
     }
 
     /// Whether the member's peer URLs work only on its own host, although the cluster uses other addresses.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_client::{Config, HttpEndpoint, http_get, relay};
+use quorate_examination::Peer;
 use quorate_host::{MemberUrl, TrustedCas};
 use serde::Deserialize;
 use tokio::time::timeout;
@@ -15,8 +16,8 @@ use super::address::candidates;
 use super::handshake::{handshake, read_pem};
 use super::{
     ClusterId, ClusterSnapshot, Contact, Failure, Issuer, LocalMember, MemberId, Origin,
-    PeerIdentity, PeerPortMember, Port, Ports, Scrape, Stranger, client_addresses, is_loopback,
-    is_same,
+    PeerAnswer, PeerIdentity, PeerPortMember, Port, Ports, Scrape, Stranger, client_addresses,
+    is_loopback, is_same,
 };
 use quorate_advice::text::printable;
 
@@ -269,6 +270,24 @@ pub async fn probe_port(url: &str) -> Option<Port> {
         Ok(Ok(_)) => Port::Open,
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Port::Refused,
         Ok(Err(_)) | Err(_) => Port::Unreachable,
+    })
+}
+
+/// `client_port` is probed too, to tell a firewall from a host that is off. `None` if the URL has no TCP port.
+pub async fn ask_peer(config: &Config, peer: &Peer, client_port: u16) -> Option<PeerAnswer> {
+    let (_, host, _) = MemberUrl::new(&peer.dialled).http_parts()?;
+    let client_url = format!("http://{host}:{client_port}");
+    let (port, beside) = tokio::join!(probe_port(&peer.dialled), probe_port(&client_url));
+    let listing =
+        if port == Some(Port::Open) { read_members(config, &peer.url).await } else { None };
+    let list = listing.map(|(_, list)| list).filter(|list| !list.is_empty());
+    Some(PeerAnswer {
+        name: printable(if peer.name.is_empty() { &peer.url } else { &peer.name }.as_bytes()),
+        url: peer.url.clone(),
+        port: port?,
+        is_host_up: [port, beside].iter().any(|port| *port != Some(Port::Unreachable)),
+        // A member publishes its client URLs once it has had a leader.
+        has_formed: list.map(|list| list.iter().any(|entry| !entry.client_urls.is_empty())),
     })
 }
 

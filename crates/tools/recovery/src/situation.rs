@@ -6,8 +6,7 @@ use futures::future::try_join_all;
 use quorate_advice::{Call, Hint};
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
-use quorate_host::lookup_host_blocking;
-use quorate_survey::{Address, Data, Host, ListedBy, Reply, Serving, Survey};
+use quorate_survey::{Data, Host, ListedBy, Reply, Serving, Survey};
 
 use crate::decision::{Better, Decision};
 use crate::error::{Question, RecoveryError, Result};
@@ -53,7 +52,7 @@ impl Growth {
         Some(Self {
             endpoint: plan.first().client_url()?.clone(),
             cluster_id: workspace.request.cluster_id().ok()?.to_string(),
-            returned: addresses.filter_map(|address| destination_of(&address)).collect(),
+            returned: addresses.filter_map(|address| address.destination()).collect(),
         })
     }
 }
@@ -81,7 +80,7 @@ impl Situation {
     pub fn destination(&self, index: usize) -> Option<Destination> {
         match self.examined.get(index) {
             Some((ssh, _)) => ssh.clone(),
-            None => destination_of(&self.survey.hosts[index].address),
+            None => self.survey.hosts[index].address.destination(),
         }
     }
 
@@ -202,17 +201,6 @@ impl Situation {
         );
         error.with_hint(hint.code(Call::agent(["rejoin"]).elsewhere()).then(" on that host."))
     }
-}
-
-/// People log in by name, and their ssh config and known hosts follow that. So a member's name is preferred if it leads to
-/// the member's address.
-pub fn destination_of(address: &Address) -> Option<Destination> {
-    let lookup = |name: &str| lookup_host_blocking(name, 0).unwrap_or_default();
-    let own = lookup(address.host());
-    let is_host_name =
-        !address.name.is_empty() && lookup(&address.name).iter().any(|found| own.contains(found));
-    let name = if is_host_name { &address.name } else { address.host() };
-    name.parse().ok()
 }
 
 pub fn connections(options: &Options, operator: &dyn Operator) -> Result<Hosts> {

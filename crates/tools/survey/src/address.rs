@@ -1,7 +1,9 @@
 //! Where a member is expected, and who says so.
 
-use quorate_host::{host_of, is_loopback, is_wildcard};
+use quorate_host::{host_of, is_loopback, is_wildcard, lookup_host_blocking};
 use quorate_model::client_addresses;
+
+use crate::ssh::Destination;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
@@ -48,6 +50,17 @@ impl Address {
     pub fn host(&self) -> &str {
         let urls = || self.peer_urls.iter().chain(&self.client_urls);
         urls().find(|url| !is_loopback(url)).or(urls().next()).map_or("", |url| host_of(url))
+    }
+
+    /// People log in by name, and their ssh config and known hosts follow that. So a member's name is preferred if it leads to
+    /// the member's address. Blocks.
+    pub fn destination(&self) -> Option<Destination> {
+        let lookup = |name: &str| lookup_host_blocking(name, 0).unwrap_or_default();
+        let own = lookup(self.host());
+        let is_host_name =
+            !self.name.is_empty() && lookup(&self.name).iter().any(|found| own.contains(found));
+        let name = if is_host_name { &self.name } else { self.host() };
+        name.parse().ok()
     }
 
     pub fn label(&self) -> &str {

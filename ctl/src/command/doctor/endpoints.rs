@@ -15,7 +15,7 @@ pub(super) async fn use_local_members(flags: &mut Global) {
     let members =
         tokio::task::spawn_blocking(detect_with_ephemeral).await.unwrap_or_default().installations;
     if let [first, others @ ..] = &members[..]
-        && (!others.is_empty() || !first.has_data_on_host())
+        && (!others.is_empty() || (first.pid.is_none() && !first.has_data_on_host()))
         && are_one_cluster(&members)
     {
         connect_to(&members, flags);

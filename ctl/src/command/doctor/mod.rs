@@ -2,6 +2,9 @@
 
 mod bundle;
 mod endpoints;
+#[cfg(unix)]
+mod other_hosts;
+mod remote;
 mod run;
 mod text;
 mod upgrade;

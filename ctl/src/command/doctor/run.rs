@@ -1,5 +1,6 @@
 //! The arguments of `doctor`, and its steps: observe, compare hashes, evaluate, print.
 
+use super::remote::{self, ForSsh, REPLY_PREFIX, Reply, Request};
 use super::{bundle, endpoints, text, upgrade};
 use crate::cli::Global;
 use crate::connect::Session;
@@ -33,11 +34,20 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// Exit codes: 0 healthy, 1 warning, 2 critical, 3 unknown. Checks that could not run are listed, and do not affect the
 /// exit code. Use -w json for scripts.
-#[derive(clap::Args, Debug)]
+#[derive(clap::Args, Clone, Debug)]
 pub struct Args {
     /// Also list the members, the details of notes, and every check
     #[arg(short, long)]
     verbose: bool,
+    /// Also examine the other members' hosts, over ssh. Name hosts, comma-separated, to add them or to choose the user
+    #[arg(long, value_name = "[USER@]HOST", num_args = 0..=1, default_missing_value = "", conflicts_with = "upgrade_to")]
+    ssh: Vec<String>,
+    /// The config file for ssh
+    #[arg(long, value_name = "FILE", requires = "ssh", hide_short_help = true)]
+    ssh_config: Option<PathBuf>,
+    /// Set by --ssh on the other hosts
+    #[arg(long, hide = true)]
+    for_ssh: Option<ForSsh>,
     /// Also write a support archive (.tar.gz) to this new file. It contains no keys, values or secrets
     #[arg(long, value_name = "FILE")]
     bundle: Option<PathBuf>,
@@ -56,10 +66,10 @@ pub struct Args {
     /// If a member takes longer to hash, the remaining members are not hashed [default: 3s]
     #[arg(long, value_name = "DURATION", value_parser = crate::cli::duration)]
     hash_timeout: Option<Duration>,
-    /// The members' --heartbeat-interval in milliseconds, used as a latency threshold [default: 100]
+    /// The members' --heartbeat-interval in milliseconds, used as a latency threshold [default: this host's, or 100]
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=50_000))]
     heartbeat_interval: Option<u64>,
-    /// The members' --election-timeout in milliseconds, used as a latency threshold [default: 1000]
+    /// The members' --election-timeout in milliseconds, used as a latency threshold [default: this host's, or 1000]
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=50_000))]
     election_timeout: Option<u64>,
 }
@@ -91,14 +101,84 @@ impl<'a> Diagnosis<'a> {
 }
 
 pub async fn run(args: &Args, flags: Global, program: &'static str) -> Outcome {
-    match diagnose(args, flags, program).await {
+    let outcome = match args.for_ssh {
+        None => diagnose(args, flags, program).await,
+        Some(ForSsh::View) => send_view(args, flags, program).await.map(|()| 0),
+        Some(ForSsh::Protocol) => {
+            terminal::print_line(remote::protocol());
+            Ok(0)
+        }
+    };
+    match outcome {
         Ok(0) => Ok(()),
         Ok(code) => Err(Failure::silent(code)),
         Err(failure) => Err(failure.with_code(UNKNOWN)),
     }
 }
 
-async fn diagnose(args: &Args, mut flags: Global, program: &'static str) -> Outcome<u8> {
+/// The other side of `--ssh`.
+async fn send_view(args: &Args, flags: Global, program: &'static str) -> Outcome {
+    let invalid = |error: serde_json::Error| {
+        Failure::new(UNKNOWN, format!("this flag is internal to --ssh: {error}"))
+    };
+    let line = terminal::read_line().unwrap_or_default();
+    let Request { user, password, compares_data } = serde_json::from_str(&line).map_err(invalid)?;
+    let args = Args { skip_hashes: !compares_data, ..args.clone() };
+    let flags = Global { user, password, ..flags };
+    let tools = flags.place.program.clone();
+    let (view, _) =
+        look(&args, flags, program, (&Thresholds::default(), HostScope::WholeHost)).await;
+    let reply =
+        serde_json::to_string(&Reply { view: Box::new(view), program: tools }).map_err(invalid)?;
+    terminal::print_line(format!("\n{REPLY_PREFIX}{reply}"));
+    Ok(())
+}
+
+/// The cluster and this host. A member that is down may be the very reason why there is no endpoint or certificate to use.
+async fn look(
+    args: &Args,
+    mut flags: Global,
+    program: &'static str,
+    (thresholds, scope): (&Thresholds, HostScope),
+) -> (ClusterSnapshot, Outcome<Session>) {
+    endpoints::use_local_members(&mut flags).await;
+    let place = flags.place.clone();
+    let session = Session::open(flags, program).await;
+    let cluster = match &session {
+        Ok(session) => observe(args, session, thresholds, scope).await,
+        Err(_) => examine_host_alone(scope, &place).await,
+    };
+    (cluster, session)
+}
+
+#[cfg(unix)]
+async fn with_other_hosts(
+    args: &Args,
+    own: ClusterSnapshot,
+    session: Option<&Session>,
+) -> Outcome<ClusterSnapshot> {
+    let mut request = Request {
+        compares_data: own.members.is_empty() && !args.skip_hashes,
+        ..Request::default()
+    };
+    if let Some(quorate_client::Credentials::Password { user, password }) =
+        session.and_then(|it| it.client.config().credentials.clone())
+    {
+        request = Request { user, password, ..request };
+    }
+    super::other_hosts::examine(own, &args.ssh, args.ssh_config.clone(), &request).await
+}
+
+#[cfg(not(unix))]
+async fn with_other_hosts(
+    _: &Args,
+    _: ClusterSnapshot,
+    _: Option<&Session>,
+) -> Outcome<ClusterSnapshot> {
+    Err(Failure::new(UNKNOWN, "--ssh is not available on this system"))
+}
+
+async fn diagnose(args: &Args, flags: Global, program: &'static str) -> Outcome<u8> {
     let format = Format::parse(&flags.write_out)?;
     if !matches!(format, Format::Simple | Format::Json) {
         return Err(Failure::new(UNKNOWN, "doctor supports only -w simple and -w json"));
@@ -108,14 +188,10 @@ async fn diagnose(args: &Args, mut flags: Global, program: &'static str) -> Outc
         [args.heartbeat_interval, args.election_timeout].map(|ms| ms.map(Duration::from_millis));
     let thresholds = Thresholds::for_timeouts(heartbeat, election);
     let scope = if flags.has_endpoints { HostScope::Cluster } else { HostScope::WholeHost };
-    endpoints::use_local_members(&mut flags).await;
-    // A member that is down may be the very reason why there is no endpoint or certificate to use.
-    let place = flags.place.clone();
-    let session = Session::open(flags, program).await;
-    let cluster = match &session {
-        Ok(session) => observe(args, session, &thresholds, scope).await,
-        Err(_) => examine_host_alone(scope, &place).await,
-    };
+    let (mut cluster, session) = Box::pin(look(args, flags, program, (&thresholds, scope))).await;
+    if !args.ssh.is_empty() {
+        cluster = Box::pin(with_other_hosts(args, cluster, session.as_ref().ok())).await?;
+    }
     let diagnosis = Diagnosis::of(&cluster, &thresholds);
     // Without a member list, the usual report says why the cluster cannot be checked.
     if let (Some(target), Ok(session)) =
@@ -125,7 +201,9 @@ async fn diagnose(args: &Args, mut flags: Global, program: &'static str) -> Outc
     }
     let config = match session {
         Ok(session) => session.client.config().clone(),
-        Err(failure) if diagnosis.report.findings.is_empty() => return Err(failure),
+        Err(failure) if diagnosis.report.findings.is_empty() && cluster.members.is_empty() => {
+            return Err(failure);
+        }
         Err(failure) => {
             terminal::print_error(failure.text);
             quorate_client::Config::default()

@@ -2,7 +2,10 @@
 //! each reason why checks could not run. `-v` adds the details and every check.
 
 use super::run::Diagnosis;
-use quorate_cluster::findings::{Finding, Nature, Remedy, Report, Rule, Severity};
+use quorate_advice::{Call, Via};
+use quorate_cluster::findings::{
+    Finding, Nature, Remedy, Report, Rule, Severity, has_unexamined_hosts,
+};
 use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot};
 use quorate_cluster::plan::{runs_quorate, script};
 use quorate_cluster::text::{bytes, is_printable};
@@ -56,6 +59,10 @@ fn render_some(
     if !cluster.members.is_empty() {
         page.paragraph("", &tally(report, is_verbose));
     }
+    if diagnosis.exit_code == 0 && has_unexamined_hosts(cluster) {
+        page.paragraph("", "Add --ssh to check the disks and settings of the other hosts too.");
+    }
+    page.add_other_hosts(cluster);
     if let Some(description) = describe_cluster(cluster).filter(|_| is_verbose) {
         page.paragraph("", &description);
     }
@@ -82,7 +89,7 @@ fn render_some(
         ),
         (true, _) => {}
         (false, true) => page.add_every_check(report),
-        (false, false) => page.add_remarks(report, diagnosis.exit_code == 0),
+        (false, false) => page.add_remarks(diagnosis),
     }
     page.lines.join("\n")
 }
@@ -153,6 +160,20 @@ fn tally(report: &Report, is_verbose: bool) -> String {
     if is_verbose { tally } else { tally + "; -v shows the details." }
 }
 
+/// No warning, because another tool may take them.
+fn no_backup(diagnosis: &Diagnosis<'_>) -> Option<String> {
+    diagnosis.report.not_applicable.iter().find(|it| it.rule == Rule::Backup)?;
+    let place = diagnosis.cluster.place();
+    let is_here =
+        diagnosis.cluster.local_members().any(|local| local.is_meant) && place.via == Via::Shell;
+    let setup = Call::agent(["setup"]).as_root().line(place);
+    Some(if is_here {
+        format!("no backup is known here; `{setup}` schedules them")
+    } else {
+        "no backup is known here".to_owned()
+    })
+}
+
 fn label(finding: &Finding) -> &'static str {
     match finding.severity {
         Severity::Critical => "CRITICAL  ",
@@ -193,14 +214,22 @@ impl Page {
 
     /// Lists the skipped checks that could change the verdict, and the titles of the notes. For a
     /// healthy cluster, the list is cut to `HEALTHY_LINES_MAX`.
-    fn add_remarks(&mut self, report: &Report, is_healthy: bool) {
+    fn add_remarks(&mut self, diagnosis: &Diagnosis<'_>) {
+        let (report, is_healthy) = (&diagnosis.report, diagnosis.exit_code == 0);
         // A gap is a group of rules that could not run for the same cause. Those that a warning explains are left out.
-        let gaps = report.unexplained_gaps().into_iter().map(|(rules, cause)| match rules.len() {
+        let failures = Vec::from_iter(
+            diagnosis.cluster.audit.other_hosts.iter().filter_map(|host| host.failure.as_ref()),
+        );
+        let mut gaps = report.unexplained_gaps();
+        gaps.retain(|(_, cause)| failures.iter().all(|failure| failure.reason != cause.reason));
+        let gaps = gaps.into_iter().map(|(rules, cause)| match rules.len() {
             ..=RULES_NAMED_MAX => format!("{}: {}", rules.join(", "), cause.reason),
             n_rules => format!("{}: {}", counted(n_rules, "check"), cause.reason),
         });
         let notes = report.findings.iter().filter(|finding| finding.severity == Severity::Info);
-        let notes = notes.map(|note| ("NOTE      ", note.title.clone()));
+        let notes =
+            notes.map(|note| note.title.clone()).chain(no_backup(diagnosis).filter(|_| is_healthy));
+        let notes = notes.map(|note| ("NOTE      ", note));
         let remarks: Vec<_> = gaps.map(|gap| ("UNKNOWN   ", gap)).chain(notes).collect();
         if !remarks.is_empty() {
             self.lines.push(String::new());
@@ -214,6 +243,28 @@ impl Page {
                 return self.lines.push(format!("and {n_left} more"));
             }
         }
+    }
+
+    /// Says which hosts `--ssh` has examined, and why it has not examined the rest.
+    fn add_other_hosts(&mut self, cluster: &ClusterSnapshot) {
+        let hosts = &cluster.audit.other_hosts;
+        let examined =
+            hosts.iter().filter(|host| host.view.is_some()).filter_map(|host| host.name.as_deref());
+        let names = BTreeSet::from_iter(examined.chain(cluster.audit.seen_from.as_deref()));
+        if !names.is_empty() {
+            self.paragraph(
+                "",
+                &format!("Examined over ssh: {}.", Vec::from_iter(names).join(", ")),
+            );
+        } else if cluster.audit.is_over_ssh && hosts.is_empty() {
+            self.paragraph("", "No other host is known. Name one with --ssh HOST.");
+        }
+        let mut failures = hosts.iter().filter_map(|host| host.failure.as_ref()).peekable();
+        let remedy = failures.peek().map(|first| first.remedy.clone());
+        let reasons = Vec::from_iter(failures.map(|failure| failure.reason.as_str())).join("; ");
+        remedy
+            .iter()
+            .for_each(|remedy| self.paragraph("Not examined: ", &format!("{reasons}. {remedy}")));
     }
 
     fn add_every_check(&mut self, report: &Report) {
@@ -260,13 +311,10 @@ impl Page {
 
     fn remedy(&mut self, remedy: &Remedy) {
         let title = remedy.title.to_string();
-        // `act` is the operation behind an automatic remedy. If such a remedy has no commands, it
-        // is blocked.
         match (remedy.commands.is_empty(), &remedy.act) {
-            (true, Some(_)) => self.paragraph("  Blocked: ", &title),
             // The advice covers a manual remedy.
             (true, None) if !self.is_verbose => {}
-            (true, None) => self.paragraph("  - ", &title),
+            (true, _) => self.paragraph("  - ", &title),
             (false, _) if self.printed.contains(remedy) => self.paragraph("  As above: ", &title),
             (false, _) => {
                 self.printed.push(remedy.clone());

@@ -8,7 +8,8 @@ use jiff::Timestamp;
 use quorate_advice::Place;
 use quorate_client::Config;
 use quorate_examination::{
-    BackupService, Recovery, Symptom, archived_log, examine, examine_serving, identity,
+    BackupService, Recovery, State, Symptom, Weight, archived_log, examine, examine_serving,
+    identity,
 };
 use quorate_host::{MemberUrl, is_loopback};
 use quorate_installation::{FormerCluster, Installation, detect_with_ephemeral};
@@ -20,7 +21,7 @@ use crate::connection::includes;
 use crate::findings::minor_and_patch;
 use crate::model::{
     Audit, ClusterId, ClusterSnapshot, HostMember, HostReport, MemberId, MemberSnapshot,
-    MemberState, Port, Sighting, ask_stranger, probe_port,
+    MemberState, Port, Reach, Sighting, ask_peer, ask_stranger, probe_port,
 };
 
 /// Detection runs the container engine's client, and reads every process.
@@ -72,7 +73,7 @@ fn has_fault(local: &HostMember) -> bool {
     let found = &local.examined;
     local.is_meant
         && (local.sighting != Sighting::Responds
-            || !found.faults.is_empty()
+            || found.faults.iter().any(|fault| fault.weight != Weight::Note)
             || found.deleted.is_some())
 }
 
@@ -175,8 +176,27 @@ fn relate(
         .then(|| HostMember { sighting: cluster.sighting_of(&local), ..local })
 }
 
+async fn probe_peers(cluster: &ClusterSnapshot, config: &Config, local: &mut HostMember) {
+    const DEFAULT_CLIENT_PORT: u16 = 2379;
+    let serves =
+        local.sighting == Sighting::Responds && cluster.reachability().quorum == Reach::Working;
+    if !local.is_meant || serves || local.examined.state == State::Stopped {
+        return;
+    }
+    // The others' client ports are probably this member's.
+    let port = local
+        .client_urls
+        .iter()
+        .find_map(|url| MemberUrl::new(url).port)
+        .unwrap_or(DEFAULT_CLIENT_PORT);
+    let peers = local.examined.peers.iter().take(STRANGERS_MAX);
+    let answers = join_all(peers.map(|peer| ask_peer(config, peer, port))).await;
+    local.peers = answers.into_iter().flatten().collect();
+}
+
 /// Settings alone prove nothing: an address may be forwarded, and `--initial-cluster` may name members that are long gone.
 async fn probe(cluster: &ClusterSnapshot, config: &Config, local: &mut HostMember) {
+    probe_peers(cluster, config, local).await;
     let found = &mut local.examined;
     if let Some(address) = &found.foreign_address
         && probe_port(&address.url).await == Some(Port::Open)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_installation::{Installation, detect, host_root, is_held_by_recovery};
+use quorate_installation::{Installation, detect_with_ephemeral, host_root, is_held_by_recovery};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -42,9 +42,10 @@ async fn probe(options: &CollectorOptions, cluster: &ClusterSnapshot, before: &P
         || (before.is_current(cluster) && before.local.is_empty());
     let installed: Vec<Installation> = match is_elsewhere {
         true => Vec::new(),
-        false => {
-            members_of(cluster, spawn_blocking(detect).await.unwrap_or_default().installations)
-        }
+        false => members_of(
+            cluster,
+            spawn_blocking(detect_with_ephemeral).await.unwrap_or_default().installations,
+        ),
     };
     let CollectorOptions { config, metrics_urls, .. } = options;
     let local = installed.iter().map(describe_local).collect();

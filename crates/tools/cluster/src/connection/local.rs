@@ -77,6 +77,9 @@ pub(crate) fn describe_local(member: &Installation) -> LocalMember {
 /// so it works on a paused member, and does not keep a stopped one from starting. Blocks.
 pub(crate) fn with_stored_peers(member: &Installation) -> LocalMember {
     let mut local = describe_local(member);
+    // The database lists them even if the WAL is unreadable. The WAL has the newest changes.
+    let listed = quorate_examination::stored_members(member);
+    local.known_peer_urls.extend(listed.into_iter().flat_map(|peer| peer.peer_urls));
     let data = StoppedMember::new(&member.data_dir, member.wal_dir.as_deref(), None);
     if let Ok(outline) = data.ignoring_lock().salvage_outline() {
         let survivor = outline.salvage.survivor();

@@ -8,7 +8,7 @@ use super::coverage::not_audited;
 use super::two_clusters::reported_by_agent;
 use super::{Finding, Rule, Severity, Thresholds, Verdict};
 use crate::audit::{BackupStatus, Gap, GapKind};
-use crate::model::ClusterSnapshot;
+use crate::model::{ClusterSnapshot, Reach};
 use crate::text::short_duration;
 
 /// A backup time that is further in the future than this means that a clock is wrong.
@@ -63,9 +63,17 @@ pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     };
     let when = last_success.map_or_else(|| "none".into(), |at| format!("{at:.0}"));
     let problem = problem.as_ref().map_or_else(String::new, |problem| format!("; {problem}"));
+    let next = match is_agent_healthy {
+        _ if cluster.reachability().quorum != Reach::Working => {
+            "Backups resume once the cluster serves again."
+        }
+        Some(true) => "If that is too much, shorten the agent's --schedule.",
+        Some(false) => "Fix what the agent reports.",
+        None => "Check that the agent runs, and its --schedule.",
+    };
     let finding = Finding::new(Rule::Backup, severity, title)
         .evidence(format!("last valid backup according to {source}: {when}{problem}"))
-        .advice("A restore loses the writes since the last backup or delta. Check the agent's log and its --schedule.")
+        .advice(format!("A restore loses the writes since the last backup or delta. {next}"))
         .steps(cluster, show_cause(cluster), [Step::ExplainBackups]);
     Verdict::Checked(vec![finding])
 }

@@ -56,6 +56,31 @@ fn a_slow_disk_precedes_its_consequences_but_not_a_dead_member() {
 }
 
 #[test]
+fn only_a_slow_leader_is_advised_to_move() {
+    for (slow, moves) in [(0, true), (1, false)] {
+        let report = report(|cluster| {
+            cluster.members[slow].fsync_p99 = Value::Known(Duration::from_millis(700))
+        });
+        let mut commands = report.findings[0].remedies.iter().flat_map(|remedy| &remedy.commands);
+        assert_eq!(commands.any(|command| command.contains("move-leader")), moves, "{report:#?}");
+    }
+}
+
+#[test]
+fn a_backup_that_an_outage_has_stopped_needs_no_other_schedule() {
+    let report = report(|cluster| {
+        *cluster = samples::no_quorum();
+        cluster.audit.backup.as_mut().unwrap().result.as_mut().unwrap().is_agent_healthy =
+            Some(false);
+    });
+    let backup = report.findings.iter().find(|it| it.rule.name() == "backup").unwrap();
+    assert!(
+        backup.advice.ends_with("Backups resume once the cluster serves again."),
+        "{backup:#?}"
+    );
+}
+
+#[test]
 fn a_slow_disk_explains_the_slowness_of_its_own_member() {
     let report = report(|cluster| {
         let slow = Value::Known(Duration::from_millis(700));

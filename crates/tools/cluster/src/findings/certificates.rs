@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use quorate_advice::Step;
 use quorate_examination::tls;
 
 use super::coverage::{names, not_audited};
@@ -121,14 +122,26 @@ fn findings(
             defect == Defect::Expiry && alike.iter().all(|it| it.not_after > cluster.at);
         let nature = if is_forecast { Nature::Other } else { Nature::Cause };
         let topic = (role == Role::Peer).then_some(Topic::PeerCertificate);
+        let renewal = renewal(cluster, &owners, role).filter(|_| defect == Defect::Expiry);
         Finding { nature, topic, ..Finding::new(Rule::Certificate, severity, title) }
             .about(owners.iter().map(|member| member.id))
             .subject(subject)
             .evidence(evidence.join("; "))
             .advice(advice(defect, role))
             .and(&local_file(cluster, &owners, role).unwrap_or_default())
+            .steps(cluster, "run", renewal)
     });
     findings.collect()
+}
+
+/// The one step that renews all that is due on this host, if its installer has one.
+fn renewal(cluster: &ClusterSnapshot, owners: &[&MemberSnapshot], role: Role) -> Option<Step> {
+    let local = match role {
+        Role::Ca => None,
+        Role::Client => cluster.local_members().find(|local| local.has_detected_tls),
+        Role::Server | Role::Peer => owners.iter().find_map(|owner| cluster.local_member(owner.id)),
+    };
+    local?.examined.renewal.clone().map(Step::Repair)
 }
 
 /// A sentence that names the file, if one of its owners is on this host.

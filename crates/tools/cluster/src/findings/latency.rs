@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use super::coverage::{failed_reads, names};
-use super::{Finding, Rule, Severity, Thresholds, Verdict, all_unknown};
+use super::{Finding, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown};
 use crate::audit::{Gap, GapKind};
-use crate::model::{ClusterSnapshot, Measure, MemberSnapshot, Totals, Value};
+use crate::model::{ClusterSnapshot, Measure, MemberSnapshot, MemberState, Totals, Value};
+use crate::plan::Operation;
 
 /// A latency must be observed for this long before it causes a warning.
 const WARNING_WINDOW_MIN: Duration = Duration::from_secs(5);
@@ -146,7 +147,29 @@ fn check_p99(
         let reason = format!("too few writes to measure the disk of {}", names(idle));
         Gap::new(reason, "Check again while clients are writing.").with_kind(GapKind::Harmless)
     });
-    Verdict::PartlyChecked(group_by_severity(&slow, rule), gap.into_iter().collect())
+    let findings = group_by_severity(&slow, rule).into_iter();
+    let findings = findings.map(|finding| with_another_leader(snapshot, finding, &slow));
+    Verdict::PartlyChecked(findings.collect(), gap.into_iter().collect())
+}
+
+/// A write waits for the leader's disk, but only for the faster ones among the followers'.
+fn with_another_leader(cluster: &ClusterSnapshot, finding: Finding, slow: &[Slow<'_>]) -> Finding {
+    let is_problem = |it: &Slow<'_>, id| it.member.id == id && it.severity < Severity::Info;
+    let leader = cluster
+        .leader_member()
+        .filter(|it| finding.members.contains(&it.id) && finding.severity < Severity::Info);
+    let fast = cluster.voters().filter(|it| {
+        it.state == MemberState::Healthy && !slow.iter().any(|slow| is_problem(slow, it.id))
+    });
+    let (Some(leader), Some(to)) =
+        (leader, fast.min_by_key(|it| it.fsync_p99.known().copied().unwrap_or(Duration::MAX)))
+    else {
+        return finding;
+    };
+    let title = format!("meanwhile, transfer leadership to {}", to.label());
+    let transfer = Remedy::by_plan(cluster, title, Operation::MoveLeader { to: to.id });
+    let sentence = format!("{} is the leader, so it delays all members.", leader.label());
+    finding.and(&sentence).look_closer(cluster, leader.id).remedy(transfer)
 }
 
 struct Slow<'a> {

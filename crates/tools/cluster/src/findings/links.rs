@@ -62,7 +62,8 @@ fn peer_urls(member: &MemberSnapshot) -> String {
 /// Adds `member update`. The new URL is known only from the member's settings, on its own host.
 fn with_update(finding: Finding, cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
     let configured = cluster.audit.ports.configured_peer_urls(member).unwrap_or_default();
-    if configured.iter().all(|url| member.peer_urls.contains(url)) {
+    let is_registered = configured.iter().all(|url| member.peer_urls.contains(url));
+    if is_registered || cluster.would_cut_off(member.id, configured) {
         let words =
             ["member", "update", &member.id.to_string(), "--peer-urls=NEW_URL", "--guarded"];
         let update = Etcdctl::of(cluster).step(&words);

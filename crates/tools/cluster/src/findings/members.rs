@@ -1,6 +1,7 @@
 //! Rules about individual members: liveness, access, first start, lag and member list agreement.
 
-use quorate_advice::{Supervisor, Title};
+use quorate_advice::{Condition, Supervisor, Title};
+use quorate_host::is_on_every_host;
 
 use super::certificates::has_lapsed_peer_certificate;
 use super::consistency::with_data_caution;
@@ -143,8 +144,13 @@ fn with_ways_back(
     if snapshot.is_quorum_lost() {
         return finding.advice(advice);
     }
-    if !is_another_down && Feature::Learners.lacking(snapshot).is_some() {
-        let rejoin = step::rejoin(snapshot, None, public_endpoint(snapshot));
+    let rejoin = step::rejoin(snapshot, None, public_endpoint(snapshot));
+    // `rejoin` also configures and starts the new member, but it needs a host for that member.
+    let can_rejoin = !member.peer_urls.iter().all(|url| is_on_every_host(url))
+        && public_endpoint(snapshot).is_some()
+        && rejoin.commands(snapshot.place()).is_ok()
+        && advised_step(snapshot, &replace).is_ok();
+    if !is_another_down && (can_rejoin || Feature::Learners.lacking(snapshot).is_some()) {
         return finding.advice(with_data_caution(snapshot, advice)).steps(
             snapshot,
             Title::when("its disk is lost", "replace the member from its host or a new one"),
@@ -329,7 +335,7 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             ))
             .remedy(Remedy::manual("start it with --initial-cluster-state=existing"));
         if !member.is_learner {
-            return Some(finding.remedy(remove));
+            return Some(examine_or_remove(snapshot, member, finding, remove));
         }
         let words = ["repair", &member.id.to_string(), "--name", "NAME", "--guarded"];
         let title = Title::when(
@@ -347,6 +353,21 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         };
         Some(finding.remedy(resume).remedy(remove))
     })
+}
+
+/// Somebody has added it, so its start has probably failed. Only its host shows why.
+fn examine_or_remove(
+    snapshot: &ClusterSnapshot,
+    member: &MemberSnapshot,
+    finding: Finding,
+    mut remove: Remedy,
+) -> Finding {
+    let has_own_host = !member.peer_urls.iter().all(|url| is_on_every_host(url));
+    if !has_own_host || !step::has_unexamined_hosts(snapshot) {
+        return finding.remedy(remove);
+    }
+    remove.title.condition = Condition::If("it is not needed".to_owned());
+    finding.look_closer(snapshot, member.id).remedy(remove)
 }
 
 /// No member is far behind, in replication or in applying.

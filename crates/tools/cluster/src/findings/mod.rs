@@ -18,9 +18,11 @@ mod links;
 mod load;
 mod local;
 mod members;
+mod memory;
 mod name;
 mod network;
 mod order;
+mod other_hosts;
 mod outsiders;
 mod pod;
 mod quorum;
@@ -48,10 +50,11 @@ pub use remedy::{Location, Remedy};
 pub use report::{
     ClusterState, Finding, NotApplicable, NotChecked, Passed, Report, Severity, evaluate,
 };
-pub use step::rejoin_command;
+pub use step::{doctor_command, has_unexamined_hosts, rejoin_command};
 pub use thresholds::Thresholds;
 
 pub(crate) use consistency::differs_from_a_voter;
+pub(crate) use memory::Memory;
 use report::{Verdict, all_unknown};
 
 #[cfg(test)]

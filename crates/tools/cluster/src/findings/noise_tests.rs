@@ -149,7 +149,7 @@ fn every_fix_is_one_of_our_commands() {
         let start = "quoratectl --endpoints=tunnel:2379 --user=ops --metrics-urls=http://n1:2381";
         let is_ours = |command: &&String| {
             (command.starts_with(start) && !command.contains(['|', '$']))
-                || *command == "sudo quoratectl doctor --user=ops"
+                || *command == "quoratectl doctor --ssh 10.0.0.1,10.0.0.2,10.0.0.3 --user=ops"
         };
         assert!(!commands.is_empty() && commands.iter().all(is_ours), "{commands:#?}");
     }

@@ -31,6 +31,12 @@ pub enum Nature {
 pub enum Topic {
     FullDatabase,
     PeerCertificate,
+    /// A member cannot start, and only the other members' hosts can show why.
+    WaitsForPeers,
+    /// A server of another cluster is in a member's place.
+    Stranger,
+    /// A host shows why its server is in another cluster than expected.
+    Separation,
 }
 
 /// A finding's position in the chain from a root cause to an outage.
@@ -112,6 +118,9 @@ impl Finding {
                 self.role() == Role::Certificate
                     && is_its_cause
                     && other.topic == Some(Topic::PeerCertificate)
+            }
+            (Rule::Certificate, _) if is_its_cause && self.role() == Role::HostFault => {
+                self.topic == Some(Topic::PeerCertificate) && other.topic == self.topic
             }
             (Rule::MemberAccess, _) if is_its_cause => true,
             (Rule::MemberUp, _) if is_its_cause => self.topic == Some(Topic::PeerCertificate),
@@ -230,7 +239,8 @@ impl Report {
         };
         let is_local = |url: &str| {
             cluster.local_members().any(|local| {
-                local.serves(url) || local.examined.lockout.as_ref().is_some_and(|it| it.is_shared)
+                let is_shared = local.examined.lockout.as_ref().is_some_and(|it| it.is_shared);
+                local.serves(url) || is_shared || local.blocked_peers().next().is_some()
             })
         };
         if self.reachability.quorum == Reach::Broken

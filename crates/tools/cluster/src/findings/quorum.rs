@@ -4,7 +4,7 @@ use super::consistency::with_data_caution;
 use super::coverage::{PASS_METRICS_URLS, names};
 use super::learners::learner_finding;
 use super::recovery::{advise_checks, advise_recovery, peer_port};
-use super::{Finding, Rule, Severity, Thresholds, Verdict};
+use super::{Finding, Rule, Severity, Thresholds, Topic, Verdict};
 use super::{step, two_clusters};
 use crate::audit::Gap;
 use crate::model::{
@@ -50,6 +50,9 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             "most voters are unreachable from here",
             "The cluster is still serving, so the members can reach each other. Check the network path from this host.",
         ),
+        (Reach::Unknown, None) if snapshot.is_quorum_lost() && votes.voters == 1 => {
+            silent_sole_voter(snapshot, tally(snapshot, &reachability))
+        }
         (Reach::Unknown, None) if snapshot.is_quorum_lost() => {
             let title = "no leader visible: the other voters are unreachable from here";
             advise_checks(snapshot, finding(Severity::Critical, title, ""))
@@ -78,6 +81,14 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         (_, Some(_)) => return Verdict::Checked(even_voters(snapshot, votes)),
     };
     Verdict::Checked(vec![found])
+}
+
+fn silent_sole_voter(snapshot: &ClusterSnapshot, evidence: String) -> Finding {
+    let finding = Finding::new(Rule::Quorum, Severity::Critical, "the only voter does not respond")
+        .evidence(evidence)
+        .advice("Check the network path from this host, and then the member's process and disk.")
+        .symptom();
+    snapshot.voters().fold(finding, |finding, only| finding.look_closer(snapshot, only.id))
 }
 
 /// A client URL for a command on another host.
@@ -187,7 +198,7 @@ pub(super) fn one_cluster(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict
                 format!("{} belongs to another cluster", unmatched.endpoint),
                 format!("its cluster ID is {other}; the cluster shown is {cluster_id}"),
                 "Check --endpoints. If this should be one cluster, it has split, and either side may have your keys. \
-                 Run `doctor` on that server's host first: it says if a recovery there has replaced the cluster shown. \
+                 That server's host shows if a recovery there has replaced the cluster shown. \
                  Otherwise stop the side that lacks your keys before clients write to it, and keep its data.",
             ),
             UnmatchedState::NotListed { member_id, is_serving: true } => (
@@ -213,7 +224,9 @@ pub(super) fn one_cluster(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict
         let finding = Finding::new(Rule::OneCluster, severity, title)
             .about(displaced.map(|member| member.id))
             .subject(&*unmatched.endpoint);
-        Some(finding.evidence(evidence).advice(advice))
+        let is_stranger = matches!(unmatched.state, UnmatchedState::OtherCluster { .. });
+        let topic = is_stranger.then_some(Topic::Stranger);
+        Some(Finding { topic, ..finding.evidence(evidence).advice(advice) })
     });
     Verdict::Checked(two_clusters::finding(snapshot).into_iter().chain(findings).collect())
 }

@@ -1,7 +1,7 @@
 //! Advice for a survivor without a leader. Hosts that are powered off can never be proven lost, so the command is named with
 //! its condition. Beside a majority that serves, it would create a second cluster, so it is not named if a leader is seen.
 
-use quorate_advice::{Step, Title};
+use quorate_advice::Title;
 use quorate_examination::State;
 use quorate_host::MemberUrl;
 
@@ -15,12 +15,9 @@ pub(super) fn advise_recovery(cluster: &ClusterSnapshot, finding: Finding) -> Fi
     let how = match place.workload() {
         Some(_) if place.is_chart() => "After `kubectl scale`, scale back up.",
         Some(_) => "Their pods' events and logs say why they do not run.",
-        None => {
-            let doctor = Step::Examine { user: None }.line(place).unwrap_or_default();
-            &format!(
-                "`{doctor}` on their hosts says how. A firewall that rejects connections looks the same."
-            )
-        }
+        None => &step::examination_text(cluster).map_or_else(String::new, |doctor| {
+            format!("{doctor} says how. A firewall that rejects connections looks the same.")
+        }),
     };
     let finding = finding.advice("Start the members that are down.").and(how);
     if_gone_for_good(cluster, finding.remedy(Remedy::manual("start the members that are down")))
@@ -38,11 +35,8 @@ pub(super) fn advise_checks(cluster: &ClusterSnapshot, finding: Finding) -> Find
         }
         _ => finding.and(&checks),
     };
-    finding.steps(
-        cluster,
-        Title::when("they are on", "find out more on each of their hosts"),
-        [step::examine(cluster)],
-    )
+    finding
+        .examine_hosts(cluster, Title::when("they are on", "find out more on each of their hosts"))
 }
 
 /// Whether every known member has fallen silent for an outside observer, as when a VPN drops. That shows no survivor.
@@ -54,7 +48,8 @@ fn has_lost_contact(cluster: &ClusterSnapshot) -> bool {
 }
 
 pub(super) fn if_gone_for_good(cluster: &ClusterSnapshot, finding: Finding) -> Finding {
-    if cluster.reachability().quorum == Reach::Working {
+    let is_cut_off = cluster.local_members().any(|local| local.blocked_peers().next().is_some());
+    if cluster.reachability().quorum == Reach::Working || is_cut_off {
         return finding;
     }
     // A running survivor may have newer data than a member that is down.

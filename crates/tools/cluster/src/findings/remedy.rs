@@ -4,7 +4,8 @@ use jiff::Timestamp;
 use quorate_advice::{ByHand, Call, Step, Title};
 use serde::{Deserialize, Serialize};
 
-use super::{Finding, Rule, Severity, step};
+use super::step::{self, Examination};
+use super::{Finding, Rule, Severity};
 use crate::model::{ClusterSnapshot, Measure, MemberId};
 use crate::plan::{Operation, advised_step};
 use crate::text::printable;
@@ -38,18 +39,18 @@ impl Remedy {
         Self { steps, commands, ..Self::manual(title) }
     }
 
-    /// A remedy carried out by a plan. While the plan is blocked, the title says why, and there are no commands.
+    /// A remedy carried out by a plan. While the plan is blocked, there are no commands, and the title begins with the obstacle.
     pub(crate) fn by_plan(
         cluster: &ClusterSnapshot,
         title: impl Into<Title>,
         act: Operation,
     ) -> Self {
-        let mut title = title.into();
-        let step = advised_step(cluster, &act).unwrap_or_else(|obstacle| {
-            title.action += &format!(" (fix this first: {obstacle})");
-            None
-        });
-        Self { act: Some(act), ..Self::of(cluster, title, step) }
+        let advised = advised_step(cluster, &act);
+        let remedy =
+            Self { act: Some(act), ..Self::of(cluster, title, advised.clone().ok().flatten()) };
+        let Err(obstacle) = advised else { return remedy };
+        let action = format!("fix this first: {obstacle}. Then {}", remedy.title.action);
+        Self { title: Title { action, ..remedy.title.clone() }, ..remedy }
     }
 
     /// Replaces a member whose data differs. A pod of the chart rejoins automatically, and a repair would compete with that.
@@ -147,8 +148,33 @@ impl Finding {
         }
     }
 
+    /// Adds the step that examines other hosts. `title` is for an operator who has to log in there.
+    pub(super) fn examine_hosts(self, cluster: &ClusterSnapshot, title: Title) -> Self {
+        match step::examine(cluster) {
+            Examination::Done => self,
+            Examination::OnEach(step) => self.steps(cluster, title, [step]),
+            Examination::OverSsh(step) => {
+                let title =
+                    Title { condition: title.condition, .."examine the members' hosts".into() };
+                self.steps(cluster, title, [step])
+            }
+        }
+    }
+
     /// Adds the step that finds out more about a member. Only its own host shows its log, its settings and its disk.
     pub(super) fn look_closer(self, cluster: &ClusterSnapshot, id: MemberId) -> Self {
+        let mut hosts = cluster.audit.other_hosts.iter();
+        let examined = hosts.find_map(|host| {
+            Some((&host.name, host.view.as_ref().filter(|it| it.local_member(id).is_some())?))
+        });
+        if let Some((name, view)) = examined {
+            let first = self.remedies.len();
+            let finding = self.look_closer(view, id);
+            return match name {
+                Some(name) => finding.with_steps_on(name, first),
+                None => finding,
+            };
+        }
         match (cluster.local_member(id), self.rule) {
             (None, _) => {
                 // A member has no name until it has started.
@@ -158,11 +184,7 @@ impl Finding {
                     .and_then(|it| it.peer_urls.first());
                 let name =
                     url.map_or_else(|| cluster.label_of(id), |url| printable(url.as_bytes()));
-                self.steps(
-                    cluster,
-                    Title::on_host_of(name, "find out more"),
-                    [step::examine(cluster)],
-                )
+                self.examine_hosts(cluster, Title::on_host_of(name, "find out more"))
             }
             (Some(_), Rule::Certificate) => self,
             (Some(local), Rule::Fsync | Rule::Commit) => {

@@ -4,7 +4,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::rules::{Definition, RULES};
-use super::{FindingId, Location, Nature, Remedy, Rule, Thresholds, Topic, coverage, load};
+use super::{
+    FindingId, Location, Nature, Remedy, Rule, Thresholds, Topic, coverage, load, other_hosts,
+};
 use crate::audit::{Gap, GapKind};
 use crate::model::{ClusterSnapshot, Measure, MemberId, Reach, Reachability, Value};
 
@@ -363,14 +365,16 @@ impl Verdict {
 }
 
 pub fn evaluate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Report {
+    let thresholds = &thresholds.with_timeouts_of(snapshot);
     let mut report = Report { reachability: snapshot.reachability(), ..Report::default() };
     for definition in RULES {
         report.add(definition, (definition.check)(snapshot, thresholds), snapshot);
     }
     load::attribute_slowness(&mut report, snapshot, thresholds);
+    report.findings = report.findings.into_iter().map(|it| it.with_a_next_step(snapshot)).collect();
+    other_hosts::add(&mut report, snapshot, thresholds);
     let has_warnings = report.findings.iter().any(|finding| finding.severity < Severity::Info);
     report.state = ClusterState::of(snapshot, report.reachability.quorum, has_warnings);
-    report.findings = report.findings.into_iter().map(|it| it.with_a_next_step(snapshot)).collect();
     report.fold(snapshot);
     report
 }

@@ -1,17 +1,83 @@
 //! Fills a step with what the snapshot shows about the member and the operator's connection.
 
-use quorate_advice::{Account, Edit, Host, Start, Step, Supervisor, Wizard};
+use std::collections::BTreeSet;
+
+use quorate_advice::{Account, Call, Edit, Host, Place, Start, Step, Supervisor, Via, Wizard};
+use quorate_client::Config;
 use quorate_examination::Examined;
+use quorate_host::{host_of, is_on_every_host};
 
 use super::quorum::public_endpoint;
-use crate::model::{ClusterSnapshot, HostMember, MemberId, Reach};
+use crate::model::{Access, ClusterSnapshot, HostMember, MemberId, Reach};
+use crate::plan::Etcdctl;
 
 /// The wizards have these connection flags too.
 const TLS_FLAGS: [&str; 3] = ["--cacert=", "--cert=", "--key="];
 
-/// `doctor`, on another host.
-pub(super) fn examine(cluster: &ClusterSnapshot) -> Step {
-    Step::Examine { user: flags_of(cluster, &["--user="]).pop() }
+/// How the operator can examine the other members' hosts.
+pub(super) enum Examination {
+    /// `doctor --ssh` has tried them.
+    Done,
+    OverSsh(Step),
+    /// By running this on each. ssh does not lead to a pod, or to a member with a loopback address.
+    OnEach(Step),
+}
+
+pub(super) fn examine(cluster: &ClusterSnapshot) -> Examination {
+    let user = flags_of(cluster, &["--user="]).pop();
+    let is_on_member_host = cluster.local_members().any(|local| local.is_meant);
+    let listed = cluster
+        .members
+        .iter()
+        .filter(|it| cluster.local_member(it.id).is_none())
+        .flat_map(|it| &it.peer_urls);
+    let of_local =
+        cluster.local_members().flat_map(|local| &local.examined.peers).map(|peer| &peer.url);
+    // An endpoint may be a load balancer, so the member list is better.
+    let is_unlisted = !is_on_member_host && cluster.members.is_empty();
+    let given = cluster.access.endpoints.iter().filter(|_| is_unlisted);
+    let mut urls = listed.chain(of_local).chain(given).filter(|url| !is_on_every_host(url));
+    let first = urls.next().filter(|_| cfg!(unix) && cluster.place().via == Via::Shell);
+    match first {
+        _ if cluster.audit.is_over_ssh => Examination::Done,
+        None => Examination::OnEach(Step::Examine { user }),
+        Some(_) if is_on_member_host => Examination::OverSsh(
+            Call::ctl(["doctor", "--ssh"].into_iter().chain(user.as_deref())).as_root().into(),
+        ),
+        // Each host finds its own TLS files, and the hosts of the other members.
+        Some(first) => {
+            let hosts = BTreeSet::from_iter(
+                [first].into_iter().chain(urls).map(|url| host_of(url).trim_matches(['[', ']'])),
+            );
+            let hosts = Vec::from_iter(hosts).join(",");
+            Examination::OverSsh(
+                Call::ctl(["doctor", "--ssh", &hosts].into_iter().chain(user.as_deref())).into(),
+            )
+        }
+    }
+}
+
+/// Whether `doctor --ssh` could examine hosts that this snapshot knows only from the outside.
+pub fn has_unexamined_hosts(cluster: &ClusterSnapshot) -> bool {
+    matches!(examine(cluster), Examination::OverSsh(_))
+}
+
+/// For a sentence, such as "`doctor` on their hosts". `None` if they have been examined.
+pub(super) fn examination_text(cluster: &ClusterSnapshot) -> Option<String> {
+    let line = |step: Step| step.line(cluster.place()).unwrap_or_default();
+    match examine(cluster) {
+        Examination::Done => None,
+        Examination::OverSsh(step) => Some(format!("`{}`", line(step))),
+        Examination::OnEach(_) => {
+            Some(format!("`{}` on their hosts", line(Step::Examine { user: None })))
+        }
+    }
+}
+
+/// `doctor`, with the connection of a command that has failed.
+pub fn doctor_command(config: &Config, place: &Place) -> String {
+    let cluster = ClusterSnapshot { access: Access::of(config, place), ..ClusterSnapshot::empty() };
+    Etcdctl::of(&cluster).step(&["doctor"]).line(place).unwrap_or_default()
 }
 
 /// `member` is `None` on another host, and for an unfinished recovery.
@@ -87,12 +153,16 @@ fn flags_of(cluster: &ClusterSnapshot, names: &[&str]) -> Vec<String> {
 
 /// Starts or restarts a member. `edited` is a setting that the operator has changed.
 pub(super) fn start(cluster: &ClusterSnapshot, member: &Examined, edited: Option<&str>) -> Step {
-    let edit =
-        edited.map(
-            |setting| {
-                if member.places.get(setting).is_file { Edit::File } else { Edit::Definition }
-            },
-        );
+    let is_file = |setting| member.places.get(setting).is_file;
+    let edit = edited.map(|setting| if is_file(setting) { Edit::File } else { Edit::Definition });
+    start_after(cluster, member, edit)
+}
+
+pub(super) fn start_after(
+    cluster: &ClusterSnapshot,
+    member: &Examined,
+    edit: Option<Edit>,
+) -> Step {
     Step::Start(Start {
         supervisor: member.supervisor.clone(),
         pid: member.pid,

@@ -384,7 +384,7 @@ fn unreachable_majority_is_not_quorum_loss() {
     let without_contact = evaluate(&silent, &Thresholds::default());
     assert_eq!(
         without_contact.findings[0].next_step().unwrap().commands,
-        ["sudo quoratectl doctor"]
+        ["quoratectl doctor --ssh 10.0.0.1,10.0.0.2,10.0.0.3"]
     );
     cluster.is_serving = Value::Known(true);
     assert!(!format!("{:?}", evaluate(&cluster, &Thresholds::default())).contains("agent recover"));

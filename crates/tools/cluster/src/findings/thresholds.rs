@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::LoadLimits;
+use crate::model::ClusterSnapshot;
 
 /// [`Thresholds::default`] follows etcd's own recommendations.
 #[derive(Debug, Clone, PartialEq)]
@@ -42,9 +43,9 @@ pub struct Thresholds {
     pub load: LoadLimits,
     /// An older backup is reported: a daily schedule, with two hours to spare.
     pub backup_age: Duration,
-    /// The members' `--heartbeat-interval`, which they do not reveal. `None` assumes the default.
+    /// The members' `--heartbeat-interval`, which they do not reveal. `None` takes that of this host's member, or else the default.
     pub heartbeat_interval: Option<Duration>,
-    /// The members' `--election-timeout`, which they do not reveal. `None` assumes the default.
+    /// The members' `--election-timeout`, which they do not reveal. `None` takes that of this host's member, or else the default.
     pub election_timeout: Option<Duration>,
 }
 
@@ -55,6 +56,30 @@ impl Thresholds {
             Self { heartbeat_interval: heartbeat, election_timeout: election, ..Self::default() };
         let election = base.election();
         Self { fsync_warning: election / 2, fsync_critical: election, ..base }
+    }
+
+    /// Fills in the timeouts that the operator has not given. A limit that the operator has set stays.
+    pub(super) fn with_timeouts_of(&self, cluster: &ClusterSnapshot) -> Self {
+        let mut members = cluster.local_members().filter(|local| local.id.is_some());
+        let Some(found) = members.find_map(|local| local.examined.raft_timeouts_ms) else {
+            return self.clone();
+        };
+        let [heartbeat, election] = found.map(|ms| Some(Duration::from_millis(ms)));
+        let before = Self::for_timeouts(self.heartbeat_interval, self.election_timeout);
+        let after = Self::for_timeouts(
+            self.heartbeat_interval.or(heartbeat),
+            self.election_timeout.or(election),
+        );
+        let derived = |limit: fn(&Self) -> Duration| {
+            limit(if limit(self) == limit(&before) { &after } else { self })
+        };
+        Self {
+            heartbeat_interval: after.heartbeat_interval,
+            election_timeout: after.election_timeout,
+            fsync_warning: derived(|it| it.fsync_warning),
+            fsync_critical: derived(|it| it.fsync_critical),
+            ..self.clone()
+        }
     }
 
     pub(super) fn heartbeat(&self) -> Duration {

@@ -3,7 +3,7 @@
 //! The host that ran the recovery has a record of it. Any other host learns of it from the backup agent.
 
 use super::quorum::{displaced_by, public_endpoint};
-use super::{Finding, Rule, Severity, step};
+use super::{Finding, Rule, Severity, Topic, step};
 use crate::agent_json::TwoClusters;
 use crate::model::{ClusterId, ClusterSnapshot, UnmatchedEndpoint, UnmatchedState, is_loopback};
 use crate::text::printable;
@@ -69,5 +69,5 @@ pub(super) fn finding(cluster: &ClusterSnapshot) -> Option<Finding> {
         .advice("Writes to the old cluster will be lost. Keep clients away from it, and move its hosts to the current one.")
         .steps(cluster, "move the old hosts, from a host of either cluster", [step::recover(cluster, None, &[])])
         .steps(cluster, "or join on each old host, one at a time", [step::rejoin(cluster, None, current_url)]);
-    Some(finding)
+    Some(Finding { topic: Some(Topic::Separation), ..finding })
 }

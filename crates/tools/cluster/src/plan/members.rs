@@ -166,6 +166,10 @@ pub(super) fn update_peer_urls(
         Check::advised("peer URLs differ from the current ones", is_new, unchanged),
     ];
     checks.extend(stays_a_learner(cluster, id));
+    checks.extend(cluster.would_cut_off(id, peer_urls).then(|| {
+        let found = "they are on other hosts, and the URL is a loopback address";
+        Check::new("other members can reach the peer URL", found, false, Verdict::Blocks)
+    }));
     let urls = peer_urls.join(",");
     let old = member.map(|member| member.peer_urls.join(",")).unwrap_or_default();
     let label = cluster.label_of(id);

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use quorate_client::{Client, Config, Credentials, Tls};
-use quorate_cluster::findings::{ClusterState, Report, Thresholds, evaluate};
+use quorate_cluster::findings::{ClusterState, Report, Severity, Thresholds, evaluate};
 use quorate_cluster::model::{ClusterSnapshot, MemberState, PeerContact, Refusal, UnmatchedState};
 use quorate_cluster::plan::{Check, Operation, Verdict, plan};
+use quorate_cluster::timeline::Timeline;
 use testbed::temporary::{Cluster, Setup};
 use testbed::{Leaf, Pki, Plan, Version, free_port, free_url, programs, reference};
 
@@ -28,6 +29,46 @@ fn destroys(report: &Report) -> bool {
         let lines = remedy.commands.join("\n");
         lines.contains("remove") || lines.contains("recover")
     })
+}
+
+/// A follower runs for 0.1 s in every 3 s, as on a swapping host.
+#[tokio::test]
+#[ignore = "long"]
+async fn a_stalling_member_is_never_called_healthy_again() {
+    let flags = ["--heartbeat-interval=500", "--election-timeout=5000"].map(Into::into).to_vec();
+    let setup = Setup { server: reference(Version::V3_7_4, "etcd"), n_members: 3, flags };
+    let cluster = Cluster::start_as(setup);
+    let collector = watch(cluster.endpoints());
+    let snapshot = wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+    let follower = snapshot
+        .members
+        .iter()
+        .position(|it| Some(it) != snapshot.leader_member())
+        .expect("a follower");
+    let follower: usize = snapshot.members[follower].name[1..].parse().expect("a number");
+    let mut timeline = Timeline::new(Thresholds::default());
+    let mut states = Vec::new();
+    for tenth in 0..300 {
+        match tenth % 30 {
+            0 => cluster.pause(follower - 1),
+            29 => cluster.resume(follower - 1),
+            _ => {}
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        timeline.note(&collector.snapshots().borrow().clone());
+        let report = timeline.report();
+        states.push((report.state, report.findings.iter().any(|it| it.severity < Severity::Info)));
+    }
+    let reported = states.iter().position(|(_, has_finding)| *has_finding).expect("a finding");
+    assert!(
+        states[reported..].iter().all(|(state, _)| *state == ClusterState::Degraded),
+        "{states:?}"
+    );
+    let titles = Vec::from_iter(timeline.report().findings.iter().map(|it| &it.title));
+    assert!(
+        titles.iter().any(|it| it.contains(&format!("n{follower} keeps failing to respond"))),
+        "{titles:?}"
+    );
 }
 
 /// A killed member is reported dead within eight polling rounds (two seconds), and a suspended one is reported hung.

@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
-use super::last::{Attempt, Ending, LogLine, MAX_LINES, Writer};
+use super::last::{Attempt, Ending, LogLine, MAX_LINES, Restarts, Writer};
 use crate::host::Host;
 use crate::sources::Runtime;
 
@@ -36,9 +36,7 @@ pub(super) fn attempt(host: &Host, runtime: &str, name: &str) -> Attempt {
         let log = Ok(vec![LogLine::of_supervisor(finished, error)]);
         return Attempt { ending, started, source: format!("the state of container {name}"), log };
     }
-    let log = runtime.logs(name, MAX_LINES).map(|printed| {
-        let mut lines = Vec::from_iter(printed.lines().filter_map(line));
-        lines.sort_by_key(|line| line.at);
+    let log = all_lines(&runtime, name).map(|mut lines| {
         let mut lines = lines.split_off(first_line(&lines, started.unwrap_or_default(), &ending));
         if let Ending::Failed(how) = &ending {
             lines.push(LogLine::of_supervisor(finished, format!("the container ended with {how}")));
@@ -46,6 +44,29 @@ pub(super) fn attempt(host: &Host, runtime: &str, name: &str) -> Attempt {
         lines
     });
     Attempt { ending, started, source, log }
+}
+
+/// A start by hand resets the engine's count.
+pub(super) fn restarts(host: &Host, runtime: &str, name: &str) -> Option<Restarts> {
+    let runtime = Runtime::installed(host).into_iter().find(|found| found.name == runtime)?;
+    let container = runtime.inspect("container", name)?;
+    let count = usize::try_from(container["RestartCount"].as_u64().filter(|n| *n > 0)?).ok()?;
+    let started = container["State"]["StartedAt"].as_str()?.parse().ok()?;
+    let log = all_lines(&runtime, name).map(|mut lines| {
+        lines.truncate(first_line(&lines, started, &Ending::Running));
+        lines
+    });
+    let source = format!("the log of container {name}");
+    Some(Restarts {
+        count,
+        previous: Attempt { ending: Ending::Unknown, started: None, source, log },
+    })
+}
+
+fn all_lines(runtime: &Runtime, name: &str) -> Result<Vec<LogLine>, String> {
+    let mut lines = Vec::from_iter(runtime.logs(name, MAX_LINES)?.lines().filter_map(line));
+    lines.sort_by_key(|line| line.at);
+    Ok(lines)
 }
 
 /// Where the last attempt begins in a log of all attempts. Its first lines, or all of them, may precede `started`.

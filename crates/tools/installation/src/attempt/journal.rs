@@ -6,14 +6,16 @@ use std::process::Command;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::last::{Attempt, Ending, LogLine, MAX_LINES, Writer};
+use super::last::{Attempt, Ending, LogLine, MAX_LINES, Restarts, Writer};
 use crate::host::Host;
 use crate::program::{self, Capture};
 
 /// The `MESSAGE_ID`s of systemd's "Starting" and "Stopping", whose texts vary between releases.
 const STARTING: &str = "7d4958e842da4a758f6c1cdc7b36dcc5";
 const STOPPING: &str = "de5b426a63be47a7b6ac3eaac82e2f6f";
-const PROPERTIES: &str = "--property=ActiveState,SubState,Result,ExecMainPID,ExecMainStatus";
+const PROPERTIES: &str = "ActiveState,SubState,Result,ExecMainPID,ExecMainStatus";
+/// How systemd announces a restart, since release 235 and before.
+const RESTARTING: [&str; 2] = ["Scheduled restart job", "scheduling restart"];
 
 /// The journal's entries for one start of the unit.
 #[derive(Default)]
@@ -49,6 +51,34 @@ pub(super) fn attempt(host: &Host, unit: &str, since: Timestamp) -> Attempt {
     Attempt { ending, started, source: format!("the journal of {unit}"), log }
 }
 
+pub(super) fn restarts(host: &Host, unit: &str) -> Option<Restarts> {
+    let mut earlier = read(host, unit, None).ok()?;
+    earlier.pop();
+    let announces_restart = |line: &LogLine| {
+        line.writer == Writer::Supervisor && RESTARTING.iter().any(|it| line.text.contains(it))
+    };
+    let restarted = earlier.iter().rev().take_while(|one| one.lines.iter().any(announces_restart));
+    let count = restarted.count();
+    let Invocation { lines, ending, .. } = earlier.pop().filter(|_| count > 0)?;
+    let previous = Attempt {
+        ending: ending.filter(|it| *it != Ending::Stopped).unwrap_or(Ending::Unknown),
+        started: lines.first().map(|line| line.at),
+        source: format!("the journal of {unit}"),
+        log: Ok(lines),
+    };
+    Some(Restarts { count, previous })
+}
+
+/// When the unit was last told to stop or to restart, at most `n_max` times, oldest first.
+pub(super) fn stops(host: &Host, unit: &str, n_max: usize) -> Vec<Timestamp> {
+    let limit = format!("--lines={n_max}");
+    let about = format!("UNIT={unit}");
+    let kind = format!("MESSAGE_ID={STOPPING}");
+    let args = ["--no-pager", "--quiet", "--output=json", &limit, &about, "_UID=0", &kind];
+    let printed = run(host, "journalctl", &args).unwrap_or_default();
+    printed.lines().filter_map(|text| Some(line(&serde_json::from_str(text).ok()?)?.at)).collect()
+}
+
 pub(super) fn lines(host: &Host, unit: &str) -> Vec<LogLine> {
     read(host, unit, None).into_iter().flatten().flat_map(|invocation| invocation.lines).collect()
 }
@@ -59,7 +89,17 @@ pub(super) fn is_down(host: &Host, unit: &str) -> bool {
 }
 
 fn state(host: &Host, unit: &str) -> Option<BTreeMap<String, String>> {
-    let printed = run(host, "systemctl", &["show", PROPERTIES, "--", unit]).ok()?;
+    unit_properties(host, unit, PROPERTIES)
+}
+
+/// `names` are separated by commas.
+pub(crate) fn unit_properties(
+    host: &Host,
+    unit: &str,
+    names: &str,
+) -> Option<BTreeMap<String, String>> {
+    let printed =
+        run(host, "systemctl", &["show", &format!("--property={names}"), "--", unit]).ok()?;
     let pairs = printed.lines().filter_map(|line| line.split_once('='));
     Some(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
 }

@@ -21,6 +21,15 @@ pub struct Attempt {
     pub log: Result<Vec<LogLine>, String>,
 }
 
+/// The restarts by the supervisor that have led to a member's current run, without a start by hand between them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restarts {
+    /// At least one.
+    pub count: usize,
+    /// Its log may begin with the lines of earlier attempts.
+    pub previous: Attempt,
+}
+
 /// What the supervisor knows about the end of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
@@ -83,6 +92,33 @@ pub fn last_attempt(member: &Installation, since: Timestamp) -> Attempt {
     }
     file::add_log_outputs(member, &mut attempt);
     attempt
+}
+
+/// For a running member. `None` if it was started by hand or at boot, or if that is unknown.
+pub fn restarts(member: &Installation) -> Option<Restarts> {
+    let host = &Host::new(&host_root());
+    let of_container = || {
+        let own = member.container.as_ref()?;
+        container::restarts(host, &own.runtime, &own.name)
+    };
+    match &member.control {
+        Control::Systemd { unit } | Control::Embedded { unit, .. } => {
+            journal::restarts(host, unit).or_else(of_container)
+        }
+        Control::Container { .. } => of_container(),
+        Control::StaticPod { manifest } => pod::restarts(host, member, manifest),
+        Control::Unmanaged => None,
+    }
+}
+
+/// When the member's unit was last told to stop or to restart, at most `n_max` times, oldest first.
+pub fn requested_stops(member: &Installation, n_max: usize) -> Vec<Timestamp> {
+    match &member.control {
+        Control::Systemd { unit } | Control::Embedded { unit, .. } => {
+            journal::stops(&Host::new(&host_root()), unit, n_max)
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// The end of the journal of the member's unit, across its restarts. Empty if there is none, or it cannot be read.

@@ -1,4 +1,4 @@
-//! A member's last attempt to start: how it ended, and the end of its log.
+//! A member's last attempt to start: how it ended, the end of its log, and the restarts that led to it.
 //!
 //! `last` defines the result, and chooses among the sources: `journal` for a unit, `container` for Docker and Podman,
 //! `pod` for the kubelet, and `file` for a server that logs to a file. What the lines mean is up to the caller.
@@ -9,4 +9,8 @@ mod journal;
 mod last;
 mod pod;
 
-pub use last::{Attempt, Ending, LogLine, Writer, last_attempt, unit_journal};
+pub(crate) use journal::unit_properties;
+pub use last::{
+    Attempt, Ending, LogLine, Restarts, Writer, last_attempt, requested_stops, restarts,
+    unit_journal,
+};

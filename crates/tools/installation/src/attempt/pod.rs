@@ -1,13 +1,13 @@
 //! A static pod's last attempt. The kubelet keeps one log file for each start of a container.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use serde_json::Value;
 
 use super::file::{is_running, tail, unreadable};
 use super::journal;
-use super::last::{Attempt, Ending, LogLine, Writer};
+use super::last::{Attempt, Ending, LogLine, Restarts, Writer};
 use crate::host::{Host, ReadError};
 use crate::installation::Installation;
 
@@ -17,12 +17,7 @@ pub(super) fn of_kubelet(
     manifest: &Path,
     since: Timestamp,
 ) -> Attempt {
-    let text = host.read(member.parked_manifest.as_deref().unwrap_or(manifest), None);
-    let pod: serde_yaml_ng::Value =
-        serde_yaml_ng::from_str(&text.unwrap_or_default()).unwrap_or_default();
-    let field = |name: &str, default| pod["metadata"][name].as_str().unwrap_or(default);
-    let name = format!("{}_{}", field("namespace", "default"), field("name", "etcd"));
-    let mut attempt = attempt(host, member, &name, since);
+    let mut attempt = attempt(host, member, &pod_name(host, member, manifest), since);
     if attempt.ending == Ending::Running {
         return attempt;
     }
@@ -37,16 +32,39 @@ pub(super) fn of_kubelet(
     attempt
 }
 
+/// A log file is named for the number of restarts before it. An edit of the manifest begins a new directory.
+pub(super) fn restarts(host: &Host, member: &Installation, manifest: &Path) -> Option<Restarts> {
+    let newest = newest_log(host, &pod_name(host, member, manifest)).ok()?;
+    let count: usize = newest.file_stem()?.to_str()?.parse().ok()?;
+    let log = read(host, &newest.with_file_name(format!("{}.log", count.checked_sub(1)?)));
+    let source = "the log of its pod".to_owned();
+    let previous = Attempt { ending: Ending::Unknown, started: None, source, log: Ok(log.ok()?) };
+    Some(Restarts { count, previous })
+}
+
+fn pod_name(host: &Host, member: &Installation, manifest: &Path) -> String {
+    let text = host.read(member.parked_manifest.as_deref().unwrap_or(manifest), None);
+    let pod: serde_yaml_ng::Value =
+        serde_yaml_ng::from_str(&text.unwrap_or_default()).unwrap_or_default();
+    let field = |name: &str, default| pod["metadata"][name].as_str().unwrap_or(default);
+    format!("{}_{}", field("namespace", "default"), field("name", "etcd"))
+}
+
+fn newest_log(host: &Host, pod: &str) -> Result<PathBuf, ReadError> {
+    let files = host.glob(&host.path(format!("/var/log/pods/{pod}-*/*/*.log")))?;
+    let modified = |file: &Path| host.resolve(file).metadata().and_then(|at| at.modified()).ok();
+    files.into_iter().max_by_key(|file| modified(file)).ok_or(ReadError::Missing)
+}
+
+fn read(host: &Host, file: &Path) -> Result<Vec<LogLine>, ReadError> {
+    Ok(tail(&host.resolve(file))?.iter().filter_map(|text| line(text)).collect())
+}
+
 /// `pod` is the namespace, `_` and the name in the manifest. The kubelet appends the node's name and a hash.
 pub(super) fn attempt(host: &Host, member: &Installation, pod: &str, since: Timestamp) -> Attempt {
-    let pattern = host.path(format!("/var/log/pods/{pod}-*/*/*.log"));
-    let modified = |file: &Path| host.resolve(file).metadata().and_then(|at| at.modified()).ok();
-    let newest = host.glob(&pattern).and_then(|files| {
-        files.into_iter().max_by_key(|file| modified(file)).ok_or(ReadError::Missing)
-    });
-    let log = match newest.and_then(|file| tail(&host.resolve(&file))) {
+    let log = match newest_log(host, pod).and_then(|file| read(host, &file)) {
         Err(ReadError::Missing) => Ok(Vec::new()),
-        lines => lines.map(|lines| Vec::from_iter(lines.iter().filter_map(|text| line(text)))),
+        lines => lines,
     };
     let started = log.as_ref().ok().and_then(|lines| Some(lines.first()?.at));
     let is_running = is_running(host, member) || started > Some(since);

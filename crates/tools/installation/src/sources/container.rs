@@ -8,26 +8,47 @@ use serde_json::Value;
 use super::command::{Program, follow};
 use super::owner::{Owners, UnitOwner, compose_of};
 use super::process::environment;
-use super::run_command::predict;
+use super::run_command::{has_unknown_mounts, predict};
 use super::runtime::{Runtime, items, strings, text};
 use crate::candidate::{Candidate, is_named_for_server, server_in_image, server_named};
 use crate::detection::ProblemKind;
 use crate::endpoints::Network;
 use crate::host::Host;
-use crate::installation::{Container, Control, Kind, Mount, Owner, Server, Setting, SettingSource};
+use crate::installation::{
+    Container, Control, Kind, Mount, Owner, Server, Setting, SettingSource, is_anonymous_volume,
+};
 use crate::launch::Launch;
 use crate::syntax::EngineCommand;
 
 /// The default settings of the start script in Bitnami's image. The container's own settings override them.
-const BITNAMI_DEFAULTS: [(&str, &str); 2] =
-    [("ETCD_DATA_DIR", "/bitnami/etcd/data"), ("ETCD_LISTEN_CLIENT_URLS", "http://0.0.0.0:2379")];
+const BITNAMI_DEFAULTS: [(&str, &str); 3] = [
+    ("ETCD_DATA_DIR", "/bitnami/etcd/data"),
+    ("ETCD_LISTEN_CLIENT_URLS", "http://0.0.0.0:2379"),
+    ("ETCD_ADVERTISE_CLIENT_URLS", "http://127.0.0.1:2379"),
+];
 /// The script passes this file with `--config-file` if it exists.
 const BITNAMI_CONFIG: &str = "/opt/bitnami/etcd/conf/etcd.yaml";
 
 /// Words in a command or image that mark a tool, which may mount a member's data without being the member.
 const TOOLS: [&str; 6] = ["backup", "snapshot", "restore", "etcdctl", "etcdutl", "exporter"];
 
+/// Which container describes a unit that creates one at every start, while that unit runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Instance {
+    Current,
+    Next,
+}
+
 pub(crate) fn containers(host: &Host) -> Vec<Candidate> {
+    find(host, Instance::Current)
+}
+
+/// The containers as their owners would start them again.
+pub(crate) fn next_containers(host: &Host) -> Vec<Candidate> {
+    find(host, Instance::Next)
+}
+
+fn find(host: &Host, instance: Instance) -> Vec<Candidate> {
     let (mut found, mut owners) = (Vec::new(), None);
     for runtime in Runtime::installed(host) {
         // A failing runtime must not stop the recovery of a member that has nothing to do with it.
@@ -35,15 +56,21 @@ pub(crate) fn containers(host: &Host) -> Vec<Candidate> {
         let ignore = |reason: &String| host.report(ProblemKind::Ignored, subject, reason);
         if let Ok(all) = runtime.inspect_all().inspect_err(ignore) {
             let owners = owners.get_or_insert_with(|| Owners::find(host));
-            found.extend(candidates(host, &runtime, owners, &all));
+            found.extend(candidates(host, &runtime, owners, &all, instance));
         }
     }
     found
 }
 
-/// A unit that creates its container at every start is described by its command, unless that
-/// container is running.
-fn candidates(host: &Host, runtime: &Runtime, owners: &Owners, all: &[Value]) -> Vec<Candidate> {
+/// A unit that creates its container at every start is described by its command, unless the
+/// current container is wanted and running.
+fn candidates(
+    host: &Host,
+    runtime: &Runtime,
+    owners: &Owners,
+    all: &[Value],
+    instance: Instance,
+) -> Vec<Candidate> {
     let mut existing =
         Vec::from_iter(all.iter().map(|json| (json, owners.unit_of(runtime.name, json))));
     let mut found = Vec::new();
@@ -51,7 +78,9 @@ fn candidates(host: &Host, runtime: &Runtime, owners: &Owners, all: &[Value]) ->
         let is_own = |owner: &Option<UnitOwner<'_>>| {
             owner.as_ref().is_some_and(|owner| owner.unit == wrapper.unit)
         };
-        if existing.iter().any(|(json, owner)| is_own(owner) && pid_of(json).is_some()) {
+        let is_running =
+            existing.iter().any(|(json, owner)| is_own(owner) && pid_of(json).is_some());
+        if is_running && (instance == Instance::Current || has_unknown_mounts(wrapper)) {
             continue;
         }
         if let Some(json) = predict(host, runtime, wrapper) {
@@ -109,6 +138,7 @@ fn candidate(
     let writable = items(&container["Mounts"]).filter(|mount| mount["RW"] != false);
     let roots = writable.filter_map(|mount| text(&mount["Destination"]).map(PathBuf::from));
     let network = network(container);
+    let is_reused = is_reused(container, owner);
     let container_facts = Container {
         runtime: runtime.to_owned(),
         name: name.to_owned(),
@@ -116,7 +146,8 @@ fn candidate(
         unit_file: wrapper.and_then(|wrapper| wrapper.file.clone()),
         has_own_network: network != Network::Host,
         address: address(container),
-        lasting_mounts: lasting_mounts(container, owner),
+        lasting_mounts: lasting_mounts(container, is_reused),
+        is_reused,
     };
     Some(Candidate {
         container_facts: Some(container_facts),
@@ -132,14 +163,18 @@ fn candidate(
     })
 }
 
+/// Whether its owner starts the same container again, rather than a new one.
+fn is_reused(container: &Value, owner: Option<&UnitOwner<'_>>) -> bool {
+    let command = owner.map(|owner| owner.wrapper.map(|wrapper| &wrapper.invocation.command));
+    matches!(command, None | Some(Some(EngineCommand::Start { .. })))
+        && container["HostConfig"]["AutoRemove"] != true
+}
+
 /// The mount points whose content is on the host while the container is stopped, and is still the
 /// container's when its owner has started it again.
-fn lasting_mounts(container: &Value, owner: Option<&UnitOwner<'_>>) -> Vec<PathBuf> {
-    let command = owner.map(|owner| owner.wrapper.map(|wrapper| &wrapper.invocation.command));
-    let is_reused = matches!(command, None | Some(Some(EngineCommand::Start { .. })));
+fn lasting_mounts(container: &Value, is_reused: bool) -> Vec<PathBuf> {
     let is_lasting = |mount: &&Value| {
-        let name = text(&mount["Name"]).unwrap_or_default();
-        let is_anonymous = name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let is_anonymous = text(&mount["Name"]).is_some_and(is_anonymous_volume);
         // A plugin mounts its volume only for a running container.
         let is_local = text(&mount["Driver"]).is_none_or(|driver| driver == "local");
         mount["Type"] != "tmpfs" && is_local && (is_reused || !is_anonymous)

@@ -5,14 +5,18 @@ use std::path::{Path, PathBuf};
 use crate::host::Host;
 use crate::installation::Mount;
 
-pub(super) struct MountTable(Vec<Entry>);
+pub(crate) struct MountTable(Vec<Entry>);
 
 struct Entry {
     device: String,
     /// Which of the device's directories is mounted.
     root: PathBuf,
     mount_point: PathBuf,
+    file_system: String,
 }
+
+/// Others, such as ZFS and network file systems, have their own ways to be mounted at boot.
+const DISK_FILE_SYSTEMS: [&str; 3] = ["ext3", "ext4", "xfs"];
 
 impl MountTable {
     pub fn read(process_dir: &Path) -> MountTable {
@@ -24,15 +28,32 @@ impl MountTable {
         let entry = |line: &str| {
             let mut fields = line.split(' ').skip(2);
             let device = fields.next()?.to_owned();
-            Some(Entry { device, root: path(fields.next()?), mount_point: path(fields.next()?) })
+            let root = path(fields.next()?);
+            let mount_point = path(fields.next()?);
+            let file_system = fields.skip_while(|field| *field != "-").nth(1).unwrap_or_default();
+            Some(Entry { device, root, mount_point, file_system: file_system.to_owned() })
         };
         MountTable(String::from_utf8_lossy(&bytes).lines().filter_map(entry).collect())
     }
 
-    /// The device and the directory on it that a path leads to. A later mount hides an earlier one.
-    fn locate(&self, path: &Path) -> Option<(&str, PathBuf)> {
+    /// A later mount hides an earlier one.
+    fn entry_of(&self, path: &Path) -> Option<&Entry> {
         let containing = self.0.iter().filter(|entry| path.starts_with(&entry.mount_point));
-        let entry = containing.max_by_key(|entry| entry.mount_point.components().count())?;
+        containing.max_by_key(|entry| entry.mount_point.components().count())
+    }
+
+    /// The mount point of a path that is on another local disk than the root directory.
+    pub fn disk_of(&self, path: &Path) -> Option<PathBuf> {
+        let entry = self.entry_of(path)?;
+        let is_disk = DISK_FILE_SYSTEMS.contains(&entry.file_system.as_str());
+        let root = Path::new("/");
+        (is_disk && entry.root == root && entry.mount_point != root)
+            .then(|| entry.mount_point.clone())
+    }
+
+    /// The device and the directory on it that a path leads to.
+    fn locate(&self, path: &Path) -> Option<(&str, PathBuf)> {
+        let entry = self.entry_of(path)?;
         Some((&entry.device, entry.root.join(path.strip_prefix(&entry.mount_point).ok()?)))
     }
 

@@ -20,7 +20,7 @@ use crate::installation::{Control, Kind, Mount, Owner, Server, Setting, SettingS
 use crate::launch::Launch;
 
 /// Where both servers keep their database in the data directory.
-const DATABASE: &str = "/member/snap/db";
+const DATABASE: &str = "/member/snap/";
 /// The unit of the start time in `/proc/PID/stat`.
 const MILLIS_PER_TICK: u64 = 10;
 /// The kernel rounds the boot time down to a second.
@@ -176,7 +176,10 @@ impl Process {
     fn confirm_data_dir(&self, host: &Host, running: &mut Candidate) {
         let descriptors = fs::read_dir(self.dir.join("fd")).into_iter().flatten().flatten();
         let mut files = descriptors.filter_map(|entry| entry.path().read_link().ok());
-        let dir = files.find_map(|file| Some(file.to_str()?.strip_suffix(DATABASE)?.to_owned()));
+        let dir = files.find_map(|file| {
+            let (dir, name) = file.to_str()?.rsplit_once(DATABASE)?;
+            (!name.ends_with(" (deleted)")).then(|| dir.to_owned())
+        });
         let Some(dir) = dir else { return };
         let database = |dir: &str| running.launch.host_path(host, &format!("{dir}{DATABASE}"));
         let (open, configured) = (database(&dir), running.data_dir_setting());

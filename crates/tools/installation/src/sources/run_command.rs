@@ -44,6 +44,13 @@ pub(super) fn predict(host: &Host, runtime: &Runtime, wrapper: &Wrapper) -> Opti
     }))
 }
 
+/// Whether [`predict`] has to leave out some of the container's mounts.
+pub(super) fn has_unknown_mounts(wrapper: &Wrapper) -> bool {
+    let EngineCommand::Run(run) = &wrapper.invocation.command else { return false };
+    run.value("volumes-from").is_some()
+        || run.values("volume").chain(run.values("mount")).any(is_unknown)
+}
+
 /// `--env` overrides `--env-file`. A name without a value takes the client's.
 fn variables(host: &Host, run: &RunCommand, launch: &Launch) -> Option<Vec<String>> {
     let read = |file| host.read(&launch.host_file(host, file)?, None).ok();

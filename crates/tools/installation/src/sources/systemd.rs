@@ -10,7 +10,7 @@ use crate::candidate::{Candidate, is_named_for_server, server_named};
 use crate::detection::ProblemKind;
 use crate::host::{Host, file_name};
 use crate::installation::{Control, Kind, Server};
-use crate::launch::Launch;
+use crate::launch::{Launch, is_unknown};
 
 /// Each package is recognized by the environment file that its unit reads.
 const PACKAGES: [(&str, Kind); 3] = [
@@ -25,6 +25,12 @@ pub(crate) fn units(host: &Host, processes: &[Process]) -> Vec<Candidate> {
         units.entry(unit.to_owned()).or_default();
     }
     units.into_iter().filter_map(|(name, aliases)| candidate(host, name, &aliases)).collect()
+}
+
+/// One unit, whether or not a server runs in it.
+pub(crate) fn unit(host: &Host, name: &str) -> Option<Candidate> {
+    let aliases = likely_units(&Host::new(&host.path("/"))).remove(name).unwrap_or_default();
+    candidate(host, name.to_owned(), &aliases)
 }
 
 /// The services that may run the server, each with its aliases, such as Debian's `etcd2.service`.
@@ -79,6 +85,10 @@ fn candidate(host: &Host, unit: String, aliases: &[String]) -> Option<Candidate>
     let mut found = Candidate {
         server: link_target.or(program.as_ref().and_then(server_named)).unwrap_or(Server::Unknown),
         evidence: files.map(|file| file.display().to_string()).collect(),
+        program: program
+            .as_ref()
+            .filter(|it| it.starts_with('/') && !is_unknown(it))
+            .map(|path| host.path(path)),
         is_enabled: service.is_enabled,
         is_tentative: !(has_known_binary || (is_named && program.is_some())),
         data_roots: state_dirs.chain([launch.absolute("")]).collect(),

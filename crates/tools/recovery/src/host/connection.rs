@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use quorate_advice::{STATE_DIR, Tool};
 use quorate_backup::system::progress::print_line;
 use quorate_survey::ssh::{Destination, Release, Remote, Remotes, SshOptions};
 use serde::de::DeserializeOwned;
@@ -10,7 +11,6 @@ use serde::de::DeserializeOwned;
 use super::operation::Operation;
 use super::serve::protocol;
 use super::ssh;
-use super::state::STATE_DIR;
 use crate::error::{RecoveryError, Result};
 
 #[derive(Clone)]
@@ -32,7 +32,13 @@ impl Default for Hosts {
 impl Hosts {
     pub fn new(options: SshOptions) -> Self {
         let version = quorate_version::RELEASE;
-        let release = Release { version, protocol: protocol(), state_dir: STATE_DIR };
+        let release = Release {
+            version,
+            tool: Tool::Agent,
+            probe: "host-operation --protocol",
+            protocol: protocol(),
+            state_dir: STATE_DIR,
+        };
         Self(Arc::new(Remotes::new(options, release, print_line)))
     }
 

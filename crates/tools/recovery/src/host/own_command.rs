@@ -29,6 +29,30 @@ pub struct CommandOutput {
     pub exit_code: Option<i32>,
     pub stdout: String,
     pub stderr: String,
+    /// `None` if it has succeeded, or has crashed.
+    pub error: Option<CommandError>,
+}
+
+/// Names the file in which a command leaves its [`CommandError`].
+const ERROR_FILE_VARIABLE: &str = "QUORATE_ERROR_FILE";
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CommandError {
+    pub what: String,
+    /// Written for the command's host.
+    pub hint: Option<String>,
+}
+
+impl CommandError {
+    /// Does nothing unless this process is an [`OwnCommand`].
+    pub fn send(&self) {
+        if let Some((file, json)) =
+            std::env::var_os(ERROR_FILE_VARIABLE).zip(serde_json::to_vec(self).ok())
+        {
+            // The caller then shows the end of standard error.
+            let _ = std::fs::write(file, json);
+        }
+    }
 }
 
 impl OwnCommand {
@@ -45,11 +69,16 @@ impl OwnCommand {
             write_atomic(&file, text.as_bytes())?;
             command.env(variable, file);
         }
+        let error_file = spool.path().join("error.json");
+        command.env(ERROR_FILE_VARIABLE, &error_file);
         let output = command.output().map_err(RecoveryError::io("run", &program))?;
         Ok(CommandOutput {
             exit_code: output.status.code(),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
             stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+            error: std::fs::read(error_file)
+                .ok()
+                .and_then(|json| serde_json::from_slice(&json).ok()),
         })
     }
 }

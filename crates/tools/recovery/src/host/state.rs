@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::path::PathBuf;
 
+use quorate_advice::STATE_DIR;
 use quorate_advice::{Call, Hint};
 use quorate_backup::system::config_file::remove;
 use quorate_backup::system::durable::{create_private_dir, write_atomic};
@@ -11,8 +12,6 @@ use quorate_installation::{Installation, configured_user_recovery_dir, user_reco
 use super::survey::detect_members;
 use crate::error::{RecoveryError, Result};
 
-/// Only root can read it. The path is fixed, so that `recover` finds its journal from any working directory.
-pub const STATE_DIR: &str = "/var/lib/quorate-recovery";
 /// Holds the ID of the recovery that keeps this host's member stopped.
 pub const HELD_BY: &str = "held-by";
 /// A description of the stopped member. Detection may no longer find the member, because its container may have been removed.

@@ -13,7 +13,6 @@ use super::hosts::{SurveyedHost, WithData};
 use crate::error::{Question, RecoveryError, Result};
 use crate::host::{Destination, Hosts, check_data_space, check_scratch_space, check_start};
 use crate::preflight::{check_certificates, check_storage, separate_cluster};
-use crate::situation::destination_of;
 use crate::text::list;
 use crate::{Access, InPlace, Workspace};
 
@@ -30,7 +29,7 @@ pub fn reject_uncontrolled(survey: &Survey, named: &[Destination]) -> Result<()>
     let all = named
         .iter()
         .cloned()
-        .chain(hosts.into_iter().filter_map(|host| destination_of(&host.address)));
+        .chain(hosts.into_iter().filter_map(|host| host.address.destination()));
     let error = RecoveryError::refused(
         format!("a cluster without the lost data serves on {names}, and must be stopped too"),
         "Add their hosts to --ssh, or stop their members.",

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, OnceLock, PoisonError};
 
+use quorate_advice::Program;
 use tokio::sync::Mutex;
 
 use super::account::Account;
@@ -14,10 +15,6 @@ use super::options::{Release, SshOptions};
 use super::process::Process;
 use super::prompts::Prompts;
 use super::sudo::{SUDO, Sudo};
-
-/// Under this file name, `quorate` and the separate agent take the same arguments.
-const INSTALLED: &str = "quorate-backup-agent";
-const IN_QUORATE: &str = "quorate backup";
 
 /// The other hosts of one run.
 pub struct Remotes {
@@ -85,7 +82,7 @@ impl Remote {
         &self.destination
     }
 
-    /// Starts the agent with `arguments`, which a shell reads. This may wait for the operator, so it must have no timeout.
+    /// Starts the tool with `arguments`, which a shell reads. This may wait for the operator, so it must have no timeout.
     pub async fn start(&self, arguments: &'static str) -> Result<Process, SshError> {
         let session = self.session().await.map_err(|cause| match cause {
             // Another attempt would repeat the prompts, and could count as another failed login.
@@ -118,10 +115,13 @@ impl Remote {
     }
 
     async fn find_program(&self, login: &Login) -> Result<(Elevation, String), Cause> {
-        let Release { version, state_dir, .. } = self.shared.release;
+        let Release { version, state_dir, tool, .. } = self.shared.release;
         let dir = format!("{state_dir}/release-{version}");
-        let copy = format!("{dir}/{INSTALLED}");
-        let programs = [INSTALLED, IN_QUORATE, &copy];
+        // Under this file name, `quorate` and the separate tool take the same arguments.
+        let installed = tool.released_name();
+        let copy = format!("{dir}/{installed}");
+        let in_quorate = Program::Quorate.command(tool, &[]);
+        let programs = [installed, &in_quorate, &copy];
         let mut elevation = if login.is_root { Elevation::None } else { Elevation::Sudo };
         // This comes first, because sudo may allow only this program.
         if let Some(program) = self.find_release(login, elevation, &programs).await? {
@@ -166,7 +166,7 @@ impl Remote {
         programs: &[&str],
     ) -> Result<Option<String>, Cause> {
         for program in programs {
-            let command = format!("{program} host-operation --protocol");
+            let command = format!("{program} {}", self.shared.release.probe);
             let finished = self.start_as_root(login, elevation, &command).await?.finish().await?;
             if finished.stdout.lines().any(|line| line == self.shared.release.protocol) {
                 return Ok(Some((*program).to_owned()));

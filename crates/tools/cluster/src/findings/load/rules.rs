@@ -11,7 +11,9 @@ use super::LoadLimits;
 use super::culprit::Culprit;
 use crate::audit::{Gap, LeaseCount};
 use crate::findings::latency::is_latency_undecided;
-use crate::findings::{Finding, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown};
+use crate::findings::{
+    Finding, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown, minor_and_patch,
+};
 use crate::model::{ClusterSnapshot, LeaseLoad, Measure, MemberLoad, MemberSnapshot};
 use crate::plan::Etcdctl;
 use crate::text::{bytes, printable};
@@ -57,8 +59,16 @@ fn if_load_is_known(cluster: &ClusterSnapshot, findings: impl Iterator<Item = Fi
     }
 }
 
-fn into_verdict(finding: Result<Option<Finding>, String>) -> Verdict {
-    finding.map_or_else(Verdict::NoInput, |found| Verdict::Checked(found.into_iter().collect()))
+fn into_verdict(cluster: &ClusterSnapshot, finding: Result<Option<Finding>, String>) -> Verdict {
+    let release = cluster.leader_member().and_then(|it| minor_and_patch(it.version.known()?));
+    match finding {
+        Ok(found) => Verdict::Checked(found.into_iter().collect()),
+        // Nothing that the operator does would supply the counters.
+        Err(_) if release.is_some_and(|(minor, _)| minor < 4) => {
+            Verdict::NotApplicable("its counters need etcd 3.4".into())
+        }
+        Err(reason) => Verdict::NoInput(reason),
+    }
 }
 
 /// Whether a one-shot check should keep polling: the rates are not known yet, or a rule needs more time to be sure. On
@@ -175,7 +185,7 @@ pub fn large_reads(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdic
 }
 
 pub fn write_storm(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
-    into_verdict(find_write_storm(cluster, &thresholds.load))
+    into_verdict(cluster, find_write_storm(cluster, &thresholds.load))
 }
 
 /// Writes are a storm if they would soon fill the quota, or if they are frequent and proposals queue up. The error is
@@ -230,7 +240,7 @@ pub fn lease_leak(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict
     match (find_lease_leak(cluster, &thresholds.load), abandoned, sample) {
         (Ok(Some(finding)), ..) | (_, Some(finding), _) => Verdict::Checked(vec![finding]),
         (Ok(None), None, Some(Err(gap))) => Verdict::PartlyChecked(Vec::new(), vec![gap.clone()]),
-        (by_counters, ..) => into_verdict(by_counters),
+        (by_counters, ..) => into_verdict(cluster, by_counters),
     }
 }
 

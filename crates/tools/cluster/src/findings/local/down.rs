@@ -2,9 +2,12 @@
 
 use jiff::SignedDuration;
 use quorate_advice::{Data, Others, Step, Supervisor, Title, choose};
-use quorate_examination::{Examined, Fault, NO_PEERS, Quote, START_TIMEOUT, State};
+use quorate_examination::{
+    Examined, Fault, NO_PEERS, NOT_ACCEPTED, Next, Quote, START_TIMEOUT, State,
+};
 
-use super::fix::{about, advise, follow, lesser};
+use super::fix::{about, advise, follow, lesser, or_rejoin};
+use super::peers;
 use crate::findings::recovery::if_gone_for_good;
 use crate::findings::step::{self, has_peers};
 use crate::findings::{Finding, Nature, Severity};
@@ -36,7 +39,8 @@ pub(super) fn findings(cluster: &ClusterSnapshot, local: &HostMember) -> Vec<Fin
     let is_cause = |fault: &mut Fault| {
         found.cause.as_ref().is_none_or(|it| it.id == fault.id || it.id == START_TIMEOUT)
     };
-    let cause = outdated.take_if(is_cause).or(found.cause.clone());
+    let at_peers = peers::cause(cluster, local).filter(|_| may_wait_for_peers(found));
+    let cause = outdated.take_if(is_cause).or(at_peers).or(found.cause.clone());
     let mut first = first(cluster, local, cause, severity);
     let has_neighbours = cluster.audit.host.as_ref().is_some_and(|host| host.has_several_members);
     if let (Some(first), Some(dir), false) = (&mut first, &found.data_nearby, has_neighbours) {
@@ -69,6 +73,9 @@ fn first(
 ) -> Option<Finding> {
     let found = &local.examined;
     let title = match (found.state, &cause) {
+        (State::Running, cause) if found.has_served => {
+            format!(" is running but does not respond: {}", cause.as_ref()?.cause)
+        }
         (State::Running, cause) => {
             format!(" is running but cannot join: {}", cause.as_ref()?.cause)
         }
@@ -80,11 +87,8 @@ fn first(
         (State::Failed, None) => " is down for an unknown reason".to_owned(),
     };
     let fault = cause.unwrap_or_else(|| without_cause(found));
-    let mut finding =
-        about(local, &fault.id, severity, &title).evidence(evidence(cluster, found, &fault));
-    if fault.id == UNKNOWN {
-        finding = finding.steps(cluster, "read its log", [Step::ReadLog(found.supervisor.clone())]);
-    }
+    let finding =
+        about(local, &fault.id, severity, &title).evidence(evidence(cluster, local, &fault));
     let is_alone = cluster.members.is_empty() && !has_peers(cluster, found);
     if found.is_data_missing && is_alone && fault.id == STOPPED {
         let advice = format!(
@@ -101,6 +105,8 @@ fn first(
     let finding = advise(cluster, local, finding, &fault);
     // Under systemd, a survivor keeps being stopped for not becoming ready.
     Some(match fault.id.as_str() {
+UNKNOWN if found.is_log_unreadable || found.quote.is_none() => or_rejoin(cluster, local, finding).steps(cluster, Title::when("it fails again", "read its log"), [Step::ReadLog(found.supervisor.clone())]),
+UNKNOWN => or_rejoin(cluster, local, finding),
 START_TIMEOUT if !is_alone => if_gone_for_good(cluster, finding),
 NO_PEERS if cluster.members.is_empty() => finding
 .and("To start a new, empty cluster instead, list only this member in `--initial-cluster`, with the state `new`.")
@@ -109,12 +115,27 @@ _ => finding,
 })
 }
 
+/// Whether its own host shows no cause, or only that the others have not let it in.
+fn may_wait_for_peers(found: &Examined) -> bool {
+    found
+        .cause
+        .as_ref()
+        .is_none_or(|it| [START_TIMEOUT, NO_PEERS, NOT_ACCEPTED].contains(&it.id.as_str()))
+}
+
 fn without_cause(found: &Examined) -> Fault {
-    let unknown = Fault::new(UNKNOWN, "").fix("Read its log.");
+    let fix = if found.quote.is_some() {
+        "Fix what that message names, if you can."
+    } else {
+        "Its log names no cause."
+    };
+    let unknown =
+        Fault::new(UNKNOWN, "").fix(if found.is_log_unreadable { "Read its log." } else { fix });
     match (found.state, &found.supervisor, &found.failure) {
         (State::Stopped, ..) => Fault::new(STOPPED, "").fix("If it should run, start it."),
         (_, Supervisor::StaticPod { .. }, _) => {
-            unknown.fix("Read its log, and `journalctl -u kubelet`.")
+            let fix = format!("{} `journalctl -u kubelet` may say more.", unknown.fix);
+            unknown.fix(fix)
         }
         (_, _, Some(how)) => unknown.evidence(format!("It ended with {how}")),
         _ => unknown,
@@ -125,10 +146,17 @@ fn without_cause(found: &Examined) -> Fault {
 fn outdated_data(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
     let (listed, dir) =
         (local.id.and_then(|id| cluster.member(id)), local.examined.data_dir.display());
-    if local.examined.is_data_missing && listed.is_some_and(|it| !it.client_urls.is_empty()) {
+    let has_run = listed.is_some_and(|it| !it.client_urls.is_empty());
+    if local.examined.is_data_missing && has_run {
         return Some(
             Fault::of_lost_data()
                 .evidence(format!("{dir} has no data, but the member has run before")),
+        );
+    }
+    // A member that has lost all its data leaves an empty database behind when it fails.
+    if local.examined.is_wal_missing && has_run && local.examined.cause.is_none() {
+        return Some(
+            Fault::of_lost_wal().evidence(format!("{dir} has none, but the member has run before")),
         );
     }
     let serving = *cluster.cluster_id.last().filter(|_| {
@@ -150,12 +178,20 @@ pub(super) fn cite(cluster: &ClusterSnapshot, Quote { source, at, text }: &Quote
     format!("From {source}, {}: {text}", ago(*at, cluster.at))
 }
 
-fn evidence(cluster: &ClusterSnapshot, found: &Examined, fault: &Fault) -> String {
+fn evidence(cluster: &ClusterSnapshot, local: &HostMember, fault: &Fault) -> String {
+    let found = &local.examined;
+    let is_about_peers =
+        may_wait_for_peers(found) && fault.next != Next::Replace && fault.id != STOPPED;
     let unchecked = (!found.unchecked.is_empty())
         .then(|| format!("Not checked: {}", found.unchecked.join(", ")));
     let parts = [
         Some(fault.evidence.clone()),
-        found.quote.as_ref().map(|quote| cite(cluster, quote)),
+        found
+            .quote
+            .as_ref()
+            .or(found.complaint.as_ref().filter(|_| is_about_peers))
+            .map(|quote| cite(cluster, quote)),
+        peers::describe(local).filter(|_| is_about_peers),
         unchecked,
     ];
     let sentences = parts.iter().flatten().map(|part| part.trim_end_matches('.'));

@@ -1,11 +1,16 @@
 //! Turns a fault into a finding, with the steps that repair it and then start the member or replace its data.
 
-use quorate_advice::{Choice, Data, Others, Step, Title, choose};
-use quorate_examination::{Fault, Next, PEER_CERTIFICATE, State};
+use quorate_advice::{Choice, Data, Edit, Others, Repair, Step, Title, choose};
+use quorate_examination::{
+    Fault, NO_PEERS, NOT_ACCEPTED, Next, PEER_CERTIFICATE, START_TIMEOUT, State, Weight,
+};
 
 use crate::findings::step::{self, has_peers};
 use crate::findings::{Finding, Rule, Severity, Topic};
 use crate::model::{ClusterSnapshot, HostMember, MemberSnapshot, MemberState, Reach, is_loopback};
+
+pub(super) const SEPARATE_CLUSTERS: &str = "separate-clusters";
+pub(super) const FOREIGN_PEERS: &str = "foreign-peers";
 
 const REJOIN: &str = "give it the other members' data, and keep its own in a renamed directory";
 
@@ -16,7 +21,12 @@ pub(super) fn label(name: &str) -> &str {
 /// A finding without advice. `id` is the kind of fault, and `title` follows the member's name.
 pub(super) fn about(local: &HostMember, id: &str, severity: Severity, title: &str) -> Finding {
     let name = &local.examined.name;
-    let topic = (id == PEER_CERTIFICATE).then_some(Topic::PeerCertificate);
+    let topic = match id {
+        PEER_CERTIFICATE => Some(Topic::PeerCertificate),
+        START_TIMEOUT | NO_PEERS | NOT_ACCEPTED => Some(Topic::WaitsForPeers),
+        SEPARATE_CLUSTERS | FOREIGN_PEERS => Some(Topic::Separation),
+        _ => None,
+    };
     Finding {
         topic,
         ..Finding::new(Rule::LocalMember, severity, format!("{}{title}", label(name)))
@@ -25,10 +35,45 @@ pub(super) fn about(local: &HostMember, id: &str, severity: Severity, title: &st
     .subject(format!("{name} {id}"))
 }
 
-/// A warning about a fault that is not why the member is down.
+/// For a fault that is not why the member is down.
 pub(super) fn lesser(cluster: &ClusterSnapshot, local: &HostMember, fault: &Fault) -> Finding {
-    let finding = about(local, &fault.id, Severity::Warning, &format!(": {}", fault.cause));
-    advise(cluster, local, finding.evidence(&fault.evidence), fault)
+    advise(cluster, local, describe(local, fault), fault)
+}
+
+/// Like [`lesser`], without advice.
+pub(super) fn describe(local: &HostMember, fault: &Fault) -> Finding {
+    let severity = match fault.weight {
+        Weight::Critical => Severity::Critical,
+        Weight::Warning => Severity::Warning,
+        Weight::Note => Severity::Info,
+    };
+    about(local, &fault.id, severity, &format!(": {}", fault.cause)).evidence(&fault.evidence)
+}
+
+/// The steps of `rejoin` or `recover`, which both reject a container whose data is not on a volume.
+pub(super) fn with_a_volume(
+    local: &HostMember,
+    steps: impl IntoIterator<Item = Step>,
+) -> Vec<Step> {
+    let found = &local.examined;
+    let recreate = found.is_data_ephemeral.then(|| Step::Recreate(found.supervisor.clone()));
+    let stop = found.is_data_ephemeral.then(|| Step::Stop(found.supervisor.clone()));
+    stop.into_iter().chain(recreate).chain(steps).collect()
+}
+
+/// Offers `rejoin` for a member whose fault is unknown, if the others can do without its data.
+pub(super) fn or_rejoin(
+    cluster: &ClusterSnapshot,
+    local: &HostMember,
+    finding: Finding,
+) -> Finding {
+    if choose(Data::Unusable, others(cluster, local)) != Choice::Rejoin
+        || local.examined.is_data_ephemeral
+    {
+        return finding;
+    }
+    let rejoin = step::rejoin(cluster, Some(local), peer_endpoint(cluster, local));
+    finding.steps(cluster, Title::when("it fails again", REJOIN), [rejoin])
 }
 
 pub(super) fn advise(
@@ -41,10 +86,21 @@ pub(super) fn advise(
     let fix = fault.fix_for(cluster.place());
     let mut finding = finding.advice(if fix.is_empty() { "Start it." } else { &fix });
     let repairs = fault.repairs.iter().cloned().map(Step::Repair);
+    let follows_edit = fault
+        .repairs
+        .iter()
+        .all(|repair| matches!(repair, Repair::Restart(_) | Repair::ReloadUnits));
     let (data, edited) = match &fault.next {
+        Next::Nothing if follows_edit => {
+            return finding.steps(cluster, Title::then("run"), repairs);
+        }
         Next::Nothing => return finding.steps(cluster, "run", repairs),
         Next::Replace => (unusable_data(cluster, local), None),
         Next::Start => (Data::Intact, None),
+        Next::Recreate => {
+            let start = step::start_after(cluster, member, Some(Edit::Definition));
+            return finding.steps(cluster, Title::then("start it"), [start]);
+        }
         Next::Edit(setting) => (Data::Intact, Some(setting.as_str())),
     };
     let choice = choose(data, others(cluster, local));
@@ -56,7 +112,7 @@ pub(super) fn advise(
     {
         finding = finding.and(&format!("Its settings are in {place}."));
     }
-    let title = match (fault.repairs.is_empty(), member.state) {
+    let title = match (follows_edit, member.state) {
         (false, _) => "do that, and start it".into(),
         (true, State::Running) => Title::then("restart it"),
         (true, State::Stopped) if member.cause.is_none() && member.faults.is_empty() => {
@@ -135,15 +191,24 @@ pub(super) fn follow(
     choice: Choice,
 ) -> Finding {
     let start = [step::start(cluster, &local.examined, None)];
-    let rejoin = [step::rejoin(cluster, Some(local), peer_endpoint(cluster, local))];
-    let recover = [step::recover(cluster, Some(local), &[])];
+    let rejoin =
+        with_a_volume(local, [step::rejoin(cluster, Some(local), peer_endpoint(cluster, local))]);
+    let recover = with_a_volume(local, [step::recover(cluster, Some(local), &[])]);
+    let keeps_data = matches!(choice, Choice::Start | Choice::StartOrRecover | Choice::StartEmpty);
+    let finding = if keeps_data { finding } else { finding.and(&local.examined.volume_advice) };
+    let look_first = step::examination_text(cluster)
+        .map(|doctor| format!(" Run {doctor} first, because they may have intact data."));
     let survivor = survivor(cluster, local);
     let on_survivor =
         |action| Title::on_host_of(survivor.map(MemberSnapshot::label).unwrap_or_default(), action);
     match choice {
-        Choice::Start | Choice::StartOrRecover => finding.steps(cluster, Title::then("start it"), start),
+        Choice::Start | Choice::StartOrRecover => {
+            finding.steps(cluster, Title::then("start it"), start)
+        }
         Choice::StartEmpty => start_empty(cluster, local, finding),
-        Choice::Rejoin => finding.and("The other members have a quorum.").steps(cluster, REJOIN, rejoin),
+        Choice::Rejoin => {
+            finding.and("The other members have a quorum.").steps(cluster, REJOIN, rejoin)
+        }
         Choice::TryToRejoin => finding
             .and("`rejoin` changes nothing unless the other members have a quorum.")
             .steps(cluster, REJOIN, rejoin),
@@ -152,25 +217,42 @@ pub(super) fn follow(
             finding
                 .and("The other member has no quorum without it.")
                 .steps(cluster, on_survivor("recover"), [step::recover(cluster, None, &[])])
-                .steps(cluster, Title::then("join from this host"), [step::rejoin(cluster, Some(local), endpoint)])
+                .steps(
+                    cluster,
+                    Title::then("join from this host"),
+                    [step::rejoin(cluster, Some(local), endpoint)],
+                )
         }
         Choice::RejoinLater => finding
             .and("It can rejoin once the other members have a quorum.")
-            .steps(cluster, on_survivor("restore the quorum"), [step::examine(cluster)]),
-        Choice::Recover => {
-            let why = match local.examined.n_members {
-                Some(_) => "It is the only member.",
-                None => "No other member is known. If there are some, run `doctor` on one of them first.",
-            };
-            finding.and(why).steps(cluster, "salvage its data or restore a backup; this shows its plan first", recover)
-        }
+            .examine_hosts(cluster, on_survivor("restore the quorum")),
+        Choice::Recover => finding.and(why_alone(local)).steps(
+            cluster,
+            "salvage its data or restore a backup; this shows its plan first",
+            recover,
+        ),
         Choice::RejoinOrRecover => finding
-            .and("No other member responds here. Run `doctor` on their hosts first, because they may have intact data.")
+            .and(&format!("No other member responds here.{}", look_first.unwrap_or_default()))
             .steps(cluster, Title::when("they have a quorum", "give it their data"), rejoin)
-            .steps(cluster, Title::when("they are gone for good", "salvage its data or restore a backup"), recover),
+            .steps(
+                cluster,
+                Title::when("they are gone for good", "salvage its data or restore a backup"),
+                recover,
+            ),
         Choice::Any => finding
-            .steps(cluster, Title::when("the cluster has other members", "give it their data"), rejoin)
+            .steps(
+                cluster,
+                Title::when("the cluster has other members", "give it their data"),
+                rejoin,
+            )
             .steps(cluster, Title::when("it was the only member", "restore a backup"), recover)
             .steps(cluster, Title::when("it is a new cluster", "start it"), start),
+    }
+}
+
+fn why_alone(local: &HostMember) -> &'static str {
+    match local.examined.n_members {
+        Some(_) => "It is the only member.",
+        None => "No other member is known. If there are some, run `doctor` on one of them first.",
     }
 }

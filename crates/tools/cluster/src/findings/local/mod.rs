@@ -2,6 +2,7 @@
 
 mod down;
 mod fix;
+mod peers;
 mod rule;
 mod running;
 #[cfg(test)]

@@ -1,15 +1,20 @@
 //! Findings about a member on this host whose process runs. Its ports may show nothing wrong.
 
 use quorate_advice::{Call, Condition, Hosts, Step, Title};
-use quorate_examination::{Deleted, Lockout};
+use quorate_examination::{Deleted, Fault, Lockout, RESTARTS, VOLATILE_DATA};
 
-use super::down;
-use super::fix::{about, advise, lesser, peer_endpoint};
+use super::fix::{
+    FOREIGN_PEERS, SEPARATE_CLUSTERS, about, advise, describe, lesser, peer_endpoint,
+};
+use super::{down, peers};
 use crate::findings::quorum::public_endpoint;
 use crate::findings::step::{self, has_peers};
 use crate::findings::{Finding, Nature, Remedy, Severity};
-use crate::model::{ClusterSnapshot, HostMember, MemberState, Sighting, is_loopback, is_majority};
+use crate::model::{
+    ClusterSnapshot, HostMember, MemberState, Reach, Sighting, is_loopback, is_majority,
+};
 use crate::plan::{Etcdctl, Operation, Target};
+use crate::text::bytes;
 
 /// Where the data of deleted files is saved. Unlike `/tmp`, it outlasts a reboot.
 const RESCUED: &str = "/var/lib/etcd-rescued.db";
@@ -33,8 +38,11 @@ pub(super) fn findings(
         (Sighting::Silent | Sighting::Unclear, ..) => return Vec::new(),
         _ => {}
     }
-    let mut findings =
-        Vec::from_iter(found.faults.iter().map(|fault| lesser(cluster, local, fault)));
+    let faults =
+        found.faults.iter().filter(|fault| !fault.needs_peers || has_peers(cluster, found));
+    let mut findings = Vec::from_iter(faults.map(|fault| of_fault(cluster, local, fault)));
+    findings.extend(cut_off(cluster, local));
+    findings.extend(small_quota(cluster, local));
     findings.extend(found.foreign_address.as_ref().map(|address| {
         let finding = lesser(cluster, local, &address.fault);
         let evidence = format!("{} is unreachable from here. {}", address.url, finding.evidence);
@@ -47,6 +55,58 @@ pub(super) fn findings(
             .or_else(|| unregistered(cluster, local)),
     );
     findings
+}
+
+fn of_fault(cluster: &ClusterSnapshot, local: &HostMember, fault: &Fault) -> Finding {
+    match fault.id.as_str() {
+        VOLATILE_DATA => {
+            let finding =
+                describe(local, fault).advice("Do not stop or restart it until the data is saved.");
+            let recreate = Step::Recreate(local.examined.supervisor.clone());
+            save_and_replace(
+                cluster,
+                local,
+                finding.and(&fault.fix),
+                snapshot_step(cluster, local),
+                Some(recreate),
+            )
+        }
+        RESTARTS if fault.repairs.is_empty() => lesser(cluster, local, fault).steps(
+            cluster,
+            "read its log",
+            [Step::ReadLog(local.examined.supervisor.clone())],
+        ),
+        _ => lesser(cluster, local, fault),
+    }
+}
+
+fn small_quota(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Finding> {
+    const SETTING: &str = "quota-backend-bytes";
+    let size = *cluster.member(local.id?)?.db_size.last()?;
+    let quota = local.examined.new_quota_bytes.filter(|quota| *quota <= size)?;
+    let place = local.examined.places.get(SETTING);
+    let finding = about(
+        local,
+        "small-quota",
+        Severity::Warning,
+        ": after a restart, it would reject writes (NOSPACE)",
+    )
+    .evidence(format!(
+        "Its database has {}, and its settings now have a quota of {}",
+        bytes(size),
+        bytes(quota)
+    ));
+    Some(finding.advice(format!("Raise {} in {}.", place.form.name(SETTING), place.text)))
+}
+
+/// If the others respond to clients, the `quorum` rule sees the broken links itself.
+fn cut_off(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Finding> {
+    let fault = peers::blocked(cluster, local)
+        .filter(|_| cluster.reachability().quorum == Reach::Unknown)?;
+    let finding =
+        about(local, &fault.id, Severity::Critical, &format!(" has no leader: {}", fault.cause));
+    let finding = finding.evidence(peers::describe(local)?).advice(fault.fix);
+    Some(Finding { nature: Nature::Cause, ..finding })
 }
 
 fn locked(
@@ -66,9 +126,10 @@ fn locked(
         Finding { nature: Nature::Cause, ..finding.evidence(&fault.evidence) },
         fault,
     );
-    let others =
-        (*is_shared && has_peers(cluster, &local.examined)).then(|| step::examine(cluster));
-    finding.steps(cluster, Title::then("").on(Hosts::AllOthers), others)
+    if !is_shared || !has_peers(cluster, &local.examined) {
+        return finding;
+    }
+    finding.examine_hosts(cluster, Title::then("").on(Hosts::AllOthers))
 }
 
 fn deleted(cluster: &ClusterSnapshot, local: &HostMember, deleted: &Deleted) -> Finding {
@@ -81,58 +142,74 @@ fn deleted(cluster: &ClusterSnapshot, local: &HostMember, deleted: &Deleted) -> 
     );
     let finding = Finding { nature: Nature::Cause, ..finding }
         .evidence(format!("It still has {} open", files.join(" and ")));
-    let responding =
-        local.id.and_then(|id| cluster.member(id)).filter(|_| local.sighting == Sighting::Responds);
-    let (target, tool) =
-        (responding.map(|member| Target::of(cluster, member)), Etcdctl::of(cluster));
-    let has_peers = has_peers(cluster, &local.examined);
-    if let Some(target) = target.as_ref().filter(|_| deleted.is_rewritable) {
-        return finding
+    if let Some(target) = target(cluster, local).filter(|_| deleted.is_rewritable) {
+        let finding = finding
             .advice(
                 "Do not stop or restart any member. A defragmentation writes the database again.",
             )
-            .steps(cluster, "write it again", [tool.defrag_step(target)])
-            .steps(
-                cluster,
-                Title::then("").on(Hosts::AllOthers),
-                has_peers.then(|| step::examine(cluster)),
-            );
+            .steps(cluster, "write it again", [Etcdctl::of(cluster).defrag_step(&target)]);
+        if !has_peers(cluster, &local.examined) {
+            return finding;
+        }
+        return finding.examine_hosts(cluster, Title::then("").on(Hosts::AllOthers));
     }
     let save = match &deleted.open_database {
         Some(open) => Step::Copy { from: open.clone(), to: RESCUED.into() },
-        None => tool.with_sudo().step_at(target.as_slice(), &["snapshot", "save", RESCUED]),
+        None => snapshot_step(cluster, local),
     };
-    let stop = Step::Stop(local.examined.supervisor.clone());
-    let member = Some(local);
-    let restore =
-        [stop.clone(), step::recover(cluster, member, &["--in-place", "--from-file", RESCUED])];
-    let save = Remedy::of(
-        cluster,
-        "save the data",
-        [save, Call::ctl(["snapshot", "status", RESCUED]).as_root().into()],
-    );
-    let finding =
-        finding.advice("Do not stop or restart any member until the data is saved.").remedy(save);
+    let finding = finding.advice("Do not stop or restart any member until the data is saved.");
+    save_and_replace(cluster, local, finding, save, None)
+}
+
+fn target(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Target> {
+    let member = cluster.member(local.id?).filter(|_| local.sighting == Sighting::Responds)?;
+    Some(Target::of(cluster, member))
+}
+
+fn snapshot_step(cluster: &ClusterSnapshot, local: &HostMember) -> Step {
+    Etcdctl::of(cluster)
+        .with_sudo()
+        .step_at(target(cluster, local).as_slice(), &["snapshot", "save", RESCUED])
+}
+
+/// The steps for a member that loses its data when it stops. `apply` applies an edit that the advice calls for.
+fn save_and_replace(
+    cluster: &ClusterSnapshot,
+    local: &HostMember,
+    finding: Finding,
+    save: Step,
+    apply: Option<Step>,
+) -> Finding {
+    let check = Call::ctl(["snapshot", "status", RESCUED]).as_root().into();
+    let finding = finding.remedy(Remedy::of(cluster, "save the data", [save, check]));
+    let is_deleted = apply.is_none();
+    let after_stop = |step| {
+        [Step::Stop(local.examined.supervisor.clone())].into_iter().chain(apply).chain([step])
+    };
     let others =
         cluster.voters().filter(|it| it.state == MemberState::Healthy && Some(it.id) != local.id);
-    let (finding, title) = match (has_peers, is_majority(others.count(), cluster.voters().count()))
-    {
-        (_, true) => {
-            let rejoin = [stop, step::rejoin(cluster, member, peer_endpoint(cluster, local))];
-            return finding.and("If the other hosts have lost their files too, stop the clients, save the data, stop the other members, and run `doctor` again.")
-.steps(cluster, Title::when("`doctor` finds the other hosts intact", "give it their data"), rejoin);
+    if is_majority(others.count(), cluster.voters().count()) {
+        let rejoin = after_stop(step::rejoin(cluster, Some(local), peer_endpoint(cluster, local)));
+        if !is_deleted {
+            return finding.steps(cluster, Title::then("give it the other members' data"), rejoin);
         }
-        (true, false) => (
-            finding.and("The others have no quorum without it."),
-            Title::when("that has worked, and the other members are stopped", "restore it"),
-        ),
-        (false, false) => {
-            (finding, Title { condition: Condition::OnceThatHasWorked, .."restore it".into() })
-        }
+        let doctor = step::examination_text(cluster).unwrap_or_else(|| "`doctor`".to_owned());
+        return finding
+            .and("If the other hosts have lost their files too, stop the clients, save the data, stop the other members, and run `doctor` again.")
+            .steps(cluster, Title::when(format!("{doctor} finds the other hosts intact"), "give it their data"), rejoin);
+    }
+    let (finding, title) = if has_peers(cluster, &local.examined) {
+        let title = Title::when("that has worked, and the other members are stopped", "restore it");
+        (finding.and("The others have no quorum without it."), title)
+    } else {
+        (finding, Title { condition: Condition::OnceThatHasWorked, .."restore it".into() })
     };
-    finding
-        .and("Stop the clients first, or the copy may be incomplete.")
-        .steps(cluster, title, restore)
+    let restore = step::recover(cluster, Some(local), &["--in-place", "--from-file", RESCUED]);
+    finding.and("Stop the clients first, or the copy may be incomplete.").steps(
+        cluster,
+        title,
+        after_stop(restore),
+    )
 }
 
 /// The update of a sole member whose settings have another peer URL than its data.
@@ -158,7 +235,7 @@ fn separate(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Finding> {
     let is_accident = is_default || first.is_default;
     let severity = if is_accident { Severity::Critical } else { Severity::Info };
     let names = Vec::from_iter(strangers.iter().map(|it| it.name.as_str())).join(", ");
-    let finding = about(local, "separate-clusters", severity, &format!(" is not in one cluster with {names}")).evidence(
+    let finding = about(local, SEPARATE_CLUSTERS, severity, &format!(" is not in one cluster with {names}")).evidence(
         "They run, and its --initial-cluster lists them. That setting is ignored by a member that has data, as after its package \
          started it",
     );
@@ -194,10 +271,17 @@ fn expected_elsewhere(cluster: &ClusterSnapshot, local: &HostMember) -> Option<F
     let quote = local.examined.foreign_peers.as_ref()?;
     let elsewhere = Call::agent(["rejoin"]).elsewhere().line(cluster.place());
     let rejoin = step::rejoin(cluster, Some(local), None);
-    Some(about(local, "foreign-peers", Severity::Warning, " is a cluster by itself, but another cluster takes it for a member")
-.evidence(down::cite(cluster, quote))
-.advice(format!("Either side may have your keys. If this one has, run `{elsewhere}` on the other members' hosts."))
-.steps(cluster, Title::when("the other cluster has your keys", "join it; this asks for its URL"), [rejoin]))
+    let title = " is a cluster by itself, but another cluster takes it for a member";
+    let advice = format!(
+        "Either side may have your keys. If this one has, run `{elsewhere}` on the other members' hosts."
+    );
+    let join = Title::when("the other cluster has your keys", "join it; this asks for its URL");
+    Some(
+        about(local, FOREIGN_PEERS, Severity::Warning, title)
+            .evidence(down::cite(cluster, quote))
+            .advice(advice)
+            .steps(cluster, join, [rejoin]),
+    )
 }
 
 /// A member works with an outdated peer URL, over the connections that it opens itself. But no new member can join it.

@@ -1,0 +1,60 @@
+//! What the peer ports of the other members show about a member on this host that has no quorum.
+
+use quorate_examination::{Fault, Next};
+
+use crate::findings::recovery::peer_port;
+use crate::model::{ClusterSnapshot, HostMember, PeerAnswer, Port};
+
+/// For example `node2's peer port refuses connections, and node3's does not respond`.
+pub(super) fn describe(local: &HostMember) -> Option<String> {
+    let answer = |peer: &PeerAnswer| {
+        let answer = match (peer.port, peer.has_formed) {
+            (Port::Open, Some(false)) => "waits for the cluster's first start",
+            (Port::Open, _) => "accepts connections",
+            (Port::Refused, _) => "refuses connections",
+            (Port::Unreachable, _) if peer.is_host_up => {
+                "does not respond, although its host is up"
+            }
+            (Port::Unreachable, _) => "does not respond",
+        };
+        format!("{} {answer}", peer.name)
+    };
+    let answers = Vec::from_iter(local.peers.iter().map(answer));
+    (!answers.is_empty()).then(|| format!("At their peer ports, {}", answers.join("; ")))
+}
+
+/// Why it cannot join, if its peers show that.
+pub(super) fn cause(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+    unformed(local).or_else(|| blocked(cluster, local))
+}
+
+fn unformed(local: &HostMember) -> Option<Fault> {
+    const STATE: &str = "initial-cluster-state";
+    let found = &local.examined;
+    let answers = Vec::from_iter(local.peers.iter().filter_map(|peer| peer.has_formed));
+    let has_no_data = found.is_data_missing || found.is_wal_missing;
+    if !found.joins || !has_no_data || answers.is_empty() || answers.contains(&true) {
+        return None;
+    }
+    let place = found.places.get(STATE);
+    let fix = format!(
+        "If the cluster is new, set {} in {}. If it has had data, do not: `recover` finds that.",
+        place.form.assignment(STATE, "new"),
+        place.text
+    );
+    Some(Fault::of_unformed_cluster().fix(fix))
+}
+
+/// A host that is up refuses connections to a closed port, so silence there is a firewall's.
+pub(super) fn blocked(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Fault> {
+    let names = Vec::from_iter(local.blocked_peers().map(|peer| peer.name.as_str())).join(" and ");
+    if names.is_empty() || local.peers.iter().any(|peer| peer.port == Port::Open) {
+        return None;
+    }
+    let fix = format!(
+        "Allow TCP between all members' hosts on {}, in their firewalls and security groups. No recovery is needed.",
+        peer_port(cluster)
+    );
+    let fault = Fault::new("firewall", format!("a firewall blocks its connections to {names}"));
+    Some(Fault { next: Next::Nothing, ..fault.fix(fix) })
+}

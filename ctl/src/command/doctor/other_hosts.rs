@@ -1,0 +1,228 @@
+//! `doctor --ssh`: logs in to the other members' hosts, and runs the same examination there.
+
+use std::collections::BTreeSet;
+use std::io::{self, IsTerminal};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_advice::{Place, STATE_DIR, Tool};
+use quorate_cluster::audit::{Gap, combine_views};
+use quorate_cluster::model::{ClusterSnapshot, OtherHost};
+use quorate_cluster::text::printable;
+use quorate_host::{is_local, is_on_every_host};
+use quorate_survey::ssh::{
+    Destination, Person, Process, Release, Remote, Remotes, SshError, SshOptions,
+};
+use quorate_survey::{Address, ListedBy};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
+
+use super::remote::{ARGUMENTS, PROBE, REPLY_PREFIX, Reply, Request, protocol};
+use crate::failure::{Failure, Outcome};
+use crate::terminal::print_error;
+
+/// Far longer than an examination takes, also with a slow container engine.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
+const REPLY_BYTES_MAX: u64 = 16 << 20;
+/// Bounds the logins that one member list can cause.
+const HOSTS_MAX: usize = 32;
+
+/// A host to log in to.
+struct Visit {
+    destination: Destination,
+    /// The host in its member's URLs, if that is known.
+    address: Option<String>,
+    /// Its member's name, if that is known.
+    name: Option<String>,
+}
+
+/// Examines the `named` hosts, and then those of all members that any view lists.
+pub(super) async fn examine(
+    own: ClusterSnapshot,
+    named: &[String],
+    config: Option<PathBuf>,
+    request: &Request,
+) -> Outcome<ClusterSnapshot> {
+    let person = io::stdin().is_terminal().then(|| Arc::new(Keyboard) as Arc<dyn Person>);
+    let release = Release {
+        version: quorate_version::RELEASE,
+        tool: Tool::Ctl,
+        probe: PROBE,
+        protocol: protocol(),
+        state_dir: STATE_DIR,
+    };
+    let remotes = Remotes::new(SshOptions { config, person }, release, |line| print_error(line));
+    let mut seen = BTreeSet::from_iter(peer_urls(&own));
+    let mut hosts = Vec::new();
+    let mut up = Vec::new();
+    let mut visits = named_hosts(named)?;
+    let mut listed = addresses(&own);
+    while hosts.len() < HOSTS_MAX {
+        if visits.is_empty() {
+            visits = unseen(std::mem::take(&mut listed), &mut seen);
+        }
+        if visits.is_empty() {
+            break;
+        }
+        let results =
+            join_all(visits.iter().map(|visit| view_of(remotes.get(&visit.destination), request)))
+                .await;
+        for (visit, result) in visits.drain(..).zip(results) {
+            let host = visit.host(result, own.place());
+            if let Some(view) = &host.view {
+                seen.extend(peer_urls(view));
+                up.extend(
+                    peer_urls(view)
+                        .map(|url| quorate_host::host_of(&url).to_owned())
+                        .chain(visit.address),
+                );
+                listed.extend(addresses(view));
+            }
+            hosts.push(host);
+        }
+    }
+    Ok(combine_views(own, hosts, &up))
+}
+
+fn named_hosts(lists: &[String]) -> Outcome<Vec<Visit>> {
+    let visit = |text: &str| match text.parse() {
+        Ok(destination) => Ok(Visit { destination, address: None, name: None }),
+        Err(reason) => Err(Failure::bad_args(format!("invalid host {text:?} in --ssh: {reason}"))),
+    };
+    lists.iter().flat_map(|list| quorate_input::split_list(list)).map(visit).collect()
+}
+
+/// Those of the members on the host of this view.
+fn peer_urls(view: &ClusterSnapshot) -> impl Iterator<Item = String> {
+    let members = view.audit.host.iter().flat_map(|host| &host.members);
+    members.flat_map(|local| {
+        let listed =
+            local.id.and_then(|id| view.member(id)).into_iter().flat_map(|it| &it.peer_urls);
+        local.examined.peer_urls.iter().chain(listed).cloned()
+    })
+}
+
+/// From the member list, or else from the data and the settings of the view's members, or else from its endpoints.
+fn addresses(view: &ClusterSnapshot) -> Vec<Address> {
+    let address = |name: &str, peer_urls: Vec<String>, listed_by| Address {
+        name: printable(name.as_bytes()),
+        peer_urls,
+        client_urls: Vec::new(),
+        listed_by,
+    };
+    let listed = view.members.iter().map(|it| (&it.name, &it.peer_urls));
+    let listed = listed.chain(view.audit.ports.members.iter().map(|it| (&it.name, &it.peer_urls)));
+    let mut all =
+        Vec::from_iter(listed.map(|(name, urls)| address(name, urls.clone(), ListedBy::Data)));
+    for local in view.local_members().filter(|local| local.is_meant) {
+        let strangers = local
+            .examined
+            .initial_cluster
+            .iter()
+            .filter(|(name, _)| local.strangers.iter().any(|it| it.name == *name));
+        all.extend(
+            strangers.map(|(name, url)| address(name, vec![url.clone()], ListedBy::Settings)),
+        );
+        if view.members.is_empty() {
+            let peers = local.examined.peers.iter();
+            all.extend(
+                peers.map(|peer| address(&peer.name, vec![peer.url.clone()], ListedBy::Settings)),
+            );
+        }
+    }
+    if all.is_empty() && view.local_members().next().is_none() {
+        all.extend(
+            view.access
+                .endpoints
+                .iter()
+                .map(|url| address("", vec![url.clone()], ListedBy::Operator)),
+        );
+    }
+    all
+}
+
+/// Adds the addresses to `seen`, and returns a visit for each new host other than this one.
+fn unseen(addresses: Vec<Address>, seen: &mut BTreeSet<String>) -> Vec<Visit> {
+    let mut visits = Vec::new();
+    for address in addresses {
+        let is_known = |url: &String| {
+            seen.iter().any(|known| quorate_host::host_of(known) == quorate_host::host_of(url))
+                || is_on_every_host(url)
+                || is_local(url)
+        };
+        if address.peer_urls.iter().all(is_known) {
+            continue;
+        }
+        seen.extend(address.peer_urls.iter().cloned());
+        let name = Some(address.name.clone()).filter(|name| !name.is_empty());
+        let host = Some(address.host().to_owned());
+        visits.extend(address.destination().map(|destination| Visit {
+            destination,
+            address: host,
+            name,
+        }));
+    }
+    visits
+}
+
+impl Visit {
+    fn host(&self, result: Result<Reply, SshError>, place: &Place) -> OtherHost {
+        let given = || self.name.clone().unwrap_or_else(|| self.destination.host().to_owned());
+        match result {
+            Ok(Reply { mut view, program }) => {
+                view.access.place = Place::shell(program);
+                let member = view
+                    .local_members()
+                    .find(|local| local.is_meant && !local.examined.name.is_empty());
+                let name =
+                    member.map_or_else(given, |local| printable(local.examined.name.as_bytes()));
+                OtherHost { name: Some(name), view: Some(view), failure: None }
+            }
+            Err(error) => {
+                let gap = Gap::new(error.to_string(), error.hint().render(place));
+                OtherHost { name: Some(given()), view: None, failure: Some(gap) }
+            }
+        }
+    }
+}
+
+async fn view_of(remote: Arc<Remote>, request: &Request) -> Result<Reply, SshError> {
+    let mut process = remote.start(ARGUMENTS).await?;
+    let reply = tokio::time::timeout(REPLY_TIMEOUT, exchange(&mut process, request)).await;
+    match reply.unwrap_or_else(|_| Err(io::Error::other("the examination has timed out"))) {
+        Ok(reply) => Ok(reply),
+        Err(error) => Err(remote.explain(process, &error).await),
+    }
+}
+
+async fn exchange(process: &mut Process, request: &Request) -> io::Result<Reply> {
+    process.stdin.write_all(format!("{}\n", serde_json::to_string(request)?).as_bytes()).await?;
+    let mut lines = (&mut process.stdout).take(REPLY_BYTES_MAX).split(b'\n');
+    while let Some(line) = lines.next_segment().await? {
+        if let Some(json) = line.strip_prefix(REPLY_PREFIX.as_bytes()) {
+            return Ok(serde_json::from_slice(json)?);
+        }
+    }
+    Err(io::Error::other("the connection closed before the reply was complete"))
+}
+
+/// Prompts go to standard error, because standard output may be JSON.
+struct Keyboard;
+
+impl Person for Keyboard {
+    fn ask_secret(&self, question: &str) -> Option<String> {
+        eprint!("{question} (hidden): ");
+        let answer = crate::password::read_hidden().ok().flatten();
+        eprintln!();
+        answer
+    }
+
+    fn lend_terminal(&self, work: &mut dyn FnMut()) {
+        work();
+    }
+
+    fn tell(&self, line: &str) {
+        print_error(line);
+    }
+}
