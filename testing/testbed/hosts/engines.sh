@@ -9,7 +9,7 @@ mount -o remount,bind,rw /proc/sys/net
 update-alternatives --quiet --set iptables /usr/sbin/iptables-legacy
 mkdir -p /etc/docker
 echo '{"storage-driver": "overlay2"}' > /etc/docker/daemon.json
-systemctl start docker
+systemctl --quiet enable --now docker
 for engine in docker podman; do
     $engine load --quiet --input /opt/images/etcd.tar
 done

@@ -1,11 +1,9 @@
 //! An operator's everyday tasks, on three hosts with etcd, in a terminal of 80x24. The dashboard gets no flag and no profile, and
 //! every key is pressed only while the screen offers it. The test prints the keystrokes of each task.
 
-use std::path::Path;
-
 use anyhow::{Context, Result};
 use testbed::hosts::{Lab, Layout, Plan};
-use testbed::{Process, Version, reference, wait_for};
+use testbed::{Version, reference, wait_for};
 
 use crate::actions::{confirm, type_the_name, wait_for_end};
 use crate::tmux::Terminal;
@@ -259,13 +257,7 @@ impl Operator {
     }
 
     fn find_a_slow_disk(&mut self) -> Result<()> {
-        let pid = member_pid(&self.lab.hosts[0].run("readlink /proc/1/ns/pid")?)?;
-        let line = format!(
-            "-f -o /dev/null -e trace=fdatasync -e inject=fdatasync:delay_enter=600ms -p {pid}"
-        );
-        let arguments = Vec::from_iter(line.split(' ').map(String::from));
-        let mut tracer = Process::new("strace", self.lab.dir(), Path::new("strace"), &arguments);
-        tracer.start()?;
+        let _tracer = self.lab.delay_syncs(0, 600)?;
         wait_for("one finding for the slow disk", || {
             _ = self.lab.etcdctl(0, &["put", "/app/mode", "on"]);
             let screen = self.terminal.screen();
@@ -275,19 +267,4 @@ impl Operator {
             Ok(())
         })
     }
-}
-
-/// The ID, as this process sees it, of the etcd in a PID namespace.
-fn member_pid(namespace: &str) -> Result<String> {
-    let is_member = |process: &std::fs::DirEntry| {
-        std::fs::read_to_string(process.path().join("comm")).is_ok_and(|name| name == "etcd\n")
-            && process
-                .path()
-                .join("ns/pid")
-                .read_link()
-                .is_ok_and(|own| own == Path::new(namespace.trim()))
-    };
-    let process =
-        std::fs::read_dir("/proc")?.flatten().find(is_member).context("etcd is not running")?;
-    Ok(process.file_name().to_string_lossy().into_owned())
 }

@@ -50,8 +50,8 @@ else
 fi
 END
 chmod +x /usr/local/bin/$product
-printf '[Service]\nExecStart=/usr/local/bin/%s server %s\n' $product "$flags" > /etc/systemd/system/$unit.service
-systemctl daemon-reload
+printf '[Service]\nExecStart=/usr/local/bin/%s server %s\n[Install]\nWantedBy=multi-user.target\n' $product "$flags" > /etc/systemd/system/$unit.service
+systemctl enable $unit
 "#;
 
 /// Moves the host's member to where the product keeps its own, and starts it. Needs `$initial` too.

@@ -15,7 +15,7 @@ use crate::operator::text;
 /// The members' own view lags a fault by their timeouts, and no tool can know more than they do.
 const MEMBERS_NOTICE_WITHIN: Duration = Duration::from_secs(12);
 
-fn setting(name: &str, default: u64) -> u64 {
+pub fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |value| value.parse().expect(name))
 }
 

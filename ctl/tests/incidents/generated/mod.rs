@@ -1,8 +1,10 @@
 //! Generated incidents. A seed breaks a real cluster and picks a vantage point. The test then checks what `doctor`
-//! claims about health, quorum and fault tolerance, by stopping members and writing.
+//! claims about health, quorum and fault tolerance, by stopping members and writing. `restarts` checks its claim
+//! that a member would come back.
 
 mod claims;
 mod member;
 mod namespace;
+mod restarts;
 mod scenario;
 mod site;

@@ -6,13 +6,15 @@ use super::screen::{Finding, Step, findings};
 use crate::lab::eventually;
 use crate::operator::text;
 
-const ROUNDS_MAX: usize = 3;
+const ROUNDS_MAX: usize = 4;
 
 /// Other tests can really slow this host down, and the elections of an incident are reported after it has ended.
 const NOISE: [&str; 2] = ["slow ", "frequent leader changes"];
 
 /// As the advice spells it on a test host, and on loopback, where `quorate` is not on the `PATH`.
 const DOCTOR: [&str; 2] = ["sudo quorate doctor", "sudo quoratectl doctor"];
+
+const OVER_SSH: &str = "sudo quorate doctor --ssh";
 
 /// The hosts that the operator can log in to. The journey starts on the first.
 pub trait Site {
@@ -48,12 +50,14 @@ struct Journey<'a, S> {
     person: Person<S>,
     /// The hosts and commands so far. A step takes a while to show its effect, and nobody types it again meanwhile.
     typed: Vec<(String, Vec<String>)>,
+    /// Once the advice has named `--ssh`, the person keeps using it.
+    is_over_ssh: bool,
 }
 
 /// Returns the host on which `doctor` reports no more problems.
 pub fn travel<S: Site>(site: &mut S, person: Person<S>) -> String {
     let mut host = site.hosts().remove(0);
-    let mut journey = Journey { site, person, typed: Vec::new() };
+    let mut journey = Journey { site, person, typed: Vec::new(), is_over_ssh: false };
     for round in 0.. {
         let Some(finding) = journey.wait_for_a_step(&host, round > 0) else { break };
         assert!(round < ROUNDS_MAX, "after {round} rounds: {finding:#?}");
@@ -65,7 +69,8 @@ pub fn travel<S: Site>(site: &mut S, person: Person<S>) -> String {
 impl<S: Site> Journey<'_, S> {
     fn wait_for_a_step(&self, host: &str, may_end: bool) -> Option<Finding> {
         eventually("a next step", || {
-            let screen = self.site.doctor(host, self.person.minds.map(|_| "-v").as_slice());
+            let flags = [self.person.minds.map(|_| "-v"), self.is_over_ssh.then_some("--ssh")];
+            let screen = self.site.doctor(host, &Vec::from_iter(flags.into_iter().flatten()));
             let matters = |found: &Finding| match self.person.minds {
                 Some(rule) if found.is_note => found.title.ends_with(&format!("[{rule}]")),
                 _ => {
@@ -81,8 +86,10 @@ impl<S: Site> Journey<'_, S> {
             if !self.has_step(host, &first) && self.referral(host, &first).is_none() {
                 return Err(format!("nothing to do:\n{screen}"));
             }
-            compare(&first, &self.site.dashboard(host))
-                .map_err(|other| format!("{screen}\nbut the dashboard: {other}"))?;
+            if !self.is_over_ssh {
+                compare(&first, &self.site.dashboard(host))
+                    .map_err(|other| format!("{screen}\nbut the dashboard: {other}"))?;
+            }
             println!("{host}$ doctor\n{screen}");
             assert!(
                 self.person.minds.is_some() || first.n_rows_to_end < 24,
@@ -97,11 +104,15 @@ impl<S: Site> Journey<'_, S> {
         self.deed(finding).is_some() || !self.steps(host, finding).is_empty()
     }
 
-    /// Another host, if the journey's first advice is only to look there.
+    /// Where to run `doctor` next, if the journey's first advice is only to look at the other hosts.
     fn referral(&self, host: &str, finding: &Finding) -> Option<String> {
-        let refers = self.typed.is_empty()
-            && finding.advice.contains("doctor` on their hosts")
-            && !self.has_step(host, finding);
+        if !self.typed.is_empty() || self.has_step(host, finding) {
+            return None;
+        }
+        if finding.advice.contains(OVER_SSH) {
+            return Some(host.to_owned());
+        }
+        let refers = finding.advice.contains("doctor` on their hosts");
         self.site.hosts().into_iter().find(|other| refers && other != host)
     }
 
@@ -142,6 +153,7 @@ impl<S: Site> Journey<'_, S> {
     /// Returns the host on which to go on.
     fn act(&mut self, host: &str, finding: &Finding, visits_others: bool) -> String {
         if let Some(other) = self.referral(host, finding) {
+            self.is_over_ssh = other == host;
             return other;
         }
         let mut steps = self.steps(host, finding);
@@ -151,8 +163,8 @@ impl<S: Site> Journey<'_, S> {
             println!("by hand: {words}");
             deed(self.site);
             // The deed replaces a step that only finds out more.
-            if steps.first().is_some_and(|it| {
-                ["on the host", "see ", "measure ", "read ", "show "]
+            if steps.first().filter(|_| !self.is_over_ssh).is_some_and(|it| {
+                ["on the host", "examine ", "see ", "measure ", "read ", "show "]
                     .iter()
                     .any(|start| it.title.starts_with(start))
             }) {
@@ -168,6 +180,8 @@ impl<S: Site> Journey<'_, S> {
                         self.act(other, &found, false);
                     }
                 }
+            } else if step.commands == [OVER_SSH] {
+                self.is_over_ssh = true;
             } else if DOCTOR.iter().any(|it| step.commands == [*it]) {
                 return place;
             } else {

@@ -11,7 +11,7 @@ pub fn gone_for_good() -> Person<Hosts> {
     Person { knows: vec!["gone for good"], ..Person::default() }
 }
 
-fn by_hand(words: &'static str, deed: fn(&mut Hosts)) -> Person<Hosts> {
+pub fn by_hand(words: &'static str, deed: fn(&mut Hosts)) -> Person<Hosts> {
     Person { does: vec![(words, deed)], ..Person::default() }
 }
 

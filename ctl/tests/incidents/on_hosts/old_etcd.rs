@@ -19,6 +19,7 @@ fn a_learner_is_refused_and_backups_are_drilled() {
         let report = site.on(0, &format!("{tool} || [ $? = 1 ]"));
         assert!(report.contains("etcd 3.3.11 gets no fixes for data-loss bugs"), "{report}");
     }
+    assert!(!site.assert_shows(0, &["HEALTHY"]).contains("UNKNOWN"));
     site.on(
         0,
         "export QUORATE_BACKUP_STORE=file:///root/backups; quorate-backup-agent backup now

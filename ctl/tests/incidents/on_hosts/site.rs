@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 use testbed::hosts::{Host, Lab, Layout, Plan};
-use testbed::{converse, wait_for};
+use testbed::{Version, converse, reference, wait_for};
 
 use crate::journey::{Person, Site, TERMINAL, travel};
 
@@ -19,12 +19,40 @@ pub struct Hosts {
     pub last_screen: String,
 }
 
+pub fn one_line(text: &str) -> String {
+    Vec::from_iter(text.split_whitespace()).join(" ")
+}
+
 impl Hosts {
     pub fn start(layout: Layout, server: PathBuf, members: usize) -> Self {
         let lab =
             Lab::start(Plan { members, api_servers: 0, ..Plan::new(layout, server) }).unwrap();
         lab.hosts[0].check_quiet().unwrap();
         Self { keys: lab.write_keys(0, 5).unwrap(), lab, last_screen: String::new() }
+    }
+
+    /// `install` returns the script that starts a host's member. It gets `$image` and the initial `$cluster`.
+    pub fn in_containers(members: usize, install: impl Fn(usize) -> String) -> Self {
+        let plan = Plan::new(Layout::Engines, reference(Version::V3_6_18, "etcd"));
+        let lab = Lab::start(Plan { members, api_servers: 0, ..plan }).unwrap();
+        let cluster = lab.hosts.iter().map(|host| format!("{}={}", host.name, host.peer_url()));
+        let prelude =
+            format!("image={} cluster={}", lab.image(), Vec::from_iter(cluster).join(","));
+        let mut site = Self { lab, keys: Vec::new(), last_screen: String::new() };
+        (0..members).for_each(|at| drop(site.on(at, &format!("{prelude}\n{}", install(at)))));
+        site.lab.wait_for_voters(&Vec::from_iter(0..members)).unwrap();
+        site.keys = site.lab.write_keys(0, 5).unwrap();
+        site
+    }
+
+    /// Returns `doctor`'s report, on one line.
+    #[track_caller]
+    pub fn assert_shows(&self, at: usize, parts: &[&str]) -> String {
+        let report = self.on(at, "quorate doctor 2>&1 || true");
+        println!("{report}");
+        let report = one_line(&report);
+        assert!(parts.iter().all(|part| report.contains(part)), "expected {parts:?}");
+        report
     }
 
     /// `$ip` is the host's address.

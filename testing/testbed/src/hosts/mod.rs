@@ -71,6 +71,7 @@ mod network;
 mod operator;
 mod pods;
 mod s3;
+mod slow_disk;
 mod system;
 mod workspace;
 

@@ -96,7 +96,8 @@ impl<'a> Deployment<'a> {
         let unit = |rm: &str| {
             format!(
                 "cat > {UNIT_FILE} <<'END'\n[Service]\nRestart=always\nExecStartPre=-/usr/bin/docker rm -f etcd\n\
-                 ExecStart=/usr/bin/docker run {rm} {arguments}\nExecStop=/usr/bin/docker stop -t 2 etcd\nEND"
+                 ExecStart=/usr/bin/docker run {rm} {arguments}\nExecStop=/usr/bin/docker stop -t 2 etcd\n\
+                 [Install]\nWantedBy=multi-user.target\nEND"
             )
         };
         let create = match self.cell.owner {
@@ -114,8 +115,7 @@ impl<'a> Deployment<'a> {
                 podman generate systemd --new --name --restart-policy always -t 2 etcd > {UNIT_FILE}; podman rm -v etcd"
             ),
         };
-        let start =
-            if self.cell.has_unit() { "systemctl daemon-reload; systemctl start kv" } else { "" };
+        let start = if self.cell.has_unit() { "systemctl enable --now kv" } else { "" };
         self.host.run(&format!("mkdir -p /srv/etcd /var/lib/etcd\n{create}\n{start}")).map(drop)
     }
 
@@ -135,7 +135,7 @@ impl<'a> Deployment<'a> {
     pub fn remove(&self) -> Result<()> {
         let engine = self.engine();
         let script = format!(
-            "if [ -e {UNIT_FILE} ]; then systemctl stop kv; systemctl reset-failed; rm {UNIT_FILE}; fi
+            "if [ -e {UNIT_FILE} ]; then systemctl disable --now kv; systemctl reset-failed; rm {UNIT_FILE}; fi
             {engine} ps -aq | xargs -r {engine} rm -f"
         );
         self.host.run(&script).map(drop)

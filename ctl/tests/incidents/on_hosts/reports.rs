@@ -1,0 +1,143 @@
+//! Incidents from public reports in which the member's last exit does not show the cause.
+
+use testbed::Version::{V3_5_37, V3_6_18};
+use testbed::hosts::Layout::{CfsslUnit, PlainUnit, Systemd};
+use testbed::{reference, wait_for};
+
+use super::journeys::by_hand;
+use super::site::{Hosts, one_line};
+use crate::journey::{Person, Site};
+use crate::lab::eventually;
+
+/// <https://github.com/kubernetes/kubernetes/issues/3852>
+#[test]
+#[ignore = "long"]
+fn a_watchdog_restarts_the_member() {
+    let site = Hosts::start(PlainUnit, reference(V3_5_37, "etcd"), 1);
+    site.on(
+        0,
+        "systemd-run --unit watchdog sh -c 'while systemctl restart --no-block etcd; do sleep 15; done'
+         until [ $(journalctl -u etcd | grep -c Stopping) -ge 4 ]; do sleep 1; done",
+    );
+    let report = eventually("a report between two restarts", || {
+        let report = one_line(&site.on(0, "quorate doctor 2>&1 || true"));
+        if report.contains("it keeps being restarted on request") {
+            Ok(report)
+        } else {
+            Err(report)
+        }
+    });
+    assert!(report.contains("Look for a watchdog"), "{report}");
+    site.on(0, "systemctl stop watchdog");
+    wait_for("the warning to clear", || site.lab.hosts[0].check_quiet()).unwrap();
+}
+
+/// <https://nubis-pc.eu/blog/etcd>
+#[test]
+#[ignore = "long"]
+fn the_only_members_disk_is_slow() {
+    let site = Hosts::start(PlainUnit, reference(V3_6_18, "etcd"), 1);
+    let _tracer = site.lab.delay_syncs(0, 3000).unwrap();
+    site.on(
+        0,
+        "systemd-run --unit writer sh -c 'while :; do quoratectl put key value; done'
+         until [ $(journalctl -u etcd | grep -c 'slow fdatasync') -ge 3 ]; do sleep 1; done",
+    );
+    for _ in 0..3 {
+        let report = site.assert_shows(0, &["its disk takes seconds for a write"]);
+        assert!(!report.contains("quorate recover") && !report.contains("other voters"));
+    }
+}
+
+/// <https://github.com/etcd-io/etcd/issues/3296>
+#[test]
+#[ignore = "long"]
+fn the_initial_cluster_has_a_space() {
+    let mut site = Hosts::start(Systemd, reference(V3_5_37, "etcd"), 2);
+    site.lab.add_replacement().unwrap();
+    let urls = [0, 1, 2].map(|at| format!("node{}={}", at + 1, site.lab.hosts[at].peer_url()));
+    let add =
+        format!("quoratectl --local member add node3 --peer-urls {}", site.lab.hosts[2].peer_url());
+    wait_for("the new member", || site.lab.hosts[0].run(&add)).unwrap();
+    site.on(
+        2,
+        &format!(
+            "echo 'ETCD_INITIAL_CLUSTER=\"{}\"' >> /etc/default/etcd
+             echo ETCD_INITIAL_CLUSTER_STATE=existing >> /etc/default/etcd; ! systemctl start etcd",
+            urls.join(", ")
+        ),
+    );
+    site.travel(by_hand("Remove the spaces from that list, in /etc/default/etcd", |site| {
+        site.on(2, "sed -i 's/, /,/g' /etc/default/etcd");
+    }));
+}
+
+/// <https://github.com/coreos/bugs/issues/438>
+#[test]
+#[ignore = "long"]
+fn a_member_has_started_before_its_settings_were_written() {
+    let mut site = Hosts::start(Systemd, reference(V3_5_37, "etcd"), 3);
+    site.on(
+        0,
+        "systemctl stop etcd; cp /etc/default/etcd settings; sed -i '/URLS/d' /etc/default/etcd
+         systemctl start --no-block etcd; until ss -ltn | grep -q :2380; do sleep 0.1; done; cp settings /etc/default/etcd",
+    );
+    assert!(!site.assert_shows(0, &["node1"]).contains("--peer-urls=http://localhost"));
+    site.travel(Person::default());
+
+    let update = "id=$(quoratectl --local member list | grep node1 | cut -d, -f1)
+        ! quoratectl --local member update $id --peer-urls=http://localhost:2380 --guarded 2>&1";
+    assert!(one_line(&site.on(0, update)).contains("the URL is a loopback address"));
+}
+
+/// <https://knowledge.broadcom.com/external/article/319400>
+#[test]
+#[ignore = "long"]
+fn a_new_host_takes_the_place_of_a_lost_one() {
+    let mut site = Hosts::start(Systemd, reference(V3_6_18, "etcd"), 3);
+    site.lab.hosts[2].power_off().unwrap();
+    let new = site.lab.add_replacement().unwrap();
+    let rejoin = format!("sudo quorate rejoin --endpoints {}", site.lab.hosts[0].client_url());
+    site.assert_shows(0, &[&format!("from its host or a new one: {rejoin}")]);
+    let name = site.lab.hosts[new].name.clone();
+    site.run(&name, &[rejoin]);
+    assert_eq!(site.lab.missing_keys(new, &site.keys).unwrap(), [""; 0]);
+    site.assert_shows(0, &["3 of 3 alive"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn the_discovery_service_is_unreachable() {
+    let site = Hosts::start(Systemd, reference(V3_5_37, "etcd"), 1);
+    site.on(
+        0,
+        "systemctl stop etcd; rm -r /var/lib/etcd/default; sed -i /INITIAL_CLUSTER/d /etc/default/etcd
+         echo ETCD_DISCOVERY=http://127.0.0.1:4001/v2/keys/token >> /etc/default/etcd; systemctl start --no-block etcd
+         until journalctl -u etcd | grep -q 'from discovery server'; do sleep 0.2; done",
+    );
+    let report = site.assert_shows(0, &["cannot join: it cannot reach its discovery service"]);
+    assert!(!report.contains("quorate recover"));
+}
+
+#[test]
+#[ignore = "long"]
+fn an_invalid_value_is_corrected() {
+    const UNIT: &str = "/etc/systemd/system/etcd.service";
+    let mut site = Hosts::start(CfsslUnit, reference(V3_6_18, "etcd"), 1);
+    let spoil = format!(
+        "sed -i 's/--initial-cluster-state new/& --quota-backend-bytes=8GB/' {UNIT}; systemctl daemon-reload"
+    );
+    fn correct(site: &mut Hosts) {
+        site.on(0, &format!("sed -i 's/ --quota-backend-bytes=8GB//' {UNIT}"));
+    }
+    site.on(0, &spoil);
+    site.travel(by_hand("Write only digits", correct));
+    site.on(0, "systemctl restart etcd");
+
+    site.on(0, &format!("{spoil}; ! systemctl restart etcd"));
+    site.assert_shows(0, &["--quota-backend-bytes has an invalid value", UNIT]);
+    site.on(0, "systemctl stop etcd");
+    correct(&mut site);
+    assert!(!site.assert_shows(0, &["node1"]).contains("has an invalid value"));
+    site.travel(Person::default());
+}
