@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use quorate_advice::Place;
 use quorate_backup::backup::included::require_complete;
-use quorate_backup::backup::{disputed, take, within_deadline};
+use quorate_backup::backup::{BackupOptions, disputed, take, within_deadline};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::succession::second_cluster_alert;
 use quorate_backup::error::{BackupError, Result};
@@ -42,6 +42,9 @@ pub struct NowCommand {
     /// Fail if the backup, including upload and verification, takes longer than this many seconds
     #[arg(long, env = "QUORATE_BACKUP_DEADLINE", default_value_t = 3600, help_heading = "Backup")]
     deadline: u64,
+    /// Keep this backup until `unpin`, whatever the retention rules say
+    #[arg(long, help_heading = "Backup")]
+    pin: bool,
 }
 
 impl BackupCommand {
@@ -82,12 +85,12 @@ impl NowCommand {
         let client = self.cluster.connect().await?;
         let store = self.store.open().await?;
         let deadline = Duration::from_secs(self.deadline);
-        let options = self.backup.options(self.store.keys()?);
+        let options = BackupOptions { pins: self.pin, ..self.backup.options(self.store.keys()?) };
         let manifest =
             within_deadline(deadline, Box::pin(take(&client, store.as_ref(), &options))).await?;
         match output {
             Output::Json => print::json(&manifest),
-            Output::Table => print_manifest(&manifest),
+            Output::Table => print_manifest(&manifest, self.pin),
         }
         if let Ok(catalogue) = Catalogue::read(store.as_ref()).await {
             let timeline = &manifest.cluster_id;
@@ -116,9 +119,9 @@ impl NowCommand {
     }
 }
 
-fn print_manifest(manifest: &Manifest) {
+fn print_manifest(manifest: &Manifest, is_pinned: bool) {
     let Manifest { snapshot, source, proof, .. } = manifest;
-    println!("backup {} stored", manifest.id);
+    println!("backup {} stored{}", manifest.id, if is_pinned { " and pinned" } else { "" });
     println!("  cluster   {}", manifest.cluster_id);
     let name = if source.member_id.is_empty() { "gRPC proxy" } else { &source.member_name };
     println!("  from      {} ({})", source.endpoint, printable(name.as_bytes()));

@@ -84,7 +84,7 @@ impl HealthFlags {
 
     pub async fn assess(&self, place: &Place) -> Result<Assessment> {
         let store = self.store.open().await?;
-        let catalogue = Catalogue::read(store.as_ref()).await?;
+        let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
         let local = || local_agents_cluster().filter(|id| has_only_neighbours(&catalogue, id));
         let scope = self.cluster_id.clone().or_else(local);
         let mut health = Health::assess(&store, &catalogue, scope.as_deref(), self.limits).await?;

@@ -9,7 +9,12 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::secret::{read_password, systemd_credential};
 use quorate_client::{Client, Config, Credentials, Patience, Tls};
 use quorate_cluster::connection::{EtcdctlVariables, Target, TargetError};
+use quorate_input::split_list;
 use tokio::sync::OnceCell;
+
+use super::service;
+use super::variables::variable;
+use crate::daemon::MembersFile;
 
 pub(super) const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:2379";
 
@@ -30,6 +35,9 @@ pub struct ClusterFlags {
     /// Chosen once, so that reloading the credentials cannot change the cluster.
     #[arg(skip)]
     target: Arc<OnceCell<Target>>,
+    /// Where the daemon remembers the members. Other commands read what the service has remembered.
+    #[arg(skip)]
+    pub spool_dir: Option<PathBuf>,
     #[command(flatten)]
     pub access: AccessFlags,
 }
@@ -69,6 +77,14 @@ impl ClusterFlags {
         if self.is_configured() { self.endpoints.clone() } else { vec![DEFAULT_ENDPOINT.into()] }
     }
 
+    /// `None` unless the endpoints are the service's. Those in a command's own flag mean exactly those hosts.
+    pub fn members_file(&self) -> Option<MembersFile> {
+        let adopted = std::env::var(variable("endpoints")).unwrap_or_default();
+        let is_adopted = split_list(&adopted).eq(self.endpoints.iter());
+        let spool_dir = self.spool_dir.clone().or_else(|| is_adopted.then(service::spool_dir))?;
+        self.is_configured().then(|| MembersFile::new(&spool_dir, self.endpoints()))
+    }
+
     /// Creates a client, which connects on first use.
     pub async fn connect(&self) -> Result<Client> {
         let hint = "Check --endpoints and the TLS files.";
@@ -79,7 +95,11 @@ impl ClusterFlags {
     /// The client configuration. If no endpoint is configured, the first call chooses the cluster and logs the choice.
     pub async fn config(&self) -> Result<Config> {
         if self.is_configured() {
-            return self.access.config(self.endpoints());
+            let config = self.access.config(self.endpoints())?;
+            return Ok(match self.members_file() {
+                Some(members) => Box::pin(members.extend(config)).await,
+                None => config,
+            });
         }
         let config = self.own_config()?;
         let choose = async || {

@@ -7,6 +7,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use quorate_advice::{Call, Executable, Flags, Hint, Invocation, Place, Program};
 use quorate_backup::error::{BackupError, Result};
+use quorate_backup::store::DETAILS;
 use quorate_cluster::agent_json::{Rejected, Rejection};
 
 use super::backup::BackupCommand;
@@ -85,8 +86,8 @@ enum Command {
     /// others are kept. It needs root. Without --endpoints, it uses the member on this host and never the default endpoint.
     ///
     /// By default, the service takes a backup every hour and deletes older ones, keeping 24 hourly, 7 daily, 5 weekly and 12 monthly
-    /// backups. On a terminal, it offers point-in-time recovery and a weekly drill. With --yes, these need --delta-every and
-    /// --drill-schedule.
+    /// backups. On a terminal, it offers alerts, point-in-time recovery and a weekly drill. With --yes, these need
+    /// --notify-url-file, --delta-every and --drill-schedule.
     ///
     /// With --notify-url-file, it sends a test message, and saves the URL if the webhook accepts it.
     Setup(Box<SetupCommand>),
@@ -284,6 +285,9 @@ pub fn init_logs(line: &CommandLine) {
         && *log_format == LogFormat::Text;
     if std::io::stderr().is_terminal() && !is_daemon && !verbose && !line.asks_for_logs {
         logs::init_sentences();
+    } else if *verbose && log_level == logs::DEFAULT_LEVEL {
+        let level = if is_brief { "warn" } else { log_level };
+        logs::init_lines(*log_format, &format!("{level},{DETAILS}=debug"));
     } else if is_brief && log_level == logs::DEFAULT_LEVEL {
         logs::init_lines(*log_format, "warn");
     } else {

@@ -55,6 +55,11 @@ impl CopyCommand {
         for replica in &replicas {
             catalogues.push((Catalogue::read(replica.store.as_ref()).await?, &replica.store));
         }
+        if catalogues.iter().all(|(catalogue, _)| catalogue.is_empty()) {
+            for (_, store) in &catalogues {
+                print::other_stores(&store.nearby_stores().await);
+            }
+        }
         let spool = Spool::open(&self.spool_dir)?;
         let mut copied = Vec::new();
         for (from_catalogue, from) in &catalogues {
@@ -134,7 +139,7 @@ impl CopyCommand {
         match find_backup(catalogue, cluster_id, requested).map_err(BackupError::from) {
             Ok(backup) => Ok(vec![backup]),
             // The backup is not in this store, so it is copied from another one.
-            Err(BackupError::EmptyStore | BackupError::NotFound { .. }) => Ok(Vec::new()),
+            Err(BackupError::EmptyStore { .. } | BackupError::NotFound { .. }) => Ok(Vec::new()),
             Err(error) => Err(error),
         }
     }

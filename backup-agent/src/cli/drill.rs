@@ -63,7 +63,7 @@ impl DrillCommand {
     async fn drill_backup(&self, drill: Drill<'_>, directory: &Path) -> Result<DrillReport> {
         let store = required_store(&self.store).await?;
         let (store, keys) = (store.as_ref(), &self.store.keys()?);
-        let catalogue = Catalogue::read(store).await?;
+        let catalogue = Catalogue::read_expecting_backups(store).await?;
         let target = &self.id.clone().map_or(Target::LatestRecorded, Target::from);
         let request = Request { store, keys, scope: self.cluster_id.as_deref(), target, directory };
         // A drill must also work while the cluster is lost, so it neither looks for one nor needs its TLS files.

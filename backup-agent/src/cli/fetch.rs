@@ -50,14 +50,14 @@ impl FetchCommand {
             ));
         }
         let store = self.store.open().await?;
-        let catalogue = Catalogue::read(store.as_ref()).await?;
+        let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
         // Next to the target, so that the result can be renamed into place.
         let parent = self.file.parent().filter(|parent| !parent.as_os_str().is_empty());
         let spool = Spool::open(parent.unwrap_or(Path::new(".")))?;
         let keys = self.store.keys()?;
         if self.included {
             let (backup, archive) =
-                (self.state.base(&catalogue)?, spool.path().join("included.tar"));
+                (self.state.plan(&catalogue)?.base, spool.path().join("included.tar"));
             let facts = included::fetch(store.as_ref(), &backup, &keys, &archive).await?;
             seal_file(&archive, &self.file)?;
             let (id, file, n_files) = (&backup.id, self.file.as_path(), facts.n_files);

@@ -11,13 +11,13 @@ use quorate_backup::format::encryption::{Keys, Recipient};
 use quorate_backup::format::packing::{Compression, Packing};
 use quorate_backup::notify::webhook::Webhook;
 use quorate_backup::store::{
-    AccessKeys, LockMode, MultiStore, ObjectLock, Replica, S3Checksum, S3Options, STORE_TIMEOUT,
-    SnapshotStore, StoreList, StoreLocation, StoreSpec, open_store,
+    AccessKeys, AwsSettings, KeyOrigin, LockMode, MultiStore, ObjectLock, Replica, S3Checksum,
+    S3Options, STORE_TIMEOUT, SnapshotStore, StoreList, StoreLocation, StoreSpec, open_store,
 };
 use quorate_backup::system::secret::{first_line, systemd_credential};
-use quorate_host::MemberUrl;
 
 pub use super::cluster_flags::{AccessFlags, ClusterFlags};
+use super::saved_access::SavedAccess;
 
 /// Name of the systemd credential that holds the private keys for decryption.
 const SYSTEMD_IDENTITY: &str = "identity";
@@ -68,6 +68,13 @@ pub struct OptionalStoreFlags {
     s3: S3Flags,
 }
 
+/// The fields of [`S3Options`] that `setup` decides.
+pub struct ServiceAccess {
+    pub reads_aws_settings: bool,
+    pub unused_keys: Option<String>,
+    pub key_origin: Option<KeyOrigin>,
+}
+
 impl StoreFlags {
     pub fn keys(&self) -> Result<Keys> {
         self.s3.keys()
@@ -81,7 +88,7 @@ impl StoreFlags {
 
     /// The files with keys and certificates that the flags name.
     pub fn files(&self) -> Vec<PathBuf> {
-        let common = self.s3.options().unwrap_or_default();
+        let common = self.s3.options();
         let specs = self.store.iter().flat_map(|list| &list.0);
         let mut files = Vec::from_iter(self.s3.identity_file.clone());
         for options in specs.filter_map(|spec| spec.s3_options(&common).ok()) {
@@ -89,6 +96,25 @@ impl StoreFlags {
             files.extend(options.key_files.into_iter().flat_map(<[PathBuf; 2]>::from));
         }
         files
+    }
+
+    /// The name and the options of each bucket, from the flags alone.
+    pub fn buckets(&self) -> Result<Vec<(String, S3Options)>> {
+        let mut buckets = Vec::new();
+        for spec in self.store.iter().flat_map(|list| &list.0) {
+            if let StoreLocation::S3 { bucket, .. } = &spec.location {
+                buckets.push((bucket.clone(), spec.s3_options(&self.s3.options())?));
+            }
+        }
+        Ok(buckets)
+    }
+
+    /// Opens the store as the service will, which has neither this shell's AWS settings nor the keys that were saved before.
+    pub async fn open_as_service(&self, common: ServiceAccess) -> Result<Arc<dyn SnapshotStore>> {
+        let ServiceAccess { reads_aws_settings, unused_keys, key_origin } = common;
+        let options =
+            S3Options { reads_aws_settings, unused_keys, key_origin, ..self.s3.options() };
+        self.s3.open_with(&self.store, &options, &SavedAccess::default()).await
     }
 
     /// Opens the store. Several stores are combined into a `MultiStore`.
@@ -101,6 +127,14 @@ impl OptionalStoreFlags {
     /// Uses the store that the operator has typed.
     pub fn set(&mut self, urls: &str) -> Result<()> {
         self.store = vec![urls.parse()?];
+        let saved = SavedAccess::read();
+        let mut options =
+            self.buckets().filter_map(|spec| spec.s3_options(&self.s3.options()).ok());
+        let is_elsewhere = options.any(|options| saved.forbids(&options));
+        drop(options);
+        if is_elsewhere {
+            (self.s3.s3_access_key_id_file, self.s3.s3_secret_access_key_file) = (None, None);
+        }
         Ok(())
     }
 
@@ -124,8 +158,17 @@ impl OptionalStoreFlags {
     }
 
     /// The options of a bucket whose URL has none.
-    pub fn s3_options(&self) -> Result<S3Options> {
+    pub fn s3_options(&self) -> S3Options {
         self.s3.options()
+    }
+
+    /// Like [`Self::s3_options`], with the address and the keys that the AWS settings or the service supply.
+    pub async fn effective_s3_options(&self) -> Result<S3Options> {
+        let (options, aws) = (self.s3.options(), AwsSettings::read().await);
+        let mut buckets = self.buckets().map(|spec| &spec.location);
+        let Some(StoreLocation::S3 { bucket, .. }) = buckets.next() else { return Ok(options) };
+        let options = SavedAccess::read().apply(bucket, options, &aws)?;
+        Ok(if options.reads_aws_settings { options.with_address_of(&aws) } else { options })
     }
 
     /// Replaces the settings that decide how buckets are reached.
@@ -214,13 +257,13 @@ struct S3Flags {
     /// Number of stores that must receive a backup for it to succeed [default: all]
     #[arg(long, env = "QUORATE_BACKUP_STORES_NEEDED", value_name = "N", help_heading = "Store")]
     stores_needed: Option<usize>,
-    /// Endpoint URL of an S3-compatible store [default: AWS]
+    /// Endpoint URL of an S3-compatible store [default: as for the AWS CLI]
     #[arg(long, env = "QUORATE_BACKUP_S3_ENDPOINT", value_name = "URL")]
     s3_endpoint: Option<String>,
-    /// Region [default: from the AWS environment, or us-east-1]
+    /// Region [default: as for the AWS CLI, or the one that the store names]
     #[arg(long, env = "QUORATE_BACKUP_S3_REGION", value_name = "REGION")]
     s3_region: Option<String>,
-    /// Put the bucket name in the path instead of the host name [default: true with --s3-endpoint]
+    /// Put the bucket name in the path instead of the host name [default: true with an endpoint, unless the store rejects it]
     #[arg(long, env = "QUORATE_BACKUP_S3_PATH_STYLE")]
     s3_path_style: Option<bool>,
     /// Server-side encryption: AES256 or aws:kms
@@ -273,10 +316,25 @@ impl S3Flags {
     }
 
     async fn open(&self, lists: &[StoreList]) -> Result<Arc<dyn SnapshotStore>> {
-        let common = self.options()?;
+        let mut specs = lists.iter().flat_map(|list| &list.0);
+        let has_bucket = specs.any(|spec| matches!(spec.location, StoreLocation::S3 { .. }));
+        let saved = if has_bucket { SavedAccess::read() } else { SavedAccess::default() };
+        self.open_with(lists, &self.options(), &saved).await
+    }
+
+    async fn open_with(
+        &self,
+        lists: &[StoreList],
+        common: &S3Options,
+        saved: &SavedAccess,
+    ) -> Result<Arc<dyn SnapshotStore>> {
         let (mut replicas, mut named) = (Vec::new(), Vec::new());
         for spec in lists.iter().flat_map(|list| &list.0) {
-            let options = spec.s3_options(&common)?;
+            let mut options = spec.s3_options(common)?;
+            if let StoreLocation::S3 { bucket, .. } = &spec.location {
+                let aws = options.aws_settings().await;
+                options = saved.apply(bucket, options, &aws)?;
+            }
             let store = open_store(&spec.location, &options).await?;
             let address = (&spec.location, options.endpoint);
             if named.contains(&address) {
@@ -302,19 +360,11 @@ impl S3Flags {
         Ok(Arc::new(MultiStore::new(replicas, n_needed)))
     }
 
-    fn options(&self) -> Result<S3Options> {
-        if let Some(endpoint) = &self.s3_endpoint
-            && !matches!(MemberUrl::new(endpoint).scheme, Some("http" | "https"))
-        {
-            return Err(BackupError::configuration(
-                format!("S3 endpoint \"{endpoint}\" is not a URL"),
-                "Use --s3-endpoint http://host:port or https://host.",
-            ));
-        }
+    fn options(&self) -> S3Options {
         let lock =
             self.object_lock_days.map(|days| ObjectLock { days, mode: self.object_lock_mode });
         let id_file = self.s3_access_key_id_file.clone();
-        Ok(S3Options {
+        S3Options {
             endpoint: self.s3_endpoint.clone(),
             region: self.s3_region.clone(),
             path_style: self.s3_path_style,
@@ -326,7 +376,8 @@ impl S3Flags {
             typed_keys: self.typed_keys.clone(),
             lock,
             timeout: Duration::from_secs(self.store_timeout),
-        })
+            ..S3Options::default()
+        }
     }
 }
 
@@ -371,6 +422,7 @@ impl BackupFlags {
             read_back: self.verify,
             packing: Packing { compression: self.compression, keys },
             include: self.include.clone(),
+            pins: false,
             expects_new_timeline: false,
         }
     }

@@ -80,6 +80,7 @@ impl ImportCommand {
             read_back: ReadBack::Full,
             packing: Packing { compression: self.compression, keys: self.store.keys()? },
             include: Vec::new(),
+            pins: true,
             expects_new_timeline: false,
         };
         let (mut report, mut first_error) = (Report::default(), None);

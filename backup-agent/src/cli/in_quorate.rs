@@ -54,7 +54,7 @@ pub fn with_layout(root: Command, is_long: bool) -> Command {
 #[rustfmt::skip]
 const SHORT_HELP: &[(&[&str], &[&str])] = &[
     (&["setup"], &["dry-run", "yes", "verbose", "endpoints", "store", "s3-endpoint", "encrypt-to", "schedule", "delta-every"]),
-    (&[NOW], &["endpoints", "cacert", "cert", "key", "store", "s3-endpoint", "encrypt-to"]),
+    (&[NOW], &["pin", "endpoints", "cacert", "cert", "key", "store", "s3-endpoint", "encrypt-to"]),
     (&["run"], &["endpoints", "store", "schedule", "delta-every", "keep-daily", "print-config"]),
     (&["status", "check"], &["cluster-id", "max-age", "max-drill-age", "store", "s3-endpoint"]),
     (&["verify"], &["from-file", "cluster-id", "store", "s3-endpoint", "identity-file"]),

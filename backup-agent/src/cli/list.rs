@@ -25,6 +25,8 @@ struct Report<'a> {
     listing: Listing<&'a Manifest, KeyLoss, Origin>,
     /// The IDs of the backups that must be retrieved from an archive before a restore.
     archived: Vec<String>,
+    /// The URLs of nearby stores with backups, if this one has none.
+    other_stores: Vec<String>,
 }
 
 #[derive(Args, Debug)]
@@ -57,9 +59,12 @@ impl ListCommand {
         let key_losses: Vec<_> = live.filter_map(|timeline| catalogue.key_loss(timeline)).collect();
         let stores = store_summaries(&store, &catalogue, self.cluster_id.as_deref()).await;
         let damaged = catalogue.damaged.iter().cloned();
+        let other_stores =
+            if catalogue.is_empty() { store.nearby_stores().await } else { Vec::new() };
         match output {
             Output::Json => print::json(&Report {
                 archived,
+                other_stores,
                 listing: Listing {
                     undone: undone(&backups, &catalogue),
                     invalid,
@@ -81,6 +86,7 @@ impl ListCommand {
             }),
             Output::Table if backups.is_empty() && catalogue.is_empty() => {
                 println!("no backups in {}", store.describe());
+                print::other_stores(&other_stores);
             }
             Output::Table => {
                 print_listing(&backups, &timelines, &catalogue);

@@ -23,7 +23,8 @@ pub fn init_lines(format: LogFormat, level: &str) {
     let level = with_libraries(level);
     // The AWS SDK logs a credentials error in its own terms, and then returns it. It also warns on every host outside of EC2.
     let filter = EnvFilter::try_new(format!(
-        "aws_config::meta::credentials::chain=off,aws_config::imds::region=off,{level}"
+        "aws_config::meta::credentials::chain=off,aws_config::profile::credentials=off,\
+         aws_config::imds::region=off,{level}"
     ));
     let filter = filter.unwrap_or_else(|_| EnvFilter::new("info"));
     let logs = tracing_subscriber::fmt()

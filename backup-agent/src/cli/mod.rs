@@ -29,6 +29,7 @@ mod prune;
 mod recover;
 mod restore;
 mod run;
+mod saved_access;
 mod selection;
 mod service;
 mod settings;

@@ -42,7 +42,7 @@ struct Change {
 impl PinCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let store = self.store.open().await?;
-        let catalogue = Catalogue::read(store.as_ref()).await?;
+        let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
         let find = |requested| find_backup(&catalogue, self.cluster_id.as_deref(), requested);
         let backups = self.ids.iter().map(find).collect::<Result<Vec<_>, _>>()?;
         let mut changes = Vec::new();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::{Args, Command};
-use quorate_advice::{Account, Flag, Flags, Place, QUORATE, Tool};
+use quorate_advice::{Account, Flag, Flags, Place, QUORATE, Scratch, Tool};
 use quorate_recovery::chart::Pod;
 
 use super::flags::{ClusterFlags, StoreFlags};
@@ -45,6 +45,11 @@ pub fn flags_to_repeat(command: &Command, settings: &Settings) -> Flags {
         store: flags_of(&store, true),
         cluster: flags_of(&cluster, is_services_cluster),
         account: if is_service || is_run_by_sudo() { Account::Root } else { Account::Operator },
+        scratch: match settings.subcommand.as_deref() {
+            Some("recover" | "rejoin") => Scratch::WorkDir,
+            Some("fetch") => Scratch::Fixed,
+            _ => Scratch::SpoolDir,
+        },
     }
 }
 

@@ -1,7 +1,12 @@
 //! Results on standard output: a plain table or one JSON document.
 
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use quorate_advice::Place;
+use quorate_backup::error::other_stores_hint;
 pub use quorate_cluster::text::bytes;
 use quorate_cluster::text::is_printable;
 use serde::Serialize;
@@ -64,6 +69,44 @@ pub fn wrap_at(width: usize, label: &str, text: &str) -> String {
         column += length;
     }
     wrapped + "\n"
+}
+
+/// For a command that succeeds without backups. Prints to standard error.
+pub fn other_stores(urls: &[String]) {
+    if let Some(hint) = other_stores_hint(urls) {
+        eprintln!("hint: {}", hint.render(&Place::default()));
+    }
+}
+
+fn by_directory(paths: &[PathBuf]) -> BTreeMap<&Path, Vec<&Path>> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for path in paths {
+        groups.entry(path.parent().unwrap_or(path)).or_default().push(path.as_path());
+    }
+    groups
+}
+
+/// One line for each directory, which names all of its files.
+pub fn paths_by_directory(paths: &[PathBuf]) -> Vec<String> {
+    let line = |(directory, files): (&Path, Vec<&Path>)| {
+        if let [only] = files[..] {
+            return only.display().to_string();
+        }
+        let names = files.iter().map(|file| file.file_name().unwrap_or_default().to_string_lossy());
+        format!("{} in {}", Vec::from_iter(names).join(", "), directory.display())
+    };
+    by_directory(paths).into_iter().map(line).collect()
+}
+
+/// Names a directory in place of several files in or below it.
+pub fn summarize_paths(paths: &[PathBuf]) -> String {
+    let mut named: Vec<&Path> = Vec::new();
+    for (directory, files) in by_directory(paths) {
+        if !named.iter().any(|above| directory.starts_with(above)) {
+            named.push(if let [only] = files[..] { only } else { directory });
+        }
+    }
+    Vec::from_iter(named.iter().map(|path| path.to_string_lossy())).join(" and ")
 }
 
 /// A time to the second, in UTC.

@@ -73,6 +73,9 @@ impl PruneCommand {
     ) -> Result<Outcome> {
         let store = replica.store.as_ref();
         let mut catalogue = Catalogue::read(store).await?;
+        if catalogue.is_empty() {
+            print::other_stores(&store.nearby_stores().await);
+        }
         catalogue.add_pins(other_pins);
         let rules = replica.retention(&self.retention);
         let is_selected = |id: &str| in_scope(id, self.cluster_id.as_deref());

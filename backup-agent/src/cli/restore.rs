@@ -16,6 +16,7 @@ use quorate_backup::restore::data_dir::{
     RestoredMember, Target, bind_to_state, parse_initial_cluster, restore, token_for,
 };
 use quorate_backup::store::SnapshotStore;
+use quorate_backup::system::space::Job;
 use quorate_backup::system::spool::Spool;
 use quorate_host::MemberUrl;
 use serde::Serialize;
@@ -259,7 +260,10 @@ impl RestoreCommand {
         place: &Place,
     ) -> Result<()> {
         let store = required_store(&self.store).await?;
-        let (catalogue, keys) = (Catalogue::read(store.as_ref()).await?, self.store.keys()?);
+        let (catalogue, keys) =
+            (Catalogue::read_expecting_backups(store.as_ref()).await?, self.store.keys()?);
+        let sizes = self.state.plan(&catalogue)?.sizes();
+        Job::Restore { data_dir: &target.data_dir }.require_space(sizes, spool.path())?;
         let state =
             self.state.materialize(store.as_ref(), &catalogue, &keys, spool.path(), place).await?;
         let (base, revision) = (&state.base, state.content.revision);

@@ -60,9 +60,9 @@ pub struct RunSettings {
     /// Time zone of the schedule: an IANA name, UTC or local
     #[arg(long, env = "QUORATE_BACKUP_TIME_ZONE", default_value = "UTC")]
     time_zone: String,
-    /// Store a delta of all changes at this interval. Enables point-in-time restore and limits data loss to the interval
-    #[arg(long, env = "QUORATE_BACKUP_DELTA_EVERY", value_name = "DURATION", value_parser = parse_duration)]
-    delta_every: Option<SignedDuration>,
+    /// Store a delta of all changes at this interval, or "off". Enables point-in-time restore
+    #[arg(long, env = "QUORATE_BACKUP_DELTA_EVERY", value_name = "DURATION", value_parser = DeltaInterval::parse)]
+    delta_every: Option<DeltaInterval>,
     /// Delay each backup by up to this long. The delay is constant for a host and store, and shorter than the time between backups
     #[arg(long, env = "QUORATE_BACKUP_JITTER", default_value = "0s", value_parser = parse_duration)]
     jitter: SignedDuration,
@@ -83,13 +83,13 @@ pub struct RunSettings {
     /// Write the agent's status to this file, as JSON
     #[arg(long, env = "QUORATE_BACKUP_STATUS_FILE")]
     status_file: Option<PathBuf>,
-    /// Cron schedule for restore drills. A drill runs after the first backup that follows each scheduled time
+    /// Cron schedule for restore drills, or "off". A drill runs after the first backup that follows each scheduled time
     #[arg(long, env = "QUORATE_BACKUP_DRILL_SCHEDULE", value_name = "CRON")]
     drill_schedule: Option<String>,
     /// Server binary for drills [default: quorate-server if it is on the PATH, or else etcd]
     #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY")]
     server_binary: Option<PathBuf>,
-    /// Cron schedule for defragmenting the members that have enough to gain, one at a time [default: never]
+    /// Cron schedule for defragmenting the members that have enough to gain, one at a time [default: off]
     #[arg(long, env = "QUORATE_BACKUP_DEFRAG_SCHEDULE", value_name = "CRON")]
     defrag_schedule: Option<String>,
     #[command(flatten)]
@@ -125,6 +125,23 @@ pub struct DefragFlags {
     pub defrag_allow_downtime: bool,
 }
 
+/// `None` turns recording off.
+#[derive(Clone, Copy, Debug)]
+struct DeltaInterval(Option<SignedDuration>);
+
+impl DeltaInterval {
+    fn parse(text: &str) -> Result<Self, String> {
+        (!is_off(text)).then(|| parse_duration(text)).transpose().map(Self)
+    }
+}
+
+/// The settings of the jobs that can be turned off.
+pub const OPTIONAL_JOBS: [&str; 3] = ["delta-every", "drill-schedule", "defrag-schedule"];
+
+pub fn is_off(value: &str) -> bool {
+    ["off", "none"].iter().any(|word| value.trim().eq_ignore_ascii_case(word))
+}
+
 impl DefragFlags {
     pub fn min_gain(&self) -> MinGain {
         MinGain { percent: self.defrag_min_percent, mib: self.defrag_min_mib }
@@ -133,7 +150,9 @@ impl DefragFlags {
 
 impl RunCommand {
     pub async fn run(self, place: &Place, executable: Executable) -> Result<()> {
-        RunSettings { place: place.clone(), ..self.settings }.run(self.runs, executable).await
+        let mut settings = RunSettings { place: place.clone(), ..self.settings };
+        settings.cluster.spool_dir = Some(settings.backup.spool_dir.clone());
+        settings.run(self.runs, executable).await
     }
 }
 
@@ -183,14 +202,14 @@ impl RunSettings {
     }
 
     pub fn options(&self) -> Result<DaemonOptions> {
-        let drill = match &self.drill_schedule {
+        let drill = match self.drill_schedule.as_deref().filter(|cron| !is_off(cron)) {
             Some(cron) => Some(DrillOptions {
                 schedule: Schedule::parse(cron, &self.time_zone)?,
                 binary: self.server_binary.clone().unwrap_or_else(default_server),
             }),
             None => None,
         };
-        let defrag = match &self.defrag_schedule {
+        let defrag = match self.defrag_schedule.as_deref().filter(|cron| !is_off(cron)) {
             Some(cron) => Some(DefragOptions {
                 schedule: Schedule::parse(cron, &self.time_zone)?,
                 min_gain: self.defrag.min_gain(),
@@ -208,13 +227,18 @@ impl RunSettings {
             deadline: Duration::from_secs(self.deadline),
             overdue_after: self.overdue_after,
             grace: Duration::from_secs(self.grace),
-            delta_every: self.delta_every.map(positive).transpose()?,
+            delta_every: self
+                .delta_every
+                .and_then(|interval| interval.0)
+                .map(positive)
+                .transpose()?,
             drill,
             defrag,
             runs_max: None,
             lease_duration: self.lease_duration,
             host,
             place: self.place.clone(),
+            members: self.cluster.members_file(),
             identity_lock: state_file("lock", &self.cluster, &self.store, &self.backup),
         })
     }

@@ -9,9 +9,8 @@ use quorate_advice::Place;
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::encryption::Keys;
-use quorate_backup::format::manifest::Manifest;
 use quorate_backup::policy::parse_duration;
-use quorate_backup::resolve::{Materialized, Request, Target, materialize, resolve};
+use quorate_backup::resolve::{Materialized, Plan, Request, Target, materialize, resolve};
 use quorate_backup::store::SnapshotStore;
 
 use super::flags::OptionalStoreFlags;
@@ -42,9 +41,9 @@ impl StateFlags {
         }
     }
 
-    /// The full backup that the state is built on.
-    pub fn base(&self, catalogue: &Catalogue) -> Result<Manifest> {
-        Ok(resolve(catalogue, self.cluster_id.as_deref(), &self.target())?.base)
+    /// The objects that the state is built from.
+    pub fn plan(&self, catalogue: &Catalogue) -> Result<Plan> {
+        Ok(resolve(catalogue, self.cluster_id.as_deref(), &self.target())?)
     }
 
     /// Builds the state as a snapshot file in `directory`. Logs a warning if the state may be older than the operator

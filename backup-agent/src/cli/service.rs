@@ -2,7 +2,7 @@
 //!
 //! These settings apply only to a command that names neither a store nor a config file. Retention rules and encryption keys belong to the
 //! service's store, and must not be applied to another one. Likewise, the service's endpoints, TLS files and credentials are not used if the
-//! command names another cluster.
+//! command names another cluster, nor its S3 keys if it names another S3 endpoint.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -22,6 +22,7 @@ use quorate_installation::{Problem, ServiceSettings, host_root, read_service, re
 use super::cluster_flags::DEFAULT_ENDPOINT;
 use super::logs;
 use super::recover::RecoverCommand;
+use super::saved_access::is_same_endpoint;
 use super::settings::{self, Settings};
 use super::variables::variable;
 use crate::daemon::Status;
@@ -49,6 +50,21 @@ const NOT_SHARED: [&str; 2] = ["status-file", "metrics-address"];
 /// Settings that belong to the service's cluster. Its password must not be sent to another server.
 pub const CLUSTER_SETTINGS: [&str; 7] =
     ["endpoints", "cacert", "cert", "key", "user", "password", "password-file"];
+/// The AWS variables that stand for a flag, in their order of precedence.
+pub const AWS_ADDRESS: [(&str, &str); 4] = [
+    ("AWS_ENDPOINT_URL_S3", "s3-endpoint"),
+    ("AWS_ENDPOINT_URL", "s3-endpoint"),
+    ("AWS_REGION", "s3-region"),
+    ("AWS_DEFAULT_REGION", "s3-region"),
+];
+const OWN_AWS_SETTINGS: [&str; 6] = [
+    "AWS_ACCESS_KEY_ID",
+    "AWS_PROFILE",
+    "AWS_CONFIG_FILE",
+    "AWS_SHARED_CREDENTIALS_FILE",
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+];
 /// Only the service's account can use this directory.
 pub const SERVICE_SPOOL_DIR: &str = "/var/lib/quorate-backup-agent";
 
@@ -87,6 +103,19 @@ pub fn read() -> Result<ServiceSettings, Problem> {
     })
 }
 
+/// The service's `--spool-dir`.
+pub fn spool_dir() -> PathBuf {
+    let text = std::fs::read_to_string(on_host(SETTINGS_FILE)).unwrap_or_default();
+    let mut assignments = parse_environment_file(&text).into_iter();
+    let own = assignments.rfind(|line| line.name == variable("spool-dir")).map(|line| line.value);
+    on_host(own.as_deref().unwrap_or(SERVICE_SPOOL_DIR))
+}
+
+/// Whether the operator has given the service AWS credentials or a profile by hand.
+pub fn has_own_aws_settings(service: &ServiceSettings) -> bool {
+    OWN_AWS_SETTINGS.iter().any(|name| service.environment.contains_key(*name))
+}
+
 /// What the service last wrote to its status file.
 pub fn status(service: &ServiceSettings) -> Option<Status> {
     let file = service.environment.get(&variable("status-file"))?.replace("%t", "/run");
@@ -123,6 +152,12 @@ pub fn own_variables(service: &ServiceSettings) -> Result<BTreeMap<String, Strin
     variables.retain(|_, value| !tidy(value).value.is_empty());
     let config = variables.get(&variable("config")).map(|file| settings::read(Path::new(file)));
     let config = config.transpose()?.unwrap_or_default();
+    for (name, flag) in AWS_ADDRESS {
+        let is_in_config = config.iter().any(|(key, values)| key == flag && values != &[""]);
+        if let Some(value) = variables.get(name).filter(|_| !is_in_config).cloned() {
+            variables.entry(variable(flag)).or_insert(value);
+        }
+    }
     for (credential, flag) in CREDENTIALS {
         let is_set = |flag: &str| {
             variables.contains_key(&variable(flag))
@@ -161,6 +196,17 @@ pub fn adopt_settings(command: &Command, settings: &Settings) -> Result<()> {
     let is_other_cluster = remove_cluster_settings_if_other(&mut variables, &named)?;
     if !store_flags.iter().any(|flag| variables.contains_key(&variable(flag))) {
         return Ok(());
+    }
+    let endpoint = settings.values("s3-endpoint").last().map(|url| url.display().to_string());
+    if endpoint.is_some()
+        && !is_same_endpoint(&endpoint, &variables.get(&variable("s3-endpoint")).cloned())
+    {
+        for flag in ["s3-access-key-id-file", "s3-secret-access-key-file"] {
+            variables.remove(&variable(flag));
+        }
+        for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"] {
+            variables.remove(name);
+        }
     }
     // A password file would take precedence over the caller's password.
     if is_set(&variable("password")) {

@@ -4,9 +4,10 @@
 use clap::Args;
 use jiff::Timestamp;
 use quorate_advice::Place;
+use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::notes::{Failure, PassedDrill};
 use quorate_backup::error::Result;
-use quorate_backup::format::encryption::describe_recipients;
+use quorate_backup::format::encryption::{Keys, describe_recipients};
 use quorate_backup::format::timeline_name::selector;
 use quorate_backup::health::{NeededKey, Offer, StoreSummary};
 use quorate_cluster::agent_json::TwoClusters;
@@ -35,11 +36,33 @@ struct Report {
     last_backup: Option<LastBackup>,
     #[serde(flatten)]
     offer: Offer,
+    earlier: Option<Earlier>,
     recorded_at: Option<Timestamp>,
     last_drill: Option<PassedDrill>,
     drill_fails: Option<Failure>,
     agent: Option<ActiveAgent>,
     stores: Vec<StoreSummary>,
+}
+
+/// What can be restored from before the last recovery or rollback.
+#[derive(Serialize)]
+struct Earlier {
+    /// The value for `--cluster-id`.
+    timeline: String,
+    since: Timestamp,
+    until: Timestamp,
+}
+
+impl Earlier {
+    fn of(catalogue: &Catalogue, current: &str, keys: &Keys) -> Option<Self> {
+        let unbroken = catalogue.unbroken_timelines(current);
+        let related = catalogue.related_timelines(current).into_iter().rev();
+        related.filter(|timeline| !unbroken.contains(timeline)).find_map(|timeline| {
+            let offer = Offer::of(catalogue, timeline, keys, None);
+            let (since, until) = (offer.oldest_backup_at?, offer.restorable?.until);
+            Some(Self { timeline: selector(timeline), since, until })
+        })
+    }
 }
 
 #[derive(Serialize)]
@@ -69,7 +92,8 @@ impl StatusCommand {
     }
 
     async fn fill(&self, report: &mut Report, place: &Place) -> Result<()> {
-        let Assessment { health, offer, agent, warning, .. } = self.flags.assess(place).await?;
+        let Assessment { catalogue, health, offer, agent, warning } =
+            self.flags.assess(place).await?;
         let (newest, timeline) = (&health.newest, health.newest.cluster_id.as_str());
         report.problems = health.problems.iter().map(|(_, problem)| problem.to_string()).collect();
         report.timeline = Some(selector(timeline));
@@ -83,6 +107,8 @@ impl StatusCommand {
         report.recorded_at = health.recorded.map(|recorded| recorded.at);
         (report.last_drill, report.stores) = (health.notes.proved.clone(), health.stores.clone());
         report.offer = offer;
+        let keys = self.flags.store.keys().unwrap_or_default();
+        report.earlier = Earlier::of(&catalogue, timeline, &keys);
         report.two_clusters.clone_from(&health.two_clusters);
         (report.agent, report.warning) = (agent, warning);
         report.drill_fails.clone_from(&health.notes.drill_fails);
@@ -131,6 +157,12 @@ impl Report {
         let size = print::bytes(backup.size_bytes);
         row("Last backup", &format!("{when}, {size}, revision {}", backup.revision));
         row("Can restore to", &self.restorable_text(now));
+        if let Some(Earlier { timeline, since, until }) = &self.earlier {
+            let (since, until) = (print::time_after(*since), print::time_after(*until));
+            let period =
+                if since == until { since } else { format!("points from {since} to {until}") };
+            row("Before that", &format!("{period}, with --cluster-id {timeline}"));
+        }
         for (index, key) in self.offer.keys.iter().enumerate() {
             row("Needs key", &key_text(key, index == 0));
         }

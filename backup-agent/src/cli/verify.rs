@@ -83,7 +83,7 @@ impl VerifyCommand {
 
     async fn verify_backup(&self, spool: &Spool) -> Result<Manifest> {
         let store = required_store(&self.store).await?;
-        let catalogue = Catalogue::read(store.as_ref()).await?;
+        let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
         let requested = self.id.as_ref().unwrap_or(&BackupSelector::Latest);
         let manifest = find_backup(&catalogue, self.cluster_id.as_deref(), requested)?;
         let (file, keys) = (spool.path().join("snapshot.db"), self.store.keys()?);

@@ -92,7 +92,9 @@ impl Recorder {
                 Interruption::Stopped => return,
                 Interruption::Outdated => continue,
                 Interruption::Broken(error) => {
-                    tracing::warn!(endpoint, %error, "recording interrupted, reconnecting");
+                    if n_failures < endpoints.len() || state.should_log() {
+                        tracing::warn!(endpoint, %error, "recording interrupted, reconnecting");
+                    }
                     // A member restart is not a failure, as long as the recorder can switch to another member.
                     n_failures += 1;
                     if n_failures > endpoints.len() {

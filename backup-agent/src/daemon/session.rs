@@ -28,6 +28,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::delta_writer::put_to_each;
+use super::interim_reads::InterimReads;
 use super::interruption::{Interruption, REQUEST_TIMEOUT, WATCH_TIMEOUT, broken};
 use super::proxied_watch::ProxiedWatch;
 use super::read_ahead::{ReadAhead, ReceivedMessage};
@@ -45,6 +46,8 @@ const RESTORE_CHECK_EVERY: Duration = Duration::from_secs(60);
 /// How long a recorder that is stopping waits for the last changes.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const STORE_RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// How often a failure that lasts is logged again.
+const LOG_EVERY: Duration = Duration::from_secs(300);
 const CONCURRENT_LEASE_LOOKUPS: usize = 16;
 
 /// State that is kept across sessions.
@@ -54,11 +57,22 @@ pub struct SessionState {
     /// Set when `recorded_at` advances. The recorder then resets its failure counts.
     pub has_confirmed: bool,
     auth_revision: Option<u64>,
+    /// When the current failure was last logged.
+    logged_at: Option<Instant>,
 }
 
 impl SessionState {
     pub fn new(backups: watch::Receiver<Option<Arc<Manifest>>>) -> Self {
-        Self { backups, has_confirmed: false, auth_revision: None }
+        Self { backups, has_confirmed: false, auth_revision: None, logged_at: None }
+    }
+
+    /// Whether a failure is new, or has not been logged for a while.
+    pub fn should_log(&mut self) -> bool {
+        let is_due = self.logged_at.is_none_or(|at| at.elapsed() >= LOG_EVERY);
+        if is_due {
+            self.logged_at = Some(Instant::now());
+        }
+        is_due
     }
 }
 
@@ -69,6 +83,7 @@ pub struct Session<'a> {
     member: Client,
     recording: Recording,
     watch: ReadAhead,
+    interim_reads: InterimReads,
     /// Set if the endpoint is a gRPC proxy, whose watch needs extra checks.
     proxied: Option<ProxiedWatch>,
     opened_at: Instant,
@@ -93,6 +108,7 @@ impl<'a> Session<'a> {
             recorder,
             state,
             stop,
+            interim_reads: InterimReads::start(member.clone()),
             member,
             recording,
             watch,
@@ -158,7 +174,10 @@ impl<'a> Session<'a> {
     /// damaged after they were written. If the check fails, the next session records the missing changes again, or
     /// requests a full backup.
     async fn check_restorable(&self) -> Result<(), Interruption> {
-        let catalogue = Catalogue::read(self.recorder.store().as_ref()).await.map_err(broken)?;
+        // The next session could not start without the store, and would date its changes late. A failed write reports the outage.
+        let Ok(catalogue) = Catalogue::read(self.recorder.store().as_ref()).await else {
+            return Ok(());
+        };
         let restorable = restorable_revision(&catalogue, self.recording.timeline());
         let stored = self.recording.stored_revision();
         if restorable >= stored {
@@ -191,6 +210,7 @@ impl<'a> Session<'a> {
         }
         self.check_proxy_history().await?;
         self.recording.confirm(Confirmed { revision: header.revision, at });
+        self.interim_reads.postpone();
         let (timeline, tail) =
             (self.recording.timeline().to_owned(), self.recording.tail().clone());
         let watched = Watched { timeline, since: self.opened_at, until: read_start, tail };
@@ -213,6 +233,11 @@ impl<'a> Session<'a> {
         // The client reconnected automatically, so continuity is no longer proved.
         if message.created {
             return Err(broken("the watch was interrupted"));
+        }
+        while let Some((cluster_id, read)) = self.interim_reads.next() {
+            if self.recording.is_plausible(&format!("{cluster_id:x}"), read.revision) {
+                self.recording.note_interim_read(read);
+            }
         }
         self.recording.receive(message.events, at)?;
         let has_just_lost_most_keys = self.recording.take_key_loss();
@@ -256,8 +281,7 @@ impl<'a> Session<'a> {
         // A stop gets one more attempt. It may come from a reload that ends the outage, and the buffered changes can then follow.
         let mut is_last_attempt = self.stop.is_cancelled();
         while let Err(error) = self.write_delta().await {
-            tracing::error!(%error, "cannot store changes");
-            self.recorder.status.update(|status| status.recording_error = Some(error.to_string()));
+            self.report_failure("cannot store changes", &error);
             if is_last_attempt {
                 return Err(Interruption::Stopped);
             }
@@ -289,6 +313,14 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
+    fn report_failure(&mut self, message: &str, error: &BackupError) {
+        if self.state.should_log() {
+            let hint = error.hint().map(|hint| hint.render(&self.recorder.place));
+            tracing::error!(%error, hint, "{message}");
+        }
+        self.recorder.status.update(|status| status.recording_error = Some(error.to_string()));
+    }
+
     fn report_progress(&self, has_missed_a_store: bool) {
         self.recorder.progress.send_modify(|progress| {
             self.recording.timeline().clone_into(&mut progress.timeline);
@@ -315,14 +347,12 @@ impl<'a> Session<'a> {
         if self.checkpointed_at.is_none_or(|last| last.elapsed() >= CHECKPOINT_EVERY)
             && let Err(error) = self.write_checkpoint().await
         {
-            tracing::error!(%error, "cannot write the checkpoint");
-            self.recorder.status.update(|status| status.recording_error = Some(error.to_string()));
-            return;
+            return self.report_failure("cannot write the checkpoint", &error);
         }
         if self.recorder.status.status().recorded_at == Some(at) {
             return;
         }
-        self.state.has_confirmed = true;
+        (self.state.has_confirmed, self.state.logged_at) = (true, None);
         let revision = self.recording.stored_revision();
         self.recorder.status.update(|status| {
             (status.recorded_revision, status.recorded_at) = (Some(revision), Some(at));

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::backup_requests::BackupRequests;
 use super::election::Decision;
 use super::empty_store_guard::EmptyStoreGuard;
+use super::members::MembersFile;
 use super::notifications::Notifications;
 use super::reload::{Connections, Reloader};
 use super::scheduled_drill::DrillOptions;
@@ -59,6 +60,8 @@ pub struct DaemonOptions {
     pub place: Place,
     /// The file by which a restarted agent recognizes its own lease.
     pub identity_lock: PathBuf,
+    /// `None` without configured endpoints.
+    pub members: Option<MembersFile>,
 }
 
 #[derive(Clone, Debug)]

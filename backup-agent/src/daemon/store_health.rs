@@ -161,7 +161,7 @@ impl Daemon {
                 vec![(Cause::Unreadable, error)]
             }
             Err(
-                error @ (BackupError::EmptyStore
+                error @ (BackupError::EmptyStore { .. }
                 | BackupError::NotFound { .. }
                 | BackupError::Integrity { .. }),
             ) => {

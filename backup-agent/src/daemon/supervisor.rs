@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::election::{Decision, Election};
+use super::members::follow;
 use super::notifications::Notifications;
 use super::probe::{Reachability, keep_probing};
 use super::reload::Reloader;
@@ -65,9 +66,11 @@ impl Daemon {
         let (deadlines, limit) =
             (daemon.watchdog_deadline.subscribe(), daemon.options.overdue_after);
         helpers.spawn(watchdog::run(deadlines, status.clone(), notifications, limit));
+        let (members, every) = (daemon.options.members.clone(), daemon.options.lease_duration / 6);
         let result = tokio::select! {
             result = Box::pin(daemon.alternate(stop)) => result,
-            never = Box::pin(reloader.watch(hangups)) => match never {},
+            never = Box::pin(reloader.clone().watch(hangups)) => match never {},
+            never = Box::pin(follow(&reloader, members, every)) => match never {},
         };
         daemon.manager.stopping();
         let n_runs = daemon.n_runs;

@@ -42,6 +42,7 @@ fn set_up_backups(host: &Host) -> Result<()> {
     let answers = [
         ("Store for", STORE),
         ("Encrypt", ""),
+        ("Webhook URL", ""),
         ("Record every", ""),
         ("every week", ""),
         ("Save the settings", "yes"),

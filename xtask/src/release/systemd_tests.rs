@@ -58,7 +58,7 @@ fn setup_writes_what_the_oldest_systemd_knows() {
     let text = read(file).replace("\\n", " ");
     let words = text.split([' ', '"']).filter(|word| word.starts_with(char::is_uppercase));
     let directives = Vec::from_iter(words.filter(|word| word.contains('=')));
-    assert!(directives.contains(&"PathChanged="), "{directives:?}");
+    assert!(directives.iter().any(|it| it.starts_with("PathChanged=")), "{directives:?}");
     directives.iter().for_each(|directive| check(directive, file));
 }
 

@@ -211,7 +211,7 @@ impl SourceFlags {
                 "Set --store or QUORATE_BACKUP_STORE, or use --from-file, --from-data-dir or --live.",
             )
         })?;
-        let catalogue = Catalogue::read(store.as_ref()).await?;
+        let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
         let spool = Spool::open(&self.spool_dir)?;
         let request = Request {
             store: store.as_ref(),

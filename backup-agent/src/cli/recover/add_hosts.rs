@@ -98,7 +98,7 @@ pub async fn add_hosts(
         ));
     }
     let credentials = credential_variables(terminal, endpoint)?;
-    let backups = BackupSettings::find(terminal)?;
+    let backups = BackupSettings::find(terminal).await?;
     let id = format!("--id={}", jiff::Timestamp::now());
     let addition = Addition { connections, target, credentials, backups, place, id };
     let progress = Progress::work("examining the hosts");
@@ -219,7 +219,6 @@ impl<'a> Addition<'a> {
         backups: &BackupSettings,
     ) -> Result<()> {
         let mut command = backups.command.clone();
-        command.arguments = ["setup", "--yes", "--output=json"].map(str::to_owned).into();
         command.variables.extend(self.credentials.clone());
         let done: SetUp = run(host, destination, command).await?;
         if !done.is_service_started {

@@ -5,6 +5,8 @@ use std::path::Path;
 
 use quorate_backup::system::program;
 use quorate_backup::system::secret::read_text;
+use quorate_input::split_list;
+use quorate_installation::{cluster_files, detect};
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::host::{OwnCommand, has_backup_service};
 
@@ -26,16 +28,15 @@ const FILE_VARIABLES: [&str; 2] = ["SSL_CERT_FILE", "AWS_CA_BUNDLE"];
 pub struct BackupSettings {
     /// The stores' URLs without their options.
     pub stores: String,
-    /// It has no arguments yet.
     pub command: OwnCommand,
 }
 
 impl BackupSettings {
     /// Those of this host's service, or else this command's store. `None` if there is neither.
-    pub fn find(terminal: &Terminal<'_>) -> Result<Option<Self>> {
+    pub async fn find(terminal: &Terminal<'_>) -> Result<Option<Self>> {
         let mut variables = of_service()?;
         if !variables.contains_key(&variable("store")) {
-            variables = terminal.store_variables().into_iter().collect();
+            variables = terminal.store_variables().await.into_iter().collect();
         }
         let Some(urls) = variables.get(&variable("store")) else { return Ok(None) };
         let stores = urls.split(',').filter_map(|url| url.split('?').next());
@@ -46,7 +47,11 @@ impl BackupSettings {
                 files.insert(name, read_text(Path::new(&path))?);
             }
         }
-        Ok(Some(Self { stores, command: OwnCommand { arguments: Vec::new(), variables, files } }))
+        let mut arguments = Vec::from(["setup", "--yes", "--output=json"].map(str::to_owned));
+        if remove_cluster_files(&mut variables) {
+            arguments.push("--include-certificates".to_owned());
+        }
+        Ok(Some(Self { stores, command: OwnCommand { arguments, variables, files } }))
     }
 
     /// For a plan.
@@ -62,6 +67,18 @@ impl BackupSettings {
 pub fn retry_failed_backup() {
     // This fails without the service. Otherwise, the agent still retries after its backoff.
     let _ = program::run("systemctl", &["kill", "--kill-who=main", "--signal=HUP", UNIT]);
+}
+
+/// Takes this host's certificates and keys out of `--include`, because another host may name its own differently. Returns
+/// whether it had any.
+fn remove_cluster_files(variables: &mut BTreeMap<String, String>) -> bool {
+    let Some(listed) = variables.get_mut(&variable("include")) else { return false };
+    let own = cluster_files(&detect().installations);
+    let is_own = |path: &&str| own.iter().any(|file| file.path == Path::new(path));
+    let (removed, kept): (Vec<_>, Vec<_>) = split_list(listed).partition(is_own);
+    let has_removed = !removed.is_empty();
+    *listed = kept.join(",");
+    has_removed
 }
 
 fn of_service() -> Result<BTreeMap<String, String>> {

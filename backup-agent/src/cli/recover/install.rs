@@ -8,21 +8,30 @@ use quorate_backup::format::manifest::Manifest;
 use quorate_backup::policy::quota::QUOTA_DEFAULT;
 use quorate_installation::{Kind, Server};
 
+use super::included::{encryption_advice, is_encryption_config};
 use crate::cli::print::wrap_at;
 
 const WIDTH: usize = 80;
 const WARNING: &str = "This host has no member to restore into. Install one, but DO NOT START IT: \
     it would begin an empty cluster at the addresses that your clients use.";
+const KUBEADM_CONFIG: &str = "/registry/configmaps/kube-system/kubeadm-config";
 const QUOTA: &str = "quota-backend-bytes";
 
 /// What to install, with which settings, and what to run then. `backup` is the one that would be restored.
 pub fn install_text(backup: Option<&Manifest>, place: &Place) -> String {
     let facts = backup.and_then(|backup| backup.installation.as_deref());
+    let included = backup.and_then(|backup| backup.included.as_ref());
+    let included = included.map_or(&[][..], |included| &included.paths);
+    let has_files = !included.is_empty() && included.iter().all(|path| Path::new(path).exists());
+    let is_encryption = |path: &&Path| {
+        path.is_file() && std::fs::read(path).is_ok_and(|text| is_encryption_config(&text))
+    };
     let rows = [
         ("Install", Some(program(backup, facts, place))),
         ("Addresses", Some(addresses(backup, facts))),
         ("Settings", settings(backup, facts)),
-        ("TLS files", tls_files(backup, facts)),
+        ("TLS files", tls_files(backup, facts, has_files)),
+        ("Secrets", included.iter().map(Path::new).find(is_encryption).map(encryption_advice)),
     ];
     let mut text = wrap_at(WIDTH, "", WARNING) + "\n";
     for (label, row) in rows {
@@ -56,7 +65,8 @@ fn program(backup: Option<&Manifest>, facts: Option<&InstallationFacts>, place: 
         Kind::Kubeadm => format!(
             "kubeadm, the kubelet and a container runtime, for {server}{image}. With the kubelet \
              stopped and your kubeadm config, run only these phases of `kubeadm init`: certs all, \
-             kubeconfig all, etcd local, control-plane all."
+             kubeconfig all, etcd local, control-plane all. The backup has a copy of that config: {}",
+            Call::agent(["get", KUBEADM_CONFIG]).as_root().with_store().line(place)
         ),
         Kind::Container => format!(
             "{server} in a container{image}, with its data on a volume. Only create the container."
@@ -96,7 +106,7 @@ fn settings(backup: Option<&Manifest>, facts: Option<&InstallationFacts>) -> Opt
         words.extend(quota.map(|quota| format!("--{QUOTA}={quota}")));
     }
     if let Some(saved_at) = facts.and_then(|facts| facts.saved_at) {
-        words.push(format!("(as `setup` found the member on {})", saved_at.strftime("%Y-%m-%d")));
+        words.push(format!("(recorded on {})", saved_at.strftime("%Y-%m-%d")));
     }
     (!words.is_empty()).then(|| words.join(" "))
 }
@@ -108,10 +118,15 @@ fn is_generated(kind: Kind, name: &str) -> bool {
             .contains(&name)
 }
 
-fn tls_files(backup: Option<&Manifest>, facts: Option<&InstallationFacts>) -> Option<String> {
+/// `has_files` if this host has all that the backup includes.
+fn tls_files(
+    backup: Option<&Manifest>,
+    facts: Option<&InstallationFacts>,
+    has_files: bool,
+) -> Option<String> {
     let has_included = backup.is_some_and(|backup| backup.included.is_some());
     let absent = if has_included {
-        "in the backup only if --include named them"
+        "`recover` offers those in the backup once the member is installed"
     } else {
         "not in the backup"
     };
@@ -130,8 +145,19 @@ fn tls_files(backup: Option<&Manifest>, facts: Option<&InstallationFacts>) -> Op
     match facts.kind {
         // They keep their CAs in the data, encrypted with the token.
         Kind::K3s | Kind::Rke2 => None,
+        Kind::Kubeadm if has_files => None,
         Kind::Kubeadm => {
             Some(format!("{absent}. First restore the CAs and sa.* to /etc/kubernetes/pki."))
+        }
+        _ if TLS_FILES
+            .iter()
+            .filter_map(|name| facts.settings.get(*name))
+            .all(|file| Path::new(file).exists()) =>
+        {
+            Some(format!(
+                "a new address needs new certificates. The old ones are here{}",
+                file_flags(facts)?
+            ))
         }
         _ => {
             Some(format!("{absent}. They must exist, from the cluster's CA{}", file_flags(facts)?))

@@ -7,6 +7,7 @@ mod command;
 mod flags;
 mod host_operation;
 mod hosts;
+mod included;
 mod install;
 mod manual;
 mod pod_operation;

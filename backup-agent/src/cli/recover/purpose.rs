@@ -55,7 +55,7 @@ impl Wizard<'_> {
                 if !self.options.names_backup() && ask_for_backup().ok_or_else(no_keys)? {
                     self.ask_state(cluster_id, Occasion::Keys, "restore-keys PREFIX").await?;
                 }
-                self.restore_keys()
+                self.restore_keys().await
             }
         }
     }
@@ -73,7 +73,7 @@ impl Wizard<'_> {
 
     /// Continues as another command. Without a state, `history` finds the mistake in the live cluster, and prints the
     /// command that undoes it.
-    fn restore_keys(&self) -> Round {
+    async fn restore_keys(&self) -> Round {
         let prefix = ask_or_leave("Key or prefix (such as /app/; Enter to quit)", None)
             .ok_or_else(no_keys)?;
         let mut menu = Menu::new();
@@ -105,7 +105,7 @@ impl Wizard<'_> {
         // Typed keys have no flag.
         let is_typed =
             self.options.typed_store().is_some() || !self.terminal.store_answers().is_empty();
-        let variables = if is_typed { self.terminal.store_variables() } else { Vec::new() };
+        let variables = if is_typed { self.terminal.store_variables().await } else { Vec::new() };
         arguments.extend(["--".into(), prefix]);
         let words = Vec::from_iter(arguments.iter().map(String::as_str));
         eprintln!("Running {}", place.program.command(Tool::Agent, &words));

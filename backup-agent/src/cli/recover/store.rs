@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use quorate_backup::error::{BackupError, Result, StoreCause};
+use quorate_backup::error::{BackupError, Result, StoreCause, StoreFault};
 use quorate_backup::store::{RequiredSetting, S3Options};
 use quorate_recovery::error::RecoveryError;
 
 use super::states::typed_path;
 use super::terminal::Terminal;
 use crate::cli::flags::OptionalStoreFlags;
+use crate::cli::menu::Menu;
 use crate::cli::print::wrap;
+use crate::cli::saved_access::SavedAccess;
 use crate::cli::setup::s3_access::{self, CA_FILE, ENDPOINT, KeyAnswer, REGION};
 
 /// A mistyped endpoint, or a missing metadata service, must not cost the whole of `--store-timeout`.
@@ -25,17 +27,34 @@ pub fn needs_store_access(error: &RecoveryError) -> bool {
 }
 
 fn is_about_access(error: &BackupError) -> bool {
-    use StoreCause::{CertificateUntrusted, NoCredentials, SignInProfile, Unresolved};
     match error {
         BackupError::Hinted { error, .. } => is_about_access(error),
-        BackupError::Store { store, retryable, cause: None, .. } => {
-            store.contains("s3://") && !retryable
-        }
-        BackupError::Store { cause: Some(cause), .. } => {
-            matches!(cause, NoCredentials | SignInProfile | Unresolved | CertificateUntrusted)
+        BackupError::Store { cause: Some(StoreCause::NoBucket), .. } => true,
+        BackupError::Store { store, .. } => {
+            let is_elsewhere =
+                matches!(error.store_fault(), Some(StoreFault::Outage | StoreFault::Bucket));
+            store.contains("s3://") && !is_elsewhere
         }
         _ => false,
     }
+}
+
+/// The nearby stores with backups, if the error is that the store has none.
+pub fn other_stores(error: &RecoveryError) -> Option<&[String]> {
+    match error {
+        RecoveryError::Undecided { error, .. } => other_stores(error),
+        RecoveryError::Backup(BackupError::EmptyStore { others }) if !others.is_empty() => {
+            Some(others)
+        }
+        _ => None,
+    }
+}
+
+pub fn ask_other_store(urls: &[String]) -> Option<String> {
+    let mut menu = Menu::new();
+    urls.iter().for_each(|url| menu.add(url, Some(url.clone())));
+    menu.add("None of these", None);
+    menu.ask("The store has no backups, but these have. Which one is this cluster's?")?
 }
 
 /// Asks until the store can be listed, and keeps the answers in `terminal`. `url` replaces the configured store.
@@ -44,11 +63,12 @@ fn is_about_access(error: &BackupError) -> bool {
 pub async fn ask_store_access(terminal: &Terminal<'_>, url: Option<&str>) -> Option<()> {
     let mut flags = terminal.store_flags(url).ok()??;
     let bucket = flags.buckets().next()?.location.to_string();
-    let mut options = flags.s3_options().ok()?;
+    let mut options = flags.effective_s3_options().await.unwrap_or_else(|_| flags.s3_options());
     say(&format!("How is {bucket} reached? The keys are not saved. Type q to go back."));
     let mut failure = None;
     loop {
-        ask(&flags, &mut options, failure.as_ref()).ok()?;
+        let has_keys = options.access_keys().await.is_ok_and(|keys| keys.is_some());
+        ask(&flags, &mut options, has_keys, failure.as_ref()).ok()?;
         let no_response = BackupError::store_outage(bucket.clone(), "no response");
         let checked =
             tokio::time::timeout(CHECK_TIMEOUT, Box::pin(check(&mut flags, &mut options)));
@@ -69,6 +89,7 @@ pub async fn ask_store_access(terminal: &Terminal<'_>, url: Option<&str>) -> Opt
 fn ask(
     flags: &OptionalStoreFlags,
     options: &mut S3Options,
+    mut has_keys: bool,
     failure: Option<&BackupError>,
 ) -> Result<()> {
     // An option in the URL would override the answer.
@@ -76,7 +97,6 @@ fn ask(
     if !["endpoint", "region", "access-key-id-file"].into_iter().any(is_open) {
         return Err(BackupError::Cancelled);
     }
-    let has_keys = options.access_keys().is_ok_and(|keys| keys.is_some());
     let has_endpoint = options.endpoint.is_some() || !is_open("endpoint");
     let lacks_only_keys = failure.is_none() && has_endpoint && !has_keys;
     if is_open("cacert")
@@ -86,12 +106,13 @@ fn ask(
         options.ca_file = CA_FILE.ask(current.as_deref())?.map(|file| typed_path(&file));
     }
     if is_open("endpoint") && !lacks_only_keys {
-        let current = options.endpoint.take().or_else(|| std::env::var("AWS_ENDPOINT_URL").ok());
-        options.endpoint = ENDPOINT.ask(current.as_deref())?;
+        options.endpoint = ENDPOINT.ask(options.endpoint.as_deref())?;
+        if SavedAccess::read().forbids(options) {
+            (options.key_files, has_keys) = (None, false);
+        }
     }
     if is_open("region") && !lacks_only_keys {
-        let current = options.region.take().or_else(|| std::env::var("AWS_REGION").ok());
-        options.region = REGION.ask(current.as_deref())?;
+        options.region = REGION.ask(options.region.as_deref())?;
     }
     if is_open("access-key-id-file") {
         options.typed_keys = match s3_access::ask_keys(has_keys)? {
@@ -123,6 +144,7 @@ async fn check(flags: &mut OptionalStoreFlags, options: &mut S3Options) -> Resul
         for RequiredSetting { flag, value, reason } in &required {
             match *flag {
                 "s3-region" => options.region = Some(value.clone()),
+                "s3-endpoint" => options.endpoint = Some(value.clone()),
                 "s3-path-style" => options.path_style = value.parse().ok(),
                 _ => continue,
             }
@@ -148,6 +170,6 @@ mod tests {
         assert!(needs(denied("s3://b/p").with_hint("Another hint.")));
         assert!(!needs(denied("file:///b")));
         assert!(!needs(BackupError::store_outage("s3://b/p".into(), "HTTP 503")));
-        assert!(!needs(BackupError::EmptyStore));
+        assert!(!needs(BackupError::EmptyStore { others: Vec::new() }));
     }
 }

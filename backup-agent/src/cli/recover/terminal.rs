@@ -25,9 +25,13 @@ use crate::cli::variables::variable;
 
 /// The operator confirms a plan by typing this many leading digits of the cluster ID.
 const ID_DIGITS: usize = 8;
-/// The AWS variables that locate a bucket.
-const AWS_LOCATION: [&str; 4] =
-    ["AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_REGION", "AWS_DEFAULT_REGION"];
+
+/// Makes printed commands have this flag of the store. `None` removes it.
+pub fn repeat_flag(place: &mut Place, name: &str, value: Option<String>) {
+    place.flags.store.retain(|flag| flag.name != name);
+    let flag = value.map(|value| Flag { name: name.to_owned(), value, is_supplied: false });
+    place.flags.store.extend(flag);
+}
 
 pub struct Terminal<'a> {
     access: &'a AccessFlags,
@@ -109,9 +113,7 @@ impl<'a> Terminal<'a> {
     pub fn repeat_store_answers(&self, place: &mut Place) {
         let typed = self.typed_store.borrow().clone().map(|url| ("store", Some(url)));
         for (name, value) in typed.into_iter().chain(self.changed_store_settings()) {
-            place.flags.store.retain(|flag| flag.name != name);
-            let flag = value.map(|value| Flag { name: name.to_owned(), value, is_supplied: false });
-            place.flags.store.extend(flag);
+            repeat_flag(place, name, value);
         }
     }
 
@@ -128,24 +130,26 @@ impl<'a> Terminal<'a> {
 
     /// The environment in which `setup` on another host uses this command's store. Empty without a store.
     ///
-    /// It includes the S3 keys, unless they expire or come from a profile or a role, so it must stay out of arguments
+    /// It includes the S3 keys, unless they expire or come from a role, so it must stay out of arguments
     /// and logs. A directory or a CA file is named by its path on this host.
-    pub fn store_variables(&self) -> Vec<(String, String)> {
-        let Ok(Some(flags)) = self.store_flags(self.typed_store.borrow().as_deref()) else {
+    pub async fn store_variables(&self) -> Vec<(String, String)> {
+        let Ok(Some(mut flags)) = self.store_flags(self.typed_store.borrow().as_deref()) else {
             return Vec::new();
         };
+        let mut keys = None;
+        if flags.buckets().next().is_some()
+            && let Ok(options) = flags.effective_s3_options().await
+        {
+            keys = options.access_keys().await.ok().flatten();
+            flags.set_access(options);
+        }
         let settings = flags.shared_settings();
         if settings.iter().all(|(flag, _)| *flag != "store") {
             return Vec::new();
         }
         let mut variables =
             Vec::from_iter(settings.into_iter().map(|(flag, value)| (variable(flag), value)));
-        if flags.buckets().next().is_none() {
-            return variables;
-        }
-        let inherited = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
-        variables.extend(AWS_LOCATION.into_iter().filter_map(inherited));
-        if let Ok(Some(keys)) = flags.s3_options().and_then(|options| options.access_keys()) {
+        if let Some(keys) = keys {
             variables.push(("AWS_ACCESS_KEY_ID".to_owned(), keys.id));
             variables.push(("AWS_SECRET_ACCESS_KEY".to_owned(), keys.secret));
         }
@@ -255,8 +259,8 @@ mod tests {
         store: OptionalStoreFlags,
     }
 
-    #[test]
-    fn typed_keys_become_variables_but_never_flags() {
+    #[tokio::test]
+    async fn typed_keys_become_variables_but_never_flags() {
         let given =
             Given::parse_from(["recover", "--store=s3://b/p?keep-last=3", "--s3-region=old"]);
         let terminal = Terminal::new(&given.access, Some(&given.store), false);
@@ -279,7 +283,7 @@ mod tests {
         terminal.repeat_store_answers(&mut place);
         assert_eq!(place.flags.store, [flag("s3-endpoint", "http://s3.test")]);
 
-        let variables = terminal.store_variables();
+        let variables = terminal.store_variables().await;
         for (name, value) in [
             ("QUORATE_BACKUP_STORE", "s3://b/p?keep-last=3"),
             ("QUORATE_BACKUP_S3_ENDPOINT", "http://s3.test"),

@@ -10,7 +10,9 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::Manifest;
 use quorate_recovery::decision::Decision;
 use quorate_recovery::error::{Question, RecoveryError, Result};
-use quorate_recovery::{Comparison, Goal, Operator, Options, Task, prepare, prepare_in_pods};
+use quorate_recovery::{
+    Comparison, Goal, Operator, Options, Origin, StoreChoice, Task, prepare, prepare_in_pods,
+};
 use quorate_survey::Survey;
 
 use super::answers::flags_of;
@@ -19,9 +21,9 @@ use super::install::install_text;
 use super::manual::{ask_new_data_dir, ask_survivors, pick_source};
 use super::screen::command_line;
 use super::states::{self, Occasion, Pick, State};
-use super::store::{ask_store_access, needs_store_access};
+use super::store::{ask_other_store, ask_store_access, needs_store_access, other_stores};
 use super::survey_screen::hosts_text;
-use super::terminal::Terminal;
+use super::terminal::{Terminal, repeat_flag};
 use crate::cli::menu::Menu;
 use crate::cli::print::{time, wrap};
 use crate::cli::prompt::ask_or_leave;
@@ -38,6 +40,8 @@ pub struct Wizard<'a> {
     identity_file: Option<String>,
     is_state_chosen: bool,
     is_wal_decided: bool,
+    /// The operator has declined the backup's included files, or they cannot be had.
+    pub(super) has_offered_files: bool,
 }
 
 /// `None` if the options have changed, and planning starts again.
@@ -60,6 +64,7 @@ impl<'a> Wizard<'a> {
             terminal,
             started: None,
             identity_file: None,
+            has_offered_files: false,
             is_wal_decided: is_settled || flags.with_wal || flags.is_manual(),
             is_state_chosen: is_settled || flags.names_backup(),
         }
@@ -71,9 +76,22 @@ impl<'a> Wizard<'a> {
                 Err(error) => Box::pin(self.resolve(error)).await,
                 round => round,
             };
-            if let Some(task) = round? {
+            if let Some(task) = round?
+                && !Box::pin(self.puts_files_back(&task)).await
+            {
                 return Ok(task);
             }
+        }
+    }
+
+    async fn puts_files_back(&mut self, task: &Task) -> bool {
+        let Task::Recovery(recovery) = task else { return false };
+        let Some(source) = recovery.sources.as_ref().and_then(|all| all.sources.first()) else {
+            return false;
+        };
+        match &source.origin {
+            Origin::Backup { id } | Origin::Recorded { id, .. } => self.check_files(id).await,
+            Origin::DataDir { .. } | Origin::File { .. } => false,
         }
     }
 
@@ -133,7 +151,17 @@ impl<'a> Wizard<'a> {
             say(&format!("Cannot continue yet: {error}."));
             return self.ask_store_access().await.map(|()| None).ok_or(error);
         }
-        let RecoveryError::Undecided { question, .. } = &error else { return Err(error) };
+        if self.terminal.is_present()
+            && let Some(others) = other_stores(&error)
+        {
+            self.options.store = StoreChoice::Typed(ask_other_store(others).ok_or(error)?);
+            self.terminal.open_store(self.options.typed_store(), false).await?;
+            self.terminal.repeat_store_answers(&mut self.options.place);
+            return Ok(None);
+        }
+        let RecoveryError::Undecided { question, .. } = &error else {
+            return Box::pin(self.offer_missing_files()).await.then_some(None).ok_or(error);
+        };
         if !self.may_ask(question) {
             return Err(error);
         }
@@ -221,6 +249,9 @@ impl<'a> Wizard<'a> {
     ) -> Option<()> {
         const MANUAL: &str = "Only write a data directory, and start the member myself";
         let mut answer = WithoutMember::Explain;
+        if let Some(backup) = backup {
+            Box::pin(self.offer_files_to_blank_host(backup)).await;
+        }
         if backup.is_none() && self.options.file().is_none() {
             say(
                 "This host has no etcd member. If one of the cluster's hosts is up, run this command there.",
@@ -265,15 +296,19 @@ impl<'a> Wizard<'a> {
         Some(())
     }
 
-    fn ask_identity(&mut self) -> Option<()> {
+    pub(super) fn ask_identity(&mut self) -> Option<()> {
         loop {
             let path = states::typed_path(&ask_or_leave(
                 "File with the private key (Enter to quit)",
                 None,
             )?);
-            self.identity_file = Some(path.display().to_string());
+            let shown = path.display().to_string();
+            self.identity_file = Some(shown.clone());
             match self.terminal.use_identity_file(path) {
-                Ok(()) => return Some(()),
+                Ok(()) => {
+                    repeat_flag(&mut self.options.place, "identity-file", Some(shown));
+                    return Some(());
+                }
                 Err(error) => eprintln!("{error}"),
             }
         }
@@ -329,7 +364,7 @@ impl<'a> Wizard<'a> {
         read.inspect_err(|error| say(&format!("No backups are listed: {error}."))).ok()?
     }
 
-    async fn read_catalogue(&self) -> Result<Option<Catalogue>> {
+    pub(super) async fn read_catalogue(&self) -> Result<Option<Catalogue>> {
         if self.options.ignores_store() {
             return Ok(None);
         }

@@ -82,6 +82,10 @@ impl Changes {
         mode: Option<u32>,
         describe: impl FnOnce(Option<&str>, &str) -> Vec<String>,
     ) -> Result<()> {
+        // Two settings may name the same file.
+        if self.0.iter().any(|change| change.path == path) {
+            return Ok(());
+        }
         let old = path.exists().then(|| read_text(&path)).transpose()?;
         let old_mode =
             fs::metadata(&path).ok().map(|metadata| metadata.permissions().mode() & 0o777);

@@ -69,7 +69,9 @@ fn ask_address(dialogue: &mut Dialogue) -> Result<()> {
 
 /// Connects, and records what worked in the settings.
 async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
-    let flags: ClusterFlags = dialogue.settings.parse()?;
+    let mut flags: ClusterFlags = dialogue.settings.parse()?;
+    flags.spool_dir =
+        dialogue.given.get("endpoints").is_none().then(crate::cli::service::spool_dir);
     let mut container_dirs = vec![on_host("/proc")];
     let config = match flags.is_configured() {
         true => flags.config().await?,
@@ -98,7 +100,10 @@ async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
         false => format!("Found cluster {id}: {responding} of {all} members respond."),
     });
     (dialogue.report.cluster_id, dialogue.report.n_members) = (id, all);
-    for (url, _) in survey.silent.iter().filter(|(url, _)| config.endpoints.contains(url)) {
+    // The service may have followed the cluster to other members.
+    let keeps_endpoints = flags.is_configured() && config.endpoints == flags.endpoints();
+    let is_kept = |url: &String| keeps_endpoints && config.endpoints.contains(url);
+    for (url, _) in survey.silent.iter().filter(|(url, _)| is_kept(url)) {
         dialogue.report.line(format!(
             "! {url} does not respond. If its member is gone, pass the current --endpoints"
         ));
@@ -110,7 +115,7 @@ async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
         dialogue.report.line(text);
     }
     // With all members listed, backups continue while this host's member is down.
-    let endpoints = match flags.is_configured() {
+    let endpoints = match keeps_endpoints {
         true => config.endpoints.clone(),
         false => survey.states.into_iter().map(|state| state.endpoint).collect(),
     };

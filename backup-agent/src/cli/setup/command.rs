@@ -5,7 +5,6 @@ use quorate_advice::Step;
 use quorate_advice::{Call, Executable, Place};
 use quorate_backup::backup::included;
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::notify::webhook::Webhook;
 use quorate_backup::system::spool::Spool;
 use quorate_installation::ServiceSettings;
 
@@ -16,11 +15,11 @@ use super::policy::{self, can_decrypt};
 use super::report::Report;
 use super::sandbox::Access;
 use super::settings::{Settings, read_service};
-use super::{cluster, environment, files, notify, store, systemd};
+use super::{aws, cluster, cluster_files, environment, files, notify, plan, store, systemd};
 use crate::cli::flags::Output;
 use crate::cli::prompt::is_interactive;
-use crate::cli::run::RunSettings;
-use crate::cli::service::on_host;
+use crate::cli::run::{OPTIONAL_JOBS, RunSettings, is_off};
+use crate::cli::service::{has_own_aws_settings, on_host};
 
 #[derive(Args, Debug)]
 struct SetupFlags {
@@ -33,6 +32,9 @@ struct SetupFlags {
     /// Write the settings and take a backup, but do not start the service
     #[arg(long)]
     no_enable: bool,
+    /// Include this host's CAs, certificates and Kubernetes keys in the backups. Needs --encrypt-to
+    #[arg(long)]
+    include_certificates: bool,
     /// Show every file and setting that changes
     #[arg(long, short)]
     verbose: bool,
@@ -82,6 +84,8 @@ impl SetupCommand {
         let webhook = notify::configure(&mut dialogue)?;
         Box::pin(cluster::configure(&mut dialogue)).await?;
         let store_dirs = Box::pin(store::configure(&mut dialogue)).await?;
+        cluster_files::configure(&mut dialogue, flags.include_certificates)?;
+        notify::ask(&mut dialogue).await?;
         Box::pin(policy::follow_active_agent(&mut dialogue)).await?;
         policy::configure(&mut dialogue)?;
 
@@ -89,11 +93,11 @@ impl SetupCommand {
         included::check_options(&run.backup.include, &run.store.keys()?)?;
         run.backup.heartbeat()?;
         let access = Access::plan(&mut dialogue, store_dirs, &run.backup.include)?;
-        let Dialogue { settings, report, is_interactive, member, .. } = &mut dialogue;
-        report.changes = files::plan(settings, &service, &access, executable)?;
-        files::save_member(&mut report.changes, member.as_ref())?;
+        files::plan(&mut dialogue, &service, &access, executable)?;
+        aws::record_profile(&mut dialogue).await?;
+        plan::show(&dialogue, &run, &access, webhook.as_ref())?;
+        let Dialogue { settings, report, is_interactive, .. } = &mut dialogue;
         let options = run.options()?;
-        show_plan(report, &policy::describe(settings, &options)?, &access, webhook.as_ref());
         if flags.dry_run {
             report.line("Dry run: nothing was changed.");
         } else {
@@ -127,7 +131,8 @@ impl SetupCommand {
         let (mut settings, mut given) = (saved.clone(), Settings::default());
         // A script that passes an unset variable must not erase a saved setting.
         for (flag, value) in self.given.iter().filter(|(_, value)| !value.is_empty()) {
-            settings.set(flag, value);
+            let turns_off = OPTIONAL_JOBS.contains(&flag.as_str()) && is_off(value);
+            settings.set(flag, if turns_off { "" } else { value });
             given.set(flag, value);
         }
         Ok(Dialogue {
@@ -137,34 +142,15 @@ impl SetupCommand {
             is_interactive: !self.flags.yes && is_interactive(),
             is_dry_run: self.flags.dry_run,
             member: None,
+            key_origin: None,
+            unused_keys: None,
+            has_own_aws_settings: has_own_aws_settings(service),
+            removes_webhook: false,
             report: Report::new(output, self.flags.verbose),
             place: place.clone(),
             scratch: Spool::open(&std::env::temp_dir())?,
         })
     }
-}
-
-fn show_plan(
-    report: &Report,
-    policy: &[(&str, String)],
-    access: &Access,
-    webhook: Option<&Webhook>,
-) {
-    report.line("");
-    report.item("Store", [&report.store]);
-    report.item("Proxy", environment::proxy());
-    for (label, text) in policy {
-        report.item(label, [text]);
-    }
-    report.item(
-        "Notify",
-        webhook.map(|webhook| format!("{}, starting with a test message", webhook.host())),
-    );
-    report.item(
-        "Changes",
-        report.changes.describe(report.is_verbose).into_iter().chain(access.describe()),
-    );
-    report.line("");
 }
 
 fn show_next_steps(report: &Report, settings: &Settings, place: &Place) {

@@ -1,14 +1,19 @@
 //! The prompts of `setup`.
 
+use std::sync::Arc;
+
 use quorate_advice::Place;
 use quorate_backup::backup::local_member::LocalMember;
 use quorate_backup::error::{BackupError, Result};
+use quorate_backup::store::{AccessKeys, KeyOrigin, SnapshotStore};
 use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::spool::Spool;
 
 use super::report::Report;
 use super::s3_access::Question;
 use super::settings::Settings;
+use super::store::{KEY_ID, SECRET_KEY};
+use crate::cli::flags::{ServiceAccess, StoreFlags};
 use crate::cli::prompt::ask;
 
 /// The state shared by all prompts.
@@ -22,6 +27,13 @@ pub(super) struct Dialogue {
     pub is_dry_run: bool,
     /// The cluster's member on this host.
     pub member: Option<LocalMember>,
+    /// Where this run has the S3 key from. `None` if it keeps the saved one.
+    pub key_origin: Option<KeyOrigin>,
+    /// Why the keys that are at hand cannot be used for the store.
+    pub unused_keys: Option<String>,
+    /// The operator has given the service AWS credentials or a profile by hand.
+    pub has_own_aws_settings: bool,
+    pub removes_webhook: bool,
     pub report: Report,
     pub place: Place,
     /// Holds typed secrets until they are installed.
@@ -64,6 +76,22 @@ impl Dialogue {
         write_atomic(&file, format!("{secret}\n").as_bytes())?;
         self.settings.set_path(flag, Some(&file));
         Ok(())
+    }
+
+    pub fn set_keys(&mut self, keys: &AccessKeys, origin: KeyOrigin) -> Result<()> {
+        (self.key_origin, self.unused_keys) = (Some(origin), None);
+        self.set_secret(KEY_ID, &keys.id)?;
+        self.set_secret(SECRET_KEY, &keys.secret)
+    }
+
+    /// Opens the store of `settings` as the service will.
+    pub async fn open_store(&self, settings: &Settings) -> Result<Arc<dyn SnapshotStore>> {
+        let access = ServiceAccess {
+            reads_aws_settings: self.has_own_aws_settings,
+            unused_keys: self.unused_keys.clone(),
+            key_origin: self.key_origin.clone(),
+        };
+        settings.parse::<StoreFlags>()?.open_as_service(access).await
     }
 
     /// Prints the error, and marks `flags` to be asked for again. Returns the error if prompts are disabled.

@@ -9,14 +9,7 @@ use crate::cli::service::{adopt_environment, own_variables};
 const PROXIES: [&str; 6] =
     ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"];
 pub(super) const CA_FILES: [&str; 2] = ["SSL_CERT_FILE", "AWS_CA_BUNDLE"];
-const OTHERS: [&str; 6] = [
-    "NO_PROXY",
-    "no_proxy",
-    "AWS_REGION",
-    "AWS_DEFAULT_REGION",
-    "AWS_ENDPOINT_URL",
-    "AWS_ENDPOINT_URL_S3",
-];
+const OTHERS: [&str; 2] = ["NO_PROXY", "no_proxy"];
 
 fn names() -> impl Iterator<Item = &'static str> {
     PROXIES.into_iter().chain(CA_FILES).chain(OTHERS)

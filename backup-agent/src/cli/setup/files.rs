@@ -3,9 +3,9 @@
 //! The service runs as an unprivileged account, and a member's keys are readable only by root. So systemd reads the TLS files and
 //! passes them on as credentials. It does that only at startup, so a path unit restarts the service after a renewal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorate_advice::Executable;
 use quorate_backup::backup::local_member::{LocalMember, saved_file};
@@ -15,6 +15,8 @@ use quorate_installation::syntax::{set_environment_variable, unit_word};
 use quorate_installation::{ServiceSettings, host_root, read_service};
 
 use super::changes::Changes;
+use super::dialogue::Dialogue;
+use super::loaded_files::LoadedFile;
 use super::notify::{HEARTBEAT_URL, NOTIFY_URL};
 use super::sandbox::{self, Access};
 use super::settings::{self, Settings};
@@ -23,7 +25,8 @@ use super::systemd::{ACCOUNT, RENEWAL_UNIT};
 use super::{environment, old_systemd, program};
 use crate::cli::flags::StoreFlags;
 use crate::cli::service::{
-    CREDENTIALS_DIR, FILE_CREDENTIAL, OLD_CREDENTIALS_DIR, SETTINGS_FILE, UNIT, UNIT_TEXT, on_host,
+    AWS_ADDRESS, CREDENTIALS_DIR, FILE_CREDENTIAL, OLD_CREDENTIALS_DIR, SETTINGS_FILE, UNIT,
+    UNIT_TEXT, on_host,
 };
 use crate::cli::variables::variable;
 
@@ -33,35 +36,36 @@ const HEADER: &str =
 /// Flags whose files systemd loads from their original place, with the names of the credentials.
 const TLS_FILES: [(&str, &str); 3] =
     [("cacert", "tls-ca"), ("cert", "tls-cert"), ("key", "tls-key")];
+pub(super) const NOTIFY_URL_FILE: &str = "/etc/quorate/notify-url";
 /// Flags whose files are copied to where the packaged unit looks for them.
 const SECRET_FILES: [(&str, &str); 6] = [
     (KEY_ID, "/etc/quorate/s3-access-key-id"),
     (SECRET_KEY, "/etc/quorate/s3-secret-access-key"),
     ("password-file", "/etc/quorate/root.password"),
     ("identity-file", "/etc/quorate/age.key"),
-    (NOTIFY_URL, "/etc/quorate/notify-url"),
+    (NOTIFY_URL, NOTIFY_URL_FILE),
     (HEARTBEAT_URL, "/etc/quorate/heartbeat-url"),
 ];
 
 /// `None` removes a variable.
 type Variables = BTreeMap<String, Option<String>>;
-/// The files that systemd loads from their original place, by the name of the credential.
+/// The paths of the files that systemd loads, by the name of the credential.
 type Credentials = Vec<(String, String)>;
 
 /// Plans the changes to the settings file, the secrets and the systemd units. Other lines of the settings file are kept.
 pub(super) fn plan(
-    settings: &Settings,
+    dialogue: &mut Dialogue,
     service: &ServiceSettings,
     access: &Access,
     executable: Executable,
-) -> Result<Changes> {
-    let (mut changes, is_old) = (Changes::default(), old_systemd::is_installed());
+) -> Result<()> {
+    let Dialogue { settings, report, member, removes_webhook, .. } = dialogue;
+    let (changes, is_old) = (&mut report.changes, old_systemd::is_installed());
     let mut variables = variables(settings);
     let tls = TLS_FILES
         .iter()
         .filter_map(|(flag, name)| Some(((*name).to_owned(), host_path(settings.get(flag)?))));
-    let mut credentials =
-        Vec::from_iter(tls.chain(pass_private_files(&mut variables, settings, is_old)?));
+    let (private, public) = pass_private_files(&mut variables, settings, is_old)?;
     let file = on_host(SETTINGS_FILE);
     let text = if file.exists() { read_text(&file)? } else { settings::TEMPLATE.to_owned() };
     variables.retain(|name, value| {
@@ -71,15 +75,19 @@ pub(super) fn plan(
         set_environment_variable(&text, name, value.as_deref())
     });
     changes.write_generated_from(file, &text, edited)?;
-    for (_, file) in &mut credentials {
-        // The unit could not start once the file is cleaned up.
-        if ["/tmp/", "/var/tmp/"].iter().any(|dir| file.starts_with(dir)) && on_host(file).exists()
-        {
-            let copy = format!("/etc/quorate/copy{}", file.replace('/', "-"));
-            changes.write_secret(on_host(&copy), read_text(&on_host(file))?)?;
-            *file = copy;
-        }
+    let loaded = tls.chain(private).map(|(name, path)| LoadedFile::plan(name, path, changes));
+    let loaded = loaded.collect::<Result<Vec<_>>>()?;
+    let needed = loaded.iter().filter_map(LoadedFile::needed).chain(public);
+    report.needed_files = BTreeSet::from_iter(needed).into_iter().collect();
+    plan_secrets(changes, settings)?;
+    if *removes_webhook {
+        changes.remove_secret(on_host(NOTIFY_URL_FILE))?;
     }
+    plan_units(changes, service, &loaded, access, executable)?;
+    save_member(changes, member.as_ref())
+}
+
+fn plan_secrets(changes: &mut Changes, settings: &Settings) -> Result<()> {
     let uses_s3 = settings.get("store").is_some_and(|url| url.to_lowercase().contains("s3://"));
     for (flag, target) in SECRET_FILES {
         if let Some(source) = settings.get(flag) {
@@ -89,10 +97,21 @@ pub(super) fn plan(
             changes.remove_secret(on_host(target))?;
         }
     }
+    Ok(())
+}
+
+fn plan_units(
+    changes: &mut Changes,
+    service: &ServiceSettings,
+    loaded: &[LoadedFile],
+    access: &Access,
+    executable: Executable,
+) -> Result<()> {
+    let is_old = old_systemd::is_installed();
     let unit_file = |name: &str| on_host("/etc/systemd/system").join(name);
     let has_no_unit = matches!(read_service(&host_root(), UNIT), Ok(None));
     let program = if has_no_unit {
-        program::for_new_unit(executable, &mut changes)?
+        program::for_new_unit(executable, changes)?
     } else {
         program::of_unit(&service.command)
     };
@@ -104,15 +123,14 @@ pub(super) fn plan(
         let file = unit_file(&format!("{UNIT}.d/old-systemd.conf"));
         changes.write(file, Some(with_program(old_systemd::DROP_IN)))?;
     }
-    changes.write(on_host(sandbox::DROP_IN), Some(drop_in(&credentials, access, is_old)))?;
-    let [path, service] = renewal_units(&credentials).map(Some);
+    changes.write(on_host(sandbox::DROP_IN), Some(drop_in(loaded, access, is_old)))?;
+    let [path, service] = renewal_units(loaded).map(Some);
     changes.write(unit_file(&format!("{RENEWAL_UNIT}.path")), path)?;
-    changes.write(unit_file(&format!("{RENEWAL_UNIT}.service")), service)?;
-    Ok(changes)
+    changes.write(unit_file(&format!("{RENEWAL_UNIT}.service")), service)
 }
 
 /// Plans to save the member's settings for the manifests, because the service may be unable to read them.
-pub(super) fn save_member(changes: &mut Changes, member: Option<&LocalMember>) -> Result<()> {
+fn save_member(changes: &mut Changes, member: Option<&LocalMember>) -> Result<()> {
     // A member that is stopped now may only be undetected, so an earlier copy stays.
     let Some(member) = member else { return Ok(()) };
     let json = serde_json::to_string_pretty(member).expect("settings are plain data");
@@ -132,6 +150,10 @@ fn variables(settings: &Settings) -> Variables {
             variables.insert(variable(&flag), value.filter(|_| !is_credential).map(str::to_owned));
         }
     }
+    // A flag overrides these, but without it they would bring back the old value.
+    for (name, _) in AWS_ADDRESS.into_iter().filter(|(_, flag)| settings.get(flag).is_none()) {
+        variables.insert(name.to_owned(), None);
+    }
     if settings.get(HEARTBEAT_URL).is_some() {
         // It would take precedence over the credential.
         variables.insert(variable("heartbeat-url"), None);
@@ -139,19 +161,24 @@ fn variables(settings: &Settings) -> Variables {
     variables
 }
 
-/// Turns the other files that the service cannot read into credentials, and points the variables to those.
+/// Turns the other files that the service cannot read into credentials, and points the variables to those. Also returns
+/// the files that it can read in place.
 fn pass_private_files(
     variables: &mut Variables,
     settings: &Settings,
     is_old_systemd: bool,
-) -> Result<Credentials> {
+) -> Result<(Credentials, Vec<PathBuf>)> {
     let dir = if is_old_systemd { OLD_CREDENTIALS_DIR } else { CREDENTIALS_DIR };
-    let mut credentials = Credentials::new();
+    let (mut credentials, mut public) = (Credentials::new(), Vec::new());
     let mut pass = |file: &str| {
         let source = std::path::absolute(file).unwrap_or_default();
         let is_on_host =
             source.is_file() && source.starts_with(host_root()) && !source.starts_with(dir);
-        if !is_on_host || sandbox::can_read(Path::new(file)) {
+        if !is_on_host {
+            return file.to_owned();
+        }
+        if sandbox::can_read(Path::new(file)) {
+            public.push(file.into());
             return file.to_owned();
         }
         let name = format!("{FILE_CREDENTIAL}{:03}", credentials.len() + 1);
@@ -176,20 +203,25 @@ fn pass_private_files(
             }
         }
     }
-    Ok(credentials)
+    Ok((credentials, public))
 }
 
-/// A path as the host's systemd sees it, for a directive that takes one unquoted path.
+/// A path as the host's systemd sees it.
 fn host_path(file: &str) -> String {
     let inside = Path::new(file).strip_prefix(host_root()).unwrap_or(Path::new(file));
-    Path::new("/").join(inside).to_string_lossy().replace('%', "%%")
+    Path::new("/").join(inside).to_string_lossy().into_owned()
+}
+
+/// For a directive that takes one unquoted path.
+fn without_specifiers(path: &str) -> String {
+    path.replace('%', "%%")
 }
 
 /// The text of the unit's drop-in file.
-fn drop_in(credentials: &Credentials, access: &Access, is_old_systemd: bool) -> String {
+fn drop_in(loaded: &[LoadedFile], access: &Access, is_old_systemd: bool) -> String {
     let (mut unit, mut service) = (format!("Wants={RENEWAL_UNIT}.path\n"), String::new());
-    for (name, file) in credentials {
-        _ = writeln!(service, "LoadCredential={name}:{file}");
+    for LoadedFile { name, path, .. } in loaded {
+        _ = writeln!(service, "LoadCredential={name}:{}", without_specifiers(path));
     }
     if access.reads_all {
         // In a private user namespace, the capability would not apply to other accounts' files.
@@ -209,10 +241,17 @@ fn drop_in(credentials: &Credentials, access: &Access, is_old_systemd: bool) -> 
 }
 
 /// The texts of the path unit that watches the credentials, and of the service that then restarts the agent.
-fn renewal_units(credentials: &Credentials) -> [String; 2] {
-    let files =
-        credentials.iter().map(|(_, file)| file.as_str()).chain(SECRET_FILES.map(|(_, file)| file));
-    let watched: String = files.map(|file| ["PathChanged=", file, "\n"].concat()).collect();
+fn renewal_units(loaded: &[LoadedFile]) -> [String; 2] {
+    let (mut watched, mut copies) = (String::new(), String::new());
+    for file in loaded.iter().map(LoadedFile::watched).chain(SECRET_FILES.map(|(_, file)| file)) {
+        _ = writeln!(watched, "PathChanged={}", without_specifiers(file));
+    }
+    for LoadedFile { path, original, .. } in loaded {
+        if let Some(original) = original {
+            // The copy stays if the original is gone.
+            _ = writeln!(copies, "ExecStart=-/bin/cp {} {}", unit_word(original), unit_word(path));
+        }
+    }
     [
         format!(
             "{HEADER}[Unit]\nDescription=Watch the backup agent's credentials\nPartOf={UNIT}\n\n[Path]\n{watched}"
@@ -220,7 +259,7 @@ fn renewal_units(credentials: &Credentials) -> [String; 2] {
         format!(
             "{HEADER}[Unit]\nDescription=Restart the backup agent with renewed credentials\n\n\
              [Service]\nType=oneshot\n# A renewal writes the key and the certificate one after the other.\n\
-             ExecStart=/bin/sleep 3\nExecStart=/bin/systemctl try-restart --no-block {UNIT}\n"
+             ExecStart=/bin/sleep 3\n{copies}ExecStart=/bin/systemctl try-restart --no-block {UNIT}\n"
         ),
     ]
 }

@@ -131,7 +131,8 @@ async fn run_agent(
     command.args(arguments).args(["--output=json", "--log-level=error", "--log-format=text"]);
     if environment == Environment::Cleared {
         command.env_clear();
-        for name in ["PATH", "TMPDIR", "QUORATE_HOST_ROOT", "AWS_EC2_METADATA_DISABLED"] {
+        let of_host = ["AWS_EC2_METADATA_DISABLED", "AWS_EC2_METADATA_SERVICE_ENDPOINT"];
+        for name in ["PATH", "TMPDIR", "QUORATE_HOST_ROOT"].into_iter().chain(of_host) {
             command.envs(std::env::var_os(name).map(|value| (name, value)));
         }
     }
@@ -152,13 +153,18 @@ async fn run_agent(
 
 fn rejected(failure: Failure) -> BackupError {
     match failure {
-        Failure::Backup(what) => BackupError::refused(
-            what,
-            "Fix that, then run setup again. The service cannot see /tmp, or home directories such as ~/.aws.",
-        ),
+        Failure::Backup(what)
+            if ["/tmp/", "/home/", "/root/"].iter().any(|path| what.contains(path)) =>
+        {
+            BackupError::refused(
+                what,
+                "Fix that, then run setup again. The service cannot see /tmp or home directories.",
+            )
+        }
+        Failure::Backup(what) => BackupError::refused(what, "Fix that, then run setup again."),
         Failure::Drill(what) => BackupError::refused(
             what,
-            "The backup itself works. Fix that and run setup again, or run it again without drills.",
+            "The backup itself works. Fix that and run setup again, or add --drill-schedule off.",
         ),
     }
 }

@@ -1,15 +1,19 @@
 //! `setup`: configures and starts the backup service.
 
+mod aws;
 mod changes;
 mod cluster;
+mod cluster_files;
 mod command;
 mod dialogue;
 mod environment;
 mod files;
 mod first_backup;
 mod install;
+mod loaded_files;
 mod notify;
 mod old_systemd;
+mod plan;
 mod policy;
 mod program;
 mod report;
@@ -22,3 +26,4 @@ mod systemd;
 pub use command::SetupCommand;
 pub use first_backup::take_first_backup_if_requested;
 pub use old_systemd::prepare_service;
+pub use settings::Settings;

@@ -1,12 +1,17 @@
-//! Checks the webhook that `setup` was given, with a test message.
+//! Asks where alerts go, and checks a new webhook with a test message.
+
+use std::path::Path;
 
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::notify::send_test;
 use quorate_backup::notify::webhook::Webhook;
 
 use super::dialogue::Dialogue;
+use super::files::NOTIFY_URL_FILE;
 use super::report::Report;
+use super::s3_access::{NONE, UNCHANGED, ask_optional};
 use crate::cli::notify::{WebhookFlags, host_name};
+use crate::cli::service::on_host;
 
 /// The name of the flag for the URL's file.
 pub(super) const NOTIFY_URL: &str = "notify-url-file";
@@ -37,6 +42,38 @@ pub(super) fn configure(dialogue: &mut Dialogue) -> Result<Option<Webhook>> {
     Ok(webhook)
 }
 
+/// A typed URL is tested at once, while it can still be corrected.
+pub(super) async fn ask(dialogue: &mut Dialogue) -> Result<()> {
+    let saved = dialogue.saved.get(NOTIFY_URL).map(Path::new);
+    // A file that the operator has configured by hand is not ours to remove.
+    let is_ours = saved.is_none_or(|file| file == on_host(NOTIFY_URL_FILE));
+    if !dialogue.is_interactive || dialogue.given.get(NOTIFY_URL).is_some() || !is_ours {
+        return Ok(());
+    }
+    let current = if saved.is_some() { UNCHANGED } else { NONE };
+    loop {
+        let question = "Webhook URL for alerts (Slack, DingTalk, WeCom, Feishu or your own)";
+        let Some(url) = ask_optional(question, current)? else {
+            dialogue.removes_webhook = current == UNCHANGED;
+            return Ok(());
+        };
+        if url == current {
+            return Ok(());
+        }
+        dialogue.set_secret(NOTIFY_URL, &url)?;
+        let Err(error) = test_typed(dialogue).await else { return Ok(()) };
+        dialogue.settings.set(NOTIFY_URL, "");
+        dialogue.retry(error.with_hint("Correct the URL, or the webhook's settings."), &[])?;
+    }
+}
+
+async fn test_typed(dialogue: &mut Dialogue) -> Result<()> {
+    match dialogue.settings.parse::<WebhookFlags>()?.open()? {
+        Some(webhook) if !dialogue.is_dry_run => test(&webhook, &mut dialogue.report).await,
+        _ => Ok(()),
+    }
+}
+
 pub(super) async fn test(webhook: &Webhook, report: &mut Report) -> Result<()> {
     send_test(webhook, &host_name(), &report.store).await.map_err(|error| {
         BackupError::refused(
@@ -47,4 +84,22 @@ pub(super) async fn test(webhook: &Webhook, report: &mut Report) -> Result<()> {
     report.is_test_message_sent = true;
     report.line(format!("  ✓ {} accepted a test message", webhook.host()));
     Ok(())
+}
+
+/// The plan's line. `untested` is the webhook that will get a test message.
+pub(super) fn describe(dialogue: &Dialogue, untested: Option<&Webhook>) -> String {
+    let Dialogue { settings, saved, removes_webhook, .. } = dialogue;
+    let current = if settings.get(NOTIFY_URL).is_some() { settings } else { saved };
+    let webhook = current.parse::<WebhookFlags>().ok().and_then(|flags| flags.open().ok()?);
+    let first = if untested.is_some() { ", starting with a test message" } else { "" };
+    let has_heartbeat = settings.get(HEARTBEAT_URL).or(saved.get(HEARTBEAT_URL)).is_some();
+    let ways = [
+        webhook.filter(|_| !removes_webhook).map(|webhook| format!("to {}{first}", webhook.host())),
+        has_heartbeat.then(|| "by the heartbeat's monitor".to_owned()),
+        settings.get("on-failure").map(|_| "by the --on-failure command".to_owned()),
+    ];
+    match Vec::from_iter(ways.into_iter().flatten()).join("; ") {
+        none if none.is_empty() => format!("none (to get notified, pass --{NOTIFY_URL} FILE)"),
+        ways => ways,
+    }
 }

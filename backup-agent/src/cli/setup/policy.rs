@@ -45,13 +45,12 @@ pub(super) fn can_decrypt(settings: &Settings) -> bool {
 
 /// A new host takes the schedule and the retention of the agent that already uses the store. With the defaults, it would
 /// delete that agent's older backups after a failover.
-pub(super) async fn follow_active_agent(
-    Dialogue { settings, saved, given, report, .. }: &mut Dialogue,
-) -> Result<()> {
+pub(super) async fn follow_active_agent(dialogue: &mut Dialogue) -> Result<()> {
+    let store = dialogue.open_store(&dialogue.settings).await?;
+    let Dialogue { settings, saved, given, report, .. } = dialogue;
     let run: RunSettings = settings.parse()?;
     // A directory store may not exist yet.
-    let Ok(Some(agent)) = ActiveAgent::find(&run.store.open().await?, &report.cluster_id).await
-    else {
+    let Ok(Some(agent)) = ActiveAgent::find(&store, &report.cluster_id).await else {
         return Ok(());
     };
     let is_new = saved.get("store").is_none();

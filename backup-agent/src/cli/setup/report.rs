@@ -22,6 +22,8 @@ pub(super) struct Report {
     pub endpoints: Vec<String>,
     pub store: String,
     pub changes: Changes,
+    /// The files that the service reads in place, and `setup` has no copy of.
+    pub needed_files: Vec<PathBuf>,
     /// The copies of the files that were replaced.
     pub previous_files: Vec<PathBuf>,
     /// `None` for a dry run.

@@ -8,8 +8,8 @@ use quorate_backup::store::{AccessKeys, RequiredSetting, SnapshotStore, replicas
 
 use crate::cli::prompt::{ask_or_leave, ask_secret};
 
-const NONE: &str = "none";
-const UNCHANGED: &str = "unchanged";
+pub(super) const NONE: &str = "none";
+pub(super) const UNCHANGED: &str = "unchanged";
 
 /// Asks for the value of one flag.
 pub struct Question {
@@ -52,7 +52,7 @@ pub fn ask_keys(has_keys: bool) -> Result<KeyAnswer> {
     Ok(KeyAnswer::Typed(AccessKeys { id, secret }))
 }
 
-fn ask_optional(question: &str, default: &str) -> Result<Option<String>> {
+pub(super) fn ask_optional(question: &str, default: &str) -> Result<Option<String>> {
     let answer = ask_or_leave(question, Some(default)).ok_or(BackupError::Cancelled)?;
     Ok(Some(answer).filter(|answer| !answer.eq_ignore_ascii_case(NONE)))
 }

@@ -52,9 +52,13 @@ impl Settings {
                 ),
             ));
         }
+        Ok(Self::of_variables(&variables))
+    }
+
+    pub fn of_variables(variables: &BTreeMap<String, String>) -> Settings {
         let value =
             |flag: String| variables.get(&variable(&flag)).map(|value| (flag, value.clone()));
-        Ok(Settings(flags().into_iter().filter_map(value).collect()))
+        Settings(flags().into_iter().filter_map(value).collect())
     }
 
     pub fn get(&self, flag: &str) -> Option<&str> {

@@ -4,15 +4,17 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use quorate_advice::{Call, Hint};
+use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::store::{RequiredSetting, SnapshotStore, StoreList};
+use quorate_backup::store::{KeyOrigin, RequiredSetting, SnapshotStore, StoreList};
 use quorate_backup::system::durable::existing_ancestor;
 
 use super::dialogue::Dialogue;
 use super::report::Report;
 use super::s3_access::{self, CA_FILE, ENDPOINT, KeyAnswer, REGION};
-use super::sandbox;
+use super::{aws, sandbox};
 use crate::cli::flags::StoreFlags;
+use crate::cli::saved_access::SavedAccess;
 
 /// The names of the two flags for the S3 key files.
 pub(super) const KEY_ID: &str = "s3-access-key-id-file";
@@ -24,9 +26,9 @@ const PROBE: &str = "setup-check";
 
 /// Asks for the stores and checks them. Returns the paths of those that are directories.
 pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
-    adopt_aws_keys(dialogue)?;
+    let mut has_read_aws = false;
     let directories = loop {
-        match Box::pin(ask_and_check(dialogue)).await {
+        match Box::pin(ask_and_check(dialogue, &mut has_read_aws)).await {
             Ok(directories) => break directories,
             Err(error) => {
                 let needs_ca =
@@ -38,34 +40,51 @@ pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
             }
         }
     };
+    let was_encrypted = Box::pin(follow_encryption(dialogue)).await;
+    ask_encryption(dialogue)?;
+    if was_encrypted && dialogue.settings.get("encrypt-to").is_none() {
+        let text = "this cluster's backups are encrypted, but those from this host will not be. To encrypt them, pass --encrypt-to.";
+        dialogue.report.warn(text.to_owned());
+    }
+    Ok(directories)
+}
+
+/// On a new host, keeps the encryption of the cluster's newest backup, if the operator has shown that its key is not lost.
+/// Returns whether that backup is encrypted.
+async fn follow_encryption(dialogue: &mut Dialogue) -> bool {
+    if dialogue.saved.get("store").is_some() || dialogue.settings.get("encrypt-to").is_some() {
+        return false;
+    }
+    // A directory store may not exist yet.
+    let Ok(store) = dialogue.open_store(&dialogue.settings).await else { return false };
+    let Ok(catalogue) = Catalogue::read(store.as_ref()).await else { return false };
+    let timeline = catalogue.current_timeline(&dialogue.report.cluster_id);
+    let newest = timeline.and_then(|timeline| catalogue.newest_of(timeline));
+    let Some(recipients) = newest.and_then(|backup| backup.snapshot.recipients()) else {
+        return false;
+    };
+    let keys = dialogue.settings.parse::<StoreFlags>().and_then(|flags| flags.keys());
+    if keys.is_ok_and(|keys| keys.identities().iter().any(|own| recipients.contains(own))) {
+        dialogue.settings.set("encrypt-to", recipients.join(","));
+    }
+    true
+}
+
+fn ask_encryption(dialogue: &mut Dialogue) -> Result<()> {
     loop {
         let previous = dialogue.settings.get("encrypt-to").filter(|keys| keys.starts_with("age1"));
         let previous = previous.unwrap_or_default().to_owned();
         let question = "Encrypt backups to this age public key (age1…)";
         dialogue.ask("encrypt-to", question, Some("none"))?;
         let flags = dialogue.settings.parse::<StoreFlags>();
-        let Err(error) = flags.and_then(|flags| flags.keys()) else { return Ok(directories) };
+        let Err(error) = flags.and_then(|flags| flags.keys()) else { return Ok(()) };
         dialogue.retry(error, &["encrypt-to"])?;
         // The wrong answer may be a private key, which must not be shown as the default.
         dialogue.settings.set("encrypt-to", previous);
     }
 }
 
-/// Copies the AWS keys from the environment into the settings, because the service cannot see this shell's variables.
-/// Temporary keys are not copied, because they expire.
-fn adopt_aws_keys(dialogue: &mut Dialogue) -> Result<()> {
-    let variable = |name| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
-    if let Some((id, key)) = variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"))
-        && variable("AWS_SESSION_TOKEN").is_none()
-        && dialogue.settings.get(KEY_ID).is_none()
-    {
-        dialogue.set_secret(KEY_ID, id.trim())?;
-        dialogue.set_secret(SECRET_KEY, key.trim())?;
-    }
-    Ok(())
-}
-
-async fn ask_and_check(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
+async fn ask_and_check(dialogue: &mut Dialogue, has_read_aws: &mut bool) -> Result<Vec<PathBuf>> {
     dialogue.ask("store", "Store for the backups (s3://BUCKET/PREFIX or /DIRECTORY)", None)?;
     let Some(mut urls) = dialogue.settings.get("store").map(str::to_owned) else {
         return Err(BackupError::configuration("no store is set", "Pass --store URL."));
@@ -85,9 +104,12 @@ async fn ask_and_check(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
         .try_for_each(|directory| check_directory(directory, &mut dialogue.report))?;
     dialogue.settings.set("store", &urls);
     if directories.len() == stores.0.len() {
-        // Directory stores need no S3 keys, so do not save any that were taken from the environment.
+        // Directory stores need no S3 keys, so do not save those of an earlier answer.
         [KEY_ID, SECRET_KEY].into_iter().for_each(|flag| dialogue.settings.set(flag, ""));
     } else {
+        if !std::mem::replace(has_read_aws, true) {
+            aws::adopt(dialogue).await?;
+        }
         ask_s3(dialogue)?;
         check_buckets(dialogue, stores.0.len() - directories.len(), directories.is_empty()).await?;
     }
@@ -98,18 +120,45 @@ async fn ask_and_check(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
 fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
     dialogue.ask_shared(&ENDPOINT)?;
     dialogue.ask_shared(&REGION)?;
-    if !dialogue.is_interactive || dialogue.given.get(KEY_ID).is_some() {
+    if dialogue.given.get(KEY_ID).is_some() {
         return Ok(());
+    }
+    withhold_saved_keys(dialogue)?;
+    if !dialogue.is_interactive {
+        return Ok(());
+    }
+    if let Some(origin @ (KeyOrigin::Variables | KeyOrigin::Profile(_))) = &dialogue.key_origin {
+        eprintln!("Found {origin}.");
     }
     match s3_access::ask_keys(dialogue.settings.get(KEY_ID).is_some())? {
         KeyAnswer::Unchanged => {}
         KeyAnswer::InstanceRole => {
             [KEY_ID, SECRET_KEY].into_iter().for_each(|flag| dialogue.settings.set(flag, ""));
+            dialogue.key_origin = None;
         }
-        KeyAnswer::Typed(keys) => {
-            dialogue.set_secret(KEY_ID, &keys.id)?;
-            dialogue.set_secret(SECRET_KEY, &keys.secret)?;
-        }
+        KeyAnswer::Typed(keys) => dialogue.set_keys(&keys, KeyOrigin::Typed)?,
+    }
+    Ok(())
+}
+
+/// The saved keys are used only with the endpoint that they were saved for.
+fn withhold_saved_keys(dialogue: &mut Dialogue) -> Result<()> {
+    let Dialogue { settings, saved, key_origin: None, unused_keys, .. } = dialogue else {
+        return Ok(());
+    };
+    if saved.get(KEY_ID).is_none() {
+        return Ok(());
+    }
+    // An earlier answer may have had another endpoint.
+    for flag in [KEY_ID, SECRET_KEY] {
+        settings.set(flag, saved.get(flag).unwrap_or_default());
+    }
+    let access = SavedAccess::of(saved);
+    let buckets = settings.parse::<StoreFlags>()?.buckets()?;
+    *unused_keys = None;
+    if buckets.iter().any(|(_, options)| access.forbids(options)) {
+        [KEY_ID, SECRET_KEY].into_iter().for_each(|flag| settings.set(flag, ""));
+        *unused_keys = Some(access.describe_unused());
     }
     Ok(())
 }
@@ -121,7 +170,7 @@ async fn check_buckets(dialogue: &mut Dialogue, n_buckets: usize, may_write: boo
     let (mut settings, mut adopted) = (dialogue.settings.clone(), Vec::<RequiredSetting>::new());
     // Each round adopts more settings, until the provider requires nothing new.
     let store = loop {
-        let store = settings.parse::<StoreFlags>()?.open().await?;
+        let store = dialogue.open_store(&settings).await?;
         let access = try_access(store.as_ref(), may_write).await;
         // The flags apply to all buckets, so one provider's needs must not change them for another.
         if n_buckets == 1 && !access.as_ref().is_err_and(BackupError::is_retryable) {

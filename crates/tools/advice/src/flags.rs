@@ -13,6 +13,16 @@ pub struct Flags {
     pub cluster: Vec<Flag>,
     /// Who can use these settings, and read the files that they name.
     pub account: Account,
+    pub scratch: Scratch,
+}
+
+/// The flag that moves the running command's temporary files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Scratch {
+    #[default]
+    SpoolDir,
+    WorkDir,
+    Fixed,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

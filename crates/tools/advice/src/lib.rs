@@ -21,7 +21,7 @@ mod tip;
 mod title;
 
 pub use choose::{Choice, Data, Others, choose};
-pub use flags::{Flag, Flags, Repeat};
+pub use flags::{Flag, Flags, Repeat, Scratch};
 pub use hint::Hint;
 pub use invocation::Invocation;
 pub use place::{CHART_VARIABLE, Management, Place, Via, WORKLOAD_VARIABLE, Workload};

@@ -1,5 +1,6 @@
 //! The sentences of hints that differ between a shell on a host and a release of the chart.
 
+use crate::flags::Scratch;
 use crate::place::{Management, Place};
 use crate::step::{Call, Step, Wizard};
 
@@ -17,6 +18,8 @@ pub enum Tip {
     PassCertificate,
     ReplaceCertificate,
     FreeSpace,
+    /// The disk of a command's temporary files is full.
+    MoveSpool,
     StopOtherRun,
     /// Continues a sentence that names a source.
     WithInPlace,
@@ -27,6 +30,11 @@ impl Tip {
         match self {
             Self::RegainQuorum => format!("{} {}.", self.on_host(), recovery(place)),
             _ if place.is_exec() => self.for_chart().to_owned(),
+            Self::MoveSpool => match place.flags.scratch {
+                Scratch::SpoolDir => self.on_host().to_owned(),
+                Scratch::WorkDir => Self::FreeSpace.on_host().to_owned(),
+                Scratch::Fixed => "Free space there, or write to another disk.".to_owned(),
+            },
             _ => self.on_host().to_owned(),
         }
     }
@@ -68,6 +76,10 @@ impl Tip {
                 "Free space there, but keep the old data. On this host, --work-dir \
                  moves the temporary files to another disk."
             }
+            Self::MoveSpool => {
+                "Free space there, or use a directory on another disk with --spool-dir. For the \
+                 service, pass it to setup."
+            }
             Self::StopOtherRun => "Wait for it to finish or stop it, then run this command again.",
             Self::WithInPlace => ", with --in-place for an in-place recovery",
         }
@@ -94,7 +106,9 @@ impl Tip {
                 "Correct the TLS Secret, or change tls.renew with `helm upgrade`. Then \
                  delete the release's pods (not their volumes), and run this command again."
             }
-            Self::FreeSpace => "Enlarge the pod's volume claim, and run this command again.",
+            Self::FreeSpace | Self::MoveSpool => {
+                "Enlarge the pod's volume claim, and run this command again."
+            }
             Self::StopOtherRun => {
                 "Wait for it to finish or delete its pod, then run this command again."
             }

@@ -5,10 +5,13 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use quorate_advice::{Call, Hint, Tip};
+use quorate_advice::{Call, Hint, Tip, shell};
 use quorate_client::{ClientError, EtcdError, Obstacle};
 use quorate_host::is_lookup_failure;
 use quorate_model::Refusal;
+
+pub use crate::store::cause::{StoreCause, StoreFault};
+use crate::system::spool::Spool;
 
 pub type Result<T, E = BackupError> = std::result::Result<T, E>;
 
@@ -47,7 +50,10 @@ pub enum BackupError {
         hint: Hint,
     },
     #[error("the store has no backups")]
-    EmptyStore,
+    EmptyStore {
+        /// The URLs of nearby stores that have backups.
+        others: Vec<String>,
+    },
     /// No backup matches.
     #[error("{what}")]
     NotFound {
@@ -89,33 +95,6 @@ pub enum BackupError {
     /// Another error, with a hint that fits its context better.
     #[error("{error}")]
     Hinted { error: Box<BackupError>, hint: Hint },
-}
-
-/// A store error that has its own remedy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StoreCause {
-    /// The store rejects checksum headers. A checksum mismatch is a different error.
-    NoChecksums,
-    /// The store rejects Object Lock headers on an upload, as opposed to a denied deletion.
-    NoObjectLock,
-    /// The credentials would come from an AWS profile for SSO or `aws login`.
-    SignInProfile,
-    /// No flag, variable, profile or instance role supplies credentials.
-    NoCredentials,
-    Full,
-    /// The object has as many versions as the store allows.
-    VersionLimit,
-    /// The object is in an archive storage class.
-    Archived,
-    /// The store's host name does not resolve.
-    Unresolved,
-    /// The proxy cannot be reached, or opens no tunnel.
-    Proxy,
-    CertificateUntrusted,
-    CertificateExpired,
-    CertificateName,
-    /// It is rejected for another reason, such as its key usage or its algorithm.
-    CertificateInvalid,
 }
 
 impl BackupError {
@@ -186,7 +165,7 @@ impl BackupError {
             Self::Io { .. } => 1,
             Self::Configuration { .. } => 2,
             Self::Integrity { .. } => 3,
-            Self::EmptyStore | Self::NotFound { .. } => 4,
+            Self::EmptyStore { .. } | Self::NotFound { .. } => 4,
             Self::Cluster { .. } | Self::Denied { .. } | Self::NoQuorum => 5,
             Self::Store { .. } => 6,
             Self::Refused { .. } => 7,
@@ -208,9 +187,11 @@ impl BackupError {
             | Self::Hinted { hint, .. }
             | Self::TooOld { hint, .. }
             | Self::Refused { hint, .. } => hint.clone(),
-            Self::EmptyStore => Hint::from("Check the store's location, and that its disk is mounted. If the store is new, run ")
-                .code(Call::agent(["backup", "now"]).with_cluster_and_store())
-                .then("."),
+            Self::EmptyStore { others } => other_stores_hint(others).unwrap_or_else(|| {
+                Hint::from("Check the store's location, and that its disk is mounted. If the store is new, run ")
+                    .code(Call::agent(["backup", "now"]).with_cluster_and_store())
+                    .then(".")
+            }),
             Self::NotFound { .. } => {
                 Hint::from("To see what the store has, run ").code(list_backups()).then(".")
             }
@@ -220,13 +201,16 @@ impl BackupError {
             Self::Cluster { .. } => cluster_hint(Refusal::Other),
             Self::Denied { refusal, .. } => cluster_hint(*refusal),
             Self::NoQuorum => Tip::RegainQuorum.into(),
-            Self::Store { cause, retryable, .. } => store_hint(*cause, *retryable).into(),
+            Self::Store { cause, retryable, .. } => store_hint(*cause, *retryable),
             Self::TooFewStores { .. } => Hint::from("Run ")
                 .code(Call::agent(["copy"]))
                 .then(" with all stores. If that fails, or the agent is not running, read the agent's log."),
             Self::Server { .. } => "See the end of the server's log above for the cause.".into(),
+            Self::Io { path, .. } if self.is_full() && Spool::parent_of(path).is_some() => {
+                Tip::MoveSpool.into()
+            }
             Self::Io { .. } if self.is_full() => {
-                "The disk is full. If it holds the store, `prune` deletes the backups that no retention rule keeps.".into()
+                "Free space on that disk. If it holds the store, `prune` deletes the backups that no retention rule keeps.".into()
             }
             Self::Io { source, .. } if source.kind() == ErrorKind::ReadOnlyFilesystem => {
                 "The packaged systemd unit can write only to its own directories. Add the path to ReadWritePaths with `sudo systemctl edit quorate-backup-agent`.".into()
@@ -248,7 +232,7 @@ impl BackupError {
         matches!(
             self,
             Self::Integrity { .. }
-                | Self::EmptyStore
+                | Self::EmptyStore { .. }
                 | Self::NotFound { .. }
                 | Self::Store { retryable: false, .. }
                 | Self::Io { .. }
@@ -263,6 +247,16 @@ impl BackupError {
             }
             Self::Store { cause, .. } => *cause == Some(StoreCause::Full),
             _ => false,
+        }
+    }
+
+    /// `None` unless a store has failed for a known reason.
+    pub fn store_fault(&self) -> Option<StoreFault> {
+        match self {
+            Self::Store { cause: Some(cause), .. } => Some(cause.fault()),
+            Self::Store { retryable: true, .. } => Some(StoreFault::Outage),
+            Self::Hinted { error, .. } => error.store_fault(),
+            _ => None,
         }
     }
 
@@ -289,7 +283,7 @@ impl BackupError {
             Self::Hinted { error, .. } => error.is_retryable(),
             Self::Configuration { .. }
             | Self::Integrity { .. }
-            | Self::EmptyStore
+            | Self::EmptyStore { .. }
             | Self::NotFound { .. }
             | Self::TooOld { .. }
             | Self::TooFewStores { .. }
@@ -330,52 +324,26 @@ pub(crate) fn list_backups() -> Call {
     Call::agent(["list"]).with_store()
 }
 
-fn store_hint(cause: Option<StoreCause>, retryable: bool) -> &'static str {
+fn store_hint(cause: Option<StoreCause>, retryable: bool) -> Hint {
     match cause {
-        Some(StoreCause::NoChecksums) => {
-            "This store does not support checksum headers: add --s3-checksum none. Uploads are still verified."
-        }
-        Some(StoreCause::NoObjectLock) => {
-            "Object Lock is not enabled on this bucket. Use a bucket created with `aws s3api create-bucket --object-lock-enabled-for-bucket`, or remove --object-lock-days."
-        }
-        Some(StoreCause::SignInProfile) => {
-            "Pass access keys with --s3-access-key-id-file and --s3-secret-access-key-file. To use your session instead, set the variables that `aws configure export-credentials --format env` prints."
-        }
-        Some(StoreCause::NoCredentials) => {
-            "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass --s3-access-key-id-file and --s3-secret-access-key-file. Unless the store is AWS, add --s3-endpoint."
-        }
-        Some(StoreCause::Full) => {
-            "The store is full. Add space or raise its quota. `prune` deletes the backups that no retention rule keeps."
-        }
-        Some(StoreCause::VersionLimit) => {
-            "Delete the object's noncurrent versions, or raise the store's limit."
-        }
-        Some(StoreCause::Archived) => {
-            "Retrieve the objects that `list` shows as archived, with `aws s3api restore-object` or the provider's console. Keep recent backups and deltas out of the lifecycle rule."
-        }
-        Some(StoreCause::Proxy) => {
-            "Check the proxy in HTTPS_PROXY, HTTP_PROXY or ALL_PROXY. To bypass it, add the store's host to NO_PROXY."
-        }
-        Some(StoreCause::Unresolved) => {
-            "Check the host name in --s3-endpoint or --s3-region, and the name servers in /etc/resolv.conf."
-        }
-        Some(StoreCause::CertificateUntrusted) => {
-            "--s3-cacert FILE must have the store's current CA certificate, or its self-signed certificate."
-        }
-        Some(StoreCause::CertificateExpired) => {
-            "Check this host's clock. If it is right, renew the store's certificate or its CA, and the copy in --s3-cacert."
-        }
-        Some(StoreCause::CertificateName) => {
-            "Use one of the certificate's names in --s3-endpoint, or reissue it with this name as a subjectAltName."
-        }
-        Some(StoreCause::CertificateInvalid) => {
-            "Check that --s3-cacert is the store's CA. If it is, reissue the store's certificate without this fault."
-        }
+        Some(cause) => cause.hint().into(),
         None if retryable => {
-            "Check that the store is running and reachable from this host, then run the command again."
+            "Check that the store is running, and that this host can reach that address. Then run the command again.".into()
         }
-        None => "Check the store's address, credentials and permissions.",
+        None => "Check the store's address, credentials and permissions.".into(),
     }
+}
+
+/// Where to look instead of an empty store.
+pub fn other_stores_hint(urls: &[String]) -> Option<Hint> {
+    let flags = Vec::from_iter(urls.iter().map(|url| format!("--store {}", shell::quote(url))));
+    let mount =
+        if urls.first()?.starts_with("s3://") { "" } else { "Check that its disk is mounted. " };
+    let advice = match &flags[..] {
+        [only] => format!("If they are of this cluster, pass {only}"),
+        all => format!("Pass the store of this cluster:\n  {}", all.join("\n  ")),
+    };
+    Some(format!("{mount}There are backups nearby. {advice}").into())
 }
 
 fn cluster_hint(refusal: Refusal) -> Hint {

@@ -75,10 +75,18 @@ pub fn client_files() -> Vec<ClientFiles> {
 
 /// kubeadm mounts the certificates at their host paths.
 fn api_server_pod(host: &Host) -> Option<ClientFiles> {
+    api_server_files(host, &api_server_args(&api_server_manifest(host)?))
+}
+
+pub(crate) fn api_server_manifest(host: &Host) -> Option<serde_yaml_ng::Value> {
     let manifest = host.read(&manifest_dir(host).join("kube-apiserver.yaml"), None).ok()?;
-    let pod: serde_yaml_ng::Value = serde_yaml_ng::from_str(&manifest).ok()?;
-    let command = pod["spec"]["containers"][0]["command"].as_sequence()?;
-    api_server_files(host, &Vec::from_iter(command.iter().filter_map(crate::launch::scalar)))
+    serde_yaml_ng::from_str(&manifest).ok()
+}
+
+pub(crate) fn api_server_args(pod: &serde_yaml_ng::Value) -> Vec<String> {
+    let container = &pod["spec"]["containers"][0];
+    let words = ["command", "args"].into_iter().filter_map(|field| container[field].as_sequence());
+    words.flatten().filter_map(crate::launch::scalar).collect()
 }
 
 fn api_server_files(host: &Host, args: &[String]) -> Option<ClientFiles> {

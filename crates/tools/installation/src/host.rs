@@ -104,6 +104,12 @@ impl Host {
         })
     }
 
+    pub fn group_name(&self, gid: u32) -> Option<String> {
+        let groups = fs::read_to_string(self.path("/etc/group")).ok()?;
+        let line = groups.lines().find(|line| line.split(':').nth(2) == Some(&gid.to_string()))?;
+        line.split(':').next().map(str::to_owned)
+    }
+
     /// Whether an account's files and processes are trusted. `service` is the account that a
     /// trusted unit, manifest or container runs the server as.
     pub fn trusts(&self, uid: u32, service: Option<Owner>) -> bool {

@@ -10,10 +10,12 @@
 //! `attempt` asks a member's supervisor how its last starts went, and `boot` whether it would start the member after a
 //! reboot. `next_start` has the settings of that start.
 
+mod accounts;
 mod attempt;
 mod boot;
 mod candidate;
 mod clients;
+mod cluster_files;
 mod credentials;
 mod data_search;
 mod describe;
@@ -33,12 +35,14 @@ mod sources;
 pub mod syntax;
 mod user_recovery;
 
+pub use accounts::Accounts;
 pub use attempt::{
     Attempt, Ending, LogLine, Restarts, Writer, last_attempt, requested_stops, restarts,
     unit_journal,
 };
 pub use boot::{BootObstacle, boot_obstacle, mounted_by_hand};
 pub use clients::{ClientFiles, LocalClient, client_files, local_clients, local_clients_in};
+pub use cluster_files::{ClusterFile, FileRole, cluster_files, cluster_files_in};
 pub use detection::{
     DetectError, Detection, Problem, ProblemKind, detect, detect_in, detect_with_ephemeral,
     host_root,

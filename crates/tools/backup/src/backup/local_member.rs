@@ -53,6 +53,10 @@ impl LocalMember {
         complete.map(Self::of).find_map(|member| member.listed_in(survey))
     }
 
+    pub fn name(&self) -> &str {
+        &self.installation.member_name
+    }
+
     fn of(found: &Installation) -> Self {
         let urls = [&found.peer_urls[..], &found.advertised_client_urls, &found.endpoints].concat();
         let urls = urls.into_iter().filter(|url| !url.contains(['@', '?'])).collect();

@@ -24,12 +24,13 @@ use crate::catalogue::Catalogue;
 use crate::error::{BackupError, Result};
 use crate::format::fingerprint::StateDigest;
 use crate::format::manifest::{Manifest, Verdict};
-use crate::format::packing::Packing;
+use crate::format::packing::{Compression, Packing};
 use crate::format::pin::Pin;
 use crate::format::timeline_name::selector;
 use crate::snapshot::{SnapshotContent, SnapshotHistory, blocking, inspect_with_state};
 use crate::store::{Replica, SnapshotStore};
 use crate::system::file_hash::hash_file;
+use crate::system::space::{Job, Sizes};
 use crate::system::spool::Spool;
 use crate::timeline::{Capture, Evidence, Placement, WatchLink, mark_superseded, place};
 
@@ -41,6 +42,8 @@ pub struct BackupOptions {
     pub packing: Packing,
     /// Files and directories to store with the snapshot.
     pub include: Vec<PathBuf>,
+    /// Exempts the backup from retention.
+    pub pins: bool,
     /// Suppresses the warning about a new timeline, which every recovery starts.
     pub expects_new_timeline: bool,
 }
@@ -110,6 +113,8 @@ pub async fn take_with_watch(
             Err(error) => {
                 tracing::warn!(endpoint = %state.endpoint, %error, "snapshot failed, trying the next member if there is one");
                 last_error = error;
+                // The next attempt needs the space. Dropping the spool removes what is left.
+                let _ = [&file, &object].map(std::fs::remove_file);
             }
         }
     }
@@ -152,6 +157,31 @@ struct Context<'a> {
 }
 
 impl Context<'_> {
+    fn require_space(&self, state: &MemberState, spool: &Path) -> Result<()> {
+        let Packing { compression, keys } = &self.options.packing;
+        let database = state.size_bytes;
+        let previous = self.catalogue.current_timeline(&state.cluster_id.to_string());
+        let previous = previous.and_then(|timeline| self.catalogue.newest_of(timeline));
+        let previous = previous.map(|backup| &backup.snapshot).filter(|snapshot| {
+            snapshot.stored.as_ref().is_some_and(|stored| stored.compression == *compression)
+        });
+        let packed = match compression {
+            Compression::None if keys.encrypts() => database,
+            Compression::None => 0,
+            // A guess must not refuse a backup that fits. If it is too low, the backup stops at the reserve.
+            Compression::Zstd => previous.map_or(database / 20, |previous| {
+                let ratio = previous.object_bytes() as f64 / previous.size_bytes.max(1) as f64;
+                (database as f64 * ratio) as u64
+            }),
+        };
+        let replicas = self.store.replicas().iter().map(|replica| replica.store.as_ref());
+        let directories = replicas.chain([self.store]).filter_map(|store| store.directory());
+        // One store on a full disk must not keep the backup from the others.
+        let is_needed = self.store.n_needed() >= self.store.replicas().len();
+        let stores = &Vec::from_iter(directories.filter(|_| is_needed));
+        Job::Backup { stores }.require_space(Sizes { database, packed, deltas: 0 }, spool)
+    }
+
     /// Streams from one member, verifies and packs the file, has a majority confirm it, and finds its timeline.
     async fn take_from(
         &self,
@@ -161,6 +191,7 @@ impl Context<'_> {
         started_at: Timestamp,
     ) -> Result<(Manifest, Placement)> {
         let Self { client, survey, store, catalogue, options, watch_link } = *self;
+        self.require_space(state, file.parent().unwrap_or(file))?;
         let attempt_started = tokio::time::Instant::now();
         let (kv, source) = connect_source(client, survey, state).await.map_err(|error| {
             let what = format!("snapshot of {}: {error}", state.endpoint);
@@ -248,7 +279,7 @@ pub async fn store_snapshot(
     pack_and_upload(manifest, placement, store, file, options, spool.path()).await
 }
 
-/// Stores a snapshot file that another tool wrote. The backup is pinned, so retention never deletes it.
+/// Stores a snapshot file that another tool wrote.
 pub async fn store_import(
     store: &dyn SnapshotStore,
     catalogue: &Catalogue,
@@ -258,7 +289,6 @@ pub async fn store_import(
 ) -> Result<Manifest> {
     let ExternalSnapshot { file, content, manifest } = snapshot;
     let placement = place_file(catalogue, &manifest, &file, &content)?;
-    Pin::Manual.set(store, &manifest).await?;
     pack_and_upload(manifest, placement, store, &file, options, spool).await
 }
 
@@ -355,6 +385,9 @@ async fn upload_to_store(
     }
     upload(store, &manifest.snapshot, object, options.read_back).await?;
     included::upload(store, manifest, spool).await?;
+    if options.pins {
+        Pin::Manual.set(store, manifest).await?;
+    }
     manifest.finished_at = Timestamp::now();
     write_manifest(store, manifest).await?;
     mark_superseded(store, manifest).await;

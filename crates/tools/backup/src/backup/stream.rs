@@ -18,9 +18,9 @@ use tokio::task::JoinHandle;
 use super::upload::packed_path;
 use crate::error::{BackupError, Result};
 use crate::format::packing::{Packing, StoredFacts, pack_from};
-use crate::system::durable::free_bytes;
 use crate::system::growing_file::{self, Growth};
 use crate::system::progress::Progress;
+use crate::system::space::Limited;
 
 /// Idle timeout of the snapshot stream.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -87,14 +87,14 @@ pub async fn stream(
     expected_bytes: u64,
     packing: &Packing,
 ) -> Result<Streamed> {
-    check_free_space(target, expected_bytes)?;
     let cluster_error =
         |what: String| BackupError::Cluster { what: format!("snapshot of {endpoint}: {what}") };
     let failed = |error| BackupError::request(format!("snapshot of {endpoint}: {error}"), &error);
     let mut snapshot = member.snapshot().await.map_err(failed)?;
     let (file, growth, tail) = growing_file::create(target)?;
     let (batches, queue) = mpsc::channel(QUEUE_BATCHES);
-    let writing = tokio::task::spawn_blocking(move || write_chunks(&file, growth, queue));
+    let path = target.to_owned();
+    let writing = tokio::task::spawn_blocking(move || write_chunks(&file, &path, growth, queue));
     let mut packer = Packer::start(tail, target, packing);
     let progress = Progress::bytes("receiving the snapshot", expected_bytes);
     let (mut captured_at, mut batch) = (None, Vec::new());
@@ -132,28 +132,15 @@ pub async fn stream(
 
 fn write_chunks(
     file: &File,
+    path: &Path,
     growth: Growth,
     mut queue: mpsc::Receiver<Vec<Bytes>>,
 ) -> io::Result<()> {
-    let mut paced = growth.announcing(PacedFile::new(file));
+    let mut paced = growth.announcing(Limited::new(PacedFile::new(file), path));
     while let Some(batch) = queue.blocking_recv() {
         paced.write_all(&batch.concat())?;
     }
     file.sync_all()
-}
-
-fn check_free_space(target: &Path, expected_bytes: u64) -> Result<()> {
-    let directory = target.parent().unwrap_or(Path::new("."));
-    let free = free_bytes(directory)?;
-    // The member may grow while it streams.
-    let needed = expected_bytes + expected_bytes / 10;
-    if free >= needed {
-        return Ok(());
-    }
-    Err(BackupError::refused(
-        format!("{} has {free} bytes free, the snapshot needs {needed}", directory.display()),
-        "Free space there, or choose another directory with --spool-dir.",
-    ))
 }
 
 #[cfg(test)]

@@ -37,6 +37,15 @@ impl Catalogue {
         Self::read_as_of(store, Timestamp::now()).await
     }
 
+    /// For a command that needs backups. If there are none, the error names the nearby stores that have some.
+    pub async fn read_expecting_backups(store: &dyn SnapshotStore) -> Result<Self> {
+        let catalogue = Self::read(store).await?;
+        if catalogue.is_empty() && catalogue.timelines.is_empty() {
+            return Err(BackupError::EmptyStore { others: store.nearby_stores().await });
+        }
+        Ok(catalogue)
+    }
+
     /// Dates in the store are compared with `now`.
     pub async fn read_as_of(store: &dyn SnapshotStore, now: Timestamp) -> Result<Self> {
         let objects = store.list().await?;
@@ -56,7 +65,7 @@ impl Catalogue {
                     timeline.deltas.push(delta);
                 }
             } else if let ObjectKind::Snapshot(id) = object_kind(&object.name) {
-                if !with_manifest.contains(&id) {
+                if is_own(&object.name) && !with_manifest.contains(&id) {
                     catalogue.unfinished.push(object.clone());
                 }
             } else if let Some(directory) = unreadable_directory(&object.name) {
@@ -148,8 +157,12 @@ impl Catalogue {
         }
         // Each entry: the backup's ID, its manifest object, and the index's cached copy, if any.
         let mut manifests = Vec::new();
+        let mut with_manifest = BTreeSet::new();
         for object in objects {
-            if let ObjectKind::Manifest(id) = object_kind(&object.name) {
+            let ObjectKind::Manifest(id) = object_kind(&object.name) else { continue };
+            // Even a manifest that was moved away keeps its snapshot from being pruned as unfinished.
+            with_manifest.insert(id.clone());
+            if is_own(&object.name) {
                 manifests.push((id, object.clone(), index.take(object)));
             }
         }
@@ -161,9 +174,7 @@ impl Catalogue {
                 }
             })
             .buffered(CONCURRENT_READS);
-        let mut with_manifest = BTreeSet::new();
         while let Some((id, read, object, is_indexed)) = reads.next().await {
-            with_manifest.insert(id.clone());
             match read {
                 Ok(manifest) => self.add(manifest, object, is_indexed, sizes),
                 // Another agent has pruned it since the listing.
@@ -272,6 +283,11 @@ impl Timeline {
     }
 }
 
+/// A backup's objects are directly in their timeline's directory. At another depth, they belong to a store above or below this one.
+fn is_own(name: &str) -> bool {
+    name.matches('/').count() == 1
+}
+
 /// Reads every store's copy, because a store that rejects writes keeps an old one.
 async fn newest_checkpoint(store: &dyn SnapshotStore, object: &str) -> Option<Checkpoint> {
     let available = store.replicas().iter().filter(|replica| !replica.is_unavailable());
@@ -311,18 +327,7 @@ async fn read_manifest(store: &dyn SnapshotStore, name: &str) -> Result<Manifest
     };
     let manifest = Manifest::decode(name, &bytes)?;
     // A manifest that was moved or copied would lead prune and restore to the wrong objects.
-    let own_name = manifest.object();
-    if let Some(prefix) = name.strip_suffix(&own_name).and_then(|rest| rest.strip_suffix('/')) {
-        let what = format!("{own_name} is a backup of another store: append /{prefix} to --store");
-        return Err(BackupError::damaged(what));
-    }
-    if own_name.ends_with(&format!("/{name}")) {
-        let what = format!(
-            "{name} belongs to the parent store: remove the last path component from --store"
-        );
-        return Err(BackupError::damaged(what));
-    }
-    if own_name != name {
+    if manifest.object() != name {
         return Err(BackupError::damaged(format!("manifest {name} belongs to {}", manifest.id)));
     }
     Ok(manifest)

@@ -105,6 +105,16 @@ impl Keys {
         Ok(Self { recipients, identities: Arc::new(identities) })
     }
 
+    /// Without recipients, encrypts as an earlier backup was. `earlier` is empty if its release did not record them.
+    pub fn or_encrypting_to(&self, earlier: &[String]) -> Result<Self> {
+        if self.encrypts() {
+            return Ok(self.clone());
+        }
+        let names = if earlier.is_empty() { self.identities() } else { earlier.to_vec() };
+        let recipients = names.iter().map(|name| name.parse()).collect::<Result<_>>()?;
+        Ok(Self { recipients, ..self.clone() })
+    }
+
     /// True if new backups are encrypted.
     pub fn encrypts(&self) -> bool {
         !self.recipients.is_empty()

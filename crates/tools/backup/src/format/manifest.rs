@@ -16,6 +16,7 @@ use crate::format::installation_facts::{InstallationFacts, ignore_unreadable};
 use crate::format::origin::{Lineage, Origin};
 use crate::format::packing::StoredFacts;
 use crate::system::file_hash::{Sha256, hex};
+use crate::system::space::Sizes;
 
 /// Marks the file as ours.
 const FORMAT: &str = "quorate-backup-manifest";
@@ -116,6 +117,11 @@ pub struct SnapshotFacts {
 }
 
 impl SnapshotFacts {
+    pub fn sizes(&self) -> Sizes {
+        let packed = self.stored.as_ref().map_or(0, |stored| stored.size_bytes);
+        Sizes { database: self.size_bytes, packed, deltas: 0 }
+    }
+
     /// Size of the object in the store, in bytes.
     pub fn object_bytes(&self) -> u64 {
         self.stored.as_ref().map_or(self.size_bytes, |stored| stored.size_bytes)

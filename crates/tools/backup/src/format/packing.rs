@@ -11,6 +11,7 @@ use crate::format::encryption::{Keys, describe_recipients};
 use crate::system::durable::create_private_file;
 use crate::system::file_hash::{Sha256, hex};
 use crate::system::progress::Progress;
+use crate::system::space::{Allowance, Limited};
 
 /// zstd's default. It halves typical data at disk speed.
 const ZSTD_LEVEL: i32 = 3;
@@ -86,7 +87,10 @@ pub fn pack(source: &Path, target: &Path, packing: &Packing) -> Result<StoredFac
 
 /// Like [`pack`], for any input.
 pub(crate) fn pack_from(input: impl Read, target: &Path, packing: &Packing) -> Result<StoredFacts> {
-    let output = Hashing { file: create_private_file(target)?, hasher: Sha256::new(), n_bytes: 0 };
+    // age would hide the cause if the disk is full at its header.
+    Allowance::new(target).take(0).map_err(BackupError::io("write", target))?;
+    let file = Limited::new(create_private_file(target)?, target);
+    let output = Hashing { file, hasher: Sha256::new(), n_bytes: 0 };
     let is_encrypted = packing.keys.encrypts();
     let written = || -> io::Result<Hashing> {
         if is_encrypted {
@@ -132,7 +136,7 @@ pub fn unpack(source: &Path, target: &Path, facts: &StoredFacts, keys: &Keys) ->
 /// Like [`unpack`], for a target that is already open.
 pub(crate) fn unpack_into(
     source: &Path,
-    (mut output, target): (impl Write, &Path),
+    (output, target): (impl Write, &Path),
     facts: &StoredFacts,
     keys: &Keys,
 ) -> Result<()> {
@@ -151,6 +155,7 @@ pub(crate) fn unpack_into(
         let decoder = zstd::Decoder::new(input).map_err(BackupError::io("read", source))?;
         input = Box::new(decoder);
     }
+    let mut output = Limited::new(output, target);
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let n_read = input.read(&mut buffer).map_err(|error| {
@@ -165,7 +170,7 @@ pub(crate) fn unpack_into(
 
 /// A writer that counts and hashes what goes through it.
 struct Hashing {
-    file: File,
+    file: Limited<File>,
     hasher: Sha256,
     n_bytes: u64,
 }

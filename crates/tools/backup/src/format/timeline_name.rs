@@ -8,6 +8,11 @@ pub fn cluster_of(timeline: &str) -> &str {
     timeline.split('.').next().unwrap_or_default()
 }
 
+/// Whether a directory has the name of a timeline.
+pub fn is_timeline(name: &str) -> bool {
+    u64::from_str_radix(cluster_of(name), 16).is_ok() || super::import_facts::is_imported(name)
+}
+
 pub fn number(timeline: &str) -> u32 {
     timeline.split_once('.').and_then(|(_, number)| number.parse().ok()).unwrap_or(1)
 }

@@ -26,6 +26,7 @@ use crate::snapshot::{
 use crate::store::SnapshotStore;
 use crate::system::durable::create_private_dir;
 use crate::system::progress::Progress;
+use crate::system::space::Job;
 
 pub struct Request<'a> {
     pub store: &'a dyn SnapshotStore,
@@ -143,6 +144,7 @@ pub async fn materialize(request: &Request<'_>, catalogue: &Catalogue) -> Result
 /// Downloads and verifies the base backup, and applies the plan's deltas to it.
 async fn execute(attempts: &Attempts<'_>, plan: &Plan) -> Result<Materialized, Failure> {
     let Attempts { request, catalogue, scratch_dir, .. } = attempts;
+    Job::Download.require_space(plan.sizes(), scratch_dir)?;
     let (base, mut file) = (&plan.base, scratch_dir.join("base.db"));
     let read = fetch_verified(request.store, &base.snapshot, &file, request.keys);
     let read = quarantine_if_damaged(request.store, catalogue, base, read.await).await;

@@ -16,10 +16,8 @@ mod windows;
 
 pub use materialize::{Materialized, Request, materialize};
 pub use refusal::Refusal;
-pub use resolver::{Target, find_backup, resolve, restorable_revision, select_timeline};
+pub use resolver::{Plan, Target, find_backup, resolve, restorable_revision, select_timeline};
 pub use view::open_view;
 pub use windows::{Window, windows, windows_of};
 #[cfg(test)]
-pub use {
-    materialize::Failure, materialize::replay_object, replay::Replay, resolver::Plan, rows::Rows,
-};
+pub use {materialize::Failure, materialize::replay_object, replay::Replay, rows::Rows};

@@ -75,7 +75,7 @@ impl From<Refusal> for BackupError {
                     run_list("Select a backup by its ID. To see the IDs"),
                 );
             }
-            Refusal::EmptyStore => return Self::EmptyStore,
+            Refusal::EmptyStore => return Self::EmptyStore { others: Vec::new() },
             Refusal::NoSuchCluster(id) => format!("the store has no backups of cluster {id}"),
             Refusal::NoSuchBackup { id, damage: None } => format!("backup {id} not found"),
             Refusal::NoSuchBackup { id, damage: Some(damage) } => {

@@ -16,6 +16,7 @@ use crate::format::delta::DeltaName;
 use crate::format::import_facts::is_imported;
 use crate::format::manifest::Manifest;
 use crate::format::timeline_name::{cluster_of, in_scope, is_of, number, selector};
+use crate::system::space::Sizes;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
@@ -61,6 +62,13 @@ impl Plan {
     /// The last revision that the plan's objects contain.
     pub fn last_revision(&self) -> i64 {
         self.deltas.last().map_or(self.base.snapshot.revision, |delta| delta.last)
+    }
+
+    pub fn sizes(&self) -> Sizes {
+        Sizes {
+            deltas: self.deltas.iter().map(|delta| delta.size).sum(),
+            ..self.base.snapshot.sizes()
+        }
     }
 
     fn of_backup(base: &Manifest) -> Self {

@@ -28,6 +28,7 @@ use crate::policy::quota::has_room_for_history;
 use crate::snapshot::file_error;
 use crate::system::durable::create_private_file;
 use crate::system::progress::Progress;
+use crate::system::space::{Allowance, Limited};
 
 /// The fastest level, because the file is temporary.
 const ZSTD_LEVEL: i32 = 1;
@@ -37,7 +38,7 @@ const ROW_HEADER_BYTES: usize = 16;
 /// The rows that follow a base backup.
 pub struct Rows {
     path: PathBuf,
-    file: BufWriter<zstd::Encoder<'static, File>>,
+    file: BufWriter<zstd::Encoder<'static, Limited<File>>>,
     /// The recorded TTLs, by lease ID.
     ttls: BTreeMap<i64, i64>,
     n_bytes: u64,
@@ -48,7 +49,8 @@ pub struct Rows {
 impl Rows {
     pub fn create(directory: &Path) -> Result<Self> {
         let path = directory.join("rows.zst");
-        let encoder = zstd::Encoder::new(create_private_file(&path)?, ZSTD_LEVEL);
+        let encoder =
+            zstd::Encoder::new(Limited::new(create_private_file(&path)?, &path), ZSTD_LEVEL);
         let file = BufWriter::new(encoder.map_err(BackupError::io("write", &path))?);
         let last_revision = Revision::default();
         Ok(Self { path, file, ttls: BTreeMap::new(), n_bytes: 0, has_put: false, last_revision })
@@ -127,9 +129,11 @@ impl Merged<'_> {
         names.extend([bucket::KEY, bucket::LEASE, bucket::META].map(str::to_owned));
         // The bucket of keys sorts before that of leases.
         let mut used_leases = BTreeSet::new();
+        let mut allowance = Allowance::new(self.target);
         for name in &names {
             image.begin_bucket(name).map_err(|error| self.write_error(error))?;
             let mut push = |(key, value): Row| {
+                allowance.take(key.len() + value.len()).map_err(|error| self.write_error(error))?;
                 image.push(&key, &value).map_err(|error| self.write_error(error))
             };
             match name.as_str() {

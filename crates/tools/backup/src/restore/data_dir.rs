@@ -14,10 +14,10 @@ use serde::Serialize;
 
 use crate::error::{BackupError, Result};
 use crate::snapshot::{SnapshotContent, blocking, file_error};
-use crate::system::durable::{existing_ancestor, free_bytes};
 use crate::system::file_hash::hex;
 use crate::system::mount_point::Staging;
 use crate::system::progress::Progress;
+use crate::system::space::{Job, Sizes};
 
 /// The default revision bump. If lost revisions were reused for other changes, client caches would
 /// silently miss them. OpenShift uses the same amount.
@@ -93,7 +93,9 @@ pub async fn restore(
     target: &Target,
 ) -> Result<RestoredMember> {
     check_is_inspected(snapshot, content)?;
-    check_free_space(snapshot, &target.data_dir)?;
+    let database = snapshot.metadata().map_err(BackupError::io("read", snapshot))?.len();
+    let job = Job::WriteDataDir { data_dir: &target.data_dir };
+    job.require_space(Sizes { database, ..Sizes::default() }, snapshot)?;
     let data_dir = DataDir::new(&target.data_dir, target.wal_dir.as_deref());
     let staging = Staging::begin(&data_dir)?;
     let data_dir = staging.as_ref().map_or(data_dir, |staging| staging.data_dir.clone());
@@ -169,21 +171,6 @@ fn check_is_inspected(snapshot: &Path, content: &SnapshotContent) -> Result<()> 
         return Ok(());
     }
     Err(BackupError::damaged(format!("{} no longer has the sha256 {expected}", snapshot.display())))
-}
-
-fn check_free_space(snapshot: &Path, data_dir: &Path) -> Result<()> {
-    /// The first WAL segment is preallocated (64 MB), and etcd creates a second one at startup.
-    const LOG_BYTES: u64 = 128_000_000;
-    let size = std::fs::metadata(snapshot).map_err(BackupError::io("read", snapshot))?.len();
-    let existing = existing_ancestor(data_dir);
-    let (free, needed) = (free_bytes(existing)?, size + LOG_BYTES);
-    if free >= needed {
-        return Ok(());
-    }
-    Err(BackupError::refused(
-        format!("{} has {free} bytes free, the restore needs {needed}", existing.display()),
-        "Free space there, or restore into another directory.",
-    ))
 }
 
 fn restore_error(error: FileError) -> BackupError {

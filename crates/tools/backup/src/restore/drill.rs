@@ -23,6 +23,7 @@ use crate::restore::data_dir::{Target, restore, token_for};
 use crate::restore::loopback_server::{LoopbackOptions, LoopbackServer, is_auth_error};
 use crate::snapshot::SnapshotContent;
 use crate::store::SnapshotStore;
+use crate::system::space::{Job, Sizes, while_free};
 
 pub const SERVERS: [&str; 2] = ["quorate-server", "etcd"];
 const NAME: &str = "drill";
@@ -96,6 +97,7 @@ impl Drill<'_> {
     pub async fn run(&self, request: &Request<'_>, catalogue: &Catalogue) -> Result<DrillReport> {
         let started = Instant::now();
         let plan = resolve(catalogue, request.scope, request.target)?;
+        Job::Drill { server: self.binary }.require_space(plan.sizes(), request.directory)?;
         let mut state = Box::pin(materialize(request, catalogue)).await?;
         // A restore falls back to older objects. A drill is there to report that it would have to.
         let is_older = state.content.revision < plan.last_revision()
@@ -120,6 +122,9 @@ impl Drill<'_> {
         let started = Instant::now();
         let ExternalSnapshot { file, content, manifest } =
             ExternalSnapshot::open_and_warn(path, directory).await?;
+        let (database, server) = (manifest.snapshot.size_bytes, self.binary);
+        Job::DrillFile { server }
+            .require_space(Sizes { database, ..Sizes::default() }, directory)?;
         let (as_of, warnings, skipped) = (manifest.started_at, Vec::new(), Vec::new());
         let state = Materialized { base: manifest, file, content, as_of, warnings, skipped };
         let report = Box::pin(self.boot(&state, directory, started)).await?;
@@ -145,7 +150,7 @@ impl Drill<'_> {
         };
         restore(&state.file, &state.content, &target).await?;
         let quota_bytes = state.quota_to_set()?.or(state.base.quota_bytes);
-        let server = LoopbackServer::start(&LoopbackOptions {
+        let options = LoopbackOptions {
             binary: self.binary.to_owned(),
             data_dir,
             name: NAME.into(),
@@ -153,13 +158,15 @@ impl Drill<'_> {
             quota_bytes,
             log_file: directory.join("server.log"),
             credentials: self.credentials.clone(),
-        })
-        .await?;
-        let tested = test(&server, state, started, self.place).await;
-        let stopped = server.stop().await;
-        let report = tested?;
-        stopped?;
-        Ok(DrillReport { quota_bytes, ..report })
+        };
+        let serve = async {
+            let server = LoopbackServer::start(&options).await?;
+            let tested = test(&server, state, started, self.place).await;
+            let stopped = server.stop().await;
+            let report = tested?;
+            stopped.map(|()| DrillReport { quota_bytes, ..report })
+        };
+        while_free(directory, Box::pin(serve)).await
     }
 }
 

@@ -14,6 +14,7 @@ use crate::store::{SnapshotStore, healthy_first};
 use crate::system::file_hash::{Sha256, hash_file, hex};
 use crate::system::growing_file;
 use crate::system::progress::Progress;
+use crate::system::space::Job;
 
 const BUFFER_BYTES: usize = 128 << 10;
 
@@ -25,6 +26,7 @@ pub async fn fetch(
     target: &Path,
     keys: &Keys,
 ) -> Result<()> {
+    Job::Download.require_space(snapshot.sizes(), target.parent().unwrap_or(target))?;
     let replicas = healthy_first(store);
     let Some((last, others)) = replicas.split_last() else {
         return fetch_from(store, snapshot, target, keys).await;

@@ -15,12 +15,17 @@ use jiff::Timestamp;
 use quorate_client::PacedFile;
 
 use super::directory_write::write_object;
+use super::generations::{Bucket, Detail, Overwrite, Version};
 use super::options::STORE_TIMEOUT;
+use super::search::{Entries, find_stores};
 use super::snapshot_store::{ObjectFacts, SnapshotStore, StoredObject, check_name};
 use crate::error::{BackupError, Result};
+use crate::format::delta::DeltaName;
+use crate::format::timeline_name::is_timeline;
 use crate::system::durable::{PART_SUFFIX, create_private_file};
 use crate::system::file_hash::{Sha256, hex};
 use crate::system::progress::Progress;
+use crate::system::space::{Allowance, Limited};
 
 const CHUNK_BYTES: usize = 1 << 20;
 /// A timeline's directory that cannot be read is listed as one object with this suffix. Skipping it would hide that the timeline exists.
@@ -124,7 +129,7 @@ impl SnapshotStore for DirectoryStore {
             write_object(&root, &target, |output, part| {
                 match copy(
                     (&mut input, &source),
-                    (&mut PacedFile::new(output), part),
+                    (&mut Limited::new(PacedFile::new(output), part), part),
                     bytes_copied,
                 )? {
                     copied if copied == size => Ok(()),
@@ -140,7 +145,14 @@ impl SnapshotStore for DirectoryStore {
 
     async fn put_bytes(&self, name: &str, bytes: Bytes) -> Result<()> {
         let (root, target) = (self.root.clone(), self.path(name)?);
+        let is_delta = DeltaName::parse(name, 0).is_some();
         self.blocking(move || {
+            // The other small objects do not add up, and pruning needs to write them.
+            if is_delta {
+                Allowance::new(&root)
+                    .take(bytes.len())
+                    .map_err(BackupError::io("write", &target))?;
+            }
             write_object(&root, &target, |output, _| {
                 output.write_all(&bytes).map_err(BackupError::io("write", &target))
             })
@@ -229,6 +241,18 @@ impl SnapshotStore for DirectoryStore {
         .await
     }
 
+    async fn nearby_stores(&self) -> Vec<String> {
+        let root = self.root.display().to_string();
+        // A missing directory may be misspelt. Otherwise, its neighbours are not searched.
+        let parent = self.root.parent().filter(|_| !self.root.exists());
+        let start = parent.map_or(root, |parent| parent.display().to_string());
+        let list = async |path: String| {
+            self.blocking(move || Ok(entries(Path::new(&path)))).await.unwrap_or_default()
+        };
+        let found = find_stores(vec![start.trim_end_matches('/').to_owned()], list).await;
+        found.into_iter().filter(|path| Path::new(path) != self.root).collect()
+    }
+
     async fn sweep_unfinished(&self, before: Timestamp) -> Result<usize> {
         let root = self.root.clone();
         self.blocking(move || {
@@ -247,6 +271,50 @@ impl SnapshotStore for DirectoryStore {
     }
 }
 
+#[async_trait]
+impl Bucket for DirectoryStore {
+    async fn read_version(&self, name: &str, detail: Detail) -> Result<Option<Version>> {
+        let Some(object) = self.stat(name).await? else { return Ok(None) };
+        let content = match detail {
+            Detail::Metadata => None,
+            Detail::Content => self.observe(name).await?,
+        };
+        Ok(Some(Version { object, number: 0, content }))
+    }
+
+    async fn write_version(
+        &self,
+        name: &str,
+        bytes: Bytes,
+        _number: u32,
+        overwrite: Overwrite<'_>,
+    ) -> Result<bool> {
+        match overwrite {
+            Overwrite::Always => self.put_bytes(name, bytes).await.map(|()| true),
+            Overwrite::IfUnchanged(previous) => self.replace(name, bytes, previous).await,
+        }
+    }
+
+    async fn names_after(&self, prefix: &str, after: &str) -> Result<Vec<String>> {
+        let (directory, _) = prefix.rsplit_once('/').unwrap_or_default();
+        let path = self.path(directory)?;
+        let files = self.blocking(move || Ok(entries(&path).files)).await?;
+        let names = files.into_iter().map(|file| format!("{directory}/{file}"));
+        Ok(names.filter(|name| name.starts_with(prefix) && name.as_str() > after).collect())
+    }
+}
+
+/// Empty if the directory cannot be read. Symlinks are not followed.
+fn entries(directory: &Path) -> Entries {
+    let mut entries = Entries::default();
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
+        let names = if is_directory { &mut entries.directories } else { &mut entries.files };
+        names.extend(entry.file_name().into_string());
+    }
+    entries
+}
+
 /// If the listed name is the placeholder for an unreadable directory, returns that directory.
 pub fn unreadable_directory(name: &str) -> Option<&str> {
     name.strip_suffix(UNREADABLE_SUFFIX)
@@ -254,8 +322,7 @@ pub fn unreadable_directory(name: &str) -> Option<&str> {
 
 /// Whether the name is inside a timeline's directory. Other directories, such as `lost+found`, are ignored.
 fn is_in_timeline(name: &str) -> bool {
-    let cluster_id = name.split(['/', '.']).next().unwrap_or_default();
-    u64::from_str_radix(cluster_id, 16).is_ok()
+    is_timeline(name.split('/').next().unwrap_or_default())
 }
 
 fn object_name(root: &Path, path: &Path) -> Option<String> {

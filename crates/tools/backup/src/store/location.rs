@@ -54,14 +54,16 @@ impl std::fmt::Display for StoreLocation {
     }
 }
 
-/// Opens the store. No request is sent yet.
+/// Opens the store, even if it is down.
 pub async fn open_store(
     location: &StoreLocation,
     options: &S3Options,
 ) -> Result<Arc<dyn SnapshotStore>> {
     Ok(match location {
         StoreLocation::Directory(path) => {
-            Arc::new(DirectoryStore::new(path).with_timeout(options.timeout))
+            let directory = DirectoryStore::new(path).with_timeout(options.timeout);
+            // A directory keeps no versions, but may be the copy of a bucket that does.
+            Arc::new(GenerationalStore::new(directory))
         }
         StoreLocation::S3 { bucket, prefix } => {
             Arc::new(GenerationalStore::new(S3Store::open(bucket, prefix, options).await?))

@@ -1,6 +1,7 @@
 //! The store interface and its backends: a directory and S3.
 
 mod availability;
+pub(crate) mod cause;
 mod directory;
 mod directory_write;
 pub(crate) mod generations;
@@ -8,6 +9,7 @@ mod location;
 mod multi_store;
 mod options;
 mod s3;
+mod search;
 mod shared_pins;
 mod snapshot_store;
 mod spec;
@@ -18,7 +20,7 @@ pub use generations::VERSIONS_MAX;
 pub use location::{StoreLocation, open_store};
 pub use multi_store::MultiStore;
 pub use options::{AccessKeys, LockMode, ObjectLock, S3Checksum, S3Options, STORE_TIMEOUT};
-pub use s3::{S3Store, http_client};
+pub use s3::{AwsSettings, DETAILS, FoundKeys, KeyOrigin, S3Store, http_client};
 pub use shared_pins::PinsAcrossStores;
 pub use snapshot_store::{
     ObjectFacts, Observed, Replica, RequiredSetting, SnapshotStore, StoredObject, check_name,

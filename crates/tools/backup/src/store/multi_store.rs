@@ -110,6 +110,10 @@ impl SnapshotStore for MultiStore {
         self.n_needed
     }
 
+    async fn nearby_stores(&self) -> Vec<String> {
+        futures::future::join_all(self.stores().map(|store| store.nearby_stores())).await.concat()
+    }
+
     async fn put_file(&self, name: &str, source: &Path, facts: &ObjectFacts) -> Result<()> {
         every!(self, store => store.put_file(name, source, facts))
     }

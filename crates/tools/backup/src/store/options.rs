@@ -3,15 +3,17 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::KeyOrigin;
+
 /// Default timeout for a store that does not respond.
 pub const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Options of an S3 store. Unset options come from the AWS environment, profile files and instance roles.
+/// Options of an S3 store.
 #[derive(Clone, Debug)]
 pub struct S3Options {
     /// Endpoint URL of an S3-compatible store. Defaults to AWS.
     pub endpoint: Option<String>,
-    /// Falls back to the environment, then to `us-east-1`.
+    /// Defaults to the one that the store asks for.
     pub region: Option<String>,
     /// Put the bucket in the path instead of the host name. This is the default with a custom endpoint.
     pub path_style: Option<bool>,
@@ -27,6 +29,15 @@ pub struct S3Options {
     pub key_files: Option<(PathBuf, PathBuf)>,
     /// Keys that a person has typed. They take precedence over all others.
     pub typed_keys: Option<AccessKeys>,
+    /// Whether the variables and the profile of the AWS CLI fill in what is unset. If not, only an instance role can
+    /// take the place of keys.
+    pub reads_aws_settings: bool,
+    /// Says which keys on this host are not used, and why. Errors about credentials repeat it.
+    pub unused_keys: Option<String>,
+    /// Where the key in `key_files` is from, if those are temporary copies.
+    pub key_origin: Option<KeyOrigin>,
+    /// The options in the store's URL, from the `?` on. The URLs of nearby stores repeat them.
+    pub query: String,
     /// The Object Lock to set on every backup.
     pub lock: Option<ObjectLock>,
     /// Timeout for a store that does not respond. A transfer that makes progress may take longer.
@@ -45,6 +56,10 @@ impl Default for S3Options {
             ca_file: None,
             key_files: None,
             typed_keys: None,
+            reads_aws_settings: true,
+            unused_keys: None,
+            key_origin: None,
+            query: String::new(),
             lock: None,
             timeout: STORE_TIMEOUT,
         }

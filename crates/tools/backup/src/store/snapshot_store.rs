@@ -169,6 +169,11 @@ pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
         Vec::new()
     }
 
+    /// The URLs of other stores with backups, in the same bucket or in the directories nearby.
+    async fn nearby_stores(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Removes unfinished uploads started before `before`, and returns their number. Also removes the store's other leftovers.
     async fn sweep_unfinished(&self, before: Timestamp) -> Result<usize>;
 }

@@ -108,7 +108,7 @@ fn invalid(what: String) -> BackupError {
 impl StoreSpec {
     /// The common S3 options, overridden by this store's own.
     pub fn s3_options(&self, common: &S3Options) -> Result<S3Options> {
-        let mut s3 = common.clone();
+        let mut s3 = S3Options { query: self.query(), ..common.clone() };
         let (mut id_file, mut secret_file) = s3.key_files.take().unzip();
         let (mut lock_days, mut lock_mode) = s3.lock.map(|lock| (lock.days, lock.mode)).unzip();
         for (name, value) in &self.options {
@@ -134,6 +134,7 @@ impl StoreSpec {
         s3.key_files = id_file.zip(secret_file);
         if self.has_option("access-key-id-file") {
             s3.typed_keys = None;
+            s3.key_origin = None;
         }
         Ok(s3)
     }
@@ -145,10 +146,14 @@ impl StoreSpec {
 
     /// The URL with its options.
     pub fn url(&self) -> String {
+        format!("{}{}", self.location, self.query())
+    }
+
+    fn query(&self) -> String {
         let options = self.options.iter().map(|(name, value)| format!("{name}={value}"));
         let query = Vec::from_iter(options).join("&");
         let separator = if query.is_empty() { "" } else { "?" };
-        format!("{}{separator}{query}", self.location)
+        format!("{separator}{query}")
     }
 
     /// This store's own retention policy, if any.

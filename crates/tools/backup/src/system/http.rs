@@ -8,7 +8,7 @@ use std::{fmt, io};
 
 use aws_sdk_s3::primitives::SdkBody;
 use futures::future::{BoxFuture, TryFutureExt};
-use hyper::header::PROXY_AUTHORIZATION;
+use hyper::header::{HeaderValue, PROXY_AUTHORIZATION, USER_AGENT};
 use hyper::http::uri::Scheme;
 use hyper::{Request, Response, Uri};
 use hyper_util::client::legacy::Error as RequestError;
@@ -25,8 +25,11 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tower::ServiceExt;
 
+use super::no_proxy::NoProxy;
 use crate::error::{BackupError, Result};
 
+/// Some firewalls reject a request without one.
+const DEFAULT_USER_AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
 /// The limit for each step of a connection attempt, after the lookup.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A dead name server costs 5 s for each search domain.
@@ -54,7 +57,11 @@ impl Http {
             BackupError::system(format!("cannot set up TLS: {error}"), "Report this as a bug.")
         })?;
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        let dialer = Arc::new(Dialer { tls: Arc::new(config).into(), proxies });
+        let dialer = Arc::new(Dialer {
+            tls: Arc::new(config).into(),
+            proxies,
+            no_proxy: NoProxy::from_env(),
+        });
         Ok(Self {
             dialer: dialer.clone(),
             client: http_client(move |uri| dialer.clone().dial(uri)),
@@ -65,9 +72,13 @@ impl Http {
         &self,
         mut request: Request<SdkBody>,
     ) -> Result<Response<SdkBody>, RequestError> {
+        request
+            .headers_mut()
+            .entry(USER_AGENT)
+            .or_insert(HeaderValue::from_static(DEFAULT_USER_AGENT));
         // In a tunnel, the proxy's password would reach the server.
         if !is_https(request.uri())
-            && let Some(proxy) = self.dialer.proxies.intercept(request.uri())
+            && let Some(proxy) = self.dialer.proxy_for(request.uri())
             && let Some(credentials) = proxy.basic_auth()
         {
             request.headers_mut().insert(PROXY_AUTHORIZATION, credentials.clone());
@@ -85,11 +96,16 @@ impl fmt::Debug for Http {
 struct Dialer {
     tls: TlsConnector,
     proxies: Matcher,
+    no_proxy: NoProxy,
 }
 
 impl Dialer {
+    fn proxy_for(&self, server: &Uri) -> Option<Intercept> {
+        self.proxies.intercept(server).filter(|_| !self.no_proxy.includes(server))
+    }
+
     async fn dial(self: Arc<Self>, server: Uri) -> Result<HttpConnection, BoxError> {
-        let Some(proxy) = self.proxies.intercept(&server) else {
+        let Some(proxy) = self.proxy_for(&server) else {
             return Ok(HttpConnection::new(self.connect(&server).await?));
         };
         let stream = self.connect(proxy.uri()).await.map_err(ProxyError)?;
@@ -158,10 +174,19 @@ struct HandshakeError(io::Error);
 
 /// Why a certificate was rejected, if that is the cause of `error`. Another attempt would get the same certificate.
 pub fn certificate_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a CertificateError> {
-    match find_cause::<HandshakeError>(error)?.0.get_ref()?.downcast_ref()? {
+    match tls_error(error)? {
         rustls::Error::InvalidCertificate(cause) => Some(cause),
         _ => None,
     }
+}
+
+/// Whether the server has answered the handshake in plain text.
+pub fn lacks_tls(error: &(dyn Error + 'static)) -> bool {
+    matches!(tls_error(error), Some(rustls::Error::InvalidMessage(_)))
+}
+
+fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
+    find_cause::<HandshakeError>(error)?.0.get_ref()?.downcast_ref()
 }
 
 /// The innermost error's message. The outer errors say only that a request has failed.

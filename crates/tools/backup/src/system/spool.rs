@@ -39,6 +39,15 @@ impl Spool {
     pub fn path(&self) -> &Path {
         &self.path
     }
+
+    /// The directory that was given to [`Self::open`], if `path` is in a spool.
+    pub fn parent_of(path: &Path) -> Option<&Path> {
+        Self::containing(path)?.parent()
+    }
+
+    pub fn containing(path: &Path) -> Option<&Path> {
+        path.ancestors().find(|directory| is_spool(directory))
+    }
 }
 
 impl Drop for Spool {
@@ -49,12 +58,16 @@ impl Drop for Spool {
     }
 }
 
+fn is_spool(directory: &Path) -> bool {
+    let suffix = directory.file_name().and_then(|name| name.to_str()?.strip_prefix(PREFIX));
+    suffix.is_some_and(|suffix| u64::from_str_radix(suffix, 16).is_ok())
+}
+
 /// Removes unlocked spool directories. After a failure, the next run tries again.
 fn sweep(parent: &Path) {
     let Ok(entries) = fs::read_dir(parent) else { return };
     for entry in entries.flatten() {
-        let is_spool = entry.file_name().to_str().is_some_and(|name| name.starts_with(PREFIX));
-        if !is_spool {
+        if !entry.file_name().to_str().is_some_and(|name| name.starts_with(PREFIX)) {
             continue;
         }
         // A directory without its lock file belongs to a run that has not got that far yet.

@@ -6,6 +6,8 @@
 //!
 //! A timeline is one unbroken history of a cluster. A fingerprint is a hash of one revision's events.
 
+use std::collections::VecDeque;
+
 use jiff::{SignedDuration, Timestamp};
 use prost::Message;
 use quorate_proto::mvccpb::Event;
@@ -84,6 +86,8 @@ pub struct Recording {
     caught_up_at: Option<Timestamp>,
     /// The last time up to which all changes are known to have been received, by this agent or an earlier one.
     seen_until: Timestamp,
+    /// Reads that were made while received changes were waiting, oldest first.
+    interim_reads: VecDeque<Confirmed>,
     dated: Dated,
     /// The last linearizable read whose revision the store is known to hold.
     confirmed: Option<Confirmed>,
@@ -125,6 +129,7 @@ impl Recording {
             caught_up_at: None,
             confirmed: None,
             seen_until,
+            interim_reads: VecDeque::new(),
             dated,
             inherited_read,
             unstored_read: None,
@@ -277,6 +282,14 @@ impl Recording {
         self.is_proved |= last_known.is_some_and(|last| last.revision <= self.cursor);
         events.drain(..n_replayed);
         let Some(first) = fingerprints.first() else { return Ok(()) };
+        // These changes happened after any read that returned an earlier revision.
+        while let Some(read) =
+            self.interim_reads.pop_front_if(|read| read.revision < first.revision)
+        {
+            if self.is_proved && read.at > self.seen_until {
+                (self.caught_up_at, self.seen_until) = (Some(read.at), read.at);
+            }
+        }
         let was_stalled =
             self.caught_up_at.is_some_and(|earlier| at.duration_since(earlier) > STALL_THRESHOLD);
         let is_late = first.revision <= self.late_until || was_stalled;
@@ -290,6 +303,11 @@ impl Recording {
         self.pending_bytes += batch.encoded_len();
         self.pending.batches.push(batch);
         Ok(())
+    }
+
+    /// Takes a linearizable read that was made before the changes up to its revision were [received](Self::receive).
+    pub fn note_interim_read(&mut self, read: Confirmed) {
+        self.interim_reads.push_back(read);
     }
 
     /// Whether the result of a linearizable read is consistent with the history that the watch delivers. Behind a load
@@ -309,6 +327,7 @@ impl Recording {
             return;
         }
         (self.caught_up_at, self.seen_until) = (Some(read.at), read.at);
+        self.interim_reads.clear();
         match read.revision <= self.stored_revision() {
             true => self.confirmed = Some(read),
             false => self.unstored_read = Some(read),

@@ -1,6 +1,6 @@
 //! Services on the host that use an external etcd cluster.
 
-use quorate_installation::{Kind, LocalClient, local_clients_in};
+use quorate_installation::{Kind, LocalClient, cluster_files_in, local_clients_in};
 
 use crate::fixture::{Fixture, assert_contains};
 
@@ -39,6 +39,15 @@ fn k3s_takes_its_endpoints_from_a_flag_a_variable_or_its_config_file() {
             file: host.path(file),
         };
         assert_eq!(clients(&host), [expected]);
+    }
+}
+
+#[test]
+fn a_rebuild_of_k3s_needs_its_token() {
+    for (flag, directory) in [("", "/var/lib/rancher/k3s"), ("--data-dir /srv/k3s", "/srv/k3s")] {
+        let host = k3s(&format!("server --datastore-endpoint={ENDPOINTS} {flag}"));
+        let found = cluster_files_in(&host.path("/"), &[]).into_iter().map(|file| file.path);
+        assert_eq!(Vec::from_iter(found), [host.path(directory).join("server/token")]);
     }
 }
 

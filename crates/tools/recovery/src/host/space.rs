@@ -5,6 +5,7 @@ use std::path::Path;
 
 use quorate_advice::Tip;
 use quorate_backup::system::durable::free_bytes;
+use quorate_backup::system::space::reserve;
 use quorate_cluster::text::bytes;
 
 use super::MemberSurvey;
@@ -26,7 +27,8 @@ pub fn check_restore_space(work_dir: &Path, size_bytes: u64) -> Result<()> {
 
 /// An export or a download needs room for two copies, plus a margin.
 pub fn check_scratch_space(directory: &Path, size_bytes: u64) -> Result<()> {
-    check(directory.display(), free_bytes(directory)?, 2 * size_bytes + (16 << 20))
+    let margin = reserve(directory) + (16 << 20);
+    check(directory.display(), free_bytes(directory)?, 2 * size_bytes + margin)
 }
 
 fn check(place: impl Display, free: u64, needed: u64) -> Result<()> {

@@ -29,7 +29,7 @@ use crate::host::{Data, Hosts, MemberSurvey, check_start};
 use crate::in_place::{HostPlan, InPlace, LossEvidence, new_id};
 use crate::inventory::count_voters;
 use crate::options::{Goal, absolute};
-use crate::preflight::check_lost;
+use crate::preflight::{check_lost, uncovered_address};
 use crate::rollback::Rollback;
 use crate::situation::{Situation, connections};
 use crate::sources::{Candidates, Choice, Source};
@@ -337,6 +337,9 @@ fn host_warnings(surveyed: &[SurveyedHost], choice: &Choice) -> Vec<String> {
     let mut lines: Vec<_> =
         surveyed.iter().flat_map(|host| warnings(host.ssh.as_ref(), &host.survey)).collect();
     lines.extend(own_container_warning(&surveyed[0]));
+    if choice.source.log_end.is_none() {
+        lines.extend(surveyed[0].survey.member.as_ref().and_then(uncovered_address));
+    }
     let empty = with_data(surveyed).filter(|data| data.member.is_empty);
     let empty = Vec::from_iter(empty.map(|data| data.member.setup.name()));
     if !empty.is_empty() {

@@ -61,7 +61,9 @@ async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recover
         Vec::from_iter(directories.iter().map(|(path, wal)| DataDir::new(path, wal.as_deref())));
     survivors.iter().try_for_each(|own| reject_inside(&planner.work_dir, own, "--work-dir"))?;
     let candidates = read_all(&directories).await?;
+    let needs_backup = directories.is_empty() && options.file().is_none();
     let catalogue = match store.as_deref() {
+        Some(store) if needs_backup => Some(Catalogue::read_expecting_backups(store).await?),
         Some(store) => match Catalogue::read(store).await {
             // A store error must not block recovery from a survivor.
             Err(error) if !candidates.survivors.is_empty() => {

@@ -48,8 +48,12 @@ impl OpenStore {
             Self { store: None, .. } if is_named => Err(RecoveryError::no_store()),
             Self { store: None, .. } => Err(no_source(found, &options.place)),
             Self { store: Some(store), catalogue: Some(all) } if all.backups.is_empty() => {
-                let what = format!("{} has no backups", store.describe());
-                Err(BackupError::NotFound { what }.into())
+                let others = store.nearby_stores().await;
+                if others.is_empty() {
+                    let what = format!("{} has no backups", store.describe());
+                    return Err(BackupError::NotFound { what }.into());
+                }
+                Err(BackupError::EmptyStore { others }.into())
             }
             open => Ok(open),
         }

@@ -30,6 +30,25 @@ pub fn check_certificates(members: &[&MemberSurvey], access: &Access) -> Result<
     Ok(())
 }
 
+/// A warning for a replacement host that has the old host's certificate at a new address. The recovery itself connects
+/// over loopback, and would not notice.
+pub fn uncovered_address(member: &MemberSurvey) -> Option<String> {
+    let own = &member.setup.installation;
+    let mut ports = [(SERVER, &own.advertised_client_urls), (PEER, &own.peer_urls)].into_iter();
+    ports.find_map(|(setting, urls)| {
+        let chain = member.certificates.get(setting)?;
+        let is_valid_for = |host| chain.verify(&[Role::Server], host, None).is_ok();
+        let mut secure = urls.iter().filter(|url| url.starts_with("https:"));
+        let url = secure.find(|url| is_valid_for(None) && !is_valid_for(Some(host_of(url))))?;
+        Some(format!(
+            "{} is not valid for {}, so other hosts cannot connect to {url}. Issue a certificate \
+             that has this address, or use the old address",
+            chain.path.display(),
+            host_of(url)
+        ))
+    })
+}
+
 /// Checks the certificate of members that all share it with the agent, as servers and as clients.
 pub fn check_shared_certificate(access: &Access, url: &str) -> Result<()> {
     let (cas, Some(chain)) = own(access)? else { return Ok(()) };
@@ -43,7 +62,13 @@ fn check_client_port(member: &MemberSurvey, url: Option<&String>, access: &Acces
         return Ok(());
     };
     if member.setup.setting(SERVER).is_none() {
-        return Err(rejected(format!("{name} uses --auto-tls, so it cannot be verified")));
+        return Err(match member.setup.setting("auto-tls") {
+            Some("true") => rejected(format!("{name} uses --auto-tls, so it cannot be verified")),
+            _ => RecoveryError::refused(
+                format!("{name} listens on {url}, but has no certificate"),
+                "Add --cert-file, --key-file and --trusted-ca-file to its settings, and the same with --peer- for its peer URL.",
+            ),
+        });
     }
     let (own_cas, own_chain) = own(access)?;
     if let Some(chain) = member.certificates.get(SERVER) {

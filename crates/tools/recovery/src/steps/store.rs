@@ -15,6 +15,7 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::Source;
 use quorate_backup::format::packing::Packing;
+use quorate_backup::resolve::select_timeline;
 use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::progress::print_line;
 
@@ -71,7 +72,8 @@ pub fn take_first_backup(workspace: &Workspace) -> Option<Step<'_>> {
         "it is in the store, and no member contradicts it",
         async move {
             let client = workspace.first_client().await?;
-            let manifest = take(&client, store, &options(workspace, ReadBack::Head)).await?;
+            let options = options(workspace, &Catalogue::read(store).await?, ReadBack::Head)?;
+            let manifest = take(&client, store, &options).await?;
             match manifest.is_valid_backup() {
                 true => Ok(format!("backup {}", manifest.id)),
                 false => Err(disputed(&manifest).into()),
@@ -147,7 +149,8 @@ impl<'a> SurvivorExport<'a> {
         };
         let members = survivor.members.clone();
         let provenance = Provenance { cluster_id, source, members, alarms: Vec::new() };
-        let (file, options) = (workspace.snapshot(), options(workspace, ReadBack::Full));
+        let (file, options) =
+            (workspace.snapshot(), options(workspace, &catalogue, ReadBack::Full)?);
         let stored =
             store_snapshot(store, &catalogue, (&file, content), provenance, &options).await?;
         Ok(format!("stored as backup {}", stored.id))
@@ -163,10 +166,29 @@ fn suggest_no_store(error: impl Into<RecoveryError>) -> RecoveryError {
     error
 }
 
-fn options(workspace: &Workspace, read_back: ReadBack) -> BackupOptions {
+/// A host without the service has no `--encrypt-to`, and must not store in the clear what the cluster's backups encrypt.
+fn options(
+    workspace: &Workspace,
+    catalogue: &Catalogue,
+    read_back: ReadBack,
+) -> Result<BackupOptions> {
     let spool_dir = workspace.directory.clone();
-    let packing = Packing { keys: workspace.keys.clone(), ..Packing::default() };
-    BackupOptions { spool_dir, read_back, packing, include: Vec::new(), expects_new_timeline: true }
+    let own = catalogue.current_timeline(workspace.old_cluster_id());
+    let timeline = own.or_else(|| select_timeline(catalogue, None).ok());
+    let previous = timeline.and_then(|timeline| catalogue.newest_of(timeline));
+    let keys = match previous.and_then(|backup| backup.snapshot.recipients()) {
+        Some(recipients) => workspace.keys.or_encrypting_to(recipients)?,
+        None => workspace.keys.clone(),
+    };
+    let packing = Packing { keys, ..Packing::default() };
+    Ok(BackupOptions {
+        spool_dir,
+        read_back,
+        packing,
+        include: Vec::new(),
+        pins: false,
+        expects_new_timeline: true,
+    })
 }
 
 /// Records the new cluster as the old one's successor, so that its agent also prunes the old backups.

@@ -68,9 +68,17 @@ pub async fn survey(planner: &Planner<'_>, access: &Access, examined: &[Surveyed
 /// The survey of a host without a member, and the backup from which it has the addresses.
 pub async fn survey_backups(planner: &Planner<'_>) -> Result<(Survey, Option<Manifest>)> {
     let mut survey = Survey::default();
-    let Some(catalogue) = OpenStore::read(planner).await?.catalogue else {
+    let OpenStore { store: Some(store), catalogue: Some(catalogue) } =
+        OpenStore::read(planner).await?
+    else {
         return Ok((survey, None));
     };
+    if catalogue.is_empty() && planner.options.file().is_none() {
+        let others = store.nearby_stores().await;
+        if !others.is_empty() {
+            return Err(BackupError::EmptyStore { others }.into());
+        }
+    }
     let access = &planner.operator.access(Vec::new()).unwrap_or_default();
     let backup = Surveyor { planner, access }.add_backups(&mut survey, &catalogue).await;
     Ok((survey, backup.cloned()))

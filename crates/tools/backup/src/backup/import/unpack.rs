@@ -14,6 +14,7 @@ use crate::error::{BackupError, Result};
 use crate::system::durable::create_private_file;
 use crate::system::file_hash::{Sha256, hex};
 use crate::system::progress::Progress;
+use crate::system::space::Limited;
 
 const BUFFER_BYTES: u64 = 1 << 20;
 const ZIP_ENTRIES_MAX: usize = 64;
@@ -33,7 +34,7 @@ pub fn unpack(source: &Path, target: &Path) -> Result<Unpacked> {
     let unreadable = |error: io::Error| damaged(source, &error);
     let mut file = open(source)?;
     let mut input = decompressed(&mut file).map_err(unreadable)?;
-    let mut output = create_private_file(target)?;
+    let mut output = Limited::new(create_private_file(target)?, target);
     let (mut hasher, mut size_bytes, mut chunk) = (Sha256::new(), 0, Vec::new());
     loop {
         chunk.clear();

@@ -6,11 +6,13 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
+use quorate_installation::{Accounts, Owner};
 use tar::{Builder, EntryType, Header};
 
 /// The size limit is far more than any configuration needs. It catches a data directory that was included by mistake.
 const ARCHIVE_BYTES_MAX: usize = 16 << 20;
 const PROBLEMS_MAX: usize = 10;
+const OTHERS_EXECUTE: u32 = 0o001;
 
 pub(super) struct Archive {
     pub tar: Builder<Vec<u8>>,
@@ -19,19 +21,30 @@ pub(super) struct Archive {
     pub problems: Vec<String>,
     /// Device and inode of the directories that are being read.
     ancestors: Vec<(u64, u64)>,
+    accounts: Accounts,
+}
+
+pub(super) fn is_private(directory_mode: u32) -> bool {
+    directory_mode & OTHERS_EXECUTE == 0
 }
 
 impl Archive {
     pub fn of(paths: &[PathBuf]) -> Self {
         let tar = Builder::new(Vec::new());
-        let mut archive = Self { tar, n_files: 0, problems: Vec::new(), ancestors: Vec::new() };
+        let mut archive = Self {
+            tar,
+            n_files: 0,
+            problems: Vec::new(),
+            ancestors: Vec::new(),
+            accounts: Accounts::read(),
+        };
         for path in paths {
             // tar does not extract a name that contains `..`.
             let absolute = match path.components().any(|part| part == Component::ParentDir) {
                 true => path.canonicalize(),
                 false => std::path::absolute(path),
             };
-            let added = absolute.and_then(|path| archive.add(&path));
+            let added = absolute.and_then(|path| archive.add_with_parent(&path));
             archive.note_problem(path, added);
         }
         archive.tar.finish().expect("writing to memory cannot fail");
@@ -44,6 +57,16 @@ impl Archive {
         {
             self.problems.push(format!("{}: {error}", path.display()));
         }
+    }
+
+    /// A key may be protected only by the mode of a directory above it.
+    fn add_with_parent(&mut self, path: &Path) -> io::Result<()> {
+        let mut above =
+            path.ancestors().skip(1).filter_map(|it| Some((it, fs::metadata(it).ok()?)));
+        if let Some((parent, metadata)) = above.find(|(_, metadata)| is_private(metadata.mode())) {
+            self.append(parent, &metadata, &[])?;
+        }
+        self.add(path)
     }
 
     fn add(&mut self, path: &Path) -> io::Result<()> {
@@ -106,6 +129,9 @@ impl Archive {
             self.tar.append_data(&mut long, "@LongLink", name.chain(&[0][..]))?;
         }
         header.set_metadata(metadata);
+        let (user, group) = self.accounts.names(Owner { uid: metadata.uid(), gid: metadata.gid() });
+        // Without a name, which may be too long, the number is used.
+        let _ = header.set_username(&user).and_then(|()| header.set_groupname(&group));
         // An extracted file must not become setuid.
         header.set_mode(metadata.mode() & 0o777);
         // The file may have changed since its metadata was read.

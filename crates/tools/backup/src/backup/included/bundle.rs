@@ -44,7 +44,14 @@ pub async fn pack(paths: &[PathBuf], keys: &Keys, spool: &Path) -> Result<Option
         write_atomic(&plain, archive.tar.get_ref())?;
         let stored = packing::pack(&plain, &packed, &packing)?;
         std::fs::remove_file(&plain).map_err(BackupError::io("remove", &plain))?;
-        Ok(Some(IncludedFacts { n_files: archive.n_files, missing: archive.problems, stored }))
+        let absolute = paths.iter().filter_map(|path| std::path::absolute(path).ok());
+        let paths = absolute.map(|path| path.display().to_string()).collect();
+        Ok(Some(IncludedFacts {
+            n_files: archive.n_files,
+            paths,
+            missing: archive.problems,
+            stored,
+        }))
     })
     .await
 }

@@ -206,6 +206,10 @@ impl<B: Bucket> SnapshotStore for GenerationalStore<B> {
         self.bucket.describe()
     }
 
+    fn directory(&self) -> Option<&Path> {
+        self.bucket.directory()
+    }
+
     async fn put_file(&self, name: &str, source: &Path, facts: &ObjectFacts) -> Result<()> {
         self.bucket.put_file(name, source, facts).await
     }
@@ -282,6 +286,10 @@ impl<B: Bucket> SnapshotStore for GenerationalStore<B> {
 
     async fn required_settings(&self) -> Vec<RequiredSetting> {
         self.bucket.required_settings().await
+    }
+
+    async fn nearby_stores(&self) -> Vec<String> {
+        self.bucket.nearby_stores().await
     }
 
     async fn sweep_unfinished(&self, before: Timestamp) -> Result<usize> {

@@ -10,10 +10,10 @@ use aws_sdk_s3::primitives::{ByteStream, DateTime};
 use bytes::Bytes;
 use jiff::{SignedDuration, Timestamp};
 
-use super::client::connect;
+use super::client::{Connection, Names, connect};
 use crate::error::{BackupError, Result};
 use crate::store::options::S3Options;
-use crate::store::snapshot_store::{StoredObject, check_name};
+use crate::store::snapshot_store::{RequiredSetting, StoredObject, check_name};
 
 #[derive(Clone, Debug)]
 pub struct S3Store {
@@ -21,6 +21,8 @@ pub struct S3Store {
     pub(super) bucket: String,
     pub(super) prefix: String,
     pub(super) options: S3Options,
+    pub(super) names: Names,
+    pub(super) corrections: Vec<RequiredSetting>,
     /// Set once the store has rejected the automatic checksum header.
     pub(super) rejects_checksums: Arc<AtomicBool>,
     pub(super) rejects_preconditions: Arc<AtomicBool>,
@@ -60,11 +62,15 @@ impl HiddenVersions {
 impl S3Store {
     /// Opens the store, even if it is down.
     pub async fn open(bucket: &str, prefix: &str, options: &S3Options) -> Result<Self> {
+        let Connection { client, options, names, corrections } =
+            Box::pin(connect(bucket, options)).await?;
         Ok(Self {
-            client: Box::pin(connect(bucket, options)).await?,
+            client,
             bucket: bucket.to_owned(),
             prefix: prefix.to_owned(),
-            options: options.clone(),
+            options,
+            names,
+            corrections,
             rejects_checksums: Arc::default(),
             rejects_preconditions: Arc::default(),
             hidden: Arc::default(),

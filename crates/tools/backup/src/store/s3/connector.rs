@@ -14,26 +14,34 @@ use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection}
 use quorate_host::{TrustedCas, find_cause, is_lookup_failure};
 use rustls::CertificateError;
 
+use super::aws_settings::ca_bundle_variable;
 use crate::error::{Result, StoreCause};
-use crate::system::http::{Http, ProxyError, certificate_error, read_cas, root_cause};
+use crate::system::http::{Http, ProxyError, certificate_error, lacks_tls, read_cas, root_cause};
 
 pub fn http_client(ca_file: Option<&Path>) -> Result<SharedHttpClient> {
-    let cas = ca_file.map_or_else(|| Ok(default_cas()), read_cas)?;
+    with_bundle(ca_file, ca_bundle_variable().as_deref())
+}
+
+/// `bundle` is the AWS CLI's file of CAs, which counts only without `ca_file`.
+pub(super) fn with_bundle(
+    ca_file: Option<&Path>,
+    bundle: Option<&Path>,
+) -> Result<SharedHttpClient> {
+    let cas = ca_file.map_or_else(|| Ok(default_cas(bundle)), read_cas)?;
     let http = Http::new(cas)?;
     Ok(http_client_fn(move |settings, _| {
         SharedHttpConnector::new(Connector { http: http.clone(), timeout: settings.read_timeout() })
     }))
 }
 
-/// `AWS_CA_BUNDLE` may be meant for another program or store, so it never takes the system's CAs away.
-fn default_cas() -> TrustedCas {
-    let bundle = std::env::var("AWS_CA_BUNDLE").unwrap_or_default();
-    match quorate_input::tidy(&bundle).value {
-        "" => {}
-        file => match read_cas(file.as_ref()) {
-            Ok(cas) => return cas.with_system(),
-            Err(error) => tracing::warn!(%error, "ignoring AWS_CA_BUNDLE"),
-        },
+/// The bundle may be meant for another program or store, so it never takes the system's CAs away.
+fn default_cas(bundle: Option<&Path>) -> TrustedCas {
+    match bundle.map(read_cas) {
+        Some(Ok(cas)) => return cas.with_system(),
+        Some(Err(error)) => {
+            tracing::warn!(%error, "ignoring AWS_CA_BUNDLE or the profile's ca_bundle")
+        }
+        None => {}
     }
     TrustedCas::from_system()
 }
@@ -66,7 +74,7 @@ async fn send(http: Http, request: HttpRequest) -> Result<HttpResponse, Connecto
     let response = http.send(request).await.map_err(|error| {
         let is_ours = find_cause(&error).is_some_and(hyper::Error::is_user);
         // The SDK retries only I/O errors.
-        match is_ours || certificate_error(&error).is_some() {
+        match is_ours || certificate_error(&error).is_some() || lacks_tls(&error) {
             true => ConnectorError::other(error.into(), None),
             false => ConnectorError::io(error.into()),
         }
@@ -94,6 +102,7 @@ pub(super) fn cause_of(error: &(dyn Error + 'static)) -> Option<StoreCause> {
         Some(C::UnknownIssuer | C::BadSignature) => Some(StoreCause::CertificateUntrusted),
         Some(_) => Some(StoreCause::CertificateInvalid),
         None if find_cause::<ProxyError>(error).is_some() => Some(StoreCause::Proxy),
+        None if lacks_tls(error) => Some(StoreCause::NoTls),
         None => is_lookup_failure(&root_cause(error)).then_some(StoreCause::Unresolved),
     }
 }

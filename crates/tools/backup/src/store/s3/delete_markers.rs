@@ -12,7 +12,7 @@ use futures::future::try_join_all;
 use jiff::Timestamp;
 
 use super::bucket::{S3Store, VersionCache, stored_object, timestamp};
-use super::client::store_error;
+use super::errors::Action;
 use crate::error::Result;
 use crate::format::backup_id::BackupId;
 use crate::format::pin::Pin;
@@ -80,7 +80,7 @@ impl S3Store {
                 .is_some_and(|lock| lock.object_lock_enabled.is_some()),
             Err(error) if error.code() == Some("AccessDenied") => true,
             Err(error) if error.as_service_error().is_some() => false,
-            Err(error) => return Err(store_error(&self.url(), "list", &error)),
+            Err(error) => return Err(self.error(Action::List, &error)),
         };
         self.hidden.cache().may_have_locks = Some(may_have_locks);
         Ok(may_have_locks)
@@ -98,7 +98,7 @@ impl S3Store {
             let page = self
                 .unless_stalled(|config| request.clone().customize().config_override(config).send())
                 .await;
-            let page = page.map_err(|error| store_error(&self.url(), "list versions", &error));
+            let page = page.map_err(|error| self.error(Action::ListVersions, &error));
             let is_first_page = seen.is_empty();
             let page = match page {
                 Err(error) if is_first_page && !error.is_retryable() => {
@@ -127,7 +127,7 @@ impl S3Store {
             if !page.is_truncated.unwrap_or(!next.is_empty()) {
                 break;
             }
-            position = self.next_marker("list versions", &mut seen, next)?;
+            position = self.next_marker(Action::ListVersions, &mut seen, next)?;
         }
         let deleted =
             newest.into_iter().map(|(key, (version, object))| Deleted { key, version, object });
@@ -151,7 +151,7 @@ impl S3Store {
                 Ok(error.raw_response().and_then(|raw| retain_until_date(raw.body().bytes()?)))
             }
             Err(error) if error.code() == Some("NoSuchObjectLockConfiguration") => Ok(None),
-            Err(error) => match store_error(&self.url(), "read a lock", &error) {
+            Err(error) => match self.error(Action::ReadLock, &error) {
                 error if error.is_retryable() => Err(error),
                 error => {
                     tracing::warn!(key, %error, "cannot tell whether a deleted object is locked; that needs s3:GetObjectRetention");

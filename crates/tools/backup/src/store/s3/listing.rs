@@ -5,10 +5,13 @@ use std::collections::BTreeSet;
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use aws_sdk_s3::operation::list_objects_v2::ListObjectsV2Error;
 use aws_sdk_s3::types::{Object, ObjectStorageClass, OptionalObjectAttributes};
+use quorate_advice::shell;
+use quorate_host::MemberUrl;
 
 use super::bucket::S3Store;
-use super::client::{FORBIDDEN, store_error};
-use crate::error::{BackupError, Result};
+use super::errors::{Action, FORBIDDEN};
+use crate::error::{BackupError, Result, StoreCause};
+use crate::store::search::Entries;
 
 /// The object's storage class, if it cannot be read before it is retrieved from an archive.
 pub(super) fn archive_class(object: &Object) -> Option<String> {
@@ -58,14 +61,62 @@ impl S3Store {
         }
     }
 
+    /// The first page of what is directly below `path`, which starts at the bucket's root.
+    pub(super) async fn list_directory(&self, path: String) -> Entries {
+        let prefix = if path.is_empty() { path } else { path + "/" };
+        let request = self.client.list_objects_v2().bucket(&self.bucket).prefix(&prefix);
+        let Ok(page) = request.delimiter("/").send().await else { return Entries::default() };
+        let name = |key: &str| Some(key.strip_prefix(&prefix)?.trim_end_matches('/').to_owned());
+        let directories = page.common_prefixes().iter().filter_map(|below| name(below.prefix()?));
+        Entries {
+            directories: directories.collect(),
+            files: page.contents().iter().filter_map(|object| name(object.key()?)).collect(),
+        }
+    }
+
+    /// `NoSuchKey` means that the store has taken the bucket's name for an object, because the endpoint names a bucket.
     fn listing_error(&self, error: &SdkError<ListObjectsV2Error>) -> BackupError {
-        let Some(endpoint) = self.endpoint_without_bucket(error.code()) else {
-            return store_error(&self.url(), "list", error);
+        if error.code() != Some("NoSuchKey") {
+            let mut failure = self.error(Action::List, error);
+            // Some stores answer so instead. But a path can also be right, as behind a gateway.
+            if let BackupError::Store { what, cause: Some(StoreCause::NoBucket), .. } = &mut failure
+                && self.endpoint_has_path()
+                && let Some(flags) = self.flags_for_bucket_in_endpoint()
+            {
+                *what = format!("{what}; if the endpoint includes the bucket, pass {flags}");
+            }
+            return failure;
+        }
+        let flags = match self.endpoint_without_bucket(error.code()) {
+            Some(endpoint) => Some(format!("--s3-endpoint {endpoint} --s3-path-style false")),
+            None => self.flags_for_bucket_in_endpoint(),
         };
-        let what = format!(
-            "list: the endpoint includes the bucket, so pass --s3-endpoint {endpoint} --s3-path-style false"
-        );
-        BackupError::store_failure(self.url(), what)
+        let advice = flags.map(|flags| format!(", so pass {flags}")).unwrap_or_default();
+        BackupError::Store {
+            store: self.url(),
+            what: format!("list: the endpoint includes the bucket{advice}"),
+            retryable: false,
+            cause: Some(StoreCause::Addressing),
+        }
+    }
+
+    fn endpoint_has_path(&self) -> bool {
+        let endpoint = self.options.endpoint.as_deref();
+        endpoint.is_some_and(|url| !MemberUrl::new(url).path.trim_matches('/').is_empty())
+    }
+
+    /// Moves the bucket from the endpoint's path or host name into the store's URL.
+    fn flags_for_bucket_in_endpoint(&self) -> Option<String> {
+        let url = MemberUrl::new(self.options.endpoint.as_ref()?);
+        let (bucket, address) = match url.path.trim_matches('/') {
+            "" if url.ip().is_none() => url.address.split_once('.')?,
+            "" => return None,
+            path => (path, url.address),
+        };
+        let own = format!("{}/{}", self.bucket, self.prefix);
+        let store = if bucket == self.bucket { own } else { format!("{bucket}/{own}") };
+        let store = shell::quote(format!("s3://{}", store.trim_end_matches('/')));
+        Some(format!("--s3-endpoint {}://{address} --store {store}", url.scheme?))
     }
 
     /// The right endpoint, if a listing's error code shows that `BUCKET.HOST` took the bucket in the path for a key.
@@ -85,14 +136,14 @@ impl S3Store {
             let page = self
                 .unless_stalled(|config| request.clone().customize().config_override(config).send())
                 .await;
-            let page = page.map_err(|error| store_error(&self.url(), "list", &error))?;
+            let page = page.map_err(|error| self.error(Action::List, &error))?;
             objects.extend(page.contents.unwrap_or_default());
             let next = page.next_marker.filter(|marker| !marker.is_empty());
             if !page.is_truncated.unwrap_or(next.is_some()) {
                 return Ok(objects);
             }
             let next = next.or_else(|| objects.last()?.key.clone());
-            marker = Some(self.next_marker("list", &mut seen, next)?);
+            marker = Some(self.next_marker(Action::List, &mut seen, next)?);
         }
     }
 
@@ -100,7 +151,7 @@ impl S3Store {
     /// stores answer 403 for a missing key. Only a listing distinguishes that from an object that may not be read.
     pub(super) async fn confirm_missing<E>(
         &self,
-        action: &str,
+        action: Action,
         key: &str,
         error: SdkError<E>,
     ) -> Result<()>
@@ -122,13 +173,13 @@ impl S3Store {
                 return Ok(());
             }
         }
-        Err(store_error(&self.url(), action, &error))
+        Err(self.error(action, &error))
     }
 
     /// Where a truncated listing continues: at the first candidate that it has not used yet.
     pub(super) fn next_marker<T: Clone + Ord>(
         &self,
-        action: &str,
+        action: Action,
         seen: &mut BTreeSet<T>,
         candidates: impl IntoIterator<Item = T>,
     ) -> Result<T> {

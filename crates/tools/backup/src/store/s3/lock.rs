@@ -6,6 +6,7 @@ use aws_sdk_s3::types::ObjectLockMode;
 use jiff::{SignedDuration, Timestamp};
 
 use super::bucket::S3Store;
+use super::errors::Action;
 use crate::error::Result;
 use crate::store::options::{LockMode, ObjectLock};
 
@@ -29,7 +30,9 @@ impl S3Store {
         }
         let head = match self.client.head_object().bucket(&self.bucket).key(key).send().await {
             Ok(head) => head,
-            Err(error) => return self.confirm_missing("stat", key, error).await.map(|()| None),
+            Err(error) => {
+                return self.confirm_missing(Action::Stat, key, error).await.map(|()| None);
+            }
         };
         let until = head.object_lock_retain_until_date.map(|until| until.secs());
         let until = until.and_then(|seconds| Timestamp::from_second(seconds).ok());

@@ -13,12 +13,13 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
 use super::bucket::{S3Store, stored_object, timestamp};
-use super::client::{bucket_in_host_name, required_setting, store_error};
+use super::errors::{Action, bucket_in_host_name, required_setting};
 use super::listing::archive_class;
 use super::upload::{Precondition, Upload};
 use crate::error::{BackupError, Result};
 use crate::format::backup_id::{ObjectKind, object_kind};
 use crate::store::generations::{Bucket, Detail};
+use crate::store::search::find_stores;
 use crate::store::snapshot_store::{
     ObjectFacts, Observed, RequiredSetting, SnapshotStore, StoredObject,
 };
@@ -88,8 +89,7 @@ impl S3Store {
         if *offset > 0 {
             request = request.range(format!("bytes={offset}-")).set_if_match(etag.clone());
         }
-        let mut answer =
-            request.send().await.map_err(|error| store_error(&self.url(), "read", &error))?;
+        let mut answer = request.send().await.map_err(|error| self.error(Action::Read, &error))?;
         *etag = answer.e_tag.take();
         let left = answer.content_length.and_then(|length| u64::try_from(length).ok());
         progress.set_total(*offset + left.unwrap_or_default());
@@ -128,8 +128,7 @@ impl SnapshotStore for S3Store {
         let key = self.key(name)?;
         let request = self.client.get_object().bucket(&self.bucket).key(&key);
         let request = request.set_version_id(self.hidden.version_of(&key));
-        let mut answer =
-            request.send().await.map_err(|error| store_error(&self.describe(), "read", &error))?;
+        let mut answer = request.send().await.map_err(|error| self.error(Action::Read, &error))?;
         self.read_body(name, &mut answer.body, size_max).await
     }
 
@@ -178,7 +177,7 @@ impl SnapshotStore for S3Store {
         let key = self.key(name)?;
         // One by one: DeleteObjects needs a checksum that older stores do not accept.
         let request = self.client.delete_object().bucket(&self.bucket).key(&key);
-        request.send().await.map_err(|error| store_error(&self.describe(), "delete", &error))?;
+        request.send().await.map_err(|error| self.error(Action::Delete, &error))?;
         Ok(())
     }
 
@@ -187,6 +186,9 @@ impl SnapshotStore for S3Store {
     }
 
     async fn required_settings(&self) -> Vec<RequiredSetting> {
+        if !self.corrections.is_empty() {
+            return self.corrections.clone();
+        }
         if self.rejects_checksums.load(Ordering::Relaxed) {
             let reason = "the store rejects checksum headers";
             return vec![RequiredSetting { flag: "s3-checksum", value: "none".into(), reason }];
@@ -201,14 +203,28 @@ impl SnapshotStore for S3Store {
         vec![RequiredSetting { flag: "s3-endpoint", value, reason }, bucket_in_host_name()]
     }
 
+    async fn nearby_stores(&self) -> Vec<String> {
+        // A policy may allow listing only a part of the bucket, so each level is a separate start.
+        let above = self.prefix.rmatch_indices('/').map(|(at, _)| &self.prefix[..at]);
+        let mut starts = Vec::from_iter([&*self.prefix].into_iter().chain(above).chain([""]));
+        starts.dedup();
+        let starts = starts.into_iter().map(str::to_owned).collect();
+        let found = find_stores(starts, |path| Box::pin(self.list_directory(path))).await;
+        let url = |prefix| {
+            format!("s3://{}/{prefix}", self.bucket).trim_end_matches('/').to_owned()
+                + &self.options.query
+        };
+        found.into_iter().filter(|prefix| *prefix != self.prefix).map(url).collect()
+    }
+
     async fn sweep_unfinished(&self, before: Timestamp) -> Result<usize> {
         let prefix = self.key_prefix();
-        let action = "list unfinished uploads";
+        let action = Action::ListUploads;
         let (mut key_marker, mut seen, mut n_swept) = (None, BTreeSet::new(), 0);
         loop {
             let request = self.client.list_multipart_uploads().bucket(&self.bucket).prefix(&prefix);
             let page = request.set_key_marker(key_marker.take()).send().await;
-            let page = page.map_err(|error| store_error(&self.url(), action, &error))?;
+            let page = page.map_err(|error| self.error(action, &error))?;
             for upload in page.uploads() {
                 let (Some(key), Some(id)) = (upload.key(), upload.upload_id()) else { continue };
                 // Other applications may upload to this bucket, even below our prefix.
@@ -223,10 +239,7 @@ impl SnapshotStore for S3Store {
                     Ok(_) => n_swept += 1,
                     // Another agent has already aborted this upload.
                     Err(error) if error.code() == Some("NoSuchUpload") => {}
-                    Err(error) => {
-                        let action = "abort an unfinished upload";
-                        return Err(store_error(&self.describe(), action, &error));
-                    }
+                    Err(error) => return Err(self.error(Action::AbortUpload, &error)),
                 }
             }
             if page.is_truncated != Some(true) {

@@ -21,7 +21,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use md5::{Digest, Md5};
 
 use super::bucket::S3Store;
-use super::client::{WriteError, store_error};
+use super::errors::{Action, WriteError};
 use crate::error::{BackupError, Result, StoreCause};
 use crate::store::options::{ObjectLock, S3Checksum};
 use crate::store::snapshot_store::ObjectFacts;
@@ -84,7 +84,7 @@ impl S3Store {
                 .send()
         };
         let sent = self.unless_stalled(send).await;
-        sent.map_err(|error| WriteError::new(&self.url(), "write", &error))?;
+        sent.map_err(|error| self.write_error(Action::Write, &error))?;
         Ok(())
     }
 
@@ -106,7 +106,8 @@ impl S3Store {
             && let BackupError::Store { what, cause, .. } = &mut failed.error
             && Box::pin(self.accepts_credentials()).await
         {
-            what.push_str("; the credentials are valid, so try --s3-checksum none");
+            let advice = "the credentials are valid, so try --s3-checksum none";
+            *what = format!("write: SignatureDoesNotMatch; {advice}");
             *cause = Some(StoreCause::NoChecksums);
         }
         let is_checksum_rejected =
@@ -138,10 +139,9 @@ impl S3Store {
         self.options.lock.filter(|_| should_lock).map(ObjectLock::header).unzip()
     }
 
-    /// Object Lock requires a checksum, so fall back to Content-MD5.
+    /// Object Lock requires a checksum, even if only the bucket's default retention asks for a lock.
     fn md5(&self, bytes: &[u8]) -> Option<String> {
-        let is_needed = self.options.lock.is_some() && self.checksum().is_none();
-        is_needed.then(|| BASE64.encode(Md5::digest(bytes)))
+        self.checksum().is_none().then(|| BASE64.encode(Md5::digest(bytes)))
     }
 
     fn encryption(&self) -> Option<ServerSideEncryption> {
@@ -203,7 +203,7 @@ impl Upload<'_> {
             .set_object_lock_retain_until_date(lock_until)
             .send()
             .await
-            .map_err(|error| WriteError::new(&store.url(), "begin upload", &error))?;
+            .map_err(|error| store.write_error(Action::BeginUpload, &error))?;
         let no_id = "begin upload: the store returned no upload ID";
         Ok(answer.upload_id.ok_or_else(|| BackupError::store_failure(store.url(), no_id))?)
     }
@@ -251,9 +251,10 @@ impl Upload<'_> {
                 .config_override(store.with_checksum(config))
                 .send()
         };
-        let answer = store.unless_stalled(send).await.map_err(|error| {
-            WriteError::new(&store.url(), &format!("upload part {number}"), &error)
-        })?;
+        let answer = store
+            .unless_stalled(send)
+            .await
+            .map_err(|error| store.write_error(Action::UploadPart(number), &error))?;
         tracing::debug!(key = %self.key, part = number, bytes = length, "part uploaded");
         Ok(completed_part(number, answer))
     }
@@ -267,7 +268,7 @@ impl Upload<'_> {
             .unless_stalled(|config| request.clone().customize().config_override(config).send())
             .await;
         let Err(cause) = sent else { return Ok(()) };
-        let failed = WriteError::new(&store.url(), "complete upload", &cause);
+        let failed = store.write_error(Action::CompleteUpload, &cause);
         // If only the response was lost, the SDK's retry no longer finds the upload.
         let may_be_complete = failed.error.is_retryable() || failed.has_code("NoSuchUpload");
         if may_be_complete && Box::pin(self.is_stored()).await { Ok(()) } else { Err(failed) }
@@ -288,7 +289,7 @@ impl Upload<'_> {
         let store = self.store;
         let request = store.client.abort_multipart_upload().bucket(&store.bucket).key(self.key);
         if let Err(error) = request.upload_id(upload_id).send().await {
-            let error = store_error(&store.url(), "abort upload", &error);
+            let error = store.error(Action::AbortUpload, &error);
             tracing::warn!(key = %self.key, %error, "unfinished upload left for the next prune");
         }
     }

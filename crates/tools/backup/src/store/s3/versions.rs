@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::bucket::{S3Store, stored_object};
+use super::errors::Action;
 use super::upload::{Precondition, SHA256_METADATA};
 use crate::error::Result;
 use crate::store::generations::{Bucket, Detail, Overwrite, Version};
@@ -27,7 +28,9 @@ impl S3Store {
         let request = self.client.head_object().bucket(&self.bucket).key(&key);
         let head = match request.set_version_id(self.hidden.version_of(&key)).send().await {
             Ok(head) => head,
-            Err(error) => return self.confirm_missing("stat", &key, error).await.map(|()| None),
+            Err(error) => {
+                return self.confirm_missing(Action::Stat, &key, error).await.map(|()| None);
+            }
         };
         let object = StoredObject {
             sha256: head.metadata().and_then(|metadata| metadata.get(SHA256_METADATA)).cloned(),
@@ -42,7 +45,9 @@ impl S3Store {
         let request = self.client.get_object().bucket(&self.bucket).key(&key);
         let mut response = match request.send().await {
             Ok(response) => response,
-            Err(error) => return self.confirm_missing("read", &key, error).await.map(|()| None),
+            Err(error) => {
+                return self.confirm_missing(Action::Read, &key, error).await.map(|()| None);
+            }
         };
         let bytes = self.read_body(name, &mut response.body, SMALL_OBJECT_MAX).await?;
         Ok(Some(Version {

@@ -1,0 +1,78 @@
+//! Offers to back up the certificates and keys without which a restored cluster cannot be used.
+
+use std::path::PathBuf;
+
+use quorate_backup::error::Result;
+use quorate_input::split_list;
+use quorate_installation::{cluster_files, detect};
+
+use super::dialogue::{Dialogue, ask_yes_or_no};
+use super::{old_systemd, sandbox};
+use crate::cli::print;
+
+/// `is_wanted` is set by `--include-certificates`.
+pub(super) fn configure(dialogue: &mut Dialogue, is_wanted: bool) -> Result<()> {
+    let listed = dialogue.settings.get("include").unwrap_or_default();
+    let mut included = Vec::from_iter(split_list(listed).map(PathBuf::from));
+    let (mut files, unreachable) =
+        on_this_host(dialogue.member.as_ref().map(|member| member.name()));
+    if !unreachable.is_empty() && (is_wanted || dialogue.saved.get("store").is_none()) {
+        let summary = print::summarize_paths(&unreachable);
+        let text = format!(
+            "The service cannot back up the keys in {summary}. Keep a copy on another host."
+        );
+        dialogue.report.line(print::wrap("! ", &text).trim_end());
+    } else if is_wanted && files.is_empty() {
+        dialogue
+            .report
+            .line("! No certificates or keys were found on this host. Name them with --include.");
+    }
+    files.retain(|file| !included.iter().any(|path| file.starts_with(path)));
+    if files.is_empty() {
+        return Ok(());
+    }
+    let summary = print::summarize_paths(&files);
+    let encrypts = dialogue.settings.get("encrypt-to").is_some();
+    let can_read =
+        old_systemd::grants_capabilities() || files.iter().all(|file| sandbox::can_read(file));
+    if is_wanted || (encrypts && can_read && ask(dialogue, &summary)?) {
+        included.extend(files);
+        let list = Vec::from_iter(included.iter().map(|path| path.to_string_lossy())).join(",");
+        dialogue.settings.set("include", &list);
+        dialogue.given.set("include", list);
+    } else if dialogue.saved.get("store").is_none() {
+        let alternative = match (can_read, encrypts) {
+            (false, _) => "",
+            (true, false) => ", or pass --encrypt-to and --include-certificates",
+            (true, true) => ", or pass --include-certificates",
+        };
+        let text = format!(
+            "A rebuild also needs the keys in {summary}. Keep a copy on another host{alternative}."
+        );
+        dialogue.report.line(print::wrap("! ", &text).trim_end());
+    }
+    Ok(())
+}
+
+fn ask(dialogue: &Dialogue, summary: &str) -> Result<bool> {
+    if !dialogue.is_interactive {
+        return Ok(false);
+    }
+    // With encryption already on, the operator may have declined before.
+    let default = if dialogue.saved.get("encrypt-to").is_none() { "yes" } else { "no" };
+    eprint!("{}", print::wrap("", &format!("A rebuild also needs the keys in {summary}.")));
+    ask_yes_or_no("Include them in the encrypted backups?", Some(default))
+}
+
+/// The existing files of this host's Kubernetes, and of the member with this name: those that the service can reach, and the others.
+fn on_this_host(member: Option<&str>) -> (Vec<PathBuf>, Vec<PathBuf>) {
+    let mut members = detect().installations;
+    members.retain(|found| Some(found.name.as_str()) == member);
+    let paths = cluster_files(&members).into_iter().map(|file| file.path);
+    // The service cannot read into a container, nor see the host's temporary files.
+    let is_lasting = |path: &PathBuf| {
+        let inside = path.strip_prefix(quorate_installation::host_root()).unwrap_or(path);
+        !["proc", "tmp", "var/tmp"].iter().any(|directory| inside.starts_with(directory))
+    };
+    paths.filter(|path| path.is_file()).partition(is_lasting)
+}
