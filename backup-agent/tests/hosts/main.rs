@@ -1,6 +1,7 @@
 //! Tests on hosts with systemd, sshd and a kubelet (`testbed::hosts`). They need root, for namespaces.
 
 mod containers;
+mod lasting_backups;
 mod layouts;
 mod no_flags;
 mod one_file;

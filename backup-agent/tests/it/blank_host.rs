@@ -52,9 +52,10 @@ async fn the_wizard_asks_for_the_endpoint_and_the_keys_until_they_work() {
     }
 
     // The keys work, but the prefix is wrong.
-    let (code, screen) = converse(host.path(), &recover("test"), &NO_KEYS, &answers(SECRET_KEY));
-    assert_eq!(code, Some(4), "{screen}");
-    assert_shows(&screen, &["no backups"]);
+    let chosen = [&answers(SECRET_KEY)[..], &[("A number", "1")]].concat();
+    let (code, screen) = converse(host.path(), &recover("test"), &NO_KEYS, &chosen);
+    assert_eq!(code, Some(0), "{screen}");
+    assert_shows(&screen, &["has no backups", "1. s3://backups/prod", id]);
 
     // Whoever leaves the questions gets what a script gets.
     let (code, screen) = converse(host.path(), &recover("prod"), &NO_KEYS, &[("S3 endpoint", "q")]);

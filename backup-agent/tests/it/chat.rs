@@ -91,7 +91,7 @@ async fn setup_saves_a_webhook_that_accepts_its_test_message() {
         .with("--notify-url-file", chat.url_file());
     let planned = setup.run(&["setup", "--dry-run", "-v"]).await.ok().stdout;
     assert!(
-        planned.contains("Notify     127.0.0.1") && !planned.contains(Chat::TOKEN),
+        planned.contains("Alerts     to 127.0.0.1") && !planned.contains(Chat::TOKEN),
         "{planned}"
     );
     assert_eq!(chat.n_requests(), 0);
@@ -110,7 +110,7 @@ async fn setup_saves_a_webhook_that_accepts_its_test_message() {
     let variable = format!("{saved}QUORATE_BACKUP_NOTIFY_URL_FILE={}\n", chat.url_file());
     std::fs::write(&settings, variable).expect("written");
     let again = on_host(Agent::default()).run(&["setup", "--dry-run"]).await.ok().stdout;
-    assert!(again.contains("need no changes") && !again.contains("Notify"), "{again}");
+    assert!(again.contains("need no changes") && !again.contains("test message"), "{again}");
 
     std::fs::write(&settings, saved).expect("written");
     cluster.kill(0);

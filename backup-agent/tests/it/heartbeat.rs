@@ -24,8 +24,10 @@ async fn monitor(answer: Option<&'static str>) -> (String, Arc<Mutex<Vec<String>
             tokio::spawn(async move {
                 let mut head = vec![0; 4096];
                 let n_read = client.read(&mut head).await.unwrap_or_default();
-                let line =
-                    String::from_utf8_lossy(&head[..n_read]).lines().next().map(str::to_owned);
+                let head = String::from_utf8_lossy(&head[..n_read]);
+                // As some firewalls do, it ignores a request without this header.
+                let has_user_agent = head.contains("\r\nuser-agent: quorate/");
+                let line = head.lines().next().filter(|_| has_user_agent).map(str::to_owned);
                 called.lock().expect("the lock").extend(line);
                 let Some(answer) = answer else {
                     return tokio::time::sleep(Duration::from_secs(3600)).await;

@@ -149,3 +149,27 @@ async fn retention_keeps_the_base_backup_of_deltas() {
     let restored = restore.run(&["restore", "--revision", &revision, "--output", "json"]).await;
     assert_eq!(restored.ok().json()["revision"], early);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_before_an_upgrade_outlasts_its_hour_and_a_recovery() {
+    let mut cluster = Cluster::start("3.7.4", 1).await;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&dir.path().join("store"));
+    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let pinned = agent.run(&["backup", "now", "--pin", "--output=json"]).await.ok().json();
+    for _ in 0..2 {
+        agent.run(&["backup", "now"]).await.ok();
+    }
+    store.run(&["prune", "--keep-last=1", "--yes"]).await.ok();
+    let old = pinned["cluster_id"].as_str().expect("an ID");
+    assert_eq!(n_backups(&store, old).await, 2);
+    assert!(!store.run(&["status"]).await.ok().stdout.contains("Before that"));
+
+    cluster.kill(0);
+    let data_dir = dir.path().join("data");
+    store.run(&["restore", "latest", "--data-dir", text(&data_dir)]).await.ok();
+    let restored = Cluster::boot("3.7.4", &data_dir, "default").await;
+    store.run(&["backup", "now", "--endpoints", &restored.endpoints()]).await.ok();
+    let shown = store.run(&["status"]).await.ok().stdout;
+    assert!(shown.contains("Before that") && shown.contains(&format!("{old}.1")), "{shown}");
+}

@@ -160,6 +160,8 @@ async fn changes_during_a_store_outage_keep_their_times() {
     let mut points = Vec::new();
     let checked: [usize; 3] = [1, 4, 7];
     for index in 0..8 {
+        // Longer than the pause after which a change would count as late.
+        tokio::time::sleep(Duration::from_secs(if index == 3 { 20 } else { 0 })).await;
         let revision = put_many(&member, "meanwhile", 1, 10).await;
         // A change's time is when the agent receives it, which can take a while on a busy host.
         let pause = if checked.contains(&index) { 2000 } else { 300 };
@@ -172,6 +174,8 @@ async fn changes_during_a_store_outage_keep_their_times() {
     let (_, last) = points[points.len() - 1];
     store.wait_recorded(last).await;
     drop(recorder);
+    let status = store.run(&["status", "--output", "json"]).await.ok().json();
+    assert_eq!(status["any_time"]["gaps"], serde_json::json!([]), "{status:#}");
 
     for (at, revision) in checked.map(|index| points[index]) {
         let data_dir = dir.path().join(format!("data-{revision}"));

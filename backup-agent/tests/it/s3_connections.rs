@@ -33,7 +33,7 @@ async fn a_self_signed_certificate_is_trusted_once_it_is_named() {
 async fn a_bad_certificate_is_explained_and_not_retried() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let [ours, other] = ["a", "b"].map(|name| Pki::new(&dir.path().join(name)).expect("a CA"));
-    let leaf = || Leaf { file: "store", ..Leaf::default() };
+    let leaf = || Leaf { file: "store", names: &["store.test"], ..Leaf::default() };
     for (issuer, leaf, words) in [
         (&other, leaf(), ["unknown authority", "--s3-cacert FILE"]),
         (&ours, Leaf { is_expired: true, ..leaf() }, ["has expired", "renew"]),
@@ -42,7 +42,9 @@ async fn a_bad_certificate_is_explained_and_not_retried() {
         let pair = issuer.issue(&leaf).expect("a certificate");
         let server = StrictS3::start_with(Some((&pair.cert, &pair.key))).await;
         let proxy = FaultyS3Proxy::start(&server.url).await;
-        let agent = Agent::with_s3_at(&server.url, "b").with("--s3-cacert", text(&ours.ca()));
+        let agent =
+            Agent::with_s3_at("https://store.test", "b").with("--s3-cacert", text(&ours.ca()));
+        let agent = agent.with("--s3-path-style", "true");
         let agent = agent.with("--s3-region", "us-east-1").with_variable("HTTPS_PROXY", &proxy.url);
         let error = agent.run(&["list"]).await.fails(6).stderr;
         assert!(words.iter().all(|word| error.contains(word)), "{error}");
@@ -61,19 +63,24 @@ async fn a_bad_certificate_is_explained_and_not_retried() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proxy_is_used() {
+async fn a_proxy_is_used_except_for_loopback_and_no_proxy() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let pki = Pki::new(dir.path()).expect("an authority");
-    let pair = pki.issue(&Leaf { file: "store", ..Leaf::default() }).expect("a certificate");
+    let leaf = Leaf { file: "store", names: &["store.test", "127.0.0.1"], ..Leaf::default() };
+    let pair = pki.issue(&leaf).expect("a certificate");
     let server = StrictS3::start_with(Some((&pair.cert, &pair.key))).await;
     let proxy = FaultyS3Proxy::start(&server.url).await;
-    let agent = Agent::with_s3_at(&server.url, "b")
-        .with("--s3-cacert", text(&pki.ca()))
-        .with_variable("HTTPS_PROXY", &proxy.url);
-    agent.run(&["list"]).await.ok();
+    let agent = |url: &str| {
+        let agent = Agent::with_s3_at(url, "b").with("--s3-cacert", text(&pki.ca()));
+        agent.with_variable("HTTPS_PROXY", &proxy.url)
+    };
+    agent("https://store.test").run(&["list"]).await.ok();
     assert!(proxy.n_tunnels() > 0);
     let n_before = proxy.n_tunnels();
-    agent.with_variable("NO_PROXY", "127.0.0.1").run(&["list"]).await.ok();
+    agent(&server.url).run(&["list"]).await.ok();
+    // Only the proxy knows the name.
+    let direct = agent("https://store.test").with_variable("NO_PROXY", "*.test:443");
+    direct.run(&["list", "--store-timeout=1"]).await.fails(6);
     assert_eq!(proxy.n_tunnels(), n_before);
 }
 

@@ -121,8 +121,8 @@ async fn a_403_means_missing_only_if_a_listing_confirms_it() {
     assert_eq!(provider.proxy.n_refused(), 3);
 
     let store = provider.open(|request, _| request.contains("/p/a").then(|| denied(request))).await;
-    assert_fails(store.stat("a").await, "stat: access denied (HTTP 403)");
-    assert_fails(store.observe("a").await, "read: AccessDenied (HTTP 403)");
+    assert_fails(store.stat("a").await, "permission: access denied (HTTP 403)");
+    assert_fails(store.observe("a").await, "permission: AccessDenied (HTTP 403)");
     assert_fails(store.locked_until("a").await, "HTTP 403");
 
     let store = provider.open(|request, _| Some(denied(request))).await;

@@ -31,6 +31,7 @@ fn it_leads_to_a_tested_backup_and_a_recovery() -> Result<()> {
     let answers = [
         ("Store for", "/mnt/shared/etcd"),
         ("Encrypt", ""),
+        ("Webhook URL", ""),
         ("Record every", ""),
         ("every week", ""),
         ("Save the settings", "yes"),

@@ -33,6 +33,7 @@ fn the_password_is_asked_for() -> Result<()> {
             login[0],
             login[1],
             ("Encrypt", "none"),
+            ("Webhook URL", ""),
             ("point-in-time", "no"),
             ("Test a restore", "no"),
         ],

@@ -11,6 +11,7 @@ mod mistakes;
 mod operator;
 mod pairs;
 mod rancher;
+mod rebuild;
 mod released;
 mod rollback;
 mod ssh;

@@ -5,6 +5,7 @@ mod chat;
 mod etcd;
 mod fault_proxy;
 mod hook;
+mod instance_role;
 mod observed;
 mod running;
 mod s3;
@@ -15,9 +16,10 @@ pub use chat::{Chat, ChatFault, ChatService};
 pub use etcd::{Cluster, QUORATE, client, free_ports, get_all, put_many, server_binary, tool};
 pub use fault_proxy::{FaultyS3Proxy, ProxyFault};
 pub use hook::Hook;
+pub use instance_role::start_instance_role;
 pub use observed::{Inbox, Observed, YEARLY};
 pub use running::Running;
-pub use s3::{ACCESS_KEY, BUCKET, Fault, S3Server, SECRET_KEY, credentials, key_files};
+pub use s3::{ACCESS_KEY, BUCKET, Fault, NEXT_KEYS, S3Server, SECRET_KEY, credentials, key_files};
 pub use strict_s3::StrictS3;
 
 /// A path as a command-line argument.

@@ -22,6 +22,9 @@ pub const BUCKET: &str = "backups";
 pub const ACCESS_KEY: &str = "AKIAQUORATETEST";
 pub const SECRET_KEY: &str = "a-secret-for-tests-only";
 
+/// A second ID and secret, for a rotation. Only this server accepts them.
+pub const NEXT_KEYS: (&str, &str) = ("AKIAQUORATENEXT", "the-next-secret-for-tests");
+
 /// An injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
@@ -72,7 +75,9 @@ impl S3Server {
         std::fs::create_dir(root.path().join(BUCKET)).expect("a bucket");
         let file_system = s3s_fs::FileSystem::new(root.path()).expect("a file system");
         let mut builder = S3ServiceBuilder::new(file_system);
-        builder.set_auth(SimpleAuth::from_single(ACCESS_KEY, SECRET_KEY));
+        let mut auth = SimpleAuth::from_single(ACCESS_KEY, SECRET_KEY);
+        auth.register(NEXT_KEYS.0.to_owned(), NEXT_KEYS.1.into());
+        builder.set_auth(auth);
         let service = builder.build();
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("an address"));
