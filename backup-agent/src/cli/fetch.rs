@@ -9,6 +9,7 @@ use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::timeline_name::selector;
+use quorate_backup::resolve::Purpose;
 use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::spool::Spool;
 use quorate_cluster::agent_json::Fetched;
@@ -72,8 +73,16 @@ impl FetchCommand {
             }
             return Ok(());
         }
-        let state =
-            self.state.materialize(store.as_ref(), &catalogue, &keys, spool.path(), place).await?;
+        let state = self
+            .state
+            .materialize(
+                store.as_ref(),
+                &catalogue,
+                &keys,
+                (spool.path(), Purpose::SnapshotFile),
+                place,
+            )
+            .await?;
         seal_file(&state.file, &self.file)?;
         let metadata =
             std::fs::metadata(&self.file).map_err(BackupError::io("read", &self.file))?;

@@ -5,7 +5,7 @@ use std::io::stderr;
 use inquire::Select;
 use quorate_cluster::text::printable;
 
-use super::prompt::ask_or_leave;
+use super::prompt::{ask_or_leave, await_operator};
 
 const PAGE_LINES: usize = 12;
 
@@ -46,7 +46,7 @@ fn with_arrows(question: &str, labels: Vec<String>) -> Option<usize> {
         .without_filtering()
         .with_vim_mode(true);
     let menu = menu.with_help_message("↑↓ choose · Enter continue · Esc quit");
-    menu.raw_prompt().ok().map(|chosen| chosen.index)
+    await_operator(|| menu.raw_prompt()).ok().map(|chosen| chosen.index)
 }
 
 fn by_number(question: &str, labels: &[String]) -> Option<usize> {

@@ -47,7 +47,7 @@ pub fn flags_to_repeat(command: &Command, settings: &Settings) -> Flags {
         account: if is_service || is_run_by_sudo() { Account::Root } else { Account::Operator },
         scratch: match settings.subcommand.as_deref() {
             Some("recover" | "rejoin") => Scratch::WorkDir,
-            Some("fetch") => Scratch::Fixed,
+            Some("fetch" | "restore") => Scratch::Fixed,
             _ => Scratch::SpoolDir,
         },
     }

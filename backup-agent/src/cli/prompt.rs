@@ -1,11 +1,29 @@
 //! Interactive prompts. Without a terminal, all input must come from flags.
 
 use std::io::{BufRead, IsTerminal};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use quorate_backup::error::{BackupError, Result};
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 
 const CTRL_C: u8 = 3;
+
+/// Like the terminal, it belongs to the process.
+static WAITED: Mutex<Duration> = Mutex::new(Duration::ZERO);
+
+/// How long the operator has taken to answer all questions so far.
+pub fn time_waited() -> Duration {
+    *WAITED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Runs `read`, which waits for the operator.
+pub fn await_operator<T>(read: impl FnOnce() -> T) -> T {
+    let began = Instant::now();
+    let answer = read();
+    *WAITED.lock().unwrap_or_else(PoisonError::into_inner) += began.elapsed();
+    answer
+}
 
 /// True if standard input and standard error are terminals.
 pub fn is_interactive() -> bool {
@@ -37,7 +55,8 @@ fn read_answer(question: &str, default: Option<&str>) -> Option<String> {
     let shown = default.map(|default| format!(" [{default}]")).unwrap_or_default();
     eprint!("{question}{shown}: ");
     let mut line = String::new();
-    std::io::stdin().lock().read_line(&mut line).ok().filter(|n_bytes| *n_bytes > 0)?;
+    let read = await_operator(|| std::io::stdin().lock().read_line(&mut line));
+    read.ok().filter(|n_bytes| *n_bytes > 0)?;
     Some(default.filter(|_| line.trim().is_empty()).unwrap_or(line.trim()).to_owned())
 }
 
@@ -53,9 +72,11 @@ pub fn ask_secret(question: &str) -> Result<String> {
     eprint!("{question} (hidden): ");
     let mut bytes = std::io::Read::bytes(stdin.lock()).map_while(std::io::Result::ok);
     let mut line = Vec::new();
-    let terminator = bytes.find(|byte| {
-        line.push(*byte);
-        [b'\n', CTRL_C].contains(byte)
+    let terminator = await_operator(|| {
+        bytes.find(|byte| {
+            line.push(*byte);
+            [b'\n', CTRL_C].contains(byte)
+        })
     });
     // If the terminal is gone, there is nothing to restore.
     let _ = tcsetattr(&stdin, OptionalActions::Now, &visible);

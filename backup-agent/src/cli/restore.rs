@@ -11,12 +11,12 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::selector;
-use quorate_backup::resolve::{self, Materialized, resolve};
+use quorate_backup::resolve::{self, Materialized, Purpose, resolve};
 use quorate_backup::restore::data_dir::{
-    RestoredMember, Target, bind_to_state, parse_initial_cluster, restore, token_for,
+    Restoration, RestoredMember, Target, bind_to_state, hash_kv, parse_initial_cluster, token_for,
 };
 use quorate_backup::store::SnapshotStore;
-use quorate_backup::system::space::Job;
+use quorate_backup::system::space::{Job, Sizes};
 use quorate_backup::system::spool::Spool;
 use quorate_host::MemberUrl;
 use serde::Serialize;
@@ -37,7 +37,7 @@ pub struct RestoreCommand {
     store: OptionalStoreFlags,
     #[command(flatten)]
     target: TargetFlags,
-    /// Directory for the local copy of the snapshot
+    /// Directory for a temporary copy, if one is needed and does not fit into --data-dir
     #[arg(long, env = "QUORATE_BACKUP_SPOOL_DIR", default_value_os_t = std::env::temp_dir())]
     spool_dir: PathBuf,
 }
@@ -81,6 +81,9 @@ struct Restored {
     token: String,
     #[serde(flatten)]
     member: RestoredMember,
+    total_keys: u64,
+    /// HashKV of the data directory; equal to the snapshot's unless the revision was raised.
+    hash_kv: u32,
     timeline: String,
     as_of: Timestamp,
     warnings: Vec<String>,
@@ -187,10 +190,9 @@ fn source_arguments(base: &Manifest, revision: i64) -> Vec<String> {
 impl RestoreCommand {
     pub async fn run(self, output: Output, place: &Place) -> Result<()> {
         let target = self.target.target()?;
-        let spool = Spool::open(&self.spool_dir)?;
         match &self.from_file {
-            Some(path) => Box::pin(self.restore_file(path, target, &spool, output, place)).await,
-            None => Box::pin(self.restore_backup(target, &spool, output, place)).await,
+            Some(path) => Box::pin(self.restore_file(path, target, output, place)).await,
+            None => Box::pin(self.restore_backup(target, output, place)).await,
         }
     }
 
@@ -198,15 +200,19 @@ impl RestoreCommand {
     /// restores this state. `source` holds the arguments that select the state, for the other members' commands.
     async fn write(
         &self,
-        state: &Materialized,
+        (restoration, state): (Restoration, &Materialized),
         target: &mut Target,
-        seed: &str,
-        source: &[String],
+        (seed, source): (&str, &[String]),
+        output: Output,
         place: &Place,
     ) -> Result<Restored> {
         let token = self.target.initial_cluster_token.clone().unwrap_or_else(|| token_for(seed));
         target.token = bind_to_state(&token, &state.content, target.bump_revision);
-        let member = restore(&state.file, &state.content, target).await?;
+        let member = restoration.finish(state.verified(), &target.token).await?;
+        let hash_kv = match (target.bump_revision, output) {
+            (Some(_), Output::Json) => hash_kv(&target.data_dir).await?,
+            _ => state.content.hash_kv,
+        };
         let others = target.initial_cluster.keys().filter(|name| **name != target.name);
         let others = others.map(|name| MemberCommand {
             name: name.clone(),
@@ -217,33 +223,49 @@ impl RestoreCommand {
             data_dir: target.data_dir.clone(),
             token,
             member,
+            total_keys: state.content.total_keys,
+            hash_kv,
             timeline: selector(&state.base.cluster_id),
             as_of: state.as_of,
             warnings: state.render_warnings(place),
-            quota_bytes: state.quota_to_set()?,
+            quota_bytes: state.quota_to_set(),
             other_members: others.collect(),
             newer_changes: None,
         })
+    }
+
+    /// `None` if the restore has room to work inside the data directory, which saves a copy.
+    fn spool(&self, sizes: Sizes, data_dir: &Path) -> Result<Option<Spool>> {
+        if Job::Restore.require_space(sizes, data_dir).is_ok() {
+            return Ok(None);
+        }
+        // No spool helps if the result does not fit.
+        Job::WriteDataDir { data_dir }.require_space(sizes, data_dir)?;
+        let spool = Spool::open(&self.spool_dir)?;
+        Job::RestoreThroughSpool { data_dir }.require_space(sizes, spool.path())?;
+        Ok(Some(spool))
     }
 
     async fn restore_file(
         &self,
         path: &Path,
         mut target: Target,
-        spool: &Spool,
         output: Output,
         place: &Place,
     ) -> Result<()> {
-        let ExternalSnapshot { file, content, manifest } =
-            ExternalSnapshot::open_and_warn(path, spool.path()).await?;
-        let (as_of, warnings) =
-            (manifest.started_at, Vec::from_iter(manifest.import_warning().map(Into::into)));
-        let state =
-            Materialized { base: manifest, file, content, as_of, warnings, skipped: Vec::new() };
+        let restoration = Restoration::begin(&target).await?;
+        // Only its content shows how large the database is, and whether it will be rewritten.
+        let database = path.metadata().map_or(0, |file| file.len());
+        let sizes = Sizes { database, is_rewritten: true, ..Sizes::default() };
+        let spool = self.spool(sizes, &target.data_dir).unwrap_or_default();
+        let scratch = spool.as_ref().map_or(restoration.scratch_dir(), |it| it.path().to_owned());
+        let copy = ExternalSnapshot::open_and_warn(path, &scratch).await?;
+        let state = Materialized::from(copy);
         let path = &state.base.source.endpoint;
         // The file's name and date may differ from host to host, so only its content seeds the IDs.
         let (seed, source) = (&state.content.database_sha256, ["--from-file".into(), path.clone()]);
-        let restored = self.write(&state, &mut target, seed, &source, place).await?;
+        let restored =
+            self.write((restoration, &state), &mut target, (seed, &source), output, place).await?;
         let restored = Restored { backup: path.clone(), ..restored };
         match output {
             Output::Json => print::json(&restored),
@@ -255,7 +277,6 @@ impl RestoreCommand {
     async fn restore_backup(
         &self,
         mut target: Target,
-        spool: &Spool,
         output: Output,
         place: &Place,
     ) -> Result<()> {
@@ -263,13 +284,16 @@ impl RestoreCommand {
         let (catalogue, keys) =
             (Catalogue::read_expecting_backups(store.as_ref()).await?, self.store.keys()?);
         let sizes = self.state.plan(&catalogue)?.sizes();
-        Job::Restore { data_dir: &target.data_dir }.require_space(sizes, spool.path())?;
-        let state =
-            self.state.materialize(store.as_ref(), &catalogue, &keys, spool.path(), place).await?;
+        let restoration = Restoration::begin(&target).await?;
+        let spool = self.spool(sizes, &target.data_dir)?;
+        let scratch = spool.as_ref().map_or(restoration.scratch_dir(), |it| it.path().to_owned());
+        let into = (&*scratch, Purpose::DataDir);
+        let state = self.state.materialize(store.as_ref(), &catalogue, &keys, into, place).await?;
         let (base, revision) = (&state.base, state.content.revision);
         let source = source_arguments(base, revision);
-        let mut restored =
-            self.write(&state, &mut target, base.id.as_str(), &source, place).await?;
+        let mut restored = self
+            .write((restoration, &state), &mut target, (base.id.as_str(), &source), output, place)
+            .await?;
         record_restore(store.as_ref(), &catalogue, base, &target, &restored.member).await;
         // `latest` means the newest full backup, so report any deltas that follow it.
         let newest =
@@ -344,7 +368,7 @@ fn print_restored(
     println!("  cluster   {} (new)", restored.member.cluster_id);
     println!("  member    {} ({})", restored.member.member_id, target.name);
     println!("  revision  {}", restored.member.revision);
-    println!("  keys      {}", restored.member.total_keys);
+    println!("  keys      {}", restored.total_keys);
     println!("  token     {}", restored.token);
     if state.content.compact_revision > manifest.snapshot.compact_revision {
         println!(

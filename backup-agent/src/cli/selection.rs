@@ -10,7 +10,7 @@ use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::policy::parse_duration;
-use quorate_backup::resolve::{Materialized, Plan, Request, Target, materialize, resolve};
+use quorate_backup::resolve::{Materialized, Plan, Purpose, Request, Target, materialize, resolve};
 use quorate_backup::store::SnapshotStore;
 
 use super::flags::OptionalStoreFlags;
@@ -46,19 +46,19 @@ impl StateFlags {
         Ok(resolve(catalogue, self.cluster_id.as_deref(), &self.target())?)
     }
 
-    /// Builds the state as a snapshot file in `directory`. Logs a warning if the state may be older than the operator
+    /// Builds the state as a file in `directory`. Logs a warning if the state may be older than the operator
     /// expects.
     pub async fn materialize(
         &self,
         store: &dyn SnapshotStore,
         catalogue: &Catalogue,
         keys: &Keys,
-        directory: &Path,
+        (directory, purpose): (&Path, Purpose),
         place: &Place,
     ) -> Result<Materialized> {
         let (scope, target) = (self.cluster_id.as_deref(), &self.target());
         let request = Request { store, keys, scope, target, directory };
-        let mut state = Box::pin(materialize(&request, catalogue)).await?;
+        let mut state = Box::pin(materialize(&request, catalogue, purpose)).await?;
         state.warnings.extend(state.base.import_warning().map(Into::into));
         state.render_warnings(place).iter().for_each(|warning| tracing::warn!("{warning}"));
         Ok(state)

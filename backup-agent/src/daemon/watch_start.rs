@@ -42,7 +42,8 @@ pub(super) async fn open_watch(
     if let Some(expected) = start.hash
         && recording.verify_by_hash(hash_kv(member, expected.revision).await?).is_err()
     {
-        recording.verify_by_state(digest_at(member, expected.revision).await)?;
+        recording
+            .verify_by_state(digest_at(member, expected.revision, recording.row_hash()).await)?;
     }
     Ok(watch)
 }

@@ -11,17 +11,17 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::cluster_of;
-use quorate_backup::resolve::{self, Request, materialize};
-use quorate_backup::restore::data_dir::{BUMP, Target, restore};
+use quorate_backup::resolve::{self, Purpose, Request, materialize};
+use quorate_backup::restore::data_dir::{BUMP, Restoration, Target};
 use quorate_backup::snapshot::{file_error, inspect};
 use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::durable::create_private_file;
-use quorate_backup::system::spool::Spool;
 use quorate_etcd_files::bbolt;
+use quorate_etcd_files::datadir::{FreePages, Verified};
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::rows::bucket;
 use quorate_etcd_files::snapfile::append_digest;
-use quorate_recovery::chart::{Pod, VOLUME};
+use quorate_recovery::chart::Pod;
 use quorate_recovery::error::{RecoveryError, Result};
 
 /// How long an unreachable store may delay the founding of an empty cluster.
@@ -39,30 +39,6 @@ pub enum InitialData {
 
 /// Returns a sentence that describes the new cluster.
 pub async fn found(pod: &Pod, data: InitialData, place: &Place) -> Result<String> {
-    let spool = Spool::open(Path::new(VOLUME))?;
-    let directory = spool.path();
-    let mut restored_from = None;
-    let (content, file, bump_revision, source) = match &data {
-        InitialData::Empty => {
-            let file = write_empty_snapshot(directory)?;
-            (inspect(&file).await?, file, None, String::new())
-        }
-        InitialData::Backup { store, keys, cluster_id, target } => {
-            let (store, scope) = (store.as_ref(), cluster_id.as_deref());
-            let request = Request { store, keys, scope, target, directory };
-            let catalogue = Catalogue::read(store).await?;
-            resolve::resolve(&catalogue, scope, target)
-                .map_err(|refusal| for_chart(refusal.into(), &catalogue, pod))?;
-            let state = Box::pin(materialize(&request, &catalogue)).await?;
-            if let Some(quota) = state.quota_to_set()? {
-                tracing::warn!("the server needs a quota of {quota} bytes or more for this data");
-            }
-            restored_from = Some((store, catalogue, state.base.cluster_id.clone()));
-            state.render_warnings(place).iter().for_each(|warning| tracing::warn!("{warning}"));
-            let source = format!(" from backup {}, as of {:.0}", state.base.id, state.as_of);
-            (state.content, state.file, Some(BUMP), source)
-        }
-    };
     let target = Target {
         data_dir: pod.data_dir().root().to_owned(),
         wal_dir: None,
@@ -71,9 +47,35 @@ pub async fn found(pod: &Pod, data: InitialData, place: &Place) -> Result<String
         // IDs derive from the token and the peer URLs, and a StatefulSet repeats the URLs.
         token: format!("{:032x}", rand::random::<u128>()),
         peer_urls: vec![pod.peer_url()],
-        bump_revision,
+        bump_revision: matches!(data, InitialData::Backup { .. }).then_some(BUMP),
     };
-    let member = restore(&file, &content, &target).await?;
+    let restoration = Restoration::begin(&target).await?;
+    let directory = &restoration.scratch_dir();
+    let mut restored_from = None;
+    let (empty, state);
+    let (verified, source) = match &data {
+        InitialData::Empty => {
+            empty = write_empty_snapshot(directory)?;
+            let status_hash = inspect(&empty).await?.status_hash;
+            (Verified { path: &empty, status_hash, free_pages: FreePages::Keep }, String::new())
+        }
+        InitialData::Backup { store, keys, cluster_id, target } => {
+            let (store, scope) = (store.as_ref(), cluster_id.as_deref());
+            let request = Request { store, keys, scope, target, directory };
+            let catalogue = Catalogue::read(store).await?;
+            resolve::resolve(&catalogue, scope, target)
+                .map_err(|refusal| for_chart(refusal.into(), &catalogue, pod))?;
+            state = Box::pin(materialize(&request, &catalogue, Purpose::DataDir)).await?;
+            if let Some(quota) = state.quota_to_set() {
+                tracing::warn!("the server needs a quota of {quota} bytes or more for this data");
+            }
+            restored_from = Some((store, catalogue, state.base.cluster_id.clone()));
+            state.render_warnings(place).iter().for_each(|warning| tracing::warn!("{warning}"));
+            let source = format!(" from backup {}, as of {:.0}", state.base.id, state.as_of);
+            (state.verified(), source)
+        }
+    };
+    let member = restoration.finish(verified, &target.token).await?;
     if let Some((store, catalogue, timeline)) = restored_from
         && let Err(error) =
             catalogue.record_successor(store, &timeline, member.cluster_id.to_string()).await

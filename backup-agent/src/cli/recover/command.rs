@@ -126,7 +126,7 @@ impl RecoverCommand {
             eprintln!();
             let is_finished = Arc::new(AtomicBool::new(false));
             tokio::spawn(explain_interruption(Arc::clone(&is_finished)));
-            outcome = Box::pin(recovery.run(&plan, self.verbose)).await?;
+            outcome = Box::pin(recovery.run(&plan, terminal.time_worked(), self.verbose)).await?;
             is_finished.store(true, Ordering::Relaxed);
             (printed.done, printed.report) = (Some(&outcome.done[..]), Some(&outcome.report));
             show(&self.outcome_text(&plan, &outcome, &wizard.options.place));

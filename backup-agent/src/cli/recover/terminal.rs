@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use quorate_advice::{Flag, Place};
@@ -20,7 +21,9 @@ use quorate_recovery::{Access, Operator, Store};
 use quorate_survey::ssh::{Person, SshOptions};
 
 use crate::cli::flags::{AccessFlags, OptionalStoreFlags};
-use crate::cli::prompt::{ask, ask_or_leave, ask_secret, is_interactive};
+use crate::cli::prompt::{
+    ask, ask_or_leave, ask_secret, await_operator, is_interactive, time_waited,
+};
 use crate::cli::variables::variable;
 
 /// The operator confirms a plan by typing this many leading digits of the cluster ID.
@@ -46,6 +49,7 @@ pub struct Terminal<'a> {
     hosts: RefCell<Option<Hosts>>,
     /// What has been said, so that a new round of planning does not repeat it.
     notified: RefCell<BTreeSet<String>>,
+    launched: Instant,
 }
 
 impl<'a> Terminal<'a> {
@@ -59,7 +63,13 @@ impl<'a> Terminal<'a> {
             typed_credentials: RefCell::default(),
             hosts: RefCell::default(),
             notified: RefCell::default(),
+            launched: Instant::now(),
         }
+    }
+
+    /// The time since the command began, less the time spent on questions.
+    pub fn time_worked(&self) -> Duration {
+        self.launched.elapsed().saturating_sub(time_waited())
     }
 
     /// Asks for the cluster's ID. A typo does not cancel the plan: the question is repeated.
@@ -188,7 +198,7 @@ impl Person for Keyboard {
     }
 
     fn lend_terminal(&self, work: &mut dyn FnMut()) {
-        progress::without_bars(work);
+        await_operator(|| progress::without_bars(work));
     }
 
     fn tell(&self, line: &str) {

@@ -57,6 +57,17 @@ pub struct Inspection {
     pub cluster_version: String,
 }
 
+/// What a few lookups show, without a pass over the file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outline {
+    pub revision: i64,
+    /// As in [`KvHash`].
+    pub compact_revision: i64,
+    /// Empty if it is not set, like `storage_version`.
+    pub cluster_version: String,
+    pub storage_version: String,
+}
+
 impl SnapshotFile {
     /// Opens the file and looks for a digest; verifies nothing yet.
     pub fn open(path: &Path) -> Result<SnapshotFile> {
@@ -147,17 +158,28 @@ impl SnapshotFile {
     ) -> Result<(Inspection, NewestRevisions<T>)> {
         let database = &self.database()?;
         // The check's findings explain a failure here better.
-        let (_, revision, compact) =
-            hash_range(database, 0).or_else(|error| self.check().and(Err(error)))?;
-        let mut scan =
-            Scan::new(database, Some(DeferredKvHasher::new(revision, compact)), summarize);
+        let Outline { revision, compact_revision, cluster_version, .. } =
+            self.outline().or_else(|error| self.check().and(Err(error)))?;
+        let hasher = DeferredKvHasher::new(revision, compact_revision);
+        let mut scan = Scan::new(database, Some(hasher), summarize);
         check(database, &mut scan)?;
         let (status, kv, live) = scan.finish()?;
-        let version = database.bucket(bucket::CLUSTER)?.map(|rows| rows.get(meta::CLUSTER_VERSION));
-        let cluster_version =
-            String::from_utf8_lossy(&version.transpose()?.flatten().unwrap_or_default())
-                .into_owned();
         Ok((Inspection { status, kv: kv.expect("the scan has a hasher"), cluster_version }, live))
+    }
+
+    pub fn outline(&self) -> Result<Outline> {
+        let database = &self.database()?;
+        let text = |name, key| -> Result<String> {
+            let row = database.bucket(name)?.map(|rows| rows.get(key)).transpose()?.flatten();
+            Ok(String::from_utf8_lossy(&row.unwrap_or_default()).into_owned())
+        };
+        let (_, revision, compact_revision) = hash_range(database, 0)?;
+        Ok(Outline {
+            revision,
+            compact_revision,
+            cluster_version: text(bucket::CLUSTER, meta::CLUSTER_VERSION)?,
+            storage_version: text(bucket::META, meta::STORAGE_VERSION)?,
+        })
     }
 
     /// HashKV of the state in the file at `revision`, 0 for its newest.
@@ -188,7 +210,7 @@ pub(crate) fn concurrently<A: Send, B>(
 }
 
 /// Like [`append_digest`], but inspects the database in the same pass. Also returns the digest.
-pub(crate) fn inspect_and_append_digest(
+pub fn inspect_and_append_digest(
     file: Arc<dyn File>,
     path: &Path,
 ) -> Result<(Inspection, [u8; 32])> {
@@ -259,6 +281,13 @@ pub fn status(database: &Database) -> Result<Status> {
     let mut scan = Scan::new(database, None, |_, _| ());
     check(database, &mut scan)?;
     Ok(scan.finish()?.0)
+}
+
+/// Checks the structure, and returns only [`Status::hash`], which needs no memory for each key.
+pub(crate) fn status_hash(database: &Database) -> Result<u32> {
+    let mut hasher = StatusHasher::default();
+    check(database, &mut hasher)?;
+    Ok(hasher.finish())
 }
 
 fn check(database: &Database, visitor: &mut dyn Visitor) -> Result<()> {

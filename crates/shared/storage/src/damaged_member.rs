@@ -66,8 +66,11 @@ impl StoppedMember {
         target: &Path,
     ) -> Result<Exported, StoppedError> {
         let export = || -> Result<Exported, StoppedError> {
-            let options =
-                SalvageOptions { backup: backup.map(Path::to_owned), ..SalvageOptions::default() };
+            let options = SalvageOptions {
+                backup: backup.map(Path::to_owned),
+                omits_digest: self.omits_digest,
+                ..SalvageOptions::default()
+            };
             let member = self.open_damaged(options)?;
             let salvaged = member.salvage.export(policy, keeps_v2, target)?;
             Ok(Exported {

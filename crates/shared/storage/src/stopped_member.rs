@@ -45,6 +45,7 @@ pub struct StoppedMember {
     scratch: PathBuf,
     pub(super) ignores_lock: bool,
     pub(super) log_cache: Option<&'static LogCache>,
+    pub(super) omits_digest: bool,
 }
 
 /// A stopped member's database and log, open for reading. The server cannot start while this exists.
@@ -135,6 +136,7 @@ impl StoppedMember {
             scratch: std::env::temp_dir(),
             ignores_lock: false,
             log_cache: None,
+            omits_digest: false,
         }
     }
 
@@ -152,6 +154,11 @@ impl StoppedMember {
     /// Lets a salvage skip the scan of a log that has not changed since the last one.
     pub fn with_log_cache(self, cache: &'static LogCache) -> StoppedMember {
         StoppedMember { log_cache: Some(cache), ..self }
+    }
+
+    /// Makes a salvage write a bare database, in place of a snapshot file.
+    pub fn omitting_digest(self, omits_digest: bool) -> StoppedMember {
+        StoppedMember { omits_digest, ..self }
     }
 
     /// The path of etcd's database.

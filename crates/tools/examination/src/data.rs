@@ -109,7 +109,7 @@ pub(crate) fn nearby(member: &Installation) -> Option<PathBuf> {
 pub(crate) fn check(
     member: &Installation,
     logged: Option<(&Reason, &str)>,
-    seeks_damage: bool,
+    reads_wal: bool,
 ) -> Vec<Fault> {
     let denied = logged.filter(|(reason, _)| **reason == PERMISSION).map(|(_, message)| message);
     let mut faults = Vec::from_iter(denied.and_then(|message| files::denied(member, message)));
@@ -117,7 +117,7 @@ pub(crate) fn check(
         faults.extend(foreign_owner(member, &dir, denied.is_some() && faults.is_empty()));
         faults.extend(denied.filter(|_| faults.is_empty()).and_then(|_| closed_parent(member)));
         faults.extend(full_disk(member, &dir, logged.is_some_and(|(reason, _)| *reason == SPACE)));
-        faults.extend(seeks_damage.then(|| damage(&dir)).flatten());
+        faults.extend(damage(&dir, reads_wal));
         faults.extend(
             logged
                 .filter(|_| faults.is_empty())
@@ -240,7 +240,7 @@ fn is_read_only_inside(member: &Installation, dir: &Path) -> bool {
 }
 
 /// The damage that certainly stops a server: in the database's meta pages, or in the last WAL segment.
-fn damage(dir: &DataDir) -> Option<Fault> {
+fn damage(dir: &DataDir, reads_wal: bool) -> Option<Fault> {
     let in_database = || {
         // bbolt initialises an empty file.
         dir.database().metadata().ok().filter(|file| file.len() > 0)?;
@@ -254,5 +254,8 @@ fn damage(dir: &DataDir) -> Option<Fault> {
             std::iter::from_fn(|| reader.next_record().transpose()).find_map(Result::err)?;
         matches!(&error, Error::Damaged { path, .. } if *path == last).then_some(error)
     };
-    Some(Fault::of(&DAMAGE).evidence(in_database().or_else(in_wal)?.to_string()))
+    Some(
+        Fault::of(&DAMAGE)
+            .evidence(in_database().or_else(|| reads_wal.then(in_wal).flatten())?.to_string()),
+    )
 }

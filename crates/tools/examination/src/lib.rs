@@ -43,7 +43,7 @@ pub use fault::{Fault, Weight};
 pub use history::RESTARTS;
 pub use log::Level;
 pub use log_reader::{LogEntry, LogReader, MemberLog};
-pub use member::{Examined, Peer, Quote, State, Symptom, examine, examine_serving};
+pub use member::{Examined, Peer, Quote, State, Symptom, examine, examine_serving, examine_with};
 pub use open_files::Deleted;
 pub use outlook::VOLATILE_DATA;
 pub use reasons::{NO_PEERS, NOT_ACCEPTED, Next, PEER_CERTIFICATE, START_TIMEOUT};

@@ -146,12 +146,12 @@ pub fn examine(member: &Installation, symptom: Symptom<'_>, since: Timestamp) ->
     examine_with(member, symptom, since, true)
 }
 
-/// The search for damage reads the whole WAL.
-pub(crate) fn examine_with(
+/// Like [`examine`], but searches the WAL for damage only with `reads_wal`, because that reads all of it.
+pub fn examine_with(
     member: &Installation,
     symptom: Symptom<'_>,
     since: Timestamp,
-    seeks_damage: bool,
+    reads_wal: bool,
 ) -> Examined {
     let (attempt, tls) = (settled_attempt(member, since), Checker::new(member));
     let log = Log::of(&attempt, Timestamp::now());
@@ -177,7 +177,7 @@ pub(crate) fn examine_with(
     let signalled = signal.as_ref().map(|_| history::signalled(member));
     // A liveness probe fails while the member waits for its disk.
     let clue = wait.or(exit).or(signal.map(|signal| log.slow_disk().unwrap_or(signal)));
-    let mut faults = inspect(member, state, clue.as_ref(), seeks_damage);
+    let mut faults = inspect(member, state, clue.as_ref(), reads_wal);
     let known = faults.clone();
     faults.extend(tls.all_faults().into_iter().filter(|fault| !known.contains(fault)));
 
@@ -301,7 +301,7 @@ fn inspect(
     member: &Installation,
     state: State,
     clue: Option<&Clue<'_>>,
-    seeks_damage: bool,
+    reads_wal: bool,
 ) -> Vec<Fault> {
     if state == State::Running {
         // etcd reads its key for each connection.
@@ -317,7 +317,7 @@ fn inspect(
     faults.extend(not_found.and_then(|(_, message)| files::not_found(member, message)));
     faults.extend(addresses::check(member, logged));
     let logged = logged.map(|(reason, message)| (reason, message.text.as_str()));
-    faults.extend(data::check(member, logged, seeks_damage));
+    faults.extend(data::check(member, logged, reads_wal));
     faults
 }
 

@@ -44,6 +44,7 @@ mod report;
 mod request;
 mod rollback;
 pub mod situation;
+mod snapshot;
 mod sources;
 mod steps;
 mod summary;

@@ -1,10 +1,12 @@
 //! A planned recovery, ready to be confirmed and run.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use jiff::Timestamp;
 use quorate_advice::Call;
 use quorate_backup::system::config_file::{remove, with_suffix};
-use quorate_backup::system::durable::{create_private_dir, seal_file};
+use quorate_backup::system::durable::create_private_dir;
 use quorate_backup::system::progress::print_line;
 
 use super::plan::Plan;
@@ -71,7 +73,14 @@ impl Recovery {
         Self { workspace, sources: None, examined: None, earlier: None }
     }
 
-    pub async fn run(mut self, plan: &Plan, is_verbose: bool) -> Result<Outcome> {
+    /// `planning` is the time since the launch, less the time spent on questions.
+    pub async fn run(
+        mut self,
+        plan: &Plan,
+        planning: Duration,
+        is_verbose: bool,
+    ) -> Result<Outcome> {
+        let confirmed_at = Timestamp::now();
         let workspace = &mut self.workspace;
         // A snapshot takes up a pod's volume, and nobody else can delete it there.
         let is_on_host = !matches!(workspace.request.mode(), Mode::Pods(_));
@@ -84,12 +93,7 @@ impl Recovery {
         create_private_dir(&workspace.directory)?;
         check_dropped(workspace).await?;
         if let Some(examined) = self.examined {
-            // If the export is on another file system, the step `StepId::Rescue` exports the data again.
-            if let Err(error) = seal_file(&examined.file(), &workspace.snapshot()) {
-                tracing::debug!(%error, "the planner's export is not used");
-                let _ = std::fs::remove_file(workspace.snapshot());
-            }
-            workspace.planned = Some(examined.inspected);
+            workspace.adopt(examined)?;
         }
         let mut journal = Journal::open(&workspace.directory.join(JOURNAL), &workspace.request)?;
         let result = execute(steps_of(workspace), Some(&mut journal), is_verbose).await;
@@ -119,7 +123,10 @@ impl Recovery {
             true => Box::pin(write_problem(workspace)).await,
             false => None,
         };
-        let report = RecoveryReport::make(workspace, &journal, plan, problem)?;
+        // A resumed run is timed from the journal's start.
+        let began = journal.started_at();
+        let began = if began < confirmed_at { began } else { confirmed_at - planning };
+        let report = RecoveryReport::make(workspace, (&journal, began), plan, problem)?;
         if !is_on_host {
             remove(&workspace.snapshot())?;
             prune_saved_states(&super::pods::state_dir())?;

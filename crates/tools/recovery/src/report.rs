@@ -4,10 +4,9 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use jiff::Timestamp;
 use quorate_advice::Call;
-use quorate_backup::snapshot::file_error;
 use quorate_backup::system::durable::write_atomic;
-use quorate_etcd_files::snapfile::{SnapshotFile, current_revision};
 use serde::Serialize;
 
 use super::losses::{known_losses, possible_loss, revision_change};
@@ -25,7 +24,7 @@ pub struct RecoveryReport {
     pub revision: i64,
     /// Empty if nothing was lost.
     pub lost: Vec<String>,
-    /// Seconds from the start of the recovery until the cluster accepted writes.
+    /// Seconds from the launch, less the time spent on questions, until the cluster accepted writes.
     pub first_write_seconds: Option<f64>,
     /// Seconds until all members served.
     pub all_members_seconds: Option<f64>,
@@ -56,17 +55,15 @@ pub struct StepReport {
 impl RecoveryReport {
     pub(super) fn make(
         workspace: &Workspace,
-        journal: &Journal,
+        (journal, began): (&Journal, Timestamp),
         plan: &Plan,
         write_problem: Option<String>,
     ) -> Result<Self> {
         let request = &workspace.request;
-        let file = SnapshotFile::open(&workspace.snapshot());
-        let revision =
-            file.and_then(|file| current_revision(&file.database()?)).map_err(file_error)?;
+        let revision = workspace.snapshot_revision()?;
         let seconds_to = |id| {
             let done = journal.record(&id).filter(|_| journal.is_done(&id))?;
-            Some(done.ended_at.duration_since(journal.started_at()).as_secs_f64())
+            Some(done.ended_at.duration_since(began).as_secs_f64())
         };
         let steps = plan.steps.iter().filter_map(|step| {
             let record = journal.record(&step.id)?;

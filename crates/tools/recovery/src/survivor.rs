@@ -67,7 +67,7 @@ impl Exported {
     }
 
     fn new(rescued: &Rescued, Findings { damage, missing, n_v2_keys, .. }: Findings) -> Self {
-        let content = Some(SnapshotContent::new(rescued.inspection.clone(), Some(rescued.digest)));
+        let content = Some(SnapshotContent::new(rescued.inspection.clone(), rescued.digest));
         Self { revision: rescued.revision, damage, missing, n_v2_keys, content }
     }
 }
@@ -140,11 +140,13 @@ pub fn export_survivor(
     data_dir: &DataDir,
     tail: Tail,
     backup: Option<&Path>,
+    omits_digest: bool,
     target: &Path,
 ) -> Result<Exported> {
     let _progress = Progress::work("reading database and log");
     let scratch = target.parent().unwrap_or(Path::new("."));
-    let member = stopped(data_dir).ignoring_lock().with_scratch(scratch);
+    let member =
+        stopped(data_dir).ignoring_lock().with_scratch(scratch).omitting_digest(omits_digest);
     let exported = member.salvage(tail.into(), backup, true, target);
     let exported = exported.map_err(|error| survivor_error(data_dir.root(), error))?;
     Ok(Exported::new(&exported.rescued, exported.findings))
@@ -157,8 +159,13 @@ pub fn is_empty(data_dir: &DataDir, facts: &SurvivorFacts) -> bool {
     }
     let Ok(spool) = Spool::open(&std::env::temp_dir()) else { return false };
     let file = spool.path().join("snapshot.db");
-    export_survivor(data_dir, Tail::Keep, None, &file)
+    export_survivor(data_dir, Tail::Keep, None, true, &file)
         .is_ok_and(|exported| exported.is_empty(&file))
+}
+
+/// Whether an earlier read has found no damage in the log as it is now.
+pub fn is_log_intact(data_dir: &DataDir) -> bool {
+    LOG_CACHE.contains(&data_dir.wal())
 }
 
 /// Whether a server holds the lock on the data.

@@ -8,7 +8,7 @@ use quorate_advice::Place;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::timeline_name::cluster_of;
-use quorate_backup::snapshot::{SnapshotContent, SnapshotHistory, inspect};
+use quorate_backup::snapshot::{SnapshotContent, SnapshotHistory};
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_backup::timeline::timeline_of_survivor;
@@ -48,18 +48,6 @@ pub struct Workspace {
 }
 
 impl Workspace {
-    pub fn snapshot(&self) -> PathBuf {
-        self.directory.join("snapshot.db")
-    }
-
-    pub async fn content(&self) -> Result<&SnapshotContent> {
-        if let Some(content) = self.content.get() {
-            return Ok(content);
-        }
-        let content = inspect(&self.snapshot()).await?;
-        Ok(self.content.get_or_init(|| content))
-    }
-
     /// The cluster that the new one replaces.
     pub fn old_cluster_id(&self) -> &str {
         self.request
@@ -82,7 +70,13 @@ impl Workspace {
         {
             return Ok(Some(cluster_id.to_owned()));
         }
-        let history = SnapshotHistory::open(&self.snapshot(), self.content().await?)?;
+        let content = self.content().await?;
+        let planned = self.planned.as_ref().filter(|planned| planned.content == *content);
+        if let Some(timeline) = planned.and_then(|planned| planned.timeline.clone()) {
+            return Ok(Some(timeline));
+        }
+        let content = self.ensure_snapshot().await?;
+        let history = SnapshotHistory::open(&self.snapshot(), &content)?;
         let found = timeline_of_survivor(catalogue, cluster_id, &history)?;
         Ok(found.filter(|found| found.is_matched).map(|found| found.timeline.to_owned()))
     }

@@ -44,7 +44,13 @@ impl Database {
 
     /// Like [`Database::check`], for a caller that needs the rows too.
     pub(crate) fn check_with(&self, visitor: &mut dyn Visitor) -> Result<Check> {
+        self.check_from(0, visitor)
+    }
+
+    /// Does not enter the pages below `first_page`.
+    pub(super) fn check_from(&self, first_page: u64, visitor: &mut dyn Visitor) -> Result<Check> {
         let mut walk = Walk {
+            first_page,
             visitor,
             database: self,
             seen: vec![0; (self.meta.high_water / 64 + 1) as usize],
@@ -76,6 +82,7 @@ struct PendingPage {
 struct Walk<'a> {
     database: &'a Database,
     visitor: &'a mut dyn Visitor,
+    first_page: u64,
     /// One bit per page.
     seen: Vec<u64>,
     check: Check,
@@ -124,6 +131,10 @@ impl Walk<'_> {
         while let Some(next) = todo.pop() {
             let page = match &next.root {
                 Root::Inline(page) => page.clone(),
+                Root::Page(id) if *id < self.first_page => {
+                    self.mark(*id, 1);
+                    continue;
+                }
                 Root::Page(id) => {
                     let bytes = self.database.page_bytes(*id);
                     let Some(bytes) = self.record_damage(bytes)? else { continue };

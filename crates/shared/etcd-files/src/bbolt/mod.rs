@@ -1,8 +1,8 @@
 //! The bbolt file, format version 2: reader, structural check, streaming writer.
 //!
 //! bbolt 1.3 to 1.5 (etcd 3.4 to 3.7) all write this format. [`crate::rows`] interprets the
-//! buckets. Files are written once from sorted rows, so there are no in-place updates and no
-//! freelist.
+//! buckets. Files are written from sorted rows, either whole or by appending one transaction. No page
+//! is updated in place, and no freelist is written.
 
 mod builder;
 mod check;
@@ -20,7 +20,7 @@ pub(crate) use check::Visitor;
 pub use check::{Check, Finding};
 pub use page::PAGE_SIZE;
 pub use reader::{Bucket, Database, Row, Rows};
-pub(crate) use rewrite::rewrite_validated;
 pub use rewrite::{BucketPlan, Changes, RewritePlan, rewrite};
+pub(crate) use rewrite::{append_validated, copy_pages, rewrite_validated};
 pub(crate) use salvage::{Gap, Readable};
-pub use writer::{ImageWriter, Layout, write_file};
+pub use writer::{ImageWriter, Layout, append_file, write_file};

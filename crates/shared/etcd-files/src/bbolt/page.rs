@@ -123,6 +123,11 @@ pub(super) struct Page {
 }
 
 impl Page {
+    /// In bytes, including the overflow pages.
+    pub(super) fn size(&self) -> u64 {
+        self.bytes.len() as u64
+    }
+
     /// Checks the header and that all elements lie within `bytes`, so that the accessors cannot
     /// fail.
     pub(super) fn new(bytes: Bytes) -> Result<Page, String> {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::page::{BUCKET_HEADER, Meta, NO_MAGIC, Page, u32_at, u64_at};
+use super::page::{BUCKET_HEADER, Meta, NO_MAGIC, PAGE_SIZE, Page, u32_at, u64_at};
 use crate::disk::{Disk, File, OsDisk};
 use crate::error::{Error, Result};
 
@@ -78,6 +78,11 @@ impl Database {
     /// Whether the file seems to come from [`super::ImageWriter`], whose leaves are in key order.
     pub(crate) fn is_sequential(&self) -> bool {
         self.meta.transaction_id == super::writer::TRANSACTION_ID
+    }
+
+    /// Whether [`super::append_file`] supports this file. Some ARM64 hosts have larger pages.
+    pub fn is_appendable(&self) -> bool {
+        self.page_size() == PAGE_SIZE as u64 && self.omitted.is_empty()
     }
 
     pub fn path(&self) -> &Path {
@@ -263,6 +268,24 @@ impl Bucket {
     /// The row with the lowest key.
     pub fn first(&self) -> Result<Option<Row>> {
         self.rows()?.next().transpose()
+    }
+
+    /// The pages from the root to the last leaf.
+    pub(super) fn last_pages(&self) -> Result<Vec<Page>> {
+        let mut page = match &self.root {
+            Root::Inline(page) => page.clone(),
+            Root::Page(id) => self.database.page(*id)?,
+        };
+        let mut pages = Vec::new();
+        while !page.is_leaf {
+            if page.count == 0 || pages.len() >= DEPTH_MAX {
+                return Err(self.database.damaged(page.id, "a branch leads to no leaf"));
+            }
+            let child = self.database.page(page.child(page.count - 1))?;
+            pages.push(std::mem::replace(&mut page, child));
+        }
+        pages.push(page);
+        Ok(pages)
     }
 
     /// The row with the highest key.

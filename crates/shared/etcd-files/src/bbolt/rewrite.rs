@@ -1,12 +1,12 @@
-//! Copies a database row by row into a new file, applying changes.
+//! Applies changes to a database: by copying it row by row into a new file, or by appending to its own.
 
-use std::collections::BTreeMap;
-use std::io::{Seek, Write};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, Read, Seek, Write};
 use std::path::Path;
 
-use super::check::Visitor;
 use super::reader::Database;
-use super::writer::{Layout, write_file};
+use super::writer::{ImageWriter, Layout, append_file, write_file};
 use crate::error::{Error, Result};
 
 /// Rows that replace those of the source; `None` removes one.
@@ -32,82 +32,86 @@ pub fn rewrite<F: Write + Seek>(
     file: F,
     path: &Path,
 ) -> Result<Layout> {
-    rewrite_validated(source, plan, file, path, |_, _, _| Ok(()), None)
+    rewrite_validated(source, &plan, file, path, |_, _, _| Ok(()))
 }
 
 /// Like [`rewrite`], but first validates each copied row with `validate(bucket, key, value)`.
-/// A `visitor` receives all of the source, including the rows that are not copied.
 pub(crate) fn rewrite_validated<F: Write + Seek>(
     source: &Database,
-    plan: RewritePlan,
+    plan: &RewritePlan,
     file: F,
     path: &Path,
     validate: impl Fn(&str, &[u8], &[u8]) -> Result<()>,
-    visitor: Option<&mut dyn Visitor>,
 ) -> Result<Layout> {
-    write_file(file, path, |image| {
-        copy(source, plan, &validate, visitor, |step| {
-            match step {
-                Step::Bucket(name) => image.begin_bucket(name),
-                Step::Row(key, value) => image.push(key, value),
-            }
-            .map_err(Error::io("write", path))
-        })
+    write_file(file, path, |image| copy(source, plan, None, &validate, (image, path)))
+}
+
+/// Like [`rewrite_validated`], into a `file` that has the source's pages. The rows of the bucket `kept`
+/// are neither read nor copied, so this fails unless the plan only adds rows behind them.
+pub(crate) fn append_validated(
+    source: &Database,
+    plan: &RewritePlan,
+    file: &File,
+    kept: &str,
+    validate: impl Fn(&str, &[u8], &[u8]) -> Result<()>,
+) -> Result<Database> {
+    let removes_rows = |it: &BucketPlan| it.drops_rows || it.changes.values().any(Option::is_none);
+    if plan.get(kept).is_some_and(removes_rows) {
+        return Err(Error::unsupported(source.path(), "an append cannot remove rows"));
+    }
+    append_file(file, source, |image| {
+        copy(source, plan, Some(kept), &validate, (image, source.path()))
     })
 }
 
-enum Step<'a> {
-    Bucket(&'a str),
-    Row(&'a [u8], &'a [u8]),
+/// Copies the source's pages, including the free ones, to the empty `file` at `path`.
+pub(crate) fn copy_pages(source: &Database, mut file: &File, path: &Path) -> Result<()> {
+    let input = File::open(source.path()).map_err(Error::io("open", source.path()))?;
+    io::copy(&mut input.take(source.size()), &mut file).map(drop).map_err(Error::io("write", path))
 }
 
-/// Walks all buckets of the source and of the plan in order, with the plan's changes applied.
+/// Pushes all buckets of the source and of the plan in order, with the plan's changes applied.
 fn copy(
     source: &Database,
-    mut plan: RewritePlan,
+    plan: &RewritePlan,
+    kept: Option<&str>,
     validate: &impl Fn(&str, &[u8], &[u8]) -> Result<()>,
-    mut visitor: Option<&mut dyn Visitor>,
-    mut emit: impl FnMut(Step<'_>) -> Result<()>,
+    (image, path): (&mut ImageWriter<impl Write>, &Path),
 ) -> Result<()> {
     let mut buckets = BTreeMap::new();
     for (name, bucket) in source.buckets()? {
         let name = String::from_utf8(name.to_vec())
             .map_err(|_| Error::unsupported(source.path(), "bucket name is not valid UTF-8"))?;
-        plan.entry(name.clone()).or_default();
         buckets.insert(name, bucket);
     }
-    for (name, BucketPlan { drops_rows, changes }) in plan {
-        emit(Step::Bucket(&name))?;
-        let rows = match (buckets.get(&name), &mut visitor) {
-            (Some(bucket), Some(visitor)) => {
-                visitor.bucket(name.as_bytes());
-                Some(bucket.rows()?)
-            }
-            (Some(bucket), None) if !drops_rows => Some(bucket.rows()?),
-            _ => None,
+    let failed = |error| Error::io("write", path)(error);
+    let unchanged = BucketPlan::default();
+    for name in BTreeSet::from_iter(buckets.keys().chain(plan.keys())) {
+        let BucketPlan { drops_rows, changes } = plan.get(name).unwrap_or(&unchanged);
+        let has_rows = if kept == Some(name) {
+            image.continue_bucket(name).map_err(failed)?
+        } else {
+            image.begin_bucket(name).map_err(failed)?;
+            false
         };
-        let mut changes = changes.into_iter().peekable();
-        for row in rows.into_iter().flatten() {
+        let old = buckets.get(name).filter(|_| !drops_rows && !has_rows);
+        let mut push = |key: &[u8], value: &[u8]| image.push(key, value).map_err(failed);
+        let mut changes = changes.iter().peekable();
+        for row in old.map(|bucket| bucket.rows()).transpose()?.into_iter().flatten() {
             let (key, value) = row?;
-            if let Some(visitor) = &mut visitor {
-                visitor.row(&key, &value);
-            }
-            if drops_rows {
-                continue;
-            }
             while let Some((added, put)) = changes.next_if(|(next, _)| next[..] < key[..]) {
-                put.iter().try_for_each(|value| emit(Step::Row(&added, value)))?;
+                put.iter().try_for_each(|value| push(added, value))?;
             }
             match changes.next_if(|(next, _)| next[..] == key[..]) {
-                Some((_, put)) => put.iter().try_for_each(|new| emit(Step::Row(&key, new)))?,
+                Some((_, put)) => put.iter().try_for_each(|new| push(&key, new))?,
                 None => {
-                    validate(&name, &key, &value)?;
-                    emit(Step::Row(&key, &value))?;
+                    validate(name, &key, &value)?;
+                    push(&key, &value)?;
                 }
             }
         }
         for (added, put) in changes {
-            put.iter().try_for_each(|value| emit(Step::Row(&added, value)))?;
+            put.iter().try_for_each(|value| push(added, value))?;
         }
     }
     Ok(())

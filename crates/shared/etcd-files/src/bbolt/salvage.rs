@@ -34,6 +34,8 @@ pub(crate) struct Readable {
     pub(crate) gaps: BTreeMap<String, Vec<Gap>>,
     /// The first problem.
     pub(crate) damage: Option<Error>,
+    /// The size of the pages that were walked.
+    pub(crate) used_bytes: u64,
 }
 
 impl Database {
@@ -54,6 +56,7 @@ impl Database {
         mut check_row: impl FnMut(&str, &[u8], &Bytes) -> Result<()>,
     ) -> Result<Readable> {
         let (mut gaps, mut omitted, mut damage) = (BTreeMap::new(), BTreeSet::new(), None);
+        let mut used_bytes = 0;
         for (name, page, index) in self.bucket_elements()? {
             if !page.is_packed() {
                 return Err(self.damaged(page.id, "the list of buckets is inconsistent"));
@@ -63,7 +66,7 @@ impl Database {
                 continue;
             }
             let check_row = &mut |key: &[u8], value: &Bytes| check_row(&name, key, value);
-            let mut walk = Walk { database: self, check_row, lost: Vec::new() };
+            let mut walk = Walk { database: self, check_row, lost: Vec::new(), used_bytes: 0 };
             let root = self.bucket_root(&page, index).and_then(|root| match root {
                 Root::Inline(page) => Ok(page),
                 Root::Page(id) => self.page(id),
@@ -71,6 +74,7 @@ impl Database {
             if let Err(error) = root.and_then(|root| walk.visit(&root, &Gap::default(), 0)) {
                 walk.lost = vec![((page.id, index), Gap::default(), error)];
             }
+            used_bytes += walk.used_bytes;
             for (link, gap, error) in walk.lost {
                 omitted.insert(link);
                 gaps.entry(name.clone()).or_insert_with(Vec::new).push(gap);
@@ -79,7 +83,7 @@ impl Database {
         }
         let mut database = self.clone();
         database.omitted = Arc::new(omitted);
-        Ok(Readable { database, gaps, damage })
+        Ok(Readable { database, gaps, damage, used_bytes })
     }
 
     fn is_plausible(&self, page: &Page) -> bool {
@@ -101,6 +105,7 @@ struct Walk<'a> {
     check_row: &'a mut dyn FnMut(&[u8], &Bytes) -> Result<()>,
     /// The parent page and element of each damaged page, its key range, and the problem.
     lost: Vec<((u64, usize), Gap, Error)>,
+    used_bytes: u64,
 }
 
 impl Walk<'_> {
@@ -113,6 +118,7 @@ impl Walk<'_> {
                 .database
                 .damaged(page.id, format!("page {} is inconsistent", page.id)));
         }
+        self.used_bytes += page.size();
         let n_lost_before_page = self.lost.len();
         for index in 0..page.count {
             if page.is_leaf {

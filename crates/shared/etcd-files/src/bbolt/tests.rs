@@ -145,8 +145,69 @@ fn either_meta_page_is_enough() {
     }
 }
 
+/// Appends each batch of rows in turn, and compares the file with a rewrite by the same plan.
+fn check_appends(key_bytes: usize, batches: &[(usize, usize)]) {
+    let old =
+        BTreeMap::from([("key".to_owned(), Rowset::new()), ("meta".to_owned(), numbered(3, 8))]);
+    // A snapshot ends with its digest.
+    let (temp, mut database) = open(&[image(&old), vec![9; 32]].concat()).unwrap();
+    let path = temp.path().join("db");
+    let file = std::fs::File::options().read(true).write(true).open(&path).unwrap();
+    let mut numbers = 0_u32..;
+    for (count, value_bytes) in batches {
+        let row = |n: u32| {
+            let key = [vec![b'k'; key_bytes], n.to_be_bytes().to_vec()].concat();
+            (key, Some(vec![n as u8; *value_bytes]))
+        };
+        let keys = numbers.by_ref().take(*count).map(row).collect();
+        let marks =
+            Changes::from([(b"key00000001".to_vec(), None), (vec![*count as u8], Some(vec![1]))]);
+        let plan =
+            RewritePlan::from([("key", keys), ("meta", marks)].map(|(name, changes)| {
+                (name.to_owned(), BucketPlan { drops_rows: false, changes })
+            }));
+        let mut rewritten = Cursor::new(Vec::new());
+        rewrite(&database, plan.clone(), &mut rewritten, &path).unwrap();
+        let size_before = database.size();
+        database = append_validated(&database, &plan, &file, "key", |_, _, _| Ok(())).unwrap();
+
+        let expected = contents(&open(rewritten.get_ref()).unwrap().1).unwrap();
+        assert_eq!(database.check().unwrap(), Check::default());
+        for version in Database::transactions(&path).unwrap() {
+            assert!(contents(&version).unwrap() == expected);
+        }
+        assert_eq!(file.metadata().unwrap().len(), database.size());
+        assert!(*count > 0 || database.size() - size_before < 24 * PAGE_SIZE as u64);
+    }
+}
+
+#[test]
+fn a_large_bucket_is_continued_without_a_copy() {
+    check_appends(8, &[(20_000, 100), (0, 0), (1, 0), (20_000, 10)]);
+}
+
+#[test]
+fn a_row_within_a_continued_bucket_is_rejected() {
+    let (temp, database) =
+        open(&image(&BTreeMap::from([("key".into(), numbered(900, 9))]))).unwrap();
+    let file = std::fs::File::options().write(true).open(temp.path().join("db")).unwrap();
+    let changes = Changes::from([(b"key00000899".to_vec(), Some(Vec::new()))]);
+    let plan = RewritePlan::from([("key".into(), BucketPlan { drops_rows: false, changes })]);
+    let error = append_validated(&database, &plan, &file, "key", |_, _, _| Ok(())).unwrap_err();
+    assert!(error.to_string().contains("out of order"), "{error}");
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+
+    /// Long keys make the trees deep, so that every level is continued, filled and split.
+    #[test]
+    fn appending_gives_the_rows_of_a_rewrite(
+        key_bytes in prop::sample::select(vec![1, 400, 1700]),
+        batches in prop::collection::vec((0..60_usize, prop::sample::select(vec![0, 90, 5000])), 1..6),
+    ) {
+        check_appends(key_bytes, &batches);
+    }
 
     /// Arbitrary rows round-trip, and the file passes the check.
     #[test]

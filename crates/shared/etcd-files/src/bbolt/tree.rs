@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use super::builder::PageBuilder;
-use super::page::PAGE_SIZE;
+use super::page::{PAGE_SIZE, Page};
 
 /// Pages are filled to 90%, like etcd's buckets of sequential keys.
 const FILL_BYTES: usize = PAGE_SIZE * 9 / 10;
@@ -66,6 +66,25 @@ pub(super) struct Tree {
 impl Tree {
     pub(super) fn new() -> Tree {
         Tree { leaf: PageBuilder::leaf(), levels: Vec::new() }
+    }
+
+    /// Continues a tree, given its pages from the root to the last leaf. Only those are written again.
+    pub(super) fn resume(last_pages: &[Page]) -> Tree {
+        let mut tree = Tree::new();
+        for page in last_pages.iter().rev() {
+            if page.is_leaf {
+                for (key, value) in (0..page.count).map(|index| page.row(index)) {
+                    tree.leaf.push(0, key, value);
+                }
+            } else {
+                let mut current = PageBuilder::branch();
+                for index in 0..page.count.saturating_sub(1) {
+                    current.push(page.child(index), page.key_slice(index), &[]);
+                }
+                tree.levels.push(Level { previous: None, current });
+            }
+        }
+        tree
     }
 
     pub(super) fn push<W: Write>(

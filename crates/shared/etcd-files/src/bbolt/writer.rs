@@ -4,11 +4,17 @@
 //! receives pages 2 onwards, and [`Layout`] then provides the first two. [`write_file`] seeks back
 //! to write them. To stream an image in order, either use a temporary file, or make a first pass
 //! into [`std::io::sink`]: the layout depends only on the rows.
+//!
+//! [`append_file`] writes its pages behind those of an existing file instead, and so can keep a
+//! large bucket where it is.
 
+use std::fs::File;
 use std::io::{self, BufWriter, Seek, SeekFrom, Write};
 use std::path::Path;
+use std::sync::Arc;
 
 use super::page::{BUCKET_HEADER, ELEMENT_BUCKET, Meta, NO_FREELIST, PAGE_SIZE};
+use super::reader::{Bucket, Database};
 use super::tree::{Pager, Tree, TreeRoot};
 use crate::error::{Error, Result};
 
@@ -50,6 +56,8 @@ pub struct ImageWriter<W> {
     root: Tree,
     open: Option<OpenBucket>,
     last_name: Option<Vec<u8>>,
+    /// The database whose file this image continues.
+    base: Option<Database>,
 }
 
 #[derive(Debug)]
@@ -63,7 +71,13 @@ impl<W: Write> ImageWriter<W> {
     /// Starts an image that writes pages 2 onwards to `sink`. Buffer the sink: each page is one
     /// write.
     pub fn new(sink: W) -> ImageWriter<W> {
-        ImageWriter { pager: Pager::new(sink), root: Tree::new(), open: None, last_name: None }
+        ImageWriter {
+            pager: Pager::new(sink),
+            root: Tree::new(),
+            open: None,
+            last_name: None,
+            base: None,
+        }
     }
 
     /// Begins the next bucket; it may stay empty. Names must ascend.
@@ -76,6 +90,21 @@ impl<W: Write> ImageWriter<W> {
         self.last_name = Some(name.clone());
         self.open = Some(OpenBucket { name, tree: Tree::new(), last_key: Vec::new() });
         Ok(())
+    }
+
+    /// Like [`Self::begin_bucket`], but the bucket starts with the rows that it has in the file that
+    /// is appended to. Returns false if there is no such file, so that the caller must push them.
+    pub fn continue_bucket(&mut self, name: &str) -> io::Result<bool> {
+        self.begin_bucket(name)?;
+        let (Some(base), Some(open)) = (&self.base, &mut self.open) else { return Ok(false) };
+        let pages =
+            base.bucket(name).and_then(|old| old.as_ref().map(Bucket::last_pages).transpose());
+        let pages = pages.map_err(io::Error::other)?.unwrap_or_default();
+        if let Some(leaf) = pages.last().filter(|leaf| leaf.count > 0) {
+            open.last_key = leaf.key_slice(leaf.count - 1).to_vec();
+        }
+        open.tree = Tree::resume(&pages);
+        Ok(true)
     }
 
     /// Adds a row to the current bucket. Keys must ascend and must not be empty.
@@ -105,7 +134,9 @@ impl<W: Write> ImageWriter<W> {
             sequence: 0,
             freelist: NO_FREELIST,
             high_water: self.pager.next_id,
-            transaction_id: TRANSACTION_ID,
+            // bbolt keeps even IDs in page 0.
+            transaction_id: self.base.map_or(0, |base| base.transaction_id().next_multiple_of(2))
+                + TRANSACTION_ID,
         };
         Ok((self.pager.sink, Layout { meta }))
     }
@@ -136,10 +167,44 @@ pub fn write_file<F: Write + Seek>(
     path: &Path,
     fill: impl FnOnce(&mut ImageWriter<BufWriter<F>>) -> Result<()>,
 ) -> Result<Layout> {
+    write_image(file, path, None, fill)
+}
+
+/// Replaces the buckets of `base` with those that `fill` pushes, as one transaction at the end of its
+/// `file`. Then checks the new pages. Does not sync, and a crash may leave the file unusable.
+///
+/// Both meta pages are replaced, so that damage to one cannot bring the old content back.
+pub fn append_file<'a>(
+    file: &'a File,
+    base: &Database,
+    fill: impl FnOnce(&mut ImageWriter<BufWriter<&'a File>>) -> Result<()>,
+) -> Result<Database> {
+    let path = base.path();
+    if !base.is_appendable() {
+        return Err(Error::unsupported(path, "its pages cannot be continued"));
+    }
+    let layout = write_image(file, path, Some(base), fill)?;
+    file.set_len(layout.size()).map_err(Error::io("write", path))?;
+    let reader = file.try_clone().map_err(Error::io("open", path))?;
+    let database = Database::from_file(Arc::new(reader), path, layout.size())?;
+    match database.check_from(base.meta.high_water, &mut ())?.findings.into_iter().next() {
+        Some(finding) => Err(Error::damaged(path, finding.offset, finding.what)),
+        None => Ok(database),
+    }
+}
+
+fn write_image<F: Write + Seek>(
+    file: F,
+    path: &Path,
+    base: Option<&Database>,
+    fill: impl FnOnce(&mut ImageWriter<BufWriter<F>>) -> Result<()>,
+) -> Result<Layout> {
     let mut sink = BufWriter::with_capacity(1 << 20, file);
     let failed = || Error::io("write", path);
-    sink.seek(SeekFrom::Start(Layout::HEAD_BYTES)).map_err(failed())?;
-    let mut image = ImageWriter::new(sink);
+    let start = base.map_or(Layout::HEAD_BYTES, Database::size);
+    sink.seek(SeekFrom::Start(start)).map_err(failed())?;
+    let mut image = ImageWriter { base: base.cloned(), ..ImageWriter::new(sink) };
+    image.pager.next_id = start / PAGE_SIZE as u64;
     fill(&mut image)?;
     let (mut sink, layout) = image.finish().map_err(failed())?;
     sink.seek(SeekFrom::Start(0)).map_err(failed())?;

@@ -17,6 +17,7 @@ mod running;
 mod survivor;
 #[cfg(test)]
 mod tests;
+mod unfinished;
 mod url;
 mod v2_keys;
 
@@ -29,10 +30,10 @@ pub use membership::Membership;
 pub use migrate::{Migrated, Schema, migrate};
 pub use release::Release;
 pub use restore::{
-    RestoreOptions, Restored, UNFINISHED, has_only_unfinished, restore, restore_for,
-    restore_inspected,
+    FreePages, NewDataDir, RestoreOptions, Restored, Verified, restore, restore_for,
 };
 pub use running::V2Data;
 pub(crate) use survivor::consistent_index;
 pub use survivor::{Survivor, TailPolicy};
+pub use unfinished::{UNFINISHED, has_only_unfinished};
 pub use url::{ListenUrl, UrlError, parse_url_list, url_to_dial};

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::continuity;
 use super::salvage::{Salvage, SalvageOptions, Staged, damaged};
+use super::write::Method;
 use crate::datadir::{DataDir, Survivor, consistent_index};
 use crate::error::{Error, Result};
 use crate::snapfile::SnapshotFile;
@@ -65,6 +66,7 @@ impl MemberLog {
             options,
             damage,
             keys: None.into(),
+            method: Method::Rewrite,
         })
     }
 }

@@ -15,7 +15,7 @@ use quorate_proto::mvccpb;
 
 use super::fill::{Filled, fill};
 use super::state::{KeyIndex, State, index_row};
-use super::write::{Rescued, replay, write};
+use super::write::{Method, Rescued, replay, write};
 use super::{etcd_v2, incomplete};
 use crate::bbolt::{Database, Gap, Readable, write_file};
 use crate::datadir::{DataDir, Survivor, TailPolicy, consistent_index};
@@ -37,6 +37,8 @@ pub struct SalvageOptions {
     /// Set if the member is Quorate's, whose database was first copied to a bbolt file.
     pub staged: Option<Staged>,
     pub log_cache: Option<&'static LogCache>,
+    /// Export a bare database, for a caller that may never need a snapshot file.
+    pub omits_digest: bool,
 }
 
 /// What went wrong while Quorate's state was copied to a bbolt file.
@@ -61,6 +63,7 @@ pub struct Salvage {
     pub(super) damage: Vec<String>,
     /// [`Version::keys`], until an export takes it.
     pub(super) keys: Mutex<Option<KeyIndex>>,
+    pub(super) method: Method,
 }
 
 /// The result of [`Salvage::export`].
@@ -107,29 +110,33 @@ impl Salvage {
                 .flat_map(Database::scavenge)
                 .any(|(key, _)| RevisionKey::decode(&key).is_some())
         };
-        let Version { rows: Readable { database, gaps, .. }, index, keys } = match intact {
-            Some(age) => versions.swap_remove(age),
-            None if log.is_complete(applied) => empty_database(&options.scratch, &[], 0)?,
-            None if !versions.is_empty() => versions.swap_remove(0),
-            None if options.backup.is_some() || has_keys() => {
-                let commit = log.replay_after(u64::MAX).hard_state.commit();
-                empty_database(&options.scratch, &bucket::ALL, commit)?
-            }
-            None => {
-                let what = format!(
-                    "nothing can be recovered: {}; the log does not have the whole history",
-                    damage.join("; ")
-                );
-                return Err(Error::unsupported(data_dir.root(), what));
-            }
-        };
+        let Version { rows: Readable { database, gaps, used_bytes, .. }, index, keys } =
+            match intact {
+                Some(age) => versions.swap_remove(age),
+                None if log.is_complete(applied) => empty_database(&options.scratch, &[], 0)?,
+                None if !versions.is_empty() => versions.swap_remove(0),
+                None if options.backup.is_some() || has_keys() => {
+                    let commit = log.replay_after(u64::MAX).hard_state.commit();
+                    empty_database(&options.scratch, &bucket::ALL, commit)?
+                }
+                None => {
+                    let what = format!(
+                        "nothing can be recovered: {}; the log does not have the whole history",
+                        damage.join("; ")
+                    );
+                    return Err(Error::unsupported(data_dir.root(), what));
+                }
+            };
         let mut replay = log.replay_after(index);
         let commit = replay.hard_state.commit().max(applied.min(replay.last_index()));
         replay.hard_state.commit = Some(commit);
+        // A rewrite skips the free pages, so with many of them it is no slower, and its result is smaller.
+        let is_dense = used_bytes >= database.size() / 10 * 9;
+        let method = if is_dense && damage.is_empty() { Method::Append } else { Method::Rewrite };
         let survivor = Survivor::of_salvage(data_dir, database, index, replay, &log);
         damage.extend(log.damage.iter().map(|(path, what)| damaged(path, what)));
         let keys = Mutex::new(keys.filter(|_| gaps.is_empty()));
-        Ok(Salvage { survivor, log, file, gaps, options, damage, keys })
+        Ok(Salvage { survivor, log, file, gaps, options, damage, keys, method })
     }
 
     /// The usable database and log. The database may be empty or lack rows.
@@ -183,7 +190,7 @@ impl Salvage {
                 false => 0,
             };
         }
-        let rescued = write(state, replayed, target)?;
+        let rescued = write(state, replayed, self.method, self.options.omits_digest, target)?;
         let mut damage = self.damage.clone();
         let snaps = snap::list(&self.survivor.data_dir().snap()).unwrap_or_default();
         damage
@@ -352,6 +359,6 @@ fn empty_database(scratch: &Path, lost: &[&str], index: u64) -> Result<Version> 
         written.map_err(Error::io("write", &path))
     })?;
     let gaps = lost.iter().map(|name| ((*name).to_owned(), vec![Gap::default()])).collect();
-    let rows = Readable { database: Database::open(&path)?, gaps, damage: None };
+    let rows = Readable { database: Database::open(&path)?, gaps, damage: None, used_bytes: 0 };
     Ok(Version { rows, index, keys: None })
 }

@@ -1,7 +1,7 @@
 //! Runs a rescue: applies the pending entries and writes the snapshot file with its digest.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use quorate_files::create_private;
@@ -9,11 +9,13 @@ use quorate_proto::raftpb;
 
 use super::apply::{Applied, apply};
 use super::state::State;
-use crate::bbolt::rewrite;
+use crate::bbolt::{append_validated, copy_pages, rewrite_validated};
 use crate::datadir::{Survivor, TailPolicy};
 use crate::error::{Error, Result};
 use crate::rows::{bucket, meta};
-use crate::snapfile::{DIGEST_BYTES, Inspection, inspect_and_append_digest};
+use crate::snapfile::{
+    DIGEST_BYTES, Inspection, SnapshotFile, concurrently, inspect_and_append_digest,
+};
 
 /// The result of a rescue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,8 +32,8 @@ pub struct Rescued {
     pub size: u64,
     /// What the file held when it was read back.
     pub inspection: Inspection,
-    /// The SHA-256 at its end.
-    pub digest: [u8; 32],
+    /// The SHA-256 at its end, unless that was omitted.
+    pub digest: Option<[u8; 32]>,
 }
 
 /// Atomically writes a dead member's state as a snapshot file at `target`, which must not exist.
@@ -39,7 +41,7 @@ pub struct Rescued {
 pub fn rescue(survivor: &Survivor, policy: TailPolicy, target: &Path) -> Result<Rescued> {
     let mut state = State::load(survivor.database())?;
     let replayed = replay(&mut state, survivor, policy, |_| {})?;
-    write(state, replayed, target)
+    write(state, replayed, Method::Rewrite, false, target)
 }
 
 /// The part of [`Rescued`] that the log determines.
@@ -85,23 +87,60 @@ pub(super) fn replay(
     Ok(Replayed { applied_index, entries, refused })
 }
 
+/// How the replayed changes get into the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Method {
+    /// Copy the pages, and append one transaction. If that fails, rewrite.
+    Append,
+    Rewrite,
+}
+
 pub(super) fn write(
     state: State<'_>,
     Replayed { applied_index, entries, refused }: Replayed,
+    method: Method,
+    omits_digest: bool,
     target: &Path,
 ) -> Result<Rescued> {
     if target.exists() {
         return Err(Error::Refused(format!("{} already exists", target.display())));
     }
-    let mut building = target.as_os_str().to_owned();
-    building.push(".part");
-    let building = PathBuf::from(building);
-    let file = create_private(&building).map_err(Error::io("create", &building))?;
-    let layout = rewrite(state.database, state.plan, &file, &building)?;
-    let (inspection, digest) = inspect_and_append_digest(Arc::new(file), &building)?;
+    let building = target.with_added_extension("part");
+    let attempt = |method| write_part(&state, method, omits_digest, &building);
+    let (inspection, digest) = match attempt(method) {
+        // A bad sector in a free page, or an oddity of the tree, does not stop a rewrite.
+        Err(_) if method == Method::Append => attempt(Method::Rewrite),
+        written => written,
+    }?;
     fs::rename(&building, target).map_err(Error::io("rename", &building))?;
     let parent = target.parent().unwrap_or(Path::new("."));
     quorate_files::sync_directory(parent).map_err(Error::io("sync", parent))?;
-    let (revision, size) = (state.revision, layout.size() + DIGEST_BYTES);
+    let size = inspection.status.size + digest.map_or(0, |_| DIGEST_BYTES);
+    let revision = state.revision;
     Ok(Rescued { revision, applied_index, entries, refused, size, inspection, digest })
+}
+
+/// Writes and syncs the file, and reads it back.
+fn write_part(
+    State { database, plan, .. }: &State<'_>,
+    method: Method,
+    omits_digest: bool,
+    path: &Path,
+) -> Result<(Inspection, Option<[u8; 32]>)> {
+    let file = Arc::new(create_private(path).map_err(Error::io("create", path))?);
+    let accept = |_: &str, _: &[u8], _: &[u8]| Ok(());
+    if method == Method::Append && database.is_appendable() {
+        copy_pages(database, &file, path)?;
+        append_validated(database, plan, &file, bucket::KEY, accept)?;
+    } else {
+        rewrite_validated(database, plan, &*file, path, accept)?;
+    }
+    if !omits_digest {
+        let (inspection, digest) = inspect_and_append_digest(file, path)?;
+        return Ok((inspection, Some(digest)));
+    }
+    let written = SnapshotFile::from_file(file.clone(), path)?;
+    let (synced, inspection) = concurrently(|| file.sync_data(), || written.inspect());
+    synced.map_err(Error::io("sync", path))?;
+    Ok((inspection?, None))
 }

@@ -24,6 +24,12 @@ impl LogCache {
         LogCache(Mutex::new(None))
     }
 
+    /// Whether the log in `dir` has been read without damage, and its files have not changed since.
+    pub fn contains(&self, dir: &Path) -> bool {
+        let cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        cached.as_ref().is_some_and(|(earlier, _)| fingerprint(dir).as_ref() == Some(earlier))
+    }
+
     pub(crate) fn read(&self, dir: &Path) -> Result<SalvagedLog> {
         let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let current = fingerprint(dir);

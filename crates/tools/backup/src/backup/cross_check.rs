@@ -32,24 +32,77 @@ pub(crate) struct CrossCheck<'a> {
     pub content: &'a SnapshotContent,
 }
 
+/// A member's answer, before it is compared.
+pub(crate) struct Hashed {
+    response: Result<pb::HashKvResponse, MemberError>,
+    /// A hash cannot be cancelled, so asking another member would pause two at once.
+    is_still_hashing: bool,
+}
+
+/// The members in the order in which they are asked. The file counts as one vote, so its `source` is left out. `suspects`
+/// have disagreed before. They come first, because a corrupt member would otherwise seem to have recovered.
+pub(crate) fn voters<'a>(
+    survey: &'a Survey,
+    source: Option<u64>,
+    suspects: &[u64],
+) -> Vec<&'a MemberState> {
+    // Learners reject the request.
+    let others =
+        survey.states.iter().filter(|state| !state.is_learner && Some(state.member_id) != source);
+    let mut voters = Vec::from_iter(others);
+    voters.sort_by_key(|state| (!suspects.contains(&state.member_id), state.is_leader));
+    voters
+}
+
+/// Asks for the HashKV at a revision, and with a compact revision, that the file has.
+pub(crate) async fn ask(
+    client: &Client,
+    survey: &Survey,
+    state: &MemberState,
+    revisions: (i64, i64),
+) -> Hashed {
+    let asked_at = Instant::now();
+    let response = request_hash(client, survey, state, revisions).await;
+    Hashed { is_still_hashing: response.is_err() && asked_at.elapsed() >= HASH_TIMEOUT, response }
+}
+
+async fn request_hash(
+    client: &Client,
+    survey: &Survey,
+    state: &MemberState,
+    (revision, compact_revision): (i64, i64),
+) -> Result<pb::HashKvResponse, MemberError> {
+    let timeout = Some(HASH_TIMEOUT);
+    let member = match state.is_proxy() {
+        true => client.at(&state.endpoint)?.with_timeout(timeout).maintenance(),
+        false => connect(client, survey, state).await?.with_timeout(timeout).maintenance(),
+    };
+    let mut n_tries = 1;
+    loop {
+        match hash_at(&member, revision, Some(compact_revision)).await {
+            Err(error)
+                if error.etcd() == Some(EtcdError::FutureRevision) && n_tries < CATCH_UP_TRIES =>
+            {
+                n_tries += 1;
+                tokio::time::sleep(CATCH_UP_PAUSE).await;
+            }
+            answer => return Ok(answer?),
+        }
+    }
+}
+
 impl CrossCheck<'_> {
-    /// The file counts as one vote, so its `source` is not asked. `suspects` have disagreed before. They are asked
-    /// first, because a corrupt member would otherwise seem to have recovered.
-    pub(crate) async fn run(&self, source: Option<u64>, suspects: &[u64]) -> Proof {
-        let Survey { states, silent, members, .. } = self.survey;
+    /// `first` is the answer of the first of the `voters`, if it was asked while the file was checked.
+    pub(crate) async fn run(&self, voters: &[&MemberState], mut first: Option<Hashed>) -> Proof {
+        let Survey { silent, members, .. } = self.survey;
         let n_voters = members.iter().filter(|member| !member.is_learner).count();
-        // Learners reject the request.
-        let mut voters: Vec<_> = states
-            .iter()
-            .filter(|state| !state.is_learner && Some(state.member_id) != source)
-            .collect();
-        voters.sort_by_key(|state| (!suspects.contains(&state.member_id), state.is_leader));
+        let revisions = (self.content.revision, self.content.compact_revision);
         let mut answers = Vec::new();
         for state in voters {
-            let asked_at = Instant::now();
-            let response = self.request_hash(state).await;
-            // A hash cannot be cancelled, so asking another member would pause two at once.
-            let is_still_hashing = response.is_err() && asked_at.elapsed() >= HASH_TIMEOUT;
+            let Hashed { response, is_still_hashing } = match first.take() {
+                Some(hashed) => hashed,
+                None => ask(self.client, self.survey, state, revisions).await,
+            };
             answers.push(self.compare(state, response).await);
             if is_still_hashing || is_decided(&answers, n_voters) {
                 break;
@@ -61,28 +114,6 @@ impl CrossCheck<'_> {
             ..HashAnswer::default()
         }));
         Proof { verdict: Verdict::of(&answers), answers }
-    }
-
-    async fn request_hash(&self, state: &MemberState) -> Result<pb::HashKvResponse, MemberError> {
-        let (client, timeout) = (self.client, Some(HASH_TIMEOUT));
-        let member = match state.is_proxy() {
-            true => client.at(&state.endpoint)?.with_timeout(timeout).maintenance(),
-            false => connect(client, self.survey, state).await?.with_timeout(timeout).maintenance(),
-        };
-        let mut n_tries = 1;
-        loop {
-            match hash_at(&member, self.content.revision, Some(self.content.compact_revision)).await
-            {
-                Err(error)
-                    if error.etcd() == Some(EtcdError::FutureRevision)
-                        && n_tries < CATCH_UP_TRIES =>
-                {
-                    n_tries += 1;
-                    tokio::time::sleep(CATCH_UP_PAUSE).await;
-                }
-                answer => return Ok(answer?),
-            }
-        }
     }
 
     async fn compare(

@@ -16,7 +16,7 @@ mod stream;
 mod survey;
 mod upload;
 
-pub(crate) use cross_check::CrossCheck;
+pub(crate) use cross_check::{CrossCheck, voters};
 pub use cross_check::{HASH_TIMEOUT, hash_at};
 pub use digest::digest_at;
 pub use pipeline::{

@@ -6,28 +6,28 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use jiff::Timestamp;
 use quorate_client::{Client, KvClient, MaintenanceClient, MemberError};
 
 use super::connect::connect_source;
-use super::cross_check::CrossCheck;
+use super::cross_check::{CrossCheck, ask, voters};
 use super::position::{read_across_election, read_header};
 use super::proxy::await_members;
 use super::seal::{Provenance, seal};
 use super::select::rank;
 use super::stream::{Streamed, stream};
 use super::survey::{MemberState, Survey};
-use super::upload::{ReadBack, pack_snapshot, packed_path, upload, write_manifest};
+use super::upload::{Packed, ReadBack, pack_snapshot, packed_path, upload, write_manifest};
 use crate::backup::import::ExternalSnapshot;
 use crate::backup::{included, local_member};
 use crate::catalogue::Catalogue;
 use crate::error::{BackupError, Result};
-use crate::format::fingerprint::StateDigest;
 use crate::format::manifest::{Manifest, Verdict};
 use crate::format::packing::{Compression, Packing};
 use crate::format::pin::Pin;
 use crate::format::timeline_name::selector;
-use crate::snapshot::{SnapshotContent, SnapshotHistory, blocking, inspect_with_state};
+use crate::snapshot::{SnapshotContent, SnapshotHistory, blocking, inspect_with_state, outline};
 use crate::store::{Replica, SnapshotStore};
 use crate::system::file_hash::hash_file;
 use crate::system::space::{Job, Sizes};
@@ -88,9 +88,8 @@ pub async fn take_with_watch(
     let (mut last_disputed, mut suspects) = (None, reported_corrupt(&catalogue, &survey));
     for (number, state) in selection.ranked.iter().enumerate() {
         let file = spool.path().join(format!("snapshot-{number}.db"));
-        let object = if options.packing.is_plain() { file.clone() } else { packed_path(&file) };
         match context.take_from(state, &suspects, &file, started_at).await {
-            Ok((manifest, placement)) if manifest.is_valid_backup() => {
+            Ok((manifest, placement, object)) if manifest.is_valid_backup() => {
                 let manifest = Manifest { included, installation, ..manifest };
                 return upload_to_stores(
                     manifest,
@@ -104,7 +103,7 @@ pub async fn take_with_watch(
             }
             Ok(taken) => {
                 suspects.push(state.member_id);
-                last_disputed = Some((taken, object));
+                last_disputed = Some(taken);
             }
             // Trying another member cannot fix a local disk error.
             Err(error @ (BackupError::Io { .. } | BackupError::Refused { .. })) => {
@@ -114,11 +113,11 @@ pub async fn take_with_watch(
                 tracing::warn!(endpoint = %state.endpoint, %error, "snapshot failed, trying the next member if there is one");
                 last_error = error;
                 // The next attempt needs the space. Dropping the spool removes what is left.
-                let _ = [&file, &object].map(std::fs::remove_file);
+                let _ = [packed_path(&file), file].map(std::fs::remove_file);
             }
         }
     }
-    let Some(((manifest, placement), object)) = last_disputed else { return Err(last_error) };
+    let Some((manifest, placement, object)) = last_disputed else { return Err(last_error) };
     upload_to_stores(manifest, placement, store, &object, options, spool.path()).await
 }
 
@@ -179,7 +178,7 @@ impl Context<'_> {
         // One store on a full disk must not keep the backup from the others.
         let is_needed = self.store.n_needed() >= self.store.replicas().len();
         let stores = &Vec::from_iter(directories.filter(|_| is_needed));
-        Job::Backup { stores }.require_space(Sizes { database, packed, deltas: 0 }, spool)
+        Job::Backup { stores }.require_space(Sizes { database, packed, ..Sizes::default() }, spool)
     }
 
     /// Streams from one member, verifies and packs the file, has a majority confirm it, and finds its timeline.
@@ -189,7 +188,7 @@ impl Context<'_> {
         suspects: &[u64],
         file: &Path,
         started_at: Timestamp,
-    ) -> Result<(Manifest, Placement)> {
+    ) -> Result<(Manifest, Placement, Packed)> {
         let Self { client, survey, store, catalogue, options, watch_link } = *self;
         self.require_space(state, file.parent().unwrap_or(file))?;
         let attempt_started = tokio::time::Instant::now();
@@ -202,15 +201,22 @@ impl Context<'_> {
         })?;
         let confirmed = confirmed_revision(&kv, survey, state).await;
         let revision_min = confirmed.unwrap_or_default().max(state.revision);
-        let (streamed, content, live_keys) =
-            stream_and_verify(&source, state, revision_min, file, &options.packing).await?;
+        let streamed = stream_from(&source, state, revision_min, file, &options.packing).await?;
+        let voters = voters(survey, Some(state.member_id), suspects);
+        let first = voters.first().zip(outline(file).ok()).map(|(voter, outline)| {
+            ask(client, survey, voter, (outline.revision, outline.compact_revision))
+        });
+        let (inspected, first) = tokio::join!(inspect_with_state(file), OptionFuture::from(first));
+        let (content, live_keys) = inspected?;
+        reject_stale(state, content.revision, revision_min)?;
         let provenance = Provenance::of_stream(survey, state, file, &content)?;
         let mut manifest = seal(provenance, &content, (streamed.size, streamed.sha256), started_at);
         manifest.quota_bytes = state.quota_bytes;
         let check = CrossCheck { client, survey, file, content: &content };
-        let (stored, proof) =
-            tokio::join!(streamed.packer.finish(), check.run(Some(state.member_id), suspects));
-        (manifest.snapshot.stored, manifest.proof) = (stored?, proof);
+        let (stored, proof) = tokio::join!(streamed.packer.finish(), check.run(&voters, first));
+        let (stored, checksum) = stored?;
+        let object = if stored.is_some() { packed_path(file) } else { file.to_owned() };
+        (manifest.snapshot.stored, manifest.proof) = (stored, proof);
         report_proof(&manifest);
 
         // Gather the evidence on whether this snapshot continues the previous timeline.
@@ -238,7 +244,7 @@ impl Context<'_> {
             let history = &SnapshotHistory::open(&file, &content)?.with_state(live_keys);
             let capture = Capture { manifest: &manifest, history, captured_at, has_quorum };
             let placement = place(&catalogue, previous.as_deref().zip(Some(&evidence)), &capture)?;
-            Ok((manifest, placement))
+            Ok((manifest, placement, Packed { file: object, checksum }))
         })
         .await
     }
@@ -316,6 +322,7 @@ async fn pack_and_upload(
     let packed = spool.join("packed");
     manifest.snapshot.stored = pack_snapshot(file, &packed, &options.packing).await?;
     let object = if options.packing.is_plain() { file } else { &packed };
+    let object = &Packed::of(object, &manifest.snapshot);
     upload_to_stores(manifest, placement, store, object, options, spool).await
 }
 
@@ -324,7 +331,7 @@ async fn upload_to_stores(
     mut manifest: Manifest,
     placement: Placement,
     store: &dyn SnapshotStore,
-    object: &Path,
+    object: &Packed,
     options: &BackupOptions,
     spool: &Path,
 ) -> Result<Manifest> {
@@ -376,7 +383,7 @@ async fn upload_to_store(
     store: &dyn SnapshotStore,
     manifest: &mut Manifest,
     to_pin: &[Manifest],
-    object: &Path,
+    object: &Packed,
     options: &BackupOptions,
     spool: &Path,
 ) -> Result<()> {
@@ -394,27 +401,28 @@ async fn upload_to_store(
     Ok(())
 }
 
-/// Streams and checks a snapshot. Fails if its revision is below `revision_min`.
-async fn stream_and_verify(
+async fn stream_from(
     source: &MaintenanceClient,
     state: &MemberState,
     revision_min: i64,
     file: &Path,
     packing: &Packing,
-) -> Result<(Streamed, SnapshotContent, StateDigest)> {
+) -> Result<Streamed> {
     tracing::info!(endpoint = %state.endpoint, is_leader = state.is_leader, "streaming snapshot");
     if state.is_proxy() {
         await_members(source, revision_min).await;
     }
-    let streamed = stream(source, &state.endpoint, file, state.size_bytes, packing).await?;
-    let (content, live_keys) = inspect_with_state(file).await?;
-    if content.revision < revision_min {
-        return Err(BackupError::damaged(format!(
-            "snapshot of {} ends at revision {}, the member had {} before",
-            state.endpoint, content.revision, revision_min
-        )));
+    stream(source, &state.endpoint, file, state.size_bytes, packing).await
+}
+
+fn reject_stale(state: &MemberState, revision: i64, revision_min: i64) -> Result<()> {
+    if revision >= revision_min {
+        return Ok(());
     }
-    Ok((streamed, content, live_keys))
+    Err(BackupError::damaged(format!(
+        "snapshot of {} ends at revision {revision}, the member had {revision_min} before",
+        state.endpoint
+    )))
 }
 
 fn report_proof(manifest: &Manifest) {

@@ -18,6 +18,7 @@ use tokio::task::JoinHandle;
 use super::upload::packed_path;
 use crate::error::{BackupError, Result};
 use crate::format::packing::{Packing, StoredFacts, pack_from};
+use crate::store::Checksum;
 use crate::system::growing_file::{self, Growth};
 use crate::system::progress::Progress;
 use crate::system::space::Limited;
@@ -44,10 +45,16 @@ pub struct Streamed {
 /// The thread that reads the file back and packs it. It may outlast the stream.
 #[derive(Debug)]
 pub struct Packer {
-    /// Also returns the CRC-32C of what it has read.
-    task: JoinHandle<Result<(Option<StoredFacts>, u32)>>,
+    task: JoinHandle<Result<Packed>>,
     /// The CRC-32C of the bytes whose digest the client has verified.
     streamed_crc: u32,
+}
+
+#[derive(Debug)]
+struct Packed {
+    /// The packed copy and its CRC-32C.
+    stored: Option<(StoredFacts, u32)>,
+    input_crc: u32,
 }
 
 impl Packer {
@@ -61,18 +68,21 @@ impl Packer {
             } else {
                 Some(pack_from(&mut input, &packed_path(&file), &packing)?)
             };
-            Ok((stored, input.crc32c()))
+            Ok(Packed { stored, input_crc: input.crc32c() })
         });
         Self { task, streamed_crc: 0 }
     }
 
-    /// Waits for the packed copy. `None` if the file is stored as it is.
-    pub async fn finish(self) -> Result<Option<StoredFacts>> {
+    /// Waits for the packed copy, which is `None` if the file is stored as it is. Also returns the checksum of what is stored.
+    pub async fn finish(self) -> Result<(Option<StoredFacts>, Checksum)> {
         let _progress = Progress::work("packing");
-        match self.task.await.map_err(|_| BackupError::Cancelled)?? {
-            (stored, crc) if crc == self.streamed_crc => Ok(stored),
-            _ => Err(BackupError::damaged("the file on disk is not what was streamed")),
+        let Packed { stored, input_crc } =
+            self.task.await.map_err(|_| BackupError::Cancelled)??;
+        if input_crc != self.streamed_crc {
+            return Err(BackupError::damaged("the file on disk is not what was streamed"));
         }
+        let (stored, stored_crc) = stored.unzip();
+        Ok((stored, Checksum::Crc32c(stored_crc.unwrap_or(input_crc))))
     }
 }
 

@@ -7,7 +7,7 @@ use crate::error::{BackupError, Result};
 use crate::format::manifest::{Manifest, SnapshotFacts};
 use crate::format::packing::{Packing, StoredFacts, pack};
 use crate::snapshot::{blocking, check_file};
-use crate::store::{ObjectFacts, SnapshotStore};
+use crate::store::{Checksum, ObjectFacts, SnapshotStore};
 
 /// How much of the stored snapshot is read back after the upload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -37,11 +37,29 @@ pub async fn pack_snapshot(
     blocking(move || pack(&source, &target, &how)).await.map(Some)
 }
 
+/// A file in the form in which it is stored.
+#[derive(Clone, Debug)]
+pub struct Packed {
+    pub file: PathBuf,
+    /// Computed while the file was written from a verified one, so comparing it is enough, and needs no key.
+    pub checksum: Checksum,
+}
+
+impl Packed {
+    /// For a file of which only the manifest's hash is known.
+    pub fn of(file: &Path, snapshot: &SnapshotFacts) -> Self {
+        Self {
+            file: file.to_owned(),
+            checksum: Checksum::Sha256(snapshot.object_sha256().to_owned()),
+        }
+    }
+}
+
 /// Uploads the packed file and reads it back.
 pub async fn upload(
     store: &dyn SnapshotStore,
     snapshot: &SnapshotFacts,
-    file: &Path,
+    Packed { file, checksum }: &Packed,
     read_back: ReadBack,
 ) -> Result<()> {
     let facts =
@@ -49,12 +67,11 @@ pub async fn upload(
     store.put_file(&snapshot.object, file, &facts).await?;
     check_stored(store, snapshot).await?;
     if read_back == ReadBack::Full {
-        // The packed file was made from a verified one, so comparing its hash is enough and needs no key.
-        let sha256 = store.read_sha256(&snapshot.object).await?;
-        if sha256 != facts.sha256 {
+        let found = checksum.of_object(store, &snapshot.object).await?;
+        if found != *checksum {
+            let name = &snapshot.object;
             return Err(BackupError::damaged(format!(
-                "{} reads back with the hash {sha256}, {} was sent",
-                snapshot.object, facts.sha256
+                "{name} reads back with {found}, but was sent with {checksum}"
             )));
         }
     }
@@ -72,7 +89,7 @@ pub async fn copy_backup(
     from.get_file(&snapshot.object, &file).await?;
     let (size, sha256) = (snapshot.object_bytes(), snapshot.object_sha256());
     check_file(&snapshot.object, &file, size, sha256).await?;
-    upload(to, snapshot, &file, ReadBack::Full).await?;
+    upload(to, snapshot, &Packed::of(&file, snapshot), ReadBack::Full).await?;
     included::copy(manifest, from, to, spool).await?;
     write_manifest(to, manifest).await
 }

@@ -124,16 +124,36 @@ pub struct StateDigest {
     pub permanent_keys: u64,
 }
 
-impl StateDigest {
-    pub fn of(kv: &KeyValue) -> Self {
-        Self::of_encoded(&kv.encode_to_vec(), kv.lease)
-    }
+/// How a [`StateDigest`] hashes each key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowHash {
+    Crc32c,
+    /// In the backups of 0.3.0 and older.
+    Sha256,
+}
 
+impl RowHash {
     /// For a pair as a database stores it. Every server encodes a pair to the same bytes, which HashKV relies on too.
-    pub(crate) fn of_encoded(kv: &[u8], lease: i64) -> Self {
-        let digest = Sha256::digest(kv);
-        let hash = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
-        Self { hash, permanent_keys: u64::from(lease == 0) }
+    pub(crate) fn of(self, kv: &[u8]) -> u32 {
+        match self {
+            // A CRC is linear, so the same change to two keys could cancel out in the sum. MurmurHash3's finalizer breaks that.
+            Self::Crc32c => {
+                let hash = crc32c::crc32c(kv);
+                let hash = (hash ^ (hash >> 16)).wrapping_mul(0x85eb_ca6b);
+                let hash = (hash ^ (hash >> 13)).wrapping_mul(0xc2b2_ae35);
+                hash ^ (hash >> 16)
+            }
+            Self::Sha256 => {
+                let digest = Sha256::digest(kv);
+                u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]])
+            }
+        }
+    }
+}
+
+impl StateDigest {
+    pub fn of(kv: &KeyValue, hash: RowHash) -> Self {
+        Self { hash: hash.of(&kv.encode_to_vec()), permanent_keys: u64::from(kv.lease == 0) }
     }
 
     pub fn merge(self, other: Self) -> Self {

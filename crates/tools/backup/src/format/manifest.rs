@@ -118,8 +118,7 @@ pub struct SnapshotFacts {
 
 impl SnapshotFacts {
     pub fn sizes(&self) -> Sizes {
-        let packed = self.stored.as_ref().map_or(0, |stored| stored.size_bytes);
-        Sizes { database: self.size_bytes, packed, deltas: 0 }
+        Sizes { database: self.size_bytes, ..Sizes::default() }
     }
 
     /// Size of the object in the store, in bytes.
@@ -280,7 +279,7 @@ impl Manifest {
 
     /// The number of keys without a lease. Older releases did not record it.
     pub fn permanent_keys(&self) -> Option<u64> {
-        Some(self.lineage.as_ref()?.state?.permanent_keys)
+        Some(self.lineage.as_ref()?.digest()?.1.permanent_keys)
     }
 
     /// The members that disagree with the majority. Empty if there is no majority.

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::timeline_name::selector;
-use crate::format::fingerprint::{Fingerprint, StateDigest, Tail};
+use crate::format::fingerprint::{Fingerprint, RowHash, StateDigest, Tail};
 
 /// A backup's position in its timeline, and the evidence that lets the next backup prove that it follows this one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,11 +24,22 @@ pub struct Lineage {
     pub tail: Tail,
     /// Fingerprints from across the whole history, because a compaction may remove the revisions of `tail`.
     pub samples: Vec<Fingerprint>,
-    /// Absent if an older release took the backup.
+    /// With [`RowHash::Sha256`]. Only older releases write it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<StateDigest>,
+    /// With [`RowHash::Crc32c`]. Under the old name, an older agent would take it for other data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub live_keys: Option<StateDigest>,
     /// The previous backup's key count, if this one shows a key loss.
     pub keys_before_loss: Option<u64>,
+}
+
+impl Lineage {
+    /// `None` for the oldest backups.
+    pub fn digest(&self) -> Option<(RowHash, StateDigest)> {
+        let current = self.live_keys.map(|digest| (RowHash::Crc32c, digest));
+        current.or(self.state.map(|digest| (RowHash::Sha256, digest)))
+    }
 }
 
 /// How a timeline started.

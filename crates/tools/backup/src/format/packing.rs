@@ -13,8 +13,10 @@ use crate::system::file_hash::{Sha256, hex};
 use crate::system::progress::Progress;
 use crate::system::space::{Allowance, Limited};
 
-/// zstd's default. It halves typical data at disk speed.
-const ZSTD_LEVEL: i32 = 3;
+/// With the long window, this is `zstd -1 --long=25`. `docs/adr/0022-one-pass.md` compares the alternatives.
+const ZSTD_LEVEL: i32 = 1;
+/// 32 MiB. Kubernetes' objects resemble others that are far apart. `zstd -d` accepts up to 27 without a flag.
+const ZSTD_WINDOW_LOG: u32 = 25;
 /// One zstd block, which stays in the CPU's cache.
 const BUFFER_BYTES: usize = 128 << 10;
 /// What the name of an encrypted object ends with.
@@ -82,15 +84,19 @@ impl Packing {
 pub fn pack(source: &Path, target: &Path, packing: &Packing) -> Result<StoredFacts> {
     let (input, n_bytes) = open(source)?;
     let progress = Progress::bytes("packing", n_bytes);
-    pack_from(progress.reading(input), target, packing)
+    Ok(pack_from(progress.reading(input), target, packing)?.0)
 }
 
-/// Like [`pack`], for any input.
-pub(crate) fn pack_from(input: impl Read, target: &Path, packing: &Packing) -> Result<StoredFacts> {
+/// Like [`pack`], for any input. Also returns the new file's CRC-32C.
+pub(crate) fn pack_from(
+    input: impl Read,
+    target: &Path,
+    packing: &Packing,
+) -> Result<(StoredFacts, u32)> {
     // age would hide the cause if the disk is full at its header.
     Allowance::new(target).take(0).map_err(BackupError::io("write", target))?;
     let file = Limited::new(create_private_file(target)?, target);
-    let output = Hashing { file, hasher: Sha256::new(), n_bytes: 0 };
+    let output = Hashing { file, hasher: Sha256::new(), crc: 0, n_bytes: 0 };
     let is_encrypted = packing.keys.encrypts();
     let written = || -> io::Result<Hashing> {
         if is_encrypted {
@@ -103,7 +109,8 @@ pub(crate) fn pack_from(input: impl Read, target: &Path, packing: &Packing) -> R
     let (size_bytes, sha256) = (output.n_bytes, hex(&output.hasher.finalize()));
     let encryption = is_encrypted.then(|| ENCRYPTION.to_owned());
     let recipients = packing.keys.recipients();
-    Ok(StoredFacts { size_bytes, sha256, compression: packing.compression, encryption, recipients })
+    let compression = packing.compression;
+    Ok((StoredFacts { size_bytes, sha256, compression, encryption, recipients }, output.crc))
 }
 
 fn open(path: &Path) -> Result<(File, u64)> {
@@ -119,6 +126,8 @@ fn compress<W: Write>(input: impl Read, mut output: W, how: Compression) -> io::
         Compression::Zstd => {
             let mut encoder = zstd::Encoder::new(output, ZSTD_LEVEL)?;
             encoder.include_checksum(true)?;
+            encoder.long_distance_matching(true)?;
+            encoder.window_log(ZSTD_WINDOW_LOG)?;
             io::copy(&mut input, &mut encoder)?;
             encoder.finish()
         }
@@ -130,37 +139,37 @@ fn compress<W: Write>(input: impl Read, mut output: W, how: Compression) -> io::
 /// # Errors
 /// [`BackupError::Integrity`] if `source` is damaged, [`BackupError::Refused`] if no key matches.
 pub fn unpack(source: &Path, target: &Path, facts: &StoredFacts, keys: &Keys) -> Result<()> {
-    unpack_into(source, (create_private_file(target)?, target), facts, keys)
+    let input = io::BufReader::with_capacity(BUFFER_BYTES, open(source)?.0);
+    let (name, output) = (source.display().to_string(), create_private_file(target)?);
+    unpack_into((input, &name), (output, target), Some(facts), keys, u64::MAX)
 }
 
-/// Like [`unpack`], for a target that is already open.
+/// Like [`unpack`], for streams. Without `facts`, the input is copied as it is. Stops after `size_max` bytes.
 pub(crate) fn unpack_into(
-    source: &Path,
+    (input, name): (impl Read, &str),
     (output, target): (impl Write, &Path),
-    facts: &StoredFacts,
+    facts: Option<&StoredFacts>,
     keys: &Keys,
+    size_max: u64,
 ) -> Result<()> {
-    let (input, n_bytes) = open(source)?;
-    let progress = Progress::bytes("unpacking", n_bytes);
-    let input = io::BufReader::with_capacity(BUFFER_BYTES, progress.reading(input));
+    let damaged =
+        |error| BackupError::damaged(format!("{name} is damaged: it cannot be unpacked: {error}"));
     let mut input: Box<dyn Read> = Box::new(input);
-    if facts.encryption.is_some() {
+    if let Some(facts) = facts.filter(|facts| facts.encryption.is_some()) {
         let name = match &facts.recipients[..] {
             [] => "the backup".to_owned(),
             all => format!("the backup for {}", describe_recipients(all, " or ")),
         };
         input = keys.decrypt(input, &name)?;
     }
-    if facts.compression == Compression::Zstd {
-        let decoder = zstd::Decoder::new(input).map_err(BackupError::io("read", source))?;
-        input = Box::new(decoder);
+    if facts.is_some_and(|facts| facts.compression == Compression::Zstd) {
+        input = Box::new(zstd::Decoder::new(input).map_err(BackupError::io("write", target))?);
     }
+    let mut input = input.take(size_max);
     let mut output = Limited::new(output, target);
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
-        let n_read = input.read(&mut buffer).map_err(|error| {
-            BackupError::damaged(format!("{} cannot be unpacked: {error}", source.display()))
-        })?;
+        let n_read = input.read(&mut buffer).map_err(damaged)?;
         if n_read == 0 {
             return Ok(());
         }
@@ -172,6 +181,7 @@ pub(crate) fn unpack_into(
 struct Hashing {
     file: Limited<File>,
     hasher: Sha256,
+    crc: u32,
     n_bytes: u64,
 }
 
@@ -179,6 +189,7 @@ impl Write for Hashing {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let n_written = self.file.write(bytes)?;
         self.hasher.update(&bytes[..n_written]);
+        self.crc = crc32c::crc32c_append(self.crc, &bytes[..n_written]);
         self.n_bytes += n_written as u64;
         Ok(n_written)
     }

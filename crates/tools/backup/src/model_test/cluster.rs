@@ -11,7 +11,7 @@ use super::oracle::State;
 use super::script::Txn;
 use crate::error::Result;
 use crate::format::delta::revision;
-use crate::format::fingerprint::{Fingerprint, StateDigest};
+use crate::format::fingerprint::{Fingerprint, RowHash, StateDigest};
 use crate::snapshot::History;
 
 /// A new Raft log starts with the membership and an election.
@@ -118,12 +118,14 @@ impl History for Data {
         Ok(self.rows.range(revision..).next().map(|(_, events)| Fingerprint::of(events)))
     }
 
-    fn state_at(&self, at: i64) -> Result<StateDigest> {
+    fn state_at(&self, at: i64, hash: RowHash) -> Result<StateDigest> {
         let rows =
             self.rows.range(..=at).flat_map(|(_, events)| events).flat_map(|event| &event.kv);
         let newest: BTreeMap<_, _> = rows.map(|kv| (&kv.key[..], kv)).collect();
         let live = newest.into_values().filter(|kv| kv.version > 0);
-        Ok(live.map(StateDigest::of).fold(StateDigest::default(), StateDigest::merge))
+        Ok(live
+            .map(|kv| StateDigest::of(kv, hash))
+            .fold(StateDigest::default(), StateDigest::merge))
     }
 
     fn hash_kv(&self, at: i64) -> Result<u32> {

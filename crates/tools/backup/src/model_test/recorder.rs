@@ -113,7 +113,10 @@ impl World {
             let hash = data.hash_kv(revision).ok().filter(|_| can_hash);
             let hash = hash.map(|hash| KvHash { revision, compact_revision, hash });
             if recording.verify_by_hash(hash).is_err() {
-                let state = data.state_at(revision).ok().filter(|_| revision >= compact_revision);
+                let state = data
+                    .state_at(revision, recording.row_hash())
+                    .ok()
+                    .filter(|_| revision >= compact_revision);
                 recording.verify_by_state(state)?;
             }
         }

@@ -20,7 +20,8 @@ fn replay(source: &Path, events: &[&Event], quota_bytes: u64, target: &Path) {
     let base = Manifest { quota_bytes: Some(quota_bytes), ..sample("20261121T085857Z-7-0123abcd") };
     let mut rows = Rows::create(target.parent().expect("a directory")).expect("a file");
     rows.extend(events, &[]).expect("written");
-    rows.write(&base, source, target).expect("a snapshot");
+    std::fs::copy(source, target).expect("a copy");
+    rows.write(&base, target).expect("a database");
 }
 
 #[test]
@@ -45,7 +46,7 @@ fn a_replay_writes_the_rows_of_the_cluster() {
         data.compact(if is_compacted { 29 } else { 0 });
 
         let file = SnapshotFile::open(&result).expect("a snapshot");
-        file.verify_digest().and_then(|()| file.check()).expect("intact");
+        file.check().expect("intact");
         let database = file.database().expect("a database");
         let open = |name| database.bucket(name).expect("readable").expect("a bucket");
         let rows = open(bucket::KEY)

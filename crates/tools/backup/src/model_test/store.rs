@@ -7,10 +7,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use async_trait::async_trait;
 use bytes::Bytes;
 use jiff::Timestamp;
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::script::Corruption;
 use crate::error::{BackupError, Result};
+use crate::store::Cache;
 use crate::store::generations::{Bucket, Detail, GenerationalStore, Overwrite, Version};
 use crate::store::{ObjectFacts, SnapshotStore, StoredObject};
 
@@ -176,9 +178,9 @@ impl SnapshotStore for MemoryBucket {
         found.ok_or_else(|| BackupError::NotFound { what: format!("{name} not found") })
     }
 
-    async fn get_file(&self, name: &str, target: &Path) -> Result<()> {
-        let bytes = self.get_bytes(name, u64::MAX).await?;
-        std::fs::write(target, bytes).map_err(BackupError::io("write", target))
+    async fn read(&self, name: &str, _: Cache, chunks: mpsc::Sender<Bytes>) -> Result<()> {
+        let _ = chunks.send(self.get_bytes(name, u64::MAX).await?).await;
+        Ok(())
     }
 
     async fn stat(&self, name: &str) -> Result<Option<StoredObject>> {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use jiff::Timestamp;
 use quorate_advice::{Hint, Place};
+use quorate_etcd_files::datadir::{FreePages, Verified};
 use quorate_proto::mvccpb::Event;
 
 use super::approximations::{UnknownLeases, auth_warning};
@@ -12,6 +13,7 @@ use super::refusal::Refusal;
 use super::replay::{Replay, ReplayError};
 use super::resolver::{Plan, Stop, Target, resolve};
 use super::rows::Rows;
+use crate::backup::import::ExternalSnapshot;
 use crate::catalogue::pins::KeyLoss;
 use crate::catalogue::quarantine::{quarantine_delta, quarantine_if_damaged};
 use crate::catalogue::{Catalogue, read_parts};
@@ -19,9 +21,10 @@ use crate::error::{BackupError, Result};
 use crate::format::delta::{Delta, DeltaName};
 use crate::format::encryption::Keys;
 use crate::format::manifest::Manifest;
-use crate::policy::quota::quota_to_set;
+use crate::policy::quota::{free_pages_of, quota_to_set};
 use crate::snapshot::{
-    History, SnapshotContent, SnapshotHistory, blocking, fetch_verified, file_error, inspect,
+    History, SnapshotContent, SnapshotHistory, Use, blocking, fetch_hashed, fetch_verified,
+    file_error, inspect_and_seal, inspect_database,
 };
 use crate::store::SnapshotStore;
 use crate::system::durable::create_private_dir;
@@ -38,11 +41,24 @@ pub struct Request<'a> {
     pub directory: &'a Path,
 }
 
-/// A verified snapshot file of the requested state.
+/// What the file is needed for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// It is only read, and may lack the digest at its end.
+    Read,
+    /// It becomes a member's database, and may lack the digest too.
+    DataDir,
+    SnapshotFile,
+    /// Like `Read`, but the stored object and every page are checked too.
+    Drill,
+}
+
+/// A verified file with the requested state.
 pub struct Materialized {
     pub base: Manifest,
     pub file: PathBuf,
     pub content: SnapshotContent,
+    pub size_bytes: u64,
     /// When the agent saw this state.
     pub as_of: Timestamp,
     /// Why the state may differ from what the operator expects.
@@ -56,13 +72,30 @@ impl Materialized {
         self.warnings.iter().map(|warning| warning.render(place)).collect()
     }
 
-    pub fn size_bytes(&self) -> Result<u64> {
-        Ok(std::fs::metadata(&self.file).map_err(BackupError::io("read", &self.file))?.len())
+    /// The `--quota-backend-bytes` that a member needs for this state, unless any usual quota will do.
+    pub fn quota_to_set(&self) -> Option<u64> {
+        quota_to_set(self.size_bytes, self.base.quota_bytes)
     }
 
-    /// The `--quota-backend-bytes` that a member needs for this state, unless any usual quota will do.
-    pub fn quota_to_set(&self) -> Result<Option<u64>> {
-        Ok(quota_to_set(self.size_bytes()?, self.base.quota_bytes))
+    pub fn verified(&self) -> Verified<'_> {
+        // Deltas are appended only with room to spare, and otherwise the file is written anew.
+        let has_deltas = self.content.revision > self.base.snapshot.revision;
+        let free_pages = if has_deltas { FreePages::Keep } else { free_pages_of(&self.base) };
+        Verified { path: &self.file, status_hash: self.content.status_hash, free_pages }
+    }
+}
+
+impl From<ExternalSnapshot> for Materialized {
+    fn from(ExternalSnapshot { file, content, manifest }: ExternalSnapshot) -> Self {
+        Self {
+            file,
+            content,
+            size_bytes: manifest.snapshot.size_bytes,
+            as_of: manifest.started_at,
+            warnings: Vec::from_iter(manifest.import_warning().map(Into::into)),
+            skipped: Vec::new(),
+            base: manifest,
+        }
     }
 }
 
@@ -126,11 +159,15 @@ impl<'a> Attempts<'a> {
 
 /// # Errors
 /// The resolver's refusal, or the first damage found if no plan avoids it.
-pub async fn materialize(request: &Request<'_>, catalogue: &Catalogue) -> Result<Materialized> {
+pub async fn materialize(
+    request: &Request<'_>,
+    catalogue: &Catalogue,
+    purpose: Purpose,
+) -> Result<Materialized> {
     let mut attempts = Attempts::new(request, catalogue);
     loop {
         let plan = attempts.plan()?;
-        match execute(&attempts, &plan).await {
+        match execute(&attempts, &plan, purpose).await {
             Ok(mut state) => {
                 state.warnings.extend(attempts.warnings().map(Hint::from));
                 state.skipped = attempts.skipped.into_iter().map(|(_, error)| error).collect();
@@ -142,11 +179,15 @@ pub async fn materialize(request: &Request<'_>, catalogue: &Catalogue) -> Result
 }
 
 /// Downloads and verifies the base backup, and applies the plan's deltas to it.
-async fn execute(attempts: &Attempts<'_>, plan: &Plan) -> Result<Materialized, Failure> {
+async fn execute(
+    attempts: &Attempts<'_>,
+    plan: &Plan,
+    purpose: Purpose,
+) -> Result<Materialized, Failure> {
     let Attempts { request, catalogue, scratch_dir, .. } = attempts;
     Job::Download.require_space(plan.sizes(), scratch_dir)?;
-    let (base, mut file) = (&plan.base, scratch_dir.join("base.db"));
-    let read = fetch_verified(request.store, &base.snapshot, &file, request.keys);
+    let (base, file) = (&plan.base, scratch_dir.join("base.db"));
+    let read = fetch_base(attempts, plan, &file, purpose);
     let read = quarantine_if_damaged(request.store, catalogue, base, read.await).await;
     let mut content =
         read.map_err(|error| classify_failure(&base.snapshot.object, error, scratch_dir))?;
@@ -176,14 +217,40 @@ async fn execute(attempts: &Attempts<'_>, plan: &Plan) -> Result<Materialized, F
         if rows.clears_alarms() {
             base.alarms.clear();
         }
-        file = write_rows(rows, base.clone(), file).await?;
-        content = inspect(&file).await?;
+        content = write_rows(rows, base.clone(), &file, purpose).await?;
     }
     let mut warnings = warnings(request.target, catalogue, plan, &replay, KeyLoss::with_hint);
     warnings.extend(leases.warning().map(Hint::from));
     warnings
         .extend(auth_warning(catalogue, plan, auth_revision, replay.revision()).map(Hint::from));
-    Ok(Materialized { base, file, content, as_of: replay.as_of(), warnings, skipped: Vec::new() })
+    let size_bytes = file.metadata().map_err(BackupError::io("read", &file))?.len();
+    Ok(Materialized {
+        base,
+        file,
+        content,
+        size_bytes,
+        as_of: replay.as_of(),
+        warnings,
+        skipped: Vec::new(),
+    })
+}
+
+pub(super) async fn fetch_base(
+    Attempts { request, catalogue, .. }: &Attempts<'_>,
+    plan: &Plan,
+    file: &Path,
+    purpose: Purpose,
+) -> Result<SnapshotContent> {
+    let (store, snapshot) = (request.store, &plan.base.snapshot);
+    // Success takes a backup out of quarantine, so it must pass the checks that may have put it there.
+    if purpose == Purpose::Drill || catalogue.quarantine_reason(&plan.base.id).is_some() {
+        return fetch_verified(store, snapshot, file, request.keys).await;
+    }
+    let usage = match purpose {
+        Purpose::DataDir | Purpose::SnapshotFile if !plan.sizes().is_rewritten => Use::Keep,
+        _ => Use::Read,
+    };
+    fetch_hashed(store, snapshot, file, request.keys, usage).await
 }
 
 /// Passes the events that a restore needs from one delta object to `apply`, and returns whether the target is reached.
@@ -243,15 +310,19 @@ pub(super) fn classify_failure(object: &str, error: BackupError, scratch_dir: &P
     }
 }
 
-/// Replaces the file of the base backup with one that also has the rows.
-async fn write_rows(rows: Rows, base: Manifest, source: PathBuf) -> Result<PathBuf> {
-    let target = source.with_file_name("replayed.db");
-    blocking(move || {
-        rows.write(&base, &source, &target)?;
-        std::fs::remove_file(&source).map_err(BackupError::io("remove", &source))?;
-        Ok(target)
-    })
-    .await
+/// Adds the rows to the file of the base backup. Only a pass over the result gives its hashes, which also checks it.
+async fn write_rows(
+    rows: Rows,
+    base: Manifest,
+    file: &Path,
+    purpose: Purpose,
+) -> Result<SnapshotContent> {
+    let path = file.to_owned();
+    blocking(move || rows.write(&base, &path)).await?;
+    match purpose {
+        Purpose::SnapshotFile => inspect_and_seal(file).await,
+        Purpose::Read | Purpose::DataDir | Purpose::Drill => inspect_database(file).await,
+    }
 }
 
 /// Why the restored state may not be the expected one: a key loss, newer backups that are damaged, or a gap in the

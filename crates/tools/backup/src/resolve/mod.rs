@@ -14,7 +14,7 @@ mod rows;
 mod view;
 mod windows;
 
-pub use materialize::{Materialized, Request, materialize};
+pub use materialize::{Materialized, Purpose, Request, materialize};
 pub use refusal::Refusal;
 pub use resolver::{Plan, Target, find_backup, resolve, restorable_revision, select_timeline};
 pub use view::open_view;

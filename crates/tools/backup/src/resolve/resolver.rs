@@ -5,6 +5,7 @@
 //! A timeline is one unbroken history of a cluster. A plan's base is the full backup that its deltas are applied to.
 
 use jiff::Timestamp;
+use quorate_etcd_files::datadir::FreePages;
 
 use super::imported;
 use super::refusal::Refusal;
@@ -16,6 +17,7 @@ use crate::format::delta::DeltaName;
 use crate::format::import_facts::is_imported;
 use crate::format::manifest::Manifest;
 use crate::format::timeline_name::{cluster_of, in_scope, is_of, number, selector};
+use crate::policy::quota::{free_pages_of, has_room_for_history};
 use crate::system::space::Sizes;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,10 +67,13 @@ impl Plan {
     }
 
     pub fn sizes(&self) -> Sizes {
-        Sizes {
-            deltas: self.deltas.iter().map(|delta| delta.size).sum(),
-            ..self.base.snapshot.sizes()
-        }
+        let Manifest { snapshot, quota_bytes, .. } = &self.base;
+        let deltas = self.deltas.iter().map(|delta| delta.size).sum();
+        let is_rewritten = match deltas {
+            0 => free_pages_of(&self.base) == FreePages::Drop,
+            _ => !has_room_for_history(snapshot.size_bytes, deltas, *quota_bytes),
+        };
+        Sizes { deltas, is_rewritten, ..snapshot.sizes() }
     }
 
     fn of_backup(base: &Manifest) -> Self {

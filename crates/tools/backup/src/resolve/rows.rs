@@ -1,6 +1,7 @@
-//! Turns recorded events back into the rows that the member wrote, and writes them with the base backup as one snapshot.
+//! Turns recorded events back into the rows that the member wrote, and adds them to the base backup.
 //!
-//! The rows wait in a compressed file, so the snapshot is written once, however many there are. Keys and their leases are
+//! The rows wait in a compressed file, until it is known whether their history fits. Then they are appended in one transaction, or
+//! else the database is rewritten without its history. Keys and their leases are
 //! reproduced exactly, and so is their history if it is small enough. Users and roles are those of the base backup.
 //!
 //! The result must depend only on the base and the events, because it determines the ID of the restored cluster.
@@ -12,10 +13,10 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_etcd_files::bbolt::{Database, ImageWriter, Row, write_file};
+use quorate_etcd_files::bbolt::{Database, ImageWriter, Row, append_file, write_file};
 use quorate_etcd_files::hash::NewestRevisions;
 use quorate_etcd_files::rows::{Revision, RevisionKey, bucket, lease_key, meta};
-use quorate_etcd_files::snapfile::{SnapshotFile, append_digest};
+use quorate_etcd_files::snapfile::SnapshotFile;
 use quorate_etcd_files::{Error as FileError, Result as FileResult};
 use quorate_proto::leasepb::Lease;
 use quorate_proto::mvccpb::event::EventType;
@@ -89,8 +90,8 @@ impl Rows {
         Ok(())
     }
 
-    /// Writes the snapshot `source` of the backup `base`, with the rows added, as the snapshot file `target`.
-    pub fn write(self, base: &Manifest, source: &Path, target: &Path) -> Result<()> {
+    /// Turns the snapshot `source` of the backup `base` into a database that also has the rows. It has no digest.
+    pub fn write(self, base: &Manifest, source: &Path) -> Result<()> {
         let _progress = Progress::work("applying recorded changes");
         let clears_alarms = self.clears_alarms();
         let Self { path, file, ttls, n_bytes, last_revision, .. } = self;
@@ -101,12 +102,21 @@ impl Rows {
         let compact_revision = (!has_room).then_some(last_revision.main - 1);
         let database = SnapshotFile::open(source).and_then(|file| file.database());
         let database = database.map_err(file_error)?;
+        let is_rewritten = compact_revision.is_some() || !database.is_appendable();
+        let target = &if is_rewritten { source.with_added_extension("new") } else { source.into() };
         let merged =
             Merged { database, added: &path, target, ttls, compact_revision, clears_alarms };
-        let file = create_private_file(target)?;
-        write_file(&file, target, |image| merged.write(image)).map_err(file_error)?;
-        std::fs::remove_file(&path).map_err(BackupError::io("remove", &path))?;
-        append_digest(&file).map_err(BackupError::io("write", target))
+        if is_rewritten {
+            let file = create_private_file(target)?;
+            write_file(&file, target, |image| merged.write(image)).map_err(file_error)?;
+            std::fs::rename(target, source).map_err(BackupError::io("rename", target))?;
+        } else {
+            let file = File::options().read(true).write(true).open(source);
+            let file = file.map_err(BackupError::io("open", source))?;
+            append_file(&file, &merged.database, |image| merged.write(image))
+                .map_err(file_error)?;
+        }
+        std::fs::remove_file(&path).map_err(BackupError::io("remove", &path))
     }
 }
 
@@ -131,13 +141,17 @@ impl Merged<'_> {
         let mut used_leases = BTreeSet::new();
         let mut allowance = Allowance::new(self.target);
         for name in &names {
-            image.begin_bucket(name).map_err(|error| self.write_error(error))?;
+            let begun = match name.as_str() {
+                bucket::KEY => image.continue_bucket(name),
+                _ => image.begin_bucket(name).map(|()| false),
+            };
+            let has_base_rows = begun.map_err(|error| self.write_error(error))?;
             let mut push = |(key, value): Row| {
                 allowance.take(key.len() + value.len()).map_err(|error| self.write_error(error))?;
                 image.push(&key, &value).map_err(|error| self.write_error(error))
             };
             match name.as_str() {
-                bucket::KEY => used_leases = self.write_keys(push)?,
+                bucket::KEY => used_leases = self.write_keys(has_base_rows, push)?,
                 bucket::LEASE => self.leases(&used_leases)?.into_iter().try_for_each(push)?,
                 bucket::META => self.meta()?.into_iter().try_for_each(push)?,
                 bucket::ALARM if self.clears_alarms => {}
@@ -152,15 +166,21 @@ impl Merged<'_> {
     }
 
     /// Returns the leases that the added rows are attached to.
-    fn write_keys(&self, mut push: impl FnMut(Row) -> FileResult<()>) -> FileResult<BTreeSet<i64>> {
+    fn write_keys(
+        &self,
+        has_base_rows: bool,
+        mut push: impl FnMut(Row) -> FileResult<()>,
+    ) -> FileResult<BTreeSet<i64>> {
         let live =
             self.compact_revision.map(|at| self.live_at(at)).transpose()?.unwrap_or_default();
         let is_kept = |key: &Bytes| {
             let row = RevisionKey::decode(key).zip(self.compact_revision);
             row.is_none_or(|(row, at)| row.revision.main > at || live.contains(&row.revision))
         };
-        for row in self.base_rows(bucket::KEY)? {
-            Some(row?).filter(|(key, _)| is_kept(key)).map_or(Ok(()), &mut push)?;
+        if !has_base_rows {
+            for row in self.base_rows(bucket::KEY)? {
+                Some(row?).filter(|(key, _)| is_kept(key)).map_or(Ok(()), &mut push)?;
+            }
         }
         let mut used_leases = BTreeSet::new();
         for row in self.added_rows()? {

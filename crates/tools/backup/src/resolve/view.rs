@@ -10,7 +10,8 @@ use quorate_keyspace::{ChangeWriter, FileView, Selection};
 use quorate_proto::mvccpb::Event;
 
 use super::materialize::{
-    Attempts, Failure, Request, classify_failure, download_delta, replay_object, warnings,
+    Attempts, Failure, Purpose, Request, classify_failure, download_delta, fetch_base,
+    replay_object, warnings,
 };
 use super::replay::Replay;
 use super::resolver::{Plan, extend_back};
@@ -20,7 +21,7 @@ use crate::catalogue::quarantine::quarantine_if_damaged;
 use crate::error::{BackupError, Result};
 use crate::format::delta::Delta;
 use crate::format::manifest::Manifest;
-use crate::snapshot::{SnapshotHistory, fetch};
+use crate::snapshot::SnapshotHistory;
 use crate::system::progress::Progress;
 
 /// The selected keys of a target. The view is not valid for other keys.
@@ -73,7 +74,7 @@ async fn read(
 ) -> Result<Viewed, Failure> {
     let Attempts { request, catalogue, scratch_dir, .. } = attempts;
     let (base, file) = (&plan.base, scratch_dir.join("base.db"));
-    let fetched = fetch(request.store, &base.snapshot, &file, request.keys).await;
+    let fetched = fetch_base(attempts, plan, &file, Purpose::Read).await;
     let fetched = quarantine_if_damaged(request.store, catalogue, base, fetched).await;
     fetched.map_err(|error| classify_failure(&base.snapshot.object, error, scratch_dir))?;
     let (revision_of_base, compacted) = (base.snapshot.revision, base.snapshot.compact_revision);

@@ -1,12 +1,14 @@
 //! Restores a backup or snapshot file into a data directory.
 //!
-//! `etcd-files` writes the directory. This module verifies the data before and after, and uses a new cluster token so that old
+//! `etcd-files` writes the directory. This module prepares its place, and uses a new cluster token so that old
 //! members cannot join by accident.
 
 use std::path::{Path, PathBuf};
 
 use quorate_etcd_files::Error as FileError;
-use quorate_etcd_files::datadir::{self, DataDir, InitialCluster, InitialUrls, RestoreOptions};
+use quorate_etcd_files::datadir::{
+    DataDir, FreePages, InitialCluster, InitialUrls, NewDataDir, RestoreOptions, Verified,
+};
 use quorate_etcd_files::rows::{bucket, meta};
 use quorate_etcd_files::snapfile::SnapshotFile;
 use quorate_model::{ClusterId, MemberId};
@@ -14,7 +16,6 @@ use serde::Serialize;
 
 use crate::error::{BackupError, Result};
 use crate::snapshot::{SnapshotContent, blocking, file_error};
-use crate::system::file_hash::hex;
 use crate::system::mount_point::Staging;
 use crate::system::progress::Progress;
 use crate::system::space::{Job, Sizes};
@@ -45,9 +46,6 @@ pub struct RestoredMember {
     pub cluster_id: ClusterId,
     pub member_id: MemberId,
     pub revision: i64,
-    pub total_keys: u64,
-    /// HashKV of the data directory; equal to the snapshot's unless the revision was raised.
-    pub hash_kv: u32,
 }
 
 /// Reads `name=url,name=url`.
@@ -86,19 +84,79 @@ fn has_auth(snapshot: &Path) -> Result<bool, FileError> {
     Ok(row.transpose()?.flatten().is_some_and(|value| value[..] == [1]))
 }
 
-/// Creates the data directory from a verified snapshot file and compares the two.
-pub async fn restore(
-    snapshot: &Path,
-    content: &SnapshotContent,
-    target: &Target,
-) -> Result<RestoredMember> {
-    check_is_inspected(snapshot, content)?;
-    let database = snapshot.metadata().map_err(BackupError::io("read", snapshot))?.len();
-    let job = Job::WriteDataDir { data_dir: &target.data_dir };
-    job.require_space(Sizes { database, ..Sizes::default() }, snapshot)?;
-    let data_dir = DataDir::new(&target.data_dir, target.wal_dir.as_deref());
-    let staging = Staging::begin(&data_dir)?;
-    let data_dir = staging.as_ref().map_or(data_dir, |staging| staging.data_dir.clone());
+/// A data directory that is being restored. Dropping it removes what it has created.
+pub struct Restoration {
+    // Dropped before the staging directory that contains it.
+    new: NewDataDir,
+    staging: Option<Staging>,
+    options: RestoreOptions,
+}
+
+impl Restoration {
+    /// Checks the target, except for its token, which may depend on the data.
+    pub async fn begin(target: &Target) -> Result<Self> {
+        let data_dir = DataDir::new(&target.data_dir, target.wal_dir.as_deref());
+        let staging = Staging::begin(&data_dir)?;
+        let options = RestoreOptions {
+            data_dir: staging.as_ref().map_or(data_dir, |staging| staging.data_dir.clone()),
+            name: target.name.clone(),
+            initial_cluster: target.initial_cluster.clone(),
+            initial_cluster_token: String::new(),
+            peer_urls: listed_peer_urls(target).await?,
+            skip_hash_check: false,
+            bump_revision: target.bump_revision,
+            bump_index: None,
+        };
+        let new = NewDataDir::begin(&options).map_err(restore_error)?;
+        Ok(Self { new, staging, options })
+    }
+
+    /// A file that is written here becomes the database without being copied.
+    pub fn scratch_dir(&self) -> PathBuf {
+        self.new.scratch()
+    }
+
+    pub async fn finish(self, source: Verified<'_>, token: &str) -> Result<RestoredMember> {
+        let Verified { path, status_hash, free_pages } = source;
+        if !path.starts_with(self.scratch_dir()) || free_pages == FreePages::Drop {
+            let database = path.metadata().map_err(BackupError::io("read", path))?.len();
+            let job = Job::WriteDataDir { data_dir: self.options.data_dir.root() };
+            job.require_space(Sizes { database, ..Sizes::default() }, path)?;
+        }
+        let (path, token) = (path.to_owned(), token.to_owned());
+        blocking(move || {
+            let _progress = Progress::work("writing the data directory");
+            let Self { staging, new, mut options } = self;
+            options.initial_cluster_token = token;
+            if has_auth(&path).map_err(file_error)? {
+                options.bump_index = Some(index_bump(options.bump_revision));
+            }
+            let source = Verified { path: &path, status_hash, free_pages };
+            let created = new.finish(source, &options).map_err(restore_error)?;
+            staging.map(Staging::publish).transpose()?;
+            Ok(RestoredMember {
+                cluster_id: ClusterId(created.cluster_id),
+                member_id: MemberId(created.member_id),
+                revision: created.revision,
+            })
+        })
+        .await
+    }
+}
+
+/// Creates the data directory from a file that is kept.
+pub async fn restore(source: Verified<'_>, target: &Target) -> Result<RestoredMember> {
+    Restoration::begin(target).await?.finish(source, &target.token).await
+}
+
+/// HashKV of a restored member. It takes a pass over the database, and differs from the snapshot's only after a revision bump.
+pub async fn hash_kv(data_dir: &Path) -> Result<u32> {
+    let database = DataDir::new(data_dir, None).database();
+    let hash = move || SnapshotFile::open(&database)?.hash_kv(0);
+    blocking(move || Ok(hash().map_err(file_error)?.hash)).await
+}
+
+async fn listed_peer_urls(target: &Target) -> Result<Vec<String>> {
     let (advertised, listed) =
         (target.peer_urls.clone(), target.initial_cluster.get(&target.name).cloned());
     let compare_urls = move || quorate_host::urls_as_listed(&advertised, listed.as_ref());
@@ -108,69 +166,7 @@ pub async fn restore(
         BackupError::refused(error.to_string(), hint)
     })?;
     peer_urls.sort_unstable();
-    let mut options = RestoreOptions {
-        data_dir,
-        name: target.name.clone(),
-        initial_cluster: target.initial_cluster.clone(),
-        initial_cluster_token: target.token.clone(),
-        peer_urls,
-        skip_hash_check: false,
-        bump_revision: target.bump_revision,
-        bump_index: None,
-    };
-    let (file, status_hash) = (snapshot.to_owned(), content.status_hash);
-    let (created, inspection) = blocking(move || {
-        let _progress = Progress::work("writing the data directory");
-        if has_auth(&file).map_err(file_error)? {
-            options.bump_index = Some(index_bump(options.bump_revision));
-        }
-        datadir::restore_inspected(&file, &options, status_hash).map_err(restore_error)
-    })
-    .await?;
-    let restored = SnapshotContent::new(inspection, None);
-    compare(content, &restored, created.revision, target.bump_revision)?;
-    staging.map(Staging::publish).transpose()?;
-    Ok(RestoredMember {
-        cluster_id: ClusterId(created.cluster_id),
-        member_id: MemberId(created.member_id),
-        revision: created.revision,
-        total_keys: content.total_keys,
-        hash_kv: restored.hash_kv,
-    })
-}
-
-/// The new directory must match the snapshot, except that a `bump` raises its revision to `bumped_revision`.
-fn compare(
-    snapshot: &SnapshotContent,
-    restored: &SnapshotContent,
-    bumped_revision: i64,
-    bump: Option<u64>,
-) -> Result<()> {
-    let differs = |what: &str, ours: i64, theirs: i64| {
-        Err(BackupError::Integrity {
-            what: format!("restored data has {what} {ours}, the snapshot {theirs}"),
-            hint: "Do not start a member from it; report this.".into(),
-        })
-    };
-    let expected = if bump.is_some() { bumped_revision } else { snapshot.revision };
-    if restored.revision != expected {
-        return differs("revision", restored.revision, expected);
-    }
-    // A revision bump changes the hash.
-    if bump.is_none() && restored.hash_kv != snapshot.hash_kv {
-        return differs("HashKV", restored.hash_kv.into(), snapshot.hash_kv.into());
-    }
-    Ok(())
-}
-
-/// The file must still end with the digest that its inspection verified. Its rows are checked while they are copied.
-fn check_is_inspected(snapshot: &Path, content: &SnapshotContent) -> Result<()> {
-    let (digest, expected) =
-        (SnapshotFile::open(snapshot).map_err(file_error)?.digest(), &content.database_sha256);
-    if digest.is_some_and(|digest| hex(&digest) == *expected) {
-        return Ok(());
-    }
-    Err(BackupError::damaged(format!("{} no longer has the sha256 {expected}", snapshot.display())))
+    Ok(peer_urls)
 }
 
 fn restore_error(error: FileError) -> BackupError {

@@ -18,7 +18,7 @@ use crate::catalogue::Catalogue;
 use crate::catalogue::notes::PassedDrill;
 use crate::error::{BackupError, Result};
 use crate::format::timeline_name::cluster_of;
-use crate::resolve::{Materialized, Request, materialize, resolve};
+use crate::resolve::{Materialized, Purpose, Request, materialize, resolve};
 use crate::restore::data_dir::{Target, restore, token_for};
 use crate::restore::loopback_server::{LoopbackOptions, LoopbackServer, is_auth_error};
 use crate::snapshot::SnapshotContent;
@@ -98,7 +98,7 @@ impl Drill<'_> {
         let started = Instant::now();
         let plan = resolve(catalogue, request.scope, request.target)?;
         Job::Drill { server: self.binary }.require_space(plan.sizes(), request.directory)?;
-        let mut state = Box::pin(materialize(request, catalogue)).await?;
+        let mut state = Box::pin(materialize(request, catalogue, Purpose::Drill)).await?;
         // A restore falls back to older objects. A drill is there to report that it would have to.
         let is_older = state.content.revision < plan.last_revision()
             || (state.base.id != plan.base.id && state.base.started_at <= plan.base.started_at);
@@ -120,13 +120,11 @@ impl Drill<'_> {
     /// Runs a drill of a snapshot file in `directory`, which the caller removes.
     pub async fn run_file(&self, path: &Path, directory: &Path) -> Result<DrillReport> {
         let started = Instant::now();
-        let ExternalSnapshot { file, content, manifest } =
-            ExternalSnapshot::open_and_warn(path, directory).await?;
-        let (database, server) = (manifest.snapshot.size_bytes, self.binary);
+        let state = Materialized::from(ExternalSnapshot::open_and_warn(path, directory).await?);
+        let state = Materialized { warnings: Vec::new(), ..state };
+        let (database, server) = (state.size_bytes, self.binary);
         Job::DrillFile { server }
             .require_space(Sizes { database, ..Sizes::default() }, directory)?;
-        let (as_of, warnings, skipped) = (manifest.started_at, Vec::new(), Vec::new());
-        let state = Materialized { base: manifest, file, content, as_of, warnings, skipped };
         let report = Box::pin(self.boot(&state, directory, started)).await?;
         let not_compared = Some("a file does not tell its cluster".to_owned());
         Ok(DrillReport { id: path.display().to_string(), not_compared, ..report })
@@ -148,8 +146,8 @@ impl Drill<'_> {
             peer_urls: vec![PEER_URL.into()],
             bump_revision: None,
         };
-        restore(&state.file, &state.content, &target).await?;
-        let quota_bytes = state.quota_to_set()?.or(state.base.quota_bytes);
+        restore(state.verified(), &target).await?;
+        let quota_bytes = state.quota_to_set().or(state.base.quota_bytes);
         let options = LoopbackOptions {
             binary: self.binary.to_owned(),
             data_dir,

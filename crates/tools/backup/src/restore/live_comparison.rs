@@ -2,8 +2,9 @@
 
 use quorate_client::Client;
 
-use crate::backup::{CrossCheck, Survey, digest_at, linearizable_read};
+use crate::backup::{CrossCheck, Survey, digest_at, linearizable_read, voters};
 use crate::error::{BackupError, Result};
+use crate::format::fingerprint::RowHash;
 use crate::format::manifest::Verdict;
 use crate::format::timeline_name::cluster_of;
 use crate::resolve::Materialized;
@@ -45,13 +46,15 @@ async fn is_equal(state: &Materialized, cluster: &Client) -> Result<Option<bool>
     let revision = content.revision;
     if let Ok(survey) = &Survey::make(cluster).await {
         let check = CrossCheck { client: cluster, survey, file: &file, content: &content };
-        match check.run(None, &[]).await.verdict {
+        match check.run(&voters(survey, None, &[]), None).await.verdict {
             Verdict::Confirmed => return Ok(Some(true)),
             Verdict::Disputed => return Ok(Some(false)),
             Verdict::Unconfirmed => {}
         }
     }
-    let Some(live) = digest_at(cluster, revision).await else { return Ok(None) };
-    let own = blocking(move || SnapshotHistory::open(&file, &content)?.state_at(revision));
+    let Some(live) = digest_at(cluster, revision, RowHash::Crc32c).await else { return Ok(None) };
+    let own = blocking(move || {
+        SnapshotHistory::open(&file, &content)?.state_at(revision, RowHash::Crc32c)
+    });
     Ok(Some(own.await? == live))
 }

@@ -1,7 +1,6 @@
-//! Downloads a stored snapshot, unpacks it, and checks its size and hash.
+//! Streams a stored snapshot into a file, and checks its size and hash.
 
-use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader, Read, Write};
 use std::path::Path;
 
 use quorate_etcd_files::snapfile::DIGEST_BYTES;
@@ -10,29 +9,39 @@ use crate::error::{BackupError, Result};
 use crate::format::encryption::Keys;
 use crate::format::manifest::SnapshotFacts;
 use crate::format::packing::unpack_into;
-use crate::store::{SnapshotStore, healthy_first};
+use crate::store::download::{Download, consume};
+use crate::store::{Cache, Checksum, SnapshotStore, healthy_first};
 use crate::system::file_hash::{Sha256, hash_file, hex};
 use crate::system::growing_file;
-use crate::system::progress::Progress;
 use crate::system::space::Job;
 
 const BUFFER_BYTES: usize = 128 << 10;
 
-/// Downloads the snapshot, unpacks it into `target`, and verifies both forms and the snapshot's own digest.
-/// The file is not synced. With several stores, the first intact copy is used.
+/// What a download is for. The snapshot's hash is always checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Use {
+    Read,
+    /// The file is synced while it is hashed.
+    Keep,
+    /// The stored object is hashed too, which finds damage that does not change the snapshot.
+    Verify,
+}
+
+/// Unpacks the snapshot into `target` as it arrives. With several stores, the first intact copy is used.
 pub async fn fetch(
     store: &dyn SnapshotStore,
     snapshot: &SnapshotFacts,
     target: &Path,
     keys: &Keys,
+    usage: Use,
 ) -> Result<()> {
     Job::Download.require_space(snapshot.sizes(), target.parent().unwrap_or(target))?;
     let replicas = healthy_first(store);
     let Some((last, others)) = replicas.split_last() else {
-        return fetch_from(store, snapshot, target, keys).await;
+        return fetch_from(store, snapshot, target, keys, usage).await;
     };
     for replica in others {
-        match fetch_from(replica.store.as_ref(), snapshot, target, keys).await {
+        match fetch_from(replica.store.as_ref(), snapshot, target, keys, usage).await {
             Ok(()) => return Ok(()),
             Err(error) => {
                 let store = replica.store.describe();
@@ -40,7 +49,7 @@ pub async fn fetch(
             }
         }
     }
-    fetch_from(last.store.as_ref(), snapshot, target, keys).await
+    fetch_from(last.store.as_ref(), snapshot, target, keys, usage).await
 }
 
 async fn fetch_from(
@@ -48,26 +57,56 @@ async fn fetch_from(
     snapshot: &SnapshotFacts,
     target: &Path,
     keys: &Keys,
+    usage: Use,
 ) -> Result<()> {
-    let name = &snapshot.object;
-    let Some(stored) = &snapshot.stored else {
-        store.get_file(name, target).await?;
-        let file = File::open(target).map_err(BackupError::io("open", target))?;
-        let progress = Progress::bytes("hashing", snapshot.size_bytes);
-        return check_snapshot(progress.reading(file), target, snapshot).await;
-    };
-    let packed = target.with_added_extension("packed");
-    store.get_file(name, &packed).await?;
-    check_file(name, &packed, stored.size_bytes, &stored.sha256).await?;
-    let (source, unpacked) = (packed.clone(), target.to_owned());
-    let (facts, keys) = (stored.clone(), keys.clone());
     let (file, growth, tail) = growing_file::create(target)?;
-    let unpacking =
-        blocking(move || unpack_into(&source, (growth.announcing(file), &unpacked), &facts, &keys));
-    let (written, checked) = tokio::join!(unpacking, check_snapshot(tail, target, snapshot));
+    let (facts, own_keys, path) = (snapshot.clone(), keys.clone(), target.to_owned());
+    let unpacking = consume(store, &snapshot.object, Cache::Use, move |download| {
+        unpack(download, (growth.announcing(&file), &path), &facts, &own_keys, usage)?;
+        if usage == Use::Keep {
+            file.sync_data().map_err(BackupError::io("sync", &path))?;
+        }
+        Ok(())
+    });
     // A full disk or a missing key also leaves a wrong hash, but must not mark the backup as damaged.
-    written.and(checked)?;
-    std::fs::remove_file(&packed).map_err(BackupError::io("remove", &packed))
+    let checking = async { Ok(check_snapshot(tail, target, snapshot).await) };
+    match tokio::try_join!(unpacking, checking) {
+        Ok(((), checked)) => checked,
+        // Damage to age's header looks like a wrong key.
+        Err(error @ BackupError::Refused { .. }) if keys.decrypts() => {
+            let expected = Checksum::Sha256(snapshot.object_sha256().to_owned());
+            let found = expected.of_object(store, &snapshot.object).await?;
+            let what =
+                format!("{} is damaged: it has {found}, expected {expected}", snapshot.object);
+            Err(if found == expected { error } else { BackupError::damaged(what) })
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn unpack(
+    mut download: Download,
+    output: (impl Write, &Path),
+    snapshot: &SnapshotFacts,
+    keys: &Keys,
+    usage: Use,
+) -> Result<()> {
+    let SnapshotFacts { object, stored, size_bytes, .. } = snapshot;
+    if usage == Use::Verify && stored.is_some() {
+        download.start_hashing();
+    }
+    // One byte too many is enough to fail the check of the size.
+    let size_max = size_bytes.saturating_add(1);
+    unpack_into((&mut download, object), output, stored.as_ref(), keys, size_max)?;
+    let Some(stored) = stored else { return Ok(()) };
+    match download.finish() {
+        (size, Some(hash)) => check_hash(object, (size, hash), stored.size_bytes, &stored.sha256),
+        (size, None) if size == stored.size_bytes => Ok(()),
+        (size, None) => Err(BackupError::damaged(format!(
+            "{object} is damaged: {size} bytes, expected {}",
+            stored.size_bytes
+        ))),
+    }
 }
 
 /// Checks the manifest's hash of the file, and the digest at its end, in one pass: the digest covers a prefix.

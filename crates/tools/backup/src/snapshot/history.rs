@@ -4,14 +4,14 @@ use std::path::Path;
 
 use prost::Message;
 use quorate_etcd_files::bbolt::{Database, Rows};
-use quorate_etcd_files::hash::NewestRevisions;
+use quorate_etcd_files::hash::{NewestRevisions, Summarize};
 use quorate_etcd_files::rows::{PairMetadata, Revision, RevisionKey, bucket, meta};
 use quorate_etcd_files::snapfile::{self, SnapshotFile};
 use quorate_proto::mvccpb::event::EventType;
 use quorate_proto::mvccpb::{Event, KeyValue};
 
 use crate::error::{BackupError, Result};
-use crate::format::fingerprint::{Fingerprint, Hasher, StateDigest, TAIL_LENGTH, Tail};
+use crate::format::fingerprint::{Fingerprint, Hasher, RowHash, StateDigest, TAIL_LENGTH, Tail};
 use crate::snapshot::{SnapshotContent, file_error};
 
 /// The revisions that a copy of a cluster's data holds.
@@ -36,7 +36,7 @@ pub trait History {
     fn hash_kv(&self, revision: i64) -> Result<u32>;
 
     /// The live keys at a revision that is not below the compact revision. Reads all data.
-    fn state_at(&self, revision: i64) -> Result<StateDigest>;
+    fn state_at(&self, revision: i64, hash: RowHash) -> Result<StateDigest>;
 
     fn fingerprint(&self, revision: i64) -> Result<Option<Fingerprint>> {
         Ok(self.fingerprint_from(revision)?.filter(|found| found.revision == revision))
@@ -140,11 +140,13 @@ impl History for SnapshotHistory {
         Ok(snapfile::hash_kv(&self.database, revision).map_err(file_error)?.hash)
     }
 
-    fn state_at(&self, revision: i64) -> Result<StateDigest> {
-        if let Some(state) = self.state.filter(|_| revision == self.revision) {
+    fn state_at(&self, revision: i64, hash: RowHash) -> Result<StateDigest> {
+        if let Some(state) =
+            self.state.filter(|_| revision == self.revision && hash == RowHash::Crc32c)
+        {
             return Ok(state);
         }
-        let mut live = NewestRevisions::with_summaries(revision, digest_of_row);
+        let mut live = NewestRevisions::with_summaries(revision, summarize(hash));
         for row in self.rows_from(0).map_err(file_error)?.into_iter().flatten() {
             let (key, value) = row.map_err(file_error)?;
             live.push(&key, &value).then_some(()).ok_or_else(malformed_row)?;
@@ -153,16 +155,34 @@ impl History for SnapshotHistory {
     }
 }
 
-/// What a validated row adds to the state. The row of a revision bump has no key, and adds nothing.
-pub(super) fn digest_of_row(pair: PairMetadata<'_>, value: &[u8]) -> StateDigest {
-    match pair.key {
-        [] => StateDigest::default(),
-        _ => StateDigest::of_encoded(value, pair.lease),
+/// What a live key adds to a [`StateDigest`]. It is half the size of one, and one is kept for each key.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RowSummary {
+    hash: u32,
+    is_permanent: bool,
+}
+
+impl RowSummary {
+    /// The row of a revision bump has no key, and adds nothing.
+    fn of(pair: PairMetadata<'_>, value: &[u8], hash: RowHash) -> Self {
+        match pair.key {
+            [] => Self::default(),
+            _ => Self { hash: hash.of(value), is_permanent: pair.lease == 0 },
+        }
     }
 }
 
-pub(super) fn state_of(live: &NewestRevisions<StateDigest>) -> StateDigest {
-    live.summaries().copied().fold(StateDigest::default(), StateDigest::merge)
+pub(super) fn summarize(hash: RowHash) -> Summarize<RowSummary> {
+    match hash {
+        RowHash::Crc32c => |pair, value| RowSummary::of(pair, value, RowHash::Crc32c),
+        RowHash::Sha256 => |pair, value| RowSummary::of(pair, value, RowHash::Sha256),
+    }
+}
+
+pub(super) fn state_of(live: &NewestRevisions<RowSummary>) -> StateDigest {
+    let digest =
+        |row: &RowSummary| StateDigest { hash: row.hash, permanent_keys: row.is_permanent.into() };
+    live.summaries().map(digest).fold(StateDigest::default(), StateDigest::merge)
 }
 
 fn decode_row(key: &[u8], value: impl bytes::Buf) -> Result<(RevisionKey, KeyValue)> {

@@ -5,11 +5,11 @@ mod history;
 mod membership;
 mod verify;
 
-pub use download::fetch;
-pub use download::{blocking, check_file};
+pub use download::{Use, blocking, check_file, fetch};
 pub use history::{History, SnapshotHistory};
 pub use membership::{member_facts, stored_alarms};
-pub use verify::{file_error, hash_after_compaction};
-
-pub(crate) use verify::inspect_with_state;
-pub use verify::{SnapshotContent, compare, fetch_verified, inspect};
+pub use verify::{
+    SnapshotContent, compare, fetch_verified, file_error, hash_after_compaction, inspect,
+    inspect_and_seal, inspect_database,
+};
+pub(crate) use verify::{fetch_hashed, inspect_with_state, outline};

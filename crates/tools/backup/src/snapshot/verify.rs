@@ -5,17 +5,18 @@
 
 use std::path::Path;
 
+use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::hash::{KvHasher, NewestRevisions};
 use quorate_etcd_files::rows::bucket;
-use quorate_etcd_files::snapfile::{Inspection, SnapshotFile};
+use quorate_etcd_files::snapfile::{Inspection, Outline, SnapshotFile, inspect_and_append_digest};
 use quorate_etcd_files::{Error as FileError, Result as FileResult};
 use serde::{Deserialize, Serialize};
 
-use super::download::{blocking, fetch};
-use super::history::{digest_of_row, state_of};
+use super::download::{Use, blocking, fetch};
+use super::history::{state_of, summarize};
 use crate::error::{BackupError, Result};
 use crate::format::encryption::Keys;
-use crate::format::fingerprint::StateDigest;
+use crate::format::fingerprint::{RowHash, StateDigest};
 use crate::format::manifest::SnapshotFacts;
 use crate::store::SnapshotStore;
 use crate::system::file_hash::hex;
@@ -78,10 +79,38 @@ pub async fn fetch_verified(
     target: &Path,
     keys: &Keys,
 ) -> Result<SnapshotContent> {
-    fetch(store, expected, target, keys).await?;
+    fetch(store, expected, target, keys, Use::Verify).await?;
     let content = inspect_database(target).await?;
     compare(&content, expected)?;
     Ok(content)
+}
+
+/// Like [`fetch_verified`], but reads no page: the hash proves that this is the file whose pages the backup has checked.
+pub(crate) async fn fetch_hashed(
+    store: &dyn SnapshotStore,
+    expected: &SnapshotFacts,
+    target: &Path,
+    keys: &Keys,
+    usage: Use,
+) -> Result<SnapshotContent> {
+    fetch(store, expected, target, keys, usage).await?;
+    let Outline { revision, compact_revision, cluster_version, storage_version } = outline(target)?;
+    let digest = SnapshotFile::open(target).map_err(file_error)?.digest();
+    let content = SnapshotContent {
+        revision,
+        compact_revision,
+        total_keys: expected.total_keys,
+        status_hash: expected.status_hash,
+        hash_kv: expected.hash_kv,
+        cluster_version,
+        storage_version,
+        database_sha256: digest.map(|digest| hex(&digest)).unwrap_or_default(),
+    };
+    compare(&content, expected).map(|()| content)
+}
+
+pub(crate) fn outline(path: &Path) -> Result<Outline> {
+    SnapshotFile::open(path).and_then(|file| file.outline()).map_err(file_error)
 }
 
 /// Compares a file's content with its manifest.
@@ -120,8 +149,18 @@ pub fn hash_after_compaction(path: &Path, revision: i64, compact_revision: i64) 
     Ok(hasher.finish().hash)
 }
 
-/// Like [`inspect`], for a file whose digest is already verified.
-async fn inspect_database(path: &Path) -> Result<SnapshotContent> {
+/// Inspects a database, and turns it into a snapshot file in the same pass.
+pub async fn inspect_and_seal(path: &Path) -> Result<SnapshotContent> {
+    read_blocking(path, |file| {
+        let writable = OsDisk.open(file.path()).map_err(FileError::io("open", file.path()))?;
+        let (inspection, digest) = inspect_and_append_digest(writable, file.path())?;
+        Ok(SnapshotContent::new(inspection, Some(digest)))
+    })
+    .await
+}
+
+/// Like [`inspect`], for a file that has no digest, or whose digest is already verified.
+pub async fn inspect_database(path: &Path) -> Result<SnapshotContent> {
     read_blocking(path, |file| Ok(SnapshotContent::new(file.inspect()?, file.digest()))).await
 }
 
@@ -131,7 +170,7 @@ pub(crate) async fn inspect_with_state(path: &Path) -> Result<(SnapshotContent, 
 }
 
 fn content_and_state(file: &SnapshotFile) -> FileResult<(SnapshotContent, StateDigest)> {
-    let (inspection, live) = file.inspect_with(digest_of_row)?;
+    let (inspection, live) = file.inspect_with(summarize(RowHash::Crc32c))?;
     Ok((SnapshotContent::new(inspection, file.digest()), state_of(&live)))
 }
 

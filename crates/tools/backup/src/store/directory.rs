@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use jiff::Timestamp;
 use quorate_client::PacedFile;
+use tokio::sync::mpsc;
 
 use super::directory_write::write_object;
 use super::generations::{Bucket, Detail, Overwrite, Version};
@@ -22,12 +23,12 @@ use super::snapshot_store::{ObjectFacts, SnapshotStore, StoredObject, check_name
 use crate::error::{BackupError, Result};
 use crate::format::delta::DeltaName;
 use crate::format::timeline_name::is_timeline;
-use crate::system::durable::{PART_SUFFIX, create_private_file};
-use crate::system::file_hash::{Sha256, hex};
+use crate::store::Cache;
+use crate::system::durable::PART_SUFFIX;
 use crate::system::progress::Progress;
 use crate::system::space::{Allowance, Limited};
 
-const CHUNK_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 256 << 10;
 /// A timeline's directory that cannot be read is listed as one object with this suffix. Skipping it would hide that the timeline exists.
 const UNREADABLE_SUFFIX: &str = "/.unreadable";
 
@@ -111,6 +112,19 @@ fn copy(
     }
 }
 
+struct Sending<'a>(&'a mpsc::Sender<Bytes>);
+
+impl Write for Sending<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sent = self.0.blocking_send(Bytes::copy_from_slice(bytes));
+        sent.map(|()| bytes.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 #[async_trait]
 impl SnapshotStore for DirectoryStore {
     fn describe(&self) -> String {
@@ -160,17 +174,16 @@ impl SnapshotStore for DirectoryStore {
         .await
     }
 
-    async fn read_sha256(&self, name: &str) -> Result<String> {
+    async fn read(&self, name: &str, cache: Cache, chunks: mpsc::Sender<Bytes>) -> Result<()> {
         let path = self.path(name)?;
         self.copying(move |bytes_copied| {
             let mut input = File::open(&path).map_err(BackupError::io("open", &path))?;
-            // Drop the cached pages first. Otherwise a file that was just written is read from the page cache, not from
-            // the disk.
             #[cfg(target_os = "linux")]
-            let _ = rustix::fs::fadvise(&input, 0, None, rustix::fs::Advice::DontNeed);
-            let mut hasher = Sha256::new();
-            copy((&mut input, &path), (&mut hasher, &path), bytes_copied)?;
-            Ok(hex(&hasher.finalize()))
+            if cache == Cache::Bypass {
+                let _ = rustix::fs::fadvise(&input, 0, None, rustix::fs::Advice::DontNeed);
+            }
+            let copied = copy((&mut input, &path), (&mut Sending(&chunks), &path), bytes_copied);
+            if chunks.is_closed() { Ok(()) } else { copied.map(drop) }
         })
         .await
     }
@@ -186,16 +199,6 @@ impl SnapshotStore for DirectoryStore {
                 )));
             }
             Ok(fs::read(&path).map_err(BackupError::io("read", &path))?.into())
-        })
-        .await
-    }
-
-    async fn get_file(&self, name: &str, target: &Path) -> Result<()> {
-        let (source, target) = (self.path(name)?, target.to_owned());
-        self.copying(move |bytes_copied| {
-            let mut input = File::open(&source).map_err(BackupError::io("open", &source))?;
-            let mut output = create_private_file(&target)?;
-            copy((&mut input, &source), (&mut output, &target), bytes_copied).map(drop)
         })
         .await
     }

@@ -4,6 +4,7 @@ mod availability;
 pub(crate) mod cause;
 mod directory;
 mod directory_write;
+pub(crate) mod download;
 pub(crate) mod generations;
 mod location;
 mod multi_store;
@@ -16,6 +17,7 @@ mod spec;
 
 pub use availability::{RESPONSE_TIMEOUT, healthy_first, mark_unresponsive, while_responsive};
 pub use directory::{DirectoryStore, unreadable_directory};
+pub use download::{Cache, Checksum};
 pub use generations::VERSIONS_MAX;
 pub use location::{StoreLocation, open_store};
 pub use multi_store::MultiStore;

@@ -10,10 +10,12 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
+use tokio::sync::mpsc;
 
 use super::availability::{healthy_first, while_responsive};
 use super::snapshot_store::{ObjectFacts, Replica, SnapshotStore, StoredObject};
 use crate::error::{BackupError, Result};
+use crate::store::Cache;
 
 #[derive(Debug)]
 pub struct MultiStore {
@@ -124,6 +126,13 @@ impl SnapshotStore for MultiStore {
 
     async fn get_bytes(&self, name: &str, size_max: u64) -> Result<Bytes> {
         first!(self, store => store.get_bytes(name, size_max))
+    }
+
+    /// A stream cannot start over, so a caller that wants to try each store goes through the replicas.
+    async fn read(&self, name: &str, cache: Cache, chunks: mpsc::Sender<Bytes>) -> Result<()> {
+        let replicas = healthy_first(self);
+        let first = replicas.first().ok_or(BackupError::Cancelled)?;
+        first.store.read(name, cache, chunks).await
     }
 
     async fn get_file(&self, name: &str, target: &Path) -> Result<()> {

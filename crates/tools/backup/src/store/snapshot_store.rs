@@ -7,10 +7,11 @@ use std::sync::atomic::AtomicBool;
 use async_trait::async_trait;
 use bytes::Bytes;
 use jiff::Timestamp;
+use tokio::sync::mpsc;
 
+use super::download::{self, Cache};
 use crate::error::{BackupError, Result};
 use crate::policy::RetentionPolicy;
-use crate::system::file_hash::{Sha256, hex};
 
 /// The largest object that [`SnapshotStore::observe`] reads, in bytes.
 pub(super) const SMALL_OBJECT_MAX: u64 = 1 << 20;
@@ -117,13 +118,13 @@ pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
     /// Reads a small object. Fails if it is larger than `size_max` bytes.
     async fn get_bytes(&self, name: &str, size_max: u64) -> Result<Bytes>;
 
-    /// Downloads an object into a new file of mode 0600, resuming where a connection broke.
-    /// The file is not synced, because most are deleted before they would reach the disk.
-    async fn get_file(&self, name: &str, target: &Path) -> Result<()>;
+    /// Sends an object's bytes, resuming where a connection broke. Stops without an error if the receiver is gone.
+    async fn read(&self, name: &str, cache: Cache, chunks: mpsc::Sender<Bytes>) -> Result<()>;
 
-    /// Reads every byte of an object, and returns its SHA-256 in hexadecimal.
-    async fn read_sha256(&self, name: &str) -> Result<String> {
-        Ok(hex(&Sha256::digest(self.get_bytes(name, u64::MAX).await?)))
+    /// Downloads an object into a new file of mode 0600. The file is not synced, because most are deleted before they
+    /// would reach the disk.
+    async fn get_file(&self, name: &str, target: &Path) -> Result<()> {
+        download::into_file(self, name, target).await
     }
 
     /// Reads a small object in order to replace it. `None` if it does not exist.

@@ -24,10 +24,12 @@ const WATCH_EVERY: Duration = Duration::from_millis(50);
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sizes {
     pub database: u64,
-    /// The compressed or encrypted copy. 0 if the database is stored as it is.
+    /// A backup's compressed or encrypted copy. 0 if the database is stored as it is.
     pub packed: u64,
     /// The stored size of the deltas that are applied.
     pub deltas: u64,
+    /// Whether a restore copies the database, to leave out its history or its free pages.
+    pub is_rewritten: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -38,10 +40,13 @@ pub enum Job<'a> {
     },
     /// Writes a snapshot file, and applies the deltas.
     Download,
-    Restore {
+    /// A download into the new data directory, which stands for the spool.
+    Restore,
+    /// A download into the spool, and its copy.
+    RestoreThroughSpool {
         data_dir: &'a Path,
     },
-    /// The second half of a restore, whose snapshot is on the disk already.
+    /// A restore from a snapshot that is on the disk already, and is kept.
     WriteDataDir {
         data_dir: &'a Path,
     },
@@ -65,7 +70,8 @@ impl Job<'_> {
                 by_disk.entry(disk).or_insert((path, 0)).1 += n_bytes;
             }
             for (path, n_bytes) in by_disk.into_values() {
-                self.require(path, n_bytes, path == spool)?;
+                let is_data_dir = matches!(self, Self::Restore | Self::WriteDataDir { .. });
+                self.require(path, n_bytes, path == spool && !is_data_dir)?;
             }
         }
         Ok(())
@@ -76,10 +82,10 @@ impl Job<'_> {
     where
         Self: 'p,
     {
-        let Sizes { database, packed, deltas } = sizes;
+        let Sizes { database, packed, deltas, is_rewritten } = sizes;
         let restored = database + deltas;
-        let replay = if deltas > 0 { database + deltas + restored } else { 0 };
-        let download = vec![(spool, replay.max(database + packed))];
+        let copy = if is_rewritten { database } else { 0 };
+        let download = vec![(spool, restored + deltas + if deltas > 0 { copy } else { 0 })];
         let data_dir_bytes = restored + SEGMENT_BYTES;
         // A started server adds a WAL segment. Quorate's first imports the data directory into a copy.
         let served = |server: &Path| {
@@ -94,7 +100,10 @@ impl Job<'_> {
                 vec![[spooled].into_iter().chain(stores.iter().map(|dir| (*dir, stored))).collect()]
             }
             Self::Download => vec![download],
-            Self::Restore { data_dir } => {
+            Self::Restore => {
+                vec![download, vec![(spool, data_dir_bytes + if deltas > 0 { 0 } else { copy })]]
+            }
+            Self::RestoreThroughSpool { data_dir } => {
                 vec![download, vec![(spool, restored), (data_dir, data_dir_bytes)]]
             }
             Self::WriteDataDir { data_dir } => vec![vec![(data_dir, data_dir_bytes)]],
@@ -115,7 +124,7 @@ impl Job<'_> {
                     .into(),
             ),
             Self::Download => ("download", Tip::MoveSpool.into()),
-            Self::Restore { .. } | Self::WriteDataDir { .. } => {
+            Self::Restore | Self::RestoreThroughSpool { .. } | Self::WriteDataDir { .. } => {
                 ("restore", "Free space there, or restore into another directory.".into())
             }
             Self::Drill { .. } | Self::DrillFile { .. } => ("drill", Tip::MoveSpool.into()),

@@ -10,7 +10,7 @@ use crate::catalogue::{Catalogue, read_parts};
 use crate::error::Result;
 use crate::format::delta::Delta;
 use crate::format::encryption::Keys;
-use crate::format::fingerprint::{Fingerprint, StateDigest, TAIL_LENGTH, Tail};
+use crate::format::fingerprint::{Fingerprint, RowHash, StateDigest, TAIL_LENGTH, Tail};
 use crate::snapshot::History;
 use crate::store::SnapshotStore;
 
@@ -31,7 +31,7 @@ pub struct Evidence {
     /// The highest backed-up revision, and its number of keys.
     n_keys: Option<(i64, u64)>,
     /// The highest backed-up revision, and a digest of its live keys.
-    pub(super) state: Option<(i64, StateDigest)>,
+    pub(super) state: Option<(i64, (RowHash, StateDigest))>,
     /// The newest backup's revision and Raft index.
     raft_position: Option<(i64, u64)>,
     /// An agent records this timeline, so deltas beyond `tip` may still arrive.
@@ -88,7 +88,7 @@ impl Evidence {
             evidence.n_keys =
                 newest.lineage.as_ref().map(|_| (revision, newest.snapshot.total_keys));
             evidence.state =
-                newest.lineage.as_ref().and_then(|lineage| Some((revision, lineage.state?)));
+                newest.lineage.as_ref().and_then(|lineage| Some((revision, lineage.digest()?)));
             let raft_index = newest.lineage.as_ref().and_then(|lineage| lineage.raft_index);
             evidence.raft_position = raft_index.map(|index| (revision, index));
         }
@@ -212,11 +212,12 @@ impl Evidence {
         let compacted = history.compact_revision();
         let is_needed = !overlap.is_contradicted && lacks_tail(compacted, self.tip);
         let readable = compacted..=history.revision();
-        let Some((rev, known)) = self.state.filter(|(rev, _)| is_needed && readable.contains(rev))
+        let Some((rev, (hash, known))) =
+            self.state.filter(|(rev, _)| is_needed && readable.contains(rev))
         else {
             return Ok(overlap);
         };
-        Ok(match history.state_at(rev)? == known {
+        Ok(match history.state_at(rev, hash)? == known {
             true => Overlap { shared: overlap.shared.max(Some(rev)), ..overlap },
             false => Overlap { shared: None, is_contradicted: true },
         })

@@ -10,6 +10,7 @@ use super::source::source_timeline;
 use crate::catalogue::Catalogue;
 
 use crate::error::{BackupError, Result};
+use crate::format::fingerprint::RowHash;
 use crate::format::manifest::Manifest;
 use crate::format::origin::{Cause, Lineage, Origin};
 use crate::format::timeline_name::{cluster_of, next};
@@ -76,7 +77,8 @@ impl Capture<'_> {
             auth_revision: self.history.auth_revision()?,
             tail: self.history.tail()?,
             samples: self.history.samples()?,
-            state: Some(self.history.state_at(self.history.revision())?),
+            state: None,
+            live_keys: Some(self.history.state_at(self.history.revision(), RowHash::Crc32c)?),
             keys_before_loss: None,
         };
         Ok(Placement { timeline, lineage, to_pin: Vec::new() })
@@ -191,7 +193,7 @@ fn protect_from_key_loss(
     let may_be_wiped = newest.lineage.is_some() && !is_restored && before > 0;
     // Leased keys are meant to disappear.
     let permanent =
-        newest.permanent_keys().zip(placement.lineage.state.map(|state| state.permanent_keys));
+        newest.permanent_keys().zip(placement.lineage.live_keys.map(|state| state.permanent_keys));
     let (counted_before, counted_now) = permanent.unwrap_or((before, n_keys));
     if has_lost_most_keys(counted_before, counted_now)
         || (is_unrelated && (may_be_wiped || n_keys * 2 < before))

@@ -18,7 +18,7 @@ use super::placement::has_lost_most_keys;
 use crate::catalogue::Catalogue;
 use crate::format::checkpoint::{Checkpoint, Confirmed, Dated, Gap};
 use crate::format::delta::{Batch, Delta, by_revision, ceil_millis};
-use crate::format::fingerprint::{Fingerprint, StateDigest, Tail};
+use crate::format::fingerprint::{Fingerprint, RowHash, StateDigest, Tail};
 use crate::format::manifest::Manifest;
 use crate::format::timeline_name::{cluster_of, selector};
 use crate::resolve::{Target, resolve};
@@ -250,10 +250,15 @@ impl Recording {
         Ok(())
     }
 
+    /// How the answer for [`Self::verify_by_state`] must be computed.
+    pub fn row_hash(&self) -> RowHash {
+        self.evidence.state.map_or(RowHash::Crc32c, |(_, (hash, _))| hash)
+    }
+
     /// The fallback if HashKV is not comparable: it changes with every compaction, and etcd does not compute it at the
     /// compact revision. Takes the member's keys at the same revision, or `None` if that revision is compacted.
     pub fn verify_by_state(&mut self, answer: Option<StateDigest>) -> Result<(), NeedsBackup> {
-        let equal = self.evidence.state.filter(|(_, known)| Some(*known) == answer);
+        let equal = self.evidence.state.filter(|(_, (_, known))| Some(*known) == answer);
         let (revision, _) = equal.ok_or(NeedsBackup::Unproved(self.known_revision))?;
         self.is_proved = revision >= self.known_revision;
         Ok(())

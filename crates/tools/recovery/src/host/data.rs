@@ -75,6 +75,16 @@ pub fn kept_path(id: &str, member: &impl MemberData) -> PathBuf {
     aside_path(member, &format!("{BEFORE}-{id}"))
 }
 
+/// The member's old data, once it has been set aside.
+pub fn kept_data_dir(id: &str, member: &impl MemberData) -> DataDir {
+    let kept = kept_path(id, member);
+    let wal = match member.data_dir().wal_in_member() {
+        Some(below) => kept.join("member").join(below),
+        None => with_suffix(&member.data_dir().wal(), &format!(".{BEFORE}-{id}")),
+    };
+    DataDir::new(&kept, Some(&wal))
+}
+
 /// The directory that receives the recovered cluster's data when the recovery is undone.
 pub fn undone_path(id: &str, member: &impl MemberData) -> PathBuf {
     aside_path(member, &format!("undone-{id}"))

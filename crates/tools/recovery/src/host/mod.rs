@@ -38,14 +38,16 @@ mod wrapped;
 
 pub use connection::{Host, Hosts};
 pub use container::OLD_INFIX;
-pub use data::{MemberData, StagedRestore, kept_path, undone_path};
+pub use data::{MemberData, StagedRestore, kept_data_dir, kept_path, undone_path};
 pub use kubernetes::ControlPlane;
 pub use managed::Managed;
 pub use operation::{Action, Operation};
 pub use own_command::{CommandError, CommandOutput, OwnCommand};
 pub use quorate_survey::ssh::Destination;
 pub use serve::{protocol, serve};
-pub use space::{check_data_space, check_restore_space, check_scratch_space};
+pub use space::{
+    check_data_space, check_restore_space, check_scratch_space, has_room_to_export_later,
+};
 pub use start::{Started, check_start};
 pub use state::{HELD_BY, held_by, require_permission, state_dir};
 pub use supervisor::Commands;

@@ -39,6 +39,8 @@ pub enum Operation {
         tail: Tail,
         size: u64,
         backup: Option<PathBuf>,
+        #[serde(default)]
+        omits_digest: bool,
     },
     /// `id` identifies a recovery, and is part of the names of the files that it keeps.
     Member {
@@ -94,13 +96,13 @@ impl Operation {
                 json!(failed_start(&member.installation, Timestamp::now() - age))
             }
             Self::LogEnd(member) => json!(read_log_end(&member.data_dir())?),
-            Self::Export { path, wal_dir, tail, size, backup } => {
+            Self::Export { path, wal_dir, tail, size, backup, omits_digest } => {
                 let missing =
                     || RecoveryError::host("the export has no target file", "Report this.");
                 let target = output.ok_or_else(missing)?;
                 check_scratch_space(target.parent().unwrap_or(target), size)?;
                 let data_dir = DataDir::new(&path, wal_dir.as_deref());
-                json!(export_survivor(&data_dir, tail, backup.as_deref(), target)?)
+                json!(export_survivor(&data_dir, tail, backup.as_deref(), omits_digest, target)?)
             }
             Self::Member { id, member, action } => action.perform(&id, &member)?,
             Self::ControlPlane(control_plane, action) => json!(control_plane.perform(action)?),

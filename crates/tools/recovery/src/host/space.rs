@@ -27,8 +27,19 @@ pub fn check_restore_space(work_dir: &Path, size_bytes: u64) -> Result<()> {
 
 /// An export or a download needs room for two copies, plus a margin.
 pub fn check_scratch_space(directory: &Path, size_bytes: u64) -> Result<()> {
-    let margin = reserve(directory) + (16 << 20);
-    check(directory.display(), free_bytes(directory)?, 2 * size_bytes + margin)
+    check(directory.display(), free_bytes(directory)?, scratch_bytes(directory, size_bytes))
+}
+
+/// Whether [`check_scratch_space`] will still pass once a member has been started on this file system. Quorate's server
+/// imports the database into a copy.
+pub fn has_room_to_export_later(directory: &Path, size_bytes: u64) -> bool {
+    let member_bytes = size_bytes + 2 * WAL_BYTES;
+    free_bytes(directory)
+        .is_ok_and(|free| free >= scratch_bytes(directory, size_bytes) + member_bytes)
+}
+
+fn scratch_bytes(directory: &Path, size_bytes: u64) -> u64 {
+    2 * size_bytes + reserve(directory) + (16 << 20)
 }
 
 fn check(place: impl Display, free: u64, needed: u64) -> Result<()> {

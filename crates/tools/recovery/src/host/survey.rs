@@ -9,7 +9,7 @@ use quorate_backup::system::mount_point::is_mount_point;
 use quorate_etcd_files::datadir::DataDir;
 use quorate_examination::tls::Certificates;
 use quorate_examination::{
-    BACKUP_UNIT, BackupService, Next, Symptom, examine, missing_address, settings,
+    BACKUP_UNIT, BackupService, Next, Symptom, examine_with, missing_address, settings,
 };
 use quorate_installation::{
     Control, Detection, Installation, LocalClient, Problem, ProblemKind, local_clients,
@@ -24,7 +24,7 @@ use crate::error::{Question, RecoveryError, Result};
 use crate::inventory::SurvivorFacts;
 use crate::member::certificates;
 use crate::member::{Administrators, MemberSetup};
-use crate::survivor::{is_empty, is_in_use, read_live};
+use crate::survivor::{is_empty, is_in_use, is_log_intact, read_live};
 
 /// The most that etcd allocates for a database without keys.
 const NEW_DATABASE_BYTES: u64 = 32 << 10;
@@ -226,7 +226,9 @@ fn problem(member: &MemberSetup, data: &Data, is_running: bool) -> Option<String
     if is_running || member.is_embedded() {
         return damage;
     }
-    let examined = examine(&member.installation, Symptom::default(), jiff::Timestamp::now());
+    let reads_wal = !is_log_intact(&member.data_dir());
+    let examined =
+        examine_with(&member.installation, Symptom::default(), jiff::Timestamp::now(), reads_wal);
     let mut faults = examined.cause.iter().chain(&examined.faults);
     let fault = faults.find(|fault| fault.next == Next::Replace);
     let fault = fault.or(examined.cause.as_ref().filter(|cause| cause.next == Next::Nothing));

@@ -196,6 +196,7 @@ pub fn candidates(
         wal_dir: member.setup.installation.wal_dir.clone(),
         facts: (*facts).clone(),
         examined: None,
+        is_restored_here: host.ssh.is_none() && !member.setup.is_embedded(),
     });
     let members = || hosts.iter().filter_map(|host| host.survey.member.as_ref());
     let (mut unreadable, mut wals) = (Vec::new(), Vec::new());

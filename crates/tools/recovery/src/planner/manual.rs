@@ -234,7 +234,15 @@ async fn read_all(directories: &[Directory]) -> Result<Candidates> {
             Ok(facts) => {
                 let name = facts.own().map_or("this member", |own| &own.name).to_owned();
                 let (host, examined) = (Host::Local, None);
-                found.survivors.push(Survivor { name, host, path, wal_dir, facts, examined });
+                found.survivors.push(Survivor {
+                    name,
+                    host,
+                    path,
+                    wal_dir,
+                    facts,
+                    examined,
+                    is_restored_here: false,
+                });
             }
             Err(error)
                 if directories.len() > 1

@@ -6,7 +6,7 @@ use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::{cluster_of, selector};
-use quorate_backup::resolve::{Request, Target, materialize, resolve, select_timeline};
+use quorate_backup::resolve::{Purpose, Request, Target, materialize, resolve, select_timeline};
 use quorate_backup::system::spool::Spool;
 
 use super::context::Planner;
@@ -93,7 +93,7 @@ async fn earlier_state(
         check_key(&base, history)?;
         let spool = Spool::open(planner.scratch_dir())?;
         let request = Request { store, keys, scope, target, directory: spool.path() };
-        base = replayed.insert(materialize(&request, catalogue).await?).base.clone();
+        base = replayed.insert(materialize(&request, catalogue, Purpose::Read).await?).base.clone();
     }
     let source = Wanted::Backup(BackupSelector::Id(base.id.clone()));
     let cluster_id = Some(selector(&base.cluster_id));

@@ -85,7 +85,18 @@ pub async fn survey(sidecar: &Sidecar) -> Result<PodSurvey> {
 pub fn own_survivor(pod: &Pod) -> Result<(Survivor, Administrators)> {
     let (facts, users) = read_live(&pod.data_dir())?;
     let (name, path) = (pod.name(), pod.data_dir().root().to_owned());
-    Ok((Survivor { name, host: Host::Local, path, wal_dir: None, facts, examined: None }, users))
+    Ok((
+        Survivor {
+            name,
+            host: Host::Local,
+            path,
+            wal_dir: None,
+            facts,
+            examined: None,
+            is_restored_here: false,
+        },
+        users,
+    ))
 }
 
 /// Reads this pod's data and test-exports it. Only an export shows damage, and the chosen pod

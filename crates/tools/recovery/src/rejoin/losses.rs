@@ -56,6 +56,7 @@ pub async fn count_lacking(
         tail: Tail::Keep,
         size: member.facts().map_or(0, |facts| facts.size_bytes),
         backup: None,
+        omits_digest: false,
     };
     let exported: Exported = Host::Local.run_with_output(export, Some(&file)).await?;
     let view = View::File(FileView::open_file(&file).map_err(failed)?);

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_backup::error::BackupError;
 use quorate_backup::format::timeline_name::selector;
-use quorate_backup::resolve::{Request, Target, materialize};
+use quorate_backup::resolve::{Purpose, Request, Target, materialize};
 use quorate_backup::snapshot::{SnapshotContent, SnapshotHistory, inspect};
 use quorate_backup::system::spool::Spool;
 use quorate_backup::timeline::timeline_of_survivor;
@@ -31,6 +31,8 @@ pub struct Survivor {
     pub wal_dir: Option<PathBuf>,
     pub facts: SurvivorFacts,
     pub examined: Option<Examined>,
+    /// Its export will become this host's database, so it needs no digest.
+    pub is_restored_here: bool,
 }
 
 /// A survivor's data exported as a snapshot file, and how it compares with the store.
@@ -51,6 +53,8 @@ pub struct Inspected {
     pub content: SnapshotContent,
     /// The result of the comparison with the store, if it has passed.
     pub compared: Option<String>,
+    /// The store's timeline that it is known to belong to.
+    pub timeline: Option<String>,
 }
 
 impl Examined {
@@ -60,7 +64,7 @@ impl Examined {
             Some(content) => content,
             None => inspect(&spool.path().join(EXPORT)).await?,
         };
-        let inspected = Inspected { content, compared: None };
+        let inspected = Inspected { content, compared: None, timeline: None };
         Ok(Self { spool, exported, inspected, timeline: None, objection: None, is_filled: false })
     }
 
@@ -149,6 +153,7 @@ impl Survivor {
                 Err(error) => examined.objection = Some(error),
             }
         }
+        examined.inspected.timeline = is_matched.then(|| timeline.to_owned());
         Ok(Examined { timeline: Some((timeline.to_owned(), is_matched)), ..examined })
     }
 
@@ -162,7 +167,12 @@ impl Survivor {
         let (spool, scope) = (Spool::open(scratch)?, selector(timeline));
         let (target, directory) = (&Target::LatestRecorded, spool.path());
         let request = Request { store, keys, scope: Some(&scope), target, directory };
-        self.export(tail, Some(materialize(&request, catalogue).await?.file), scratch).await
+        self.export(
+            tail,
+            Some(materialize(&request, catalogue, Purpose::Read).await?.file),
+            scratch,
+        )
+        .await
     }
 
     async fn export(
@@ -175,7 +185,8 @@ impl Survivor {
         let (file, size) = (spool.path().join(EXPORT), self.facts.size_bytes);
         check_scratch_space(spool.path().parent().unwrap_or(scratch), size)?;
         let (path, wal_dir) = (self.path.clone(), self.wal_dir.clone());
-        let operation = Operation::Export { path, wal_dir, tail, size, backup };
+        let omits_digest = self.is_restored_here;
+        let operation = Operation::Export { path, wal_dir, tail, size, backup, omits_digest };
         let mut exported: Exported = self.host.run_with_output(operation, Some(&file)).await?;
         // The transfer from another host may have damaged the file.
         exported.content = exported.content.filter(|_| matches!(self.host, Host::Local));

@@ -12,7 +12,7 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::{cluster_of, is_of, selector};
-use quorate_backup::resolve::{Request, Target, find_backup, materialize};
+use quorate_backup::resolve::{Purpose, Request, Target, find_backup, materialize};
 use quorate_backup::snapshot::{blocking, file_error};
 use quorate_cluster::model::ClusterId;
 use quorate_etcd_files::Error as FileError;
@@ -152,7 +152,8 @@ impl BaseSearch<'_> {
         let name = wal.name.as_ref().or(facts.own().map(|own| &own.name));
         let name = name.map_or("this member", String::as_str).to_owned();
         let (host, path, wal_dir) = (Host::Local, wal.path.clone(), wal.wal_dir.clone());
-        let joined = Survivor { name, host, path, wal_dir, facts, examined: None };
+        let joined =
+            Survivor { name, host, path, wal_dir, facts, examined: None, is_restored_here: false };
         examined = joined.compare(examined, self.options.tail, self.history, self.scratch).await?;
         if let Some(objection) = &examined.objection {
             return Err(unusable(&data_dir, objection));
@@ -286,7 +287,7 @@ async fn fetch(
     let backup = find_backup(catalogue, None, &BackupSelector::Id(id.clone()))?;
     let (scope, target) = (selector(&backup.cluster_id), &Target::Backup(backup.id.clone()));
     let request = Request { store, keys, scope: Some(&scope), target, directory };
-    Ok(materialize(&request, catalogue).await?.file)
+    Ok(materialize(&request, catalogue, Purpose::Read).await?.file)
 }
 
 fn backup_base(backup: &Manifest) -> Base {

@@ -4,12 +4,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_advice::shell::quote;
-use quorate_backup::restore::data_dir::{RestoredMember, Target, restore};
+use quorate_backup::policy::quota::free_pages_of;
+use quorate_backup::restore::data_dir::{Restoration, RestoredMember, Target};
 use quorate_backup::snapshot::file_error;
 use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::mount_point::{UNDONE_PREFIX, is_volume_root};
 use quorate_backup::system::spool::Spool;
-use quorate_etcd_files::datadir::DataDir;
+use quorate_etcd_files::datadir::{DataDir, FreePages, Verified};
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::snapfile::append_digest;
 use quorate_etcd_files::wal::{Reader, Replay};
@@ -18,7 +19,7 @@ use super::store::record_new_cluster;
 use super::{Step, StepId};
 use crate::error::{RecoveryError, Result};
 use crate::host::{MemberData, StagedRestore, state_dir};
-use crate::{InPlace, RecoverRequest, Workspace};
+use crate::{InPlace, Inventory, RecoverRequest, Workspace};
 
 /// For a manual recovery: restores into `--data-dir`, which is absent or empty.
 pub fn into_new_directory(workspace: &Workspace) -> Step<'_> {
@@ -64,10 +65,7 @@ fn restore_step<'a>(
     let step = Step::new(StepId::Restore, title, "its content matches the snapshot", async move {
         let found = match is_created_by_this_recovery(request, &data_dir)? {
             true => "an earlier run has created and verified it".to_owned(),
-            false => {
-                let RestoredMember { revision, hash_kv, .. } = create.await?;
-                format!("revision {revision}, HashKV {hash_kv}")
-            }
+            false => format!("revision {}", create.await?.revision),
         };
         record_new_cluster(workspace, &request.cluster_id()?.to_string()).await?;
         Ok(found)
@@ -86,7 +84,15 @@ async fn restore_into(workspace: &Workspace, data_dir: &DataDir) -> Result<Resto
         peer_urls: request.first().peer_urls.clone(),
         bump_revision: request.bump_revision,
     };
-    Ok(restore(&workspace.snapshot(), workspace.content().await?, &target).await?)
+    // A survivor's export has few free pages.
+    let free_pages = match &workspace.inventory {
+        Inventory::Backup(backup) => free_pages_of(&backup.manifest),
+        Inventory::Survivor(_) => FreePages::Keep,
+    };
+    let status_hash = workspace.ensure_snapshot().await?.status_hash;
+    let restoration = Restoration::begin(&target).await?;
+    let path = &workspace.move_snapshot(&restoration.scratch_dir())?;
+    Ok(restoration.finish(Verified { path, status_hash, free_pages }, &target.token).await?)
 }
 
 /// The cluster ID shows whether this recovery created the data, because its token is unique.
@@ -131,7 +137,11 @@ pub fn prepare_snapshot<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> 
         let appended = OsDisk.open(&database).and_then(|file| append_digest(&*file));
         appended.map_err(RecoveryError::io("write", &database))?;
         seal_file(&database, &path)?;
-        Ok(format!("revision {}, {} keys", restored.revision, restored.total_keys))
+        Ok(format!(
+            "revision {}, {} keys",
+            restored.revision,
+            workspace.content().await?.total_keys
+        ))
     });
     let step = step.brief("wrote the snapshot for the cluster reset");
     step.leaves("the file is kept; a cluster reset that you have run is not undone")

@@ -8,9 +8,8 @@ use quorate_backup::backup::import::ExternalSnapshot;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::timeline_name::selector;
-use quorate_backup::resolve::{Request, Target, materialize};
+use quorate_backup::resolve::{Purpose, Request, Target, materialize};
 use quorate_backup::snapshot::{SnapshotContent, compare};
-use quorate_backup::system::config_file::remove;
 use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::spool::Spool;
@@ -64,7 +63,8 @@ async fn fetch(workspace: &Workspace, backup: &BackupFacts) -> Result<String> {
         target: &by_revision.unwrap_or_else(|| Target::Backup(base.id.clone())),
         directory: spool.path(),
     };
-    let state = materialize(&request, &catalogue).await.map_err(suggest_another)?;
+    let state =
+        materialize(&request, &catalogue, Purpose::SnapshotFile).await.map_err(suggest_another)?;
     if backup.recorded.is_none() {
         compare(&state.content, &base.snapshot)?;
     } else if state.content.revision != backup.revision() {
@@ -121,8 +121,14 @@ pub fn export_survivor<'a>(
 
     let data_dir = DataDir::new(path, wal_dir.as_deref());
     let (wal_dir, size) = (wal_dir.clone(), workspace.inventory.size_bytes());
-    let operation =
-        Operation::Export { path: path.clone(), wal_dir, tail: *tail, size, backup: None };
+    let operation = Operation::Export {
+        path: path.clone(),
+        wal_dir,
+        tail: *tail,
+        size,
+        backup: None,
+        omits_digest: false,
+    };
     let base = workspace.request.source.base();
     let action = match base {
         Some(base) => format!("apply the WAL in {}{owner} to {}", path.display(), base.name),
@@ -197,6 +203,7 @@ async fn reuse_or_export(
         }
         .into());
     }
+    workspace.discard_snapshot()?;
     seal_file(&file, &workspace.snapshot())?;
     Ok(summary(workspace.content().await?))
 }
@@ -224,6 +231,6 @@ async fn reject_growth(workspace: &Workspace, path: &Path) -> Result<()> {
 }
 
 pub async fn discard(workspace: &Workspace) -> Result<String> {
-    remove(&workspace.snapshot())?;
+    workspace.discard_snapshot()?;
     Ok("the snapshot in the work directory is deleted".into())
 }

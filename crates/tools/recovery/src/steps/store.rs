@@ -136,7 +136,7 @@ impl<'a> SurvivorExport<'a> {
             print_line(&format!("  {text}"));
             return Ok(text.into());
         };
-        let content = workspace.content().await?;
+        let content = &workspace.ensure_digest().await?;
         let source = Source {
             endpoint: "rescued from a data directory".into(),
             member_id: id_text(survivor.member_id),

@@ -12,10 +12,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::try_join;
 use jiff::Timestamp;
+use tokio::sync::mpsc;
 
 use super::bucket::{Bucket, Detail, Overwrite, Version};
 use super::name::{generation_name, generation_prefix, has_generations, parse_generation};
 use crate::error::{BackupError, Result, StoreCause};
+use crate::store::Cache;
 use crate::store::snapshot_store::{
     ObjectFacts, Observed, RequiredSetting, SnapshotStore, StoredObject,
 };
@@ -225,12 +227,8 @@ impl<B: Bucket> SnapshotStore for GenerationalStore<B> {
         self.bucket.get_bytes(&self.current_name(name).await?, size_max).await
     }
 
-    async fn get_file(&self, name: &str, target: &Path) -> Result<()> {
-        self.bucket.get_file(&self.current_name(name).await?, target).await
-    }
-
-    async fn read_sha256(&self, name: &str) -> Result<String> {
-        self.bucket.read_sha256(&self.current_name(name).await?).await
+    async fn read(&self, name: &str, cache: Cache, chunks: mpsc::Sender<Bytes>) -> Result<()> {
+        self.bucket.read(&self.current_name(name).await?, cache, chunks).await
     }
 
     async fn observe(&self, name: &str) -> Result<Option<Observed>> {

@@ -9,46 +9,30 @@ use async_trait::async_trait;
 use aws_sdk_s3::error::ProvideErrorMetadata;
 use bytes::Bytes;
 use jiff::Timestamp;
-use tokio::io::AsyncWriteExt;
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::bucket::{S3Store, stored_object, timestamp};
 use super::errors::{Action, bucket_in_host_name, required_setting};
 use super::listing::archive_class;
 use super::upload::{Precondition, Upload};
-use crate::error::{BackupError, Result};
+use crate::error::Result;
 use crate::format::backup_id::{ObjectKind, object_kind};
+use crate::store::Cache;
 use crate::store::generations::{Bucket, Detail};
 use crate::store::search::find_stores;
 use crate::store::snapshot_store::{
     ObjectFacts, Observed, RequiredSetting, SnapshotStore, StoredObject,
 };
-use crate::system::durable::create_private_file;
-use crate::system::file_hash::{Sha256, hex};
 use crate::system::progress::Progress;
 
 /// Delay before resuming a broken download. It grows while no data arrives.
 const RESUME_PAUSE: Duration = Duration::from_millis(500);
 const RESUME_PAUSE_MAX: Duration = Duration::from_secs(5);
 
-enum Sink<'a> {
-    File(&'a mut tokio::fs::File),
-    Hash(&'a mut Sha256),
-}
-
-impl Sink<'_> {
-    async fn write(&mut self, chunk: &[u8]) -> std::io::Result<()> {
-        match self {
-            Self::File(file) => file.write_all(chunk).await?,
-            Self::Hash(hasher) => hasher.update(chunk),
-        }
-        Ok(())
-    }
-}
-
 impl S3Store {
     /// Reads a whole object, and resumes where a connection broke.
-    async fn download(&self, name: &str, output: &mut Sink<'_>) -> Result<()> {
+    async fn download(&self, name: &str, output: &mpsc::Sender<Bytes>) -> Result<()> {
         let key = self.key(name)?;
         let (mut offset, mut etag, mut pause) = (0, None, RESUME_PAUSE);
         let mut last_byte_at = Instant::now();
@@ -81,7 +65,7 @@ impl S3Store {
         key: &str,
         offset: &mut u64,
         etag: &mut Option<String>,
-        output: &mut Sink<'_>,
+        output: &mpsc::Sender<Bytes>,
         progress: &Progress,
     ) -> Result<()> {
         let mut request = self.client.get_object().bucket(&self.bucket).key(key);
@@ -94,9 +78,11 @@ impl S3Store {
         let left = answer.content_length.and_then(|length| u64::try_from(length).ok());
         progress.set_total(*offset + left.unwrap_or_default());
         while let Some(chunk) = self.next_chunk(key, &mut answer.body).await? {
-            output.write(&chunk).await.map_err(BackupError::io("write", Path::new(key)))?;
             *offset += chunk.len() as u64;
             progress.add(chunk.len() as u64);
+            if output.send(chunk).await.is_err() {
+                break;
+            }
         }
         Ok(())
     }
@@ -132,16 +118,8 @@ impl SnapshotStore for S3Store {
         self.read_body(name, &mut answer.body, size_max).await
     }
 
-    async fn get_file(&self, name: &str, target: &Path) -> Result<()> {
-        let mut file = tokio::fs::File::from_std(create_private_file(target)?);
-        self.download(name, &mut Sink::File(&mut file)).await?;
-        file.flush().await.map_err(BackupError::io("write", target))
-    }
-
-    async fn read_sha256(&self, name: &str) -> Result<String> {
-        let mut hasher = Sha256::new();
-        self.download(name, &mut Sink::Hash(&mut hasher)).await?;
-        Ok(hex(&hasher.finalize()))
+    async fn read(&self, name: &str, _: Cache, chunks: mpsc::Sender<Bytes>) -> Result<()> {
+        self.download(name, &chunks).await
     }
 
     async fn observe(&self, name: &str) -> Result<Option<Observed>> {
