@@ -75,11 +75,18 @@ fn backups_continue_after_each_rotation_and_without_the_home_directory() -> Resu
     let shown = host.run(&format!("{SETUP} --dry-run"))?;
     ensure!(shown.contains("need no changes"), "{shown}");
 
+    let since = host.run("date +%s")?;
     drop(s3);
     let _revoked = lab.start_s3_with_key("sixth")?;
     lab.write_keys(0, 1)?;
-    let count = "sleep 12; journalctl -u quorate-backup-agent --since -14s | grep -c 'cannot store changes'";
-    assert_eq!(host.run(count)?.trim(), "1");
+    let count = format!(
+        "journalctl -u quorate-backup-agent --since @{} | grep -c 'cannot store changes'",
+        since.trim()
+    );
+    wait_for("the error", || host.run(&count))?;
+    // The store is first down, and then rejects the key.
+    let n_lines: u32 = host.run(&format!("sleep 12; {count}"))?.trim().parse()?;
+    ensure!(n_lines <= 2, "the error was logged {n_lines} times");
     Ok(())
 }
 
@@ -114,7 +121,7 @@ fn backups_continue_after_every_member_was_replaced() -> Result<()> {
     Ok(())
 }
 
-/// The spool shares a disk of 500 MB with the member, and incompressible values make its database about 30 MB.
+/// The spool shares a disk of 500 MB with the member, and incompressible values make its backup about 30 MB.
 #[test]
 #[ignore = "long"]
 fn no_command_fills_the_members_disk() -> Result<()> {
@@ -125,7 +132,7 @@ fn no_command_fills_the_members_disk() -> Result<()> {
          for n in $(seq 30); do head -c 1000000 /dev/urandom | quorate ctl --local put big$n; done",
     )?;
     let flags = "--store /mnt/shared/etcd --spool-dir /var/lib/etcd/spool";
-    let with_free = |megabytes: u32, command: &str| {
+    let with_free = |megabytes: u64, command: &str| {
         host.run(&format!(
             "cd /var/lib/etcd; rm -rf filler restored; fallocate -l $(($(df -B1 --output=avail . | tail -1) - {megabytes}000000)) filler
              (while sleep 0.02; do df -BMB --output=avail . | tail -1; done > /root/free) & trap \"kill $!\" EXIT
@@ -133,20 +140,26 @@ fn no_command_fills_the_members_disk() -> Result<()> {
              test $(tr -dc '0-9\\n' < /root/free | sort -n | head -1) -ge 60"
         ))
     };
+    let status: serde_json::Value = serde_json::from_str(
+        &host.run("quorate ctl --local endpoint status -w json 2>/dev/null")?,
+    )?;
+    let database = status[0]["Status"]["dbSize"].as_u64().unwrap_or_default() / 1_000_000;
     // The first backup is expected to compress.
-    let stopped = with_free(116, "now")?;
+    let stopped = with_free(database + 82, "now")?;
     ensure!(stopped.contains("stopped, to leave") && stopped.contains("--spool-dir"), "{stopped}");
     for (command, too_little, enough) in [
-        ("now", 100, 140),
-        ("now", 116, 140),
-        ("verify latest", 116, 140),
-        ("restore latest --data-dir restored", 180, 210),
-        ("drill --server-binary etcd", 240, 280),
+        ("now", 60, 115),
+        ("now", 82, 115),
+        ("verify latest", 50, 80),
+        ("restore latest --data-dir restored", 110, 145),
+        ("drill --server-binary etcd", database + 170, database + 215),
     ] {
-        let refused = with_free(too_little, command)?;
-        let words = ["must leave", "--spool-dir", "exit 7"];
+        let refused = with_free(database + too_little, command)?;
+        let advice =
+            if command.starts_with("restore") { "another directory" } else { "--spool-dir" };
+        let words = ["must leave", advice, "exit 7"];
         ensure!(words.iter().all(|word| refused.contains(word)), "{command}: {refused}");
-        let done = with_free(enough, command)?;
+        let done = with_free(database + enough, command)?;
         ensure!(done.contains("exit 0"), "{command}: {done}");
     }
     lab.write_keys(0, 1).map(drop)

@@ -28,6 +28,7 @@ mod multi_store;
 mod object_lock;
 mod offer;
 mod operator_errors;
+mod planted_faults;
 mod point_in_time;
 mod point_in_time_after_failure;
 mod point_in_time_edge_cases;

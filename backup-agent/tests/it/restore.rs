@@ -1,10 +1,7 @@
 //! `restore` and `drill`: a backup boots in real etcd with identical data.
 
-use quorate_backup::restore::data_dir::{Target, parse_initial_cluster, restore};
-use quorate_backup::snapshot::inspect;
 use quorate_client::proto::etcdserverpb as pb;
 
-use crate::damaged_survivor::export;
 use crate::support::{
     Agent, Cluster, QUORATE, S3Server, client, get_all, put_many, server_binary, text,
 };
@@ -113,31 +110,6 @@ async fn backups_restore_across_etcd_and_quorate() {
         assert_eq!(report["hash_kv"], manifest["snapshot"]["hash_kv"], "{from} into {into}");
         assert_eq!(report["revision"], manifest["snapshot"]["revision"]);
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_that_changes_after_its_inspection_leaves_no_member() {
-    let mut cluster = Cluster::start("3.7.4", 1).await;
-    cluster.kill(0);
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let file = dir.path().join("snapshot.db");
-    export(&cluster.members[0].data_dir, None, &file).expect("an export");
-    let content = inspect(&file).await.expect("an intact file");
-    let mut bytes = std::fs::read(&file).expect("the file");
-    *bytes.last_mut().expect("a digest") ^= 1;
-    std::fs::write(&file, bytes).expect("a changed file");
-    let target = Target {
-        data_dir: dir.path().join("new"),
-        wal_dir: None,
-        name: "m1".into(),
-        initial_cluster: parse_initial_cluster("m1=http://127.0.0.1:2380").expect("a cluster"),
-        token: "restored".into(),
-        peer_urls: vec!["http://127.0.0.1:2380".into()],
-        bump_revision: None,
-    };
-    let error = restore(&file, &content, &target).await.expect_err("a wrong digest").to_string();
-    assert!(error.contains("sha256"), "{error}");
-    assert!(!target.data_dir.join("member").exists());
 }
 
 /// etcd 3.5.1 rejects HashKV at the compact revision, and 3.7 returns the hash from before the compaction.

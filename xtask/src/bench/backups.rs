@@ -4,9 +4,12 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use rand::{Rng, SeedableRng, rngs::StdRng};
+use serde_json::Value;
 use testbed::Process;
 
 use super::action::Action;
@@ -16,6 +19,7 @@ use super::deployment::{Deployment, Layout};
 use super::phase::Phase;
 use super::round::Round;
 use super::sample::Sample;
+use crate::repo;
 
 const CORPUS_BYTES: usize = 64 << 20;
 /// Typical for a large Kubernetes object.
@@ -24,6 +28,9 @@ const SMALL_VALUE_BYTES: u64 = 100;
 const TXN_PUTS: u32 = 2_000;
 const QUOTA_HEADROOM_BYTES: u64 = 4 << 30;
 const PUTS_PER_SECOND: u32 = 200;
+/// Most of Kubernetes' writes are leases and events.
+const DELTA_VALUE_BYTES: u64 = 1 << 10;
+const RECORDING_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Shell commands. Each round runs them in a new directory. `PROGRAM` is the agent or etcdctl.
 struct Tool {
@@ -33,8 +40,10 @@ struct Tool {
 
 const AGENT: Tool = Tool {
     backup: r#"exec "$PROGRAM" backup now --store "$PWD/store" --spool-dir . --endpoints "$MEMBERS""#,
-    restore: r#"exec "$PROGRAM" restore latest --store "$PWD/store" --spool-dir . --data-dir data"#,
+    restore: r#"exec "$PROGRAM" restore latest --store "$PWD/store" --data-dir data"#,
 };
+const AGENT_RECORDING: &str = r#"exec "$PROGRAM" run --schedule "0 0 1 1 *" --delta-every 1s \
+    --store "$PWD/store" --spool-dir . --endpoints "$MEMBERS""#;
 const SCRIPT: Tool = Tool {
     backup: r#""$PROGRAM" --endpoints "$FOLLOWER" snapshot save db
         zstd -q --rm db; cp db.zst store; sync store/db.zst; rm db.zst"#,
@@ -45,28 +54,32 @@ const SCRIPT: Tool = Tool {
 /// Runs all rounds, because they share a cluster that takes minutes to fill. The contender of `setup` is the members' server.
 pub fn run(setup: &mut Round<'_>, tools: &[Contender]) -> Result<()> {
     let options = setup.options;
-    for phases in
-        [[Phase::Backup, Phase::Restore], [Phase::BackupSmallKeys, Phase::RestoreSmallKeys]]
-    {
-        if !options.selects_any(&phases) {
+    let text = tempfile::NamedTempFile::new()?;
+    fs::write(&text, corpus())?;
+    for [backup, restore, with_deltas] in [
+        [Phase::Backup, Phase::Restore, Phase::RestoreDeltas],
+        [Phase::BackupSmallKeys, Phase::RestoreSmallKeys, Phase::RestoreDeltasSmallKeys],
+    ] {
+        if !options.selects_any(&[backup, restore, with_deltas]) {
             continue;
         }
-        let mut deployment = filled_cluster(setup, phases[0])?;
-        for number in 1..=options.rounds {
+        let mut deployment = filled_cluster(setup, backup, text.path())?;
+        for number in (1..=options.rounds).filter(|_| options.selects_any(&[backup, restore])) {
             for contender in in_order(tools, number) {
                 let mut round = setup.turn(contender, number);
-                back_up_and_restore(&mut round, &mut deployment, phases)
+                back_up_and_restore(&mut round, &mut deployment, [backup, restore])
                     .with_context(|| round.to_string())?;
             }
+        }
+        if options.selects(with_deltas) {
+            restore_with_deltas(setup, tools, &mut deployment, with_deltas, text.path())?;
         }
     }
     Ok(())
 }
 
-fn filled_cluster(setup: &mut Round<'_>, phase: Phase) -> Result<Deployment> {
-    let text = tempfile::NamedTempFile::new()?;
-    fs::write(&text, corpus())?;
-    let corpus = text.path().to_owned();
+fn filled_cluster(setup: &mut Round<'_>, phase: Phase, corpus: &Path) -> Result<Deployment> {
+    let corpus = corpus.to_owned();
     let (fill, quota) = if phase == Phase::Backup {
         let (bytes, value_bytes) = (u64::from(setup.options.backup_mib) << 20, LARGE_VALUE_BYTES);
         (
@@ -109,7 +122,9 @@ fn back_up_and_restore(
         load.perform(&Action::StartPuts { member: leader, rate: PUTS_PER_SECOND })?;
         let cost = shell(tool.backup, contender, &work, &urls)?;
         let slowest_put_ms = load.perform(&Action::StopPuts)?.slowest_put_ms;
-        Ok(Sample { slowest_put_ms, cpu_seconds: (cluster.usage()? - idle).as_secs_f64(), ..cost })
+        let cpu_seconds = (cluster.usage()? - idle).as_secs_f64();
+        let stored_bytes = Some(bytes_below(&work.join("store"))? as f64);
+        Ok(Sample { slowest_put_ms, cpu_seconds, stored_bytes, ..cost })
     })?;
     round.measure(restore, |_| {
         rustix::fs::sync();
@@ -118,14 +133,81 @@ fn back_up_and_restore(
     Ok(fs::remove_dir_all(&work)?)
 }
 
-fn shell(commands: &str, tool: &Contender, work: &Path, leader_first: &[String]) -> Result<Sample> {
+/// Both tools back up the same state. The agent then records an hour's puts, and restores those too.
+fn restore_with_deltas(
+    setup: &mut Round<'_>,
+    tools: &[Contender],
+    deployment: &mut Deployment,
+    phase: Phase,
+    corpus: &Path,
+) -> Result<()> {
+    let [agent, script] = tools else { anyhow::bail!("two tools are compared") };
+    let urls = deployment.cluster.client_urls();
+    let work = |tool: &Contender| deployment.dir.path().join(format!("{:?}", tool.subject));
+    setup.announce(format_args!("preparing the data ({phase})"))?;
+    tools.iter().try_for_each(|tool| fs::create_dir_all(work(tool).join("store")))?;
+    shell(SCRIPT.backup, script, &work(script), &urls)?;
+    let mut recorder = process(AGENT_RECORDING, agent, &work(agent), &urls);
+    recorder.start()?;
+    let first = wait_for_store(agent, &work(agent), "/backups/0/snapshot/revision", 1)?;
+    let count = u64::from(setup.options.delta_puts);
+    let puts =
+        Action::FillLarge { corpus: corpus.to_owned(), count, value_bytes: DELTA_VALUE_BYTES };
+    deployment.generator.perform(&puts)?;
+    let last = wait_for_store(agent, &work(agent), "/recorded/0/to", first + count)?;
+    recorder.kill()?;
+    let to_last = AGENT.restore.replace("latest", &format!("--revision {last}"));
+    for number in 1..=setup.options.rounds {
+        for tool in in_order(tools, number) {
+            let commands = if tool.subject == Subject::Quorate { &to_last } else { SCRIPT.restore };
+            setup.turn(tool, number).measure(phase, |_| {
+                rustix::fs::sync();
+                shell(commands, tool, &work(tool), &urls)
+            })?;
+            fs::remove_dir_all(work(tool).join("data"))?;
+        }
+    }
+    Ok(())
+}
+
+/// Waits until the revision at `pointer` in the agent's list is at least `revision`, and returns it.
+fn wait_for_store(agent: &Contender, work: &Path, pointer: &str, revision: u64) -> Result<u64> {
+    let deadline = std::time::Instant::now() + RECORDING_TIMEOUT;
+    loop {
+        let mut list = Command::new(&agent.program);
+        list.args(["list", "--output", "json", "--store"]).arg(work.join("store"));
+        let listed: Value = serde_json::from_str(&repo::output(&mut list)?)?;
+        match listed.pointer(pointer).and_then(Value::as_u64) {
+            Some(found) if found >= revision => return Ok(found),
+            _ => ensure!(
+                std::time::Instant::now() < deadline,
+                "the agent has not stored revision {revision}"
+            ),
+        }
+        std::thread::sleep(Duration::from_millis(500));
+    }
+}
+
+fn bytes_below(directory: &Path) -> Result<u64> {
+    let mut total = 0;
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        total += if path.is_dir() { bytes_below(&path)? } else { path.metadata()?.len() };
+    }
+    Ok(total)
+}
+
+fn process(commands: &str, tool: &Contender, work: &Path, leader_first: &[String]) -> Process {
     let arguments = ["-ec".to_owned(), format!(r#"cd "$WORK"; {commands}"#)];
-    let process = Process::new("measured", work, Path::new("sh"), &arguments)
+    Process::new("measured", work, Path::new("sh"), &arguments)
         .with_variable("WORK", &work.to_string_lossy())
         .with_variable("PROGRAM", &tool.program.to_string_lossy())
         .with_variable("MEMBERS", &leader_first.join(","))
-        .with_variable("FOLLOWER", &leader_first[1]);
-    let mut sample = run_timed(process)?;
+        .with_variable("FOLLOWER", &leader_first[1])
+}
+
+fn shell(commands: &str, tool: &Contender, work: &Path, leader_first: &[String]) -> Result<Sample> {
+    let mut sample = run_timed(process(commands, tool, work, leader_first))?;
     if tool.subject == Subject::Etcd {
         // This would be the memory of the script's shell.
         sample.command_rss_bytes = None;

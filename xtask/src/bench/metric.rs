@@ -31,6 +31,7 @@ pub enum Metric {
     CommandCpu,
     CommandRead,
     CommandRss,
+    Stored,
 }
 
 use Metric::*;
@@ -56,8 +57,11 @@ impl Metric {
             Phase::Restart => &[&[Seconds, Cpu]],
             Phase::Replace => &[&[Seconds, Snapshots], AVAILABILITY],
             Phase::RollingRestart => &[AVAILABILITY],
-            Phase::Backup | Phase::BackupSmallKeys => &[COMMAND, &[MembersCpu, SlowestPut]],
-            Phase::Restore | Phase::RestoreSmallKeys => &[COMMAND],
+            Phase::Backup | Phase::BackupSmallKeys => &[COMMAND, &[Stored, MembersCpu, SlowestPut]],
+            Phase::Restore
+            | Phase::RestoreSmallKeys
+            | Phase::RestoreDeltas
+            | Phase::RestoreDeltasSmallKeys => &[COMMAND],
         };
         let memory = if phase.compares_tools() { CommandRss } else { PeakRss };
         [groups.concat(), vec![memory]].concat()
@@ -87,6 +91,7 @@ impl Metric {
             MembersCpu => ("members' CPU", "s"),
             CommandCpu => ("CPU", "s"),
             CommandRead => ("read", "MB"),
+            Stored => ("stored", "MB"),
         }
     }
 
@@ -115,6 +120,7 @@ impl Metric {
             CommandCpu => sample.command_cpu_seconds?,
             CommandRead => sample.command_read_bytes? / 1e6,
             CommandRss => sample.command_rss_bytes? / 1e6,
+            Stored => sample.stored_bytes? / 1e6,
         })
     }
 

@@ -51,6 +51,9 @@ pub struct Options {
     /// Number of small keys to back up and restore
     #[arg(long, default_value_t = 1_000_000, value_parser = value_parser!(u32).range(1..))]
     pub backup_keys: u32,
+    /// Number of puts in an hour of deltas
+    #[arg(long, default_value_t = 72_000, value_parser = value_parser!(u32).range(1..))]
+    pub delta_puts: u32,
     /// Number of rounds. Results are medians over the rounds
     #[arg(long, default_value_t = 3)]
     pub rounds: usize,

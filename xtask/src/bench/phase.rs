@@ -44,10 +44,14 @@ pub enum Phase {
     Backup,
     /// Restore that backup
     Restore,
+    /// Restore it with an hour of deltas, beside the script's plain restore
+    RestoreDeltas,
     /// Back up etcd with many small keys, in the same way
     BackupSmallKeys,
     /// Restore that backup
     RestoreSmallKeys,
+    /// Restore it with an hour of deltas
+    RestoreDeltasSmallKeys,
 }
 
 impl Phase {
@@ -55,7 +59,12 @@ impl Phase {
     pub fn compares_tools(self) -> bool {
         matches!(
             self,
-            Self::Backup | Self::Restore | Self::BackupSmallKeys | Self::RestoreSmallKeys
+            Self::Backup
+                | Self::BackupSmallKeys
+                | Self::Restore
+                | Self::RestoreSmallKeys
+                | Self::RestoreDeltas
+                | Self::RestoreDeltasSmallKeys
         )
     }
 
@@ -73,7 +82,10 @@ impl Phase {
             Self::Snapshot => "snapshot",
             Self::Scattered => "range",
             Self::Backup | Self::BackupSmallKeys => "backup",
-            Self::Restore | Self::RestoreSmallKeys => "restore",
+            Self::Restore
+            | Self::RestoreSmallKeys
+            | Self::RestoreDeltas
+            | Self::RestoreDeltasSmallKeys => "restore",
         }
     }
 }

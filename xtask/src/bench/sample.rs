@@ -35,6 +35,8 @@ pub struct Sample {
     pub command_read_bytes: Option<f64>,
     /// The command's peak RSS, without its children.
     pub command_rss_bytes: Option<f64>,
+    /// The size of a backup in its store.
+    pub stored_bytes: Option<f64>,
     /// The result of `PrepareCrash`, `FindFollower` or `FindLeader`.
     #[serde(skip_serializing)]
     pub member: usize,

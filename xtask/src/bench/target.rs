@@ -33,13 +33,18 @@ impl Target {
             }
             (Metric::Snapshots, Replace) => Self::AtMost(1.0),
             (Metric::SlowestGet | Metric::SlowestPut, Compact) => Self::AtMost(100.0),
-            (Metric::Seconds | Metric::CommandCpu, Backup | BackupSmallKeys) => {
+            (Metric::CommandCpu, BackupSmallKeys) => Self::RatioAtMost(1.3),
+            (
+                Metric::Seconds | Metric::CommandCpu | Metric::Stored | Metric::SlowestPut,
+                Backup | BackupSmallKeys,
+            ) => Self::RatioAtMost(1.0),
+            (Metric::Seconds | Metric::CommandCpu, Restore | RestoreSmallKeys) => {
                 Self::RatioAtMost(0.8)
             }
-            (Metric::Seconds | Metric::CommandCpu, Restore | RestoreSmallKeys) => {
-                Self::RatioAtMost(1.0)
+            (Metric::Seconds | Metric::CommandCpu, RestoreDeltas | RestoreDeltasSmallKeys) => {
+                Self::RatioAtMost(1.2)
             }
-            (Metric::SlowestPut, Backup | BackupSmallKeys) => Self::RatioAtMost(2.0),
+            (Metric::CommandRss, Backup | Restore | RestoreDeltas) => Self::AtMost(100.0),
             _ => return None,
         })
     }

@@ -80,7 +80,8 @@ fn the_slow_disk_limits_the_update_rate() {
 #[ignore = "long"]
 fn the_agent_and_the_script_back_up_and_restore() {
     let medians = bench(&[
-        "--only=backup,restore,backup-small-keys,restore-small-keys",
+        "--only=backup,restore,backup-small-keys,restore-small-keys,restore-deltas",
+        "--delta-puts=500",
         "--backup-mib=8",
         "--backup-keys=20500",
         &format!("--agent={}", testbed::programs::agent().display()),
@@ -95,5 +96,7 @@ fn the_agent_and_the_script_back_up_and_restore() {
             }
         }
         assert!(value_of(subject, &medians, "backup", "command_cpu") > 0.0, "{subject}");
+        assert!(value_of(subject, &medians, "backup", "stored") > 1.0, "{subject}");
+        assert!(value_of(subject, &medians, "restore-deltas", "command_read") > 8.0, "{subject}");
     }
 }

@@ -148,11 +148,10 @@ fn first_write() -> Result<()> {
     Ok(())
 }
 
-/// The database is checked and exported, the export is read back and restored, and the result is
-/// read back. A compaction, pending entries and the v2 store must not add a pass.
+/// The database is checked and exported, and the export is read back. A compaction, pending entries and the v2 store must not add a pass.
 #[test]
 #[ignore = "long"]
-fn the_database_is_read_five_times_and_the_wal_once() -> Result<()> {
+fn the_database_is_read_three_times_and_the_wal_once() -> Result<()> {
     let plan = Plan::new(Layout::Systemd, etcd(Version::V3_5_37));
     let mut lab = Lab::start(Plan { members: 2, api_servers: 0, ..plan })?;
     fill(&lab, 48)?;
@@ -166,10 +165,9 @@ fn the_database_is_read_five_times_and_the_wal_once() -> Result<()> {
     let host = &lab.hosts[0];
     let database = Database::open(&host.path(path))?.size();
     let read = Usage::of_recovery(host, "")?.read_bytes;
-    let export = host.path("/var/lib/quorate-recovery/work/snapshot.db").metadata()?.len();
-    // The WAL has one segment. All other reads must stay below half a pass.
-    let bound = 2 * database + 3 * export + SEGMENT_BYTES + export / 2;
-    println!("read {read} of at most {bound} bytes; database {database}, export {export}");
+    // The WAL has one segment. The host's overlay counts a copy twice. All other reads must stay below half a pass.
+    let bound = 4 * database + SEGMENT_BYTES + database / 2;
+    println!("read {read} of at most {bound} bytes; database {database}");
     ensure!(read <= bound);
     Ok(())
 }

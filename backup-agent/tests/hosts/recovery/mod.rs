@@ -4,6 +4,7 @@ mod any_host;
 mod benchmark;
 mod containers;
 mod disasters;
+mod export;
 mod getting_started;
 mod guards;
 mod guidance;
