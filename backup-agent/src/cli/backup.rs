@@ -89,7 +89,7 @@ impl NowCommand {
         let manifest =
             within_deadline(deadline, Box::pin(take(&client, store.as_ref(), &options))).await?;
         match output {
-            Output::Json => print::json(&manifest),
+            Output::Json => print::json(&manifest.for_output()),
             Output::Table => print_manifest(&manifest, self.pin),
         }
         if let Ok(catalogue) = Catalogue::read(store.as_ref()).await {

@@ -20,9 +20,9 @@ use super::flags::{Output, StoreFlags};
 use super::{print, timelines};
 
 #[derive(Serialize)]
-struct Report<'a> {
+struct Report {
     #[serde(flatten)]
-    listing: Listing<&'a Manifest, KeyLoss, Origin>,
+    listing: Listing<Manifest, KeyLoss, Origin>,
     /// The IDs of the backups that must be retrieved from an archive before a restore.
     archived: Vec<String>,
     /// The URLs of nearby stores with backups, if this one has none.
@@ -68,7 +68,7 @@ impl ListCommand {
                 listing: Listing {
                     undone: undone(&backups, &catalogue),
                     invalid,
-                    backups,
+                    backups: backups.into_iter().map(Manifest::for_output).collect(),
                     damaged: damaged
                         .map(|(object, reason)| DamagedObject { object, reason })
                         .collect(),

@@ -11,11 +11,12 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::selector;
-use quorate_backup::resolve::{self, Materialized, Purpose, resolve};
+use quorate_backup::resolve::{self, Materialized, Purpose};
 use quorate_backup::restore::data_dir::{
     Restoration, RestoredMember, Target, bind_to_state, hash_kv, parse_initial_cluster, token_for,
 };
 use quorate_backup::store::SnapshotStore;
+use quorate_backup::system::durable::free_bytes;
 use quorate_backup::system::space::{Job, Sizes};
 use quorate_backup::system::spool::Spool;
 use quorate_host::MemberUrl;
@@ -24,6 +25,9 @@ use serde::Serialize;
 use super::flags::{OptionalStoreFlags, Output};
 use super::print;
 use super::selection::{StateFlags, required_store};
+
+/// etcd allocates the WAL segment that it writes, and the next one.
+const ETCD_START_BYTES: u64 = 2 * 64_000_000;
 
 #[derive(Args, Debug)]
 #[command(mut_arg("id", |id| id.required_unless_present("from_file")))]
@@ -209,6 +213,14 @@ impl RestoreCommand {
         let token = self.target.initial_cluster_token.clone().unwrap_or_else(|| token_for(seed));
         target.token = bind_to_state(&token, &state.content, target.bump_revision);
         let member = restoration.finish(state.verified(), &target.token).await?;
+        let wal_dir = target.wal_dir.as_ref().unwrap_or(&target.data_dir);
+        if let Some(free) = free_bytes(wal_dir).ok().filter(|free| *free < ETCD_START_BYTES) {
+            let [free, needed] = [free, ETCD_START_BYTES].map(print::bytes);
+            tracing::warn!(
+                "{} has only {free} free. etcd needs {needed} for its log to start",
+                wal_dir.display()
+            );
+        }
         let hash_kv = match (target.bump_revision, output) {
             (Some(_), Output::Json) => hash_kv(&target.data_dir).await?,
             _ => state.content.hash_kv,
@@ -296,13 +308,9 @@ impl RestoreCommand {
             .await?;
         record_restore(store.as_ref(), &catalogue, base, &target, &restored.member).await;
         // `latest` means the newest full backup, so report any deltas that follow it.
-        let newest =
-            resolve(&catalogue, Some(&restored.timeline), &resolve::Target::LatestRecorded);
-        if let (resolve::Target::Latest, Ok(newest)) = (self.state.target(), newest)
-            && newest.base.id == base.id
-            && newest.last_revision() > revision
-        {
-            let revision = newest.last_revision();
+        let recorded = catalogue.recorded_until(base);
+        if matches!(self.state.target(), resolve::Target::Latest) && recorded > revision {
+            let revision = recorded;
             let command = self
                 .target
                 .command(&target, &target.name, &source_arguments(base, revision))

@@ -113,6 +113,10 @@ async fn a_drill_fails_on_a_damaged_delta_and_on_another_history() {
     let delta = std::fs::read_dir(deltas).expect("deltas").flatten().next().expect("a delta");
     std::fs::write(delta.path(), "damaged").expect("written");
     assert!(drill.run(&["drill"]).await.fails(3).stderr.contains(".delta.zst is damaged"));
+    // The next command knows only the marker, and must still name the cause.
+    let output = tempfile::tempdir().expect("a directory");
+    let fetched = store.run(&["fetch", "--time", "now", text(&output.path().join("a.db"))]).await;
+    assert!(fetched.stderr.contains(".delta.zst is damaged"), "{}", fetched.stderr);
 }
 
 #[tokio::test(flavor = "multi_thread")]

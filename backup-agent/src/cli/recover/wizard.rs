@@ -266,10 +266,12 @@ impl<'a> Wizard<'a> {
             if backup.is_some() {
                 eprintln!("{}", hosts_text(survey));
             }
-            better_hosts(&survey.hosts).iter().for_each(|advice| say(advice));
             eprintln!("{}", install_text(backup, &self.options.place));
+            let better = better_hosts(&survey.hosts).inspect(|advice| say(advice));
             let mut menu = Menu::new();
-            menu.add("Quit, to install it", WithoutMember::Quit);
+            let quit =
+                if better.is_some() { "Quit, to run it there" } else { "Quit, to install it" };
+            menu.add(quit, WithoutMember::Quit);
             menu.add("Continue, because it is installed now", WithoutMember::Installed);
             menu.add(MANUAL, WithoutMember::Manual);
             answer = menu.ask(WHAT_NEXT)?;

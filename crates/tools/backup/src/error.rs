@@ -312,9 +312,10 @@ impl From<quorate_keyspace::Error> for BackupError {
             }
             (Error::Compacted(_) | Error::FutureRevision { .. }, _) => Self::NotFound { what },
             (Error::Cluster(error), None) => Self::request(what, &error),
-            (Error::File(_) | Error::Member(_) | Error::Inconsistent(_), hint) => {
-                Self::Integrity { what, hint: hint.unwrap_or("Use another source.").into() }
-            }
+            (
+                Error::File(_) | Error::Member(_) | Error::Inconsistent(_) | Error::KeyFile { .. },
+                hint,
+            ) => Self::Integrity { what, hint: hint.unwrap_or("Use another source.").into() },
             (_, hint) => Self::refused(what, hint.unwrap_or_default()),
         }
     }

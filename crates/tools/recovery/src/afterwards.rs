@@ -22,6 +22,8 @@ const RESTART_KUBERNETES: &str = "Restart the kubelet on every worker, and the c
     that was not reached. Remove the nodes that are gone with `kubectl delete node`.";
 const REJOIN_LOST_HOSTS: &str =
     "If the lost hosts return, boot one at a time and run `rejoin` on each.";
+/// `rejoin` does not work on a member that is started by hand.
+const KEEP_LOST_STOPPED: &str = "If the lost hosts return, do not start their members with the old data. Add them as new members.";
 
 const SAVE_FLAGS: &str = "Save each member's new flags, above all --data-dir, in whatever starts it. \
     Use --initial-cluster-state=existing, so that it cannot found a new cluster without its data.";
@@ -92,7 +94,8 @@ fn after_in_place(workspace: &Workspace, plan: &InPlace) -> Result<Vec<String>> 
     if services.is_some() {
         return Ok(lines);
     }
-    lines.extend(plan.is_majority(lost).then(|| REJOIN_LOST_HOSTS.to_owned()));
+    let if_they_return = if first.is_managed() { REJOIN_LOST_HOSTS } else { KEEP_LOST_STOPPED };
+    lines.extend(plan.is_majority(lost).then(|| if_they_return.to_owned()));
     if plan.members().count() < plan.old_members.len() {
         let rejoin = rejoin_command(first).line(place);
         lines.push(match (first.is_managed(), first.is_unexposed) {
@@ -203,7 +206,7 @@ pub fn add_by_hand() -> Hint {
         .code(Call::ctl(["member", "add", "NAME", "--peer-urls", "URL", "--learner", "--guarded"]))
         .then(", start it with no data, and run ")
         .code(Call::ctl(["member", "promote", "ID"]))
-        .then(".")
+        .then(". With authentication, add --user to both.")
 }
 
 /// The cleanup tasks, which must wait until a fresh backup has passed a drill.

@@ -166,6 +166,13 @@ impl Catalogue {
         })
     }
 
+    /// The damaged delta that has the revision after this one.
+    pub fn damaged_delta_after(&self, timeline: &str, revision: i64) -> Option<String> {
+        let mut deltas = self.damaged.iter().filter_map(|(object, _)| DeltaName::parse(object, 0));
+        let is_next = |delta: &DeltaName| delta.after <= revision && revision < delta.last;
+        Some(deltas.find(|delta| delta.timeline() == timeline && is_next(delta))?.object)
+    }
+
     /// Snapshots without a manifest that are too old to belong to a running backup.
     pub fn abandoned(&self, now: Timestamp) -> impl Iterator<Item = &StoredObject> {
         let before = now - UNFINISHED_AGE;

@@ -79,15 +79,17 @@ impl KeyLoss {
             Call::agent([words, &["--cluster-id", &timeline]].concat()).with_cluster_and_store()
         };
         let choice = match self.last_good_revision {
-            Some(revision) => Hint::from(
-                "To restore the last recorded state before the loss, run ",
-            )
-            .code(in_timeline(&[
-                "restore-keys",
-                "--all-keys",
-                "--revision",
-                &revision.to_string(),
-            ])),
+            Some(revision) => {
+                Hint::from("To restore the last recorded state before the loss, run ")
+                    .code(in_timeline(&[
+                        "restore-keys",
+                        "--all-keys",
+                        "--revision",
+                        &revision.to_string(),
+                    ]))
+                    .then(". If the members have lost their data, restore the whole cluster with ")
+                    .code(Call::agent(["recover"]).as_root().with_store())
+            }
             None => {
                 let since = self.last_good_backup_at.to_string();
                 Hint::from("To find the deletion and the command that undoes it, run ")

@@ -346,10 +346,15 @@ pub(super) fn warnings(
         && !replay.was_watched_at_stop()
         && catalogue.confirmed_until(timeline, revision).is_none_or(|until| until < time)
     {
-        warnings.push(format!(
-            "the state is from {}; changes between then and {time} are missing, if there were any, because they were not recorded in time",
-            replay.as_of()
-).into());
+        let cause = match catalogue.damaged_delta_after(timeline, revision) {
+            Some(object) => format!(" because {object} is damaged"),
+            None => " if there were any, because they were not recorded in time".to_owned(),
+        };
+        let from = replay.as_of();
+        let text = format!(
+            "the state is from {from}; changes between then and {time} are missing,{cause}"
+        );
+        warnings.push(text.into());
     }
     warnings
 }

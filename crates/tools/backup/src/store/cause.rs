@@ -92,7 +92,7 @@ impl StoreCause {
                 "Correct the AWS profile or the role, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."
             }
             Self::KeysRejected => {
-                "Check the key's ID and secret, and that the key belongs to this --s3-endpoint. To replace the service's key, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY as root, and run setup again."
+                "Check the key's ID and secret, and that the key belongs to this --s3-endpoint. To replace the service's key, run `backup setup` again, which asks for it. A script passes it in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."
             }
             Self::KeysExpired => "Get new temporary credentials, or use an access key.",
             Self::ClockSkew => "Set the clocks of this host and of the store.",

@@ -15,6 +15,13 @@ use crate::survivor::is_in_use;
 
 pub struct ByHand<'a>(pub &'a MemberSetup);
 
+impl ByHand<'_> {
+    /// `None` if the process that the plan has seen is gone.
+    fn pid(&self) -> Option<u32> {
+        self.0.installation.pid.filter(|pid| Path::new("/proc").join(pid.to_string()).exists())
+    }
+}
+
 impl Supervisor for ByHand<'_> {
     fn label(&self) -> String {
         format!("the process of {} (by hand, when asked)", self.0.name())
@@ -27,8 +34,7 @@ impl Supervisor for ByHand<'_> {
         let has_file = own.settings.contains_key("config-file");
         let names = own.settings.keys().filter(|name| !has_file || *name == "config-file");
         let flags = names.map(|name| quote(format!("--{name}={}", own.settings[name].value)));
-        let is_alive = |pid: &u32| Path::new("/proc").join(pid.to_string()).exists();
-        let pid = own.pid.filter(is_alive).map_or("PID".to_owned(), |pid| pid.to_string());
+        let pid = self.pid().map_or("PID".to_owned(), |pid| pid.to_string());
         Commands {
             stop: format!("kill {pid}"),
             start: format!("{launcher} {} &", flags.collect::<Vec<_>>().join(" ")),
@@ -49,8 +55,11 @@ impl Supervisor for ByHand<'_> {
 
     fn stop(&self, _id: &str) -> Result<()> {
         if is_in_use(&self.0.data_dir()) {
-            let (name, stop) = (self.0.name(), self.commands().stop);
-            print_line(&format!("  Stop {name} now, and whatever would restart it: {stop}"));
+            let how = self.pid().map_or(".".to_owned(), |_| format!(": {}", self.commands().stop));
+            print_line(&format!(
+                "  Stop {} now, and whatever would restart it{how}",
+                self.0.name()
+            ));
         }
         Ok(())
     }

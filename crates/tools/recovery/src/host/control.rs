@@ -156,5 +156,10 @@ pub fn check_stopped(member: &MemberSetup) -> Result<()> {
 pub fn unblock(member: &MemberSetup, should_start: bool) -> Result<String> {
     member.supervisor().unblock(should_start)?;
     state::clear_hold()?;
-    Ok(format!("{} {}", member.name(), if should_start { "is started" } else { "stays stopped" }))
+    let state = match (should_start, member.is_managed()) {
+        (false, _) => "stays stopped",
+        (true, true) => "is started",
+        (true, false) => "is ready for you to start",
+    };
+    Ok(format!("{} {state}", member.name()))
 }

@@ -128,7 +128,9 @@ async fn is_installed(options: &Options, operator: &dyn Operator) -> Result<bool
     let surveyed = Box::pin(survey_backups(&planner)).await;
     let question = Question::Source { cluster_id: None, has_survivor: false };
     let (survey, backup) = surveyed.map_err(|error| error.asking(question))?;
-    let error = RecoveryError::refused("this host has no etcd member", Tip::InstallMember);
+    let is_another_up = survey.hosts.iter().any(|host| host.is_up() && !host.is_here);
+    let hint = if is_another_up { Tip::RunWhereDataIs } else { Tip::InstallMember };
+    let error = RecoveryError::refused("this host has no etcd member", hint);
     let question =
         Question::NotInstalled { survey: Box::new(survey), backup: backup.map(Box::new) };
     Err(error.asking(question))
