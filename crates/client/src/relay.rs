@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `connect HOST PORT` | `ok` and the stream, `refused`, or why the host is unreachable |
 //! | `read PATH` | `ok` and the contents, or `local` for an ordinary file |
+//! | `pods` | `ok` and, as JSON, the examination of the pods that are down |
 
 use std::io;
 use std::path::Path;
@@ -48,11 +49,20 @@ pub async fn connect_within(host: &str, port: u16, limit: Duration) -> io::Resul
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     #[cfg(unix)]
     if let Some(socket) = std::env::var_os(VARIABLE)
-        && let Some(contents) = unix::read(socket.as_ref(), path)?
+        && let Some(contents) = unix::ask(socket.as_ref(), &format!("read {}", path.display()))?
     {
         return Ok(contents);
     }
     std::fs::read(path)
+}
+
+/// Has the relay examine the pods that are down. `None` if there is no relay, or it does not respond. Blocks.
+pub fn down_pods() -> Option<Vec<u8>> {
+    #[cfg(unix)]
+    if let Some(socket) = std::env::var_os(VARIABLE) {
+        return unix::ask(socket.as_ref(), "pods").ok()?;
+    }
+    None
 }
 
 #[cfg(unix)]
@@ -82,10 +92,10 @@ mod unix {
         }
     }
 
-    pub(super) fn read(socket: &Path, path: &Path) -> io::Result<Option<Vec<u8>>> {
+    pub(super) fn ask(socket: &Path, request: &str) -> io::Result<Option<Vec<u8>>> {
         let mut stream = std::os::unix::net::UnixStream::connect(socket).map_err(lost)?;
         stream.set_read_timeout(Some(READ_TIMEOUT))?;
-        writeln!(stream, "read {}", path.display())?;
+        writeln!(stream, "{request}")?;
         let mut response = Vec::new();
         stream.read_to_end(&mut response)?;
         Ok(response.strip_prefix(b"ok\n").map(<[u8]>::to_vec))

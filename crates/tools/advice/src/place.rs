@@ -1,6 +1,7 @@
 //! Where the operator types commands: in a shell on a host, or through kubectl.
 
 use crate::flags::Flags;
+use crate::in_pod::{as_typed, is_in_plugin};
 use crate::program::{Executable, Program, QUORATE, Tool};
 use crate::shell::{join, quote};
 
@@ -72,11 +73,24 @@ impl Place {
                 words.extend(arguments.iter().map(|word| (*word).to_owned()));
                 join(&words)
             }
+            Via::Plugin(workload) if is_in_plugin(arguments) => {
+                let mut words = workload.words();
+                let in_quorate = Program::Quorate.words(tool, arguments).into_iter().skip(1);
+                words.extend(in_quorate.map(|word| as_typed(word).to_owned()));
+                join(&words)
+            }
             Via::Shell | Via::Plugin(_) => self.program.command(tool, arguments),
             Via::Exec { namespace, pod } => {
                 exec(namespace, pod, "agent", &self.program.command(tool, arguments))
             }
         }
+    }
+
+    /// A command of kubectl for the operator's Kubernetes cluster. `rest` is already quoted.
+    pub fn kubectl(&self, rest: &str) -> String {
+        let flags =
+            self.workload().iter().flat_map(|workload| &workload.flags).map(quote).collect();
+        [vec!["kubectl".to_owned()], flags, vec![rest.to_owned()]].concat().join(" ")
     }
 
     /// For a sentence that names `doctor`.

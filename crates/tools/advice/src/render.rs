@@ -1,6 +1,7 @@
 //! Writes a step as shell commands, for the place where the operator types them.
 
 use crate::flags::Repeat;
+use crate::in_pod::is_in_plugin;
 use crate::place::{Management, Place, Via, exec};
 use crate::program::Tool;
 use crate::shell::{join, quote, script};
@@ -61,17 +62,13 @@ impl Step {
             Self::ReloadUnit(unit) => after_reload("restart", unit),
             Self::EnableUnit(unit) => after_reload("enable --now", unit),
             Self::Copy { from, to } => sudo(format!("cp {} {}", quote(from), quote(to))),
+            Self::OnPod(step) => step.line(place.workload().ok_or("")?),
             Self::Pod { name, action } => place.workload().ok_or("")?.kubectl(&match action {
                 PodAction::ReadEvents => format!("describe pod {}", quote(name)),
                 PodAction::ReadLog => format!("logs {} -c etcd", quote(name)),
                 PodAction::DiscardData => format!("delete pvc/data-{0} pod/{0}", quote(name)),
             }),
-            Self::ExplainBackups => match place.workload() {
-                Some(chart) if chart.management == Management::Chart => {
-                    chart.kubectl(&format!("logs deploy/{}-backup --tail 5", chart.name))
-                }
-                _ => Call::agent(["status"]).as_root().elsewhere().line(place),
-            },
+            Self::ExplainBackups => Call::agent(["status"]).as_root().elsewhere().line(place),
         };
         Ok(vec![command])
     }
@@ -120,6 +117,11 @@ impl Call {
     pub fn line(&self, place: &Place) -> String {
         let mut arguments = Vec::from_iter(self.arguments.iter().map(String::as_str));
         let program = match (self.host, &place.via) {
+            (_, Via::Plugin(_)) if self.tool == Tool::Agent && is_in_plugin(&arguments) => {
+                let repeated = place.flags.arguments(self.repeat, Host::This);
+                arguments.extend(repeated.iter().map(String::as_str));
+                return place.command(self.tool, &arguments);
+            }
             (Host::This, Via::Exec { .. }) => return place.command(self.tool, &arguments),
             (Host::This, Via::Shell) => place.program.clone(),
             // The plugin's user runs it on a node.
@@ -319,6 +321,24 @@ mod tests {
             request.line(&plugin("kubectl quorate -n db sts/a", false)),
             "kubectl quorate -n db sts/a --user=root get x"
         );
+    }
+
+    #[test]
+    fn the_agents_commands_can_be_pasted_on_a_laptop() {
+        let place = plugin("kubectl quorate --context=prod -n k static/etcd", false);
+        let start = "kubectl quorate --context=prod -n k static/etcd";
+        let copy = "/dev/shm/quorate-1f/home/ana/keys.yaml";
+        for (call, expected) in [
+            (Call::agent(["status"]).as_root().elsewhere(), format!("{start} backup status")),
+            (
+                Call::agent(["restore-keys", "--encryption-config", copy]),
+                format!("{start} restore-keys --encryption-config /home/ana/keys.yaml"),
+            ),
+            (Call::agent(["rejoin"]).as_root(), "sudo quorate rejoin".to_owned()),
+        ] {
+            assert_eq!(call.line(&place), expected);
+        }
+        assert_eq!(place.kubectl("apply -f -"), "kubectl --context=prod apply -f -");
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use crate::flags::Repeat;
+use crate::pods::PodStep;
 use crate::program::Tool;
 use crate::supervisor::Supervisor;
 
@@ -43,6 +44,8 @@ pub enum Step {
         from: PathBuf,
         to: PathBuf,
     },
+    /// A step on a member's pod of any workload.
+    OnPod(PodStep),
     /// An action on a member's pod of the chart.
     Pod {
         name: String,

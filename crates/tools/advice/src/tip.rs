@@ -10,6 +10,7 @@ pub enum Tip {
     NameSurvivors,
     FindSurvivor,
     InstallMember,
+    RunWhereDataIs,
     PassStore,
     StoreIsNeeded,
     OtherSource,
@@ -52,6 +53,9 @@ impl Tip {
             Self::InstallMember => {
                 "Install the member without starting it, and run this command again."
             }
+            Self::RunWhereDataIs => {
+                "Run this command on a host of the cluster that is up, because it may have newer data. If none has, install the member here without starting it."
+            }
             Self::PassStore => "Pass --store.",
             Self::StoreIsNeeded => "Pass --store, and omit --no-store.",
             Self::OtherSource => "Name another survivor, or pass --store or --from-file.",
@@ -88,7 +92,7 @@ impl Tip {
     /// A rolling update does not proceed while the pods are unready, so a change of a value also needs the pods deleted.
     fn for_chart(self) -> &'static str {
         match self {
-            Self::RegainQuorum | Self::InstallMember => self.on_host(),
+            Self::RegainQuorum | Self::InstallMember | Self::RunWhereDataIs => self.on_host(),
             Self::PassStore | Self::OtherSource | Self::NameSurvivors | Self::FindSurvivor => {
                 "Pass a snapshot with --from-file. Or set backup.store with `helm upgrade`, \
                  delete the release's pods (not their volumes), and run this command again."

@@ -19,7 +19,7 @@ use crate::model::{
 };
 use crate::plan::AuditRecord;
 use crate::text::short_duration;
-pub use events::{Event, EventSeverity, Source};
+pub use events::{EVENTS_MAX, Event, EventSeverity, Source};
 use events::{Events, Problem};
 use labels::record_state_change;
 

@@ -140,7 +140,7 @@ impl<'a> Checker<'a> {
         let cause = "after a restart, its peers would reject it: its peer certificate does not allow clientAuth";
         let fault = Fault::new(PEER_TLS.id, cause)
             .evidence(describe(&chain.path, &info))
-            .fix("Reissue it with both serverAuth and clientAuth.");
+            .fix("Reissue it with both serverAuth and clientAuth. Replace the files of --peer-cert-file and --peer-key-file.");
         Some(Fault { needs_peers: true, ..without_restart(fault) })
     }
 

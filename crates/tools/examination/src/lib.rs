@@ -10,6 +10,8 @@
 //! For a running member, `history` explains its restarts. `outlook` applies the same checks to the settings of its next start,
 //! of which `edits` judges those that have changed, and asks what its next write and a reboot would do.
 //!
+//! `pod` finds the same reasons in the log of a member's pod, which `kubectl quorate` reads for it.
+//!
 //! The result is plain data. What it means for the cluster, and the commands that follow, are up to the caller.
 
 mod addresses;
@@ -26,6 +28,7 @@ mod log_reader;
 mod member;
 mod open_files;
 mod outlook;
+pub mod pod;
 mod reasons;
 mod redact;
 pub mod settings;

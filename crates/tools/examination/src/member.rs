@@ -322,11 +322,16 @@ fn inspect(
 }
 
 pub(crate) fn quote(attempt: &Attempt, Clue { message, .. }: &Clue<'_>) -> Quote {
-    let mut text = redact::scrub(&message.text);
+    Quote { source: attempt.source.clone(), at: message.at, text: excerpt(&message.text) }
+}
+
+/// A message without its secrets, and short enough to show.
+pub(crate) fn excerpt(message: &str) -> String {
+    let mut text = redact::scrub(message);
     if let Some((cut, _)) = text.char_indices().nth(QUOTE_CHARS_MAX) {
         text.replace_range(cut.., "…");
     }
-    Quote { source: attempt.source.clone(), at: message.at, text }
+    text
 }
 
 fn unchecked(member: &Installation, attempt: &Attempt, tls: &Checker<'_>) -> Vec<String> {

@@ -61,6 +61,8 @@ mod rows {
         "systemd stopped it before it was ready",
         "A member is ready only once a majority runs, so start the others too, and check that no firewall blocks the peer port. \
          `TimeoutStartSec=0` lets it wait.", Start);
+    pub const MEMORY: Reason = reason("memory", &["oom-kill", "out of memory"],
+        "it ran out of memory", "Raise its memory limit, or free memory on the host.", Start);
     pub const UNKNOWN_FLAG: Reason = reason("unknown-flag", &["flag provided but not defined", "unexpected argument '"],
         "this release does not have one of its flags", "Remove or correct that flag.", Edit(""));
     pub const CONFLICT: Reason = reason("flag-and-variable", &["conflicting environment variable"],
@@ -138,8 +140,7 @@ mod rows {
             "it cannot enter the unit's WorkingDirectory", "Mount that directory's disk or, for a new member, create it.", Start),
         &reason("user", &["Failed at step USER", "status=217/USER"],
             "the unit's user does not exist", "Create the user, with the ID that owns the data directory.", Start),
-        &reason("memory", &["oom-kill", "out of memory"],
-            "it ran out of memory", "Raise its memory limit, or free memory on the host.", Start),
+        &MEMORY,
         &TIMEOUT,
         &UNKNOWN_FLAG,
         &CONFLICT,

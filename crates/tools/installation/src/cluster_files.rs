@@ -79,6 +79,18 @@ pub fn cluster_files_in(root: &Path, members: &[Installation]) -> Vec<ClusterFil
     files
 }
 
+/// Like [`cluster_files`] for a kubeadm node, from the spec of its API server's pod. The CAs' keys may be kept elsewhere.
+pub fn kubeadm_files(api_server: &Value) -> Vec<PathBuf> {
+    let mut paths = Vec::new();
+    for ClusterFile { path, role } in pod_files(&Host::new(Path::new("/")), api_server) {
+        paths.extend((role == FileRole::Ca).then(|| path.with_extension("key")));
+        paths.extend((role != FileRole::Leaf).then_some(path));
+    }
+    paths.sort();
+    paths.dedup();
+    paths
+}
+
 fn member_files(member: &Installation) -> Vec<ClusterFile> {
     if let Control::Embedded { data_dir, .. } = &member.control {
         return vec![token_in(data_dir)];

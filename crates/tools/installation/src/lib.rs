@@ -11,6 +11,7 @@
 //! reboot. `next_start` has the settings of that start.
 
 mod accounts;
+mod agent_pod;
 mod attempt;
 mod boot;
 mod candidate;
@@ -36,13 +37,14 @@ pub mod syntax;
 mod user_recovery;
 
 pub use accounts::Accounts;
+pub use agent_pod::{AgentPod, SetupAnswers, SetupRequest};
 pub use attempt::{
     Attempt, Ending, LogLine, Restarts, Writer, last_attempt, requested_stops, restarts,
     unit_journal,
 };
 pub use boot::{BootObstacle, boot_obstacle, mounted_by_hand};
 pub use clients::{ClientFiles, LocalClient, client_files, local_clients, local_clients_in};
-pub use cluster_files::{ClusterFile, FileRole, cluster_files, cluster_files_in};
+pub use cluster_files::{ClusterFile, FileRole, cluster_files, cluster_files_in, kubeadm_files};
 pub use detection::{
     DetectError, Detection, Problem, ProblemKind, detect, detect_in, detect_with_ephemeral,
     host_root,

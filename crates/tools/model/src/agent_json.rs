@@ -214,4 +214,5 @@ pub struct StatusSummary {
     #[serde(default)]
     pub starting: bool,
     pub two_clusters: Option<TwoClusters>,
+    pub key_loss: Option<String>,
 }

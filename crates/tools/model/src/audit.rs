@@ -236,4 +236,7 @@ pub struct BackupStatus {
     /// Set while a cluster that a recovery has replaced serves beside its replacement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub two_clusters: Option<TwoClusters>,
+    /// Whether most keys have disappeared, and nobody has acknowledged that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_key_loss: bool,
 }

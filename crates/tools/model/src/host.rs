@@ -1,5 +1,6 @@
 //! The examination of this host, and how its members relate to the cluster.
 
+use quorate_examination::pod::DownPod;
 use quorate_examination::{BackupService, Examined, Recovery};
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +21,9 @@ pub struct HostReport {
     /// If so, the operator's own account may be unable to read the client key.
     pub is_under_sudo: bool,
     pub members: Vec<HostMember>,
+    /// Under `kubectl quorate`, the members' pods take the place of this host.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pods: Vec<DownPod>,
     pub recovery: Option<Recovery>,
     pub backup_service: BackupService,
 }

@@ -84,6 +84,7 @@ fn audit() -> Audit {
             problem: None,
             is_agent_starting: false,
             two_clusters: None,
+            has_key_loss: false,
         })),
     }
 }

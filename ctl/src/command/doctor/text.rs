@@ -2,7 +2,7 @@
 //! each reason why checks could not run. `-v` adds the details and every check.
 
 use super::run::Diagnosis;
-use quorate_advice::{Call, Via};
+use quorate_advice::{Call, Management, Via};
 use quorate_cluster::findings::{
     Finding, Nature, Remedy, Report, Rule, Severity, has_unexamined_hosts,
 };
@@ -120,6 +120,7 @@ fn headline(diagnosis: &Diagnosis<'_>) -> String {
     let cluster = diagnosis.cluster;
     let Some(quorum) = cluster.reachability().headline() else {
         return match diagnosis.report.findings.iter().any(|it| it.nature == Nature::Cause) {
+            true if cluster.place().workload().is_some() => "no member's pod serves".into(),
             true => "this host's member does not serve, and no other was reached".into(),
             false => "the cluster could not be checked".into(),
         };
@@ -164,8 +165,12 @@ fn tally(report: &Report, is_verbose: bool) -> String {
 fn no_backup(diagnosis: &Diagnosis<'_>) -> Option<String> {
     diagnosis.report.not_applicable.iter().find(|it| it.rule == Rule::Backup)?;
     let place = diagnosis.cluster.place();
-    let is_here =
-        diagnosis.cluster.local_members().any(|local| local.is_meant) && place.via == Via::Shell;
+    let is_here = match place.workload() {
+        Some(workload) => workload.management == Management::StaticPods,
+        None => {
+            diagnosis.cluster.local_members().any(|local| local.is_meant) && place.via == Via::Shell
+        }
+    };
     let setup = Call::agent(["setup"]).as_root().line(place);
     Some(if is_here {
         format!("no backup is known here; `{setup}` schedules them")

@@ -8,6 +8,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use quorate_advice::{Place, Program, QUORATE, Step, Tool};
 use quorate_client::{Config, http_get};
+use quorate_installation::AgentPod;
 use tokio::process::Command;
 
 use super::{BackupStatus, Gap, GapKind};
@@ -24,13 +25,13 @@ const METRICS_TIMEOUT: Duration = Duration::from_secs(3);
 const STATUS_FILE: &str = "/run/quorate-backup-agent/status.json";
 const STATUS_FILE_VARIABLE: &str = "QUORATE_BACKUP_STATUS_FILE";
 
-/// Set in the agent's pod, which has no status file.
+/// Set in the agent's pod.
 const METRICS_ADDRESS_VARIABLE: &str = "QUORATE_BACKUP_METRICS_ADDRESS";
 
 /// Set by `kubectl quorate`, and in the pods of the Helm chart.
 const CHART_URL_VARIABLE: &str = "QUORATE_KUBECTL_BACKUP_URL";
 
-/// Why the chart's backup pod does not run, if `kubectl quorate` has found that it cannot start.
+/// Why the agent's pod does not run, if `kubectl quorate` has found that it cannot start.
 const CHART_FAILURE_VARIABLE: &str = "QUORATE_KUBECTL_BACKUP_FAILURE";
 
 /// A running agent rewrites its status file every 10 s.
@@ -80,7 +81,11 @@ impl BackupSource {
             Self::Page(url) => {
                 let page = http_get(&Config::default(), url, "/metrics", METRICS_TIMEOUT).await;
                 let page = page.map_err(|error| error.message())?;
-                Ok((parse_metrics(self.label(), &page.text())?, None))
+                let mut status = parse_metrics(self.label(), &page.text())?;
+                if status.is_agent_healthy == Some(false) {
+                    status.problem = unhealthy_because(url).await.or(status.problem);
+                }
+                Ok((status, None))
             }
             Self::Agent(command) => {
                 let mut command = command.clone();
@@ -117,10 +122,10 @@ pub(super) async fn look_up(
         let mut remedy = "Check that the backup agent is running.".to_owned();
         if let BackupSource::File(_) = source {
             remedy += " Only root can read the packaged agent's status file.";
-        } else if place.is_chart()
+        } else if place.workload().is_some()
             && let Some(command) = Step::ExplainBackups.line(place)
         {
-            remedy += &format!(" `{command}` shows its log.");
+            remedy += &format!(" `{command}` shows why.");
         }
         Gap::new(format!("cannot read the backup status from {}: {cause}", source.label()), remedy)
     })?;
@@ -142,6 +147,15 @@ pub(super) async fn look_up(
     }
 }
 
+/// The metrics have no room for the cause.
+async fn unhealthy_because(url: &str) -> Option<String> {
+    let base = url.trim_end_matches('/').trim_end_matches("/metrics");
+    let page = http_get(&Config::default(), base, "/health", METRICS_TIMEOUT).await.ok()?;
+    let health: serde_json::Value = serde_json::from_str(&page.text()).ok()?;
+    let reason = health["reason"].as_str().filter(|reason| !reason.is_empty())?;
+    Some(printable(reason.as_bytes()))
+}
+
 fn failing_pod(source: &BackupSource) -> Option<BackupStatus> {
     let reason = std::env::var(CHART_FAILURE_VARIABLE).ok()?;
     Some(BackupStatus {
@@ -151,6 +165,7 @@ fn failing_pod(source: &BackupSource) -> Option<BackupStatus> {
         problem: Some(format!("the agent's pod cannot run: {}", printable(reason.as_bytes()))),
         is_agent_starting: false,
         two_clusters: None,
+        has_key_loss: false,
     })
 }
 
@@ -162,11 +177,22 @@ fn local_agent() -> Option<BackupSource> {
     // If this user may not read the agent's directory, report the agent as unreadable, not as absent.
     let is_packaged = || !matches!(Path::new(STATUS_FILE).try_exists(), Ok(false));
     let path = named.map(PathBuf::from).or_else(|| is_packaged().then(|| STATUS_FILE.into()));
-    path.map(BackupSource::File).or_else(|| {
-        let address = std::env::var(METRICS_ADDRESS_VARIABLE).ok()?;
-        let address = address.trim().parse::<std::net::SocketAddr>().ok()?;
-        Some(BackupSource::Page(format!("http://{address}")))
-    })
+    let own_page = || metrics_page(&std::env::var(METRICS_ADDRESS_VARIABLE).ok()?);
+    path.map(BackupSource::File).or_else(own_page).or_else(agent_in_pod)
+}
+
+/// The DaemonSet's pod on this node. The manifests of earlier releases have no status file.
+fn agent_in_pod() -> Option<BackupSource> {
+    let pod = AgentPod::find()?;
+    match pod.variables.get(STATUS_FILE_VARIABLE) {
+        Some(file) => Some(BackupSource::File(pod.root.join(file.trim_start_matches('/')))),
+        None => metrics_page(pod.variables.get(METRICS_ADDRESS_VARIABLE)?),
+    }
+}
+
+fn metrics_page(address: &str) -> Option<BackupSource> {
+    let address = address.trim().parse::<std::net::SocketAddr>().ok()?;
+    Some(BackupSource::Page(format!("http://{address}")))
 }
 
 /// Derives another agent command for the same store from the profile's backup command: `AGENT backup now --store X …`
@@ -219,6 +245,7 @@ fn parse_status(
         problem,
         is_agent_starting,
         two_clusters,
+        has_key_loss: status.key_loss.is_some() && stopped_at.is_none(),
     };
     Ok((status, cluster))
 }
@@ -238,6 +265,7 @@ fn parse_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
     let problem = failed.map(|(_, job)| format!("the last {job} failed"));
     let is_agent_healthy = value("healthy").map(|flag| flag > 0.0 && problem.is_none());
     let is_agent_starting = value("starting").is_some_and(|flag| flag > 0.0);
+    let has_key_loss = value("key_loss").is_some_and(|flag| flag > 0.0);
     samples.next().ok_or("the page has no metrics of the backup agent")?;
     Ok(BackupStatus {
         source,
@@ -246,6 +274,7 @@ fn parse_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
         problem,
         is_agent_starting,
         two_clusters: None,
+        has_key_loss,
     })
 }
 
@@ -276,6 +305,7 @@ async fn run_check(source: String, command: &[String]) -> Result<BackupStatus, S
         problem: None,
         is_agent_starting: false,
         two_clusters: None,
+        has_key_loss: false,
     };
     if output.status.code() == Some(EXIT_NO_BACKUP) {
         return Ok(no_backup);
@@ -335,6 +365,10 @@ mod tests {
         let (empty, _) = parse_status(String::new(), r#"{"last_success_at":null}"#, at).unwrap();
         assert_eq!(empty.last_success, None);
         assert!(parse_status(String::new(), "{}", at).is_err());
+        let wiped = r#"{"last_success_at":null,"key_loss":"most keys are gone"}"#;
+        assert!(
+            parse_status(String::new(), wiped, at).unwrap().0.has_key_loss && !empty.has_key_loss
+        );
         let text =
             r#"{"last_success_at":null,"updated_at":"2026-06-01T00:00:00Z","starting":true}"#;
         let is_starting = |now| parse_status(String::new(), text, now).unwrap().0.is_agent_starting;

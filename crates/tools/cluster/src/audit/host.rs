@@ -55,7 +55,9 @@ pub(super) async fn follow(
     while let Ok(cluster) = snapshots.wait_for(is_polled).await.map(|found| found.clone()) {
         let began = Instant::now();
         let report = Box::pin(examine_host(&cluster, &config, scope)).await;
-        let is_faulty = report.recovery.is_some() || report.members.iter().any(has_fault);
+        let is_faulty = report.recovery.is_some()
+            || report.members.iter().any(has_fault)
+            || may_have_down_pods(&cluster);
         // A stopped member's whole WAL is read, which must not keep its disk busy.
         let pause =
             if is_faulty { (began.elapsed() * 20).clamp(PAUSE_WHILE_FAULTY, PAUSE) } else { PAUSE };
@@ -67,6 +69,13 @@ pub(super) async fn follow(
             () = sleep(pause) => {}
         }
     }
+}
+
+/// Without a connection, there are no sightings.
+fn may_have_down_pods(cluster: &ClusterSnapshot) -> bool {
+    let sightings = cluster.sightings();
+    cluster.place().workload().is_some()
+        && (sightings.is_empty() || sightings.iter().any(|(_, it)| *it == Sighting::Silent))
 }
 
 fn has_fault(local: &HostMember) -> bool {
@@ -91,6 +100,9 @@ async fn examine_host(cluster: &ClusterSnapshot, config: &Config, scope: HostSco
         let (cluster, config) = (cluster.clone(), config.clone());
         report =
             spawn_blocking(move || read_host(&cluster, &config, scope)).await.unwrap_or_default();
+    } else if may_have_down_pods(cluster) {
+        let response = spawn_blocking(quorate_client::relay::down_pods).await.ok().flatten();
+        report.pods = serde_json::from_slice(&response.unwrap_or_default()).unwrap_or_default();
     }
     join_all(report.members.iter_mut().map(|local| probe(cluster, config, local))).await;
     HostReport { basis: cluster.sightings(), ..report }
@@ -141,6 +153,7 @@ fn read_host(cluster: &ClusterSnapshot, config: &Config, scope: HostScope) -> Ho
         has_several_members: installed.len() > 1,
         is_under_sudo: std::env::var_os("SUDO_USER").is_some(),
         members,
+        pods: Vec::new(),
         recovery: is_related.then(Recovery::find).flatten(),
         backup_service: is_related.then(BackupService::find).unwrap_or_default(),
     }

@@ -420,6 +420,7 @@ fn age_of_the_last_backup() {
             problem: None,
             is_agent_starting: false,
             two_clusters: None,
+            has_key_loss: false,
         };
         found(|s| s.audit.backup.as_mut().unwrap().result = Ok(status))
     };

@@ -53,6 +53,9 @@ pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     };
     let is_recent = age.map(|age| age <= thresholds.backup_age);
     let (severity, title) = match (is_recent, is_agent_healthy) {
+        _ if status.has_key_loss => {
+            (Severity::Warning, "the cluster has lost most of its keys".to_owned())
+        }
         (Some(true), Some(true) | None) => return Verdict::Passed(fact),
         (Some(true), Some(false)) => {
             (Severity::Warning, format!("the backup agent is unhealthy; {fact}"))
@@ -87,7 +90,7 @@ fn service_down(cluster: &ClusterSnapshot) -> Finding {
 }
 
 fn show_cause(cluster: &ClusterSnapshot) -> &'static str {
-    if cluster.place().is_chart() {
+    if cluster.place().workload().is_some() {
         "show the cause"
     } else {
         "show the cause, on the agent's host"

@@ -3,6 +3,7 @@
 use super::consistency::with_data_caution;
 use super::coverage::{PASS_METRICS_URLS, names};
 use super::learners::learner_finding;
+use super::local::has_unlisted_pod;
 use super::recovery::{advise_checks, advise_recovery, peer_port};
 use super::{Finding, Rule, Severity, Thresholds, Topic, Verdict};
 use super::{step, two_clusters};
@@ -115,6 +116,9 @@ fn with_third_voter(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
             remedies,
             ..advise("Both must stay up until the learner has caught up and is promoted.")
         };
+    }
+    if has_unlisted_pod(snapshot) {
+        return advise("Both must stay up until the pod that is down has joined.").symptom();
     }
     let join = step::rejoin(snapshot, None, public_endpoint(snapshot));
     advise("Add a third member. Two voters are less available than one, because both must be up.")

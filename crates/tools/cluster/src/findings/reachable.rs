@@ -2,6 +2,7 @@
 
 use quorate_host::is_lookup_failure;
 
+use super::local::explains_endpoint;
 use super::outsiders::outsider;
 use super::recovery::{advise_checks, advise_recovery};
 use super::{Finding, Rule, Severity, Thresholds, Verdict};
@@ -74,13 +75,14 @@ fn reached_only_otherwise(snapshot: &ClusterSnapshot) -> Option<Finding> {
         .then(|| unresolved(Severity::Warning).subject("unresolved").evidence(reasons.join(", ")))
 }
 
-/// Whether the endpoint belongs to a member on this host, which is reported as not responding anyway.
+/// Whether the endpoint belongs to a member on this host or to a pod, which is reported as not responding anyway.
 fn has_own_finding(snapshot: &ClusterSnapshot, unmatched: &UnmatchedEndpoint) -> bool {
     let is_served_by = |member: &MemberSnapshot| {
         let local = snapshot.audit.ports.local_at(&member.peer_urls);
         local.is_some_and(|local| local.serves(&unmatched.endpoint))
     };
     snapshot.members.iter().any(|member| member.term.known().is_none() && is_served_by(member))
+        || (!snapshot.members.is_empty() && explains_endpoint(snapshot, &unmatched.endpoint))
 }
 
 /// `lines` describe the endpoints that do not respond.

@@ -5,7 +5,9 @@
 use super::quorum::{displaced_by, public_endpoint};
 use super::{Finding, Rule, Severity, Topic, step};
 use crate::agent_json::TwoClusters;
-use crate::model::{ClusterId, ClusterSnapshot, UnmatchedEndpoint, UnmatchedState, is_loopback};
+use crate::model::{
+    ClusterId, ClusterSnapshot, Reach, UnmatchedEndpoint, UnmatchedState, is_loopback,
+};
 use crate::text::printable;
 
 /// The backup agent's report, if it is about the cluster shown.
@@ -60,7 +62,14 @@ pub(super) fn finding(cluster: &ClusterSnapshot) -> Option<Finding> {
             public_endpoint(cluster),
         )
     };
-    let title = "two clusters accept writes: the old one is back after a recovery";
+    // The record of a recovery does not show that the old cluster serves. While the new one starts, the old one's last
+    // responses can still make it the cluster shown.
+    let is_only_recorded = reported.is_none() && successor_id.is_some();
+    let title = if is_only_recorded && cluster.reachability().quorum != Reach::Working {
+        "a recovery has replaced the cluster shown"
+    } else {
+        "two clusters accept writes: the old one is back after a recovery"
+    };
     let displaced = others.iter().filter_map(|other| displaced_by(cluster, other));
     let finding = Finding::new(Rule::OneCluster, Severity::Critical, title)
         .about(displaced.map(|member| member.id))

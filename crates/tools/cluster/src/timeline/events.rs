@@ -9,7 +9,7 @@ use crate::findings::Location;
 use crate::findings::Rule;
 use crate::model::{Alarm, MemberId};
 
-const EVENTS_MAX: usize = 2_000;
+pub const EVENTS_MAX: usize = 2_000;
 
 /// The end of a longer problem is a separate event, because its start is far down the list by then.
 const FLAP_MAX: SignedDuration = SignedDuration::from_mins(5);

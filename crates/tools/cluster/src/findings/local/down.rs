@@ -19,7 +19,7 @@ const LEFTOVER_AGE: SignedDuration = SignedDuration::from_hours(1);
 
 /// The IDs of the faults of a member whose log and files name no cause.
 const STOPPED: &str = "stopped";
-const UNKNOWN: &str = "unknown";
+pub(super) const UNKNOWN: &str = "unknown";
 
 pub(super) fn findings(cluster: &ClusterSnapshot, local: &HostMember) -> Vec<Finding> {
     let found = &local.examined;

@@ -7,7 +7,9 @@ use quorate_examination::{
 
 use crate::findings::step::{self, has_peers};
 use crate::findings::{Finding, Rule, Severity, Topic};
-use crate::model::{ClusterSnapshot, HostMember, MemberSnapshot, MemberState, Reach, is_loopback};
+use crate::model::{
+    ClusterSnapshot, HostMember, MemberId, MemberSnapshot, MemberState, Reach, is_loopback,
+};
 
 pub(super) const SEPARATE_CLUSTERS: &str = "separate-clusters";
 pub(super) const FOREIGN_PEERS: &str = "foreign-peers";
@@ -20,7 +22,16 @@ pub(super) fn label(name: &str) -> &str {
 
 /// A finding without advice. `id` is the kind of fault, and `title` follows the member's name.
 pub(super) fn about(local: &HostMember, id: &str, severity: Severity, title: &str) -> Finding {
-    let name = &local.examined.name;
+    about_named(&local.examined.name, local.id, id, severity, title)
+}
+
+pub(super) fn about_named(
+    name: &str,
+    member: Option<MemberId>,
+    id: &str,
+    severity: Severity,
+    title: &str,
+) -> Finding {
     let topic = match id {
         PEER_CERTIFICATE => Some(Topic::PeerCertificate),
         START_TIMEOUT | NO_PEERS | NOT_ACCEPTED => Some(Topic::WaitsForPeers),
@@ -31,7 +42,7 @@ pub(super) fn about(local: &HostMember, id: &str, severity: Severity, title: &st
         topic,
         ..Finding::new(Rule::LocalMember, severity, format!("{}{title}", label(name)))
     }
-    .about(local.id)
+    .about(member)
     .subject(format!("{name} {id}"))
 }
 

@@ -1,11 +1,14 @@
-//! Rule about this host: what its examination means for the cluster, and which steps follow.
+//! Rule about this host, or the members' pods: what the examination means for the cluster, and which steps follow.
 
 mod down;
 mod fix;
 mod peers;
+mod pod_replacement;
+mod pods;
 mod rule;
 mod running;
 #[cfg(test)]
 mod tests;
 
+pub(super) use pods::{explains_endpoint, has_unlisted_pod};
 pub(super) use rule::local_members;

@@ -2,7 +2,7 @@
 
 use quorate_examination::{Recovery, RecoveryKind, State};
 
-use super::{down, running};
+use super::{down, pods, running};
 use crate::findings::step;
 use crate::findings::{Finding, Nature, Rule, Severity, Thresholds, Verdict};
 use crate::model::{ClusterSnapshot, Gap, Reach};
@@ -11,6 +11,9 @@ pub(in crate::findings) fn local_members(cluster: &ClusterSnapshot, _: &Threshol
     let Some(host) = &cluster.audit.host else {
         return Verdict::NotApplicable("this host was not examined".into());
     };
+    if let Some(verdict) = pods::verdict(cluster) {
+        return verdict;
+    }
     let mut findings = Vec::from_iter(host.recovery.map(|found| unfinished(cluster, found)));
     let is_held = host.recovery.is_some_and(|recovery| recovery.holds_member);
     for local in cluster.local_members() {
