@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use bytes::Bytes;
 use quorate_client::{ClientError, EtcdError};
 use quorate_storage::StoppedError;
 
@@ -27,6 +28,14 @@ pub enum Error {
     FutureRevision { wanted: i64, newest: i64 },
     #[error("inconsistent data: {0}")]
     Inconsistent(&'static str),
+    #[error("cannot read the keys in {}: {reason}", path.display())]
+    KeyFile { path: PathBuf, reason: String },
+    #[error("cannot write {}: {source}", path.display())]
+    Export { path: PathBuf, source: io::Error },
+    #[error("the value of {} is hidden, so nothing was exported", .0.escape_ascii())]
+    Hidden(Bytes),
+    #[error("{} belongs to Kubernetes, whose objects cannot be renamed or copied in etcd", .0.escape_ascii())]
+    KubernetesKey(Bytes),
     #[error("cannot use the undo file {}: {source}", path.display())]
     Journal { path: PathBuf, source: io::Error },
     #[error(
@@ -59,6 +68,10 @@ impl Error {
             Self::File(error) if error.is_damaged() => Some("Use another snapshot or member."),
             Self::File(error) if error.is_not_found() => None,
             Self::File(error) => error.hint(),
+            Self::KeyFile { .. } => Some("The file must have the format of `etcdctl get -w json`."),
+            Self::KubernetesKey(_) => {
+                Some("An object contains its own name. Create the new one with kubectl.")
+            }
             Self::InUse(_) => Some("Read the live cluster instead, or stop the server first."),
             Self::Scratch(_) => Some("Set TMPDIR to a directory with enough free space."),
             Self::Cluster(error) if error.etcd() == Some(EtcdError::PermissionDenied) => {

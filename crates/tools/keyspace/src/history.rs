@@ -34,6 +34,8 @@ pub struct Event {
     pub kind: ChangeKind,
     /// For several keys, their longest common prefix.
     pub key: Bytes,
+    /// The key that changed first.
+    pub first_key: Bytes,
     /// The number of keys that the event covers.
     pub keys: u64,
     pub first_revision: i64,
@@ -105,9 +107,11 @@ impl Builder {
                 self.end_group();
             }
         }
+        let key = Bytes::copy_from_slice(change.key);
         let event = Event {
             kind: change.kind,
-            key: Bytes::copy_from_slice(change.key),
+            first_key: key.clone(),
+            key,
             keys: 1,
             first_revision: change.revision,
             last_revision: change.revision,

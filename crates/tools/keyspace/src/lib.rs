@@ -4,6 +4,7 @@
 //! - [`usage`] measures what takes the space.
 //! - [`diff`] compares two views.
 //! - [`history`] lists what happened to keys.
+//! - [`json`] exports keys to a file that opens as a view again.
 //! - [`restore`] writes keys from a view into a live cluster, without overwriting concurrent changes.
 //!
 //! Values are streamed or read on demand, so memory grows with the number of selected keys but not with their values.
@@ -13,6 +14,7 @@ mod entry;
 mod error;
 mod file;
 pub mod history;
+pub mod json;
 mod live;
 mod namespace;
 mod progress;

@@ -22,6 +22,16 @@ impl View {
         }
     }
 
+    /// See [`FileView::is_key_file`].
+    pub fn is_key_file(&self) -> bool {
+        matches!(self, Self::File(view) if view.is_key_file())
+    }
+
+    /// Whether it is a key file in which all values are empty, as after `etcdctl get --keys-only`.
+    pub(crate) fn lacks_values(&self) -> bool {
+        matches!(self, Self::File(view) if view.lacks_values)
+    }
+
     /// The same source at an earlier revision. Reading it fails if that revision has been compacted.
     pub fn at(&self, revision: i64) -> Result<Self> {
         if revision > self.revision() {
@@ -108,7 +118,7 @@ impl View {
     }
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }

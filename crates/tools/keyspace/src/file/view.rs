@@ -14,7 +14,7 @@ use quorate_storage::{StoppedError, StoppedMember};
 use tempfile::TempDir;
 
 use super::Row;
-use crate::{Error, Progress, Result, Unit};
+use crate::{Error, Progress, Result, Unit, json};
 
 /// Bytes scanned between two progress reports.
 const REPORT_EVERY: u64 = 1 << 20;
@@ -33,9 +33,12 @@ pub struct FileView {
     pub(crate) revision: i64,
     warnings: Vec<String>,
     cluster_id: Option<u64>,
+    is_key_file: bool,
+    /// Whether it is a key file in which all values are empty.
+    pub(crate) lacks_values: bool,
     /// Keeps a server from opening a bare database while it is read.
     _lock: Arc<FileLock>,
-    /// Holds the snapshot that a stopped member was exported to.
+    /// Holds the snapshot that a stopped member or a key file was converted to.
     export: Option<Arc<TempDir>>,
 }
 
@@ -43,15 +46,21 @@ impl FileView {
     /// The warning about a file without a checksum.
     pub const BARE_DATABASE: &str = "This is a bare database: it has no checksum, and lacks the writes that are only in the member's log.";
 
-    /// Opens a snapshot, a bare database, or the data directory of a stopped etcd or Quorate member. A directory is
+    /// Opens a snapshot, a bare database, a [key file](json), or the data directory of a stopped etcd or Quorate member. A directory is
     /// exported, with the committed part of its log, to a temporary file in `scratch`.
     ///
     /// This does not verify the checksum; see [`FileView::verify`].
     pub fn open(path: &Path, scratch: &Path) -> Result<Self> {
-        if path.is_dir() { Self::open_member(path, scratch) } else { Self::open_file(path) }
+        if path.is_dir() {
+            Self::open_member(path, scratch)
+        } else if json::is_json(path) {
+            Self::open_key_file(path, scratch)
+        } else {
+            Self::open_file(path)
+        }
     }
 
-    /// Like [`FileView::open`], for a path that is known to be a file.
+    /// Like [`FileView::open`], for a path that is known to be a snapshot or a database.
     pub fn open_file(path: &Path) -> Result<Self> {
         let lock = FileLock::try_take(path, Access::Shared)?;
         let lock = lock.ok_or_else(|| Error::InUse(path.to_owned()))?;
@@ -72,8 +81,26 @@ impl FileView {
             revision,
             warnings,
             cluster_id: None,
+            is_key_file: false,
+            lacks_values: false,
             _lock: Arc::new(lock),
             export: None,
+        })
+    }
+
+    fn open_key_file(path: &Path, scratch: &Path) -> Result<Self> {
+        let export = tempfile::Builder::new().prefix("quorate-keys-").tempdir_in(scratch);
+        let export = export.map_err(Error::Scratch)?;
+        let file = export.path().join("keys.db");
+        let converted = json::convert(path, &file, scratch)?;
+        Ok(Self {
+            revision: converted.revision,
+            warnings: converted.warnings,
+            cluster_id: converted.cluster_id,
+            is_key_file: true,
+            lacks_values: converted.lacks_values,
+            export: Some(Arc::new(export)),
+            ..Self::open_file(&file)?
         })
     }
 
@@ -109,7 +136,12 @@ impl FileView {
         self.revision
     }
 
-    /// A data directory records its cluster, but a snapshot does not.
+    /// Whether it has only the keys that someone chose to export, and not all keys of a cluster.
+    pub fn is_key_file(&self) -> bool {
+        self.is_key_file
+    }
+
+    /// A data directory and a key file record their cluster, but a snapshot does not.
     pub fn cluster_id(&self) -> Option<u64> {
         self.cluster_id
     }

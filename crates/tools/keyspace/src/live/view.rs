@@ -28,7 +28,8 @@ const LATEST: i64 = 0;
 pub struct LiveView {
     pub(crate) client: Client,
     pub(crate) revision: i64,
-    cluster_id: u64,
+    /// Of the response that pinned the revision.
+    pub(crate) header: pb::ResponseHeader,
     rate: u64,
     pacer: Pacer,
     is_best_effort: bool,
@@ -61,18 +62,30 @@ impl LiveView {
         view.scan_pages(&selection, visit).await.map(drop)
     }
 
+    /// Like [`LiveView::list_keys`], with the values.
+    pub async fn list_values(
+        client: &Client,
+        prefix: Bytes,
+        pacer: Pacer,
+        visit: impl FnMut(&[KeyValue], u64) -> ControlFlow<()> + Send,
+    ) -> Result<()> {
+        let selection = Selection::Prefix(prefix);
+        let view = Self { pacer, ..Self::best_effort(client, &selection).await? };
+        view.scan_pages(&selection, visit).await.map(drop)
+    }
+
     async fn open(client: &Client, selection: &Selection, is_best_effort: bool) -> Result<Self> {
         let mut view = Self {
             client: client.clone(),
             revision: 0,
-            cluster_id: 0,
+            header: pb::ResponseHeader::default(),
             rate: DEFAULT_RATE,
             pacer: Pacer::default(),
             is_best_effort,
             is_keys_only: false,
         };
-        let header = view.header(selection).await?;
-        (view.revision, view.cluster_id) = (header.revision, header.cluster_id);
+        view.header = view.header(selection).await?;
+        view.revision = view.header.revision;
         Ok(view)
     }
 
@@ -98,7 +111,7 @@ impl LiveView {
     }
 
     pub fn cluster_id(&self) -> u64 {
-        self.cluster_id
+        self.header.cluster_id
     }
 
     pub(crate) async fn entries(
@@ -135,7 +148,7 @@ impl LiveView {
         self.scan_pages(selection, visit_page).await
     }
 
-    async fn scan_pages(
+    pub(crate) async fn scan_pages(
         &self,
         selection: &Selection,
         mut visit: impl FnMut(&[KeyValue], u64) -> ControlFlow<()> + Send,

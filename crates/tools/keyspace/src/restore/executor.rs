@@ -181,7 +181,7 @@ impl<'a> Executor<'a> {
             ));
         }
         for position in failed {
-            self.resolve_failed_guard(steps[position], &records[position]).await?;
+            self.resolve_failed_guard(steps[position]).await?;
         }
         Ok(true)
     }
@@ -213,7 +213,10 @@ impl<'a> Executor<'a> {
         for index in unsettled(self.first_unsettled).take(self.batch_steps) {
             let record = journal.record(index)?;
             bytes += weight(&record);
-            if bytes > self.batch_bytes && !steps.is_empty() {
+            if bytes > self.batch_bytes
+                && !steps.is_empty()
+                && journal.group_of(index).start == index
+            {
                 break;
             }
             steps.push(index);
@@ -222,7 +225,7 @@ impl<'a> Executor<'a> {
         Ok((steps, records))
     }
 
-    /// Shrinks the batch or gives up on its only step, if that is what the error calls for. Returns any other error.
+    /// Shrinks the batch or gives up on its only group of steps, if that is what the error calls for. Returns any other error.
     fn on_error(&mut self, error: ClientError, steps: &[usize], records: &[Record]) -> Result<()> {
         let is_too_large = error.etcd() == Some(EtcdError::RequestTooLarge)
             || error.code() == Code::ResourceExhausted
@@ -237,14 +240,15 @@ impl<'a> Executor<'a> {
         if is_rejected {
             self.mark_not_applied(steps)?;
         }
-        match (error.etcd(), steps.len()) {
+        let group_size = self.journal.group_size();
+        match (error.etcd(), steps.len() / group_size) {
             (_, 1) if is_too_large => self.journal.mark(steps, Status::TooLarge, 0)?,
             _ if is_too_large => self.batch_bytes = records.iter().map(weight).sum::<usize>() / 2,
             (Some(EtcdError::LeaseNotFound), 1) => {
                 self.journal.mark(steps, Status::LeaseExpired, 0)?
             }
             (Some(EtcdError::TooManyOps | EtcdError::LeaseNotFound), count @ 2..) => {
-                self.batch_steps = count / 2;
+                self.batch_steps = count / 2 * group_size;
             }
             _ if is_rejected => return Err(error.into()),
             _ => {
@@ -256,18 +260,33 @@ impl<'a> Executor<'a> {
         Ok(())
     }
 
-    /// Marks the step as written if our own earlier transaction changed its key, and otherwise as a conflict.
-    async fn resolve_failed_guard(&mut self, step: usize, record: &Record) -> Result<()> {
-        if self.maybe_applied.contains(&step) {
+    /// Marks the step's group as written if our own earlier transaction changed its keys, and otherwise as a conflict.
+    async fn resolve_failed_guard(&mut self, step: usize) -> Result<()> {
+        if !is_unsettled(self.journal.status(step)) {
+            return Ok(());
+        }
+        let revision =
+            if self.maybe_applied.contains(&step) { self.applied_at(step).await? } else { None };
+        match revision {
+            Some(revision) => self.journal.mark(&[step], Status::Written, revision),
+            None => self.journal.mark(&[step], Status::Conflict, 0),
+        }
+    }
+
+    /// The revision of the write, if all keys of the step's group are as it would have left them.
+    async fn applied_at(&self, step: usize) -> Result<Option<i64>> {
+        let mut revision = i64::MAX;
+        for step in self.journal.group_of(step) {
+            let record = self.journal.record(step)?;
             let mut response = self.client.kv().get(record.key.clone()).await?;
             let current = response.kvs.pop().map(|kv| Entry::of(&kv));
-            if record.is_result(current.as_ref()) {
-                let now = response.header.unwrap_or_default().revision;
-                let revision = current.map_or(now, |entry| entry.mod_revision);
-                return self.journal.mark(&[step], Status::Written, revision);
+            if !record.is_result(current.as_ref()) {
+                return Ok(None);
             }
+            let now = response.header.unwrap_or_default().revision;
+            revision = revision.min(current.map_or(now, |entry| entry.mod_revision));
         }
-        self.journal.mark(&[step], Status::Conflict, 0)
+        Ok(Some(revision))
     }
 
     /// Confirms that this is the plan's cluster, and looks for deletions of the keys to create.
@@ -309,7 +328,8 @@ impl<'a> Executor<'a> {
 
     fn finish(mut self) -> Result<Outcome> {
         self.journal.sync()?;
-        for index in 0..self.journal.len() {
+        // A renamed key counts once.
+        for index in (0..self.journal.len()).step_by(self.journal.group_size()) {
             let reason = match self.journal.status(index) {
                 Status::Written => {
                     self.outcome.written += 1;

@@ -14,6 +14,8 @@ use quorate_proto::mvccpb::KeyValue;
 use crate::Entry;
 
 pub(super) const MAGIC: &[u8] = b"quorate undo file, version 1\n";
+/// Starts the file of a rename, whose steps are pairs. A release that would write them separately must reject it.
+pub(super) const MAGIC_PAIRED: &[u8] = b"quorate undo file, version 2\n";
 /// The length and the checksum, both little-endian.
 const HEADER_BYTES: u64 = 8;
 

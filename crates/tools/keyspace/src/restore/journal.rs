@@ -4,8 +4,10 @@
 //! plan to be complete, then a mark for each change of a step's status. A step's guard is the
 //! modification revision that its key must still have when it is written.
 
+use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use futures::{StreamExt, stream};
@@ -13,7 +15,9 @@ use quorate_files::OwnerOnly;
 use quorate_proto::mvccpb::KeyValue;
 
 use super::Plan;
-use super::frame::{Frame, MAGIC, Mark, Record, Seal, Status, has_damaged_length, invalid};
+use super::frame::{
+    Frame, MAGIC, MAGIC_PAIRED, Mark, Record, Seal, Status, has_damaged_length, invalid,
+};
 use super::plan::Values;
 use crate::{Error, LiveView, Progress, Result, Unit};
 
@@ -29,6 +33,8 @@ pub struct Journal {
     length: u64,
     seal: Seal,
     is_undone: bool,
+    /// See `Plan::is_paired`.
+    is_paired: bool,
     steps: Vec<StepState>,
 }
 
@@ -56,7 +62,8 @@ impl Journal {
     }
 
     async fn fill(&mut self, plan: &Plan, progress: &Progress) -> Result<()> {
-        self.append(MAGIC)?;
+        self.is_paired = plan.is_paired;
+        self.append(if plan.is_paired { MAGIC_PAIRED } else { MAGIC })?;
         let records = stream::iter(0..plan.steps.len()).map(|index| record_of(plan, index));
         let (mut records, mut conflicts) = (records.buffered(CONCURRENT_READS), Vec::new());
         while let Some(record) = records.next().await {
@@ -105,6 +112,7 @@ impl Journal {
             length: 0,
             seal: Seal::default(),
             is_undone: false,
+            is_paired: false,
             steps: Vec::new(),
         })
     }
@@ -113,9 +121,10 @@ impl Journal {
         let (size, mut input) =
             (self.file.metadata()?.len(), BufReader::new(self.file.try_clone()?));
         let mut magic = [0; MAGIC.len()];
-        if input.read_exact(&mut magic).is_err() || magic != MAGIC {
+        if input.read_exact(&mut magic).is_err() || (magic != MAGIC && magic != MAGIC_PAIRED) {
             return Err(invalid("it was not written by restore-keys, or by a newer release"));
         }
+        self.is_paired = magic == MAGIC_PAIRED;
         self.length = MAGIC.len() as u64;
         while let Some((frame, length)) = Frame::read(&mut input, size - self.length)? {
             if frame.record.is_some() {
@@ -149,9 +158,29 @@ impl Journal {
         &self.path
     }
 
+    /// Whether any step has, or may have, changed the cluster.
+    pub fn has_written(&self) -> bool {
+        (0..self.len()).any(|index| matches!(self.status(index), Status::Written | Status::InDoubt))
+    }
+
     /// The number of steps that [`super::execute`] would still attempt.
     pub fn remaining(&self) -> usize {
         self.steps.iter().filter(|step| step.status.is_remaining()).count()
+    }
+
+    pub fn is_rename(&self) -> bool {
+        self.is_paired
+    }
+
+    /// How many consecutive steps are written together or not at all.
+    pub(super) fn group_size(&self) -> usize {
+        if self.is_paired { 2 } else { 1 }
+    }
+
+    /// The steps that are written together with this one, including itself.
+    pub(super) fn group_of(&self, index: usize) -> Range<usize> {
+        let start = index - index % self.group_size();
+        start..start + self.group_size()
     }
 
     pub(super) fn check_not_undone(&self) -> Result<()> {
@@ -207,9 +236,10 @@ impl Journal {
         read().map_err(failed(&self.path))
     }
 
-    /// Records the progress of steps. It is durable after the next [`Journal::sync`].
+    /// Records the progress of steps, and of the rest of their groups. It is durable after the next [`Journal::sync`].
     pub(super) fn mark(&mut self, steps: &[usize], status: Status, revision: i64) -> Result<()> {
-        let steps = steps.iter().map(|index| *index as u64).collect();
+        let steps = steps.iter().flat_map(|index| self.group_of(*index));
+        let steps = Vec::from_iter(steps.map(|index| index as u64).collect::<BTreeSet<_>>());
         let mark = Mark { steps, status: status.into(), revision };
         self.apply(&mark).map_err(failed(&self.path))?;
         self.append(&Frame { mark: Some(mark), ..Frame::default() }.to_bytes())

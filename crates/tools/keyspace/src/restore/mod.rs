@@ -7,20 +7,25 @@
 //!    Each write succeeds only if its key is still as the plan saw it.
 //!
 //! To resume, execute the journal again. To undo, [`Plan::undo`] turns the journal into a new plan.
+//! [`Plan::transfer`] plans to delete, copy or rename live keys instead.
 
 mod executor;
 mod frame;
 mod journal;
+mod key_file;
 mod kubernetes;
 mod plan;
 mod quota;
 mod review;
 mod run;
 mod transaction;
+mod transfer;
 mod undo;
 
 pub use executor::Outcome;
 pub use journal::Journal;
+pub use kubernetes::collector::INTERIM_LEADER;
 pub use plan::{Action, LeasePolicy, Options, Plan, SkipReason, Step};
 pub use review::{Finding, Review, Safeguards};
 pub use run::execute;
+pub use transfer::{NewPrefix, OldNames, Transfer};

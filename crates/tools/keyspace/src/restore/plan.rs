@@ -42,6 +42,10 @@ pub struct Plan {
     pub skipped: Vec<(Bytes, SkipReason)>,
     /// The number of keys that are already as wanted.
     pub unchanged: u64,
+    /// Whether it renames keys. Steps 0 and 1, 2 and 3 and so on are then written together or not at all.
+    pub(super) is_paired: bool,
+    /// The names that a rename, or its undo, is meant to free.
+    pub(super) old_names: Option<Selection>,
     pub(super) values: Values,
 }
 
@@ -89,6 +93,12 @@ pub enum SkipReason {
     TooLarge,
     /// An undo would delete this Kubernetes namespace, and orphan the objects that controllers have written since.
     Namespace,
+    /// The key that a copy or a rename would create exists already.
+    NameTaken,
+    /// It is one name of a renamed key, and the other name cannot be reverted.
+    OtherName,
+    /// It has a value, and the source is a key file without values.
+    NoValue,
 }
 
 impl SkipReason {
@@ -102,6 +112,9 @@ impl SkipReason {
             Self::ForeignLease => "whose lease may be of another cluster (see --leases detach)",
             Self::OtherOwner => "that a running client now holds with its own lease",
             Self::Conflict => "that another client has changed meanwhile",
+            Self::NoValue => "whose value the file lacks (export it without --keys-only)",
+            Self::NameTaken => "whose new name is taken",
+            Self::OtherName => "whose other name in the rename cannot be reverted",
             Self::Namespace => {
                 "of a Kubernetes namespace (remove it with `kubectl delete namespace`)"
             }
@@ -132,6 +145,10 @@ impl Plan {
         progress: &Progress,
     ) -> Result<Self> {
         let wanted = source.entries(selection, progress).await?;
+        // A key file says nothing about other keys, so an import need not read them.
+        let listed = (source.is_key_file() && !options.delete_extra)
+            .then(|| Selection::Keys(wanted.iter().map(|entry| entry.key.clone()).collect()));
+        let selection = listed.as_ref().unwrap_or(selection);
         let target = LiveView::pin(client, selection).await?;
         let current = target.entries(selection, progress).await?;
         let is_same_cluster = options.source_cluster == Some(target.cluster_id());
@@ -159,6 +176,11 @@ impl Plan {
                     continue;
                 }
                 _ if current_lease != 0 && current_lease != lease => Some(SkipReason::OtherOwner),
+                (Some(_), Some(now))
+                    if !options.overwrite && source.lacks_values() && now.size > 0 =>
+                {
+                    Some(SkipReason::NoValue)
+                }
                 (Some(_), Some(_)) if !options.overwrite => Some(SkipReason::Changed),
                 (None, _) if !options.delete_extra => Some(SkipReason::Extra),
                 _ if lease == 0 => None,
@@ -182,7 +204,15 @@ impl Plan {
     }
 
     pub(super) fn empty(target: LiveView, values: Values) -> Self {
-        Self { target, steps: Vec::new(), skipped: Vec::new(), unchanged: 0, values }
+        Self {
+            target,
+            steps: Vec::new(),
+            skipped: Vec::new(),
+            unchanged: 0,
+            is_paired: false,
+            old_names: None,
+            values,
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use quorate_kubernetes::EncryptionConfig;
 
 use super::kubernetes::{Registry, Writes, addresses, collector, decode};
 use super::plan::Values;
-use super::{Journal, Plan};
+use super::{Journal, Plan, key_file};
 use crate::{Namespace, Progress, Result, Selection, View};
 
 /// The operator's settings for the checks before and after the writes.
@@ -73,6 +73,8 @@ pub struct Review {
     pub warnings: Vec<Finding>,
     /// Keys to create whose recent history has been compacted. Another client may have created and deleted them.
     pub unverifiable: Vec<Bytes>,
+    /// The holder of kube-controller-manager's leader lease, if a blocker demands its restart.
+    pub leader_to_restart: Option<String>,
 }
 
 impl Plan {
@@ -96,12 +98,17 @@ impl Plan {
                 return Ok(review);
             }
         }
+        if let Values::View(source) = &self.values
+            && source.is_key_file()
+        {
+            key_file::check(source, &self.steps, &mut review).await?;
+        }
         let mut ranks = HashMap::new();
         for registry in Registry::find(Writes::Planned(self), &self.target, encryption).await? {
             Box::pin(review.check(&registry, safeguards)).await?;
             ranks.extend(collector::ranks(&registry));
         }
-        if !ranks.is_empty() {
+        if !ranks.is_empty() && !self.is_paired {
             let mut order = Vec::from_iter(0..self.steps.len());
             // Unranked steps go last, except for namespaces that have the rank `usize::MAX`.
             order.sort_by_key(|step| ranks.get(step).copied().unwrap_or(usize::MAX - 1));
@@ -133,6 +140,12 @@ impl Journal {
 }
 
 impl Review {
+    /// If a restart of the controller manager is the only blocker, removes that, and returns it with the lease's holder.
+    pub fn take_restart(&mut self) -> Option<(String, Finding)> {
+        let holder = self.leader_to_restart.take().filter(|_| self.blockers.len() == 1)?;
+        Some((holder, self.blockers.pop()?))
+    }
+
     /// Checks the objects to restore under one API server's key prefix, which `registry` holds.
     async fn check(&mut self, registry: &Registry, safeguards: &Safeguards) -> Result<()> {
         for item in &registry.items {

@@ -52,8 +52,12 @@ impl Plan {
         let entries = target.entries(&selection, progress).await?;
         let (mut steps, mut indexes, mut skipped, mut unchanged) = (vec![], vec![], vec![], 0);
         let mut leases = Leases::new(client);
+        let mut created = BTreeSet::new();
         for index in sent {
             let record = journal.record(index)?;
+            if journal.is_rename() && record.before.is_none() {
+                created.insert(Bytes::copy_from_slice(&record.key));
+            }
             let position = entries.binary_search_by(|entry| entry.key.cmp(&record.key));
             let current = position.ok().map(|position| entries[position].clone());
             let wanted = record.before.as_ref().map(Entry::of);
@@ -80,10 +84,27 @@ impl Plan {
                 }
             }
         }
+        let is_paired = journal.is_rename();
         let values = Values::Journal(journal, indexes);
-        let plan = Self { steps, skipped, unchanged, ..Self::empty(target, values) };
+        let mut plan = Self { steps, skipped, unchanged, is_paired, ..Self::empty(target, values) };
+        plan.old_names = is_paired.then_some(Selection::Keys(created));
+        plan.skip_incomplete_pairs();
         check_room(client, plan.added_bytes()).await?;
         Ok(plan)
+    }
+
+    /// Half the undo of a rename could delete the new key without restoring the old one.
+    fn skip_incomplete_pairs(&mut self) {
+        let Values::Journal(journal, indexes) = &mut self.values else { return };
+        let planned = std::mem::take(indexes);
+        for (step, index) in std::mem::take(&mut self.steps).into_iter().zip(&planned) {
+            if journal.group_of(*index).all(|other| planned.binary_search(&other).is_ok()) {
+                self.steps.push(step);
+                indexes.push(*index);
+            } else {
+                self.skipped.push((step.key, SkipReason::OtherName));
+            }
+        }
     }
 
     /// Like [`Journal::unverifiable_creations`], for an undo that is about to be saved.

@@ -21,6 +21,10 @@ use crate::{Error, Progress, Result, Selection, View};
 const OWNER_DEPTH_MAX: usize = 8;
 const LEADER_LEASE: &str = "leases/kube-system/kube-controller-manager";
 
+/// Making this the lease's holder restarts the leader. It can no longer renew the lease, and exits at its renew deadline. That is
+/// shorter than the lease's duration, for which every other candidate waits (`tools/leaderelection` in client-go).
+pub const INTERIM_LEADER: &str = "quorate-restore-keys";
+
 /// Pairs of step index and rank. If lower ranks are written first, controllers do not delete or
 /// duplicate the restored objects.
 pub fn ranks(registry: &Registry) -> Vec<(usize, usize)> {
@@ -83,7 +87,11 @@ pub async fn check(registry: &Registry, is_restarted: bool, review: &mut Review)
         ));
     }
     if !at_risk.is_empty() && !is_restarted {
-        review.blockers.extend(restart_blocker(registry, at_risk).await?);
+        let leader = leader_at(registry, registry.live.revision).await?;
+        if let Some(blocker) = restart_blocker(registry, leader.as_deref(), at_risk).await? {
+            review.blockers.push(blocker);
+            review.leader_to_restart = leader;
+        }
     }
     Ok(())
 }
@@ -207,15 +215,25 @@ impl LiveOwners {
 
 /// The finding that demands a restart of the controller manager. `None` if its current leader took
 /// over after the last deletion of `keys`.
-async fn restart_blocker(registry: &Registry, keys: BTreeSet<Bytes>) -> Result<Option<Finding>> {
-    let (place, next_step) = match leader_at(registry, registry.live.revision).await? {
+async fn restart_blocker(
+    registry: &Registry,
+    leader: Option<&str>,
+    keys: BTreeSet<Bytes>,
+) -> Result<Option<Finding>> {
+    let (place, next_step) = match leader {
+        Some(INTERIM_LEADER) => {
+            return Ok(Some(Finding::new(
+                "kube-controller-manager has been restarted, but has no new leader yet",
+                "Try again once it runs. If you have stopped it on every host, add --controllers-restarted.",
+            )));
+        }
         None => (
             "every control plane host".to_owned(),
             "Then add --controllers-restarted, because there is no readable leader lease that would show the restart.",
         ),
         Some(leader) => {
             let (before, live) = (
-                revision_before_leader(registry, &leader).await?,
+                revision_before_leader(registry, leader).await?,
                 View::Live(registry.live.clone()),
             );
             let next_step = match before {

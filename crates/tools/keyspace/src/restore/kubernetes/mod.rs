@@ -4,4 +4,4 @@ pub(super) mod addresses;
 pub(super) mod collector;
 mod registry;
 
-pub(super) use registry::{Item, Registry, Writes, decode};
+pub(super) use registry::{Item, Registry, Writes, decode, root_in_use};

@@ -211,7 +211,7 @@ async fn roots(
 
 /// The prefix of `key` under which an API server stores its objects. It is recognised by the
 /// namespace `kube-system`, which every API server creates.
-async fn root_in_use(key: &str, live: &LiveView) -> Result<Option<String>> {
+pub async fn root_in_use(key: &str, live: &LiveView) -> Result<Option<String>> {
     for (end, _) in key.match_indices('/') {
         let root = &key[..=end];
         match live.get(&format!("{root}namespaces/kube-system").into()).await {

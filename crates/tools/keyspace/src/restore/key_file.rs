@@ -1,0 +1,58 @@
+//! The checks of a restore from a key file, which may lack keys and values that the cluster had.
+
+use bytes::Bytes;
+
+use super::review::name_keys;
+use super::{Action, Finding, Review, Step};
+use crate::{Entry, Progress, Result, Selection, View};
+
+pub(super) async fn check(source: &View, steps: &[Step], review: &mut Review) -> Result<()> {
+    let empties = |step: &&Step| {
+        step.action() == Action::Overwrite && step.current.as_ref().is_some_and(|now| now.size > 0)
+    };
+    let emptied = Vec::from_iter(steps.iter().filter(empties).map(|step| step.key.clone()));
+    if source.lacks_values() && !emptied.is_empty() {
+        review.blockers.push(Finding::new(
+            format!(
+                "all values in the file are empty, so this would erase the value of {}",
+                name_keys(&emptied)
+            ),
+            "Export the keys again without --keys-only.",
+        ));
+    }
+    let deletions = steps.iter().filter(|step| step.action() == Action::Delete);
+    let mut deleted = Vec::from_iter(deletions.map(|step| step.key.clone()));
+    if deleted.is_empty() {
+        return Ok(());
+    }
+    let exported = source.entries(&Selection::Prefix(Bytes::new()), &Progress::default()).await?;
+    let prefix = common_prefix(&exported);
+    deleted.retain(|key| prefix.is_none_or(|prefix| !key.starts_with(prefix)));
+    match prefix {
+        None => review.blockers.push(Finding::new(
+            "the file has no keys, so --delete-extra would delete all selected keys",
+            "Check the file.",
+        )),
+        Some(prefix) if !deleted.is_empty() => {
+            let prefix = prefix.escape_ascii();
+            review.blockers.push(Finding::new(
+                format!("the file has only keys under {prefix}, but --delete-extra would also delete {}", name_keys(&deleted)),
+                format!("Select no more than {prefix}."),
+            ));
+        }
+        // The file does not record what was selected, so it may still lack parts of this prefix.
+        Some(_) => review.warnings.push(Finding::new(
+            "the file has only the keys that were exported, and --delete-extra deletes all other selected keys",
+            "Select no more than the exported prefix.",
+        )),
+    }
+    Ok(())
+}
+
+/// What all of these ordered keys start with, up to its last slash if it has one.
+fn common_prefix(entries: &[Entry]) -> Option<&[u8]> {
+    let first = &entries.first()?.key;
+    let length = first.iter().zip(&entries.last()?.key).take_while(|(a, b)| a == b).count();
+    let slash = first[..length].iter().rposition(|byte| *byte == b'/');
+    Some(&first[..slash.map_or(length, |slash| slash + 1)])
+}
