@@ -28,6 +28,12 @@ impl RouteError {
             Self::UnknownTool => {
                 format!("use one of {}", Tool::ALL.map(Tool::released_name).join(", "))
             }
+            Self::UnknownCommand(word) if word == "import" => format!(
+                "to import keys from JSON, run `{QUORATE} restore-keys --all-keys --from-file FILE`. To add a snapshot to the store, run `{QUORATE} backup import`"
+            ),
+            Self::UnknownCommand(word) if word == "export" => format!(
+                "to export keys as JSON, run `{QUORATE} ctl get --prefix PREFIX -w json`. For Kubernetes manifests, run `{QUORATE} backup export`"
+            ),
             Self::UnknownCommand(word) => match tree::similar(word).as_slice() {
                 [] => format!("`{QUORATE} -h` lists the commands"),
                 commands => format!("did you mean `{}`?", commands.join("` or `")),

@@ -26,7 +26,7 @@ pub struct Arguments {
     pub executable: Executable,
     pub kubectl: Kubectl,
     pub selection: Selection,
-    /// For the temporary pod that reads a node's files.
+    /// For the agent that `backup setup` installs, or else for the temporary pod that reads a node's files.
     pub image: Option<String>,
     /// Passed on unchanged.
     pub tool: Vec<OsString>,
@@ -39,6 +39,7 @@ impl Arguments {
         let (mut parsed, mut words) = (Self::default(), words.into_iter());
         // Whether the previous argument is a flag of the tool that still needs its value.
         let mut awaits_value = false;
+        let mut is_ctl = false;
         while let Some(word) = words.next() {
             let text = word.to_string_lossy().into_owned();
             if text == "--" {
@@ -55,9 +56,18 @@ impl Arguments {
                     parsed.selection.target = Some(text);
                     continue;
                 }
+                // These commands of `quorate` are what the plugin does anyway.
+                if parsed.operand_indexes.is_empty() && is_among("ctl dashboard", &text) {
+                    is_ctl = text == "ctl";
+                    continue;
+                }
                 parsed.operand_indexes.push(parsed.tool.len());
             }
             parsed.tool.push(word);
+        }
+        if is_ctl && parsed.command().is_none() {
+            parsed.tool = vec!["help".into()];
+            parsed.operand_indexes.push(0);
         }
         Ok(parsed)
     }
@@ -73,6 +83,9 @@ impl Arguments {
         // These go to kubectl only before the target and all of the tool's arguments.
         let is_early = self.tool.is_empty() && self.selection.target.is_none();
         match name {
+            "-n" | "--namespace" if self.selects_objects() => {
+                self.tool.extend(["--namespace".into(), value()?.into()]);
+            }
             "-n" | "--namespace" => self.kubectl.namespace = Some(value()?),
             "-A" | "--all-namespaces" => self.selection.all_namespaces = attached != Some("false"),
             "-l" if self.command() == Some("elect") => return Ok(false),
@@ -94,6 +107,15 @@ impl Arguments {
             _ => return Ok(false),
         }
         Ok(true)
+    }
+
+    /// Whether the command so far takes `--namespace` to select Kubernetes objects.
+    fn selects_objects(&self) -> bool {
+        match self.command() {
+            Some("history" | "restore-keys") => true,
+            Some("backup") => matches!(self.subcommand(), Some("keys" | "get" | "diff" | "export")),
+            _ => false,
+        }
     }
 
     /// The tool's command. Without a command, the plugin opens the dashboard.
@@ -121,6 +143,13 @@ impl Arguments {
     pub fn has(&self, flag: &str) -> bool {
         let words = self.tool.iter().filter_map(|word| word.to_str());
         words.take_while(|word| *word != "--").any(|word| word.split('=').next() == Some(flag))
+    }
+
+    /// The value that the user gave this flag of the tool.
+    pub fn value(&self, flag: &str) -> Option<&str> {
+        let mut words = self.tool.iter().filter_map(|word| word.to_str());
+        let (_, attached) = words.by_ref().map(split).find(|(name, _)| *name == flag)?;
+        attached.or_else(|| words.next())
     }
 
     pub fn wants_help(&self) -> bool {
@@ -178,6 +207,9 @@ mod tests {
             ("--user admin sts/a --user root du", "--user=admin", "--user root du"),
             ("--user root:secret du", "", "--user=root:secret du"),
             ("-l app=etcd elect -l name", "", "elect -l name"),
+            ("-n db ctl get /a", "--namespace=db", "get /a"),
+            ("-n db restore-keys -n shop", "--namespace=db", "restore-keys --namespace shop"),
+            ("backup status -n db", "--namespace=db", "backup status"),
             ("lock a -- echo -n --context", "", "lock a -- echo -n --context"),
         ] {
             let parsed = parse(line);

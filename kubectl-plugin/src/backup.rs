@@ -18,8 +18,8 @@ use crate::session::Session;
 pub fn file(arguments: &Arguments) -> Result<&Path> {
     match (arguments.operand(1).map(Path::new), arguments.operand(2)) {
         (Some(file), None) if !file.exists() || file.is_file() => Ok(file),
-        _ => Err(Error::new("backup needs the name of one regular file")
-            .hint("for example: kubectl quorate backup etcd.db")),
+        _ => Err(Error::new("backup needs a command, or the name of one regular file")
+            .hint("for example: kubectl quorate backup status, or kubectl quorate backup etcd.db")),
     }
 }
 

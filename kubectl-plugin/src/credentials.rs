@@ -206,11 +206,9 @@ impl Search<'_> {
 /// not needed. If all are in Secrets or ConfigMaps, [`Search::tls_files`] checks the contents and may choose others.
 pub fn tls_paths(pod: &Pod, settings: &Settings) -> Vec<(&'static str, String)> {
     let ca = ["cacert", "trusted-ca-file", "cert-file"].iter().find_map(|flag| settings.get(flag));
-    let annotations = &pod.json["metadata"]["annotations"];
-    let is_kubeadm = annotations["kubeadm.kubernetes.io/etcd.advertise-client-urls"].is_string();
     // With a trusted CA, etcd requires client certificates even without --client-cert-auth.
     let pair = match settings.get("trusted-ca-file") {
-        Some(ca) if is_kubeadm => {
+        Some(ca) if pod.is_kubeadms() => {
             Some(["crt", "key"].map(|end| sibling(ca, &format!("healthcheck-client.{end}"))))
         }
         None if settings.get("cert").is_none() => None,

@@ -9,8 +9,10 @@ use quorate_advice::{Workload, shell};
 use crate::error::{Error, Result};
 use crate::kubectl::{Kubectl, items};
 use crate::pod::Pod;
+use crate::settings::Settings;
+use crate::volumes::Objects;
 
-/// Tells the tools where the chart's backup agent serves its metrics.
+/// Tells the tools where the backup agent serves its metrics.
 pub const BACKUP_URL_VARIABLE: &str = "QUORATE_KUBECTL_BACKUP_URL";
 
 /// The member pods of one workload.
@@ -34,25 +36,39 @@ impl Cluster {
         })
     }
 
-    /// Read from the members' sidecars, so that it is known even while the agent has no pod.
-    pub fn backup_url(&self) -> Option<&str> {
+    pub fn is_kubeadm(&self) -> bool {
+        self.kind == "static" && self.pods.iter().all(Pod::is_kubeadms)
+    }
+
+    /// The chart's is read from the members' sidecars, so that it is known even while the agent has no pod.
+    pub fn backup_url(&self) -> Option<String> {
+        if self.kind == "static" {
+            let settings = Settings::of(self.backup_agent.as_ref()?, &Objects::default());
+            let (_, port) =
+                settings.variable("QUORATE_BACKUP_METRICS_ADDRESS")?.rsplit_once(':')?;
+            // The relay leads this name to whichever pod runs.
+            return Some(format!("http://quorate-backup-agent:{port}"));
+        }
         let sidecars = self.pods.iter().flat_map(|pod| items(&pod.json["spec"]["initContainers"]));
         let mut variables = sidecars.flat_map(|sidecar| items(&sidecar["env"]));
-        variables.find(|variable| variable["name"] == BACKUP_URL_VARIABLE)?["value"].as_str()
+        variables.find(|variable| variable["name"] == BACKUP_URL_VARIABLE)?["value"]
+            .as_str()
+            .map(str::to_owned)
     }
 
     /// The start of a command for this cluster, to be printed. It omits flags that hold secrets.
     pub fn command(&self, kubectl: &Kubectl) -> String {
+        shell::join(&self.workload(kubectl).words())
+    }
+
+    pub fn workload(&self, kubectl: &Kubectl) -> Workload {
         let flags = kubectl.flags.iter().filter(|flag| !flag.starts_with("--token="));
         let kind = if self.kind == "statefulset" { "sts" } else { &self.kind };
-        let workload = Workload::new(
-            flags.cloned().collect(),
-            &self.namespace,
-            kind,
-            &self.name,
-            self.is_chart(),
-        );
-        shell::join(&workload.words())
+        Workload::new(flags.cloned().collect(), &self.namespace, kind, &self.name, self.is_chart())
+    }
+
+    fn announce(&self) {
+        eprintln!("Using {}/{} in namespace {}.", self.kind, self.name, self.namespace);
     }
 
     /// Whether `KIND/NAME` is the workload or one of its pods.
@@ -70,13 +86,15 @@ impl Cluster {
 }
 
 /// How the user selects the cluster, apart from its namespace.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
     pub all_namespaces: bool,
     /// A label selector that at least one of its pods matches.
     pub selector: Option<String>,
     /// `KIND/NAME`.
     pub target: Option<String>,
+    /// For a command that needs a backup agent: if some clusters have one, the others do not count.
+    pub prefers_agent: bool,
 }
 
 /// The clusters in a list of pods.
@@ -87,7 +105,10 @@ pub fn clusters(list: &Value) -> Vec<Cluster> {
     }
     let cluster = |((namespace, (kind, name)), pods): (_, Vec<Pod>)| {
         let agents = items(&list["items"]).filter_map(|json| Pod::backup_agent(json, &pods[0]));
-        let backup_agent = agents.max_by_key(Pod::is_running);
+        // A standby reports the active agent's problems too. The same pod is chosen each time, because it has the undo files.
+        let backup_agent = agents.min_by_key(|pod| {
+            (!pod.is_reachable(), !pod.is_running(), !pod.is_ready(), pod.name.clone())
+        });
         Cluster { namespace, kind, name, pods, backup_agent }
     };
     groups.into_iter().map(cluster).collect()
@@ -114,12 +135,21 @@ pub async fn select(kubectl: &Kubectl, wanted: &Selection, is_read_only: bool) -
         [] => Err(not_found(kubectl, wanted, is_elsewhere || wanted.all_namespaces)),
         [only] if !is_elsewhere => Ok(only.clone()),
         [only] if is_read_only => {
-            eprintln!("Using {}/{} in namespace {}.", only.kind, only.name, only.namespace);
+            only.announce();
             Ok(only.clone())
         }
         [_] => Err(choices("the only etcd cluster is in another namespace", &found, kubectl)),
         _ => Err(choices(&format!("found {} etcd clusters", found.len()), &found, kubectl)),
     }
+}
+
+/// The etcd of the Kubernetes cluster itself, if it runs in pods and the user has selected no other.
+pub async fn control_plane(kubectl: &Kubectl, wanted: &Selection) -> Option<Cluster> {
+    if kubectl.namespace.is_some() || *wanted != Selection::default() {
+        return None;
+    }
+    let found = search(&kubectl.in_namespace("kube-system"), wanted, false).await.ok()?;
+    found.into_iter().find(|cluster| cluster.kind == "static").inspect(Cluster::announce)
 }
 
 async fn search(kubectl: &Kubectl, wanted: &Selection, everywhere: bool) -> Result<Vec<Cluster>> {
@@ -134,6 +164,9 @@ async fn search(kubectl: &Kubectl, wanted: &Selection, everywhere: bool) -> Resu
         found.retain(|cluster| matching.contains(cluster));
     }
     found.retain(|cluster| wanted.target.as_ref().is_none_or(|target| cluster.is_named(target)));
+    if wanted.prefers_agent && found.iter().any(|cluster| cluster.backup_agent.is_some()) {
+        found.retain(|cluster| cluster.backup_agent.is_some());
+    }
     Ok(found)
 }
 

@@ -5,7 +5,7 @@ use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
 use crate::error::{Error, Result};
@@ -51,6 +51,25 @@ impl Kubectl {
         parse(&self.output(&[&["get", "--output=json"], args].concat()).await?)
     }
 
+    /// Runs `kubectl create` or `replace` with an object, and returns it as stored. It goes through a pipe, because it may be a Secret.
+    pub async fn send(&self, verb: &str, object: &Value) -> Result<Value> {
+        let mut command =
+            self.command(&[verb, "--filename=-", "--validate=false", "--output=json"]);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().map_err(cannot_run)?;
+        let mut input = child.stdin.take().expect("it is piped");
+        // If kubectl has failed already, its message says why.
+        _ = input.write_all(object.to_string().as_bytes()).await;
+        drop(input);
+        let stored = stdout(child.wait_with_output().await.map_err(cannot_run)?);
+        let name = format!(
+            "{}/{}",
+            text(&object["kind"]).to_lowercase(),
+            text(&object["metadata"]["name"])
+        );
+        parse(&stored.map_err(|error| error.context(format!("cannot {verb} {name}")))?)
+    }
+
     /// Like [`Kubectl::get`], but a credential plugin can show a prompt and read the terminal.
     pub async fn get_with_login(&self, args: &[&str]) -> Result<Value> {
         if !std::io::stderr().is_terminal() {
@@ -80,6 +99,22 @@ impl Kubectl {
             pipe.read_to_end(&mut stderr).await.map_err(cannot_run)?;
         }
         parse(&stdout(Output { stderr, ..output })?)
+    }
+}
+
+/// Objects that are deleted on drop, which includes an interruption.
+pub struct Temporary<'a> {
+    pub kubectl: &'a Kubectl,
+    /// As `KIND/NAME`.
+    pub names: Vec<String>,
+}
+
+impl Drop for Temporary<'_> {
+    fn drop(&mut self) {
+        let options = ["--wait=false", "--ignore-not-found", "--request-timeout=10s"];
+        let mut delete = self.kubectl.command(&["delete"]).into_std();
+        // kubectl reports a failure itself.
+        drop(delete.args(&self.names).args(options).stdout(Stdio::null()).status());
     }
 }
 

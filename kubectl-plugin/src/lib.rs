@@ -1,4 +1,4 @@
-//! `kubectl quorate`: runs the dashboard and `quoratectl` against etcd in Kubernetes pods.
+//! `kubectl quorate`: runs the dashboard, `quoratectl` and the backup agent's commands against etcd in Kubernetes pods.
 //!
 //! ```text
 //! discovery ─► settings ─► addresses, credentials ─► session
@@ -9,10 +9,12 @@
 //! They therefore see the cluster as they would from inside it.
 
 mod addresses;
+mod agent;
 mod arguments;
 mod backup;
 mod credentials;
 mod discovery;
+mod down_pods;
 mod error;
 mod kubectl;
 mod pod;
@@ -22,6 +24,7 @@ mod recover;
 mod relay;
 mod session;
 mod settings;
+mod setup;
 mod tunnel;
 mod volumes;
 
@@ -32,6 +35,7 @@ use std::process::ExitCode;
 
 use quorate_advice::{Invocation, Tool};
 
+use agent::AgentCommand;
 use arguments::Arguments;
 use error::{Error, Result};
 use process::Signals;
@@ -62,6 +66,9 @@ fn fail(error: &Error, code: u8) -> ExitCode {
 }
 
 async fn execute(arguments: &Arguments) -> Result<ExitCode> {
+    if let Some(command) = AgentCommand::of(arguments) {
+        return command.run().await;
+    }
     match arguments.command() {
         None | Some("backup") if arguments.wants_help() => print!("{}", include_str!("help.txt")),
         None if arguments.has("--version") => {
@@ -73,6 +80,11 @@ async fn execute(arguments: &Arguments) -> Result<ExitCode> {
             Signals::catch()?.interruptible(Box::pin(work)).await?;
         }
         Some("recover") => return recover::run(arguments).await,
+        Some(name @ ("rejoin" | "demo")) => {
+            let place = if name == "demo" { "" } else { " with sudo on the member's node" };
+            let error = Error::new(format!("`{name}` does not work through kubectl"));
+            return Err(error.hint(format!("run `quorate {name}`{place}")));
+        }
         Some(_) => return run_tool(Tool::Ctl, arguments).await,
         None => return run_tool(Tool::Dashboard, arguments).await,
     }

@@ -1,4 +1,4 @@
-//! Recognises a pod that runs an etcd or Quorate member, or the chart's backup agent.
+//! Recognises a pod that runs an etcd or Quorate member, or its backup agent.
 
 use serde_json::Value;
 
@@ -24,14 +24,37 @@ impl Pod {
         (pod.owner()["kind"] != "Job").then_some(pod)
     }
 
-    /// `None` unless the pod runs the backup agent of `member`'s release.
+    /// `None` unless the pod runs the backup agent of `member`'s cluster: the DaemonSet's for static pods, or the release's.
     pub fn backup_agent(json: &Value, member: &Self) -> Option<Self> {
-        let name = text(&json["metadata"]["name"]).to_owned();
-        let is_candidate = json["metadata"]["labels"]["app.kubernetes.io/component"] == "backup"
-            && json["metadata"]["namespace"] == member.namespace();
-        let pod = is_candidate.then(|| Self { name, json: json.clone(), container: 0 })?;
+        let label = |name: &str| json["metadata"]["labels"][name].as_str();
         let release = ["app.kubernetes.io/name", "app.kubernetes.io/instance"];
-        release.iter().all(|label| pod.label(label) == member.label(label)).then_some(pod)
+        let is_agent = if member.owner()["kind"] == "Node" {
+            label("app.kubernetes.io/name") == Some("quorate-backup-agent")
+        } else {
+            label("app.kubernetes.io/component") == Some("backup")
+                && release.iter().all(|name| label(name) == member.label(name))
+        };
+        (is_agent && json["metadata"]["namespace"] == member.namespace())
+            .then(|| Self::of_template(json))
+    }
+
+    /// A pod, or a workload's template of one, whose first container is the main one.
+    pub fn of_template(json: &Value) -> Self {
+        Self { name: text(&json["metadata"]["name"]).to_owned(), json: json.clone(), container: 0 }
+    }
+
+    /// Whether its main container runs, and is not about to go. The status of a container on a lost node stays as it was.
+    pub fn is_reachable(&self) -> bool {
+        let mut conditions = items(&self.json["status"]["conditions"]);
+        let is_unready = conditions
+            .any(|condition| condition["type"] == "Ready" && condition["status"] == "False");
+        let is_node_lost = is_unready && self.is_ready();
+        self.is_running() && !is_node_lost && self.json["metadata"]["deletionTimestamp"].is_null()
+    }
+
+    pub fn is_kubeadms(&self) -> bool {
+        self.json["metadata"]["annotations"]["kubeadm.kubernetes.io/etcd.advertise-client-urls"]
+            .is_string()
     }
 
     pub fn namespace(&self) -> &str {

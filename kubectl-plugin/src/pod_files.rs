@@ -4,12 +4,14 @@
 //! backup agent's DaemonSet or from a temporary pod. They never pass through a pod's log, because
 //! the kubelet stores logs on disk.
 
+use std::time::{Duration, Instant};
+
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 
 use crate::credentials::{File, OWN_FILES};
 use crate::error::{Error, Result};
-use crate::kubectl::{Kubectl, items, text};
+use crate::kubectl::{Kubectl, Temporary, items, text};
 use crate::pod::Pod;
 use crate::volumes::{Source, source};
 
@@ -34,16 +36,17 @@ pub async fn read(
         Source::Host(path) => Some(path),
         Source::Object(..) | Source::Container => None,
     });
-    let reader =
-        if text(&pod.container()["image"]).contains("quorate") { QUORATECTL } else { SHELL };
+    let reader = if is_ours(text(&pod.container()["image"])) { QUORATECTL } else { SHELL };
     let in_member =
         exec(kubectl, &pod.name, text(&pod.container()["name"]), reader, &in_container).await;
     let texts = match (in_member, on_node.collect::<Option<Vec<_>>>()) {
         // Without the permission to exec, another pod does not help.
         (Err(error), Some(on_node)) if !error.is_forbidden => {
-            match from_agent(kubectl, &on_node).await {
+            let selector = "--selector=app.kubernetes.io/name=quorate-backup-agent";
+            let agents = kubectl.get(&["pods", selector]).await.unwrap_or_default();
+            match from_agent(kubectl, &agents, &on_node).await {
                 Some(texts) => Ok(texts),
-                None => from_node(kubectl, pod, &on_node, image.unwrap_or(IMAGE)).await,
+                None => from_any_image(kubectl, pod, &on_node, image, &agents).await,
             }
         }
         (texts, _) => texts,
@@ -55,6 +58,11 @@ pub async fn read(
     let files = paths.iter().zip(texts);
     let name = |path| format!("{}:{path}", pod.name);
     Ok(files.map(|((flag, path), text)| (*flag, File { name: name(path), text })).collect())
+}
+
+/// Our images have no shell.
+fn is_ours(image: &str) -> bool {
+    image.contains("quorate")
 }
 
 async fn exec(
@@ -72,11 +80,8 @@ async fn exec(
 }
 
 /// Reads a node's files through the first backup agent pod that mounts them all and can print them.
-async fn from_agent(kubectl: &Kubectl, on_node: &[String]) -> Option<Vec<String>> {
-    let selector = "--selector=app.kubernetes.io/name=quorate-backup-agent";
-    let list =
-        kubectl.get(&["pods", selector, "--field-selector=status.phase=Running"]).await.ok()?;
-    for agent in items(&list["items"]) {
+async fn from_agent(kubectl: &Kubectl, agents: &Value, on_node: &[String]) -> Option<Vec<String>> {
+    for agent in items(&agents["items"]).filter(|agent| Pod::of_template(agent).is_reachable()) {
         let (spec, name) = (&agent["spec"], text(&agent["metadata"]["name"]));
         let container = &spec["containers"][0];
         let mounted = on_node.iter().map(|path| {
@@ -92,6 +97,23 @@ async fn from_agent(kubectl: &Kubectl, on_node: &[String]) -> Option<Vec<String>
     None
 }
 
+/// The node has the image of an agent that does not run, also where it cannot pull the default one.
+async fn from_any_image(
+    kubectl: &Kubectl,
+    member: &Pod,
+    paths: &[String],
+    image: Option<&str>,
+    agents: &Value,
+) -> Result<Vec<String>> {
+    if image.is_none()
+        && let Some(own) = agents["items"][0]["spec"]["containers"][0]["image"].as_str()
+        && let Ok(texts) = from_node(kubectl, member, paths, own).await
+    {
+        return Ok(texts);
+    }
+    from_node(kubectl, member, paths, image.unwrap_or(IMAGE)).await
+}
+
 /// Reads a node's files through a temporary pod on the member's node.
 async fn from_node(
     kubectl: &Kubectl,
@@ -103,22 +125,28 @@ async fn from_node(
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     let name = format!("kubectl-quorate-{:x}", now.subsec_nanos() ^ std::process::id());
     eprintln!("Reading etcd's client certificate on {node} with a temporary pod ({image}).");
-    let pod = TemporaryPod { kubectl, name: format!("pod/{name}") };
+    let pod = format!("pod/{name}");
+    let _temporary = Temporary { kubectl, names: vec![pod.clone()] };
     let spec = json!({"apiVersion": "v1", "spec": reader_spec(member, paths, image)}).to_string();
     kubectl.output(&["run", &name, "--image", image, "--overrides", &spec]).await?;
-    for _ in 0..20 {
-        let wait = ["wait", "--for=condition=Ready", "--timeout=3s", &pod.name];
+    let deadline = Instant::now() + Duration::from_mins(1);
+    while Instant::now() < deadline {
+        let wait = ["wait", "--for=condition=Ready", "--timeout=3s", &pod];
         if kubectl.output(&wait).await.is_ok() {
-            return exec(kubectl, &name, "reader", SHELL, paths).await;
+            let reader = if is_ours(image) { QUORATECTL } else { SHELL };
+            return exec(kubectl, &name, "reader", reader, paths).await;
         }
-        let status = &kubectl.get(&[&pod.name]).await?["status"];
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        let status = &kubectl.get(&[&pod]).await?["status"];
         let reason = text(&status["containerStatuses"][0]["state"]["waiting"]["reason"]);
         if reason.contains("Image") || status["phase"] == "Failed" {
-            let hint = format!("name an image that has sh and sleep with --image, or {OWN_FILES}");
+            let hint = format!(
+                "pass --image with quorate-tools, or an image that has sh and sleep, or {OWN_FILES}"
+            );
             return Err(Error::new(format!("{node} cannot pull or run {image}")).hint(hint));
         }
     }
-    Err(Error::new(format!("{} did not start within a minute; its events say why", pod.name)))
+    Err(Error::new(format!("{pod} did not start within a minute; its events say why")))
 }
 
 /// Mounts single files, because their directory also holds the CA's private key.
@@ -132,11 +160,15 @@ fn reader_spec(member: &Pod, paths: &[String], image: &str) -> Value {
         (volume, json!({"name": name, "mountPath": path, "readOnly": true}))
     });
     let (volumes, mounts): (Vec<_>, Vec<_>) = files.unzip();
+    // A session waits for its input.
+    let session = ["quorate-backup-agent", "pod", "session", "/dev/shm/idle"];
+    let idle: &[&str] = if is_ours(image) { &session } else { &["sleep", "120"] };
     json!({
         "nodeName": spec["nodeName"],
         // The pod network may be what is broken.
         "hostNetwork": true,
         "restartPolicy": "Never",
+        "activeDeadlineSeconds": 120,
         "terminationGracePeriodSeconds": 0,
         "automountServiceAccountToken": false,
         "tolerations": [{"operator": "Exists"}],
@@ -145,7 +177,8 @@ fn reader_spec(member: &Pod, paths: &[String], image: &str) -> Value {
             "name": "reader",
             "image": image,
             "imagePullPolicy": "IfNotPresent",
-            "command": ["sleep", "120"],
+            "command": idle,
+            "stdin": true,
             "volumeMounts": mounts,
             "securityContext": {
                 "runAsUser": user,
@@ -155,19 +188,4 @@ fn reader_spec(member: &Pod, paths: &[String], image: &str) -> Value {
             },
         }],
     })
-}
-
-/// Deleted on drop, which includes an interruption.
-struct TemporaryPod<'a> {
-    kubectl: &'a Kubectl,
-    name: String,
-}
-
-impl Drop for TemporaryPod<'_> {
-    fn drop(&mut self) {
-        let options = ["--wait=false", "--ignore-not-found", "--request-timeout=10s"];
-        let mut delete = self.kubectl.command(&["delete", &self.name]).into_std();
-        // kubectl reports a failure itself.
-        drop(delete.args(options).stdout(std::process::Stdio::null()).status());
-    }
 }

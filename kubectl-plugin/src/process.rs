@@ -4,7 +4,7 @@
 use std::io::{self, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
-use std::process::{Child, ExitCode, Stdio};
+use std::process::{Child, ExitCode, ExitStatus, Stdio};
 
 use quorate_advice::{Executable, Tool};
 use rustix::process::{Pid, Signal, getpgrp, kill_process};
@@ -23,7 +23,7 @@ pub fn tool(executable: Executable, tool: Tool) -> Command {
 
 pub fn cannot_run(tool: &Command, error: &io::Error) -> Error {
     Error::new(format!("cannot run {}: {error}", tool.as_std().get_program().display()))
-        .hint("install quoratectl and quorate-tui next to kubectl-quorate, or in PATH")
+        .hint("install quoratectl, quorate-tui and quorate-backup-agent next to kubectl-quorate, or in PATH")
 }
 
 pub struct Signals([unix::Signal; 3]);
@@ -70,9 +70,14 @@ impl Signals {
             }
         };
         group.inspect(|group| group.set_tool(None));
-        let code = status.code().or(status.signal().map(|signal| 128 + signal));
-        Ok(code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
+        Ok(exit_code(status))
     }
+}
+
+/// As a shell reports it.
+pub fn exit_code(status: ExitStatus) -> ExitCode {
+    let code = status.code().or(status.signal().map(|signal| 128 + signal));
+    code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from)
 }
 
 fn is_in_foreground() -> bool {

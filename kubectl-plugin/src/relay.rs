@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::addresses::{Address, Member, members};
 use crate::credentials::File;
 use crate::discovery::{Cluster, clusters};
+use crate::down_pods::DownPods;
 use crate::error::{Error, Result};
 use crate::kubectl::Kubectl;
 use crate::pod::Pod;
@@ -110,17 +111,29 @@ impl Relay {
         }
     }
 
-    pub async fn serve(self: Arc<Self>, listener: UnixListener, files: Arc<[File]>) {
+    pub async fn serve(
+        self: Arc<Self>,
+        listener: UnixListener,
+        files: Arc<[File]>,
+        pods: Arc<DownPods>,
+    ) {
         loop {
             match listener.accept().await {
-                Ok((stream, _)) => drop(tokio::spawn(self.clone().respond(stream, files.clone()))),
+                Ok((stream, _)) => {
+                    drop(tokio::spawn(self.clone().respond(stream, files.clone(), pods.clone())))
+                }
                 // No file descriptor is free until a connection closes.
                 Err(_) => sleep(Duration::from_millis(100)).await,
             }
         }
     }
 
-    async fn respond(self: Arc<Self>, stream: UnixStream, files: Arc<[File]>) -> io::Result<()> {
+    async fn respond(
+        self: Arc<Self>,
+        stream: UnixStream,
+        files: Arc<[File]>,
+        pods: Arc<DownPods>,
+    ) -> io::Result<()> {
         let (reader, mut writer) = stream.into_split();
         let (mut reader, mut line) = (BufReader::new(reader), String::new());
         reader.read_line(&mut line).await?;
@@ -128,6 +141,9 @@ impl Relay {
             let file = files.iter().find(|file| file.name == path);
             let response = file.map_or("local\n".into(), |file| format!("ok\n{}", file.text));
             return writer.write_all(response.as_bytes()).await;
+        }
+        if line.trim_end() == "pods" {
+            return writer.write_all(&[b"ok\n", &*pods.to_json().await].concat()).await;
         }
         let ["connect", host, port] = Vec::from_iter(line.split_whitespace())[..] else {
             return Err(io::ErrorKind::InvalidData.into());
@@ -184,7 +200,7 @@ impl Relay {
     }
 
     fn backup_address(&self) -> Option<Address> {
-        self.cluster.borrow().backup_url().and_then(Address::parse)
+        self.cluster.borrow().backup_url().and_then(|url| Address::parse(&url))
     }
 
     fn backup_tunnel(&self, port: u16) -> Option<Tunnel> {

@@ -15,6 +15,7 @@ use crate::addresses::{Member, members};
 use crate::arguments::Arguments;
 use crate::credentials::{Credentials, OWN_FILES};
 use crate::discovery::{BACKUP_URL_VARIABLE, Cluster};
+use crate::down_pods::DownPods;
 use crate::error::{Error, Result};
 use crate::process::{self, Group};
 use crate::relay::Relay;
@@ -55,7 +56,8 @@ impl Session {
         let (credentials, opened) = tokio::join!(credentials, relay.open(is_audit));
         let Credentials { mut flags, files } = credentials?;
         opened?;
-        tokio::spawn(relay.clone().serve(listener, files.into()));
+        let down_pods = Arc::new(DownPods::new(&kubectl, cluster, &objects));
+        tokio::spawn(relay.clone().serve(listener, files.into(), down_pods));
         tokio::spawn(relay.refresh_pods(objects));
 
         let endpoints = Vec::from_iter(members.iter().map(|member| member.endpoint.url()));
@@ -87,6 +89,19 @@ impl Session {
             tool.env_remove(variable("ETCDCTL", flag)).env_remove(variable("QUORATECTL", flag));
         }
         tool.envs(self.variables.iter().cloned());
+        if name == Tool::Agent {
+            // The agent prefers its own variables, and a server on this computer, to etcdctl's variables.
+            for flag in ["endpoints", "cacert", "cert", "key", "user", "password"] {
+                let own = variable("QUORATE_BACKUP", flag);
+                let found =
+                    self.variables.iter().find(|(name, _)| *name == variable("ETCDCTL", flag));
+                match found {
+                    Some((_, value)) => _ = tool.env(own, value),
+                    None if flag == "password" && self.keeps_password => {}
+                    None => _ = tool.env_remove(own),
+                }
+            }
+        }
         tool
     }
 }

@@ -74,6 +74,12 @@ impl Settings {
         self.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
+    /// Without the empty ones, which count as unset.
+    pub fn into_variables(mut self) -> BTreeMap<String, String> {
+        self.variables.retain(|_, value| !value.is_empty());
+        self.variables
+    }
+
     fn set_variable(&mut self, name: &str, value: String) {
         if let Some(flag) = flag_name(&name.replacen("ETCDCTL_", "ETCD_", 1)) {
             self.flags.insert(flag, value.clone());

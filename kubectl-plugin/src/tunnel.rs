@@ -116,7 +116,8 @@ impl Forwarder {
         let found = self.kubectl.get(&["pod", &self.pod.name, "--ignore-not-found"]).await;
         let absent = || Failure::Absent(format!("pod {} does not exist", self.pod.name));
         let json = found.map_err(Failure::Broken)?;
-        Pod::member(&json).or_else(|| Pod::backup_agent(&json, &self.pod)).ok_or_else(absent)
+        let agent = || (!json.is_null()).then(|| Pod::of_template(&json));
+        Pod::member(&json).or_else(agent).ok_or_else(absent)
     }
 
     /// Resolves once the pod is deleted or replaced. kubectl can outlive its pod, and its

@@ -1,5 +1,5 @@
 # Backs up a kubeadm cluster's etcd from every control plane node. The agents elect one that takes the backups.
-# Set the image, and create the ConfigMap and the Secret first: see docs/kubeadm.md, "Run the agent as a DaemonSet".
+# `kubectl quorate backup setup` completes and applies this manifest. To apply it yourself, see docs/kubeadm.md.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -43,11 +43,14 @@ spec:
             - {name: QUORATE_BACKUP_S3_ACCESS_KEY_ID_FILE, value: /etc/quorate/s3-access-key-id}
             - {name: QUORATE_BACKUP_S3_SECRET_ACCESS_KEY_FILE, value: /etc/quorate/s3-secret-access-key}
             - {name: QUORATE_BACKUP_SPOOL_DIR, value: /tmp}
+            - {name: QUORATE_BACKUP_STATUS_FILE, value: /tmp/status.json}
             - {name: QUORATE_BACKUP_METRICS_ADDRESS, value: "127.0.0.1:9379"}
             - {name: QUORATE_BACKUP_ENDPOINTS, value: "https://127.0.0.1:2379"}
             - {name: QUORATE_BACKUP_CACERT, value: /etc/etcd/ca.crt}
             - {name: QUORATE_BACKUP_CERT, value: /etc/etcd/client.crt}
             - {name: QUORATE_BACKUP_KEY, value: /etc/etcd/client.key}
+            # Makes the agent's alerts name commands that work on a node.
+            - {name: QUORATE_KUBECTL_DAEMON_SET, value: "1"}
             # For the dashboard and `quorate ctl` under `kubectl exec`.
             - {name: ETCDCTL_ENDPOINTS, value: $(QUORATE_BACKUP_ENDPOINTS)}
             - {name: ETCDCTL_CACERT, value: $(QUORATE_BACKUP_CACERT)}
@@ -89,7 +92,8 @@ spec:
         - name: etcd-key
           hostPath: {path: /etc/kubernetes/pki/etcd/healthcheck-client.key, type: File}
         - name: secrets
-          secret: {secretName: quorate-backup-agent, defaultMode: 0400}
+          # 256 is mode 0400. Not every parser reads octal numbers.
+          secret: {secretName: quorate-backup-agent, defaultMode: 256}
         # Needs room for one snapshot of the database.
         - name: spool
           emptyDir: {}

@@ -69,7 +69,7 @@ impl HealthFlags {
     /// What this host's service reports, if it uses this store. It cannot say so in the lease if it is a standby, or if the
     /// store rejects it.
     fn problem_of_service(&self) -> Option<String> {
-        let service = service::read().ok()?;
+        let (_, service) = service::read_any().ok()?;
         let stores: StoreList = service.environment.get(&variable("store"))?.parse().ok()?;
         let is_ours = stores
             .0

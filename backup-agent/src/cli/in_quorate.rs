@@ -67,7 +67,7 @@ const SHORT_HELP: &[(&[&str], &[&str])] = &[
     (&["diff"], &["namespace", "values", "to-time", "time", "revision", "from-backup", "from-file", "store"]),
     (&["export"], &["namespace", "reveal", "skip-secrets", "time", "from-backup", "from-file", "live", "store"]),
     (&["history"], &["namespace", "since", "limit", "deletions", "time", "live", "store"]),
-    (&["restore-keys"], &["namespace", "dry-run", "yes", "overwrite", "undo", "time", "revision", "from-backup", "from-file", "store"]),
+    (&["restore-keys"], &["namespace", "all-keys", "dry-run", "yes", "overwrite", "undo", "time", "revision", "from-backup", "from-file", "store"]),
     (&["recover"], &RECOVER_SHORT_HELP),
     (&["rejoin"], &["endpoints", "replace", "member", "dry-run", "verbose", "yes", "undo"]),
 ];

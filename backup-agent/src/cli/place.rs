@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::{Args, Command};
-use quorate_advice::{Account, Flag, Flags, Place, QUORATE, Scratch, Tool};
+use quorate_advice::{Account, Flag, Flags, Place, QUORATE, Scratch, Tool, WORKLOAD_VARIABLE};
 use quorate_recovery::chart::Pod;
 
 use super::flags::{ClusterFlags, StoreFlags};
@@ -14,6 +14,8 @@ use super::variables::variable;
 
 /// Either one turns the installed service's settings off.
 const STORE_FLAGS: [&str; 2] = ["store", "config"];
+
+const DAEMON_SET_VARIABLE: &str = "QUORATE_KUBECTL_DAEMON_SET";
 
 /// For a command that the operator starts. In a member's pod, that means through `kubectl exec`.
 pub fn in_sidecar(place: Place) -> Place {
@@ -28,9 +30,18 @@ pub fn flags_to_repeat(command: &Command, settings: &Settings) -> Flags {
     let config = command.get_arguments().filter(|arg| arg.get_id() == "config").cloned();
     let store = StoreFlags::augment_args(Command::new("store").args(config));
     let cluster = ClusterFlags::augment_args(Command::new("cluster"));
-    let is_service = is_service();
+    // A command on the node finds the DaemonSet's settings, as it does the service's.
+    let is_daemon_set = std::env::var_os(DAEMON_SET_VARIABLE).is_some()
+        && settings.subcommand.as_deref() == Some("run");
+    let is_service = is_service() || is_daemon_set;
     let adopted = adopted_variables(settings);
-    let is_supplied = |name: &str| is_service || is_adopted(name, &adopted, settings);
+    // The plugin runs the next command in the same pod, which has the same variables.
+    let is_in_pod = std::env::var_os(WORKLOAD_VARIABLE).is_some();
+    let is_supplied = |name: &str| {
+        is_service
+            || is_adopted(name, &adopted, settings)
+            || (is_in_pod && !settings.is_typed(name))
+    };
     // A command that names its endpoints may not get the service's TLS files and user.
     let is_services_cluster = !settings.is_given("endpoints") || is_supplied("endpoints");
     let flags_of = |group: &Command, may_be_supplied: bool| {
@@ -59,7 +70,8 @@ fn adopted_variables(settings: &Settings) -> BTreeMap<String, String> {
     if !STORE_FLAGS.iter().any(is_from_variable) {
         return BTreeMap::new();
     }
-    let variables = service::read().ok().and_then(|service| service::variables(&service).ok());
+    let variables =
+        service::read_any().ok().and_then(|(_, service)| service::variables(&service).ok());
     let variables = variables.unwrap_or_default();
     let is_same = |name: &&str| {
         if settings.is_given(name) {

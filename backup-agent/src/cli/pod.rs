@@ -1,4 +1,4 @@
-//! `pod`: the commands that the Helm chart runs.
+//! `pod`: the commands that the Helm chart and `kubectl quorate` run.
 
 use clap::Subcommand;
 use quorate_advice::Place;
@@ -9,6 +9,7 @@ use quorate_recovery::error::Result;
 use tokio::sync::OnceCell;
 
 use super::flags::OptionalStoreFlags;
+use super::plugin::PluginCommand;
 use super::recover::PodOperation;
 use super::run::DefragFlags;
 use crate::pod::{self, InitialData, Proposal};
@@ -55,6 +56,8 @@ pub enum PodCommand {
     },
     #[command(flatten)]
     Recovery(PodOperation),
+    #[command(flatten)]
+    Plugin(PluginCommand),
 }
 
 impl PodCommand {
@@ -77,6 +80,7 @@ impl PodCommand {
                 pod::prepare(pod, place, initial_data).await
             }
             Self::Recovery(operation) => operation.run().await,
+            Self::Plugin(command) => Ok(command.run()?),
             Self::Watch => pod::watch(&Pod::current()?, place).await,
             Self::Settle { replicas, store } => {
                 let directories = Vec::from_iter(store.directories());

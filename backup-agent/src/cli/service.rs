@@ -1,4 +1,4 @@
-//! The settings of the packaged service, for commands that are run by hand.
+//! The settings of the packaged service or of this node's agent pod, for commands that are run by hand.
 //!
 //! These settings apply only to a command that names neither a store nor a config file. Retention rules and encryption keys belong to the
 //! service's store, and must not be applied to another one. Likewise, the service's endpoints, TLS files and credentials are not used if the
@@ -17,14 +17,16 @@ use quorate_backup::system::secret::is_blank;
 use quorate_cluster::connection::{EtcdctlVariables, includes};
 use quorate_input::{split_list, tidy};
 use quorate_installation::syntax::{parse_environment_file, parse_flags, parse_unit};
-use quorate_installation::{Problem, ServiceSettings, host_root, read_service, read_trusted};
+use quorate_installation::{
+    AgentPod, Problem, ServiceSettings, host_root, read_service, read_trusted,
+};
 
 use super::cluster_flags::DEFAULT_ENDPOINT;
-use super::logs;
 use super::recover::RecoverCommand;
 use super::saved_access::is_same_endpoint;
 use super::settings::{self, Settings};
 use super::variables::variable;
+use super::{daemon_set, logs};
 use crate::daemon::Status;
 
 pub const UNIT: &str = "quorate-backup-agent.service";
@@ -101,6 +103,22 @@ pub fn read() -> Result<ServiceSettings, Problem> {
         environment: assignments.into_iter().map(|line| (line.name, line.value)).collect(),
         credentials: credentials.collect(),
     })
+}
+
+/// The settings of the agent on this host, and a name for it: the service, or else the DaemonSet's pod.
+pub fn read_any() -> Result<(String, ServiceSettings), Problem> {
+    let service = read()?;
+    let is_set = |flag| service.environment.get(&variable(flag)).is_some_and(|it| !it.is_empty());
+    let has_flags = service.command.iter().any(|word| word.starts_with("--"));
+    if !has_flags
+        && !is_set("store")
+        && !is_set("config")
+        && let Some(pod) = AgentPod::find()
+    {
+        return Ok((format!("pod {}", pod.name), daemon_set::settings(&pod)));
+    }
+    let source = service.files.last().map(|file| format!(" ({})", file.display()));
+    Ok((format!("{UNIT}{}", source.unwrap_or_default()), service))
 }
 
 /// The service's `--spool-dir`.
@@ -184,8 +202,8 @@ pub fn adopt_settings(command: &Command, settings: &Settings) -> Result<()> {
     {
         return Ok(());
     }
-    let service = match read() {
-        Ok(service) => service,
+    let (name, service) = match read_any() {
+        Ok(found) => found,
         Err(problem) => {
             eprintln!("warning: the settings of {UNIT} are not used: {problem}");
             return Ok(());
@@ -218,10 +236,9 @@ pub fn adopt_settings(command: &Command, settings: &Settings) -> Result<()> {
             variables.remove(&variable(flag));
         }
     }
-    let source = service.files.last().map(|file| format!(" ({})", file.display()));
     let exception = if is_other_cluster { ", except for its endpoints and login" } else { "" };
     if !settings.values("log-level").iter().any(|level| level == "warn" || level == "error") {
-        eprintln!("using the settings of {UNIT}{}{exception}", source.unwrap_or_default());
+        eprintln!("using the settings of {name}{exception}");
     }
     adopt_environment(&variables)
 }

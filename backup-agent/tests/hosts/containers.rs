@@ -85,7 +85,7 @@ fn deploy_agents(lab: &Lab) -> Result<()> {
         "IMAGE={TOOLS_IMAGE} STORE=s3://backups/prod S3_REGION=us-east-1 S3_ENDPOINT={}",
         lab.s3_endpoint()
     );
-    follow(lab, "Run the agent as a DaemonSet", &variables)?;
+    follow(lab, "Apply the manifest yourself", &variables)?;
     let ready = host.run(&format!(
         "{KUBECTL} get daemonset quorate-backup-agent -o 'jsonpath={{.status.numberReady}}'"
     ))?;

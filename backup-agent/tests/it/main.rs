@@ -36,6 +36,7 @@ mod printed_commands;
 mod progress;
 mod prune_prompt;
 mod quiet;
+mod recent_changes;
 mod recover;
 mod recover_edge_cases;
 mod recover_obstacles;

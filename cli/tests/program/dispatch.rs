@@ -139,6 +139,20 @@ fn an_unknown_command_says_which_one_is_meant() {
     }
 }
 
+#[test]
+fn the_way_to_import_and_export_keys_is_named() {
+    for (line, hint) in [
+        ("import", "`quorate restore-keys --all-keys --from-file FILE`"),
+        ("export", "`quorate ctl get --prefix PREFIX -w json`"),
+        ("restore-keys --from-file app.json", "--all-keys"),
+    ] {
+        let printed = run(&format!("quorate {line}"));
+        assert_eq!(printed.code, Some(2), "{printed:#?}");
+        assert!(printed.stderr.contains(hint), "{printed:#?}");
+    }
+    assert!(run("quorate restore-keys -h").ok().contains("--all-keys"));
+}
+
 /// The agent restarts itself with the service's variables, and must come back as the same command.
 #[test]
 fn the_settings_of_the_service_apply_under_every_name() {

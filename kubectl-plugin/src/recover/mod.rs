@@ -2,7 +2,7 @@
 //! every decision, with the backup agent's recovery library.
 
 mod command;
-mod sidecar;
+pub mod sidecar;
 mod survey;
 
 pub use command::run;

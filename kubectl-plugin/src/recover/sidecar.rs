@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::kubectl::{Kubectl, cannot_run};
 
 /// How kubectl reports the agent's exit code.
-const EXITED: &str = "command terminated with exit code ";
+pub const EXITED: &str = "command terminated with exit code ";
 
 pub const RESUME: &str = "run this command again to resume";
 

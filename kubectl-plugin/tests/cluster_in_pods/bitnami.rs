@@ -1,4 +1,4 @@
-//! Follows `docs/helm-bitnami.md`, from a release that imitates Bitnami's chart.
+//! Follows `docs/helm-bitnami.md`, from a release that imitates Bitnami's chart, and `doctor`'s advice for such a release.
 
 use std::fs;
 
@@ -37,6 +37,47 @@ fn a_release_moves_off_bitnami_in_place() -> Result<()> {
     in_parallel(&cases, |case| {
         move_in_place(Release::prepare(&node, case.name, case.server)?, case)
     })
+}
+
+/// The image lacks Bitnami's script, so the advice is that for a plain StatefulSet.
+#[test]
+#[ignore = "long"]
+fn doctor_brings_a_removed_member_back() -> Result<()> {
+    let node = Node::start(&[Server::Etcd36])?;
+    let release = Release::prepare(&node, "removed", Server::Etcd36)?;
+    install_bitnami(&release, 3)?;
+    let laptop = &release.namespace;
+    let id = wait_for("the member", || {
+        let members = laptop.kubectl("quorate member list")?;
+        let row = members.lines().find(|row| row.contains(" db-0, ")).context("not listed")?;
+        Ok(row.split(',').next().unwrap_or_default().to_owned())
+    })?;
+    let remove = format!("quorate member remove {id} --endpoints http://db-1:2379");
+    wait_for("the removal", || laptop.kubectl(&remove))?;
+    let finding = wait_for("the cause", || {
+        let report =
+            laptop.command("kubectl").args(["quorate", "doctor", "-w", "json"]).output()?;
+        let finding = serde_json::from_slice::<Value>(&report.stdout)?["findings"][0].take();
+        ensure!(finding["title"] == "db-0 is down: it was removed from the cluster", "{finding}");
+        Ok(finding)
+    })?;
+    let [prepare, replace, resume] = &finding["remedies"].as_array().context("no remedies")?[..]
+    else {
+        anyhow::bail!("other remedies: {finding}");
+    };
+    for remedies in [&[prepare, replace][..], &[resume]] {
+        let commands = remedies.iter().filter_map(|remedy| remedy["commands"].as_array()).flatten();
+        for command in commands.filter_map(Value::as_str) {
+            output(laptop.command("sh").args(["-c", command]))?;
+        }
+        wait_for("three members", || {
+            let report = laptop.kubectl("quorate doctor")?;
+            ensure!(report.contains("3 of 3"), "{report}");
+            Ok(())
+        })?;
+    }
+    release.finish();
+    Ok(())
 }
 
 fn move_in_place(mut release: Release<'_>, case: &Case) -> Result<()> {

@@ -17,6 +17,7 @@ mod bitnami;
 mod chart;
 mod drills;
 mod features;
+mod laptop;
 mod plugin;
 mod recovery_guards;
 mod seeded;

@@ -46,6 +46,11 @@ fn plain(laptop: &Namespace<'_>) -> Result<()> {
     expect(laptop, "ETCDCTL_CERT=other kubectl quorate get /a/b -n plain", 0, "from stdin")?;
     expect(laptop, "kubectl quorate lock l -- sh -c 'exit 42'", 42, "")?;
     expect(laptop, "kubectl quorate du", 0, "/a/")?;
+    // Without an agent, the cluster's own history is enough.
+    expect(laptop, "kubectl quorate ctl del /a/b", 0, "1")?;
+    let history = expect(laptop, "kubectl quorate history /a/ --live --deletions", 0, "deleted")?;
+    let undo = history.lines().find_map(|line| line.trim().strip_prefix("undo: "));
+    expect(laptop, &format!("{} --yes", undo.context("no command")?), 0, "Wrote 1 key")?;
     expect(laptop, "kubectl quorate defrag --cluster --guarded", 0, "etcd-2")?;
     // This name leads to the same pod, but is not in its certificate.
     let other_name = "kubectl quorate get a --endpoints https://etcd-0.etcd:2379 || exit 9";
@@ -63,6 +68,7 @@ fn plain(laptop: &Namespace<'_>) -> Result<()> {
     ensure!(fix.trim().starts_with("kubectl quorate -n plain sts/etcd repair "), "{fix}");
     expect(laptop, &fix.replace("--guarded", "--dry-run"), 0, "Nothing was changed")?;
     expect(laptop, "kubectl quorate backup etcd.db", 0, "verified etcd.db: 1 key at")?;
+    expect(laptop, "kubectl quorate backup get /a/b --from-file etcd.db", 0, "from stdin")?;
     expect(laptop, "quoratectl snapshot restore etcd.db --data-dir restored", 0, "")?;
     expect(laptop, "kubectl quorate snapshot save other.db", 0, "Snapshot saved").map(drop)
 }
@@ -250,11 +256,18 @@ fn backups(mut release: Release<'_>) -> Result<()> {
         run("kubectl quorate")
     };
     doctor(&release, "the last backup is")?;
+    let laptop = &release.namespace;
+    expect(laptop, "kubectl quorate put /a 1 && kubectl quorate backup now", 0, "./now")?;
+    expect(laptop, "kubectl quorate backup drill", 0, "passed")?;
+    expect(laptop, "kubectl quorate del /a", 0, "")?;
+    let history = expect(laptop, "kubectl quorate history /a --live", 0, "deleted")?;
+    let undo = history.lines().filter_map(|line| line.trim().strip_prefix("undo: ")).next_back();
+    expect(laptop, &format!("{} --yes", undo.context("no command")?), 0, "Wrote 1 key")?;
     release.upgrade(json!({"backup": {"store": "s3://no-such-bucket"}}))?;
     release.wait_until_whole()?;
-    let fix = "kubectl -n backups logs deploy/db-backup --tail 5";
+    let fix = "kubectl quorate -n backups sts/db backup status";
     doctor(&release, fix)?;
-    wait_for("the log", || expect(&release.namespace, fix, 0, "NoSuchBucket"))?;
+    wait_for("the cause", || expect(&release.namespace, &format!("! {fix}"), 0, "no-such-bucket"))?;
     release.finish();
     Ok(())
 }
@@ -269,13 +282,13 @@ fn several_clusters(laptop: &Namespace<'_>) -> Result<()> {
 }
 
 /// The laptop's directory is the home, the working and the temporary directory.
-fn shell(laptop: &Namespace<'_>, script: &str) -> Command {
+pub fn shell(laptop: &Namespace<'_>, script: &str) -> Command {
     let mut command = laptop.command("sh");
     command.env("TMPDIR", &laptop.dir).args(["-c", script]);
     command
 }
 
-fn expect(laptop: &Namespace<'_>, script: &str, code: i32, wanted: &str) -> Result<String> {
+pub fn expect(laptop: &Namespace<'_>, script: &str, code: i32, wanted: &str) -> Result<String> {
     let ran = shell(laptop, script).output()?;
     let text = String::from_utf8([ran.stderr, ran.stdout].concat())?;
     println!("{} $ {script}\n{text}", laptop.name);
@@ -297,6 +310,8 @@ fn same_diagnosis(
         println!("{}: {}, not checked: {}", laptop.name, report["findings"], report["not_checked"]);
         let list = |name: &str| report[name].as_array().into_iter().flatten();
         let problems = list("findings").filter(|finding| finding["severity"] != "info");
+        // Only the plugin can examine the pods.
+        let problems = problems.filter(|finding| finding["rule"] != "local-member");
         let problems = Vec::from_iter(problems.map(|finding| &finding["title"]));
         let is_compared = list("passed").any(|passed| passed["rule"] == "consistency");
         anyhow::Ok(json!([report["verdict"], ran.status.code(), problems, is_compared]))

@@ -86,6 +86,9 @@ backup:
     QUORATE_BACKUP_KEEP_DAILY: 7
     QUORATE_BACKUP_KEEP_WEEKLY: 5
     QUORATE_BACKUP_KEEP_MONTHLY: 12
+    # Recommended: point-in-time recovery, and a weekly test of a restore.
+    # QUORATE_BACKUP_DELTA_EVERY: 10s
+    # QUORATE_BACKUP_DRILL_SCHEDULE: "@weekly"
 
 # The initial data of a new release. These values have no effect once the cluster is founded.
 restore:

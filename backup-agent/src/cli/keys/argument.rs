@@ -27,6 +27,13 @@ pub struct KeyArgument {
 }
 
 impl KeyArgument {
+    /// Replaces the argument with a key or a prefix within the selection.
+    pub fn narrow(&mut self, key: &[u8], is_exact: bool) {
+        self.prefix = Some(hex(key).into());
+        self.hex = true;
+        self.exact = is_exact;
+    }
+
     /// All keys if there is no argument.
     pub fn selection(&self) -> Result<Selection> {
         let bytes = key_bytes(self.prefix.clone().unwrap_or_default(), self.hex)?;

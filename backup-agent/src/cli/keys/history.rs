@@ -4,7 +4,6 @@
 //! revision. The command reads the newest window first, and then works backwards.
 
 use std::ops::RangeInclusive;
-use std::path::Path;
 
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
@@ -15,16 +14,17 @@ use quorate_keyspace::history::{self, Event, History, Options};
 use quorate_keyspace::{ChangeKind, Namespace, Selection};
 use serde_json::{Value, json};
 
-use super::argument::{KeyArgument, key_arguments};
+use super::argument::KeyArgument;
 use super::display::{self, with_key};
 use super::namespace::deletion_ranges;
 use super::source::{Reach, Source, SourceFlags};
+use super::undo::{Undo, absolute};
 use crate::cli::flags::Output;
 use crate::cli::print;
 use crate::cli::selection::parse_time;
 
 /// How far back the deltas are read without `--since`.
-const DEFAULT_REACH: SignedDuration = SignedDuration::from_hours(24);
+pub const DEFAULT_REACH: SignedDuration = SignedDuration::from_hours(24);
 
 #[derive(Args, Debug)]
 #[command(mut_arg("prefix", |prefix| prefix.required_unless_present("namespace").value_name("KEY-OR-PREFIX")))]
@@ -184,8 +184,6 @@ impl HistoryCommand {
         Ok(())
     }
 
-    /// The command that returns the event's keys, and no others, to their state before the event. `deletions` holds
-    /// the revisions of each deletion of the namespace. An event in such a range is undone with the whole deletion.
     fn undo_command(
         &self,
         event: &Event,
@@ -193,29 +191,9 @@ impl HistoryCommand {
         source: &Source,
         place: &Place,
     ) -> String {
-        let undo_until = |last: i64| {
-            let mut words = vec!["restore-keys".to_owned()];
-            words.extend(key_arguments(&event.key));
-            words.extend(match (event.kind, event.keys) {
-                (ChangeKind::Created, _) => vec!["--exact".into(), "--delete-extra".into()],
-                (ChangeKind::Changed, _) => vec!["--exact".into(), "--overwrite".into()],
-                (ChangeKind::Deleted, 1) => vec!["--exact".into()],
-                (ChangeKind::Deleted, _) => vec!["--deleted-until".into(), last.to_string()],
-            });
-            self.command_before(event.first_revision, words, source).line(place)
-        };
-        let Some(deletion) = deletions.iter().find(|range| range.contains(&event.last_revision))
-        else {
-            return undo_until(event.last_revision);
-        };
-        let undo_deletion =
-            self.command_before(*deletion.start(), vec!["restore-keys".into()], source).line(place);
-        match event.first_revision < *deletion.start() {
-            // The event also groups keys that were deleted before the namespace's deletion was requested.
-            // `undo_deletion` restores the state just before that request, which lacks them.
-            true => format!("{undo_deletion} && {}", undo_until(deletion.start() - 1)),
-            false => undo_deletion,
-        }
+        let steps = Undo::of(event, deletions, source).into_iter();
+        let commands = steps.map(|undo| self.command(&["restore-keys"], &undo).line(place));
+        Vec::from_iter(commands).join(" && ")
     }
 
     /// How to bring the namespace back. `exists` is whether the namespace exists at the last listed revision, which may
@@ -246,43 +224,27 @@ impl HistoryCommand {
             let request = format!("The namespace's deletion was requested at revision {revision}");
             (revision, format!("{request}{at}.{wait} To bring it back"))
         };
-        let [restore, export] = ["restore-keys", "export --reveal"].map(|words| {
-            self.command_before(revision, words.split(' ').map(str::to_owned).collect(), source)
-                .line(place)
-        });
+        let undo = Undo::all_before(revision, source);
+        let restore = self.command(&["restore-keys"], &undo).line(place);
+        let export = self.command(&["export", "--reveal"], &undo).line(place);
+        let apply = place.kubectl("apply --server-side -f -");
         let encryption = match self.source_flags.encryption_config {
             Some(_) => "",
             None => " If values are encrypted at rest, it also needs --encryption-config FILE.",
         };
         Some(format!(
-            "{text}, run one of:\n  {restore}\n  {export} | kubectl apply --server-side -f -\nThe first bypasses admission and quotas. Use the second if the cluster has changed since.{encryption}"
+            "{text}, run one of:\n  {restore}\n  {export} | {apply}\nThe first bypasses admission and quotas. Use the second if the cluster has changed since.{encryption}"
         ))
     }
 
-    /// Completes a command so that it reads the state just before `revision`.
-    fn command_before(&self, revision: i64, mut words: Vec<String>, source: &Source) -> Call {
-        let (before, point) = (revision - 1, &self.source_flags.point);
+    /// Completes a command so that it reads the keys and the state of `undo`.
+    fn command(&self, start: &[&str], undo: &Undo) -> Call {
+        let mut words = Vec::from_iter(start.iter().map(|word| (*word).to_owned()));
+        words.extend(undo.keys.arguments());
         words.extend(self.keys.namespace.arguments());
-        let mut add = |more: &[&str]| words.extend(more.iter().map(|word| (*word).to_owned()));
-        let absolute = |path: &Path| {
-            std::path::absolute(path).as_deref().unwrap_or(path).to_string_lossy().into_owned()
-        };
-        add(&["--revision", &before.to_string()]);
-        // The deltas start after the base backup's revision. To read that revision or an earlier one, the command must
-        // name the backup. It must also name an imported backup, because `--revision` alone never selects one.
-        let is_in_base = source.base.is_some_and(|(base, _)| before <= base);
-        match (point.path(), &source.facts.backup, &source.facts.timeline) {
-            (Some(path), ..) => {
-                let flag =
-                    if point.from_file.is_some() { "--from-file" } else { "--from-data-dir" };
-                add(&[flag, &absolute(path)]);
-            }
-            (_, Some(backup), _) if is_in_base => add(&["--from-backup", backup.as_str()]),
-            (_, _, Some(timeline)) => add(&["--cluster-id", timeline]),
-            _ => add(&["--live"]),
-        }
+        words.extend(undo.point.arguments());
         if let Some(path) = &self.source_flags.encryption_config {
-            add(&["--encryption-config", &absolute(path)]);
+            words.extend(["--encryption-config".to_owned(), absolute(path)]);
         }
         Call::agent(words).with_cluster_and_store()
     }
@@ -293,20 +255,24 @@ fn time(event: &Event) -> Option<Timestamp> {
 }
 
 fn event_line(event: &Event, namespace: Option<&Namespace>) -> String {
-    let scope = namespace.map_or(String::new(), |scope| format!(" of namespace {}", scope.name()));
     let time = time(event).map_or_else(|| "unknown".to_owned(), print::time);
     let revisions = match (event.first_revision, event.last_revision) {
         (first, last) if first == last => first.to_string(),
         (first, last) => format!("{first}-{last}"),
     };
+    format!("{time:<20}  {revisions:<15}  {}", describe(event, namespace))
+}
+
+/// The change and its keys.
+pub fn describe(event: &Event, namespace: Option<&Namespace>) -> String {
+    let scope = namespace.map_or(String::new(), |scope| format!(" of namespace {}", scope.name()));
     let (key, size) = (printable(&event.key), print::bytes(event.size));
-    let what = match (event.kind, event.keys) {
+    match (event.kind, event.keys) {
         (ChangeKind::Created, _) => format!("created  {key}  ({size})"),
         (ChangeKind::Changed, _) => format!("changed  {key}  ({size})"),
         (ChangeKind::Deleted, 1) => format!("deleted  {key}"),
         (ChangeKind::Deleted, keys) => format!("deleted  {key}*  ({keys} keys{scope})"),
-    };
-    format!("{time:<20}  {revisions:<15}  {what}")
+    }
 }
 
 fn event_json(event: &Event, undo: String) -> Value {

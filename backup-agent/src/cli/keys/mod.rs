@@ -4,15 +4,18 @@
 //! `argument` and `namespace` select keys, `source` opens the state to read, and `display` and `value` format the output.
 
 mod argument;
+mod controllers;
 mod diff;
 mod display;
 mod export;
 mod history;
 mod list;
 mod namespace;
+mod recent;
 mod restore;
 mod restore_report;
 mod source;
+mod undo;
 mod value;
 
 pub use diff::DiffCommand;

@@ -11,16 +11,19 @@ use jiff::Timestamp;
 use quorate_advice::{Call, Hint, Place};
 use quorate_backup::error::{BackupError, Result};
 use quorate_client::Client;
-use quorate_keyspace::Selection;
 use quorate_keyspace::restore::{self, Journal, LeasePolicy, Options, Plan, Review, Safeguards};
+use quorate_keyspace::{ChangeKind, Selection};
 use serde_json::{Value, json};
 
 use super::argument::KeyArgument;
+use super::controllers::{self, Restart};
 use super::display::{self, count_keys};
+use super::recent::Search;
 use super::restore_report::{
     outcome_json, plan_json, print_outcome, print_plan, report_unverifiable,
 };
 use super::source::{Point, Reach, Source, SourceFlags};
+use super::undo::Keys;
 use crate::cli::flags::Output;
 use crate::cli::{print, prompt};
 
@@ -39,7 +42,6 @@ const NEW_RESTORE: [&str; 9] = [
 
 #[derive(Args, Debug)]
 #[command(mut_arg("live", |live| live.help("The live cluster's history, at --revision. It reaches back to the last compaction")))]
-#[command(mut_arg("prefix", |prefix| prefix.required_unless_present_any(["all_keys", "namespace", "resume", "undo"])))]
 pub struct RestoreKeysCommand {
     #[command(flatten)]
     keys: KeyArgument,
@@ -97,8 +99,66 @@ enum Leases {
     Detach,
 }
 
+/// A confirmed plan.
+struct Work {
+    journal: Journal,
+    restart: Option<Restart>,
+    document: Value,
+}
+
 impl RestoreKeysCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(mut self, output: Output, place: &Place) -> Result<()> {
+        let is_new = self.resume.is_none() && self.undo.is_none();
+        if is_new {
+            // Unlike the parser's error for a missing prefix, this one names --all-keys.
+            self.selection()?;
+        }
+        let may_ask = !self.yes && output == Output::Table && prompt::is_interactive();
+        if is_new && may_ask && !self.source.point.is_specified() {
+            Box::pin(self.choose_change(place)).await?;
+        }
+        Box::pin(self.restore(output, place)).await
+    }
+
+    /// Completes the arguments with those that undo the change which the operator picks.
+    async fn choose_change(&mut self, place: &Place) -> Result<()> {
+        let selection = &self.selection()?;
+        let namespace = self.keys.namespace.namespace();
+        let has_prefix = self.keys.prefix.is_some();
+        let search = Search { flags: &self.source, selection, namespace, has_prefix, place };
+        let undo = search.choose().await?;
+        self.source.point = undo.point;
+        match undo.keys {
+            Keys::Selected => {}
+            Keys::One(key, kind) => {
+                self.keys.narrow(&key, true);
+                self.overwrite |= kind == ChangeKind::Changed;
+            }
+            Keys::DeletedUntil(prefix, last) => {
+                self.keys.narrow(&prefix, false);
+                self.deleted_until = Some(last);
+            }
+        }
+        Ok(())
+    }
+
+    fn selection(&self) -> Result<Selection> {
+        let selection = self.keys.selection()?;
+        // An unset shell variable must not select the whole cluster.
+        if matches!(&selection, Selection::Prefix(prefix) if prefix.is_empty()) && !self.all_keys {
+            return Err(BackupError::configuration(
+                if self.keys.prefix.is_some() {
+                    "the prefix is empty"
+                } else {
+                    "a prefix is required"
+                },
+                "To restore every key, use --all-keys instead of a prefix.",
+            ));
+        }
+        Ok(selection)
+    }
+
+    async fn restore(&self, output: Output, place: &Place) -> Result<()> {
         let client = self.source.cluster.connect().await?;
         let safeguards = Safeguards {
             encryption: self.source.encryption()?,
@@ -119,7 +179,8 @@ impl RestoreKeysCommand {
                 .map(|(plan, source)| (plan, Some(source)))?,
         };
         let namespace = self.keys.namespace.namespace();
-        let review = Box::pin(plan.review(namespace.as_ref(), &safeguards)).await?;
+        let mut review = Box::pin(plan.review(namespace.as_ref(), &safeguards)).await?;
+        let restart = Restart::take_from(&mut review);
         if self.source.point.live && !review.blockers.is_empty() {
             let save = Call::ctl(["snapshot", "save", "FILE"]).line(place);
             tracing::warn!(
@@ -134,7 +195,7 @@ impl RestoreKeysCommand {
                 print_plan(&plan, source.as_ref(), &client.current_endpoint(), self.dry_run)
             }
         }
-        enforce_review(review, &mut document, output)?;
+        enforce_review(review, restart.as_ref(), &mut document, output)?;
         // An undo that skips keys ends with an error, after it has written the others.
         let n_unreverted =
             if self.undo.is_some() && !self.dry_run { plan.skipped.len() } else { 0 };
@@ -145,7 +206,8 @@ impl RestoreKeysCommand {
             let progress = display::progress("saving the undo file");
             let journal = Box::pin(Journal::create(&path, &plan, &progress)).await?;
             drop((progress, plan, source));
-            self.execute(journal, &client, &safeguards, document, output, place).await?;
+            let work = Work { journal, restart, document };
+            self.execute(work, &client, &safeguards, output, place).await?;
         }
         match n_unreverted {
             0 => Ok(()),
@@ -167,22 +229,23 @@ impl RestoreKeysCommand {
         place: &Place,
     ) -> Result<()> {
         let journal = Journal::open(path)?;
-        let review = journal.review(client, safeguards).await?;
+        let mut review = journal.review(client, safeguards).await?;
+        let restart = Restart::take_from(&mut review);
         let mut document = json!({"remaining": journal.remaining()});
         if output == Output::Table {
             let remaining = count_keys(journal.remaining());
             println!("{remaining} of the plan in {} remain.", path.display());
         }
-        enforce_review(review, &mut document, output)?;
-        match self.is_confirmed(output, &document)? {
-            true => self.execute(journal, client, safeguards, document, output, place).await,
-            false => Ok(()),
+        enforce_review(review, restart.as_ref(), &mut document, output)?;
+        if !self.is_confirmed(output, &document)? {
+            return Ok(());
         }
+        self.execute(Work { journal, restart, document }, client, safeguards, output, place).await
     }
 
     async fn plan(&self, client: &Client, place: &Place) -> Result<(Plan, Source)> {
-        let (mut selection, point) = (self.keys.selection()?, &self.source.point);
-        self.check_arguments(&selection, point)?;
+        let (mut selection, point) = (self.selection()?, &self.source.point);
+        self.check_point(point)?;
         let reach = Reach { since: None, until: self.deleted_until };
         let source = self.source.open(point, &selection, reach, place).await?;
         if point.from_backup.is_some()
@@ -209,8 +272,9 @@ impl RestoreKeysCommand {
         let plan = Plan::new(&source.view, client, &selection, options, &progress).await?;
         drop(progress);
         let target = plan.target.cluster_id();
-        if let Some(id) = source.cluster_id.filter(|id| *id != target && !self.allow_other_cluster)
-        {
+        // Keys are exported in order to take them elsewhere.
+        let may_be_other = self.allow_other_cluster || source.view.is_key_file();
+        if let Some(id) = source.cluster_id.filter(|id| *id != target && !may_be_other) {
             return Err(BackupError::refused(
                 format!(
                     "the source is of cluster {id:x}, but {} belongs to cluster {target:x}",
@@ -222,23 +286,12 @@ impl RestoreKeysCommand {
         Ok((plan, source))
     }
 
-    fn check_arguments(&self, selection: &Selection, point: &Point) -> Result<()> {
-        // An unset shell variable must not select the whole cluster.
-        if matches!(selection, Selection::Prefix(prefix) if prefix.is_empty()) && !self.all_keys {
-            return Err(BackupError::configuration(
-                "the prefix is empty",
-                "To restore every key, use --all-keys instead of a prefix.",
-            ));
-        }
+    fn check_point(&self, point: &Point) -> Result<()> {
         // Do not default to the newest state, because it usually contains the mistake that is being repaired.
-        if point.time.is_none()
-            && point.revision.is_none()
-            && point.from_backup.is_none()
-            && point.path().is_none()
-        {
+        if !point.is_specified() {
             return Err(BackupError::configuration(
                 "no earlier state was specified",
-                "Add --time, --revision, --from-backup, --from-file or --from-data-dir. `history` shows when the keys changed.",
+                "Add --time, --revision, --from-backup, --from-file or --from-data-dir. `history` shows when the keys changed. On a terminal and without --yes, this command lists the changes.",
             ));
         }
         match self.deleted_until <= point.revision && self.deleted_until.is_some() {
@@ -252,10 +305,9 @@ impl RestoreKeysCommand {
 
     async fn execute(
         &self,
-        mut journal: Journal,
+        Work { mut journal, restart, mut document }: Work,
         client: &Client,
         safeguards: &Safeguards,
-        mut document: Value,
         output: Output,
         place: &Place,
     ) -> Result<()> {
@@ -268,6 +320,9 @@ impl RestoreKeysCommand {
             path.display(),
             resume.line(place)
         );
+        if let Some(restart) = restart {
+            Box::pin(restart.run(&journal, client, safeguards)).await?;
+        }
         let progress = display::progress("writing keys");
         let on_watch =
             |time: Duration| eprintln!("Watching the restored keys for {} s.", time.as_secs());
@@ -301,7 +356,7 @@ impl RestoreKeysCommand {
                 document["result"] = outcome_json(&outcome, &path, &undo);
                 print::json(&document);
             }
-            Output::Table => print_outcome(&outcome, &journal, &undo, self.undo.is_some()),
+            Output::Table => print_outcome(&outcome, &journal, &undo, self.undo.is_some(), place),
         }
         if let Some(setback) = outcome.setback() {
             return Err(BackupError::Incomplete { what: setback.what, hint: setback.hint.into() });
@@ -351,7 +406,12 @@ fn undo_file_name(now: Timestamp) -> PathBuf {
 }
 
 /// Prints the review's warnings, and fails with its first blocker.
-fn enforce_review(review: Review, document: &mut Value, output: Output) -> Result<()> {
+fn enforce_review(
+    review: Review,
+    restart: Option<&Restart>,
+    document: &mut Value,
+    output: Output,
+) -> Result<()> {
     for warning in &review.warnings {
         tracing::warn!("{warning}");
     }
@@ -359,6 +419,11 @@ fn enforce_review(review: Review, document: &mut Value, output: Output) -> Resul
         return Err(BackupError::refused(blocker.what, blocker.hint));
     }
     report_unverifiable(&review.unverifiable, document, output);
+    match (restart, output) {
+        (None, _) => {}
+        (Some(_), Output::Json) => document["restarts_controller_manager"] = true.into(),
+        (Some(_), Output::Table) => println!("\n{}", controllers::PLAN),
+    }
     Ok(())
 }
 

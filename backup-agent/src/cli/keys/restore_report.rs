@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
+use quorate_advice::Place;
 use quorate_cluster::plan::shell_word;
 use quorate_cluster::text::printable;
 use quorate_keyspace::restore::{Action, Journal, Outcome, Plan, SkipReason};
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 use super::display::{count_keys, with_key};
 use super::source::Source;
 use crate::cli::flags::Output;
-use crate::cli::print;
+use crate::cli::{plugin, print};
 
 /// How many keys of each kind are listed before a confirmation.
 const KEYS_SHOWN: usize = 10;
@@ -28,6 +29,9 @@ pub fn print_plan(plan: &Plan, source: Option<&Source>, endpoint: &str, shows_al
     println!("into cluster {cluster:x} at {endpoint}, now at revision {revision}.");
     if source.is_some_and(|source| source.cluster_id.is_none()) {
         println!("The source does not record its cluster. Check that this is the right one.");
+    }
+    if let Some(other) = source.and_then(|source| source.cluster_id).filter(|id| *id != cluster) {
+        println!("The source is of another cluster, {other:x}.");
     }
     let actions =
         [(Action::Create, "Create"), (Action::Overwrite, "Overwrite"), (Action::Delete, "Delete")];
@@ -65,7 +69,13 @@ pub fn report_unverifiable(keys: &[Bytes], document: &mut Value, output: Output)
     }
 }
 
-pub fn print_outcome(outcome: &Outcome, journal: &Journal, undo: &str, is_undo: bool) {
+pub fn print_outcome(
+    outcome: &Outcome,
+    journal: &Journal,
+    undo: &str,
+    is_undo: bool,
+    place: &Place,
+) {
     print_skipped("Skipped", &outcome.skipped, usize::MAX);
     let heading = "Restored, although another client created and deleted them moments before";
     print_keys(heading, &Vec::from_iter(&outcome.recreated), usize::MAX);
@@ -76,12 +86,16 @@ pub fn print_outcome(outcome: &Outcome, journal: &Journal, undo: &str, is_undo: 
     }
     print_keys("Deleted again after the restore", &Vec::from_iter(&outcome.vanished), usize::MAX);
     let undo = match journal.created_namespace() {
-        Some(name) => format!("kubectl delete namespace {}", shell_word(name.as_bytes())),
+        Some(name) => place.kubectl(&format!("delete namespace {}", shell_word(name.as_bytes()))),
         None => undo.to_owned(),
     };
     let verb = if is_undo { "Reverted" } else { "Wrote" };
     println!("\n{verb} {}. To undo this, run:\n  {undo}", count_keys(outcome.written));
-    println!("The undo file holds the values unencrypted. Delete it when you no longer need it.");
+    let fate = match plugin::pod() {
+        Some(pod) => format!("It lasts as long as pod {pod}."),
+        None => "Delete it when you no longer need it.".to_owned(),
+    };
+    println!("The undo file holds the values unencrypted. {fate}");
 }
 
 fn print_skipped(verb: &str, skipped: &[(Bytes, SkipReason)], limit: usize) {

@@ -59,7 +59,9 @@ pub struct Point {
     /// A full backup: its ID, or `latest`. The deltas after it are not read, unlike in `recover --from-backup latest`
     #[arg(long, value_name = "ID", group = "origin")]
     pub from_backup: Option<BackupSelector>,
-    /// A snapshot file (from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd)
+    /// A snapshot, or keys from `etcdctl get -w json`
+    ///
+    /// The snapshot can be from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd.
     #[arg(long, value_name = "FILE", group = "origin")]
     pub from_file: Option<PathBuf>,
     /// The data directory of a stopped etcd or Quorate member, including its WAL. It is not modified
@@ -105,7 +107,11 @@ pub struct Source {
     pub earlier: Option<Point>,
     /// The newest timeline before such a rollback or replacement. It is read only if `--cluster-id` names it.
     pub previous_timeline: Option<String>,
+    /// The valid backup before the one that the state is built on, in the same history.
+    pub older_backup: Option<BackupId>,
     pub encryption: EncryptionConfig,
+    /// What was asked for.
+    pub opened: Point,
     _spool: Option<Spool>,
 }
 
@@ -137,6 +143,14 @@ impl Point {
         self.from_file.as_deref().or(self.from_data_dir.as_deref())
     }
 
+    /// Whether it names a state, and not only where to look for one.
+    pub fn is_specified(&self) -> bool {
+        self.time.is_some()
+            || self.revision.is_some()
+            || self.from_backup.is_some()
+            || self.path().is_some()
+    }
+
     /// The restore target that includes this point and the changes up to `until`.
     fn target(&self, catalogue: &Catalogue, until: Option<i64>) -> Result<Target> {
         let scope = self.cluster_id.as_deref();
@@ -159,6 +173,10 @@ impl Point {
 }
 
 impl SourceFlags {
+    pub fn has_store(&self) -> bool {
+        self.store.buckets().next().is_some() || self.store.directories().next().is_some()
+    }
+
     pub fn encryption(&self) -> Result<EncryptionConfig> {
         EncryptionConfig::load(self.encryption_config.as_deref()).map_err(|error| {
             BackupError::configuration(
@@ -187,6 +205,7 @@ impl SourceFlags {
             None => Box::pin(self.open_store(point, selection, reach, place)).await?,
         };
         source.encryption = encryption;
+        source.opened = point.clone();
         if let Some(until) = reach.until {
             source.later = source.view.at(until)?;
         }
@@ -256,6 +275,7 @@ impl SourceFlags {
             scope: Some(scope),
             earlier: reach.since.and_then(|since| earlier_window(&catalogue, &viewed.base, since)),
             previous_timeline,
+            older_backup: older_backup(&catalogue, &viewed.base),
             ..Source::new(View::File(viewed.view), Some(spool))
         })
     }
@@ -292,6 +312,8 @@ impl Source {
             scope: None,
             earlier: None,
             previous_timeline: None,
+            older_backup: None,
+            opened: Point::default(),
             encryption: EncryptionConfig::default(),
             _spool: spool,
         }
@@ -324,6 +346,13 @@ fn earlier_window(catalogue: &Catalogue, base: &Manifest, since: Timestamp) -> O
         cluster_id: Some(selector(&window.cluster_id)),
         ..Point::default()
     })
+}
+
+fn older_backup(catalogue: &Catalogue, base: &Manifest) -> Option<BackupId> {
+    let timelines = catalogue.unbroken_timelines(&base.cluster_id).into_iter();
+    let backups = timelines.flat_map(|name| catalogue.valid_backups(Some(name)));
+    let older = backups.filter(|backup| backup.snapshot.revision < base.snapshot.revision);
+    older.max_by_key(|backup| backup.snapshot.revision).map(|backup| backup.id.clone())
 }
 
 /// A plain snapshot is read in place. Any other file is unpacked into `scratch` first.

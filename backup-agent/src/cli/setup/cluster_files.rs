@@ -12,10 +12,7 @@ use crate::cli::print;
 
 /// `is_wanted` is set by `--include-certificates`.
 pub(super) fn configure(dialogue: &mut Dialogue, is_wanted: bool) -> Result<()> {
-    let listed = dialogue.settings.get("include").unwrap_or_default();
-    let mut included = Vec::from_iter(split_list(listed).map(PathBuf::from));
-    let (mut files, unreachable) =
-        on_this_host(dialogue.member.as_ref().map(|member| member.name()));
+    let (files, unreachable) = on_this_host(dialogue.member.as_ref().map(|member| member.name()));
     if !unreachable.is_empty() && (is_wanted || dialogue.saved.get("store").is_none()) {
         let summary = print::summarize_paths(&unreachable);
         let text = format!(
@@ -27,14 +24,25 @@ pub(super) fn configure(dialogue: &mut Dialogue, is_wanted: bool) -> Result<()> 
             .report
             .line("! No certificates or keys were found on this host. Name them with --include.");
     }
+    offer(dialogue, files, is_wanted)
+}
+
+pub(super) fn offer(
+    dialogue: &mut Dialogue,
+    mut files: Vec<PathBuf>,
+    is_wanted: bool,
+) -> Result<()> {
+    let listed = dialogue.settings.get("include").unwrap_or_default();
+    let mut included = Vec::from_iter(split_list(listed).map(PathBuf::from));
     files.retain(|file| !included.iter().any(|path| file.starts_with(path)));
     if files.is_empty() {
         return Ok(());
     }
     let summary = print::summarize_paths(&files);
     let encrypts = dialogue.settings.get("encrypt-to").is_some();
-    let can_read =
-        old_systemd::grants_capabilities() || files.iter().all(|file| sandbox::can_read(file));
+    let can_read = dialogue.place.workload().is_some()
+        || old_systemd::grants_capabilities()
+        || files.iter().all(|file| sandbox::can_read(file));
     if is_wanted || (encrypts && can_read && ask(dialogue, &summary)?) {
         included.extend(files);
         let list = Vec::from_iter(included.iter().map(|path| path.to_string_lossy())).join(",");

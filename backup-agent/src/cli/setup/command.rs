@@ -6,7 +6,6 @@ use quorate_advice::{Call, Executable, Place};
 use quorate_backup::backup::included;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::spool::Spool;
-use quorate_installation::ServiceSettings;
 
 use super::dialogue::{Dialogue, ask_yes_or_no};
 use super::first_backup::FirstBackup;
@@ -15,7 +14,9 @@ use super::policy::{self, can_decrypt};
 use super::report::Report;
 use super::sandbox::Access;
 use super::settings::{Settings, read_service};
-use super::{aws, cluster, cluster_files, environment, files, notify, plan, store, systemd};
+use super::{
+    aws, cluster, cluster_files, daemon_set, environment, files, notify, plan, store, systemd,
+};
 use crate::cli::flags::Output;
 use crate::cli::prompt::is_interactive;
 use crate::cli::run::{OPTIONAL_JOBS, RunSettings, is_off};
@@ -76,10 +77,18 @@ impl FromArgMatches for SetupCommand {
 impl SetupCommand {
     pub async fn run(self, output: Output, place: &Place, executable: Executable) -> Result<()> {
         let flags = &self.flags;
-        flags.check()?;
+        flags.require_terminal()?;
+        if let Some(request) = daemon_set::request()? {
+            let saved = daemon_set::saved_settings(&request);
+            // Standard output is for the answers.
+            let dialogue = self.dialogue(saved, Output::Json, place)?;
+            return Box::pin(daemon_set::ask(dialogue, &request, flags.include_certificates)).await;
+        }
+        flags.require_root()?;
         let service = read_service()?;
         environment::adopt_saved(&service)?;
-        let mut dialogue = self.dialogue(&service, output, place)?;
+        let mut dialogue = self.dialogue(Settings::of_service(&service)?, output, place)?;
+        dialogue.has_own_aws_settings = has_own_aws_settings(&service);
         policy::check_schedules(&dialogue.settings)?;
         let webhook = notify::configure(&mut dialogue)?;
         Box::pin(cluster::configure(&mut dialogue)).await?;
@@ -95,7 +104,8 @@ impl SetupCommand {
         let access = Access::plan(&mut dialogue, store_dirs, &run.backup.include)?;
         files::plan(&mut dialogue, &service, &access, executable)?;
         aws::record_profile(&mut dialogue).await?;
-        plan::show(&dialogue, &run, &access, webhook.as_ref())?;
+        plan::show(&dialogue, &run, notify::describe(&dialogue, webhook.as_ref()))?;
+        plan::show_changes(&dialogue.report, &access);
         let Dialogue { settings, report, is_interactive, .. } = &mut dialogue;
         let options = run.options()?;
         if flags.dry_run {
@@ -121,13 +131,7 @@ impl SetupCommand {
         Ok(())
     }
 
-    fn dialogue(
-        &self,
-        service: &ServiceSettings,
-        output: Output,
-        place: &Place,
-    ) -> Result<Dialogue> {
-        let saved = Settings::of_service(service)?;
+    fn dialogue(&self, saved: Settings, output: Output, place: &Place) -> Result<Dialogue> {
         let (mut settings, mut given) = (saved.clone(), Settings::default());
         // A script that passes an unset variable must not erase a saved setting.
         for (flag, value) in self.given.iter().filter(|(_, value)| !value.is_empty()) {
@@ -144,7 +148,7 @@ impl SetupCommand {
             member: None,
             key_origin: None,
             unused_keys: None,
-            has_own_aws_settings: has_own_aws_settings(service),
+            has_own_aws_settings: false,
             removes_webhook: false,
             report: Report::new(output, self.flags.verbose),
             place: place.clone(),
@@ -178,15 +182,19 @@ fn show_next_steps(report: &Report, settings: &Settings, place: &Place) {
 }
 
 impl SetupFlags {
-    fn check(&self) -> Result<()> {
-        if self.dry_run {
-            return Ok(());
-        }
-        if !self.yes && !is_interactive() {
+    fn require_terminal(&self) -> Result<()> {
+        if !self.dry_run && !self.yes && !is_interactive() {
             return Err(BackupError::configuration(
                 "setup cannot ask its questions, because there is no terminal",
                 "Pass --store URL and --yes.",
             ));
+        }
+        Ok(())
+    }
+
+    fn require_root(&self) -> Result<()> {
+        if self.dry_run {
+            return Ok(());
         }
         let etc = on_host("/etc");
         rustix::fs::access(&etc, rustix::fs::Access::WRITE_OK).map_err(|error| {

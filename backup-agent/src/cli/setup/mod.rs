@@ -5,6 +5,7 @@ mod changes;
 mod cluster;
 mod cluster_files;
 mod command;
+mod daemon_set;
 mod dialogue;
 mod environment;
 mod files;

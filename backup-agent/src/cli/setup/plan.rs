@@ -1,22 +1,17 @@
 //! Prints what `setup` is about to do.
 
 use quorate_backup::error::Result;
-use quorate_backup::notify::webhook::Webhook;
 use quorate_backup::store::{LockMode, ObjectLock, S3Options};
 
 use super::dialogue::Dialogue;
+use super::report::Report;
 use super::sandbox::Access;
-use super::{environment, notify, policy};
+use super::{environment, policy};
 use crate::cli::print;
 use crate::cli::run::RunSettings;
 
-/// `untested` is the webhook that will get a test message.
-pub(super) fn show(
-    dialogue: &Dialogue,
-    run: &RunSettings,
-    access: &Access,
-    untested: Option<&Webhook>,
-) -> Result<()> {
+/// Prints the settings.
+pub(super) fn show(dialogue: &Dialogue, run: &RunSettings, alerts: String) -> Result<()> {
     let report = &dialogue.report;
     let buckets = Vec::from_iter(run.store.buckets()?.into_iter().map(|(_, options)| options));
     let distinct = |describe: &dyn Fn(&S3Options) -> String| {
@@ -27,21 +22,26 @@ pub(super) fn show(
     report.line("");
     report.item("Store", [&report.store]);
     report.item("Endpoint", distinct(&|options| endpoint(dialogue, options)));
-    report.item("Proxy", environment::proxy());
+    // A pod does not get this shell's proxy.
+    report.item("Proxy", environment::proxy().filter(|_| dialogue.place.workload().is_none()));
     report.item("Encryption", [encryption(run, &buckets)?]);
     report.item("Lock", distinct(&|options| lock(options.lock)));
     for (label, text) in policy::describe(&dialogue.settings, &run.options()?)? {
         report.item(label, [text]);
     }
-    report.item("Alerts", [notify::describe(dialogue, untested)]);
+    report.item("Alerts", [alerts]);
     let includes = Some(&run.backup.include).filter(|paths| !paths.is_empty());
     report.item("Includes", includes.map(|paths| print::summarize_paths(paths)));
+    Ok(())
+}
+
+/// Prints what changes on this host.
+pub(super) fn show_changes(report: &Report, access: &Access) {
     let needs = Some(&report.needed_files).filter(|paths| !paths.is_empty());
     report.item("Needs", needs.into_iter().flat_map(|paths| print::paths_by_directory(paths)));
     let changes = report.changes.describe(report.is_verbose);
     report.item("Changes", changes.into_iter().chain(access.describe()));
     report.line("");
-    Ok(())
 }
 
 fn endpoint(dialogue: &Dialogue, options: &S3Options) -> String {
@@ -49,8 +49,14 @@ fn endpoint(dialogue: &Dialogue, options: &S3Options) -> String {
         id_file.to_str() == dialogue.settings.get(super::store::KEY_ID)
     };
     let key = match (&options.key_files, &dialogue.key_origin) {
+        (None, _) if dialogue.place.workload().is_some() => "the nodes' role".to_owned(),
         (None, _) => "this host's role".to_owned(),
         (Some(files), _) if !has_common_key(files) => format!("the key in {}", files.0.display()),
+        (Some(_), None)
+            if dialogue.saved.get("store").is_none() && dialogue.place.workload().is_some() =>
+        {
+            "the key in the Secret".to_owned()
+        }
         (Some(_), None) => "the saved key".to_owned(),
         (Some(_), Some(origin)) => format!("a copy of {origin}"),
     };

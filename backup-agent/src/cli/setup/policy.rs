@@ -18,8 +18,8 @@ use crate::cli::run::RunSettings;
 use crate::cli::service::on_host;
 use crate::daemon::{ActiveAgent, DaemonOptions};
 
-const DRILL_SCHEDULE: &str = "drill-schedule";
-const SERVER_BINARY: &str = "server-binary";
+pub(super) const DRILL_SCHEDULE: &str = "drill-schedule";
+pub(super) const SERVER_BINARY: &str = "server-binary";
 /// The PATH that systemd gives a service.
 const SERVICE_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin";
 /// The suffixes of the `--keep-*` flags that make the service delete backups.
@@ -87,7 +87,12 @@ pub(super) fn configure(dialogue: &mut Dialogue) -> Result<()> {
     if dialogue.settings.get(DRILL_SCHEDULE).is_none() {
         return Ok(());
     }
-    match prepare_drills(&mut dialogue.settings) {
+    let prepared = match dialogue.place.workload() {
+        // The image has a server.
+        Some(_) => require_private_key(&dialogue.settings),
+        None => prepare_drills(&mut dialogue.settings),
+    };
+    match prepared {
         // Backups are more urgent than drills, and the operator has typed the answers for them.
         Err(error) if dialogue.is_interactive && dialogue.given.get(DRILL_SCHEDULE).is_none() => {
             dialogue.settings.set(DRILL_SCHEDULE, "");
@@ -101,13 +106,18 @@ pub(super) fn configure(dialogue: &mut Dialogue) -> Result<()> {
     }
 }
 
-fn prepare_drills(settings: &mut Settings) -> Result<()> {
+fn require_private_key(settings: &Settings) -> Result<()> {
     if !can_decrypt(settings) {
         return Err(BackupError::refused(
             "drills need the private key of the backups",
-            "Run setup again with --identity-file FILE.",
+            "Run setup again with --identity-file FILE. To keep the key elsewhere, pass --drill-schedule off.",
         ));
     }
+    Ok(())
+}
+
+fn prepare_drills(settings: &mut Settings) -> Result<()> {
+    require_private_key(settings)?;
     let own_path = std::env::var("PATH").unwrap_or_default();
     let is_usable =
         |file: &PathBuf| file.is_file() && (sandbox::can_read(file) || !systemd::is_running());

@@ -70,7 +70,7 @@ async fn follow_encryption(dialogue: &mut Dialogue) -> bool {
     true
 }
 
-fn ask_encryption(dialogue: &mut Dialogue) -> Result<()> {
+pub(super) fn ask_encryption(dialogue: &mut Dialogue) -> Result<()> {
     loop {
         let previous = dialogue.settings.get("encrypt-to").filter(|keys| keys.starts_with("age1"));
         let previous = previous.unwrap_or_default().to_owned();
@@ -117,7 +117,7 @@ async fn ask_and_check(dialogue: &mut Dialogue, has_read_aws: &mut bool) -> Resu
     Ok(directories)
 }
 
-fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
+pub(super) fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
     dialogue.ask_shared(&ENDPOINT)?;
     dialogue.ask_shared(&REGION)?;
     if dialogue.given.get(KEY_ID).is_some() {

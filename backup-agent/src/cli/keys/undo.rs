@@ -1,0 +1,111 @@
+//! What `restore-keys` must do to undo a change. `history` prints it as a command, and `restore-keys` offers it in a list.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use quorate_backup::catalogue::BackupSelector;
+use quorate_keyspace::ChangeKind;
+use quorate_keyspace::history::Event;
+
+use super::argument::key_arguments;
+use super::source::{Point, Source};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Undo {
+    pub keys: Keys,
+    /// The state to restore them from.
+    pub point: Point,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Keys {
+    /// All that the operator has selected.
+    Selected,
+    One(Bytes, ChangeKind),
+    /// Those with this prefix that were deleted after the point, up to this revision.
+    DeletedUntil(Bytes, i64),
+}
+
+impl Undo {
+    /// Returns the event's keys, and no others, to their state before the event. `deletions` holds the revisions of each
+    /// deletion of the namespace. An event in such a range is undone with the whole deletion.
+    pub fn of(event: &Event, deletions: &[RangeInclusive<i64>], source: &Source) -> Vec<Self> {
+        let until = |last: i64| Self {
+            keys: match event.keys {
+                1 => Keys::One(event.key.clone(), event.kind),
+                _ => Keys::DeletedUntil(event.key.clone(), last),
+            },
+            point: source.point_before(event.first_revision),
+        };
+        let Some(deletion) = deletions.iter().find(|range| range.contains(&event.last_revision))
+        else {
+            return vec![until(event.last_revision)];
+        };
+        let request = *deletion.start();
+        let mut steps = vec![Self::all_before(request, source)];
+        // The event may also group keys that were deleted before the request. The state just before it lacks them.
+        steps.extend((event.first_revision < request).then(|| until(request - 1)));
+        steps
+    }
+
+    pub fn all_before(revision: i64, source: &Source) -> Self {
+        Self { keys: Keys::Selected, point: source.point_before(revision) }
+    }
+}
+
+impl Keys {
+    pub fn arguments(&self) -> Vec<String> {
+        let (key, flags) = match self {
+            Self::Selected => return Vec::new(),
+            Self::One(key, ChangeKind::Created) => (key, "--exact --delete-extra".to_owned()),
+            Self::One(key, ChangeKind::Changed) => (key, "--exact --overwrite".to_owned()),
+            Self::One(key, ChangeKind::Deleted) => (key, "--exact".to_owned()),
+            Self::DeletedUntil(prefix, last) => (prefix, format!("--deleted-until {last}")),
+        };
+        key_arguments(key).into_iter().chain(flags.split(' ').map(str::to_owned)).collect()
+    }
+}
+
+impl Source {
+    /// Selects this source's state just before `revision`.
+    pub fn point_before(&self, revision: i64) -> Point {
+        let before = revision - 1;
+        let point = Point { revision: Some(before), ..Point::default() };
+        // The deltas start after the base backup's revision. To read that revision or an earlier one, the point must
+        // name the backup. It must also name an imported backup, because `--revision` alone never selects one.
+        let is_in_base = self.base.is_some_and(|(base, _)| before <= base);
+        match (&self.facts.backup, &self.facts.timeline) {
+            _ if self.opened.path().is_some() => {
+                Point { revision: Some(before), ..self.opened.clone() }
+            }
+            (Some(backup), _) if is_in_base => {
+                Point { from_backup: Some(BackupSelector::Id(backup.clone())), ..point }
+            }
+            (_, Some(timeline)) => Point { cluster_id: Some(timeline.clone()), ..point },
+            _ => Point { live: true, ..point },
+        }
+    }
+}
+
+impl Point {
+    /// The flags of a point from [`Source::point_before`].
+    pub fn arguments(&self) -> Vec<String> {
+        let backup = self.from_backup.as_ref().map(|backup| match backup {
+            BackupSelector::Id(id) => id.to_string(),
+            BackupSelector::Latest => "latest".to_owned(),
+        });
+        let flags = [
+            ("--revision", self.revision.map(|revision| revision.to_string())),
+            ("--from-file", self.from_file.as_deref().map(absolute)),
+            ("--from-data-dir", self.from_data_dir.as_deref().map(absolute)),
+            ("--from-backup", backup),
+            ("--cluster-id", self.cluster_id.clone()),
+        ];
+        let given = flags.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?]));
+        given.flatten().chain(self.live.then(|| "--live".to_owned())).collect()
+    }
+}
+
+pub fn absolute(path: &std::path::Path) -> String {
+    std::path::absolute(path).as_deref().unwrap_or(path).to_string_lossy().into_owned()
+}

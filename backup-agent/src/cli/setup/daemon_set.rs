@@ -1,0 +1,189 @@
+//! Asks `setup`'s questions for `kubectl quorate backup setup`, which applies the answers to the agent's DaemonSet.
+//!
+//! The store is not checked here, because only a pod shows what the cluster can reach.
+
+use std::path::Path;
+
+use quorate_backup::backup::included;
+use quorate_backup::error::{BackupError, Result};
+use quorate_backup::store::StoreList;
+use quorate_backup::system::secret::read_text;
+use quorate_installation::syntax::parse_environment_file;
+use quorate_installation::{SetupAnswers, SetupRequest};
+
+use super::dialogue::Dialogue;
+use super::notify::{HEARTBEAT_URL, NOTIFY_URL};
+use super::policy::{DRILL_SCHEDULE, SERVER_BINARY, can_decrypt};
+use super::s3_access::CA_FILE;
+use super::settings::{self, Settings, TEMPLATE};
+use super::store::{KEY_ID, SECRET_KEY};
+use super::{aws, cluster_files, notify, plan, policy, store};
+use crate::cli::flags::StoreFlags;
+use crate::cli::print;
+use crate::cli::run::RunSettings;
+use crate::cli::variables::variable;
+
+const IDENTITY: &str = "identity-file";
+/// Where the pod mounts the Secret.
+const SECRET_DIR: &str = "/etc/quorate";
+/// The flags whose files go into the Secret, with their keys there.
+const SECRET_FILES: [(&str, &str); 7] = [
+    (KEY_ID, "s3-access-key-id"),
+    (SECRET_KEY, "s3-secret-access-key"),
+    (CA_FILE.flag, "s3-ca.crt"),
+    ("password-file", "root.password"),
+    (IDENTITY, "age.key"),
+    (NOTIFY_URL, "notify-url"),
+    (HEARTBEAT_URL, "heartbeat-url"),
+];
+
+/// `None` unless the plugin runs this command.
+pub(super) fn request() -> Result<Option<SetupRequest>> {
+    let Ok(json) = std::env::var(SetupRequest::VARIABLE) else { return Ok(None) };
+    serde_json::from_str(&json).map(Some).map_err(|error| {
+        let what = format!("cannot read the request of kubectl quorate: {error}");
+        BackupError::configuration(what, "Install all tools from the same release.")
+    })
+}
+
+/// A new DaemonSet starts with the defaults of a host, and without keys.
+pub(super) fn saved_settings(request: &SetupRequest) -> Settings {
+    let mut variables = request.variables.clone();
+    if !variables.contains_key(&variable("store")) {
+        let defaults = parse_environment_file(TEMPLATE).into_iter();
+        variables.extend(defaults.map(|default| (default.name, default.value)));
+        variables.retain(|name, _| ![KEY_ID, SECRET_KEY].map(variable).contains(name));
+    }
+    Settings::of_variables(&variables)
+}
+
+/// Shows the plan on standard error, and prints the answers as JSON.
+pub(super) async fn ask(
+    mut dialogue: Dialogue,
+    request: &SetupRequest,
+    includes_certificates: bool,
+) -> Result<()> {
+    policy::check_schedules(&dialogue.settings)?;
+    notify::configure(&mut dialogue)?;
+    while let Err(error) = Box::pin(ask_store(&mut dialogue)).await {
+        dialogue.retry(error, &["store"])?;
+    }
+    // The saved private key is in the pod, so it cannot be read here.
+    let saved_identity = take_if_saved(&mut dialogue, IDENTITY);
+    store::ask_encryption(&mut dialogue)?;
+    let keys = dialogue.settings.parse::<StoreFlags>()?.keys()?;
+    if let Some(path) = &saved_identity {
+        dialogue.settings.set(IDENTITY, path);
+    }
+    cluster_files::offer(&mut dialogue, request.cluster_files.clone(), includes_certificates)?;
+    notify::ask(&mut dialogue).await?;
+    policy::configure(&mut dialogue)?;
+    if dialogue.settings.get(DRILL_SCHEDULE).is_some()
+        && dialogue.settings.get(SERVER_BINARY).is_none()
+    {
+        dialogue.settings.set(SERVER_BINARY, "quorate-server");
+    }
+
+    let mut readable = dialogue.settings.clone();
+    if saved_identity.is_some() {
+        readable.set(IDENTITY, "");
+    }
+    let run: RunSettings = readable.parse()?;
+    included::check_options(&run.backup.include, &keys)?;
+    let mut alerts = notify::describe(&dialogue, None);
+    for flag in [NOTIFY_URL, HEARTBEAT_URL] {
+        let is_removed = flag == NOTIFY_URL && dialogue.removes_webhook;
+        if let (None, Some(path)) = (dialogue.settings.get(flag), dialogue.saved.get(flag))
+            && !is_removed
+        {
+            dialogue.settings.set(flag, path);
+            if flag == NOTIFY_URL {
+                "to the saved webhook".clone_into(&mut alerts);
+            }
+        }
+    }
+    plan::show(&dialogue, &run, alerts)?;
+    print::json(&SetupAnswers { included: run.backup.include, ..answers(&dialogue, request)? });
+    Ok(())
+}
+
+async fn ask_store(dialogue: &mut Dialogue) -> Result<()> {
+    dialogue.ask("store", "Store for the backups (s3://BUCKET/PREFIX)", None)?;
+    let Some(urls) = dialogue.settings.get("store").map(str::to_owned) else {
+        return Err(BackupError::configuration("no store is set", "Pass --store URL."));
+    };
+    // An invalid answer must not become the default.
+    dialogue.settings.set("store", "");
+    let stores: StoreList = urls.parse()?;
+    if stores.directories().next().is_some() && dialogue.saved.get("store") != Some(&urls) {
+        return Err(BackupError::configuration(
+            "a pod's directory is lost with the pod",
+            "Name a bucket, as s3://BUCKET/PREFIX.",
+        ));
+    }
+    dialogue.settings.set("store", urls);
+    aws::adopt(dialogue).await?;
+    store::ask_s3(dialogue)?;
+    if dialogue.settings.get(KEY_ID).is_none() {
+        if let Some(reason) = dialogue.unused_keys.clone() {
+            dialogue.report.line(format!("! No key is used: {reason}."));
+        }
+        // Whoever applies these manifests creates the Secret separately.
+        if dialogue.is_dry_run && !dialogue.is_interactive && dialogue.saved.get("store").is_none()
+        {
+            for (flag, key) in &SECRET_FILES[..2] {
+                dialogue.settings.set(flag, in_pod(key));
+            }
+        }
+    }
+    dialogue.report.store = dialogue.settings.parse::<StoreFlags>()?.describe();
+    Ok(())
+}
+
+fn take_if_saved(dialogue: &mut Dialogue, flag: &str) -> Option<String> {
+    let saved = dialogue.saved.get(flag).filter(|_| dialogue.given.get(flag).is_none())?;
+    dialogue.settings.set(flag, "");
+    Some(saved.to_owned())
+}
+
+fn in_pod(key: &str) -> String {
+    format!("{SECRET_DIR}/{key}")
+}
+
+fn answers(dialogue: &Dialogue, request: &SetupRequest) -> Result<SetupAnswers> {
+    let Dialogue { saved, given, .. } = dialogue;
+    let mut settings = dialogue.settings.clone();
+    let mut answers = SetupAnswers {
+        verifies: can_decrypt(&settings),
+        drills: settings.get(DRILL_SCHEDULE).is_some(),
+        is_dry_run: dialogue.is_dry_run,
+        is_interactive: dialogue.is_interactive,
+        is_verbose: dialogue.report.is_verbose,
+        ..SetupAnswers::default()
+    };
+    for (flag, key) in SECRET_FILES {
+        let is_in_pod = |path: &str| {
+            given.get(flag).is_none() && (path == in_pod(key) || saved.get(flag) == Some(path))
+        };
+        match settings.get(flag) {
+            Some(path) if is_in_pod(path) => {}
+            Some(path) => {
+                answers.secrets.insert(key.to_owned(), Some(read_text(Path::new(path))?));
+                settings.set(flag, in_pod(key));
+            }
+            None if saved.get(flag) == Some(&in_pod(key)) => {
+                answers.secrets.insert(key.to_owned(), None);
+            }
+            None => {}
+        }
+    }
+    let wanted = settings::flags().into_iter().map(|flag| (variable(&flag), settings.get(&flag)));
+    // With keys of its own, the agent has no use for the node's metadata service.
+    let metadata = ("AWS_EC2_METADATA_DISABLED".to_owned(), settings.get(KEY_ID).map(|_| "true"));
+    for (name, value) in wanted.chain([metadata]) {
+        if request.variables.get(&name).map(String::as_str) != value {
+            answers.variables.insert(name, value.map(str::to_owned));
+        }
+    }
+    Ok(answers)
+}

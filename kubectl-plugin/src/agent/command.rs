@@ -1,0 +1,206 @@
+//! Recognises `history`, `restore-keys` and the commands under `backup`, and runs them.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use quorate_advice::text::printable;
+use quorate_advice::{Call, POD_COMMANDS, Place, Tool};
+
+use super::session::Agent;
+use crate::arguments::Arguments;
+use crate::discovery::{self, Cluster, Selection};
+use crate::error::{Error, Result};
+use crate::pod::Pod;
+use crate::process::Signals;
+use crate::session::Session;
+use crate::setup;
+
+/// The commands under `quorate backup` that need the operator's own files or host.
+const LOCAL_COMMANDS: [&str; 5] = ["run", "fetch", "copy", "import", "restore"];
+/// These work without a store, from the cluster's history.
+const TOP_LEVEL: [&str; 2] = ["history", "restore-keys"];
+const CHANGES_DATA: [&str; 5] = ["setup", "restore-keys", "prune", "pin", "unpin"];
+
+pub struct AgentCommand<'a> {
+    arguments: &'a Arguments,
+    /// As the operator has typed it, without `backup`.
+    name: &'a str,
+}
+
+impl<'a> AgentCommand<'a> {
+    /// `None` for another command, and for `backup FILE`.
+    pub fn of(arguments: &'a Arguments) -> Option<Self> {
+        let is_subcommand = |name: &&str| {
+            let is_in_pod =
+                POD_COMMANDS.contains(name) && !TOP_LEVEL.contains(name) && *name != "backup";
+            is_in_pod || ["setup", "now"].contains(name) || LOCAL_COMMANDS.contains(name)
+        };
+        let name = match arguments.command()? {
+            "backup" => arguments.subcommand().filter(is_subcommand)?,
+            name => Some(name).filter(|name| TOP_LEVEL.contains(name))?,
+        };
+        Some(Self { arguments, name })
+    }
+
+    /// The arguments under the agent's released name, which every image has.
+    fn words(&self) -> Vec<String> {
+        let n_typed = if TOP_LEVEL.contains(&self.name) { 1 } else { 2 };
+        let mut words = Vec::from_iter((self.name == "now").then(|| "backup".to_owned()));
+        words.push(self.name.to_owned());
+        let rest = self.arguments.without_operands(n_typed);
+        words.extend(rest.iter().map(|word| word.to_string_lossy().into_owned()));
+        words
+    }
+
+    pub async fn run(&self) -> Result<ExitCode> {
+        let Arguments { executable, .. } = self.arguments;
+        let words = self.words();
+        let mut signals = Signals::catch()?;
+        if self.arguments.wants_help() {
+            let help =
+                executable.command(Tool::Agent, &Vec::from_iter(words.iter().map(String::as_str)));
+            let code =
+                signals.run(tokio::process::Command::new(&help[0]).args(&help[1..]), None).await;
+            if self.name == "setup" {
+                println!("\nWith kubectl quorate, --image IMAGE names the agent's image.");
+            }
+            return code;
+        }
+        if LOCAL_COMMANDS.contains(&self.name) {
+            let command = Call::agent([self.name]).line(&Place::shell(executable.program()));
+            let what =
+                format!("`backup {}` works on local files, so it does not run in a pod", self.name);
+            return Err(Error::new(what)
+                .hint(format!("run `{command}` with --store. {}", self.file_hint())));
+        }
+        let cluster = signals.interruptible(self.select()).await?;
+        // Earlier releases took any word after `backup` as the name of a file.
+        let may_mean_file = !TOP_LEVEL.contains(&self.name) && self.arguments.tool.len() == 2;
+        if may_mean_file && (self.name == "now" || Path::new(self.name).is_file()) {
+            eprintln!("{}", self.file_hint());
+        }
+        if self.name == "setup" {
+            return signals
+                .interruptible(Box::pin(setup::run(self.arguments, &cluster, &words)))
+                .await;
+        }
+        signals.interruptible(Box::pin(self.run_in(&cluster, words))).await
+    }
+
+    async fn run_in(&self, cluster: &Cluster, words: Vec<String>) -> Result<ExitCode> {
+        let needs_store = !TOP_LEVEL.contains(&self.name);
+        match &cluster.backup_agent {
+            _ if self.reads_local_file() => {}
+            Some(pod) if pod.is_running() => {
+                return Agent::in_pod(self.arguments, cluster, pod).run(words).await;
+            }
+            Some(pod) => {
+                let error = not_running(self.arguments, cluster, pod).await;
+                if needs_store {
+                    return Err(error);
+                }
+                eprintln!("warning: the backups are not read, because {error}");
+            }
+            None if needs_store => return Err(no_agent(self.arguments, cluster)),
+            None => {}
+        }
+        let tunnels = Box::pin(Session::open(cluster, self.arguments)).await?;
+        Agent::here(self.arguments, cluster, &tunnels).run(words).await
+    }
+
+    /// An undo file is on the computer or in the pod that has made it.
+    fn reads_local_file(&self) -> bool {
+        let is_here =
+            |flag| self.arguments.value(flag).is_some_and(|file| Path::new(file).is_file());
+        self.arguments.has("--from-file")
+            || self.arguments.has("--from-data-dir")
+            || is_here("--undo")
+            || is_here("--resume")
+    }
+
+    async fn select(&self) -> Result<Cluster> {
+        let Arguments { kubectl, selection, .. } = self.arguments;
+        let is_for_kubernetes = self.name == "setup" || self.arguments.has("--namespace");
+        if is_for_kubernetes
+            && let Some(cluster) = discovery::control_plane(kubectl, selection).await
+        {
+            return Ok(cluster);
+        }
+        // A plan names its cluster before the operator confirms it.
+        let asks = ["setup", "restore-keys", "prune"].contains(&self.name)
+            && !self.arguments.has("--yes")
+            && !self.arguments.has("-y");
+        let is_harmless = asks || !CHANGES_DATA.contains(&self.name);
+        let prefers_agent = !TOP_LEVEL.contains(&self.name) && self.name != "setup";
+        let selection = &Selection { prefers_agent, ..selection.clone() };
+        discovery::select(kubectl, selection, is_harmless).await.map_err(|error| match &kubectl.namespace {
+            Some(name) if TOP_LEVEL.contains(&self.name) && !is_for_kubernetes && !error.is_forbidden => error.hint(format!(
+                "before the command, -n names etcd's namespace. For the objects in {name}, put it after: {} -n {name}",
+                self.name
+            )),
+            _ => error,
+        })
+    }
+
+    fn file_hint(&self) -> String {
+        format!("To save a snapshot as a local file named {0}, use `backup ./{0}`.", self.name)
+    }
+}
+
+/// An agent that cannot open its store exits, so its log has the cause.
+async fn not_running(arguments: &Arguments, cluster: &Cluster, pod: &Pod) -> Error {
+    let kubectl = arguments.kubectl.in_namespace(&cluster.namespace);
+    let log = kubectl.output(&["logs", &pod.name, "--tail=2"]).await.unwrap_or_default();
+    let lines = log.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+    let log = String::from_iter(lines.map(|line| format!("\n  {}", printable(line))));
+    let reason = pod.failure().unwrap_or("it has not started");
+    let error =
+        Error::new(format!("the backup agent's pod {} does not run ({reason}){log}", pod.name));
+    if !log.is_empty() {
+        return error;
+    }
+    let describe = cluster.workload(&kubectl).kubectl(&format!("describe pod {}", pod.name));
+    error.hint(format!("`{describe}` shows why"))
+}
+
+/// Says how this kind of cluster gets an agent.
+pub fn no_agent(arguments: &Arguments, cluster: &Cluster) -> Error {
+    let start = cluster.command(&arguments.kubectl);
+    let hint = if cluster.is_chart() {
+        "set backup.store with `helm upgrade`: see helm.md in the manual".to_owned()
+    } else if cluster.is_kubeadm() {
+        format!("`{start} backup setup` schedules backups")
+    } else if cluster.kind == "static" {
+        "run `sudo quorate backup setup` on each etcd node".to_owned()
+    } else {
+        format!(
+            "`{start} backup ./FILE` saves a snapshot. For scheduled backups, run `quorate backup setup` on a host that reaches etcd"
+        )
+    };
+    Error::new(format!("{}/{} has no backup agent in a pod", cluster.kind, cluster.name)).hint(hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_word_after_backup_is_a_file_unless_it_names_a_command() {
+        for (line, expected) in [
+            ("backup etcd.db", None),
+            ("backup ./now", None),
+            ("backup history", None),
+            ("backup now --pin", Some("backup now --pin")),
+            ("-n db sts/a backup status -v", Some("status -v")),
+            (
+                "--output json backup get -n shop pod/a",
+                Some("get --output json --namespace shop pod/a"),
+            ),
+            ("restore-keys /a/ --context prod --yes", Some("restore-keys /a/ --yes")),
+        ] {
+            let arguments = Arguments::parse(line.split(' ').map(Into::into)).unwrap();
+            let words = AgentCommand::of(&arguments).map(|command| command.words().join(" "));
+            assert_eq!(words.as_deref(), expected, "{line}");
+        }
+    }
+}

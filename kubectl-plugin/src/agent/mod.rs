@@ -1,0 +1,7 @@
+//! Runs the backup agent's commands in its pod, which has the store's keys.
+
+mod command;
+mod leader;
+mod session;
+
+pub use command::{AgentCommand, no_agent};

@@ -1,0 +1,176 @@
+//! The steps of `backup setup`: ask, show, try the settings in a temporary pod, and apply them.
+
+use std::io::IsTerminal;
+use std::path::PathBuf;
+use std::process::{ExitCode, Stdio};
+
+use quorate_advice::{Tool, WORKLOAD_VARIABLE};
+use quorate_installation::{SetupAnswers, SetupRequest, kubeadm_files};
+
+use super::manifests::{Manifests, NAME};
+use super::trial;
+use crate::agent::no_agent;
+use crate::arguments::Arguments;
+use crate::discovery::Cluster;
+use crate::error::{Error, Result};
+use crate::kubectl::Kubectl;
+use crate::process::{self, cannot_run, exit_code};
+
+/// As the agent reports a declined plan.
+const CANCELLED: u8 = 130;
+
+/// `words` are the arguments of the agent's `setup`.
+pub async fn run(arguments: &Arguments, cluster: &Cluster, words: &[String]) -> Result<ExitCode> {
+    if !cluster.is_kubeadm() {
+        let hint = no_agent(arguments, cluster).hint;
+        return Err(Error {
+            hint,
+            ..Error::new("`backup setup` installs an agent only for kubeadm's etcd")
+        });
+    }
+    let kubectl = &arguments.kubectl.in_namespace(&cluster.namespace);
+    let mut manifests = Manifests::read(kubectl, cluster, arguments.has("--dry-run")).await?;
+    let cluster_files = cluster_files(kubectl).await;
+    let mut image = arguments.image.clone();
+    loop {
+        let image = match image.take() {
+            Some(image) => image,
+            None if is_interactive(arguments) => {
+                ask("The quorate-tools image", manifests.image()).await?
+            }
+            None => manifests.image().to_owned(),
+        };
+        manifests.set_image(&image);
+        let variables = manifests.variables(kubectl).await?;
+        let request = SetupRequest { variables, cluster_files: cluster_files.clone() };
+        let answers = match ask_questions(arguments, cluster, words, &request).await? {
+            Ok(answers) => answers,
+            Err(code) => return Ok(code),
+        };
+        manifests.apply_answers(&answers);
+        if answers.is_dry_run {
+            print!("{}", manifests.yaml()?);
+            return Ok(ExitCode::SUCCESS);
+        }
+        show_changes(&manifests, cluster, answers.is_verbose)?;
+        if answers.is_interactive && !confirm("Take a backup, and apply this?").await? {
+            eprintln!("Cancelled. Nothing was changed.");
+            return Ok(CANCELLED.into());
+        }
+        match Box::pin(trial::run(kubectl, &mut manifests, &answers)).await {
+            Ok(()) => break,
+            // The answers so far are the defaults of the next round.
+            Err(error) if answers.is_interactive && !error.is_forbidden => {
+                eprintln!(
+                    "✗ {error}\n{}Nothing was changed. Correct the answers, or press Ctrl-C.\n",
+                    error.hint.clone().map(|hint| format!("  {hint}\n")).unwrap_or_default()
+                );
+            }
+            Err(error) => return Err(error.context("nothing was changed")),
+        }
+    }
+    install(kubectl, &mut manifests, cluster).await?;
+    println!("\nBackups are scheduled. To check them: {} backup status", cluster.command(kubectl));
+    println!(
+        "Keep the store's address and keys outside the cluster too: a disaster takes the Secret with it."
+    );
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Empty if the API server's pod cannot be read.
+async fn cluster_files(kubectl: &Kubectl) -> Vec<PathBuf> {
+    let pods =
+        kubectl.get(&["pods", "--selector=component=kube-apiserver"]).await.unwrap_or_default();
+    serde_yaml_ng::to_value(&pods["items"][0]).map(|pod| kubeadm_files(&pod)).unwrap_or_default()
+}
+
+/// The inner error is the exit code of an agent that has printed the cause.
+async fn ask_questions(
+    arguments: &Arguments,
+    cluster: &Cluster,
+    words: &[String],
+    request: &SetupRequest,
+) -> Result<Result<SetupAnswers, ExitCode>> {
+    let mut agent = process::tool(arguments.executable, Tool::Agent);
+    agent.env(SetupRequest::VARIABLE, serde_json::json!(request).to_string());
+    agent.env(WORKLOAD_VARIABLE, cluster.command(&arguments.kubectl));
+    let child = agent
+        .args(words)
+        .stdout(Stdio::piped())
+        .spawn()
+        .map_err(|error| cannot_run(&agent, &error))?;
+    let output = child.wait_with_output().await.map_err(|error| cannot_run(&agent, &error))?;
+    if !output.status.success() {
+        return Ok(Err(exit_code(output.status)));
+    }
+    serde_json::from_slice(&output.stdout).map(Ok).map_err(|_| {
+        Error::new("cannot read the answers of quorate-backup-agent")
+            .hint("install all tools from the same release")
+    })
+}
+
+fn show_changes(manifests: &Manifests, cluster: &Cluster, is_verbose: bool) -> Result<()> {
+    let [secret, daemon_set] =
+        manifests.are_installed.map(|exists| if exists { "update" } else { "create" });
+    let keys = manifests.secret_keys().join(", ");
+    let keys = if keys.is_empty() { "no keys" } else { &keys };
+    let nodes = Vec::from_iter(cluster.pods.iter().map(|pod| pod.hostname())).join(", ");
+    println!("Changes    {secret} the Secret {}/{NAME}, with {keys}", cluster.namespace);
+    println!(
+        "           {daemon_set} the DaemonSet of that name on {nodes}, with {}\n",
+        manifests.image()
+    );
+    if manifests.are_installed[1] {
+        println!(
+            "The agent's pods are replaced, and the undo files of restore-keys go with them.\n"
+        );
+    }
+    if is_verbose {
+        println!("{}", manifests.yaml()?);
+    }
+    Ok(())
+}
+
+async fn install(kubectl: &Kubectl, manifests: &mut Manifests, cluster: &Cluster) -> Result<()> {
+    manifests.write(kubectl).await?;
+    let wait = ["rollout", "status", &format!("daemonset/{NAME}"), "--timeout=5m"];
+    kubectl.output(&wait).await.map_err(|error| {
+        let pods = cluster
+            .workload(kubectl)
+            .kubectl(&format!("describe pods -l app.kubernetes.io/name={NAME}"));
+        error
+            .context("the DaemonSet is applied, but not all of its pods are ready")
+            .hint(format!("`{pods}` shows why"))
+    })?;
+    println!("  ✓ the agent runs on every control plane node");
+    Ok(())
+}
+
+fn is_interactive(arguments: &Arguments) -> bool {
+    let has_terminal = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
+    has_terminal && !arguments.has("--yes") && !arguments.has("-y")
+}
+
+async fn ask(question: &str, default: &str) -> Result<String> {
+    let answer = read_answer(&format!("{question} [{default}]")).await?;
+    Ok(if answer.is_empty() { default.to_owned() } else { answer })
+}
+
+async fn confirm(question: &str) -> Result<bool> {
+    loop {
+        match read_answer(&format!("{question} (yes/no)")).await?.to_lowercase().as_str() {
+            "y" | "yes" => return Ok(true),
+            "n" | "no" => return Ok(false),
+            _ => {}
+        }
+    }
+}
+
+/// Reads on a thread that nothing waits for, so that Ctrl-C ends the plugin.
+async fn read_answer(prompt: &str) -> Result<String> {
+    eprint!("{prompt}: ");
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    std::thread::spawn(move || sender.send(std::io::stdin().lines().next()));
+    let Ok(Some(Ok(line))) = receiver.await else { return Err(Error::new("cancelled")) };
+    Ok(quorate_input::tidy(&line).value.to_owned())
+}

@@ -1,0 +1,141 @@
+//! Proves the settings with a backup and a drill in a temporary pod. A running agent keeps its settings until they have passed.
+
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use quorate_advice::text::printable;
+use quorate_advice::{SESSION_DIR_PREFIX, Tool};
+use quorate_installation::SetupAnswers;
+use serde_json::{Value, json};
+
+use super::manifests::{Manifests, NAME};
+use crate::error::{Error, Result};
+use crate::kubectl::{Kubectl, Temporary, cannot_run, items, text};
+use crate::recover::sidecar::EXITED;
+
+/// Of the pod and its Secret. It is fixed, so that the next run removes what a killed one has left.
+const TRIAL: &str = "quorate-backup-agent-setup";
+const START_WAIT: Duration = Duration::from_secs(300);
+/// Longer than a backup, its check and a drill may take.
+const LIFETIME_SECONDS: u32 = 3 * 3600;
+
+pub async fn run(
+    kubectl: &Kubectl,
+    manifests: &mut Manifests,
+    answers: &SetupAnswers,
+) -> Result<()> {
+    let names = vec![format!("pod/{TRIAL}"), format!("secret/{TRIAL}")];
+    kubectl.output(&["delete", "--ignore-not-found", &names[0], &names[1]]).await?;
+    let _temporary = Temporary { kubectl, names };
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": TRIAL}, "data": manifests.secret["data"]});
+    kubectl.send("create", &secret).await?;
+    kubectl.send("create", &pod(&manifests.daemon_set)).await?;
+    wait_until_running(kubectl, manifests.image()).await?;
+
+    let mut backup = vec!["backup".to_owned(), "now".to_owned()];
+    if !answers.included.is_empty() {
+        let paths = Vec::from_iter(answers.included.iter().filter_map(|path| path.to_str()));
+        let existing = exec(kubectl, &[&["pod", "existing"], &paths[..]].concat()).await?;
+        let existing = Vec::from_iter(existing.lines());
+        // With an external CA, the nodes do not have its key.
+        for path in paths.iter().filter(|path| !existing.contains(path)) {
+            println!("! {path} is not on the node, so the backups will not have it.");
+        }
+        manifests.set_included(&existing);
+        backup.push(format!("--include={}", existing.join(",")));
+    }
+    backup.push("--output=json".to_owned());
+    let manifest = exec(kubectl, &Vec::from_iter(backup.iter().map(String::as_str))).await?;
+    let manifest: Value = serde_json::from_str(&manifest).unwrap_or_default();
+    let id = manifest["id"].as_str().unwrap_or("latest");
+    if answers.verifies {
+        exec(kubectl, &["verify", id]).await?;
+    }
+    let proof = if answers.verifies { " and verified" } else { ", and was read back" };
+    println!("  ✓ backup {} is stored{proof}", printable(id.as_bytes()));
+    if answers.drills {
+        exec(kubectl, &["drill", id]).await?;
+        println!("  ✓ a test restore passed");
+    }
+    Ok(())
+}
+
+/// Like the DaemonSet's pods, but idle, and without their labels, by which the DaemonSet would adopt it.
+fn pod(daemon_set: &Value) -> Value {
+    let template = &daemon_set["spec"]["template"];
+    let mut spec = template["spec"].clone();
+    spec["restartPolicy"] = "Never".into();
+    spec["terminationGracePeriodSeconds"] = 1.into();
+    spec["activeDeadlineSeconds"] = LIFETIME_SECONDS.into();
+    for volume in spec["volumes"].as_array_mut().into_iter().flatten() {
+        if volume.pointer("/secret/secretName").is_some_and(|name| name == NAME) {
+            volume["secret"]["secretName"] = TRIAL.into();
+        }
+    }
+    let container = &mut spec["containers"][0];
+    // A session waits for its input.
+    let session = format!("{SESSION_DIR_PREFIX}setup");
+    container["command"] = json!([Tool::Agent.released_name(), "pod", "session", session]);
+    container["stdin"] = true.into();
+    for field in ["args", "ports", "readinessProbe", "livenessProbe", "startupProbe"] {
+        container[field] = Value::Null;
+    }
+    let metadata = json!({"name": TRIAL, "annotations": template["metadata"]["annotations"]});
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+}
+
+async fn wait_until_running(kubectl: &Kubectl, image: &str) -> Result<()> {
+    let deadline = Instant::now() + START_WAIT;
+    loop {
+        let pod = kubectl.get(&["pod", TRIAL]).await?;
+        let state = &pod["status"]["containerStatuses"][0]["state"];
+        let said = |status: &Value| printable(text(&status["message"]).as_bytes());
+        let unscheduled = items(&pod["status"]["conditions"])
+            .find(|condition| condition["reason"] == "Unschedulable");
+        if state["running"].is_object() {
+            return Ok(());
+        } else if text(&state["waiting"]["reason"]).contains("Image") {
+            return Err(Error::new(format!("the node cannot pull {image}: {}", said(&state["waiting"])))
+                .hint("push this release's quorate-tools image to a registry that the nodes reach, and name it with --image"));
+        } else if state["terminated"].is_object() {
+            return Err(Error::new(format!("{image} does not run this release's agent"))
+                .hint("name this release's quorate-tools image with --image"));
+        } else if let Some(condition) = unscheduled {
+            return Err(Error::new(format!("no node can run the agent: {}", said(condition))));
+        } else if Instant::now() > deadline {
+            let selector = format!("--field-selector=involvedObject.name={TRIAL},type=Warning");
+            let events = kubectl.get(&["events", &selector]).await.unwrap_or_default();
+            let cause = items(&events["items"])
+                .last()
+                .map_or_else(|| "it has no warning event".to_owned(), said);
+            return Err(Error::new(format!(
+                "the agent's pod did not start in five minutes: {cause}"
+            )));
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// Runs the agent in the pod, and returns its output. A failure has the agent's error and hint.
+async fn exec(kubectl: &Kubectl, words: &[&str]) -> Result<String> {
+    let start = [
+        "exec",
+        TRIAL,
+        "--",
+        Tool::Agent.released_name(),
+        "--log-level=error",
+        "--log-format=text",
+    ];
+    let mut command = kubectl.command(&[&start, words].concat());
+    let output = command.stderr(Stdio::piped()).output().await.map_err(cannot_run)?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+    }
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let lines = Vec::from_iter(errors.lines().filter(|line| !line.starts_with(EXITED))).join("\n");
+    let lines = lines.trim_start_matches("error: ");
+    Err(match lines.split_once("\nhint: ") {
+        Some((what, hint)) => Error::new(what).hint(hint),
+        None => Error::new(lines),
+    })
+}
