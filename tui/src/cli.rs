@@ -142,7 +142,7 @@ pub struct Flags {
     #[arg(long, value_name = "FILE")]
     pub encryption_config: Option<PathBuf>,
 
-    /// Colour theme: neutral, dark, light or plain [default: dark or light as COLORFGBG reports, else neutral].
+    /// Colour theme: neutral, dark, light or plain [default: dark or light as the terminal or COLORFGBG reports, else neutral].
     #[arg(long, value_name = "NAME", value_parser = theme)]
     pub theme: Option<ThemeName>,
 

@@ -4,9 +4,9 @@ use jiff::Timestamp;
 use quorate_cluster::plan::shell_word;
 use unicode_width::UnicodeWidthStr;
 
-use crate::app::{Effect, Request, World};
+use crate::app::{Effect, Request, Screen, World};
 use crate::style::{clip, is_printable};
-use crate::widgets::{List, Listing, Row};
+use crate::widgets::{Cell, List, Listing, Row};
 
 /// How much of the copied text is shown in the confirmation message.
 const ECHO_WIDTH: usize = 70;
@@ -50,26 +50,37 @@ pub fn copy_text(text: String) -> Vec<Request> {
     vec![Request::Do(Effect::Copy(text)), Request::ShowMessage(status_message)]
 }
 
-/// Writes the listing to a new file in the working directory.
-pub fn file(listing: Listing, world: &World) -> Vec<Request> {
-    write_csv(listing, "", world)
+/// Runs the screen's own export, or else writes its listing to a new file in the working directory.
+pub fn of_screen(screen: &mut dyn Screen, world: &World) -> Vec<Request> {
+    if let Some(requests) = screen.export(world) {
+        return requests;
+    }
+    let is_filtered = screen.list().is_some_and(|list| !list.filter.is_empty());
+    let reasons =
+        screen.why_partial(world).into_iter().chain(is_filtered.then(|| "filtered".to_owned()));
+    file(screen.listing(world), &Vec::from_iter(reasons), world)
 }
 
-/// Like [`file()`], but adds a byte-order mark if a key is not ASCII, so that spreadsheets decode the key correctly. No
-/// other export has the mark, because many programs read it as part of the first column name.
-pub fn key_tree(listing: Listing, world: &World) -> Vec<Request> {
-    let is_ascii = listing.rows.iter().all(|row| row.text().is_ascii());
-    write_csv(listing, if is_ascii { "" } else { "\u{feff}" }, world)
-}
-
-fn write_csv(listing: Listing, bom: &str, world: &World) -> Vec<Request> {
+/// Writes the listing to a new file in the working directory. `why_partial` has the reasons for missing rows.
+pub fn file(listing: Listing, why_partial: &[String], world: &World) -> Vec<Request> {
     let listing = &listing.exported();
     if listing.rows.is_empty() {
         return vec![Request::ShowMessage("nothing to export".into())];
     }
     let path = format!("quorate-{}-{}.csv", listing.title, stamp(world.now)).into();
-    let content = (bom.to_owned() + &csv(listing)).into_bytes();
-    vec![Request::Do(Effect::Write { path, content })]
+    let content = csv(listing).into_bytes();
+    vec![Request::Do(match why_partial {
+        [] => Effect::Write { path, content },
+        reasons => Effect::WritePartial { path, content, reason: reasons.join(", ") },
+    })]
+}
+
+/// Puts an apostrophe before text that a spreadsheet would run as a formula. A lone `-` stands for an unknown value.
+fn as_text(cell: &Cell) -> String {
+    let start = cell.text.trim_start();
+    let is_formula =
+        cell.number.is_none() && start.len() > 1 && start.starts_with(['=', '+', '-', '@']);
+    if is_formula { format!("'{}", cell.text) } else { cell.text.clone() }
 }
 
 /// A UTC timestamp for file names.
@@ -89,7 +100,7 @@ pub fn csv(listing: &Listing) -> String {
     let line = |cells: Vec<String>| cells.join(",") + "\r\n";
     let mut text = line(listing.headings.iter().map(|heading| cell(heading)).collect());
     for row in &listing.rows {
-        text += &line(row.cells.iter().map(|one| cell(&one.text)).collect());
+        text += &line(row.cells.iter().map(|one| cell(&as_text(one))).collect());
     }
     text
 }
@@ -118,7 +129,7 @@ pub fn table(listing: &Listing) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::widgets::{Cell, Row};
+
     use ratatui::style::Style;
 
     /// Quotes, commas and newlines stay inside their cell.

@@ -14,7 +14,6 @@ use tokio::sync::mpsc;
 
 use crate::app::{App, Effect, Message, World, update};
 use crate::run::{ANSWERS_MAX, message_of, perform_local};
-use crate::screens;
 use crate::style::printable_path;
 use crate::terminal::Screen;
 use crate::workers::{PastWorker, render};
@@ -58,7 +57,7 @@ pub async fn run(
                 }
             }
         }
-        screen.draw(|buffer| screens::draw(&app, buffer))?;
+        screen.draw_app(&mut app)?;
         tokio::select! {
             biased;
             Some(code) = signals.recv() => return Ok(ExitCode::from(code)),

@@ -69,6 +69,10 @@ pub enum Action {
     Recover,
     /// Show the log of this host's member.
     Log,
+    /// Open the lease of a key.
+    Lease,
+    /// Include values in the search of the keys, or exclude them again.
+    SearchValues,
     Palette,
     Help,
     Quit,
@@ -190,6 +194,13 @@ const TABLE: &[DefaultBinding] = &[
     ("changes", Action::Compare, &[plain(Char('w'))], "show what has changed since that time"),
     ("recover", Action::Recover, &[plain(Char('R'))], "start the recovery wizard"),
     ("log", Action::Log, &[plain(Char('l'))], "show the log of this host's member"),
+    ("lease", Action::Lease, &[plain(Char('L'))], "open the key's lease"),
+    (
+        "search-values",
+        Action::SearchValues,
+        &[plain(Char('V'))],
+        "search the values too, or only names",
+    ),
     ("palette", Action::Palette, &[plain(Char(':'))], "open the command palette"),
     ("help", Action::Help, &[plain(Char('?')), plain(KeyCode::F(1))], "show this help"),
     ("quit", Action::Quit, &[plain(Char('q')), control('c')], "quit"),
@@ -198,8 +209,17 @@ const TABLE: &[DefaultBinding] = &[
 
 /// Actions that were added after the config file format was released. If a config file binds the default key of one of
 /// them to another action, the config file wins, so that existing files stay valid.
-const ADDED_LATER: &[&str] =
-    &["load", "not-checked", "backups", "open-time", "changes", "recover", "log"];
+const ADDED_LATER: &[&str] = &[
+    "load",
+    "not-checked",
+    "backups",
+    "open-time",
+    "changes",
+    "recover",
+    "log",
+    "lease",
+    "search-values",
+];
 
 /// Keys that delete or kill in other tools. They can never be bound.
 const RESERVED: [Key; 8] = [

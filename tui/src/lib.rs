@@ -32,6 +32,7 @@ pub mod screens;
 pub mod style;
 pub mod system;
 pub mod terminal;
+pub mod terminal_input;
 pub mod value;
 pub mod widgets;
 pub mod workers;

@@ -22,14 +22,18 @@ pub async fn choose(
     screen: &mut Screen,
     profiles: &BTreeMap<String, Profile>,
     keymap: &Keymap,
-    look: &Appearance,
+    mut look: Appearance,
     status_message: Option<&str>,
 ) -> io::Result<Option<String>> {
-    let rows = rows(profiles, look);
+    let rows = rows(profiles, &look);
     let mut list = List::default();
     let (mut status_message, mut is_discarding_command) = (status_message, false);
     loop {
-        screen.draw(|buffer| draw(profiles, &list, look, status_message, buffer))?;
+        screen.match_background(&mut look)?;
+        screen.draw(|buffer| {
+            draw(profiles, &list, &look, status_message, buffer);
+            None
+        })?;
         let Some(event) = screen.input().next().await else { return Ok(None) };
         let Event::Key(key) = event? else { continue };
         let is_interrupt =

@@ -33,6 +33,20 @@ pub enum Query {
         prefix: Vec<u8>,
         text: String,
     },
+    /// Like `Search`, in names and values. Secrets, and the values under the prefixes in `hide`, are not searched.
+    SearchValues {
+        prefix: Vec<u8>,
+        text: String,
+        hide: Vec<String>,
+    },
+    /// The current value of the selected key. The read starts after a pause, during which cancelling it costs nothing.
+    Preview {
+        key: Vec<u8>,
+    },
+    /// The size of the selected prefix, as far as that is cheap to read. It starts after the same pause.
+    PrefixSize {
+        prefix: Vec<u8>,
+    },
     /// One key at a revision. Revision 0 means the current one.
     Value {
         key: Vec<u8>,
@@ -59,6 +73,10 @@ pub enum Query {
     /// A short sample of the writes from now on, by prefix.
     WriteSample,
     Leases,
+    /// Like `Leases`, for one lease.
+    OneLease {
+        id: i64,
+    },
     /// The number of keys attached to a lease.
     Lease {
         id: i64,
@@ -79,6 +97,7 @@ pub enum Reply {
     Folder(Vec<Entry>),
     /// The reply to [`Query::Search`], sent repeatedly as it grows.
     Matches(Matches),
+    PrefixSize(PrefixSize),
     Value(Found),
     /// The reply to [`Query::Deleted`]. `None` if the remaining history has no trace of the key.
     Deleted(Option<Deleted>),
@@ -141,6 +160,9 @@ pub struct Matches {
     pub n_searched: u64,
     pub n_total: u64,
     pub end: Option<SearchEnd>,
+    /// The values that were not searched, because they are hidden or encrypted.
+    #[serde(default)]
+    pub n_hidden: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,8 +171,32 @@ pub enum SearchEnd {
     TooManyMatches,
 }
 
-/// A key without its value.
+/// The space that the first keys of a prefix use, with their values.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PrefixSize {
+    pub n_keys: u64,
+    pub bytes: u64,
+    /// The keys after those.
+    pub n_unread: u64,
+    /// The largest children, largest first.
+    pub parts: Vec<PrefixPart>,
+}
+
+impl PrefixSize {
+    /// The most keys that are read from a cluster. etcd counts the remaining keys for every page.
+    pub const KEYS_MAX: u64 = 1000;
+}
+
+/// A key or a folder directly under a prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PrefixPart {
+    pub path: Vec<u8>,
+    pub n_keys: u64,
+    pub bytes: u64,
+}
+
+/// A key without its value.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRow {
     pub key: Vec<u8>,
     pub version: i64,
@@ -158,6 +204,9 @@ pub struct KeyRow {
     pub mod_revision: i64,
     /// The lease it is attached to; 0 for none.
     pub lease: i64,
+    /// 0 in a recording of release 0.3.
+    #[serde(default)]
+    pub create_revision: i64,
 }
 
 impl From<&mvccpb::KeyValue> for KeyRow {
@@ -167,6 +216,7 @@ impl From<&mvccpb::KeyValue> for KeyRow {
             version: kv.version,
             mod_revision: kv.mod_revision,
             lease: kv.lease,
+            create_revision: kv.create_revision,
         }
     }
 }
@@ -178,6 +228,7 @@ impl From<&quorate_keyspace::Entry> for KeyRow {
             version: entry.version,
             mod_revision: entry.mod_revision,
             lease: entry.lease,
+            create_revision: entry.create_revision,
         }
     }
 }

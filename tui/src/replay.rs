@@ -19,7 +19,6 @@ use crate::app::{App, Effect, Message, Playing, World, update};
 use crate::files;
 use crate::query::{Query, Reply, Response};
 use crate::run::{End, message_of, perform_local};
-use crate::screens;
 use crate::terminal::Screen;
 
 /// The name of the notes (custom entries in a recording) that hold query replies.
@@ -172,7 +171,7 @@ pub async fn run(
                 }
             }
         }
-        screen.draw(|buffer| screens::draw(&app, buffer))?;
+        screen.draw_app(&mut app)?;
         tokio::select! {
             biased;
             Some(code) = signals.recv() => return Ok(End::Quit(ExitCode::from(code))),

@@ -24,7 +24,6 @@ use crate::app::{App, Effect, Message, World, update};
 use crate::commands::backup::connects_as_service;
 use crate::files;
 use crate::overlays::Login;
-use crate::screens;
 use crate::system::{ShutdownSignal, Signals};
 use crate::terminal::{Screen, is_released, restore_terminal_without_output};
 use crate::workers::{PastWorker, QueryWorker, Runner, render};
@@ -110,7 +109,7 @@ pub async fn run(
     let mut snapshots = auditor.collector().snapshots();
     let (sender, mut answers) = mpsc::channel(ANSWERS_MAX);
     let mut effect_runner = EffectRunner::new(client, sender, auditor, screen);
-    effect_runner.screen.draw(|buffer| screens::draw(&app, buffer))?;
+    effect_runner.screen.draw_app(&mut app)?;
     panic_for_tests();
     let (mut drawn_at, mut is_draw_deferred) = (Instant::now(), false);
     loop {
@@ -156,7 +155,7 @@ pub async fn run(
         }
         is_draw_deferred = !is_user_input && drawn_at.elapsed() < REDRAW_INTERVAL_MIN;
         if !is_draw_deferred {
-            effect_runner.screen.draw(|buffer| screens::draw(&app, buffer))?;
+            effect_runner.screen.draw_app(&mut app)?;
             drawn_at = Instant::now();
         }
     }
@@ -329,6 +328,13 @@ pub(crate) fn perform_local(effect: Effect, screen: &mut Screen) -> io::Result<O
         Effect::SetMouse(is_enabled) => screen.set_mouse(is_enabled)?,
         Effect::Copy(text) => screen.copy(&text)?,
         Effect::Write { path, content } => return Ok(Some(files::write_new(&path, &content))),
+        Effect::WriteDraft { path, content } => {
+            let result = files::write_new(&path, &content);
+            return Ok(Some(format!("your draft of the older value: {result}")));
+        }
+        Effect::WritePartial { path, content, reason } => {
+            return Ok(Some(format!("partial ({reason}): {}", files::write_new(&path, &content))));
+        }
         _ => {}
     }
     Ok(None)

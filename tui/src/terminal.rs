@@ -11,14 +11,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crossterm::clipboard::CopyToClipboard;
 use crossterm::event::{
     DisableBracketedPaste, DisableMouseCapture, EnableBracketedPaste, EnableMouseCapture,
-    EventStream,
 };
 use crossterm::terminal::{EnterAlternateScreen, LeaveAlternateScreen};
 use crossterm::{cursor, execute, terminal};
 use ratatui::Terminal;
 use ratatui::backend::CrosstermBackend;
+use ratatui::buffer::Buffer;
+use ratatui::layout::Position;
 
-use crate::system;
+use crate::app::App;
+use crate::style::Appearance;
+use crate::terminal_input::TerminalInput;
+use crate::{screens, system};
 
 /// Whether the terminal is in raw mode on the alternate screen. Global, because the panic hook needs it.
 static IS_DASHBOARD_MODE: AtomicBool = AtomicBool::new(false);
@@ -36,7 +40,7 @@ const NOT_FOUND: i32 = 127;
 pub struct Screen {
     terminal: Terminal<CrosstermBackend<io::Stdout>>,
     has_mouse: bool,
-    input: Option<EventStream>,
+    input: TerminalInput,
 }
 
 impl Screen {
@@ -51,17 +55,45 @@ impl Screen {
         enter_dashboard_mode()?;
         let terminal = Terminal::new(CrosstermBackend::new(io::stdout()));
         terminal
-            .map(|terminal| Self { terminal, has_mouse: false, input: None })
+            .map(|terminal| Self { terminal, has_mouse: false, input: TerminalInput::default() })
             .inspect_err(|_| restore_terminal())
     }
 
     /// The terminal's events. All screens share one stream, because crossterm can miss a key that arrives between two streams.
-    pub fn input(&mut self) -> &mut EventStream {
-        self.input.get_or_insert_with(EventStream::new)
+    pub fn input(&mut self) -> &mut TerminalInput {
+        &mut self.input
     }
 
-    pub fn draw(&mut self, draw: impl FnOnce(&mut ratatui::buffer::Buffer)) -> io::Result<()> {
-        self.terminal.draw(|frame| draw(frame.buffer_mut()))?;
+    /// Gives an automatic appearance the theme for the terminal's background, once that is known. It never waits.
+    pub fn match_background(&mut self, look: &mut Appearance) -> io::Result<()> {
+        if !look.is_automatic {
+            return Ok(());
+        }
+        if self.input.ask_for_background()? {
+            // A terminal that does not know the query may have printed it.
+            self.redraw()?;
+        }
+        if let Some(name) = self.input.theme() {
+            look.change(name);
+        }
+        Ok(())
+    }
+
+    pub fn draw_app(&mut self, app: &mut App) -> io::Result<()> {
+        self.match_background(&mut app.world.look)?;
+        self.draw(|buffer| {
+            screens::draw(app, buffer);
+            app.world.cursor.get()
+        })
+    }
+
+    /// Draws a frame, and shows the terminal's cursor at the position that `draw` returns.
+    pub fn draw(&mut self, draw: impl FnOnce(&mut Buffer) -> Option<Position>) -> io::Result<()> {
+        self.terminal.draw(|frame| {
+            if let Some(position) = draw(frame.buffer_mut()) {
+                frame.set_cursor_position(position);
+            }
+        })?;
         Ok(())
     }
 
@@ -128,7 +160,7 @@ impl Screen {
     /// Runs a program in the restored terminal and waits for it.
     fn run_in_foreground(&mut self, command: &mut Command) -> io::Result<ExitStatus> {
         // Stop reading the keyboard, or we would steal the program's keys.
-        self.input = None;
+        self.input.release();
         restore_terminal();
         IS_RELEASED.store(true, Ordering::SeqCst);
         command.status()
@@ -145,6 +177,7 @@ impl Screen {
 
     /// Restores the terminal and suspends, then re-enters dashboard mode on resume.
     pub fn suspend(&mut self) -> io::Result<()> {
+        self.input.release();
         restore_terminal();
         system::suspend_self()?;
         // Execution continues here after `fg`.
@@ -154,6 +187,7 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
+        self.input.release();
         restore_terminal();
     }
 }

@@ -4,17 +4,27 @@ use quorate_cluster::plan::Operation;
 
 use super::{Intent, Replaced};
 use crate::app::{Effect, Request, World};
+use crate::commands::quoted_key;
 use crate::export;
-use crate::overlays::PlanDialog;
+use crate::overlays::{Menu, MenuEntry, PlanDialog};
 use crate::query::KeyValue;
-use crate::value::edit_diff;
+use crate::style::printable;
+use crate::value::{Token, as_edited, as_stored, edit_diff};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Draft {
-    /// The key as it was read.
+    /// The key as it was read. If it does not exist, its `mod_revision` is 0.
     pub was: KeyValue,
     /// The editor's input, and afterwards its output.
     pub text: Vec<u8>,
+}
+
+/// What an edit does with an earlier draft of the same value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OldDraft {
+    Ask,
+    Continue,
+    Discard,
 }
 
 impl Draft {
@@ -24,7 +34,11 @@ impl Draft {
     }
 
     /// Opens the editor on the value, or on an earlier unsaved draft of it.
-    pub fn open_editor(was: KeyValue, world: &mut World) -> Result<Vec<Request>, String> {
+    pub fn open_editor(
+        was: KeyValue,
+        choice: OldDraft,
+        world: &mut World,
+    ) -> Result<Vec<Request>, String> {
         if !Self::can_edit(&was) {
             let ctl = world.settings.place.ctl();
             return Err(format!(
@@ -32,21 +46,29 @@ impl Draft {
             ));
         }
         let mut requests = Vec::new();
-        let mut text = was.value.clone();
-        let is_unsaved = |draft: &Draft| draft.text != was.value;
+        let mut text = as_edited(&was.value);
+        let is_unsaved = |draft: &Draft| choice != OldDraft::Discard && draft.value() != was.value;
         if let Some(old) = world.drafts.remove(&was.key).filter(is_unsaved) {
             if old.was.mod_revision == was.mod_revision {
                 text.clone_from(&old.text);
                 // Keep the draft, in case the editor exits without saving.
                 world.drafts.insert(was.key.clone(), old);
+                if choice == OldDraft::Ask {
+                    return Ok(vec![Request::open(draft_menu(&was.key))]);
+                }
             } else {
                 // The key has changed since. Edit the new value, and save the old draft to a file.
                 let path = format!("quorate-edit-{}.txt", export::stamp(world.now)).into();
-                requests.push(Request::Do(Effect::Write { path, content: old.text }));
+                requests.push(Request::Do(Effect::WriteDraft { path, content: old.text }));
             }
         }
         requests.push(Request::Do(Effect::Edit(Box::new(Self { was, text }))));
         Ok(requests)
+    }
+
+    /// The value to store.
+    fn value(&self) -> Vec<u8> {
+        as_stored(&self.was.value, &self.text).unwrap_or_else(|| self.text.clone())
     }
 
     /// Opens the plan that shows the changes and stores the edited value.
@@ -58,23 +80,39 @@ impl Draft {
                 self.text.pop();
             }
         }
-        if self.text == self.was.value {
+        let value = self.value();
+        let exists = self.was.mod_revision != 0;
+        if value == self.was.value {
             world.drafts.remove(&self.was.key);
-            return vec![Request::ShowMessage("no changes".into())];
+            let text = if exists { "no changes" } else { "key not created: the value is empty" };
+            return vec![Request::ShowMessage(text.into())];
         }
-        let operation = Operation::Put {
-            key: self.was.key.clone(),
-            value: self.text.clone(),
-            read_at: self.was.mod_revision,
-            lease: 0,
-        };
-        world.replaced = Some(Replaced { key: self.was.key.clone(), was: Some(self.was.clone()) });
-        let is_hidden = |value| world.settings.is_value_hidden(&self.was.key, value);
-        let (old, new) = (&self.was.value[..], &self.text[..]);
-        let diff = edit_diff(old, new, is_hidden(old) || is_hidden(new));
+        let key = self.was.key.clone();
+        let is_hidden = |value| world.settings.is_value_hidden(&key, value);
+        let is_hidden = is_hidden(&self.was.value) || is_hidden(&value);
+        // Broken JSON cannot be formatted, so both sides are compared as the editor had them.
+        let mut diff = edit_diff(&as_edited(&self.was.value), &self.text, is_hidden);
+        diff.retain(|(_, line)| exists || line != "- ");
+        let is_same = |old: &Self| old.text == self.text && old.was == self.was;
+        if world.drafts.get(&key).is_some_and(is_same) {
+            let note =
+                "This is your earlier draft, unchanged. To discard it, cancel and repeat :edit.";
+            diff.insert(0, (Token::Quiet, note.into()));
+        }
+        world.replaced = Some(Replaced { key: key.clone(), was: exists.then(|| self.was.clone()) });
+        let operation = Operation::Put { key, value, read_at: self.was.mod_revision, lease: 0 };
         world.drafts.insert(self.was.key.clone(), self);
         vec![Request::open(PlanDialog::of(Intent::Operation(operation), world).with_diff(diff))]
     }
+}
+
+fn draft_menu(key: &[u8]) -> Menu {
+    let entry = |text, flag| MenuEntry::new(text, "", format!("edit {} {flag}", quoted_key(key)));
+    let entries = vec![
+        entry("continue with the draft", "--draft"),
+        entry("discard the draft, and edit the stored value", "--discard"),
+    ];
+    Menu::new(format!("Unsaved draft of {}", printable(key)), entries)
 }
 
 #[cfg(test)]
@@ -113,22 +151,32 @@ mod tests {
         let other = KeyValue { key: b"/b".to_vec(), ..value("", 3) };
         Draft { was: other, text: b"b".to_vec() }.plan_put(world);
         for _ in 0..2 {
-            assert_eq!(text_of(&Draft::open_editor(value("one", 7), world).unwrap()), b"two");
+            assert_eq!(
+                text_of(&Draft::open_editor(value("one", 7), OldDraft::Continue, world).unwrap()),
+                b"two"
+            );
         }
         edit("one", "two\n", world);
-        let requests = Draft::open_editor(value("newer", 8), world).unwrap();
+        let requests = Draft::open_editor(value("newer", 8), OldDraft::Continue, world).unwrap();
         assert_eq!(text_of(&requests), b"newer");
-        let kept = Effect::Write {
+        let kept = Effect::WriteDraft {
             path: "quorate-edit-19700101T000000Z.txt".into(),
             content: b"two".to_vec(),
         };
         assert!(matches!(&requests[0], Request::Do(effect) if *effect == kept), "{requests:?}");
         edit("one", "two\n", world);
         assert_eq!(
-            text_of(&Draft::open_editor(value("two", 9), world).unwrap()),
+            text_of(&Draft::open_editor(value("two", 9), OldDraft::Continue, world).unwrap()),
             b"two",
             "it is stored"
         );
-        assert!(Draft::open_editor(KeyValue { value: vec![0xff], ..value("", 9) }, world).is_err());
+        assert!(
+            Draft::open_editor(
+                KeyValue { value: vec![0xff], ..value("", 9) },
+                OldDraft::Continue,
+                world
+            )
+            .is_err()
+        );
     }
 }

@@ -6,7 +6,7 @@ use quorate_cluster::model::MemberId;
 use quorate_cluster::plan::{Operation, Plan, plan, remove_before_rejoin};
 
 use crate::app::World;
-use crate::past::PreparedRestore;
+use crate::past::{PreparedRestore, Restore};
 
 #[derive(Debug, Clone)]
 pub enum Intent {
@@ -60,6 +60,9 @@ impl Intent {
         let operation = match self {
             Self::Operation(operation) => operation,
             Self::Replace { .. } => return "replace",
+            Self::Restore(prepared) if let Restore::Transfer(keys) = &prepared.restore => {
+                return keys.verb();
+            }
             Self::Restore(_) => return "restore",
         };
         match operation {

@@ -1,11 +1,12 @@
 //! Running and finished actions. They are stored outside the screens, so they survive navigation.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use quorate_cluster::plan::{self, Operation, Plan, Progress};
 
 use super::{Replaced, Undo};
+use crate::past::NOTHING_WRITTEN;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StepState {
@@ -102,9 +103,15 @@ impl Job {
         Some((undo.operation()?, undo.state_after()))
     }
 
+    /// Whether it is a restore that ended before it had changed a key.
+    pub fn wrote_nothing(&self) -> bool {
+        matches!(&self.ended, Some((_, JobOutcome::Stopped { reason })) if reason.starts_with(NOTHING_WRITTEN))
+    }
+
     /// A restore can be undone even if it stopped halfway.
     pub fn can_undo(&self) -> bool {
-        self.undo_operation().is_some() || (self.ended.is_some() && self.undo_file.is_some())
+        self.undo_operation().is_some()
+            || (self.ended.is_some() && self.undo_file.is_some() && !self.wrote_nothing())
     }
 
     /// The number of finished steps, and the total.
@@ -163,6 +170,10 @@ impl Jobs {
 
     pub fn get_mut(&mut self, id: u64) -> Option<&mut Job> {
         self.jobs.iter_mut().find(|job| job.id == id)
+    }
+
+    pub fn with_undo_file(&self, file: &Path) -> Option<&Job> {
+        self.jobs.iter().find(|job| job.undo_file.as_deref() == Some(file))
     }
 
     /// The latest action that can be undone.

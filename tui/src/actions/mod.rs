@@ -9,7 +9,7 @@ mod journal;
 mod undo;
 
 pub use audit::{Audit, AuditLine, state_dir};
-pub use draft::Draft;
+pub use draft::{Draft, OldDraft};
 pub use intent::Intent;
 pub use job::{Job, JobOutcome, JobStep, Jobs, StepState};
 pub use journal::{Entry, Head, Interrupted, Journal, LoggedState};

@@ -38,7 +38,8 @@ pub enum Location {
     Watch(Vec<u8>),
     /// The load on the cluster, or on one member.
     Load(Option<MemberId>),
-    Leases,
+    /// All leases, or one with its keys.
+    Leases(Option<i64>),
     Auth,
     Alarms,
     Events,
@@ -79,12 +80,16 @@ impl Location {
             3 => Self::Charts(None),
             4 => Self::Keys(Vec::new()),
             5 => Self::Watch(Vec::new()),
-            6 => Self::Leases,
+            6 => Self::Leases(None),
             7 => Self::Auth,
             8 => Self::Alarms,
             9 => Self::Events,
             _ => return None,
         })
+    }
+
+    pub fn is_key_tree(&self) -> bool {
+        matches!(self, Self::Keys(_) | Self::PastKeys(_))
     }
 
     /// `Past` for every screen that shows the earlier state, alone or compared with the live cluster.

@@ -121,6 +121,17 @@ pub enum Effect {
         path: PathBuf,
         content: Vec<u8>,
     },
+    /// Like `Write`, for a draft whose key has changed.
+    WriteDraft {
+        path: PathBuf,
+        content: Vec<u8>,
+    },
+    /// Like `Write`, for a table that lacks rows.
+    WritePartial {
+        path: PathBuf,
+        content: Vec<u8>,
+        reason: String,
+    },
     /// Write an incident report, plus a recording of the last hour.
     Report {
         path: PathBuf,

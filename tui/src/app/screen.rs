@@ -98,6 +98,16 @@ pub trait Screen: Debug + Send {
         Err("name a prefix, or select one in the earlier state: restore-keys /app/".into())
     }
 
+    /// The keys and prefixes that `:export` saves if it names none.
+    fn exported_keys(&self, _world: &World) -> Result<KeySelection, String> {
+        Err("name a prefix, or open the key tree: export /app/".into())
+    }
+
+    /// Why the listing lacks rows, apart from a filter.
+    fn why_partial(&self, _world: &World) -> Option<String> {
+        None
+    }
+
     /// The displayed data as a table, for export and copy.
     fn listing(&self, _world: &World) -> Listing {
         Listing::default()

@@ -69,6 +69,10 @@ impl Settings {
         hidden.any(|prefix| key.starts_with(prefix.as_bytes()))
     }
 
+    pub fn hidden_prefixes(&self) -> Vec<String> {
+        self.hide.iter().cloned().chain([HIDDEN_ALWAYS.to_owned()]).collect()
+    }
+
     /// Whether a value is hidden until revealed, because of its key or because it is a Kubernetes Secret.
     pub fn is_value_hidden(&self, key: &[u8], value: &[u8]) -> bool {
         self.is_hidden(key)

@@ -1,10 +1,12 @@
 //! Applies one message to the state and returns the resulting effects. Global keys are handled here. All other keys go
 //! to the top overlay or, without one, to the current screen.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
+use quorate_cluster::model::ClusterSnapshot;
 use quorate_cluster::plan::{Plan, Progress};
 
 use super::navigation::{close_overlays, go, leave, set_past, switch_tab};
@@ -61,16 +63,7 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
             app.world.size = (width, height);
             Vec::new()
         }
-        Message::Snapshot(cluster) => {
-            app.world.apply_snapshot(cluster);
-            let world = &mut app.world;
-            let mut requests: Vec<Request> =
-                app.stack.iter_mut().flat_map(|screen| screen.on_snapshot(world)).collect();
-            let front = app.stack.last_mut().into_iter();
-            requests.extend(front.flat_map(|screen| screen.on_snapshot_in_front(world)));
-            requests.extend(app.overlays.iter_mut().flat_map(|overlay| overlay.on_snapshot(world)));
-            requests
-        }
+        Message::Snapshot(cluster) => on_snapshot(app, cluster),
         Message::Answer { query_id, reply } => {
             let world = &mut app.world;
             let (screens, overlays) = (app.stack.iter_mut(), app.overlays.iter_mut());
@@ -96,6 +89,18 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
         Message::Edited(Err(reason)) => vec![Request::ShowMessage(reason)],
     };
     [process_requests(app, requests), prepare(app)].into_iter().flatten().collect()
+}
+
+fn on_snapshot(app: &mut App, cluster: Arc<ClusterSnapshot>) -> Vec<Request> {
+    let world = &mut app.world;
+    let mut requests = Vec::from_iter(world.note_cluster_change(&cluster));
+    world.apply_snapshot(cluster);
+    requests.extend(commands::compare::announce(world));
+    requests.extend(app.stack.iter_mut().flat_map(|screen| screen.on_snapshot(world)));
+    let front = app.stack.last_mut().into_iter();
+    requests.extend(front.flat_map(|screen| screen.on_snapshot_in_front(world)));
+    requests.extend(app.overlays.iter_mut().flat_map(|overlay| overlay.on_snapshot(world)));
+    requests
 }
 
 fn prepare(app: &mut App) -> Vec<Effect> {
@@ -168,6 +173,13 @@ fn start_action(app: &mut App, intent: &Intent, plan: Box<Plan>) -> Vec<Request>
             Effect::Begin { id, plan }
         }
     })];
+    // The marked rows may be about to disappear, and the next action must not apply to them.
+    if let Some(screen) = app.stack.last_mut()
+        && matches!(screen.location(), Location::Keys(_))
+        && let Some(list) = screen.list()
+    {
+        list.marks.clear();
+    }
     // Any plan still open underneath was made for the cluster's previous state.
     requests.extend(close_overlays(app));
     requests.push(Request::open(Running::new(id)));
@@ -224,7 +236,9 @@ fn dispatch(app: &mut App, action: Action) -> Vec<Request> {
     }
     let world = &mut app.world;
     let Some(screen) = app.stack.last_mut() else { return Vec::new() };
-    let can_restore = world.has_cluster() && screen.location().origin() == Origin::Past;
+    let location = screen.location();
+    let uses_marks =
+        location.is_key_tree() || world.has_cluster() && location.origin() == Origin::Past;
     match action {
         Action::Suspend => vec![Request::Do(Effect::Suspend)],
         Action::Help => vec![Request::open(Help::new(screen.as_ref(), world))],
@@ -242,7 +256,7 @@ fn dispatch(app: &mut App, action: Action) -> Vec<Request> {
         Action::Log if !matches!(screen.location(), Location::Members | Location::Member(_)) => {
             screen.handle_action(Action::Right, world)
         }
-        Action::Menu if !can_restore && screen.list().is_some_and(|list| list.has_marks()) => {
+        Action::Menu if !uses_marks && screen.list().is_some_and(|list| list.has_marks()) => {
             let text = "actions apply to one row, but several are marked. Esc clears the marks";
             vec![Request::ShowMessage(text.into())]
         }
@@ -275,9 +289,7 @@ fn dispatch(app: &mut App, action: Action) -> Vec<Request> {
             }
             requests
         }
-        Action::Export => {
-            screen.export(world).unwrap_or_else(|| export::file(screen.listing(world), world))
-        }
+        Action::Export => export::of_screen(screen.as_mut(), world),
         Action::Nothing => {
             vec![Request::ShowMessage("this key does nothing here; press a to list actions".into())]
         }

@@ -1,5 +1,6 @@
 //! The state that all screens share: the latest snapshot, its findings, the history and the display settings.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use quorate_cluster::findings::{Report, evaluate};
 use quorate_cluster::model::{ClusterSnapshot, HostMember, MemberId, MemberSnapshot, Role};
 use quorate_cluster::timeline::Timeline;
 use quorate_examination::BackupService;
+use ratatui::layout::Position;
 
 use super::{Effect, Request, Settings};
 use crate::actions::{Draft, Interrupted, Jobs, Replaced};
@@ -52,6 +54,8 @@ pub struct World {
     pub now: Timestamp,
     /// The terminal size as (columns, rows).
     pub size: (u16, u16),
+    /// Where the last frame has the cursor of a text field. An input method opens its candidates there.
+    pub cursor: Cell<Option<Position>>,
     /// The displayed snapshot.
     pub cluster: Arc<ClusterSnapshot>,
     /// When the snapshot was received.
@@ -88,6 +92,10 @@ pub struct World {
     /// The time of the last backup, or why it is unknown. `None` before the first lookup, and `Ok(None)` if there is no
     /// backup.
     pub last_backup: Option<Result<Option<Timestamp>, String>>,
+    /// When another cluster took the place of the one shown, as after a recovery.
+    replaced_at: Option<Timestamp>,
+    /// When `:compare` was entered, until its result has been announced.
+    pub compare_requested_at: Option<Timestamp>,
     /// Whether to quit when the running action ends.
     pub quit_after_action: bool,
     /// The current line from `--notes`, or a doubt about the choice of the cluster.
@@ -106,6 +114,7 @@ impl World {
             keymap: Keymap::default(),
             now,
             size: (80, 24),
+            cursor: Cell::new(None),
             cluster: Arc::new(ClusterSnapshot::empty()),
             received_at: now,
             report: timeline.report().clone(),
@@ -114,7 +123,9 @@ impl World {
             interval: settings.interval,
             frozen: None,
             playing: None,
-            agent: Agent::of_profile(&settings.backup).run_by(settings.executable),
+            agent: Agent::of_profile(&settings.backup)
+                .run_by(settings.executable)
+                .reached_from(&settings.place),
             past: None,
             mode: Mode::ReadOnly,
             last_key: now,
@@ -124,12 +135,24 @@ impl World {
             drafts: BTreeMap::new(),
             interrupted: Vec::new(),
             last_backup: None,
+            replaced_at: None,
+            compare_requested_at: None,
             quit_after_action: false,
             note: None,
             command_history: Vec::new(),
             n_queries: 0,
             settings,
         }
+    }
+
+    /// If the next snapshot is of another cluster, forgets the previous one's backup, and has the checks repeated.
+    pub fn note_cluster_change(&mut self, next: &ClusterSnapshot) -> Option<Request> {
+        let (old, new) = self.newest().cluster_id.last().zip(next.cluster_id.last())?;
+        if old == new || self.playing.is_some() {
+            return None;
+        }
+        (self.last_backup, self.replaced_at) = (None, Some(next.at));
+        Some(Request::Do(Effect::Refresh))
     }
 
     /// Applies a new snapshot. While paused, the display keeps the old one.
@@ -173,7 +196,9 @@ impl World {
     /// actions.
     pub fn update_findings(&mut self, cluster: &ClusterSnapshot) {
         self.report = self.timeline.report().clone();
-        if let Some(backup) = &cluster.audit.backup {
+        if let Some(backup) = &cluster.audit.backup
+            && self.replaced_at.is_none_or(|at| backup.at > at)
+        {
             let status = backup.result.as_ref().map_err(|gap| gap.reason.clone());
             self.note_backup(status.map(|status| status.last_success));
         }

@@ -19,8 +19,10 @@ pub fn program(world: &World) -> Result<Vec<String>, String> {
     let agent = world.agent.command(&SUBCOMMAND);
     if !world.settings.backup.is_empty() {
         Ok(world.agent.runnable(&backup_of(&world.settings.backup, access)))
+    } else if world.agent.is_in_pod() && may_have_local_agent(world) {
+        Ok(world.agent.runnable(&agent))
     } else if world.settings.place.workload().is_some() {
-        Err("the agent runs in a pod; :snapshot FILE saves the data here".into())
+        Err("the agent is out of reach; :snapshot FILE saves the data here".into())
     } else if !world.agent.is_default()
         || ["QUORATE_BACKUP_STORE", "QUORATE_BACKUP_CONFIG"].into_iter().any(names_store)
     {

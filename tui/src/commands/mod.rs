@@ -1,6 +1,7 @@
 //! The commands of the palette: their table, parsing and completion.
 
 pub mod backup;
+pub mod compare;
 mod complete;
 mod flags;
 mod parse;
@@ -8,6 +9,7 @@ mod past;
 pub mod recover;
 mod shell;
 mod table;
+mod transfer;
 
 pub use complete::{Completion, PartialKey, complete};
 pub use parse::run;

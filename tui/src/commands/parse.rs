@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use quorate_cluster::model::{AlarmKind, Measure, MemberId};
 use quorate_cluster::plan::Operation;
+use quorate_keyspace::restore::Transfer;
 
 use super::shell::{quoted, split};
 use super::table::{COMMANDS, FILE_COMMANDS};
-use super::{backup, flags, past, recover};
-use crate::actions::Interrupted;
+use super::{backup, flags, past, recover, transfer};
+use crate::actions::{Interrupted, OldDraft};
 use crate::app::{Effect, Location, Mode, Request, Screen, World};
 use crate::keymap::Action;
 use crate::overlays::{
@@ -24,7 +25,7 @@ pub fn run(line: &str, screen: &dyn Screen, world: &mut World) -> Vec<Request> {
     let requests = split(line.trim_start_matches(':')).and_then(|words| match &words[..] {
         [] => Ok(Vec::new()),
         [name, arguments @ ..] => {
-            run_key_command(&String::from_utf8_lossy(name), arguments, screen, world)
+            run_key_command(&String::from_utf8_lossy(name), arguments, line, screen, world)
         }
     });
     requests.unwrap_or_else(|reason| vec![Request::ShowMessage(reason)])
@@ -34,6 +35,7 @@ pub fn run(line: &str, screen: &dyn Screen, world: &mut World) -> Vec<Request> {
 fn run_key_command(
     name: &str,
     arguments: &[Vec<u8>],
+    line: &str,
     screen: &dyn Screen,
     world: &mut World,
 ) -> Result<Vec<Request>, String> {
@@ -48,17 +50,27 @@ fn run_key_command(
         "backups" => return past::backups(arguments, world),
         "open" => return past::open(arguments, world),
         "restore-keys" => return past::restore_keys(arguments, screen, world),
+        "export" => return transfer::export(arguments, screen, world),
+        "import" => return transfer::import(arguments, world),
         "past" | "diff" | "close" if world.past.is_none() => return Err(past::nothing_open(world)),
         "past" => Location::PastKeys(arguments.join(&b' ')),
         "diff" => Location::Changes(arguments.join(&b' ')),
         "close" => return Ok(vec![Request::SetPast(None)]),
         // These would change the live cluster, while the screen shows other keys and revisions.
         "put" | "edit" | "del" | "put-back" if origin == Origin::Past && !arguments.is_empty() => {
-            let key = world.keymap.label(Action::Screen(4), false);
-            return Err(format!("the past cannot be changed. Press {key} for the live keys first"));
+            return Err(past_is_read_only(world));
         }
+        "copy" | "rename" if origin == Origin::Past => return Err(past_is_read_only(world)),
+        "copy" => return transfer::copy_or_rename(name, Transfer::Copy, arguments, screen, world),
+        "rename" => {
+            return transfer::copy_or_rename(name, Transfer::Rename, arguments, screen, world);
+        }
+        "del" if arguments == [b"--marked"] => return transfer::delete_marked(screen, world),
         "watch" => Location::Watch(arguments.join(&b' ')),
-        "put" | "edit" | "del" => return change_key(name, arguments, world),
+        "edit" if arguments.is_empty() && world.mode == Mode::Write && origin == Origin::Live => {
+            return Ok(transfer::ask_for_key(screen, world));
+        }
+        "put" | "edit" | "del" => return change_key(name, arguments, line, world),
         "put-back" if !arguments.is_empty() => return restore_version(arguments, world),
         _ => {
             let texts: Result<Vec<_>, _> =
@@ -68,6 +80,11 @@ fn run_key_command(
         }
     };
     Ok(vec![Request::Go(location)])
+}
+
+fn past_is_read_only(world: &World) -> String {
+    let key = world.keymap.label(Action::Screen(4), false);
+    format!("the past cannot be changed. Press {key} for the live keys first")
 }
 
 fn run_text_command(
@@ -100,7 +117,7 @@ fn run_text_command(
         }),
         "load" => Location::Load(member()?),
         "log" => return Ok(screens::open_log(member()?, world)),
-        "leases" => Location::Leases,
+        "leases" => Location::Leases(None),
         "auth" => Location::Auth,
         "alarms" => Location::Alarms,
         "events" => Location::Events,
@@ -133,7 +150,7 @@ fn run_text_command(
         "theme" => return set_theme(first, world),
         "write" => return Ok(toggle_write_mode(world)),
         "help" => return help(first),
-        "compare" => return Ok(compare_data()),
+        "compare" => return Ok(super::compare::start(world)),
         "quit" | "q" => return Ok(vec![Request::Press(Action::Quit)]),
         _ => return Err(unknown_command(name)),
     };
@@ -285,20 +302,31 @@ fn dismiss_interrupted(world: &mut World) -> Result<Vec<Request>, String> {
 fn change_key(
     name: &str,
     arguments: &[Vec<u8>],
+    line: &str,
     world: &mut World,
 ) -> Result<Vec<Request>, String> {
     let is_prefix = arguments.iter().any(|argument| argument == b"--prefix");
     let words: Vec<&Vec<u8>> =
         arguments.iter().filter(|argument| *argument != b"--prefix").collect();
     let change = match (name, &words[..]) {
-        ("put", [key, value]) => KeyChange::Put { key: key.to_vec(), value: value.to_vec() },
+        ("put", [key, value]) => KeyChange::Put {
+            key: key.to_vec(),
+            value: value.to_vec(),
+            has_lost_quotes: has_lost_quotes(line, value),
+        },
         ("put", [_, _, _, ..]) => {
             return Err("put takes one value: quote it if it contains spaces".into());
         }
         ("edit", _) if world.mode == Mode::ReadOnly => {
             return Err("read-only: type :write to enable actions, then edit the key".into());
         }
-        ("edit", [key]) => KeyChange::Edit { key: key.to_vec() },
+        ("edit", [key]) => KeyChange::Edit { key: key.to_vec(), old_draft: OldDraft::Ask },
+        ("edit", [key, flag]) if *flag == b"--draft" => {
+            KeyChange::Edit { key: key.to_vec(), old_draft: OldDraft::Continue }
+        }
+        ("edit", [key, flag]) if *flag == b"--discard" => {
+            KeyChange::Edit { key: key.to_vec(), old_draft: OldDraft::Discard }
+        }
         ("edit", _) => return Err("edit needs a key: edit /a/b".into()),
         ("put", _) => return Err("put needs a key and a value: put /a/b 'text'".into()),
         // The rest is `del`. The plan's shell commands can only name a prefix that is text.
@@ -314,14 +342,16 @@ fn change_key(
     Ok(KeyChangeDialog::ask(change, world))
 }
 
+/// Whether `line` ends with a JSON object or list, which splitting the line has turned into the invalid `value`.
+fn has_lost_quotes(line: &str, value: &[u8]) -> bool {
+    let is_json = |text: &[u8]| serde_json::from_slice::<serde::de::IgnoredAny>(text).is_ok();
+    let start = [" {", " ["].iter().filter_map(|opening| line.find(opening)).min();
+    start.is_some_and(|start| is_json(&line.as_bytes()[start..])) && !is_json(value)
+}
+
 /// A member name for the example in an error message.
 fn example_member(world: &World) -> String {
     world.selected().map_or_else(|| "n1".into(), |member| quoted(&member.label()))
-}
-
-fn compare_data() -> Vec<Request> {
-    let text = "comparing hashes; the result appears under findings".to_owned();
-    vec![Request::Do(Effect::CompareData), Request::ShowMessage(text)]
 }
 
 fn unknown_command(name: &str) -> String {

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use quorate_advice::Call;
 use quorate_keyspace::restore::{LeasePolicy, Safeguards};
 
 use super::flags::{self, Arguments, file, text};
@@ -48,6 +49,11 @@ pub(super) fn open(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Reque
             Some(path) => return Ok(ProgressDialog::open_file(file(path), world)),
             None => {}
         }
+    }
+    if world.agent.is_in_pod() {
+        let place = &world.settings.place;
+        let [get, restore] = ["get", "restore-keys"].map(|name| Call::agent([name]).line(place));
+        return Err(format!("backups are read in the agent's pod: use {get}, or {restore}"));
     }
     if let Some(wrapper) = world.agent.remote_wrapper() {
         return Err(format!(

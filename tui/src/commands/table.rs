@@ -37,7 +37,7 @@ const fn command(
 }
 
 /// The commands that work while only a file is browsed.
-pub(super) const FILE_COMMANDS: [&str; 6] = ["keys", "key", "theme", "help", "quit", "q"];
+pub(super) const FILE_COMMANDS: [&str; 7] = ["keys", "key", "export", "theme", "help", "quit", "q"];
 
 pub(super) const COMMANDS: &[Command] = &[
     command("members", "[MEMBER]", "member list, or one member", "", Argument::Member),
@@ -84,9 +84,19 @@ pub(super) const COMMANDS: &[Command] = &[
     command("backup", "", "take a backup now", "y", Argument::Other),
     command("recover", "[FLAG...]", "recover from quorum loss", "typed", Argument::Other),
     command("put", "KEY VALUE", "write a key", "y", Argument::LiveKey),
-    command("edit", "KEY", "edit a value in $EDITOR", "y", Argument::LiveKey),
+    command("edit", "KEY", "edit or create in $EDITOR", "y", Argument::LiveKey),
     command("revoke", "LEASE", "revoke a lease and its keys", "typed", Argument::Other),
     command("del", "KEY [--prefix]", "delete a key or a prefix", "typed", Argument::LiveKey),
+    command("copy", "[KEY] NEW [--prefix]", "copy keys or a prefix", "y", Argument::LiveKey),
+    command(
+        "rename",
+        "[KEY] NEW [--prefix]",
+        "rename keys or a prefix",
+        "typed",
+        Argument::LiveKey,
+    ),
+    command("export", "[PREFIX] [--file F]", "save keys and values as JSON", "", Argument::Key),
+    command("import", "FILE", "write the keys of an export", "typed", Argument::Other),
     command("put-back", "[KEY REVISION]", "undo, or restore a revision", "y", Argument::LiveKey),
     command(
         "restore-keys",

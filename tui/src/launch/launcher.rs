@@ -209,7 +209,7 @@ impl<'a> Launcher<'a> {
             if is_choosing {
                 let look = appearance(flags, file);
                 profile =
-                    choose(&mut screen, &file.profiles, &keymap, &look, status_message.as_deref())
+                    choose(&mut screen, &file.profiles, &keymap, look, status_message.as_deref())
                         .await?;
                 if profile.is_none() {
                     return Ok(ExitCode::SUCCESS);
@@ -351,7 +351,9 @@ fn appearance(flags: &Flags, file: &FileConfig) -> Appearance {
     let has_many =
         var("TERM").contains("256") || !var("COLORTERM").is_empty() || !var("TMUX").is_empty();
     let colours = if has_many { Colours::Many } else { Colours::Sixteen };
-    Appearance::new(name, colours, !flags.ascii && !file.ascii && is_utf8())
+    let is_automatic = !is_plain && flags.theme.or(file.theme).is_none();
+    let is_utf8 = !flags.ascii && !file.ascii && is_utf8();
+    Appearance { is_automatic, ..Appearance::new(name, colours, is_utf8) }
 }
 
 /// Whether the locale is UTF-8. An unset locale counts as UTF-8, as in most containers.

@@ -2,7 +2,7 @@
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::buffer::Buffer;
-use ratatui::text::{Line, Span};
+use ratatui::text::Line;
 
 use crate::app::{Overlay, Request, World};
 use crate::style::Area;
@@ -47,18 +47,11 @@ impl Overlay for FilterField {
         let (theme, whole) = (&world.look.theme, buffer.area);
         let line =
             ratatui::layout::Rect { y: whole.bottom().saturating_sub(2), height: 1, ..whole };
-        let text =
-            self.input.visible(usize::from(whole.width).saturating_sub(4), &world.look.symbols);
-        let mut spans = vec![
-            Span::styled(" / ", theme.key),
-            Span::styled(text, theme.strong),
-            Span::styled(world.look.symbols.caret, theme.key),
-        ];
-        let filter = Filter::new(self.input.text());
-        if let Some(fault) = filter.fault() {
-            spans.push(Span::styled(format!("   {fault}"), theme.warning));
-        }
         ratatui::widgets::Widget::render(ratatui::widgets::Clear, line, buffer);
-        Area::new(buffer, line, &world.look.symbols).line(&Line::from(spans));
+        let mut area = Area::new(buffer, line, &world.look.symbols);
+        let used = self.input.draw(" / ", world, &mut area);
+        if let Some(fault) = Filter::new(self.input.text()).fault() {
+            area.spans(used, &Line::styled(format!("   {fault}"), theme.warning));
+        }
     }
 }

@@ -1,17 +1,22 @@
 //! The frame of a dialog: position, border, title and scrolling.
 
+use std::cell::Cell;
+
 use ratatui::buffer::{Buffer, CellWidth};
-use ratatui::layout::Rect;
+use ratatui::layout::{Position, Rect};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Clear, Widget};
 
 use crate::app::World;
-use crate::style::{Appearance, Area, Symbols, wrap, wrap_line};
+use crate::style::{Appearance, Area, Symbols, clip, wrap, wrap_line};
 use crate::widgets::{Input, Scroll};
 
 /// The button that starts a footer.
 pub const CANCEL: &str = "[ Cancel ]   ";
+
+/// The heading of the column that says how an action is confirmed.
+pub const CONFIRMATION_HEADING: &str = " CONFIRMATION ";
 
 /// Wider text is hard to read.
 const WIDTH_MAX: u16 = 118;
@@ -40,11 +45,32 @@ pub struct Dialog<'a> {
     footer: Option<Line<'static>>,
     scroll: Option<&'a Scroll>,
     selected: Option<usize>,
+    heading: Option<&'static str>,
+    cursor: Option<&'a Cell<Option<Position>>>,
 }
 
 impl<'a> Dialog<'a> {
     pub fn new(title: &'a str, lines: &'a [Line<'static>], width: u16) -> Self {
-        Self { title, lines, width, footer: None, scroll: None, selected: None }
+        Self {
+            title,
+            lines,
+            width,
+            footer: None,
+            scroll: None,
+            selected: None,
+            heading: None,
+            cursor: None,
+        }
+    }
+
+    /// Names the body's last column, in the top border.
+    pub fn heading(self, heading: Option<&'static str>) -> Self {
+        Self { heading, ..self }
+    }
+
+    /// Puts the terminal's cursor on the caret, if the footer ends with one.
+    pub fn with_cursor(self, world: &'a World) -> Self {
+        Self { cursor: Some(&world.cursor), ..self }
     }
 
     /// Adds a last line that is always visible.
@@ -102,13 +128,7 @@ impl<'a> Dialog<'a> {
                 cell.reset();
             }
         }
-        let title = format!(" {} ", look.symbols.displayed(self.title));
-        Block::bordered()
-            .border_set(look.symbols.border)
-            .border_style(look.theme.key)
-            .title(Span::styled(title, look.theme.title))
-            .title_bottom(Span::styled(position, look.theme.key))
-            .render(rect, buffer);
+        self.border(position, width, look).render(rect, buffer);
         let inner = Rect {
             x: rect.x + 2,
             y: rect.y + 1,
@@ -117,6 +137,26 @@ impl<'a> Dialog<'a> {
         };
         let mut area = Area::new(buffer, inner, &look.symbols);
         lines[window].iter().chain(&footer).for_each(|line| area.line(line));
+        if let Some((cursor, last)) = self.cursor.zip(footer.last())
+            && last.spans.last().is_some_and(|span| span.content == look.symbols.caret)
+        {
+            let x = inner.x + u16::try_from(last.width() - 1).unwrap_or(0);
+            cursor.set(Some(Position::new(x, inner.bottom() - 1)));
+        }
+    }
+
+    fn border(&self, position: String, width: u16, look: &Appearance) -> Block<'static> {
+        let mut block = Block::bordered()
+            .border_set(look.symbols.border)
+            .border_style(look.theme.key)
+            .title_bottom(Span::styled(position, look.theme.key));
+        let mut title = look.symbols.displayed(self.title).into_owned();
+        if let Some(heading) = self.heading {
+            let room = usize::from(width).saturating_sub(heading.len() + 5);
+            title = clip(&title, room, look.symbols.cut);
+            block = block.title(Line::styled(heading, look.theme.key).right_aligned());
+        }
+        block.title(Span::styled(format!(" {title} "), look.theme.title))
     }
 }
 

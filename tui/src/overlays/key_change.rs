@@ -11,10 +11,16 @@ use quorate_cluster::plan::{KeyScope, Operation};
 
 use super::frame::Dialog;
 use super::{Palette, PlanDialog};
-use crate::actions::{Draft, Replaced};
+use crate::actions::{Draft, Intent, OldDraft, Replaced};
 use crate::app::{Effect, Overlay, Request, World};
 use crate::keymap::Action;
 use crate::query::{Found, KeyValue, Query, Reply, Response};
+use crate::value::edit_diff;
+
+/// In a longer diff, the old value would push the new one off the screen.
+const PUT_DIFF_LINES_MAX: usize = 6;
+
+const LOST_QUOTES: &str = "no longer valid JSON: its quotes were removed, as in a shell. Put the whole value in single quotes";
 
 /// The requested change.
 #[derive(Debug, Clone)]
@@ -22,6 +28,8 @@ pub enum KeyChange {
     Put {
         key: Vec<u8>,
         value: Vec<u8>,
+        /// Whether the value was JSON as it was typed, and is not without its quotes.
+        has_lost_quotes: bool,
     },
     /// Delete a key or a prefix.
     Delete {
@@ -41,6 +49,7 @@ pub enum KeyChange {
     },
     Edit {
         key: Vec<u8>,
+        old_draft: OldDraft,
     },
     Revoke {
         lease: i64,
@@ -64,7 +73,7 @@ impl KeyChangeDialog {
     pub fn ask(change: KeyChange, world: &mut World) -> Vec<Request> {
         let query = match &change {
             KeyChange::Put { key, .. }
-            | KeyChange::Edit { key }
+            | KeyChange::Edit { key, .. }
             | KeyChange::Delete { key, is_prefix: false } => {
                 Query::Value { key: key.clone(), revision: 0 }
             }
@@ -145,10 +154,32 @@ impl KeyChangeDialog {
         }))
     }
 
+    /// The plan of a `put` shows the value, because splitting the line into words may have changed it.
+    fn open_plan(&self, operation: Operation, world: &World) -> Request {
+        let KeyChange::Put { key, value, has_lost_quotes } = &self.change else {
+            return PlanDialog::open(operation, world);
+        };
+        let was = world.replaced.as_ref().and_then(|replaced| replaced.was.as_ref());
+        let old = was.map_or(&[][..], |was| &was.value);
+        let is_hidden = [old, value].iter().any(|value| world.settings.is_value_hidden(key, value));
+        let mut diff = edit_diff(old, value, is_hidden);
+        let shows_only_new = was.is_none() || diff.len() > PUT_DIFF_LINES_MAX;
+        if shows_only_new {
+            diff = edit_diff(b"", value, is_hidden);
+            diff.retain(|(_, line)| line != "- ");
+        }
+        let dialog = PlanDialog::of(Intent::Operation(operation), world).with_diff(diff);
+        Request::open(if *has_lost_quotes {
+            dialog.with_syntax_warning(LOST_QUOTES)
+        } else {
+            dialog
+        })
+    }
+
     /// The operation to plan, given the reply with the current state. The error says why there is nothing to do.
     fn operation(&self, reply: &Reply) -> Result<Operation, String> {
         Ok(match (&self.change, reply) {
-            (KeyChange::Put { key, value }, Reply::Value(found)) => {
+            (KeyChange::Put { key, value, .. }, Reply::Value(found)) => {
                 let read_at = found.mod_revision();
                 Operation::Put { key: key.clone(), value: value.clone(), read_at, lease: 0 }
             }
@@ -220,13 +251,20 @@ impl Overlay for KeyChangeDialog {
             _ => reply,
         };
         let next = match (&self.change, reply) {
-            (KeyChange::Edit { .. }, Ok(Reply::Value(Found::Value(value)))) => {
-                Draft::open_editor(value.clone(), world)
+            (KeyChange::Edit { old_draft, .. }, Ok(Reply::Value(Found::Value(value)))) => {
+                Draft::open_editor(value.clone(), *old_draft, world)
+            }
+            (KeyChange::Edit { key, old_draft }, Ok(Reply::Value(Found::Nothing))) => {
+                Draft::open_editor(
+                    KeyValue { key: key.clone(), ..KeyValue::default() },
+                    *old_draft,
+                    world,
+                )
             }
             _ => reply.clone().and_then(|reply| self.operation(&reply)).map(|operation| {
                 world.replaced = self.replaced(reply);
                 let notice = self.lease_notice();
-                let plan = PlanDialog::open(operation, world);
+                let plan = self.open_plan(operation, world);
                 std::iter::once(plan).chain(notice).collect()
             }),
         };

@@ -50,8 +50,8 @@ impl Overlay for PasswordField {
                 return Some(vec![Request::Close, Request::Do(Effect::Login(login))]);
             }
             KeyCode::Enter | KeyCode::Esc => return Some(vec![Request::Close]),
-            _ => self.input.press(key),
-        };
+            _ => self.input.press_at_end(key),
+        }
         Some(Vec::new())
     }
 
@@ -75,6 +75,6 @@ impl Overlay for PasswordField {
         let text = "The password is kept in memory until the dashboard exits.";
         let (title, lines) =
             (format!("log in as {}", self.user), [Line::styled(text, theme.quiet)]);
-        Dialog::new(&title, &lines, 64).footer(footer).draw(&world.look, buffer);
+        Dialog::new(&title, &lines, 64).footer(footer).with_cursor(world).draw(&world.look, buffer);
     }
 }

@@ -7,7 +7,7 @@ use ratatui::buffer::Buffer;
 use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
 
-use super::frame::{Dialog, text_width};
+use super::frame::{CONFIRMATION_HEADING, Dialog, text_width};
 use crate::app::{Mode, Overlay, Request, World};
 use crate::commands::quoted_key;
 use crate::keymap::Action;
@@ -157,7 +157,10 @@ impl Overlay for Menu {
             if is_selected { highlighted(line, width, &world.look) } else { line }
         };
         let lines: Vec<Line<'static>> = self.entries.iter().enumerate().map(line).collect();
-        let mut dialog = Dialog::new(&self.title, &lines, WIDTH).selecting(&self.scroll);
+        let asks = |entry: &MenuEntry| entry.line.is_ok() && !entry.asks.is_empty();
+        let heading = self.entries.iter().any(asks).then_some(CONFIRMATION_HEADING);
+        let mut dialog =
+            Dialog::new(&self.title, &lines, WIDTH).heading(heading).selecting(&self.scroll);
         if world.mode == Mode::ReadOnly && self.entries.iter().any(|entry| !entry.asks.is_empty()) {
             dialog = dialog.footer(Line::styled(
                 "read-only: a change to the cluster needs :write",

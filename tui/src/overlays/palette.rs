@@ -4,9 +4,10 @@
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::text::{Line, Span};
+use ratatui::text::Line;
 use ratatui::widgets::{Clear, Widget};
 
+use super::frame::CONFIRMATION_HEADING;
 use crate::app::{Overlay, Request, World};
 use crate::commands::{self, Completion, PartialKey};
 use crate::past::Origin;
@@ -180,7 +181,11 @@ impl Overlay for Palette {
         let rect = Rect { y, height, ..whole };
         Clear.render(rect, buffer);
         let mut area = Area::new(buffer, rect, symbols);
-        area.line(&Line::styled(symbols.rule.repeat(area.width()), theme.quiet));
+        area.spans(0, &Line::styled(symbols.rule.repeat(area.width()), theme.quiet));
+        if completions.iter().skip(first).take(n_shown).any(|it| !it.confirmation.is_empty()) {
+            area.cell(0, area.width(), Align::Right, CONFIRMATION_HEADING, theme.quiet);
+        }
+        area.skip();
         for (at, completion) in completions.iter().enumerate().skip(first).take(n_shown) {
             let is_current = at == self.selected && self.history_depth == 0;
             if is_current {
@@ -188,11 +193,7 @@ impl Overlay for Palette {
             }
             draw_row(completion, is_current, world, &mut area);
         }
-        area.line(&Line::from(vec![
-            Span::styled(" :", theme.key),
-            Span::styled(self.input.visible(area.width().saturating_sub(3), symbols), theme.strong),
-            Span::styled(symbols.caret, theme.key),
-        ]));
+        self.input.draw(" :", world, &mut area);
     }
 }
 

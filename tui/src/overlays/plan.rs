@@ -22,7 +22,7 @@ use crate::actions::Intent;
 use crate::app::{Effect, Mode, Overlay, Request, World};
 use crate::keymap::Action;
 use crate::style::{bytes, clip, wrap};
-use crate::value::Token;
+use crate::value::{Token, syntax_warning};
 use crate::widgets::{Input, Scroll};
 
 const WIDTH: u16 = 118;
@@ -45,6 +45,8 @@ pub struct PlanDialog {
     is_value_hidden: bool,
     /// What an edit changes in the value.
     diff: Vec<(Token, String)>,
+    /// Where a put breaks the syntax that the value had.
+    syntax_warning: Option<String>,
     /// When a new snapshot last changed the plan enough to need another review.
     changed_at: Option<Timestamp>,
     input: Input,
@@ -67,6 +69,7 @@ impl PlanDialog {
         Self {
             plan,
             is_value_hidden,
+            syntax_warning: broken_syntax(&intent, is_value_hidden, world),
             intent,
             diff: Vec::new(),
             changed_at: None,
@@ -78,6 +81,10 @@ impl PlanDialog {
 
     pub fn with_diff(self, diff: Vec<(Token, String)>) -> Self {
         Self { diff, ..self }
+    }
+
+    pub fn with_syntax_warning(self, warning: &str) -> Self {
+        Self { syntax_warning: Some(warning.to_owned()), ..self }
     }
 
     /// Why the plan cannot be confirmed now.
@@ -200,6 +207,11 @@ impl PlanDialog {
                 ]));
             }
         };
+        // First, so that a long diff cannot push it off the screen.
+        if let Some(warning) = &self.syntax_warning {
+            let word = format!("{:<9}", Verdict::Warns.label());
+            push("SYNTAX", (&word, theme.warning), warning, theme.warning);
+        }
         for (at, (token, line)) in self.diff.iter().enumerate() {
             push(if at == 0 { "CHANGES" } else { "" }, ("", theme.text), line, token.style(theme));
         }
@@ -265,7 +277,7 @@ impl Overlay for PlanDialog {
             {
                 // Keys pressed before the plan was drawn were meant for something else.
                 if self.was_displayed.get() {
-                    self.input.press(key);
+                    self.input.press_at_end(key);
                 }
                 return Some(Vec::new());
             }
@@ -347,9 +359,15 @@ impl Overlay for PlanDialog {
         let room = width.saturating_sub(cluster.width());
         let title = clip(&format!("Plan: {}", self.plan.title), room, symbols.cut) + &cluster;
         let dialog = Dialog::new(&title, &lines, WIDTH).scrolled(&self.scroll);
-        dialog.footer(self.footer(world)).draw(&world.look, buffer);
+        dialog.footer(self.footer(world)).with_cursor(world).draw(&world.look, buffer);
         self.was_displayed.set(true);
     }
+}
+
+fn broken_syntax(intent: &Intent, is_hidden: bool, world: &World) -> Option<String> {
+    let Intent::Operation(Operation::Put { key, value, .. }) = intent else { return None };
+    let was = world.replaced.as_ref().filter(|replaced| replaced.key == *key)?.was.as_ref()?;
+    syntax_warning(&was.value, value, is_hidden || world.settings.is_value_hidden(key, &was.value))
 }
 
 fn abridged(command: &str) -> String {

@@ -1,4 +1,4 @@
-//! The dialog shown while an earlier state is opened or a restore is planned. Closing it cancels the work.
+//! The dialog shown while an earlier state is opened, a restore is planned or keys are exported. Closing it cancels the work.
 //!
 //! The "earlier state", or "past", is the backup, point in time or snapshot file that is open for browsing.
 
@@ -15,7 +15,7 @@ use super::{Palette, PlanDialog};
 use crate::actions::Intent;
 use crate::app::{Effect, Overlay, Request, World};
 use crate::keymap::Action;
-use crate::past::{Activity, PastQuery, PastReply, PreparedRestore, Restore};
+use crate::past::{Activity, Export, PastQuery, PastReply, PreparedRestore, Restore};
 use crate::query::{Reply, Response};
 use crate::style::{printable_path, progress_bar};
 use crate::widgets::Scroll;
@@ -30,6 +30,8 @@ pub struct ProgressDialog {
     query_id: Option<u64>,
     /// The restore that is being planned.
     restore: Option<Restore>,
+    /// The command to run once the state is open.
+    next_command: Option<String>,
     began: Timestamp,
     /// The current activity, or the error that ended the work.
     state: Result<Activity, String>,
@@ -39,11 +41,21 @@ pub struct ProgressDialog {
 impl ProgressDialog {
     /// `name` is the time, revision or backup that `query` opens.
     pub fn open(name: &str, query: PastQuery, world: &mut World) -> Vec<Request> {
-        Self::start(format!("Open {name}"), query, world)
+        Self::start(format!("Open {name}"), query, None, world)
     }
 
     pub fn open_file(path: PathBuf, world: &mut World) -> Vec<Request> {
         Self::open(&printable_path(&path), PastQuery::OpenFile(path), world)
+    }
+
+    pub fn open_file_and_run(path: PathBuf, command: String, world: &mut World) -> Vec<Request> {
+        let title = format!("Open {}", printable_path(&path));
+        Self::start(title, PastQuery::OpenFile(path), Some(command), world)
+    }
+
+    pub fn export(export: Export, world: &mut World) -> Vec<Request> {
+        let title = format!("Export {}", export.selection.describe());
+        Self::start(title, PastQuery::Export(Box::new(export)), None, world)
     }
 
     /// Starts planning a restore. By default, the undo file is in the working directory, and has the name that the
@@ -58,10 +70,15 @@ impl ProgressDialog {
         let undo_file = undo_file.unwrap_or_else(|| name().into());
         let safeguards = Safeguards { encryption: world.settings.encryption.clone(), ..safeguards };
         let query = PastQuery::Plan { restore: Box::new(restore), undo_file, safeguards };
-        Self::start("Preparing plan".into(), query, world)
+        Self::start("Preparing plan".into(), query, None, world)
     }
 
-    fn start(title: String, query: PastQuery, world: &mut World) -> Vec<Request> {
+    fn start(
+        title: String,
+        query: PastQuery,
+        next_command: Option<String>,
+        world: &mut World,
+    ) -> Vec<Request> {
         let restore = match &query {
             PastQuery::Plan { restore, .. } => Some(Restore::clone(restore)),
             _ => None,
@@ -71,6 +88,7 @@ impl ProgressDialog {
             title,
             query_id: Some(query_id),
             restore,
+            next_command,
             began: world.now,
             state: Ok(Activity::new("starting")),
             scroll: Scroll::default(),
@@ -120,7 +138,12 @@ impl Overlay for ProgressDialog {
             (Ok(Reply::Past(PastReply::Busy(activity))), _) => self.state = Ok(activity.clone()),
             (Ok(Reply::Past(PastReply::Opened(past))), _) => {
                 self.query_id = None;
-                return vec![Request::Close, Request::SetPast(Some(past.clone()))];
+                let mut requests = vec![Request::Close, Request::SetPast(Some(past.clone()))];
+                requests.extend(self.next_command.take().map(Request::Run));
+                return requests;
+            }
+            (Ok(Reply::Past(PastReply::Exported(message))), _) => {
+                return vec![Request::Close, Request::ShowMessage(message.clone())];
             }
             (Ok(Reply::Past(PastReply::Planned(impact))), Some(restore)) => {
                 let (restore, impact) = (restore.clone(), *impact.clone());

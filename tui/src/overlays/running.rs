@@ -12,7 +12,7 @@ use super::{KeyChange, KeyChangeDialog, Palette, PlanDialog, ProgressDialog};
 use crate::actions::{Job, JobOutcome, JobStep, StepState};
 use crate::app::{Effect, Overlay, Request, World, votes};
 use crate::keymap::Action;
-use crate::past::Restore;
+use crate::past::{NOTHING_WRITTEN, Restore};
 use crate::style::{clip, short_age, wrap};
 use crate::widgets::Scroll;
 
@@ -77,7 +77,7 @@ impl Running {
 
 /// Opens the plan that undoes an action. The undo applies only if nothing has changed since the action.
 pub fn open_undo(id: u64, world: &mut World) -> Option<Vec<Request>> {
-    if let Some(file) = world.jobs.get(id)?.undo_file.clone() {
+    if let Some(file) = world.jobs.get(id).filter(|job| job.can_undo())?.undo_file.clone() {
         return Some(ProgressDialog::plan(Restore::Undo(file), None, Safeguards::default(), world));
     }
     let (operation, replaced) = world.jobs.get(id)?.undo_operation()?;
@@ -148,8 +148,9 @@ impl Overlay for Running {
         };
         let is_restore = job.undo_file.is_some();
         let stop = if is_restore { "stop" } else { "stop after this step" };
-        let always = [("Esc".into(), "run in background"), (key(Action::Menu), stop)];
-        copy.into_iter().chain(always).collect()
+        // Once the action has stopped, the same key means undo, so it is not offered twice.
+        let stop = (!job.is_stopping).then(|| (key(Action::Menu), stop));
+        copy.into_iter().chain([("Esc".into(), "run in background")]).chain(stop).collect()
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer) {
@@ -166,6 +167,9 @@ impl Overlay for Running {
             Some((_, JobOutcome::Done)) => {
                 result_line(Span::styled("done", theme.good), job, world)
             }
+            Some(_) if job.wrote_nothing() => {
+                result_line(Span::styled(NOTHING_WRITTEN, theme.critical), job, world)
+            }
             Some(_) if job.undo_file.is_some() => {
                 result_line(Span::styled("not every key was written", theme.critical), job, world)
             }
@@ -174,6 +178,9 @@ impl Overlay for Running {
                 let text =
                     if is_early { "stopped: the remaining steps were not run" } else { "stopped" };
                 Line::styled(text, theme.critical)
+            }
+            None if job.is_stopping && job.undo_file.is_some() => {
+                Line::styled("stopping", theme.warning)
             }
             None if job.is_stopping => Line::styled("stopping after this step", theme.warning),
             None => {

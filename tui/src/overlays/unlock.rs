@@ -22,8 +22,8 @@ impl Overlay for AllowWrite {
                 return Some(vec![Request::Close, message]);
             }
             KeyCode::Enter | KeyCode::Esc => return Some(vec![Request::Close]),
-            _ => self.input.press(key),
-        };
+            _ => self.input.press_at_end(key),
+        }
         Some(Vec::new())
     }
 
@@ -36,6 +36,9 @@ impl Overlay for AllowWrite {
         let text = "This cluster is protected. Write mode allows changes to it.";
         let lines = [Line::styled(text, theme.text)];
         let footer = confirmation(Some(&self.input), world);
-        Dialog::new("Enable write mode?", &lines, 76).footer(footer).draw(&world.look, buffer);
+        Dialog::new("Enable write mode?", &lines, 76)
+            .footer(footer)
+            .with_cursor(world)
+            .draw(&world.look, buffer);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_advice::{Executable, Place, QUORATE, Tool};
+use quorate_advice::{Executable, Place, Program, QUORATE, Tool, Workload};
 use quorate_cluster::audit::agent_for;
 
 /// In a command, this stands for the agent of this installation, until the command is run or shown.
@@ -18,6 +18,8 @@ pub struct Agent {
     /// A `backup now` command, from which all others are derived.
     backup: Vec<String>,
     executable: Executable,
+    /// Under `kubectl quorate`, the agent runs in a pod of this workload.
+    workload: Option<Workload>,
 }
 
 impl Agent {
@@ -28,11 +30,22 @@ impl Agent {
             Some(_) => backup.to_vec(),
             None => [AGENT, "backup", "now"].map(str::to_owned).into(),
         };
-        Self { backup, executable: Executable::default() }
+        Self { backup, executable: Executable::default(), workload: None }
     }
 
     pub fn run_by(self, executable: Executable) -> Self {
         Self { executable, ..self }
+    }
+
+    /// The chart's pods name their workload too, but have the agent and no plugin.
+    pub fn reached_from(self, place: &Place) -> Self {
+        let has_plugin = std::env::var_os(quorate_client::relay::VARIABLE).is_some();
+        Self { workload: place.workload().filter(|_| has_plugin).cloned(), ..self }
+    }
+
+    /// Whether it runs in a pod, which has the store's keys.
+    pub fn is_in_pod(&self) -> bool {
+        self.workload.is_some()
     }
 
     /// Whether neither a profile nor the operator has named a store or a program.
@@ -42,16 +55,18 @@ impl Agent {
 
     /// Makes a command start the agent of the dashboard's own release, and not one on the `PATH`.
     pub fn runnable(&self, command: &[String]) -> Vec<String> {
-        match own_arguments(command) {
-            Some(arguments) => self.executable.command(Tool::Agent, &arguments),
-            None => command.to_vec(),
-        }
+        let Some(arguments) = own_arguments(command) else { return command.to_vec() };
+        let Some(workload) = &self.workload else {
+            return self.executable.command(Tool::Agent, &arguments);
+        };
+        let in_quorate = Program::Quorate.words(Tool::Agent, &arguments).into_iter().skip(1);
+        workload.words().into_iter().chain(in_quorate.map(str::to_owned)).collect()
     }
 
-    /// The same agent with another store, and without the options of the previous one.
+    /// The same agent with another store, and without the options of the previous one. A pod's keys are not for that store.
     pub fn with_store(&self, store: &str) -> Self {
         let words = ["backup".to_owned(), "now".to_owned(), format!("--store={store}")];
-        Self { backup: [self.program(), &words].concat(), ..*self }
+        Self { backup: [self.program(), &words].concat(), workload: None, ..*self }
     }
 
     /// The words before the subcommand: the agent's path, after any wrapper.

@@ -4,14 +4,18 @@
 
 mod agent;
 mod backups;
+mod export;
 mod query;
 mod restore;
 mod restore_plan;
 mod state;
+mod transfer;
 
 pub use agent::{AGENT, Agent, is_agent, pastable};
 pub use backups::{Backup, Backups, alerts, backups_of};
+pub use export::{Export, HiddenValues};
 pub use query::{Activity, Comparison, DifferenceKind, KeyDifference, PastQuery, PastReply};
-pub use restore::{Impact, KeyRestore, KeySample, KeySelection, Restore};
+pub use restore::{Impact, KeyRestore, KeySample, KeySelection, NOTHING_WRITTEN, Restore};
 pub use restore_plan::{PreparedRestore, resume_command};
 pub use state::{Origin, PastState, Source};
+pub use transfer::KeyTransfer;

@@ -9,7 +9,7 @@ use quorate_keyspace::Unit;
 
 use quorate_keyspace::restore::Safeguards;
 
-use super::{Agent, Backups, Impact, PastState, Restore};
+use super::{Agent, Backups, Export, Impact, PastState, Restore};
 use crate::query::Query;
 use crate::style::{bytes, count, several};
 
@@ -24,7 +24,7 @@ pub enum PastQuery {
         /// The arguments of the agent's `fetch` that select the state.
         arguments: Vec<String>,
     },
-    /// Opens a snapshot, a database or the data directory of a stopped member.
+    /// Opens a snapshot, a database, a key file or the data directory of a stopped member.
     OpenFile(PathBuf),
     /// Runs a key query against an earlier state. The replies have the same form as those from a cluster.
     Read {
@@ -36,6 +36,7 @@ pub enum PastQuery {
         state: u64,
         prefix: Vec<u8>,
     },
+    Export(Box<Export>),
     /// Plans a restore. The worker keeps the plan until it is executed, or until `Effect::Forget` releases it.
     Plan {
         restore: Box<Restore>,
@@ -54,6 +55,8 @@ pub enum PastReply {
     Opened(Box<PastState>),
     Compared(Arc<Comparison>),
     Planned(Box<Impact>),
+    /// Holds the message for the operator.
+    Exported(String),
 }
 
 /// What a slow query is doing.

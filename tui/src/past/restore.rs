@@ -8,8 +8,11 @@ use quorate_cluster::plan::REGISTRY;
 use quorate_keyspace::Selection;
 use quorate_keyspace::restore::{Action, LeasePolicy, Review, SkipReason};
 
-use super::PastState;
+use super::{KeyTransfer, PastState};
 use crate::style::{count, printable, several};
+
+/// Starts the result of a restore that has left the cluster as it was, so that there is nothing to undo.
+pub const NOTHING_WRITTEN: &str = "nothing was written";
 
 /// How many keys of one kind a plan or a result names.
 const SAMPLE_MAX: usize = 20;
@@ -17,6 +20,7 @@ const SAMPLE_MAX: usize = 20;
 #[derive(Debug, Clone, PartialEq)]
 pub enum Restore {
     Keys(Box<KeyRestore>),
+    Transfer(Box<KeyTransfer>),
     /// Reverts the restore that saved this undo file.
     Undo(PathBuf),
     /// Finishes the restore that saved this undo file.
@@ -80,6 +84,17 @@ impl KeySelection {
         }
     }
 
+    /// Each prefix and key, with the number of `sorted` keys that it selects.
+    pub fn count_parts(&self, sorted: &[&[u8]]) -> Vec<(Self, u64)> {
+        let prefixes = self.prefixes.iter().map(|prefix| {
+            let rest = &sorted[sorted.partition_point(|key| *key < &prefix[..])..];
+            let n_keys = rest.partition_point(|key| key.starts_with(prefix));
+            (Self::prefix(prefix.clone()), n_keys as u64)
+        });
+        let exists = |key: &[u8]| u64::from(sorted.binary_search(&key).is_ok());
+        prefixes.chain(self.keys.iter().map(|key| (Self::key(key.clone()), exists(key)))).collect()
+    }
+
     pub fn to_selection(&self) -> Selection {
         let keys = Selection::Keys(self.keys.iter().cloned().map(Into::into).collect());
         let prefixes = self.prefixes.iter().map(|prefix| Selection::Prefix(prefix.clone().into()));
@@ -109,6 +124,14 @@ pub struct Impact {
     /// The size of the keys and values to write.
     pub n_bytes: u64,
     pub n_unchanged: u64,
+    /// For a deletion, how many keys each selected prefix and key stands for.
+    pub parts: Vec<(KeySelection, u64)>,
+    /// Whether it deletes a key under Kubernetes' prefix.
+    pub deletes_kubernetes: bool,
+    /// Whether a key to write has a lease.
+    pub has_leases: bool,
+    /// Whether the only selected key does not exist, but is the start of other keys.
+    pub is_key_a_prefix: bool,
     /// The results of the safety checks: blockers, warnings, and keys whose history cannot be verified.
     pub review: Review,
     /// An absolute path.
@@ -138,6 +161,11 @@ impl KeySample {
             }
         }
         samples
+    }
+
+    /// The same sample, with each key under another name.
+    pub fn renamed(&self, rename: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Self {
+        Self { count: self.count, first: self.first.iter().filter_map(|key| rename(key)).collect() }
     }
 
     /// A sentence such as `Skips 5 keys that had a lease: /a, /b and 3 more`. It names at most `limit` keys.

@@ -30,23 +30,39 @@ impl PreparedRestore {
         let (cluster, impact) = (world.newest(), &self.impact);
         let (keys, file) = (several(impact.n_writes, "key"), printable_path(&impact.undo_file));
         let verb = if impact.writes.contains_key(&Write::Delete) { "change" } else { "write" };
-        let writes = format!("{verb} {keys}");
+        let writes = match &self.restore {
+            Restore::Transfer(transfer) => transfer.step(impact),
+            _ => format!("{verb} {keys}"),
+        };
         let step = Step {
             what: match self.restore {
                 Restore::Resume(_) => writes,
+                _ if impact.n_bytes == 0 => format!("save the undo file, then {writes}"),
                 _ => format!("save the undo file, then {writes} ({})", bytes(impact.n_bytes)),
             },
             command: self.command(cluster),
             action: Action::RestoreKeys { undo_file: impact.undo_file.clone() },
         };
-        let only_creates = matches!(
-            &self.restore,
-            Restore::Keys(restore) if !(restore.overwrite || restore.delete_extra || restore.selection.reaches_kubernetes())
-        );
+        let is_simple = match &self.restore {
+            Restore::Keys(restore) => {
+                !(restore.overwrite
+                    || restore.delete_extra
+                    || restore.selection.reaches_kubernetes())
+            }
+            Restore::Transfer(transfer) => transfer.is_simple(),
+            Restore::Undo(_) | Restore::Resume(_) => false,
+        };
         Plan {
             title: match &self.restore {
+                Restore::Keys(restore) if matches!(restore.from.source, Source::KeyFile(..)) => {
+                    format!("import {}", restore.selection.describe())
+                }
                 Restore::Keys(restore) => format!("restore {}", restore.selection.describe()),
-                Restore::Undo(_) => "undo a restore".to_owned(),
+                Restore::Transfer(transfer) => transfer.title(),
+                Restore::Undo(file) => match world.jobs.with_undo_file(file).map(|job| job.label) {
+                    Some(label @ ("delete" | "copy" | "rename")) => format!("undo a {label}"),
+                    _ => "undo a restore".to_owned(),
+                },
                 Restore::Resume(_) => "resume a restore".to_owned(),
             },
             checks: self.checks(cluster),
@@ -55,15 +71,16 @@ impl PreparedRestore {
             undo: format!(
                 "Undo it from the result dialog, or later with :restore-keys --undo {file}. That file holds the values unencrypted."
             ),
-            confirmation: if only_creates { Confirmation::Simple } else { Confirmation::Typed },
+            confirmation: if is_simple { Confirmation::Simple } else { Confirmation::Typed },
             cluster: cluster.cluster_id.last().copied(),
             looked_at: cluster.at,
         }
     }
 
-    fn effects(&self, world: &World) -> Vec<String> {
-        let impact = &self.impact;
-        let mut effects = vec![match &self.restore {
+    /// Where the values come from, and which keys are written.
+    fn writes(&self, world: &World) -> Vec<String> {
+        let source = match &self.restore {
+            Restore::Transfer(transfer) => return transfer.effects(&self.impact),
             Restore::Keys(restore) => {
                 let revision = count(restore.revision.unsigned_abs());
                 let source = match &restore.from.source {
@@ -71,7 +88,7 @@ impl PreparedRestore {
                         format!("as of {}", world.date_and_time(*as_of))
                     }
                     Source::Store { timeline, .. } => format!("of timeline {timeline}"),
-                    Source::File(path) | Source::Directory(path, _) => {
+                    Source::File(path) | Source::Directory(path, _) | Source::KeyFile(path, _) => {
                         format!("of {}", printable_path(path))
                     }
                 };
@@ -83,20 +100,48 @@ impl PreparedRestore {
             Restore::Resume(file) => {
                 format!("Makes the remaining writes in {}.", printable_path(file))
             }
-        }];
-        effects.extend(impact.writes.iter().map(|(write, keys)| match write {
+        };
+        let writes = self.impact.writes.iter().map(|(write, keys)| match write {
             Write::Create => keys.describe("Creates", "", FEW_KEYS),
             Write::Overwrite => keys.describe("OVERWRITES", "", usize::MAX),
             Write::Delete => keys.describe("DELETES", "", usize::MAX),
-        }));
+        });
+        std::iter::once(source).chain(writes).collect()
+    }
+
+    fn effects(&self, world: &World) -> Vec<String> {
+        let impact = &self.impact;
+        let mut effects = self.writes(world);
         let skipped = impact.skipped.iter();
         effects.extend(skipped.map(|(why, keys)| keys.describe("Skips", why.explain(), FEW_KEYS)));
         if impact.n_unchanged > 0 {
             effects
                 .push(format!("No change is needed for {}.", several(impact.n_unchanged, "key")));
         }
-        effects.push("A key that another client writes from now on is not overwritten.".into());
+        let only_deletes = impact.writes.keys().eq([&Write::Delete]);
+        let fate = if only_deletes { "deleted" } else { "overwritten" };
+        if impact.n_writes > 0 {
+            effects.push(format!("A key that another client writes from now on is not {fate}."));
+        }
         effects
+    }
+
+    /// The cause of a plan without writes.
+    fn why_empty(&self) -> String {
+        let impact = &self.impact;
+        match &self.restore {
+            Restore::Transfer(transfer) => transfer.why_empty(impact),
+            _ if !impact.skipped.is_empty() => "every key that differs is skipped".into(),
+            Restore::Keys(restore) if impact.n_unchanged == 0 => {
+                format!("the source has nothing for {}", restore.selection.describe())
+            }
+            Restore::Keys(restore) if matches!(restore.from.source, Source::KeyFile(_, id) if id == impact.cluster) => {
+                "the file came from this cluster, which already has these keys".into()
+            }
+            Restore::Keys(_) => "the cluster already has these keys".into(),
+            Restore::Undo(_) => "the keys are already as they were before".into(),
+            Restore::Resume(_) => "no write remains in this undo file".into(),
+        }
     }
 
     fn checks(&self, cluster: &ClusterSnapshot) -> Vec<Check> {
@@ -106,7 +151,11 @@ impl PreparedRestore {
             checks.push(Check::new(wanted, found, false, verdict));
         };
         if self.impact.n_writes == 0 {
-            fail("there are keys to write", "there is nothing to write", Verdict::Blocks);
+            fail("there are keys to write", &self.why_empty(), Verdict::Blocks);
+        }
+        if self.impact.deletes_kubernetes {
+            let found = "keys under /registry/ are Kubernetes' objects, and this bypasses their finalizers. Prefer kubectl delete";
+            fail("no key belongs to Kubernetes", found, Verdict::Warns);
         }
         if self.impact.cluster.is_some_and(|planned| Some(&planned) != cluster.cluster_id.last()) {
             let found = "the keys were compared with another cluster; check the endpoints";
@@ -121,7 +170,11 @@ impl PreparedRestore {
                     "the source does not record its cluster: check that this is the right one",
                     Verdict::Warns,
                 ),
-                Some(id) if restore.allow_other_cluster => {
+                // Keys are exported in order to take them elsewhere.
+                Some(id)
+                    if restore.allow_other_cluster
+                        || matches!(restore.from.source, Source::KeyFile(..)) =>
+                {
                     fail(wanted, &format!("the source is of another cluster, {id}"), Verdict::Warns)
                 }
                 Some(id) => {
@@ -150,7 +203,7 @@ impl PreparedRestore {
         {
             for finding in findings {
                 let found = Vec::from_iter(finding.to_string().lines().map(str::trim)).join(" · ");
-                fail("Kubernetes will keep the objects", &found, verdict);
+                fail("the writes are safe", &found, verdict);
             }
         }
         checks
@@ -160,6 +213,7 @@ impl PreparedRestore {
     fn command(&self, cluster: &ClusterSnapshot) -> String {
         match &self.restore {
             Restore::Keys(restore) => restore_command(restore, cluster),
+            Restore::Transfer(_) => "# etcdctl has no equivalent with these checks".to_owned(),
             Restore::Undo(file) => undo_file_command("--undo", file, cluster),
             Restore::Resume(file) => resume_command(file, cluster),
         }
@@ -203,7 +257,7 @@ fn restore_command(restore: &KeyRestore, cluster: &ClusterSnapshot) -> String {
     let revision = format!("--revision={}", restore.revision);
     let source = match &restore.from.source {
         Source::Store { backup, .. } => format!("--from-backup={backup}"),
-        Source::File(path) => format!("--from-file={}", path.display()),
+        Source::File(path) | Source::KeyFile(path, _) => format!("--from-file={}", path.display()),
         Source::Directory(path, _) => format!("--from-data-dir={}", path.display()),
     };
     words.extend([revision.as_str(), source.as_str()]);

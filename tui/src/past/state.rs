@@ -58,6 +58,8 @@ pub enum Source {
         as_of: Timestamp,
     },
     File(PathBuf),
+    /// Exported keys, and the cluster that the file names.
+    KeyFile(PathBuf, Option<ClusterId>),
     /// The data directory of a stopped member, and the cluster that its log names.
     Directory(PathBuf, ClusterId),
 }
@@ -68,6 +70,7 @@ impl PastState {
         match &self.source {
             Source::Store { timeline, .. } => cluster_of(timeline),
             Source::Directory(_, cluster) => Some(*cluster),
+            Source::KeyFile(_, cluster) => *cluster,
             Source::File(_) => None,
         }
     }

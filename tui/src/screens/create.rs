@@ -34,7 +34,7 @@ pub fn create(location: &Location) -> Box<dyn Screen> {
         Location::Changes(_) => Box::new(Changes::default()),
         Location::ChangedKey(_) => Box::new(ChangedKey::default()),
         Location::Watch(_) => Box::new(Watch::default()),
-        Location::Leases => Box::new(LeaseScreen::default()),
+        Location::Leases(_) => Box::new(LeaseScreen::default()),
         Location::Load(_) => Box::new(LoadScreen::default()),
         Location::Auth => Box::new(Access::default()),
         Location::Alarms => Box::new(Alarms::default()),

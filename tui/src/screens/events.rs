@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
 
-use quorate_cluster::timeline::{Event, Source};
+use quorate_cluster::timeline::{EVENTS_MAX, Event, Source};
 
 use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
@@ -92,6 +92,10 @@ impl Screen for Events {
 
     fn list(&mut self) -> Option<&mut List> {
         Some(&mut self.list)
+    }
+
+    fn why_partial(&self, world: &World) -> Option<String> {
+        (world.timeline.events().len() >= EVENTS_MAX).then(|| "only the newest".into())
     }
 
     fn listing(&self, world: &World) -> Listing {

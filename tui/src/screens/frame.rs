@@ -31,6 +31,7 @@ fn content_area(world: &World, whole: Rect) -> Rect {
 
 pub fn draw(app: &App, buffer: &mut Buffer) {
     let whole = buffer.area;
+    app.world.cursor.set(None);
     if is_too_small((whole.width, whole.height)) {
         too_small(&app.world, buffer);
         return;
@@ -53,6 +54,8 @@ pub fn draw(app: &App, buffer: &mut Buffer) {
     app.screen().draw(&app.world, buffer, screen);
     tab_bar::draw(app, buffer);
     for overlay in &app.overlays {
+        // Only the top overlay has the keyboard.
+        app.world.cursor.set(None);
         overlay.draw(&app.world, buffer);
     }
     footer::draw(app, buffer, Rect { y: whole.y + 2, height: whole.height - 2, ..whole });

@@ -118,6 +118,12 @@ impl KeyScreen {
         Some(replaced_at - 1)
     }
 
+    /// The lease of the displayed version. Only the live cluster has leases to open.
+    fn lease(&self) -> Option<i64> {
+        let lease = self.versions.get(self.shown_index)?.lease;
+        (lease != 0 && self.origin == Origin::Live).then_some(lease)
+    }
+
     /// The line below the key: the displayed version's type, size, lease and view, and whether it may be outdated.
     fn summary(&self, world: &World) -> String {
         let Some(value) = self.versions.get(self.shown_index) else { return String::new() };
@@ -207,6 +213,7 @@ impl Screen for KeyScreen {
         let part = if self.shows_diff { "value" } else { "diff" };
         let hints = vec![
             (Action::Menu, "actions"),
+            (Action::Lease, if self.lease().is_some() { "lease" } else { "" }),
             (Action::Filter, "search"),
             (Action::Earlier, "earlier"),
             (Action::Later, "later"),
@@ -260,6 +267,10 @@ impl Screen for KeyScreen {
                     (Vec::new(), 0, None, false);
                 (self.opened_revision, self.deleted) = (0, None);
                 return self.read(0, world);
+            }
+            Action::Lease => {
+                let lease = self.lease().map(|id| Request::Go(Location::Leases(Some(id))));
+                return Vec::from_iter(lease);
             }
             Action::Copy => return crate::export::copy_key(&self.key),
             Action::CopyRow => {

@@ -1,9 +1,12 @@
 //! The leases screen: leases by remaining TTL, and their attached keys.
 
+use std::collections::HashMap;
+
+use jiff::Timestamp;
 use quorate_cluster::plan::{Operation, plan};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::text::Line;
+use ratatui::text::{Line, Span};
 
 use crate::app::{Effect, Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
@@ -28,7 +31,11 @@ const KEY_COLUMNS: [Column; 1] = [Column::growing("KEY", 20)];
 #[derive(Debug, Default)]
 pub struct LeaseScreen {
     leases: Option<Leases>,
-    read_at: Option<jiff::Timestamp>,
+    read_at: Option<Timestamp>,
+    /// When single leases were read again since then.
+    reread_at: HashMap<i64, Timestamp>,
+    /// The query in flight for a single lease, and that lease.
+    reread: Option<(u64, i64)>,
     /// The number of the poll at which the latest reload ended.
     reload_round: u64,
     /// The query in flight. Replies with any other ID are ignored.
@@ -38,6 +45,8 @@ pub struct LeaseScreen {
     /// The ID of the lease whose keys are shown.
     open_id: Option<i64>,
     keys: List,
+    /// The lease that a key has linked to. Only that one is read, because the list may not reach it.
+    linked_id: Option<i64>,
 }
 
 impl LeaseScreen {
@@ -46,15 +55,53 @@ impl LeaseScreen {
         if self.query_id.is_some() {
             return Vec::new();
         }
-        let (query_id, request) = world.ask(Query::Leases);
+        let (query_id, request) =
+            world.ask(self.linked_id.map_or(Query::Leases, |id| Query::OneLease { id }));
         self.query_id = Some(query_id);
         vec![request]
     }
 
-    /// The remaining TTL in seconds, counting down between reloads.
+    /// The seconds since the lease was read.
+    fn age(&self, lease: &Lease, world: &World) -> i64 {
+        let read_at = self.reread_at.get(&lease.id).copied().or(self.read_at);
+        read_at.map_or(0, |at| world.now.duration_since(at).as_secs())
+    }
+
+    /// The remaining TTL in seconds, counting down until the lease is due to be read again. It may have been renewed by then.
     fn remaining_ttl(&self, lease: &Lease, world: &World) -> i64 {
-        let since = self.read_at.map_or(0, |at| world.now.duration_since(at).as_secs());
+        let since = self.age(lease, world).min(reread_after(lease));
         (lease.left - since).max(0)
+    }
+
+    /// The visible lease that most needs another read.
+    fn due_lease(&self, world: &World) -> Option<i64> {
+        let rows = if self.open_id.is_some() { Vec::new() } else { self.rows(world) };
+        let in_view = self.list.in_view(&rows).into_iter();
+        let in_view = in_view.filter_map(|row| i64::from_str_radix(&row.id, 16).ok());
+        let visible = Vec::from_iter(in_view.chain(self.open_id));
+        let leases = self.leases.iter().flat_map(|all| &all.rows);
+        let due = leases.filter(|lease| {
+            visible.contains(&lease.id) && self.age(lease, world) >= reread_after(lease)
+        });
+        due.max_by_key(|lease| self.age(lease, world)).map(|lease| lease.id)
+    }
+
+    fn on_reread(&mut self, id: i64, reply: &Response, world: &World) {
+        match (reply, &mut self.leases) {
+            (Ok(Reply::Leases(read)), Some(all)) => {
+                let Some(at) = all.rows.iter().position(|lease| lease.id == id) else { return };
+                self.reread_at.insert(id, world.now);
+                if let Some(lease) = read.rows.first() {
+                    all.rows[at] = lease.clone();
+                } else {
+                    all.rows.remove(at);
+                    all.n_total = all.n_total.saturating_sub(1);
+                }
+            }
+            (Ok(_), _) => {}
+            // This also ends the single reads until a reload succeeds.
+            (Err(error), _) => self.error = Some(error.clone()),
+        }
     }
 
     fn rows(&self, world: &World) -> Vec<Row> {
@@ -96,9 +143,14 @@ impl LeaseScreen {
     }
 }
 
+/// A third of the remaining TTL, in seconds. No lease is read more than once a second.
+fn reread_after(lease: &Lease) -> i64 {
+    (lease.left / 3).max(1)
+}
+
 impl Screen for LeaseScreen {
     fn location(&self) -> Location {
-        Location::Leases
+        Location::Leases(self.linked_id)
     }
 
     fn breadcrumb(&self, _world: &World) -> String {
@@ -121,8 +173,17 @@ impl Screen for LeaseScreen {
         with_unlabelled(hints, &[Action::First, Action::Last, Action::ReverseSort, Action::Copy])
     }
 
-    fn open(&mut self, _location: &Location, world: &mut World) -> Vec<Request> {
-        self.reload(world)
+    fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
+        let mut requests = Vec::new();
+        if let Location::Leases(id) = *location
+            && id != self.linked_id
+        {
+            requests = self.leave();
+            let list = std::mem::take(&mut self.list);
+            *self = Self { linked_id: id, open_id: id, list, ..Self::default() };
+        }
+        requests.extend(self.reload(world));
+        requests
     }
 
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
@@ -148,12 +209,16 @@ impl Screen for LeaseScreen {
     }
 
     fn on_reply(&mut self, query_id: u64, reply: &Response, world: &mut World) -> Vec<Request> {
+        if let Some((_, id)) = self.reread.take_if(|(own, _)| *own == query_id) {
+            self.on_reread(id, reply, world);
+        }
         if self.query_id.take_if(|own| *own == query_id).is_some() {
             self.reload_round = world.cluster.round;
             match reply {
                 Ok(Reply::Leases(leases)) => {
                     (self.leases, self.error) = (Some(leases.clone()), None);
                     self.read_at = Some(world.now);
+                    self.reread_at.clear();
                 }
                 Ok(_) => {}
                 Err(error) => self.error = Some(error.clone()),
@@ -167,12 +232,23 @@ impl Screen for LeaseScreen {
         if is_due && world.frozen.is_none() { self.reload(world) } else { Vec::new() }
     }
 
+    fn prepare(&mut self, world: &mut World) -> Vec<Request> {
+        if self.reread.is_some() || self.error.is_some() || world.frozen.is_some() {
+            return Vec::new();
+        }
+        let Some(id) = self.due_lease(world) else { return Vec::new() };
+        let (query_id, request) = world.ask(Query::OneLease { id });
+        self.reread = Some((query_id, id));
+        vec![request]
+    }
+
     fn go_back(&mut self, _world: &mut World) -> bool {
-        self.open_id.take().is_some()
+        self.linked_id.is_none() && self.open_id.take().is_some()
     }
 
     fn leave(&mut self) -> Vec<Request> {
-        Vec::from_iter(self.query_id.take().map(|query_id| Request::Do(Effect::Forget(query_id))))
+        let queries = [self.query_id.take(), self.reread.take().map(|(query_id, _)| query_id)];
+        queries.into_iter().flatten().map(|id| Request::Do(Effect::Forget(id))).collect()
     }
 
     fn list(&mut self) -> Option<&mut List> {
@@ -194,6 +270,16 @@ impl Screen for LeaseScreen {
         Some(Menu::new(format!("lease {id}"), vec![entry]))
     }
 
+    fn why_partial(&self, _world: &World) -> Option<String> {
+        let (loaded, total) = match (self.opened(), &self.leases) {
+            (Some(lease), _) => {
+                (lease.keys.len() as u64, lease.keys.len() as u64 + lease.n_more_keys)
+            }
+            (None, leases) => (leases.as_ref()?.rows.len() as u64, leases.as_ref()?.n_total),
+        };
+        (loaded < total).then(|| format!("{} of {}", count(loaded), count(total)))
+    }
+
     fn listing(&self, world: &World) -> Listing {
         match self.open_id {
             Some(_) => Listing::of("leases", &KEY_COLUMNS, &self.key_rows(world), &self.keys),
@@ -208,7 +294,13 @@ impl Screen for LeaseScreen {
             _ if self.open_id.is_some() => "ATTACHED KEYS".into(),
             _ => "LEASES".into(),
         };
-        let mut area = Panel::new(&title, look).around(look, buffer, rect);
+        let mut panel = Panel::new(&title, look);
+        if let Some(lease) = self.opened() {
+            let [left, granted] = [self.remaining_ttl(lease, world), lease.granted]
+                .map(|seconds| short_age(std::time::Duration::from_secs(seconds.unsigned_abs())));
+            panel.note = Span::styled(format!("{left} left of {granted}"), theme.text).into();
+        }
+        let mut area = panel.around(look, buffer, rect);
         let state = match (&self.leases, &self.error) {
             (_, Some(error)) => world.not_read(error, self.read_at),
             (None, None) => "loading".into(),
@@ -218,7 +310,7 @@ impl Screen for LeaseScreen {
             }
             (Some(leases), None) => several(leases.n_total, "lease"),
         };
-        if self.open_id.is_some() {
+        if self.open_id.is_some() && self.leases.is_some() {
             let rows = self.key_rows(world);
             if rows.is_empty() {
                 let why = match self.opened() {

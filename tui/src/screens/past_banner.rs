@@ -42,7 +42,9 @@ pub fn facts(past: &PastState, world: &World) -> [String; 2] {
             let age = world.short_age(*as_of);
             [format!("{} ({age} ago)", world.date_and_time(*as_of)), revision]
         }
-        Source::File(path) | Source::Directory(path, _) => [revision, printable_path(path)],
+        Source::File(path) | Source::Directory(path, _) | Source::KeyFile(path, _) => {
+            [revision, printable_path(path)]
+        }
     }
 }
 

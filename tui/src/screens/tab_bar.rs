@@ -45,7 +45,7 @@ fn tab_of(location: &Location) -> Option<Action> {
         Location::Charts(_) => 3,
         Location::Keys(_) => 4,
         Location::Watch(_) => 5,
-        Location::Leases => 6,
+        Location::Leases(_) => 6,
         Location::Auth => 7,
         Location::Alarms => 8,
         Location::Events => 9,

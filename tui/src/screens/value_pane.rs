@@ -33,6 +33,8 @@ pub struct ValuePane {
     wanted: Option<RenderJob>,
     /// The background job and its query ID. At most one job runs at a time, however fast keys are pressed.
     running: Option<(u64, RenderJob)>,
+    /// Whether that job is for a key that the pane no longer shows.
+    is_running_obsolete: bool,
     /// The last finished job and its result.
     done: Option<(RenderJob, Arc<Rendered>)>,
 }
@@ -78,6 +80,12 @@ impl ValuePane {
         Vec::new()
     }
 
+    /// Prepares for another key. A running job cannot be cancelled, so the next one still waits for it.
+    pub fn reset(&mut self) {
+        let running = self.running.take();
+        *self = Self { is_running_obsolete: running.is_some(), running, ..Self::default() };
+    }
+
     fn finish(&mut self, job: RenderJob, rendered: Arc<Rendered>) {
         self.is_secret |= rendered.is_secret;
         self.text.show(Arc::clone(&rendered.document));
@@ -87,6 +95,7 @@ impl ValuePane {
     pub fn on_reply(&mut self, query_id: u64, reply: &Response) {
         if let Ok(Reply::Rendered(rendered)) = reply
             && let Some((_, job)) = self.running.take_if(|(own, _)| *own == query_id)
+            && !std::mem::take(&mut self.is_running_obsolete)
         {
             self.finish(job, Arc::clone(rendered));
         }

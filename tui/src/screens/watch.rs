@@ -256,6 +256,15 @@ impl Screen for Watch {
         Some(Menu::new(printable(&change.key), entries))
     }
 
+    fn why_partial(&self, _world: &World) -> Option<String> {
+        let listed =
+            self.events.iter().filter(|event| matches!(event, Event::Change(_))).count() as u64;
+        if listed < self.n_seen {
+            return Some(format!("{} of {}", count(listed), count(self.n_seen)));
+        }
+        (listed < self.events.len() as u64).then(|| "changes were missed".into())
+    }
+
     fn listing(&self, world: &World) -> Listing {
         Listing::of("watch", &COLUMNS, &self.rows(world), &self.list)
     }

@@ -13,12 +13,14 @@ pub struct Appearance {
     pub colours: Colours,
     pub theme: Theme,
     pub symbols: Symbols,
+    /// Whether the theme is a guess, which the terminal's background overrides.
+    pub is_automatic: bool,
 }
 
 impl Appearance {
     pub fn new(name: ThemeName, colours: Colours, is_utf8: bool) -> Self {
         let symbols = if is_utf8 { Symbols::UTF8 } else { Symbols::ASCII };
-        Self { name, colours, theme: Theme::new(name, colours), symbols }
+        Self { name, colours, theme: Theme::new(name, colours), symbols, is_automatic: false }
     }
 
     /// The symbol of an event, and its style.
@@ -43,6 +45,7 @@ impl Appearance {
     /// Switches the theme and keeps the symbols.
     pub fn change(&mut self, name: ThemeName) {
         self.name = name;
+        self.is_automatic = false;
         self.theme = Theme::new(name, self.colours);
     }
 }

@@ -109,7 +109,8 @@ impl Symbols {
         good: "*",
         warning: "!",
         critical: "X",
-        info: "i",
+        // Not a letter, because it stands directly before a number.
+        info: "^",
         waiting: "o",
         unsure: "?",
         done: "+",

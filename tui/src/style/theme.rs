@@ -5,7 +5,7 @@ use ratatui::style::{Color, Modifier, Style};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ThemeName {
-    /// For an unknown background, as in tmux or over ssh.
+    /// For an unknown background, in a terminal that does not report it.
     Neutral,
     /// For a dark background.
     Dark,

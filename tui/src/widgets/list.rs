@@ -83,6 +83,12 @@ impl List {
         shown.get(self.at(&shown)).copied()
     }
 
+    /// The rows in the viewport that was last drawn.
+    pub fn in_view<'a>(&self, rows: &'a [Row]) -> Vec<&'a Row> {
+        let window = self.scroll.drawn();
+        self.shown(rows).into_iter().skip(window.start).take(window.len()).collect()
+    }
+
     pub fn has_marks(&self) -> bool {
         !self.marks.is_empty()
     }

@@ -52,6 +52,11 @@ impl Scroll {
         top..(top + height).min(n_lines)
     }
 
+    /// The lines of a list that were last drawn.
+    pub fn drawn(&self) -> Range<usize> {
+        self.top.get()..self.top.get() + self.height.get()
+    }
+
     /// Keeps the selected line in place on screen when its index changes from `before` to `now`, because lines were
     /// inserted or removed above it.
     pub fn follow(&mut self, before: usize, now: usize) {

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
 use quorate_client::proto::authpb::permission::Type;
+use quorate_client::proto::etcdserverpb::LeaseTimeToLiveResponse;
 use quorate_client::{Client, ClientError, Code, EtcdError};
 use quorate_keyspace::Pacer;
 
@@ -35,19 +36,23 @@ pub async fn leases(client: &Client, pacer: &Pacer) -> Result<Leases, ClientErro
             break;
         }
     }
-    let mut rows = Vec::new();
-    for lease in responses {
-        // It expired after the list was read.
-        if lease.ttl < 0 {
-            continue;
-        }
-        let n_more_keys = lease.keys.len().saturating_sub(KEYS_MAX) as u64;
-        let keys = lease.keys.into_iter().take(KEYS_MAX).map(|key| key.to_vec()).collect();
-        let (id, left, granted) = (lease.id, lease.ttl, lease.granted_ttl);
-        rows.push(Lease { id, left, granted, keys, n_more_keys });
-    }
+    let mut rows = Vec::from_iter(responses.into_iter().filter_map(to_lease));
     rows.sort_by_key(|lease| (lease.left, lease.id));
     Ok(Leases { n_total, rows })
+}
+
+/// One lease, or none if it has expired.
+pub async fn one_lease(client: &Client, id: i64) -> Result<Leases, ClientError> {
+    let rows = Vec::from_iter(to_lease(client.lease().time_to_live(id, true).await?));
+    Ok(Leases { n_total: rows.len() as u64, rows })
+}
+
+/// `None` if the lease has expired.
+fn to_lease(lease: LeaseTimeToLiveResponse) -> Option<Lease> {
+    let n_more_keys = lease.keys.len().saturating_sub(KEYS_MAX) as u64;
+    let keys = lease.keys.into_iter().take(KEYS_MAX).map(|key| key.to_vec()).collect();
+    let (id, left, granted) = (lease.id, lease.ttl, lease.granted_ttl);
+    (left >= 0).then_some(Lease { id, left, granted, keys, n_more_keys })
 }
 
 /// Users, roles and their permissions.

@@ -2,9 +2,11 @@
 
 mod deleted_key;
 mod leases_and_auth;
+mod lock_leases;
 mod log;
 mod past;
 mod prefix;
+mod preview;
 mod query_worker;
 mod render;
 mod runner;

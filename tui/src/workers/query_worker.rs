@@ -16,7 +16,7 @@ use super::source::ReadError;
 use super::tasks::{Replier, Tasks};
 use super::watch::watch;
 use super::write_sample::write_sample;
-use super::{Source, leases_and_auth, log, prefix, search, space};
+use super::{Source, leases_and_auth, lock_leases, log, prefix, preview, search, space};
 use crate::app::Message;
 use crate::query::{Deleted, Found, KeyValue, Query, Reply, Response};
 use crate::replay::NOTE;
@@ -57,7 +57,9 @@ impl QueryWorker {
                 Query::Log { data_dir } => return log::follow(data_dir, &replier).await,
                 query => {
                     let reply = answer(&mut source, query.clone(), &replier).await;
-                    if let Ok(reply) = &reply {
+                    // The text and its matches would tell what the values contain.
+                    let may_record = !matches!(query, Query::SearchValues { .. });
+                    if may_record && let Ok(reply) = &reply {
                         let note = json!({"question": query, "reply": without_value(reply)});
                         recorder.note(NOTE, note);
                     }
@@ -92,12 +94,24 @@ fn without_value(reply: &Reply) -> Reply {
 async fn answer(source: &mut Source, query: Query, replier: &Replier) -> Response {
     match query {
         Query::Folder { prefix, from, to, is_from_end } => {
-            let entries =
+            let mut entries =
                 prefix::folder(KeySource::Cluster(source), &prefix, from, to, is_from_end).await?;
+            lock_leases::fill(source, &mut entries).await;
             Ok(Reply::Folder(entries))
         }
         Query::Search { prefix, text } => {
-            Box::pin(search::in_cluster(source, &prefix, &text, replier)).await
+            Box::pin(search::in_cluster(source, &prefix, &text, None, replier)).await
+        }
+        Query::SearchValues { prefix, text, hide } => {
+            Box::pin(search::in_cluster(source, &prefix, &text, Some(&hide), replier)).await
+        }
+        Query::Preview { key } => {
+            preview::wait_for_selection_to_rest().await;
+            Ok(Reply::Value(value(source, key, 0).await?))
+        }
+        Query::PrefixSize { prefix } => {
+            preview::wait_for_selection_to_rest().await;
+            Ok(Reply::PrefixSize(preview::size_in_cluster(source, &prefix).await?))
         }
         Query::Value { key, revision } => Ok(Reply::Value(value(source, key, revision).await?)),
         Query::Deleted { key } => Ok(Reply::Deleted(deleted(source, &key).await?)),
@@ -125,6 +139,10 @@ async fn answer(source: &mut Source, query: Query, replier: &Replier) -> Respons
         Query::WriteSample => Ok(Reply::WriteSample(write_sample(&source.best().await?).await?)),
         Query::Leases => {
             let leases = leases_and_auth::leases(&source.best().await?, &source.pacer).await;
+            Ok(Reply::Leases(leases.map_err(|error| error.message())?))
+        }
+        Query::OneLease { id } => {
+            let leases = leases_and_auth::one_lease(&source.best().await?, id).await;
             Ok(Reply::Leases(leases.map_err(|error| error.message())?))
         }
         Query::Auth => {

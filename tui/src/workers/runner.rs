@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use super::past::{self, PlannedWrites};
 use crate::actions::{Audit, AuditLine, Head, Journal, LoggedState};
 use crate::app::{Message, Mode, World};
-use crate::past::resume_command;
+use crate::past::{NOTHING_WRITTEN, resume_command};
 
 /// Capacity of the progress queue.
 const PROGRESS_MAX: usize = 64;
@@ -98,9 +98,13 @@ impl Runner {
             let report = move |text| drop(sender.try_send(Progress::Doing { step: 0, text }));
             let result = async {
                 let writes = writes.filter(|_| !is_read_only && !plan.is_blocked());
-                let writes = writes.ok_or("not started: read-only mode, or the plan is blocked")?;
+                let writes = writes.ok_or_else(|| {
+                    format!("{NOTHING_WRITTEN}: read-only mode, or the plan is blocked")
+                })?;
                 let _ = progress.send(Progress::Begun { step: 0 }).await;
-                let client = Client::connect(config).await.map_err(|error| error.message())?;
+                let client = Client::connect(config)
+                    .await
+                    .map_err(|error| format!("{NOTHING_WRITTEN}: {}", error.message()))?;
                 past::execute(writes, &client, report, stopped).await
             };
             let result = Box::pin(result).await;

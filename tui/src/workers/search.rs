@@ -1,11 +1,12 @@
-//! Finds keys by name, at any depth under a prefix. It reads no values, and keeps only the matches.
+//! Finds keys by name, and on request by value, at any depth under a prefix. It keeps only the matches.
 
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use quorate_client::prefix_end;
 use quorate_client::proto::mvccpb::KeyValue;
-use quorate_keyspace::LiveView;
+use quorate_keyspace::{LiveView, View};
+use quorate_kubernetes::{Encrypted, is_secret};
 
 use super::Source;
 use super::prefix::{branch_of, in_range};
@@ -22,18 +23,31 @@ const TYPING_PAUSE: Duration = Duration::from_millis(300);
 /// A search of a file can be cancelled after this many keys.
 const INDEX_PAGE: usize = 1000;
 
+/// With `hide`, the values are searched too, except under those prefixes.
 pub async fn in_cluster(
     source: &mut Source,
     prefix: &[u8],
     text: &str,
+    hide: Option<&[String]>,
     replier: &Replier,
 ) -> Response {
     tokio::time::sleep(TYPING_PAUSE).await;
     let (member, mut search) = (source.best().await?, Search::new(prefix, text, replier));
-    let visit =
-        |page: &[KeyValue], n_total| search.add_page(page.iter().map(KeyRow::from), n_total);
-    let listed = LiveView::list_keys(&member, prefix.to_vec().into(), source.pacer.clone(), visit);
-    listed.await.map_err(|error| error.to_string())?;
+    let visit = |page: &[KeyValue], n_total| {
+        for pair in page {
+            let value = hide.and_then(|hide| search.searchable(&pair.key, &pair.value, hide));
+            search.add(KeyRow::from(pair), value)?;
+        }
+        search.report(n_total);
+        ControlFlow::Continue(())
+    };
+    let (prefix, pacer) = (prefix.to_vec().into(), source.pacer.clone());
+    let listed = if hide.is_some() {
+        LiveView::list_values(&member, prefix, pacer, visit).await
+    } else {
+        LiveView::list_keys(&member, prefix, pacer, visit).await
+    };
+    listed.map_err(|error| error.to_string())?;
     Ok(search.finish())
 }
 
@@ -52,6 +66,27 @@ pub async fn in_index(
         tokio::task::yield_now().await;
     }
     search.finish()
+}
+
+pub async fn values_in_file(
+    (file, index): (View, &[quorate_keyspace::Entry]),
+    prefix: &[u8],
+    text: &str,
+    hide: &[String],
+    replier: &Replier,
+) -> Result<Reply, quorate_keyspace::Error> {
+    let entries = in_range(index, prefix, &prefix_end(prefix));
+    let mut search = Search::new(prefix, text, replier);
+    for entry in entries {
+        let value = file.value(entry).await?;
+        let value = search.searchable(&entry.key, &value, hide);
+        if search.add(KeyRow::from(entry), value).is_break() {
+            break;
+        }
+        search.report(entries.len() as u64);
+        tokio::task::yield_now().await;
+    }
+    Ok(search.finish())
 }
 
 struct Search<'a> {
@@ -76,22 +111,35 @@ impl<'a> Search<'a> {
         mut page: impl Iterator<Item = KeyRow>,
         n_total: u64,
     ) -> ControlFlow<()> {
+        page.try_for_each(|row| self.add(row, None))?;
+        self.report(n_total);
+        ControlFlow::Continue(())
+    }
+
+    fn report(&mut self, n_total: u64) {
         self.found.n_total = n_total;
-        page.try_for_each(|row| self.add(row))?;
         if self.reported.elapsed() >= REPORT_EVERY {
             self.reported = Instant::now();
             self.replier.report(Reply::Matches(self.found.clone()));
         }
-        ControlFlow::Continue(())
     }
 
-    fn add(&mut self, row: KeyRow) -> ControlFlow<()> {
+    /// `None` for a hidden value, because whether it matches would reveal it.
+    fn searchable<'v>(&mut self, key: &[u8], value: &'v [u8], hide: &[String]) -> Option<&'v [u8]> {
+        let is_hidden = hide.iter().any(|prefix| key.starts_with(prefix.as_bytes()))
+            || Encrypted::of(value).is_some()
+            || is_secret(value);
+        self.found.n_hidden += u64::from(is_hidden);
+        (!is_hidden).then_some(value)
+    }
+
+    fn add(&mut self, row: KeyRow, value: Option<&[u8]>) -> ControlFlow<()> {
         self.found.n_searched += 1;
         if let Some(Entry::Folder { prefix, n_keys }) = self.found.entries.last_mut()
             && row.key.starts_with(prefix)
         {
             *n_keys += 1;
-        } else if self.fits(&row.key) {
+        } else if self.fits(&row.key, value) {
             if self.found.entries.len() == MATCHES_MAX {
                 self.found.end = Some(SearchEnd::TooManyMatches);
                 return ControlFlow::Break(());
@@ -108,13 +156,18 @@ impl<'a> Search<'a> {
     fn matching_folder(&self, key: &[u8]) -> Option<Vec<u8>> {
         let outermost = branch_of(self.prefix, key).filter(|_| self.filter.fits_any_extension());
         std::iter::successors(outermost, |folder| branch_of(folder, key))
-            .find(|folder| self.fits(folder))
+            .find(|folder| self.fits(folder, None))
     }
 
-    fn fits(&self, key: &[u8]) -> bool {
+    fn fits(&self, key: &[u8], value: Option<&[u8]>) -> bool {
         // The prefix's last slash is kept, so that `/name` finds a direct child too.
         let start = self.prefix.strip_suffix(b"/").unwrap_or(self.prefix).len();
-        self.filter.fits(&printable(key.get(start..).unwrap_or(key)))
+        let mut text = printable(key.get(start..).unwrap_or(key));
+        if let Some(value) = value {
+            text.push('\n');
+            text.push_str(&String::from_utf8_lossy(value));
+        }
+        self.filter.fits(&text)
     }
 
     fn finish(mut self) -> Reply {
@@ -130,7 +183,7 @@ mod tests {
     fn search(prefix: &str, text: &str, keys: impl Iterator<Item = String>) -> Matches {
         let replier = Replier { query_id: 1, answers: tokio::sync::mpsc::channel(1).0 };
         let mut search = Search::new(prefix.as_bytes(), text, &replier);
-        let row = |key: String| KeyRow { key: key.into(), version: 1, mod_revision: 1, lease: 0 };
+        let row = |key: String| KeyRow { key: key.into(), ..KeyRow::default() };
         _ = search.add_page(keys.map(row), 0);
         search.found
     }

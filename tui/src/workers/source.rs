@@ -103,6 +103,11 @@ impl Source {
         .await
     }
 
+    /// Sends a small transaction that only reads.
+    pub async fn txn(&mut self, request: pb::TxnRequest) -> Result<pb::TxnResponse, ReadError> {
+        Ok(self.pacer.run(self.chosen()?.kv().txn(request)).await?)
+    }
+
     /// Tries each member in turn, as soon as the previous one has failed or is slow.
     async fn first<T, F>(&mut self, ask: impl Fn(Client) -> F) -> Result<T, ReadError>
     where

@@ -4,8 +4,12 @@
 //!
 //! Every run also writes each screen as a colour image to `target/tmp/screens/`.
 
+mod announcements;
+mod browse;
+mod editing;
 mod golden_file;
 mod keys;
+mod leases;
 mod legibility;
 mod load;
 mod log;
@@ -23,6 +27,7 @@ mod scenes;
 mod search;
 mod session;
 mod tabs;
+mod transfer;
 mod values;
 mod wide_characters;
 
@@ -58,7 +63,8 @@ fn every_screen() {
         let by_keys = BY_KEYS.map(|(name, keys)| {
             (name, Session::of(samples::one_down(), width, height).press(keys))
         });
-        for (name, mut session) in by_keys.into_iter().chain(by_events(width, height)) {
+        let others = by_events(width, height).into_iter().chain(transfer::scenes(width, height));
+        for (name, mut session) in by_keys.into_iter().chain(others) {
             golden.entry(name).or_default().add(&session.app);
             faults.extend(check_other_appearances(
                 &format!("{name} at {width}x{height}"),

@@ -1,18 +1,18 @@
-//! With 200,000 keys, the keys screen jumps straight to the last one, uses bounded memory, and skips no key.
+//! With a million keys, the keys screen jumps straight to the last one, uses bounded memory, and skips no key.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use quorate_cluster::model::samples;
 use quorate_tui::app::{Effect, Message, update};
-use quorate_tui::query::{Entry, KeyRow, Query, Reply};
+use quorate_tui::query::{Entry, Found, KeyRow, KeyValue, Query, Reply};
 
 use testbed::thorough;
 
 use super::golden_file::draw;
 use super::session::Session;
 
-const N_KEYS: usize = 200_000;
+const N_KEYS: usize = 1_000_000;
 
 /// Keys to page through from each end: several times what is kept in memory.
 fn length() -> usize {
@@ -45,8 +45,7 @@ fn answer(question: &Query) -> Vec<Entry> {
     if prefix.is_empty() {
         return vec![Entry::Folder { prefix: b"/many/".to_vec(), n_keys: N_KEYS as u64 }];
     }
-    let key =
-        |number| Entry::Key(KeyRow { key: name(number), version: 1, mod_revision: 1, lease: 0 });
+    let key = |number| Entry::Key(KeyRow { key: name(number), ..KeyRow::default() });
     let end =
         if to == &[0] || to.as_slice() > b"/many/l".as_slice() { N_KEYS } else { number_of(to) };
     let first = number_of(from);
@@ -72,9 +71,13 @@ fn press(session: &mut Session, code: KeyCode) {
     let mut waiting = VecDeque::from([Message::Key(KeyEvent::new(code, KeyModifiers::NONE))]);
     while let Some(message) = waiting.pop_front() {
         for effect in update(&mut session.app, message) {
-            if let Effect::Ask { query_id, question, .. } = effect {
-                let reply = Ok(Reply::Folder(answer(&question)));
+            if let Effect::Ask { query_id, question: question @ Query::Folder { .. }, .. } = &effect
+            {
+                let query_id = *query_id;
+                let reply = Ok(Reply::Folder(answer(question)));
                 waiting.push_back(Message::Answer { query_id, reply });
+            } else {
+                session.effects.push(effect);
             }
         }
     }
@@ -90,6 +93,43 @@ fn visible(session: &Session) -> Vec<usize> {
         word[1..].parse().ok()
     };
     rows.filter_map(number).collect()
+}
+
+/// The worker waits before it reads a value, so a cancelled read costs the cluster nothing.
+#[test]
+fn holding_down_leaves_one_read_and_one_value() {
+    const N_ROWS: usize = 250;
+    let mut session = Session::new(samples::healthy(), 160, 45);
+    press(&mut session, KeyCode::Char('4'));
+    press(&mut session, KeyCode::Enter);
+    let mut reads = BTreeMap::new();
+    let mut all_reads = Vec::new();
+    for _ in 0..N_ROWS {
+        press(&mut session, KeyCode::Down);
+        for effect in session.effects.drain(..) {
+            match effect {
+                Effect::Ask { query_id, question, .. } => {
+                    all_reads.push(query_id);
+                    reads.insert(query_id, question);
+                }
+                Effect::Forget(query_id) => drop(reads.remove(&query_id)),
+                _ => {}
+            }
+        }
+        assert!(reads.len() <= 1, "{reads:?}");
+    }
+    assert_eq!(Vec::from_iter(reads.into_values()), [Query::Preview { key: name(N_ROWS - 1) }]);
+
+    // Even if every reply came before its cancellation, only the last would be rendered.
+    let value = KeyValue { value: vec![b'x'; 1_000_000], ..KeyValue::default() };
+    let mut n_rendered = 0;
+    for query_id in all_reads {
+        let reply = Ok(Reply::Value(Found::Value(value.clone())));
+        let effects = update(&mut session.app, Message::Answer { query_id, reply });
+        n_rendered +=
+            effects.iter().filter(|effect| matches!(effect, Effect::Render { .. })).count();
+    }
+    assert_eq!(n_rendered, 1);
 }
 
 #[test]

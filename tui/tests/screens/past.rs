@@ -109,6 +109,7 @@ pub fn answer(query_id: u64, query: PastQuery) -> Reply {
             };
             PastReply::Compared(Arc::new(comparison))
         }
+        PastQuery::Export(_) => PastReply::Exported("saved".into()),
         PastQuery::Plan { .. } => PastReply::Planned(Box::new(impact())),
     })
 }

@@ -9,7 +9,7 @@ use quorate_tui::app::{Message, Playing};
 use super::session::Session;
 
 /// Scenes reached by keys alone, from the overview of a cluster with a dead member.
-pub const BY_KEYS: [(&str, &str); 40] = [
+pub const BY_KEYS: [(&str, &str); 42] = [
     ("members", ""),
     ("member", "G\n"),
     ("findings", "2"),
@@ -19,6 +19,8 @@ pub const BY_KEYS: [(&str, &str); 40] = [
     ("keys", "4"),
     ("tree", "4j\nj\njj\nj"),
     ("search", "4/kube\n\n"),
+    ("search_values", "4/kube\nVj"),
+    ("tree_prefix", "4j\nj"),
     ("value_search", ":key /registry/configmaps/kube-system/coredns\n/10.20\n"),
     ("completion", ":key /registry/\t"),
     ("menu_of_dead_member", "Ga"),
@@ -111,6 +113,7 @@ pub fn by_events(width: u16, height: u16) -> Vec<(&'static str, Session)> {
         ("not_checked", Session::of(samples::etcd_3_4(), width, height).press("u")),
         ("finding_with_chart", Session::of(samples::nospace(), width, height).press("2")),
         ("table", healthy().press("ss")),
+        ("broken_json", super::editing::broken_json(width, height)),
         ("long_error", healthy().press(":edit /binary\n")),
     ]
 }

@@ -4,7 +4,7 @@ use quorate_cluster::model::samples;
 use quorate_tui::app::Effect;
 use quorate_tui::commands::PartialKey;
 use quorate_tui::past::Origin;
-use quorate_tui::query::{Entry, Matches, SearchEnd};
+use quorate_tui::query::{Entry, Matches, Query, SearchEnd};
 
 use super::session::{SECRET_KEY, Session, folder, key};
 
@@ -15,7 +15,13 @@ pub fn matches(text: &str) -> Matches {
         key(b"/registry/services/specs/default/kubernetes", 211),
     ];
     let end = (text != "slow").then_some(SearchEnd::Complete);
-    Matches { entries, n_searched: end.map_or(84_000, |_| 167_313), n_total: 167_313, end }
+    Matches {
+        entries,
+        n_searched: end.map_or(84_000, |_| 167_313),
+        n_total: 167_313,
+        end,
+        n_hidden: 0,
+    }
 }
 
 fn healthy() -> Session {
@@ -26,9 +32,9 @@ fn healthy() -> Session {
 fn a_folder_that_was_found_opens() {
     healthy()
         .press("4/kube\n")
-        .lacks("coredns")
+        .shows("▸ /registry/configmaps/kube-system/")
         .press("\n")
-        .shows("coredns")
+        .shows("▾ /registry/configmaps/kube-system/ 3 coredns")
         .press("j\n")
         .shows("Corefile");
 }
@@ -37,7 +43,13 @@ fn a_folder_that_was_found_opens() {
 fn esc_stops_a_search_and_then_returns_to_the_tree() {
     let session =
         healthy().press("4j\n/slow\n").shows("4 found so far, 50% searched").lacks("events/");
-    let cancel = Effect::Forget(session.last_query());
+    let cancel = session.effects.iter().rev().find_map(|effect| match effect {
+        Effect::Ask { query_id, question: Query::Search { .. }, .. } => {
+            Some(Effect::Forget(*query_id))
+        }
+        _ => None,
+    });
+    let cancel = cancel.unwrap();
     assert!(!session.effects.contains(&cancel));
     let session = session.press("\x1b").shows("stopped at 50%").shows("default/kubernetes");
     assert!(session.effects.contains(&cancel));
@@ -47,7 +59,7 @@ fn esc_stops_a_search_and_then_returns_to_the_tree() {
 #[test]
 fn the_marks_of_the_tree_do_not_apply_to_matches() {
     let session = healthy().press("4 /kube\na").shows("browse only this prefix");
-    session.press("\x1b\x1ba").shows("several are marked");
+    session.press("\x1b\x1ba").shows("1 marked");
 }
 
 #[test]

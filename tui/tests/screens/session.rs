@@ -11,8 +11,8 @@ use quorate_keyspace::usage::{Breakdown, LargeKey, Node, Part, Size, Usage, Vers
 use quorate_tui::app::{App, Effect, Message, Settings, World, update};
 use quorate_tui::past::PastReply;
 use quorate_tui::query::{
-    Auth, Change, Deleted, Entry, Found, Grant, KeyRow, KeyValue, Lease, Leases, Query, Reply,
-    Role, User, WatchUpdate,
+    Auth, Change, Deleted, Entry, Found, Grant, KeyRow, KeyValue, Lease, Leases, Matches,
+    PrefixPart, PrefixSize, Query, Reply, Role, User, WatchUpdate,
 };
 use quorate_tui::style::{Appearance, Colours, ThemeName};
 use quorate_tui::workers::BackupSource;
@@ -202,7 +202,8 @@ impl Session {
                         waiting.extend(replies.map(|reply| Message::Answer { query_id, reply }));
                     }
                     Effect::Copy(text) => self.copied.push(text),
-                    Effect::Write { path, content } => {
+                    Effect::Write { path, content }
+                    | Effect::WritePartial { path, content, .. } => {
                         let content = String::from_utf8_lossy(&content).into_owned();
                         self.written.push((path.display().to_string(), content));
                     }
@@ -257,7 +258,7 @@ pub fn folder(prefix: &str, n_keys: u64) -> Entry {
 }
 
 pub fn key(name: &[u8], mod_revision: i64) -> Entry {
-    Entry::Key(KeyRow { key: name.into(), version: 3, mod_revision, lease: 0 })
+    Entry::Key(KeyRow { key: name.into(), version: 3, mod_revision, ..KeyRow::default() })
 }
 
 pub fn answer(question: &Query) -> Vec<Reply> {
@@ -284,6 +285,15 @@ pub fn answer(question: &Query) -> Vec<Reply> {
         })],
         Query::Value { key, revision } => vec![Reply::Value(value(key, *revision))],
         Query::Search { text, .. } => vec![Reply::Matches(super::search::matches(text))],
+        Query::SearchValues { text, .. } => {
+            vec![Reply::Matches(Matches { n_hidden: 9_130, ..super::search::matches(text) })]
+        }
+        Query::Preview { key } => vec![Reply::Value(value(key, 0))],
+        Query::PrefixSize { prefix } => vec![Reply::PrefixSize(prefix_size(prefix))],
+        Query::OneLease { id } => {
+            let rows = Vec::from_iter(leases().rows.into_iter().filter(|lease| lease.id == *id));
+            vec![Reply::Leases(Leases { n_total: rows.len() as u64, rows })]
+        }
         Query::Log { .. } => vec![super::log::reply(30)],
         Query::Usage { .. } => vec![Reply::Usage(Box::new(usage()))],
         Query::Watch { prefix, .. } if prefix == SECRET_KEY.as_bytes() => {
@@ -325,6 +335,21 @@ fn branch(prefix: &[u8]) -> Vec<Entry> {
         }
         _ => Vec::new(),
     }
+}
+
+/// Every key has the same size.
+fn prefix_size(prefix: &[u8]) -> PrefixSize {
+    let part = |entry| {
+        let (path, n_keys) = match entry {
+            Entry::Folder { prefix, n_keys } => (prefix, n_keys),
+            Entry::Key(row) => (row.key, 1),
+            Entry::Gap { .. } => panic!("the branches have no gaps"),
+        };
+        PrefixPart { path, n_keys, bytes: n_keys * 7_640 }
+    };
+    let parts = Vec::from_iter(branch(prefix).into_iter().map(part));
+    let n_keys = parts.iter().map(|part| part.n_keys).sum();
+    PrefixSize { n_keys, bytes: n_keys * 7_640, n_unread: 0, parts }
 }
 
 fn usage() -> Usage {

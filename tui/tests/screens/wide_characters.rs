@@ -93,15 +93,3 @@ fn a_long_input_scrolls_to_keep_its_caret_visible() {
         assert!(rows[22].contains("…") && rows[22].ends_with("京末▏"), "{rows:#?}");
     }
 }
-
-#[test]
-fn the_keys_csv_has_whole_keys_and_a_bom_only_where_needed() {
-    let exported = |keys: &str| after(keys, false).press("e").written.remove(0).1;
-    let header = "KEY,KEYS,VERSION,REVISION\r\n";
-    assert_eq!(exported(CITIES), format!("\u{feff}{header}/城市/上海,,3,9\r\n/城市/北京,,3,9\r\n"));
-    let rows = "/registry/configmaps/,412,,\r\n/registry/configmaps/default/,398,,\r\n";
-    let csv = exported(":keys /registry/\n\n");
-    assert!(csv.starts_with(&format!("{header}{rows}")), "{csv}");
-    assert!(csv.contains("\n/registry/secrets/,\"9,130\",,"), "{csv}");
-    assert!(exported("").starts_with("MEMBER,"), "other exports stay as released");
-}

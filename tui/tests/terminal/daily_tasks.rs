@@ -6,7 +6,10 @@ use testbed::hosts::{Lab, Layout, Plan};
 use testbed::{Version, reference, wait_for};
 
 use crate::actions::{confirm, type_the_name, wait_for_end};
+use crate::keys::etcdctl;
+use crate::start_in;
 use crate::tmux::Terminal;
+use crate::transfer::{contents, etcd};
 
 const KEY: &str = "/app/shop/checkout-limit";
 
@@ -19,13 +22,17 @@ struct Operator {
 #[ignore = "long"]
 fn daily_tasks_need_only_the_keys_on_the_screen() -> Result<()> {
     type Task = fn(&mut Operator) -> Result<()>;
-    let tasks: [(&str, Task); 11] = [
+    let tasks: [(&str, Task); 15] = [
         ("find the leader", Operator::find_the_leader),
         ("find what fills the database", Operator::find_what_fills_the_database),
+        ("export a prefix, and import it elsewhere", Operator::export_and_import),
+        ("rename a prefix, and undo that", Operator::undo_a_rename),
         ("check and take a backup", Operator::back_up),
         ("find a key", Operator::find_a_key),
         ("edit it", Operator::edit_the_key),
         ("delete it, and undo that", Operator::undo_a_deletion),
+        ("read five values in turn", Operator::read_five_values),
+        ("find a lock's holder", Operator::find_a_locks_holder),
         ("move the leader", Operator::move_the_leader),
         ("read the log", Operator::read_the_log),
         ("clear NOSPACE", Operator::clear_nospace),
@@ -83,10 +90,19 @@ impl Operator {
 
     /// Moves the selection to the row with this text, among the rows below `heading`.
     fn select(&self, heading: &str, text: &str) {
+        self.move_marker("▸", heading, text);
+    }
+
+    /// In the key tree, a collapsed folder has the same sign as the selection.
+    fn select_in_tree(&self, text: &str) {
+        self.move_marker("│ ▸", "KEY ", text);
+    }
+
+    fn move_marker(&self, marker: &str, heading: &str, text: &str) {
         let rows_to_go = |screen: &str| {
             let rows = || screen.lines().skip_while(|row| !row.contains(heading)).skip(1);
             let position = |text| rows().position(|row| row.contains(text));
-            Some(position(text)?.cast_signed() - position("▸")?.cast_signed())
+            Some(position(text)?.cast_signed() - position(marker)?.cast_signed())
         };
         let screen = self.terminal.wait_until(text, |screen| rows_to_go(screen).is_some());
         let distance = rows_to_go(&screen).unwrap_or_default();
@@ -104,6 +120,12 @@ impl Operator {
     fn confirm(&self) {
         print!(" y");
         confirm(&self.terminal);
+        wait_for_end(&self.terminal);
+    }
+
+    fn type_the_name(&self) {
+        print!(" NAME Enter");
+        type_the_name(&self.terminal);
         wait_for_end(&self.terminal);
     }
 
@@ -140,6 +162,58 @@ impl Operator {
         let screen = self.terminal.wait_for_all(&["/images/", "/app/", "KiB"]);
         assert!(screen.find("/images/") < screen.find("/app/"), "{screen}");
         self.follow("Tab key tree");
+        Ok(())
+    }
+
+    fn export_and_import(&mut self) -> Result<()> {
+        self.select("TREE", "app/");
+        self.follow("a actions");
+        self.choose("/app/", "export to a file");
+        let screen = self.terminal.wait_for("saved ");
+        let name = screen.split_whitespace().find(|word| word.starts_with("quorate-keys-"));
+        let file = self.lab.hosts[0]
+            .run(&format!("cat {}", name.context("no file")?.trim_end_matches(',')))?;
+        let other = etcd(&[]);
+        let home = tempfile::tempdir()?;
+        std::fs::write(home.path().join("app.json"), file)?;
+        let first = std::mem::replace(&mut self.terminal, Terminal::open(80, 24));
+        start_in(
+            &self.terminal,
+            home.path(),
+            &format!("--write --endpoints {}", other.endpoint(0)),
+        );
+        self.terminal.wait_for("1 of 1 alive");
+        self.follow("4keys");
+        self.follow("a actions");
+        self.choose("keys", "import from a file");
+        self.terminal.wait_for("type the name of a file");
+        self.enter("app.json");
+        self.type_the_name();
+        self.terminal = first;
+        let get = ["get", "--prefix", "/app/", "-w", "json"];
+        let imported = etcdctl(&other.endpoint(0), &get);
+        assert_eq!(contents(&imported), contents(&self.lab.etcdctl(0, &get)?));
+        Ok(())
+    }
+
+    fn undo_a_rename(&mut self) -> Result<()> {
+        self.enter(":write");
+        self.follow("a lists actions");
+        self.choose("/app/", "rename");
+        self.terminal.wait_for("type the new name");
+        self.press("BSpace");
+        self.enter("2/");
+        self.type_the_name();
+        assert_eq!(self.value()?, "");
+        let renamed = KEY.replace("/app/", "/app2/");
+        assert_eq!(self.lab.etcdctl(0, &["get", "--print-value-only", &renamed])?.trim(), "100");
+        self.follow("a undo");
+        self.type_the_name();
+        self.close();
+        assert_eq!(self.value()?, "100");
+        assert_eq!(self.lab.etcdctl(0, &["get", "--prefix", "/app2/"])?, "");
+        self.enter(":write");
+        self.terminal.wait_for("read-only mode");
         Ok(())
     }
 
@@ -193,6 +267,46 @@ impl Operator {
         self.confirm();
         self.close();
         assert_eq!(self.value()?, "200");
+        Ok(())
+    }
+
+    fn read_five_values(&mut self) -> Result<()> {
+        for number in 1..=5 {
+            self.lab
+                .etcdctl(0, &["put", &format!("/0-flags/f{number}"), &format!("value-{number}")])?;
+        }
+        self.follow("4keys");
+        self.follow("Esc tree");
+        self.select_in_tree("/0-flags/");
+        self.follow("Enter open");
+        self.terminal.wait_for(" f5 ");
+        for number in 1..=5 {
+            self.press("Down");
+            self.terminal.wait_for(&format!("│ value-{number}"));
+        }
+        self.lab.etcdctl(0, &["del", "--prefix", "/0-flags/"]).map(drop)
+    }
+
+    fn find_a_locks_holder(&mut self) -> Result<()> {
+        let mut leases = Vec::new();
+        for _ in 0..2 {
+            let granted = self.lab.etcdctl(0, &["lease", "grant", "600"])?;
+            leases.push(granted.split_whitespace().nth(1).context("a lease ID")?.to_owned());
+        }
+        // The keys that etcd's lock service writes. The one that sorts last is the older.
+        for lease in leases.iter().rev() {
+            let key = format!("/0-lock/{}", lease.trim_start_matches('0'));
+            self.lab.etcdctl(0, &["put", &key, "", "--lease", lease])?;
+        }
+        let holder = leases[1].trim_start_matches('0');
+        self.terminal.wait_until("the new keys", |screen| {
+            screen.contains("/0-lock/") && !screen.contains("/0-flags/")
+        });
+        self.select_in_tree("/0-lock/");
+        self.follow("Enter open");
+        self.select_in_tree(&format!("{holder}   holder"));
+        self.follow("L lease");
+        self.terminal.wait_for_all(&["left of 10m", &format!("/0-lock/{holder}")]);
         Ok(())
     }
 

@@ -157,10 +157,12 @@ fn a_value_is_edited() {
     terminal.type_line(":write");
     terminal.wait_for("WRITE");
     terminal.type_line(":edit /config");
-    terminal.wait_for("Plan: write /config, 32 bytes");
+    terminal.wait_for("no longer valid JSON: line 2");
     terminal.press("Escape");
     // The editor reopens the draft and fixes it.
     terminal.type_line(":edit /config");
+    terminal.wait_for("continue with the draft");
+    terminal.press("Enter");
     let diff = [r#"-   "limit": 100,"#, r#"+   "limit": 250,"#];
     terminal.wait_for_all(&["Plan: write /config, 31 bytes", "CHANGES", diff[0], diff[1]]);
     confirm(&terminal);

@@ -4,6 +4,8 @@
 
 mod actions;
 mod agent;
+mod background;
+mod browse;
 mod corrupt;
 mod daily_tasks;
 mod idle;
@@ -13,10 +15,12 @@ mod load;
 mod one_file;
 mod past;
 mod recover;
+mod rename;
 mod screen;
 mod search;
 mod slow_cluster;
 mod tmux;
+mod transfer;
 
 use std::path::Path;
 use std::time::{Duration, Instant};

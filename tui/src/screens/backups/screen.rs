@@ -157,6 +157,7 @@ impl BackupsScreen {
     fn explanation(&self, world: &World) -> Vec<Line<'static>> {
         let theme = &world.look.theme;
         let setup = backup::setup_command(world);
+        let here = if world.agent.is_in_pod() { "" } else { " on this host" };
         let (problem, advice) = match &self.state {
             State::Closed => return Vec::new(),
             State::Listing { began, .. } => {
@@ -164,9 +165,7 @@ impl BackupsScreen {
             }
             State::NoStore(reason) => (
                 reason.clone(),
-                &*format!(
-                    "To start taking backups on this host, run:\n    {setup}\n\n{OTHER_STORES}"
-                ),
+                &*format!("To start taking backups{here}, run:\n    {setup}\n\n{OTHER_STORES}"),
             ),
             State::Failed(error) => {
                 (format!("cannot list the backups: {error}"), ":backups STORE names another store.")

@@ -3,6 +3,7 @@
 //! A gap is a single row that stands for a range of keys that are not loaded. Each node of the tree is one row, unless
 //! it is inside a collapsed folder.
 
+use super::layout::n_visible_rows;
 use super::screen::Keys;
 use super::tree::Node;
 use crate::app::{Request, World};
@@ -15,9 +16,6 @@ const ROWS_KEPT_MIN: usize = 600;
 
 /// Eviction starts only when the tree holds this many times more nodes than `rows_kept`.
 const EVICTION_FACTOR: usize = 4;
-
-/// The part of the terminal's height that is not available to the tree.
-const NON_TREE_HEIGHT: u16 = 10;
 
 fn rows_kept(world: &World) -> usize {
     ROWS_KEPT_MIN.max(2 * usize::from(world.size.1))
@@ -38,7 +36,7 @@ impl Keys {
         let rows = self.rows(world);
         let shown = self.list.shown(&rows);
         let selected_index = self.list.at(&shown);
-        let room = usize::from(world.size.1.saturating_sub(NON_TREE_HEIGHT)).max(1);
+        let room = n_visible_rows(world);
         let window = self.list.scroll.window_at(selected_index, shown.len(), room);
         // The row ID of each visible gap, and whether to read that gap from its end.
         let visible_gaps: Vec<(String, bool)> = shown[window.clone()]

@@ -1,5 +1,5 @@
 //! The keys screen: browses the keys of the live cluster or of an earlier state as a tree, with a second pane that
-//! shows the space used by each prefix.
+//! shows the selected row's value or space or, while it has the focus, the space used by each prefix.
 //!
 //! An earlier state (`Origin::Past`) is an opened backup, point in time or file. In the tree, a folder is a key prefix,
 //! and a gap is a range of keys that are not loaded.
@@ -12,19 +12,20 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use super::search::Search;
+use super::follow::Follow;
+use super::layout::{is_side_by_side, split};
+use super::preview::{Preview, Subject};
+use super::row::table_row;
+use super::search::{Scope, Search};
 use super::space::{Item, Space};
 use super::tree::{Folder, Node, TreeRow};
 use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
 use crate::overlays::Menu;
 use crate::past::{KeySelection, Origin};
-use crate::query::{Reply, Response, reason};
+use crate::query::{Reply, Response};
 use crate::style::{Align, prefix_name, printable, several, short_age};
-use crate::widgets::{Cell, Column, Filter, List, Listing, Panel, Row, draw_table};
-
-/// From this width on, the tree and the space pane are side by side.
-const SIDE_BY_SIDE_WIDTH: u16 = 130;
+use crate::widgets::{Column, Filter, List, Listing, Panel, Row, draw_table};
 
 /// A tree older than this shows its age.
 const SHOW_AGE_AFTER: Duration = Duration::from_secs(10);
@@ -48,6 +49,8 @@ pub struct Keys {
     pub(super) root: Folder,
     pub(super) list: List,
     pub(super) marked: Marked,
+    preview: Preview,
+    pub(super) follow: Follow,
     space: Space,
     /// Whether the space pane has the focus, instead of the tree.
     is_in_space: bool,
@@ -55,8 +58,8 @@ pub struct Keys {
     pub(super) wants_last: bool,
     /// Whether the selection is moving up, in which case gaps are read from their end.
     pub(super) is_going_up: bool,
-    /// When the first rows were read.
-    read_at: Option<Timestamp>,
+    /// When the visible rows were last known to be current.
+    pub(super) read_at: Option<Timestamp>,
     /// If set, `root` holds its matches.
     pub(super) search: Option<Search>,
     /// The queries to cancel once the current message has been handled.
@@ -70,6 +73,8 @@ impl Keys {
             root: Folder::new(Vec::new(), None),
             list: List::default(),
             marked: BTreeMap::new(),
+            preview: Preview::default(),
+            follow: Follow::default(),
             space: Space::new(origin),
             is_in_space: false,
             wants_last: false,
@@ -94,8 +99,16 @@ impl Keys {
 
     fn selected_row<'a>(&'a self, world: &World) -> Option<TreeRow<'a>> {
         let rows = self.rows(world);
-        let id = self.list.row(&rows)?.id.clone();
-        self.root.rows().into_iter().find(|row| row.id() == id)
+        let id = &self.list.row(&rows)?.id;
+        self.root.rows().get(rows.iter().position(|row| row.id == *id)?).copied()
+    }
+
+    /// Only the live cluster has leases to open.
+    fn selected_lease(&self, world: &World) -> Option<i64> {
+        let Node::Key(row) = self.selected_row(world)?.node else { return None };
+        // etcd 3.7 returns a key's lease only with its value.
+        let lease = if row.lease == 0 { self.preview.lease() } else { row.lease };
+        (lease != 0 && self.origin == Origin::Live && !self.is_in_space).then_some(lease)
     }
 
     fn handle_tree_action(&mut self, action: Action, world: &World) -> Vec<Request> {
@@ -129,6 +142,13 @@ impl Keys {
                     return vec![Request::Go(self.origin.key(row.key.clone()))];
                 }
             }
+            (Action::Lease, _) => {
+                return vec![match self.selected_lease(world) {
+                    Some(id) => Request::Go(Location::Leases(Some(id))),
+                    None => Request::ShowMessage("select a live key that has a lease".into()),
+                }];
+            }
+            (Action::Reveal | Action::View, _) => self.preview.handle_action(action),
             (Action::Mark | Action::MarkAll, _) => {
                 self.move_selection(action, world);
                 self.remember_marks();
@@ -138,7 +158,8 @@ impl Keys {
         Vec::new()
     }
 
-    fn discard_rows(&mut self) {
+    pub(super) fn discard_rows(&mut self) {
+        self.abandoned.extend(std::mem::take(&mut self.follow).stop());
         (self.root, self.read_at) = (Folder::new(self.root.prefix.clone(), None), None);
     }
 
@@ -161,23 +182,12 @@ impl Keys {
         }
     }
 
-    /// Replaces the indented names and their symbols with whole keys and prefixes.
-    fn with_whole_keys(&self, mut listing: Listing) -> Listing {
-        let tree_rows = self.root.rows().into_iter();
-        let keys: BTreeMap<_, _> = tree_rows.map(|row| (row.id(), row.node.key())).collect();
-        for row in &mut listing.rows {
-            let key = keys.get(&row.id).copied().flatten();
-            row.cells[0].text = key.map_or_else(|| "(not loaded)".to_owned(), printable);
-        }
-        listing
-    }
-
     fn draw_tree(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
         let is_live = self.origin == Origin::Live;
         let mut panel = Panel::new(if self.search.is_some() { "SEARCH" } else { "TREE" }, look)
             .focused(!self.is_in_space, look);
-        if self.list.has_marks() && !is_live {
+        if self.list.has_marks() {
             panel.note =
                 Span::styled(format!("{} marked", self.list.marks.len()), theme.key).into();
         }
@@ -211,7 +221,7 @@ impl Keys {
         let theme = &world.look.theme;
         let mut text =
             self.root.count().map_or_else(String::new, |n| format!("   {}", several(n, "key")));
-        // The rows do not refresh automatically, so show their age.
+        // The rows do not always follow the cluster, so show their age.
         let age = world.age(self.read_at.filter(|_| self.origin == Origin::Live));
         if age >= SHOW_AGE_AFTER {
             text += &format!("   read {} ago", short_age(age));
@@ -221,48 +231,6 @@ impl Keys {
             Span::styled(text, theme.quiet),
         ])
     }
-}
-
-fn table_row(tree_row: &TreeRow<'_>, world: &World) -> Row {
-    let (symbols, theme) = (&world.look.symbols, &world.look.theme);
-    let indent = "  ".repeat(tree_row.depth);
-    let relative = |key: &[u8]| printable(key.get(tree_row.parent.len()..).unwrap_or(key));
-    let empty = || Cell::text("", theme.quiet);
-    let cells = match tree_row.node {
-        Node::Folder(folder) => {
-            let sign = if folder.is_open { symbols.open } else { symbols.closed };
-            let hidden =
-                if world.settings.is_hidden(&folder.prefix) { "   values hidden" } else { "" };
-            let name = format!("{indent}{sign} {}{hidden}", relative(&folder.prefix));
-            vec![
-                Cell::text(name, theme.text),
-                Cell::count(folder.n_keys, theme.text),
-                empty(),
-                empty(),
-            ]
-        }
-        Node::Key(row) => {
-            let name = relative(&row.key);
-            let name = if name.is_empty() { "(the prefix itself)".to_owned() } else { name };
-            let count_cell = |number: i64| Cell::count(number.unsigned_abs(), theme.quiet);
-            vec![
-                Cell::text(format!("{indent}  {name}"), theme.text),
-                empty(),
-                count_cell(row.version),
-                count_cell(row.mod_revision),
-            ]
-        }
-        Node::Gap(gap) => {
-            let text = match (&gap.error, gap.n_keys) {
-                (Some(error), _) => format!("{indent}  read failed: {}", reason(error, "keys")),
-                (None, Some(_)) => format!("{indent}  {}", symbols.cut),
-                (None, None) => format!("{indent}  loading"),
-            };
-            let n_keys = gap.n_keys.map_or_else(empty, |n| Cell::count(n, theme.quiet));
-            vec![Cell::text(text, theme.quiet), n_keys, empty(), empty()]
-        }
-    };
-    Row::new(tree_row.id(), cells)
 }
 
 impl Screen for Keys {
@@ -295,12 +263,20 @@ impl Screen for Keys {
             let past =
                 [(Action::Compare, "compare"), (Action::Mark, "mark"), (Action::Menu, "restore")];
             hints.splice(1..2, past);
+        } else if !self.is_in_space {
+            hints.splice(4..4, [(Action::Mark, "mark"), (Action::Export, "export")]);
         }
         if let Some(search) = self.search.as_ref().filter(|_| !self.is_in_space) {
             hints.pop();
             hints.insert(1, (Action::Back, if search.is_running() { "stop" } else { "tree" }));
+            hints.insert(2, (Action::SearchValues, search.other_scope_label()));
         }
-        with_unlabelled(hints, &[Action::First, Action::Left, Action::Right, Action::Copy])
+        if self.selected_lease(world).is_some() {
+            hints.insert(1, (Action::Lease, "lease"));
+        }
+        let hints =
+            with_unlabelled(hints, &[Action::First, Action::Left, Action::Right, Action::Copy]);
+        [hints, vec![(Action::View, ""), (Action::Reveal, "")]].concat()
     }
 
     fn open(&mut self, location: &Location, _world: &mut World) -> Vec<Request> {
@@ -315,20 +291,18 @@ impl Screen for Keys {
     }
 
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
+        if action == Action::Refresh {
+            self.abandoned.extend(self.preview.clear());
+        }
         match action {
             Action::NextPart | Action::PreviousPart => {
                 self.is_in_space = !self.is_in_space;
                 Vec::new()
             }
-            Action::Refresh
-                if !self.is_in_space
-                    && let Some(search) = &self.search =>
-            {
-                let text = search.text.clone();
-                self.end_search();
-                self.discard_rows();
-                self.start_search(&text, world)
+            Action::Refresh if !self.is_in_space && self.search.is_some() => {
+                self.refresh_search(world)
             }
+            Action::SearchValues if !self.is_in_space => self.switch_search_scope(world),
             // An earlier state never changes, so only a failed read is worth repeating.
             Action::Refresh
                 if self.origin == Origin::Past && !self.is_in_space && !self.root.has_error() =>
@@ -363,6 +337,10 @@ impl Screen for Keys {
     fn on_reply(&mut self, query_id: u64, reply: &Response, world: &mut World) -> Vec<Request> {
         self.space.on_reply(query_id, reply);
         self.on_search_reply(query_id, reply);
+        self.preview.on_reply(query_id, reply);
+        if let Some(next) = self.on_follow_reply(query_id, reply, world) {
+            return vec![next];
+        }
         let entries = match reply {
             Ok(Reply::Folder(entries)) => Ok(entries.clone()),
             Ok(_) => return self.space.stop_when_due(world.now),
@@ -379,8 +357,19 @@ impl Screen for Keys {
         self.space.stop_when_due(world.now)
     }
 
+    fn on_snapshot_in_front(&mut self, world: &mut World) -> Vec<Request> {
+        let is_followed = self.origin == Origin::Live && !self.is_in_space;
+        Vec::from_iter(is_followed.then(|| self.follow_cluster(world)).flatten())
+    }
+
     fn prepare(&mut self, world: &mut World) -> Vec<Request> {
-        self.cancel_abandoned().into_iter().chain(self.load_visible_gaps(world)).collect()
+        self.follow.note_first_read(world);
+        let mut requests = self.cancel_abandoned();
+        requests.extend(self.load_visible_gaps(world));
+        let selected = self.selected_row(world).filter(|_| !self.is_in_space);
+        let subject = selected.and_then(|row| Subject::of(row.node));
+        requests.extend(self.preview.show(subject, self.origin, world));
+        requests
     }
 
     fn go_back(&mut self, _world: &mut World) -> bool {
@@ -392,13 +381,14 @@ impl Screen for Keys {
 
     fn leave(&mut self) -> Vec<Request> {
         self.stop_search();
-        self.abandoned.extend(self.root.abandon_reads());
+        self.abandon_reads();
+        self.abandoned.extend(self.preview.clear());
         self.cancel_abandoned().into_iter().chain(self.space.stop()).collect()
     }
 
     fn search(&mut self, text: &str, world: &mut World) -> Vec<Request> {
         if !self.is_in_space {
-            return self.start_search(text, world);
+            return self.start_search(text, Scope::Names, world);
         }
         self.space.list.filter = Filter::new(text);
         Vec::new()
@@ -424,7 +414,7 @@ impl Screen for Keys {
 
     fn menu(&self, world: &World) -> Option<Menu> {
         match self.origin {
-            Origin::Live => self.live_menu(world),
+            Origin::Live => Some(self.live_menu(world)),
             Origin::Past => self.past_menu(world),
         }
     }
@@ -439,23 +429,30 @@ impl Screen for Keys {
     }
 
     fn export(&self, world: &World) -> Option<Vec<Request>> {
-        let listing = self.listing(world);
-        Some(match self.is_in_space {
-            true => crate::export::file(Space::exported(listing), world),
-            false => crate::export::key_tree(self.with_whole_keys(listing), world),
-        })
+        if !self.is_in_space {
+            return Some(vec![Request::Run("export --marked".into())]);
+        }
+        Some(crate::export::file(
+            Space::exported(self.listing(world)),
+            &self.space.why_partial(),
+            world,
+        ))
+    }
+
+    fn exported_keys(&self, world: &World) -> Result<KeySelection, String> {
+        self.marked_or_all(world)
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
-        if rect.width >= SIDE_BY_SIDE_WIDTH && self.search.is_none() {
-            let left = rect.width / 2;
-            self.draw_tree(world, buffer, Rect { width: left, ..rect });
-            let right = Rect { x: rect.x + left, width: rect.width - left, ..rect };
-            self.space.draw(self.is_in_space, world, buffer, right);
-        } else if self.is_in_space {
-            self.space.draw(true, world, buffer, rect);
+        if self.is_in_space && !is_side_by_side(rect) {
+            return self.space.draw(true, world, buffer, rect);
+        }
+        let (tree, pane) = split(rect);
+        self.draw_tree(world, buffer, tree);
+        if self.is_in_space {
+            self.space.draw(true, world, buffer, pane);
         } else {
-            self.draw_tree(world, buffer, rect);
+            self.preview.draw(self.space.usage.as_ref(), world, buffer, pane);
         }
     }
 }

@@ -12,12 +12,20 @@ use crate::widgets::{Filter, List};
 
 #[derive(Debug)]
 pub(super) struct Search {
-    pub text: String,
+    text: String,
+    scope: Scope,
     state: State,
     n_searched: u64,
     n_total: u64,
+    n_hidden: u64,
     /// The tree to return to, with its selection and marks.
     tree: (Folder, List, Marked),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    Names,
+    NamesAndValues,
 }
 
 #[derive(Debug)]
@@ -30,26 +38,64 @@ enum State {
 
 impl Keys {
     /// Replaces any earlier search. An empty text returns to the tree.
-    pub(super) fn start_search(&mut self, text: &str, world: &mut World) -> Vec<Request> {
+    pub(super) fn start_search(
+        &mut self,
+        text: &str,
+        scope: Scope,
+        world: &mut World,
+    ) -> Vec<Request> {
         self.end_search();
         let filter = Filter::new(text);
         if filter.is_empty() {
             return Vec::new();
         }
         let prefix = self.root.prefix.clone();
-        self.abandoned.extend(self.root.abandon_reads());
+        self.abandon_reads();
         let root = std::mem::replace(&mut self.root, Folder::for_matches(prefix.clone()));
         let tree = (root, std::mem::take(&mut self.list), std::mem::take(&mut self.marked));
-        let (query_id, request) =
-            world.read(self.origin, Query::Search { prefix, text: text.into() });
+        let query = match scope {
+            Scope::Names => Query::Search { prefix, text: text.into() },
+            Scope::NamesAndValues => {
+                let hide = world.settings.hidden_prefixes();
+                Query::SearchValues { prefix, text: text.into(), hide }
+            }
+        };
+        let (query_id, request) = world.read(self.origin, query);
         let (state, requests) = match filter.fault() {
             Some(fault) => (State::Failed(fault.to_owned()), Vec::new()),
             None => (State::Running { query_id }, vec![request]),
         };
-        self.search =
-            Some(Search { text: text.to_owned(), state, n_searched: 0, n_total: 0, tree });
+        self.search = Some(Search {
+            text: text.to_owned(),
+            scope,
+            state,
+            n_searched: 0,
+            n_total: 0,
+            n_hidden: 0,
+            tree,
+        });
         self.wants_last = false;
         requests
+    }
+
+    /// Repeats the search on a fresh tree.
+    pub(super) fn refresh_search(&mut self, world: &mut World) -> Vec<Request> {
+        let Some(Search { text, scope, .. }) = &self.search else { return Vec::new() };
+        let (text, scope) = (text.clone(), *scope);
+        self.end_search();
+        self.discard_rows();
+        self.start_search(&text, scope, world)
+    }
+
+    /// Values cost far more to read than names, so each new text starts without them.
+    pub(super) fn switch_search_scope(&mut self, world: &mut World) -> Vec<Request> {
+        let Some(search) = &self.search else {
+            let key = world.keymap.label(Action::Filter, false);
+            return vec![Request::ShowMessage(format!("enter a search with {key} first"))];
+        };
+        let scope = if search.scope == Scope::Names { Scope::NamesAndValues } else { Scope::Names };
+        let text = search.text.clone();
+        self.start_search(&text, scope, world)
     }
 
     /// Keeps the matches so far. Returns `false` if no search is running.
@@ -65,9 +111,15 @@ impl Keys {
     pub(super) fn end_search(&mut self) -> bool {
         self.stop_search();
         let Some(search) = self.search.take() else { return false };
-        self.abandoned.extend(self.root.abandon_reads());
+        self.abandon_reads();
         (self.root, self.list, self.marked) = search.tree;
         true
+    }
+
+    /// Gives up the reads of the rows that are shown.
+    pub(super) fn abandon_reads(&mut self) {
+        self.abandoned.extend(self.root.abandon_reads());
+        self.abandoned.extend(self.follow.stop());
     }
 
     pub(super) fn cancel_abandoned(&mut self) -> Vec<Request> {
@@ -81,6 +133,7 @@ impl Keys {
             Ok(Reply::Matches(found)) => {
                 self.root.set_matches(&found.entries);
                 (search.n_searched, search.n_total) = (found.n_searched, found.n_total);
+                search.n_hidden = found.n_hidden;
                 search.state = found.end.map_or(State::Running { query_id }, State::Ended);
             }
             Ok(_) => {}
@@ -92,6 +145,11 @@ impl Keys {
 impl Search {
     pub fn is_running(&self) -> bool {
         matches!(self.state, State::Running { .. })
+    }
+
+    /// The scope that [`Keys::switch_search_scope`] leads to.
+    pub fn other_scope_label(&self) -> &'static str {
+        if self.scope == Scope::Names { "values" } else { "names" }
     }
 
     /// Until then, the last folder may have more keys than were counted.
@@ -123,10 +181,17 @@ impl Search {
             }
             State::Failed(error) => (format!("search failed: {error}"), theme.warning),
         };
+        let scope = if self.scope == Scope::Names { "" } else { "in names and values   " };
+        let hidden = match self.n_hidden {
+            0 => String::new(),
+            n => format!("; {} not searched", several(n, "hidden value")),
+        };
         Line::from(vec![
             Span::styled(prefix_name(&matches.prefix), theme.strong),
             Span::styled(format!("   \"{}\"   ", self.text), theme.key),
+            Span::styled(scope, theme.text),
             Span::styled(text, style),
+            Span::styled(hidden, theme.quiet),
         ])
     }
 }

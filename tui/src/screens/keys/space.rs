@@ -60,6 +60,15 @@ impl Space {
         Self { origin, ..Self::default() }
     }
 
+    /// Why an export of the pane lacks rows.
+    pub fn why_partial(&self) -> Vec<String> {
+        let is_ranking =
+            matches!(self.pages.last(), Some((Item::LargestKeys | Item::MostWritten, _)));
+        let reasons =
+            [(is_ranking, "only the top keys"), (!self.list.filter.is_empty(), "filtered")];
+        reasons.into_iter().filter(|(applies, _)| *applies).map(|(_, why)| why.into()).collect()
+    }
+
     /// `root` is the prefix of the screen.
     pub fn handle_action(
         &mut self,

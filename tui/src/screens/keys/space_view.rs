@@ -10,11 +10,11 @@ use ratatui::text::{Line, Span};
 use super::space::{Item, Space};
 use crate::app::World;
 use crate::past::Origin;
-use crate::query::reason;
+use crate::query::{PrefixPart, PrefixSize, reason};
 use crate::style::{
-    bytes, count, percent, prefix_name, printable, progress_bar, rate, several, wrap,
+    Area, bytes, count, percent, prefix_name, printable, progress_bar, rate, several, wrap,
 };
-use crate::widgets::{Cell, Column, Listing, Panel, Row, draw_table};
+use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 /// The width of a bar.
 const BAR_CELLS: usize = 10;
@@ -113,19 +113,12 @@ impl Space {
 
     fn cells(&self, share: &Share, total: u64, world: &World) -> Vec<Cell> {
         let theme = &world.look.theme;
-        let part = share.bytes as f64 / total.max(1) as f64;
         let writes = match self.writes_per_second(&share.item) {
             Some(0.0) => Cell::number(0.0, "0/s", theme.text),
             Some(writes) => Cell::number(writes, format!("{}/s", rate(writes)), theme.text),
             None => Cell::text(world.look.symbols.unknown, theme.quiet),
         };
-        let mut cells = vec![
-            Cell::text(&share.name, theme.text),
-            Cell::count(share.keys, theme.quiet),
-            Cell::number(share.bytes as f64, bytes(share.bytes), theme.text),
-            Cell::number(part, percent(part), theme.text),
-            Cell::number(part, bar(part, world), theme.info),
-        ];
+        let mut cells = size_cells(share, total, world);
         if self.origin == Origin::Live {
             cells.insert(WRITES_COLUMN, writes);
         }
@@ -186,6 +179,48 @@ impl Space {
         area.skip();
         draw_table(self.columns(), &self.rows(world), &self.list, has_focus, look, &mut area, 0);
     }
+}
+
+/// The part of a measurement that is under `prefix`, unless it has too little detail.
+pub(super) fn measured_size(usage: &Usage, prefix: &[u8]) -> Option<PrefixSize> {
+    let node = usage.root.find(prefix)?;
+    let part = |share: Share| match share.item {
+        Item::Prefix(path) | Item::Key(path) => {
+            Some(PrefixPart { path, n_keys: share.keys, bytes: share.bytes })
+        }
+        Item::Remainder | Item::LargestKeys | Item::MostWritten => None,
+    };
+    let parts = shares(usage, node).into_iter().filter_map(part).collect();
+    Some(PrefixSize { n_keys: node.size.keys, bytes: node.size.live_bytes, n_unread: 0, parts })
+}
+
+/// The largest children of a prefix, as a table without a selection.
+pub(super) fn draw_prefix_size(
+    prefix: &[u8],
+    size: &PrefixSize,
+    world: &World,
+    area: &mut Area<'_>,
+) {
+    let row = |part: &PrefixPart| {
+        let share = Share { keys: part.n_keys, ..Share::of_key(&part.path, part.bytes, prefix) };
+        Row::new(String::new(), size_cells(&share, size.bytes, world))
+    };
+    let rows = Vec::from_iter(size.parts.iter().take(area.lines_left()).map(row));
+    if !rows.is_empty() {
+        draw_table(&FILE_SIZE_COLUMNS, &rows, &List::default(), false, &world.look, area, 0);
+    }
+}
+
+fn size_cells(share: &Share, total: u64, world: &World) -> Vec<Cell> {
+    let theme = &world.look.theme;
+    let part = share.bytes as f64 / total.max(1) as f64;
+    vec![
+        Cell::text(&share.name, theme.text),
+        Cell::count(share.keys, theme.quiet),
+        Cell::number(share.bytes as f64, bytes(share.bytes), theme.text),
+        Cell::number(part, percent(part), theme.text),
+        Cell::number(part, bar(part, world), theme.info),
+    ]
 }
 
 /// The rows for `node`: one per child prefix, one per large key directly under it, and one for all remaining keys.

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use quorate_client::prefix_end;
 
+use super::lock::{Lock, LockRole};
 use crate::past::KeySelection;
 use crate::query::{Entry, KeyRow, Query};
 
@@ -36,9 +37,9 @@ pub struct Folder {
     pub prefix: Vec<u8>,
     pub n_keys: u64,
     pub is_open: bool,
-    nodes: Vec<Node>,
+    pub(super) nodes: Vec<Node>,
     /// Its nodes are the matches of a search, which reading a gap could not bring back.
-    has_matches: bool,
+    pub(super) has_matches: bool,
 }
 
 /// One row of the expanded tree: a node that is not inside a collapsed folder.
@@ -48,16 +49,13 @@ pub struct TreeRow<'a> {
     /// The parent's prefix.
     pub parent: &'a [u8],
     pub node: &'a Node,
+    pub lock_role: Option<LockRole>,
 }
 
 impl TreeRow<'_> {
     /// A stable ID for the selection.
     pub fn id(&self) -> String {
-        match self.node {
-            Node::Folder(folder) => format!("folder {}", folder.prefix.escape_ascii()),
-            Node::Key(row) => format!("key {}", row.key.escape_ascii()),
-            Node::Gap(gap) => gap.id(),
-        }
+        self.node.id()
     }
 }
 
@@ -110,8 +108,11 @@ impl Folder {
     }
 
     fn push_rows<'a>(&'a self, depth: usize, rows: &mut Vec<TreeRow<'a>>) {
+        // The matches of a search may be only a part of a lock's queue.
+        let lock = Lock::among(&self.prefix, &self.nodes).filter(|_| !self.has_matches);
         for node in &self.nodes {
-            rows.push(TreeRow { depth, parent: &self.prefix, node });
+            let lock_role = lock.and_then(|lock| lock.role_of(node));
+            rows.push(TreeRow { depth, parent: &self.prefix, node, lock_role });
             if let Node::Folder(folder) = node
                 && folder.is_open
             {
@@ -254,6 +255,32 @@ impl Folder {
 }
 
 impl Node {
+    pub fn id(&self) -> String {
+        match self {
+            Self::Folder(folder) => format!("folder {}", folder.prefix.escape_ascii()),
+            Self::Key(row) => format!("key {}", row.key.escape_ascii()),
+            Self::Gap(gap) => gap.id(),
+        }
+    }
+
+    /// The start of the range that it stands for.
+    pub fn start(&self) -> &[u8] {
+        match self {
+            Self::Folder(folder) => &folder.prefix,
+            Self::Key(row) => &row.key,
+            Self::Gap(gap) => &gap.from,
+        }
+    }
+
+    /// The exclusive end of that range.
+    pub fn end(&self) -> Vec<u8> {
+        match self {
+            Self::Folder(folder) => prefix_end(&folder.prefix).to_vec(),
+            Self::Key(row) => [&row.key[..], &[0]].concat(),
+            Self::Gap(gap) => gap.to.clone(),
+        }
+    }
+
     pub fn key(&self) -> Option<&[u8]> {
         match self {
             Self::Folder(folder) => Some(&folder.prefix),
@@ -273,10 +300,7 @@ impl Node {
     /// The gap that would replace this node. `None` if the node is expanded or being read.
     fn as_gap(&self) -> Option<Gap> {
         match self {
-            Self::Key(row) => {
-                let to = [&row.key[..], &[0]].concat();
-                Some(Gap::new(row.key.clone(), to, Some(1)))
-            }
+            Self::Key(row) => Some(Gap::new(row.key.clone(), self.end(), Some(1))),
             Self::Folder(folder) if folder.is_open => None,
             Self::Folder(Folder { prefix, n_keys, .. }) => {
                 Some(Gap::new(prefix.clone(), prefix_end(prefix).to_vec(), Some(*n_keys)))
@@ -308,7 +332,7 @@ impl Gap {
     }
 }
 
-fn to_node(entry: Entry) -> Node {
+pub(super) fn to_node(entry: Entry) -> Node {
     match entry {
         Entry::Folder { prefix, n_keys } => Node::Folder(Folder::new(prefix, Some(n_keys))),
         Entry::Key(row) => Node::Key(row),
@@ -321,7 +345,7 @@ mod tests {
     use super::*;
 
     fn key(name: &str) -> Entry {
-        Entry::Key(KeyRow { key: name.into(), version: 1, mod_revision: 1, lease: 0 })
+        Entry::Key(KeyRow { key: name.into(), ..KeyRow::default() })
     }
 
     /// A reply replaces its gap, at any depth, and the counts stay exact.

@@ -198,6 +198,11 @@ impl Screen for LoadScreen {
         Some(&mut self.lists[self.focus as usize])
     }
 
+    fn why_partial(&self, world: &World) -> Option<String> {
+        let pane = self.focus(world);
+        (pane.needs_top() || pane == Pane::Prefixes).then(|| "only the top rows".into())
+    }
+
     fn listing(&self, world: &World) -> Listing {
         let pane = self.focus(world);
         let (title, table) =

@@ -18,8 +18,8 @@ use super::worker::Reporter;
 use crate::past::{Comparison, DifferenceKind, KeyDifference};
 use crate::query::{Deleted, Found, KeyValue, Query, Reply, Response};
 use crate::workers::prefix::{self, KeySource, in_range};
-use crate::workers::search;
 use crate::workers::space::file_usage;
+use crate::workers::{preview, search};
 
 /// How zip, gzip and zstd files start.
 const COMPRESSED: [&[u8]; 3] = [b"PK", &[0x1f, 0x8b], &[0x28, 0xb5, 0x2f, 0xfd]];
@@ -59,6 +59,18 @@ impl Index {
             }
             Query::Search { prefix, text } => {
                 Ok(search::in_index(&self.entries, &prefix, &text, &reporter.0).await)
+            }
+            Query::SearchValues { prefix, text, hide } => {
+                let file = (self.view(), &self.entries[..]);
+                search::values_in_file(file, &prefix, &text, &hide, &reporter.0).await
+            }
+            Query::Preview { key } => {
+                preview::wait_for_selection_to_rest().await;
+                self.value(&key, 0, reporter).await.map(Reply::Value)
+            }
+            Query::PrefixSize { prefix } => {
+                preview::wait_for_selection_to_rest().await;
+                Ok(Reply::PrefixSize(preview::size_in_index(&self.entries, &prefix)))
             }
             Query::Value { key, revision } => {
                 self.value(&key, revision, reporter).await.map(Reply::Value)

@@ -1,7 +1,9 @@
 //! Answers the queries about backups and earlier states, and executes restores.
 
 mod agent;
+mod export;
 mod index;
+mod leftovers;
 mod restore;
 mod scratch;
 mod worker;

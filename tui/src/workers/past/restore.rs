@@ -6,14 +6,17 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_client::Client;
+use quorate_client::proto::etcdserverpb as pb;
+use quorate_client::{Client, prefix_end};
 use quorate_cluster::model::ClusterId;
-use quorate_keyspace::restore::{self, Journal, Options, Outcome, Plan, Safeguards};
+use quorate_cluster::plan::REGISTRY;
+use quorate_keyspace::restore::{self, Journal, Options, Outcome, Plan, Safeguards, Transfer};
 use quorate_keyspace::{Error, Progress, View};
 use tokio::sync::watch;
 
+use super::leftovers::{Left, Leftovers};
 use crate::commands::quoted;
-use crate::past::{Activity, Impact, KeyRestore, KeySample};
+use crate::past::{Activity, Impact, KeyRestore, KeySample, KeyTransfer, NOTHING_WRITTEN};
 use crate::style::{count, printable_path, several};
 use crate::workers::tasks::throttled;
 
@@ -21,6 +24,9 @@ use crate::workers::tasks::throttled;
 pub struct PlannedWrites {
     pub(super) steps: Steps,
     pub(super) safeguards: Safeguards,
+    /// What the summary says was done to the keys, such as `wrote`.
+    pub(super) verb: &'static str,
+    pub(super) leftovers: Leftovers,
 }
 
 /// The writes of a restore: newly planned, or left over from an interrupted one.
@@ -52,6 +58,17 @@ impl Steps {
         Ok(Self::New { plan: Box::new(plan), undo_file })
     }
 
+    pub(super) async fn of_transfer(
+        keys: &KeyTransfer,
+        undo_file: PathBuf,
+        client: &Client,
+        progress: &Progress,
+    ) -> Result<Self, Error> {
+        let plan = Plan::transfer(&keys.transfer, client, &keys.selection.to_selection(), progress)
+            .await?;
+        Ok(Self::New { plan: Box::new(plan), undo_file })
+    }
+
     /// Plans the reversal of the restore whose undo file is `undone`. The reversal saves a new undo file, `undo_file`.
     pub(super) async fn of_undo(
         undone: &Path,
@@ -61,6 +78,36 @@ impl Steps {
     ) -> Result<Self, Error> {
         let plan = Plan::undo(Journal::open(undone)?, client, progress).await?;
         Ok(Self::New { plan: Box::new(plan), undo_file })
+    }
+
+    /// Adds what only the plan of a deletion, copy or rename shows.
+    pub(super) async fn describe_transfer(
+        &self,
+        keys: &KeyTransfer,
+        client: &Client,
+        impact: &mut Impact,
+    ) {
+        let Self::New { plan, .. } = self else { return };
+        if keys.transfer == Transfer::Delete {
+            let mut deleted = Vec::from_iter(plan.steps.iter().map(|step| &step.key[..]));
+            deleted.sort_unstable();
+            impact.parts = keys.selection.count_parts(&deleted);
+            impact.deletes_kubernetes = deleted.iter().any(|key| key.starts_with(REGISTRY));
+        }
+        if let Some(key) = keys.selection.only()
+            && keys.selection.prefixes.is_empty()
+            && plan.steps.is_empty()
+        {
+            let request = pb::RangeRequest {
+                key: key.to_vec().into(),
+                range_end: prefix_end(key),
+                count_only: true,
+                ..Default::default()
+            };
+            // This only words the refusal, so an error does not matter.
+            impact.is_key_a_prefix =
+                client.kv().range(request).await.is_ok_and(|all| all.count > 0);
+        }
     }
 
     /// Runs the safety checks, and summarises the writes for the plan dialog.
@@ -80,7 +127,13 @@ impl Steps {
                 skipped: KeySample::by_kind(plan.skipped.iter().map(|(key, why)| (*why, &key[..]))),
                 n_bytes: plan.added_bytes(),
                 n_unchanged: plan.unchanged,
+                has_leases: plan
+                    .steps
+                    .iter()
+                    .flat_map(|step| &step.wanted)
+                    .any(|new| new.lease != 0),
                 undo_file: undo_file.clone(),
+                ..Impact::default()
             },
             Self::Saved(journal) => Impact {
                 n_writes: journal.remaining() as u64,
@@ -114,7 +167,7 @@ pub async fn execute(
                 Some(Ok(journal)) => journal,
                 Some(Err(error)) => {
                     let hint = error.hint().unwrap_or("--undo-file names another file.");
-                    return Err(format!("nothing was written: {error}. {hint}"));
+                    return Err(format!("{NOTHING_WRITTEN}: {error}. {hint}"));
                 }
                 None => {
                     if is_new {
@@ -122,7 +175,7 @@ pub async fn execute(
                         // opened.
                         let _ = std::fs::remove_file(&undo_file);
                     }
-                    return Err("stopped before the first write".into());
+                    return Err(format!("{NOTHING_WRITTEN}: stopped before the first write"));
                 }
             }
         }
@@ -134,20 +187,30 @@ pub async fn execute(
     let executing =
         Box::pin(restore::execute(&mut journal, client, &writes.safeguards, progress, on_watch));
     let cause = match until_stopped(executing, &mut stop).await {
-        Some(Ok(outcome)) => return summary(&outcome, journal.path()),
+        Some(Ok(outcome)) => {
+            let verb = if journal.is_rename() { "renamed" } else { writes.verb };
+            let left = Box::pin(writes.leftovers.describe(client)).await;
+            return summary(verb, &outcome, left, journal.path())
+                .map_err(|text| note_if_unwritten(text, &journal));
+        }
         Some(Err(
             error @ (Error::OtherCluster { .. } | Error::RolledBack { .. } | Error::Undone),
         )) => {
-            return Err(error.with_hint());
+            return Err(note_if_unwritten(error.with_hint(), &journal));
         }
         Some(Err(error)) => format!(": {}", error.with_hint().trim_end_matches('.')),
         None => String::new(),
     };
-    Err(format!(
+    let text = format!(
         "stopped with {} to go{cause}.\nTo continue, use :restore-keys --resume {}",
         several(journal.remaining() as u64, "key"),
         quoted(&printable_path(journal.path()))
-    ))
+    );
+    Err(note_if_unwritten(text, &journal))
+}
+
+fn note_if_unwritten(text: String, journal: &Journal) -> String {
+    if journal.has_written() { text } else { format!("{NOTHING_WRITTEN}: {text}") }
 }
 
 /// Dropping a restore at any point is safe, because its undo file records each batch before it is sent.
@@ -162,17 +225,18 @@ async fn until_stopped<T>(
     }
 }
 
-fn summary(outcome: &Outcome, undo_file: &Path) -> Result<String, String> {
+fn summary(verb: &str, outcome: &Outcome, left: Left, undo_file: &Path) -> Result<String, String> {
     let planned = several(outcome.written + outcome.skipped.len() as u64, "key");
     let mut lines = vec![match outcome.skipped.is_empty() {
-        true => format!("wrote {planned}"),
-        false => format!("wrote {} of {planned}", count(outcome.written)),
+        true => format!("{verb} {planned}"),
+        false => format!("{verb} {} of {planned}", count(outcome.written)),
     }];
     let skipped = KeySample::by_kind(outcome.skipped.iter().map(|(key, why)| (*why, &key[..])));
     let describe = KeySample::describe;
     lines.extend(
         skipped.iter().map(|(why, keys)| describe(keys, "skipped", why.explain(), usize::MAX)),
     );
+    lines.extend(left.lines);
     let recreated = KeySample::of(&outcome.recreated);
     let detail = "that another client created and deleted just before";
     lines.extend(recreated.map(|keys| describe(&keys, "restored", detail, usize::MAX)));
@@ -185,7 +249,7 @@ fn summary(outcome: &Outcome, undo_file: &Path) -> Result<String, String> {
     lines.extend(vanished.map(|keys| describe(&keys, "lost", "again", usize::MAX)));
     lines.extend(setback.as_ref().map(ToString::to_string));
     lines.push(format!("undo file: {}", printable_path(undo_file)));
-    if outcome.skipped.is_empty() && setback.is_none() {
+    if outcome.skipped.is_empty() && setback.is_none() && !left.is_failure {
         Ok(lines.join("\n"))
     } else {
         Err(lines.join("\n"))

@@ -8,17 +8,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use quorate_client::{Client, Config};
 use quorate_cluster::agent_json::Fetched;
 use quorate_cluster::model::ClusterId;
-use quorate_keyspace::Progress;
 use quorate_keyspace::restore::{Journal, Safeguards};
+use quorate_keyspace::{LiveView, Progress, View};
 use tokio::sync::mpsc;
 
 use super::PlannedWrites;
 use super::agent::{self, AgentError};
+use super::export;
 use super::index::Index;
+use super::leftovers::Leftovers;
 use super::restore::Steps;
 use super::scratch::Scratch;
 use crate::app::Message;
-use crate::past::{Activity, Agent, Impact, PastQuery, PastReply, PastState, Restore, Source};
+use crate::past::{
+    Activity, Agent, Export, Impact, PastQuery, PastReply, PastState, Restore, Source,
+};
 use crate::query::{Reply, Response};
 use crate::style::{bytes, printable};
 use crate::workers::source::SCAN_TIMEOUT;
@@ -27,7 +31,7 @@ use crate::workers::tasks::{REPORT_EVERY, Replier, Tasks, throttled};
 /// An open file or a planned restore, which one query creates and later queries use.
 enum Resource {
     Index(Arc<Index>),
-    Writes(PlannedWrites),
+    Writes(Box<PlannedWrites>),
 }
 
 /// Resources by the ID of the query that made them. An empty slot is added before the task starts, and `forget` removes
@@ -100,7 +104,7 @@ impl PastWorker {
     /// Takes the writes that a query has planned, to execute them.
     pub fn take_writes(&mut self, query_id: u64) -> Option<PlannedWrites> {
         match self.resources.lock().remove(&query_id)?? {
-            Resource::Writes(writes) => Some(writes),
+            Resource::Writes(writes) => Some(*writes),
             Resource::Index(_) => None,
         }
     }
@@ -148,6 +152,9 @@ impl Task {
                 let index = Index::open(&path, Scratch::new()?, &self.reporter).await?;
                 let path = absolute(&path)?;
                 let source = match index.file.cluster_id() {
+                    cluster if index.file.is_key_file() => {
+                        Source::KeyFile(path, cluster.map(ClusterId))
+                    }
                     Some(cluster) => Source::Directory(path, ClusterId(cluster)),
                     None => Source::File(path),
                 };
@@ -162,10 +169,11 @@ impl Task {
                 let progress = self.reporter.scan("reading the live cluster");
                 PastReply::Compared(Arc::new(index.compare(prefix, &client, &progress).await?))
             }
+            PastQuery::Export(export) => PastReply::Exported(self.export(&export).await?),
             PastQuery::Plan { restore, undo_file, safeguards } => {
                 let (writes, impact) =
                     self.plan(&restore, absolute(&undo_file)?, safeguards).await?;
-                self.resources.fill_slot(self.query_id, Resource::Writes(writes));
+                self.resources.fill_slot(self.query_id, Resource::Writes(Box::new(writes)));
                 PastReply::Planned(Box::new(impact))
             }
         };
@@ -175,6 +183,21 @@ impl Task {
     async fn connect(&self) -> Result<Client, String> {
         let config = self.config.clone().ok_or("no cluster is connected")?;
         Client::connect(config).await.map_err(|error| error.message())
+    }
+
+    async fn export(&self, export: &Export) -> Result<String, String> {
+        let progress = self.reporter.scan("exporting");
+        let view = if let Some(opened_by) = export.state {
+            self.resources.index(opened_by)?.view()
+        } else {
+            let config = self.config.clone().ok_or("no cluster is connected")?;
+            let config = Config { receive_limit_bytes: export::PAGE_BYTES_MAX, ..config };
+            let client = Client::connect(config).await.map_err(|error| error.message())?;
+            let client = client.with_timeout(Some(SCAN_TIMEOUT));
+            let live = LiveView::pin(&client, &export.selection.to_selection()).await;
+            View::Live(live.map_err(|error| error.with_hint())?)
+        };
+        export::run(export, &view, &progress).await
     }
 
     async fn fetch(&self, agent: Agent, arguments: &[String]) -> Result<PastReply, String> {
@@ -223,14 +246,22 @@ impl Task {
                 let source = self.resources.index(restore.from.query_id)?.view();
                 Steps::of_keys(restore, source, undo_file, &client, &progress).await
             }
+            Restore::Transfer(keys) => {
+                Steps::of_transfer(keys, undo_file, &client, &progress).await
+            }
             Restore::Undo(file) => Steps::of_undo(file, undo_file, &client, &progress).await,
             Restore::Resume(file) => Journal::open(&absolute(file)?).map(Steps::Saved),
         };
         let mut steps = steps.map_err(|error| error.with_hint())?;
-        let impact = Box::pin(steps.review(&client, &safeguards))
+        let mut impact = Box::pin(steps.review(&client, &safeguards))
             .await
             .map_err(|error| error.with_hint())?;
-        Ok((PlannedWrites { steps, safeguards }, impact))
+        if let Restore::Transfer(keys) = restore {
+            steps.describe_transfer(keys, &client, &mut impact).await;
+        }
+        let leftovers = Leftovers::of(restore, &steps, &impact);
+        let verb = if let Restore::Transfer(keys) = restore { keys.past_tense() } else { "wrote" };
+        Ok((PlannedWrites { steps, safeguards, verb, leftovers }, impact))
     }
 }
 
