@@ -119,7 +119,8 @@ fn an_installed_member_gets_its_certificates_back() -> Result<()> {
     let host = &lab.hosts[0];
     host.run(
         "systemctl disable --now quorate-backup-agent 2>&1
-         rm -r /etc/etcd/pki /etc/quorate /etc/default/quorate-backup-agent /etc/systemd/system/quorate-backup-agent.service*",
+         rm -r /etc/etcd/pki
+         rm -rf /etc/quorate /etc/default/quorate-backup-agent /etc/systemd/system/quorate-backup-agent.service*",
     )?;
     std::fs::write(host.path("/root/age.key"), identity)?;
     let access = format!("--store s3://backups/etcd/prod --s3-endpoint {}", lab.s3_endpoint());

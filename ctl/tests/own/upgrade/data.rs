@@ -224,10 +224,8 @@ fn quorate_needs_to_rename_the_directory_and_room_for_a_copy() {
     site.check("quorate").expect(0, &[]);
     let script = "fallocate -l $(($(df --output=avail . | tail -1) - 4096))K ballast";
     output(Command::new("sh").args(["-c", script]).current_dir(&disk.0)).unwrap();
-    assert_contains(
-        site.check("quorate").expect(2, &["health", "migration"]).last("evidence"),
-        " free",
-    );
+    let report = site.check_until("quorate", |_| true);
+    assert_contains(report.expect(2, &["health", "migration"]).last("evidence"), " free");
     site.members[0].exits_on(programs::server(), "No space left");
     std::fs::remove_file(disk.0.join("ballast")).unwrap();
     site.restart_together(programs::server());
