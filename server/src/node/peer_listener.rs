@@ -6,14 +6,13 @@ use super::join::{CLUSTER_ID_HEADER, IS_LEADER_HEADER};
 use crate::apply::Outcome;
 use crate::cluster::{ClusterState, Member};
 use crate::raft::Raft;
-use crate::raft::grpc::PeerEndpoint;
+use crate::raft::grpc::{PeerEndpoint, http_server};
 use crate::tls::Acceptor;
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
 use quorate_http::Listener;
 use std::convert::Infallible;
 use std::future::Future;
@@ -25,12 +24,6 @@ use tokio::task::JoinSet;
 use tonic::Status;
 use tower::Service;
 
-/// HTTP/2 flow control windows in bytes.
-const STREAM_WINDOW: u32 = 4 << 20;
-const CONNECTION_WINDOW: u32 = 16 << 20;
-/// Streams per connection. Each lease request that a follower forwards takes one for two round trips, and at the limit
-/// its votes and other clients' renewals wait.
-const STREAMS_MAX: u32 = 4096;
 /// Each peer keeps two connections and briefly opens a few more.
 const CONNECTIONS_MAX: usize = 1024;
 /// Timeout for the headers of an HTTP/1.1 request.
@@ -91,14 +84,7 @@ async fn serve<I>(io: I, router: PeerRouter)
 where
     I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
 {
-    let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder
-        .http2()
-        .timer(TokioTimer::new())
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_concurrent_streams(STREAMS_MAX)
-        .max_frame_size(256 * 1024);
+    let mut builder = http_server(TokioExecutor::new());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT);
     if let Err(error) = builder.serve_connection(io, router).await {
         tracing::debug!(%error, "peer connection ended");

@@ -1,4 +1,4 @@
-//! The client side of the peer transport: append streams, and unary RPCs with timeouts. Connections are made by the dialer.
+//! The client side of the peer transport: append streams, and unary RPCs with timeouts. [`super::keeper`] makes the connections.
 
 use std::collections::HashMap;
 use std::error::Error as _;
@@ -11,32 +11,37 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{FutureExt, Stream, StreamExt, TryFutureExt};
+use futures::{FutureExt, Stream, StreamExt};
 use parking_lot::RwLock;
 use quorate_proto::quoratepb as pb;
 use quorate_proto::quoratepb::peer_client::PeerClient;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::timeout;
-use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::Channel;
-use tonic::{Request, Response, Status, Streaming};
+use tokio::time::{sleep, timeout};
+use tonic::metadata::{AsciiMetadataValue, MetadataMap};
+use tonic::{Extensions, Request, Response, Status, Streaming};
 
-use super::connection::{Connection, keep_open};
-use super::dialer::{ChannelSettings, Dialer};
+use super::connection::{Channel, Connection};
+use super::dialer::Dialer;
+use super::keeper::{Keeper, Timing};
+use super::lane::Route;
 use super::peer::PeerLink;
+use super::prober;
+use super::server::Endpoint;
 use super::wire::{
-    BULK, CALLER, CLUSTER, FOUNDING, Identity, MESSAGE_MAX, REMOVED, SETTLED, TARGET,
+    CALLER, CLUSTER, FOUNDING, INCARNATION, Identity, KIND_PING, Pong, REMOVED, SETTLED, TARGET,
+    mark_lane,
 };
 use crate::Membership;
 use crate::founding::FoundingSource;
+use crate::peer::outbound::note_removal;
 use crate::peer::transport::{
     Call, Lane, PeerError, PeerStats, PeerTransport, ResponseStream, until_failure,
 };
 use quorate_state::types::MemberId;
 
-/// The control connection outlasts a pause about as long as etcd's does, because a new one may be impossible.
-const KEEPALIVE_TIMEOUT_MIN: Duration = Duration::from_secs(4);
+/// How long a stream on a retired connection may wait for its last responses.
+const DRAIN_MAX: Duration = Duration::from_secs(5);
 
 /// The gRPC transport to the peers. Clones share all state.
 #[derive(Clone)]
@@ -46,16 +51,18 @@ pub struct GrpcTransport {
 
 pub(super) struct Inner {
     identity: Identity,
+    incarnation: u64,
     founding: OnceLock<FoundingSource>,
-    dialer: Arc<dyn Dialer>,
-    pub heartbeat: Duration,
-    pub election: Duration,
+    pub dialer: Arc<dyn Dialer>,
+    pub timing: Timing,
     runtime: Handle,
     peers: RwLock<HashMap<MemberId, Arc<PeerLink>>>,
-    pub removed: watch::Sender<bool>,
+    removed: watch::Sender<bool>,
     pub round_trips: OnceLock<RoundTripObserver>,
     /// The body of a ping.
-    pub advertised: OnceLock<Bytes>,
+    advertised: OnceLock<Bytes>,
+    /// Serves the requests that arrive through tunnels.
+    endpoint: watch::Sender<Option<Endpoint>>,
 }
 
 /// Callback for a peer's round-trip time. Must not block.
@@ -78,6 +85,14 @@ impl GrpcTransport {
         self.inner.peers.read().get(&peer).cloned()
     }
 
+    pub(super) fn incarnation(&self) -> u64 {
+        self.inner.incarnation
+    }
+
+    pub(super) fn serve_tunnels_with(&self, endpoint: Endpoint) {
+        self.inner.endpoint.send_replace(Some(endpoint));
+    }
+
     /// Must be called inside the runtime that will run the transport's RPCs.
     pub fn new(
         identity: Identity,
@@ -85,69 +100,62 @@ impl GrpcTransport {
         heartbeat: Duration,
         election: Duration,
     ) -> GrpcTransport {
-        let (runtime, peers) = (Handle::current(), RwLock::default());
-        let removed = watch::Sender::new(false);
-        let (founding, round_trips) = (OnceLock::new(), OnceLock::new());
         let inner = Inner {
             identity,
-            founding,
+            incarnation: quorate_threads::random(),
+            founding: OnceLock::new(),
             dialer,
-            heartbeat,
-            election,
-            runtime,
-            peers,
-            removed,
-            round_trips,
+            timing: Timing::new(heartbeat, election),
+            runtime: Handle::current(),
+            peers: RwLock::default(),
+            removed: watch::Sender::new(false),
+            round_trips: OnceLock::new(),
             advertised: OnceLock::new(),
+            endpoint: watch::Sender::new(None),
         };
         GrpcTransport { inner: Arc::new(inner) }
     }
 }
 
+fn unknown_member() -> PeerError {
+    PeerError::Unreachable("not a known cluster member".to_owned())
+}
+
 impl Inner {
-    pub fn peer(&self, id: MemberId) -> Result<Arc<PeerLink>, PeerError> {
-        let unknown = || PeerError::Unreachable("not a known cluster member".to_owned());
-        self.peers.read().get(&id).cloned().ok_or_else(unknown)
+    fn peer(&self, id: MemberId) -> Result<Arc<PeerLink>, PeerError> {
+        self.peers.read().get(&id).cloned().ok_or_else(unknown_member)
     }
 
-    /// Creates a connection. A bulk connection also gets a task that opens it, and closes it once it is dead.
-    pub fn connect(
-        self: &Arc<Self>,
-        peer: &PeerLink,
-        lane: Lane,
-        url: &str,
-    ) -> Result<Arc<Connection>, PeerError> {
-        let time_limit = self.election.max(Duration::from_millis(500));
-        let settings = ChannelSettings {
-            lane,
-            connect_timeout: time_limit,
-            ping_interval: time_limit,
-            ping_timeout: KEEPALIVE_TIMEOUT_MIN.max(2 * time_limit),
-        };
-        let connection = Connection::new(self.dialer.dial(url, &settings)?);
-        if lane == Lane::Bulk {
-            let (inner, to, bytes) = (Arc::downgrade(self), peer.id, peer.delivered_bytes.clone());
-            let ping = move |channel| {
-                let inner = inner.upgrade();
-                async move {
-                    let inner = inner.ok_or(PeerError::Timeout)?;
-                    let request = inner.request(to, inner.ping_request());
-                    let response = PeerClient::new(channel).forward(request).await;
-                    response.map(drop).map_err(|status| inner.to_peer_error(&status))
-                }
-                .boxed()
-            };
-            let delivered = move || bytes.load(Ordering::Relaxed);
-            let watched = Arc::downgrade(&connection);
-            self.runtime.spawn(keep_open(watched, time_limit, ping, delivered));
+    /// Keeps both lanes to a peer connected, until it leaves the membership.
+    async fn stay_connected(self: Arc<Self>, peer: Arc<PeerLink>) {
+        tokio::select! {
+            biased;
+            () = peer.left.cancelled() => {}
+            () = Keeper::new(&self, &peer, Lane::Control).run() => {}
+            () = Keeper::new(&self, &peer, Lane::Bulk).run() => {}
+            () = prober::probe(&peer) => {}
+            () = prober::ping_after_hang_ups(&peer) => {}
         }
-        Ok(connection)
+        peer.lane(Lane::Control).shut_down(unknown_member());
+        peer.lane(Lane::Bulk).shut_down(unknown_member());
     }
 
-    /// Wraps a message with the IDs that the peer checks.
-    fn request<T>(&self, to: MemberId, message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        let metadata = request.metadata_mut();
+    /// Waits until this member serves its peers.
+    pub async fn open_endpoint(&self) -> Endpoint {
+        let mut endpoints = self.endpoint.subscribe();
+        loop {
+            let endpoint = endpoints.borrow_and_update().clone();
+            if let Some(endpoint) = endpoint.filter(|known| !known.port_closed.is_cancelled()) {
+                return endpoint;
+            }
+            // The sender is in `self`, so this cannot fail.
+            let _ = endpoints.changed().await;
+        }
+    }
+
+    /// The IDs that the peer checks.
+    fn metadata(&self, to: MemberId) -> MetadataMap {
+        let mut metadata = MetadataMap::new();
         metadata.insert(CLUSTER, AsciiMetadataValue::from(self.identity.cluster_id));
         metadata.insert(CALLER, AsciiMetadataValue::from(self.identity.member_id));
         metadata.insert(TARGET, AsciiMetadataValue::from(to));
@@ -157,7 +165,25 @@ impl Inner {
                 metadata.insert(SETTLED, AsciiMetadataValue::from_static("1"));
             }
         }
-        request
+        metadata
+    }
+
+    /// The metadata of a tunnel's offer.
+    pub fn introduction(&self, to: MemberId) -> MetadataMap {
+        let mut metadata = self.metadata(to);
+        metadata.insert(INCARNATION, AsciiMetadataValue::from(self.incarnation));
+        metadata
+    }
+
+    pub async fn ping(&self, to: MemberId, connection: &Connection) -> Result<Pong, PeerError> {
+        let body = self.advertised.get().cloned().unwrap_or_default();
+        let message = pb::ForwardRequest { kind: KIND_PING, body };
+        let request = Request::from_parts(self.metadata(to), Extensions::default(), message);
+        let mut client = connection.client();
+        let response = async move { client.forward(request).await }.boxed().await;
+        let response = response.map_err(|status| self.to_peer_error(&status));
+        let response = response.inspect_err(|error| note_removal(&self.removed, error))?;
+        Ok(Pong::decode(response.into_inner().body))
     }
 
     fn to_peer_error(&self, status: &Status) -> PeerError {
@@ -180,8 +206,8 @@ impl Inner {
         }
     }
 
-    /// Like `send`, but boxed and without the connection.
-    pub fn call<Req: Send + 'static, Resp: Send + 'static>(
+    /// Makes one RPC with a single response.
+    fn call<Req: Send + 'static, Resp: Send + 'static>(
         self: &Arc<Self>,
         to: MemberId,
         lane: Lane,
@@ -189,64 +215,68 @@ impl Inner {
         limit: Option<Duration>,
         method: Method<Req, Resp>,
     ) -> Call<Resp> {
-        let sending = self.clone().send(to, lane, message, limit, method);
-        Box::pin(async move { Ok(sending.await?.0) })
+        let inner = self.clone();
+        Box::pin(async move {
+            let peer = inner.peer(to)?;
+            let sending = async {
+                let route = peer.lane(lane).route().await?;
+                inner.send(to, lane, &route, message, method).await
+            };
+            let response = match limit {
+                Some(limit) => timeout(limit, sending).await.unwrap_or(Err(PeerError::Timeout)),
+                None => sending.await,
+            };
+            response.inspect_err(|_| peer.count_failure())
+        })
     }
 
-    /// Makes one RPC with an optional timeout, and records the result in the peer's state.
-    async fn send<Req, Resp>(
-        self: Arc<Self>,
-        to: MemberId,
-        lane: Lane,
-        message: Req,
-        limit: Option<Duration>,
-        method: Method<Req, Resp>,
-    ) -> Result<(Resp, Arc<Connection>), PeerError> {
-        let peer = self.peer(to)?;
-        let (connection, route) = peer.connection(lane, |url| self.connect(&peer, lane, url))?;
-        let client = PeerClient::new(connection.channel.clone())
-            .max_decoding_message_size(MESSAGE_MAX)
-            .max_encoding_message_size(MESSAGE_MAX);
-        let mut request = self.request(to, message);
-        if lane == Lane::Bulk {
-            request.metadata_mut().insert(BULK, AsciiMetadataValue::from_static("1"));
-        }
-        let sending = method(client, request).map_err(|status| self.to_peer_error(&status));
-        let response = match limit {
-            Some(limit) => timeout(limit, sending).await.unwrap_or(Err(PeerError::Timeout)),
-            None => tokio::select! {
-                response = sending => response,
-                error = error_once_closed(connection.clone()) => Err(error),
-            },
-        };
-        peer.record(route, response.as_ref().err());
-        Ok((response.inspect_err(|_| peer.count_failure())?.into_inner(), connection))
-    }
-
-    /// Counts a response stream's bytes (estimated by `size`) and failures. Fails it if the connection is closed as dead.
-    fn monitor<Resp: Send + 'static>(
+    /// Opens a stream in both directions. `size` is the nominal size of a response, for the traffic counters.
+    fn open<Req: Send + 'static, Resp: Send + 'static>(
         self: &Arc<Self>,
         to: MemberId,
-        (responses, connection): (Streaming<Resp>, Arc<Connection>),
-        size: fn(&Resp) -> usize,
-    ) -> ResponseStream<Resp> {
+        lane: Lane,
+        requests: BoxStream<'static, Req>,
+        size: usize,
+        method: Method<Outgoing<Req>, Streaming<Resp>>,
+    ) -> Call<ResponseStream<Resp>> {
         let inner = self.clone();
-        let peer = self.peer(to).ok();
-        let responses = responses.map(move |response| match response {
-            Ok(response) => {
-                if let Some(peer) = &peer {
-                    peer.received_bytes.fetch_add(size(&response) as u64, Ordering::Relaxed);
+        Box::pin(async move {
+            let peer = inner.peer(to)?;
+            let route = peer.lane(lane).route().await.inspect_err(|_| peer.count_failure())?;
+            let requests = Outgoing(until_retired(requests, &route));
+            let responses = inner.send(to, lane, &route, requests, method).await;
+            let responses = responses.inspect_err(|_| peer.count_failure())?;
+            let responses = responses
+                .map(move |response| response.map_err(|status| inner.to_peer_error(&status)));
+            let failure = async move {
+                tokio::select! {
+                    () = route.abandoned.cancelled() => {}
+                    () = route.retired.cancelled().then(|()| sleep(DRAIN_MAX)) => {}
                 }
-                Ok(response)
-            }
-            Err(status) => {
-                if let Some(peer) = &peer {
-                    peer.count_failure();
-                }
-                Err(inner.to_peer_error(&status))
-            }
-        });
-        until_failure(responses.boxed(), error_once_closed(connection).boxed())
+                replaced()
+            };
+            let count = move |response: &Result<Resp, PeerError>| match response {
+                Ok(_) => peer.count_received(size),
+                Err(_) => peer.count_failure(),
+            };
+            Ok(until_failure(responses.boxed(), failure.boxed()).inspect(count).boxed())
+        })
+    }
+
+    async fn send<Req, Resp>(
+        &self,
+        to: MemberId,
+        lane: Lane,
+        route: &Route,
+        message: Req,
+        method: Method<Req, Resp>,
+    ) -> Result<Resp, PeerError> {
+        let mut metadata = self.metadata(to);
+        mark_lane(&mut metadata, lane);
+        let request = Request::from_parts(metadata, Extensions::default(), message);
+        let sending = method(route.connection.client(), request);
+        let response = route.abandoned.run_until_cancelled(sending).await.ok_or_else(replaced)?;
+        Ok(response.map_err(|status| self.to_peer_error(&status))?.into_inner())
     }
 
     /// Adds the size of each request to the peer's sent bytes.
@@ -268,12 +298,30 @@ impl Inner {
 type Method<Req, Resp> =
     fn(PeerClient<Channel>, Request<Req>) -> BoxFuture<'static, Result<Response<Resp>, Status>>;
 
-async fn error_once_closed(connection: Arc<Connection>) -> PeerError {
-    connection.closed.cancelled().await;
+fn replaced() -> PeerError {
     PeerError::Unreachable("the connection has stopped delivering data".to_owned())
 }
 
-/// Tonic reports most connection failures as just "transport error"; the reason is at the end of the source chain.
+/// Ends a stream once its route is retired and no request is waiting in it. Its owner then opens another.
+fn until_retired<Req: 'static>(
+    requests: BoxStream<'static, Req>,
+    route: &Route,
+) -> BoxStream<'static, Req> {
+    let mut retired = Box::pin(route.retired.clone().cancelled_owned());
+    let mut open = Some(requests);
+    let next = move |context: &mut Context<'_>| {
+        let Some(requests) = &mut open else { return Poll::Ready(None) };
+        let next = requests.poll_next_unpin(context);
+        if next.is_pending() && retired.poll_unpin(context).is_ready() {
+            open = None;
+            return Poll::Ready(None);
+        }
+        next
+    };
+    futures::stream::poll_fn(next).boxed()
+}
+
+/// The reason for a connection failure is at the end of the source chain.
 fn with_root_cause(status: &Status) -> String {
     let message = status.message();
     let root = std::iter::successors(status.source(), |&error| error.source()).last();
@@ -315,14 +363,17 @@ impl PeerTransport for GrpcTransport {
 
     fn update_peers(&self, membership: &Membership) {
         let mut peers = self.inner.peers.write();
-        peers.retain(|id, _| membership.members.contains_key(id));
+        for (_, gone) in peers.extract_if(|id, _| !membership.members.contains_key(id)) {
+            gone.left.cancel();
+        }
         for (id, peer) in &membership.members {
             if *id == self.inner.identity.member_id {
                 continue;
             }
             let link = peers.entry(*id).or_insert_with(|| {
                 let link = PeerLink::new(*id);
-                self.inner.runtime.spawn(self.inner.clone().ping_loop(link.clone()));
+                link.set_urls(&peer.peer_urls);
+                self.inner.runtime.spawn(self.inner.clone().stay_connected(link.clone()));
                 link
             });
             link.set_urls(&peer.peer_urls);
@@ -335,12 +386,10 @@ impl PeerTransport for GrpcTransport {
         lane: Lane,
         requests: BoxStream<'static, pb::AppendRequest>,
     ) -> Call<ResponseStream<pb::AppendResponse>> {
-        let inner = self.inner.clone();
-        let requests = Outgoing(inner.counted(to, requests, append_size));
-        let opening = inner.clone().send(to, lane, requests, None, |mut client, request| {
+        let requests = self.inner.counted(to, requests, append_size);
+        self.inner.open(to, lane, requests, 24, |mut client, request| {
             async move { client.append(request).await }.boxed()
-        });
-        Box::pin(async move { Ok(inner.monitor(to, opening.await?, |_| 24)) })
+        })
     }
 
     fn vote(
@@ -371,8 +420,13 @@ impl PeerTransport for GrpcTransport {
         chunks: BoxStream<'static, pb::SnapshotChunk>,
     ) -> Call<pb::SnapshotResponse> {
         let chunks = Outgoing(self.inner.counted(to, chunks, |chunk| chunk.data.len()));
-        self.inner.call(to, Lane::Bulk, chunks, None, |mut client, request| {
+        let guard = self.inner.peer(to).map(|peer| peer.snapshot_guard.clone());
+        let sending = self.inner.call(to, Lane::Bulk, chunks, None, |mut client, request| {
             async move { client.install_snapshot(request).await }.boxed()
+        });
+        Box::pin(async move {
+            let _guard = guard?;
+            sending.await
         })
     }
 
@@ -381,12 +435,10 @@ impl PeerTransport for GrpcTransport {
         to: MemberId,
         requests: BoxStream<'static, pb::RelayRequest>,
     ) -> Call<ResponseStream<pb::RelayResponse>> {
-        let inner = self.inner.clone();
-        let requests = Outgoing(inner.counted(to, requests, relay_size));
-        let opening = inner.clone().send(to, Lane::Bulk, requests, None, |mut client, request| {
+        let requests = self.inner.counted(to, requests, relay_size);
+        self.inner.open(to, Lane::Bulk, requests, 16, |mut client, request| {
             async move { client.relay(request).await }.boxed()
-        });
-        Box::pin(async move { Ok(inner.monitor(to, opening.await?, |_| 16)) })
+        })
     }
 
     fn forward(

@@ -1,87 +1,137 @@
-//! One connection to a peer, and the task that keeps a bulk connection open until it is dead.
-//!
-//! TCP notices too late that no packets get through, because its retransmission backoff keeps growing. The control
-//! connection therefore uses HTTP/2 pings. On the bulk connection, a ping queues behind megabytes of data, and takes as
-//! long as a slow link needs for them. So a late ping is tolerated for as long as the peer reports, on the control
-//! connection, that the data is arriving.
+//! One HTTP/2 connection to a peer, over a socket or a tunnel. It never reconnects, and no timeout closes it.
 
-use std::pin::pin;
-use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll};
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use tokio::sync::{Notify, watch};
-use tokio::time::timeout;
+use hyper::body::Incoming;
+use hyper::client::conn::http2;
+use hyper::http::{Request, Response, Uri};
+use hyper::rt::Executor;
+use hyper_util::rt::TokioIo;
+use hyper_util::server::conn::auto;
+use quorate_proto::quoratepb::peer_client::PeerClient;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Channel;
+use tonic::body::Body;
+use tower::Service;
 
+use super::wire::MESSAGE_MAX;
 use crate::peer::transport::PeerError;
+use quorate_tls::Socket;
 
-/// The pause between two pings, in intervals.
-const PAUSE_INTERVALS: u32 = 2;
-/// A ping may take this many intervals while no data arrives.
-const SILENT_INTERVALS: u32 = 5;
-/// The limit for a ping that has to connect first, which includes a name lookup.
-const CONNECT_MAX: Duration = Duration::from_secs(60);
+/// HTTP/2 flow-control window of one stream, in bytes.
+const STREAM_WINDOW: u32 = 4 << 20;
+/// HTTP/2 flow-control window of a whole connection, in bytes.
+const CONNECTION_WINDOW: u32 = 16 << 20;
+const FRAME_MAX: u32 = 256 << 10;
+/// Streams per connection. Each lease request that a follower forwards takes one for two round trips, and at the limit
+/// its votes and other clients' renewals wait.
+const STREAMS_MAX: u32 = 4096;
 
-/// Shared by the peer's state and by the RPCs that use it.
+/// A server with the peer protocol's HTTP/2 settings.
+pub fn http_server<E>(executor: E) -> auto::Builder<E> {
+    let mut builder = auto::Builder::new(executor);
+    builder
+        .http2()
+        .auto_date_header(false)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_frame_size(FRAME_MAX)
+        // After an outage, all requests that timed out during it arrive at once, with their cancellations. By default,
+        // the 21st would close the connection.
+        .max_pending_accept_reset_streams(4 * STREAMS_MAX as usize);
+    builder
+}
+
+/// Spawns the tasks of a connection, and drops them all once it is closed. hyper would close the connection gracefully,
+/// which keeps the socket for as long as the network is silent.
+#[derive(Clone, Default)]
+pub(super) struct Tasks(CancellationToken);
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Tasks {
+    fn execute(&self, task: F) {
+        tokio::spawn(self.0.clone().run_until_cancelled_owned(task));
+    }
+}
+
+impl Tasks {
+    pub(super) fn abort(&self) {
+        self.0.cancel();
+    }
+}
+
+/// Closed when it is dropped.
 pub(super) struct Connection {
-    pub(super) channel: Channel,
-    /// Fails the RPCs in flight. Later RPCs get a new connection.
-    pub(super) closed: CancellationToken,
-    /// The result of the last ping by [`keep_open`]. A timeout until there is one.
-    last_ping: watch::Sender<Result<(), PeerError>>,
-    ping_now: Arc<Notify>,
+    channel: Channel,
+    pub(super) origin: Uri,
+    pub(super) tasks: Tasks,
+    /// The peer's process at the other end. Unknown if it runs a release without tunnels.
+    pub(super) incarnation: OnceLock<u64>,
+    /// Grows while bulk data crosses the connection, in either direction. Only a change is meaningful.
+    pub(super) progress: Arc<AtomicU64>,
 }
 
 impl Connection {
-    pub(super) fn new(channel: Channel) -> Arc<Connection> {
-        let (closed, ping_now) = Default::default();
-        let last_ping = watch::Sender::new(Err(PeerError::Timeout));
-        Arc::new(Connection { channel, closed, last_ping, ping_now })
+    /// Starts HTTP/2 on `socket`, without waiting for the peer.
+    pub(super) async fn open(socket: Socket, origin: Uri) -> Result<Arc<Connection>, PeerError> {
+        let tasks = Tasks::default();
+        let handshake = http2::Builder::new(tasks.clone())
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            .handshake(TokioIo::new(socket));
+        let (sender, dispatcher) =
+            handshake.await.map_err(|error| PeerError::Unreachable(error.to_string()))?;
+        let own_tasks = tasks.clone();
+        // The RPCs in flight report the error.
+        tasks.execute(dispatcher.map(move |_| own_tasks.abort()));
+        Ok(Arc::new(Connection {
+            channel: Channel(sender),
+            origin,
+            tasks,
+            incarnation: OnceLock::new(),
+            progress: Arc::default(),
+        }))
     }
 
-    /// Whether a bulk connection works. If its last ping has failed, this waits up to `limit` for another.
-    pub(super) async fn confirm(&self, limit: Duration) -> Result<(), PeerError> {
-        let mut last_ping = self.last_ping.subscribe();
-        if last_ping.borrow_and_update().is_err() {
-            self.ping_now.notify_one();
-            if timeout(limit, last_ping.changed()).await.is_err() {
-                return Err(PeerError::Timeout);
-            }
-        }
-        last_ping.borrow().clone().map_err(|error| match error {
-            PeerError::Unreachable(cause) => {
-                PeerError::Unreachable(format!("no connection for log entries: {cause}"))
-            }
-            other => other,
-        })
+    pub(super) fn channel(&self) -> Channel {
+        self.channel.clone()
+    }
+
+    pub(super) fn client(&self) -> PeerClient<Channel> {
+        PeerClient::with_origin(self.channel(), self.origin.clone())
+            .max_decoding_message_size(MESSAGE_MAX)
+            .max_encoding_message_size(MESSAGE_MAX)
+    }
+
+    /// Completes once either end has closed the connection, or the kernel has given up on it.
+    pub(super) async fn closed(&self) {
+        self.tasks.0.cancelled().await;
     }
 }
 
-/// Pings a connection until it is dead or unused. A ping reconnects if it has to. `delivered` changes whenever the peer has
-/// received data.
-pub(super) async fn keep_open(
-    connection: Weak<Connection>,
-    interval: Duration,
-    ping: impl Fn(Channel) -> BoxFuture<'static, Result<(), PeerError>>,
-    delivered: impl Fn() -> u64,
-) {
-    while let Some(connection) = connection.upgrade() {
-        let is_connected = connection.last_ping.borrow().is_ok();
-        let limit = if is_connected { SILENT_INTERVALS * interval } else { CONNECT_MAX };
-        let mut pinging = pin!(ping(connection.channel.clone()));
-        let result = loop {
-            let before = delivered();
-            match timeout(limit, &mut pinging).await {
-                Ok(result) => break result,
-                Err(_) if delivered() == before => return connection.closed.cancel(),
-                Err(_) => {}
-            }
-        };
-        connection.last_ping.send_modify(|last| *last = result);
-        let ping_now = connection.ping_now.clone();
-        drop(connection);
-        let _ = timeout(PAUSE_INTERVALS * interval, ping_now.notified()).await;
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.tasks.abort();
+    }
+}
+
+/// Sends requests on a [`Connection`].
+#[derive(Clone)]
+pub(super) struct Channel(http2::SendRequest<Body>);
+
+impl Service<Request<Body>> for Channel {
+    type Response = Response<Incoming>;
+    type Error = hyper::Error;
+    type Future = BoxFuture<'static, hyper::Result<Response<Incoming>>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<hyper::Result<()>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        self.0.send_request(request).boxed()
     }
 }

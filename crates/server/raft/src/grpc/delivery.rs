@@ -1,27 +1,23 @@
-//! Counts the bulk data that arrives from each peer, which [`super::connection`] needs to tell a slow link from a dead one.
+//! Counts the bulk data that arrives from each peer, which [`super::keeper`] needs to tell a slow link from a dead one.
 //!
 //! HTTP/2 frames are counted, because a whole message can take longer than the sender waits.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
-use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
-use quorate_proto::quoratepb::peer_server::PeerServer;
 use quorate_state::types::MemberId;
 use tonic::body::Body;
-use tonic::codegen::{self, StdError, http};
-use tower::Service;
+use tonic::codegen::http::Request;
 
-use super::server::PeerService;
 use super::wire::{BULK, CALLER};
 
 /// A counter for each peer that has a bulk stream open. A joining member does not know its peers yet.
-#[derive(Clone, Default)]
-pub(super) struct Deliveries(Arc<Mutex<HashMap<MemberId, Weak<AtomicU64>>>>);
+#[derive(Default)]
+pub(super) struct Deliveries(Mutex<HashMap<MemberId, Weak<AtomicU64>>>);
 
 impl Deliveries {
     pub(super) fn bytes_from(&self, peer: MemberId) -> u64 {
@@ -35,42 +31,22 @@ impl Deliveries {
         counters.insert(peer, Arc::downgrade(&counter));
         counter
     }
-}
 
-/// The peer protocol as an HTTP service.
-#[derive(Clone)]
-pub struct PeerEndpoint {
-    pub(super) server: PeerServer<PeerService>,
-    pub(super) deliveries: Deliveries,
-}
-
-type Inner = PeerServer<PeerService>;
-
-impl<B> Service<http::Request<B>> for PeerEndpoint
-where
-    B: codegen::Body<Data = Bytes> + Send + 'static,
-    B::Error: Into<StdError>,
-{
-    type Response = <Inner as Service<http::Request<Body>>>::Response;
-    type Error = <Inner as Service<http::Request<Body>>>::Error;
-    type Future = <Inner as Service<http::Request<Body>>>::Future;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: http::Request<B>) -> Self::Future {
+    /// Counts the body of `request` as it is read, if it is bulk data.
+    pub(super) fn counted(&self, request: Request<Body>) -> Request<Body> {
         let headers = request.headers();
-        let caller = headers.get(CALLER).filter(|_| headers.contains_key(BULK));
-        let Some(caller) = caller.and_then(|id| id.to_str().ok()?.parse().ok()) else {
-            return self.server.call(request.map(Body::new));
+        if !headers.contains_key(BULK) {
+            return request;
+        }
+        let Some(caller) = headers.get(CALLER).and_then(|id| id.to_str().ok()?.parse().ok()) else {
+            return request;
         };
-        let counter = self.deliveries.counter(caller);
-        self.server.call(request.map(|body| {
+        let counter = self.counter(caller);
+        request.map(|body| {
             Body::new(body.map_frame(move |frame| {
                 counter.fetch_add(frame.data_ref().map_or(0, Bytes::len) as u64, Relaxed);
                 frame
             }))
-        }))
+        })
     }
 }

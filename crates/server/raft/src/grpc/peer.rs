@@ -1,34 +1,23 @@
-//! Per-peer state: URLs, the two connections, liveness and traffic counters.
+//! Per-peer state: URLs, the two lanes, liveness and traffic counters.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
-use super::connection::Connection;
+use super::lane::LaneLink;
 use crate::peer::transport::{Lane, PeerError, PeerStats};
 use quorate_state::types::MemberId;
 
-#[derive(Default)]
-struct Connections {
-    /// The peer's URLs in the membership, followed by its fallback URLs.
-    urls: Vec<String>,
-    /// How many of `urls` are from the membership.
-    n_listed: usize,
-    /// Index of the URL in use. Advances when that URL fails.
-    current: usize,
-    /// Whether a request to the current URL has succeeded.
-    has_responded: bool,
-    control: Option<Arc<Connection>>,
-    bulk: Option<Arc<Connection>>,
+pub(super) struct PeerUrl {
+    pub(super) text: String,
+    /// Whether it is in the membership, and not only advertised by the peer.
+    pub(super) is_listed: bool,
 }
-
-/// Identifies the URL that a request used, so that a late result does not count against the URL that replaced it.
-#[derive(Clone, Copy)]
-pub(super) struct Route(usize);
 
 /// A peer that is merely slow stays active for this long, as in etcd (`ConnReadTimeout`). A membership change requires
 /// members to have been active for some time, and a brief delay must not restart that time.
@@ -46,134 +35,99 @@ struct Liveness {
     appeared_at: Option<Instant>,
     last_request_at: Option<Instant>,
     is_other_founding: bool,
+    round_trip: Option<Duration>,
 }
 
+#[derive(Default)]
 pub(super) struct PeerLink {
     pub(super) id: MemberId,
-    connections: Mutex<Connections>,
+    /// The peer's URLs in the membership.
+    pub(super) listed_urls: watch::Sender<Vec<String>>,
+    fallback_urls: Mutex<Vec<String>>,
+    control: LaneLink,
+    bulk: LaneLink,
     liveness: Mutex<Liveness>,
-    /// Notified when an inactive peer sends a request, so that it is pinged early.
-    pub(super) appeared: Notify,
+    /// Changes with every ping response on the control lane.
+    pub(super) reports: watch::Sender<()>,
     /// Notified when the peer closes a stream. A removed member gets no other signal from its leader.
     pub(super) hung_up: Notify,
+    /// Cancelled when the peer leaves the membership.
+    pub(super) left: CancellationToken,
+    /// Each snapshot transfer holds a clone.
+    pub(super) snapshot_guard: Arc<()>,
     pub(super) sent_bytes: AtomicU64,
     /// The bulk data that has reached the peer, as of its last ping response.
-    pub(super) delivered_bytes: Arc<AtomicU64>,
+    delivered_bytes: AtomicU64,
     pub(super) received_bytes: AtomicU64,
     failures: AtomicU64,
     received_failures: AtomicU64,
     disconnects: AtomicU64,
-    round_trip_us: AtomicU64,
 }
 
 impl PeerLink {
     pub(super) fn new(id: MemberId) -> Arc<PeerLink> {
-        Arc::new(PeerLink {
-            id,
-            connections: Mutex::default(),
-            liveness: Mutex::default(),
-            appeared: Notify::new(),
-            hung_up: Notify::new(),
-            sent_bytes: AtomicU64::new(0),
-            delivered_bytes: Arc::default(),
-            received_bytes: AtomicU64::new(0),
-            failures: AtomicU64::new(0),
-            received_failures: AtomicU64::new(0),
-            disconnects: AtomicU64::new(0),
-            round_trip_us: AtomicU64::new(u64::MAX),
-        })
+        Arc::new(PeerLink { id, ..PeerLink::default() })
     }
 
-    /// Replaces the URLs. If they differ, the old connections are dropped; requests in flight on them run to their end.
+    pub(super) fn lane(&self, lane: Lane) -> &LaneLink {
+        match lane {
+            Lane::Control => &self.control,
+            Lane::Bulk => &self.bulk,
+        }
+    }
+
+    /// Replaces the URLs. If they differ, the lanes dial again.
     pub(super) fn set_urls(&self, urls: &[String]) {
-        let mut connections = self.connections.lock();
-        if connections.urls[..connections.n_listed] != *urls {
-            let (urls, n_listed) = (urls.to_vec(), urls.len());
-            *connections = Connections { urls, n_listed, ..Connections::default() };
+        if *self.listed_urls.borrow() != urls {
+            self.listed_urls.send_replace(urls.to_vec());
+            self.control.urls_changed();
+            self.bulk.urls_changed();
         }
     }
 
-    /// Adds the comma-separated URLs that an unreachable peer advertises. Correcting a wrong `member update` takes a
-    /// quorum, which may need that peer. etcd has one, because it also sends over the connections that a peer opens.
+    /// Sets the comma-separated URLs that the peer advertises. Correcting a wrong `member update` takes a quorum, which may
+    /// need that peer, and a peer that runs an earlier release offers no tunnel.
     pub(super) fn set_fallback_urls(&self, advertised: &str) {
-        if self.liveness.lock().active_since.is_some() {
-            return;
-        }
-        let Connections { urls, n_listed, .. } = &mut *self.connections.lock();
-        urls.truncate(*n_listed);
-        for url in advertised.split_terminator(',').take(FALLBACK_URLS_MAX) {
-            if !urls.iter().any(|known| known == url) {
-                urls.push(url.to_owned());
-            }
-        }
+        let urls = advertised.split_terminator(',').take(FALLBACK_URLS_MAX);
+        *self.fallback_urls.lock() = urls.map(str::to_owned).collect();
     }
 
-    pub(super) fn urls(&self) -> Vec<String> {
-        let connections = self.connections.lock();
-        connections.urls[..connections.n_listed].to_vec()
+    pub(super) fn urls_to_dial(&self) -> Vec<PeerUrl> {
+        let listed = self.listed_urls.borrow();
+        let fallbacks = self.fallback_urls.lock();
+        let unlisted = fallbacks.iter().filter(|url| !listed.contains(url));
+        let to_dial = |url: &String| PeerUrl { text: url.clone(), is_listed: listed.contains(url) };
+        listed.iter().chain(unlisted).map(to_dial).collect()
     }
 
-    /// Returns the lane's connection. If it has none, `connect` creates one to the given URL.
-    pub(super) fn connection(
-        &self,
-        lane: Lane,
-        connect: impl FnOnce(&str) -> Result<Arc<Connection>, PeerError>,
-    ) -> Result<(Arc<Connection>, Route), PeerError> {
-        let mut connections = self.connections.lock();
-        let Connections { urls, current, control, bulk, .. } = &mut *connections;
-        let slot = match lane {
-            Lane::Control => control,
-            Lane::Bulk => bulk,
-        };
-        if let Some(connection) = slot.as_ref().filter(|cached| !cached.closed.is_cancelled()) {
-            return Ok((connection.clone(), Route(*current)));
-        }
-        let url = urls.get(*current % urls.len().max(1)).ok_or_else(|| {
-            PeerError::Unreachable("no peer URL is known for the member".to_owned())
-        })?;
-        Ok((slot.insert(connect(url)?).clone(), Route(*current)))
+    pub(super) fn is_sending_snapshot(&self) -> bool {
+        Arc::strong_count(&self.snapshot_guard) > 1
     }
 
-    /// Counts a failed request or a broken stream.
+    /// Counts a failed request, a failed dial or a broken stream.
     pub(super) fn count_failure(&self) {
         self.failures.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Records the result of a request. If the URL does not work and the peer has several, switches to the next one.
-    pub(super) fn record(&self, route: Route, error: Option<&PeerError>) {
-        let mut connections = self.connections.lock();
-        if route.0 != connections.current {
-            return;
-        }
-        // A timeout does not count, because switching would close a connection that is merely slow, or cancel an attempt. A dead
-        // connection and a failed attempt end with their own errors.
-        let is_broken = matches!(error, Some(PeerError::Unreachable(_)));
-        let position = route.0 % connections.urls.len().max(1);
-        if error.is_none()
-            && !std::mem::replace(&mut connections.has_responded, true)
-            && position >= connections.n_listed
-        {
-            tracing::warn!(
-                remote_peer_id = format_args!("{:x}", self.id),
-                remote_peer_urls = connections.urls[..connections.n_listed].join(","),
-                advertised_url = connections.urls.get(position),
-                "peer is unreachable at its peer URLs; using the URL that it advertises. Unless you are moving it, \
-                 correct its URLs with `quorate ctl member update`"
-            );
-        }
-        if is_broken && connections.urls.len() > 1 {
-            let (urls, n_listed) = (std::mem::take(&mut connections.urls), connections.n_listed);
-            *connections =
-                Connections { urls, n_listed, current: route.0 + 1, ..Connections::default() };
-        }
+    pub(super) fn record_round_trip(&self, round_trip: Duration) {
+        self.liveness.lock().round_trip = Some(round_trip);
     }
 
-    /// Records a ping response, and returns true if the peer was inactive. The peer's active time then starts at the
+    /// Records the peer's count of the bulk data that has reached it.
+    pub(super) fn record_delivered(&self, bytes: u64) {
+        let before = self.delivered_bytes.swap(bytes, Ordering::Relaxed);
+        if let Some(connection) = self.bulk.state.borrow().connection_in_use() {
+            connection.progress.fetch_add(bytes.saturating_sub(before), Ordering::Relaxed);
+        }
+        self.reports.send_replace(());
+    }
+
+    /// Records that both lanes work, and returns true if the peer was inactive. The peer's active time then starts at the
     /// first request that it sent to this member. This matches etcd, where a starting member connects to the others
     /// before it is ready for clients.
-    pub(super) fn record_ping_response(&self, round_trip: Duration) -> bool {
-        self.round_trip_us.store(round_trip.as_micros() as u64, Ordering::Relaxed);
-        let (mut liveness, now) = (self.liveness.lock(), Instant::now());
+    pub(super) fn record_ping_response(&self) -> bool {
+        let mut liveness = self.liveness.lock();
+        let now = Instant::now();
         liveness.last_response_at = Some(now);
         liveness.is_other_founding = false;
         let is_new = liveness.active_since.is_none();
@@ -205,7 +159,8 @@ impl PeerLink {
         liveness.last_request_at = Some(now);
         if liveness.active_since.is_none() && liveness.appeared_at.is_none() {
             liveness.appeared_at = Some(now);
-            self.appeared.notify_one();
+            self.control.check();
+            self.bulk.check();
         }
     }
 
@@ -225,9 +180,11 @@ impl PeerLink {
     }
 
     pub(super) fn stats(&self) -> PeerStats {
-        let round_trip_us = self.round_trip_us.load(Ordering::Relaxed);
+        let is_tunnelled =
+            self.control.state.borrow().uses_tunnel() || self.bulk.state.borrow().uses_tunnel();
         let liveness = self.liveness.lock();
         PeerStats {
+            is_tunnelled,
             active_since: liveness.active_since,
             last_request_at: liveness.last_request_at,
             is_other_founding: liveness.is_other_founding,
@@ -237,7 +194,7 @@ impl PeerLink {
             failures: self.failures.load(Ordering::Relaxed),
             received_failures: self.received_failures.load(Ordering::Relaxed),
             disconnects: self.disconnects.load(Ordering::Relaxed),
-            round_trip: (round_trip_us != u64::MAX).then(|| Duration::from_micros(round_trip_us)),
+            round_trip: liveness.round_trip,
         }
     }
 }
@@ -262,7 +219,7 @@ mod tests {
         pass(0.4).await;
         link.record_request();
         pass(0.1).await;
-        assert!(link.record_ping_response(Duration::ZERO));
+        assert!(link.record_ping_response());
         assert_eq!(age(), Some(0.5));
         pass(4.0).await;
         assert!(!link.record_no_response(&PeerError::Timeout));
@@ -270,7 +227,7 @@ mod tests {
         pass(2.0).await;
         assert!(link.record_no_response(&PeerError::Timeout));
         assert_eq!(age(), None);
-        assert!(link.record_ping_response(Duration::ZERO));
+        assert!(link.record_ping_response());
         assert_eq!(age(), Some(0.0));
         assert!(link.record_no_response(&gone));
     }

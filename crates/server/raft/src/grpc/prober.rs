@@ -1,74 +1,115 @@
-//! Logs the results of pinging one peer, with etcd's messages and fields. The pings are sent by `pings`.
+//! Decides whether a peer is active, and logs that with etcd's messages and fields.
 
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
+use super::lane::State;
 use super::peer::PeerLink;
-use crate::peer::transport::PeerError;
+use crate::peer::transport::{Lane, PeerError};
 
 /// Time before the first warning about an unreachable peer, and between warnings (etcd's `statusErrorInterval`).
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+/// How often an outage is judged again if nothing changes.
+const OUTAGE_POLL: Duration = Duration::from_millis(250);
+/// Delay before pinging a peer that closed its stream. A leader closes the stream when it removes this member. The
+/// delay lets the leader apply the removal first, so that its response to the ping reports the removal.
+const HANG_UP_DELAY: Duration = Duration::from_millis(20);
 
-/// What has been logged about one peer.
-#[derive(Default)]
-pub(super) struct Prober {
-    outage: Option<Outage>,
-}
-
-/// A series of failed pings.
+/// A period in which the peer does not respond, or cannot be dialled.
 struct Outage {
     reason: PeerError,
     next_warning: Instant,
 }
 
-impl Prober {
-    pub(super) fn succeeded(&mut self, peer: &PeerLink, round_trip: Duration) {
-        self.outage = None;
-        if peer.record_ping_response(round_trip) {
-            // `peer` duplicates `peer_id`. It is kept because earlier releases logged it.
-            tracing::info!(
-                peer_id = format_args!("{:x}", peer.id),
-                peer = format_args!("{:x}", peer.id),
-                "peer became active"
-            );
+/// Runs until it is dropped.
+pub(super) async fn probe(peer: &PeerLink) {
+    let mut control = peer.lane(Lane::Control).state.subscribe();
+    let mut bulk = peer.lane(Lane::Bulk).state.subscribe();
+    let mut reports = peer.reports.subscribe();
+    let mut outage = None;
+    loop {
+        tokio::select! {
+            _ = control.changed() => {}
+            _ = bulk.changed() => {}
+            _ = reports.changed() => {}
+            () = sleep(OUTAGE_POLL), if outage.is_some() => {}
         }
+        let result = check_lanes(peer);
+        record(peer, result.as_ref().err());
+        // As in etcd, a peer that cannot be dialled is logged even while a tunnel works.
+        let dial_error = [Lane::Control, Lane::Bulk]
+            .into_iter()
+            .find_map(|lane| peer.lane(lane).state.borrow().dial_error.clone());
+        outage = match result {
+            Ok(()) => dial_error,
+            Err(PeerError::Timeout) => dial_error.or(Some(PeerError::Timeout)),
+            Err(error) => Some(error),
+        }
+        .map(|reason| log_outage(peer, outage, reason));
     }
+}
 
-    pub(super) fn failed(&mut self, peer: &PeerLink, error: &PeerError) {
-        let id = format!("{:x}", peer.id);
-        if peer.record_no_response(error) {
-            tracing::warn!(
-                peer_id = id, peer = id,
-                %error,
-                "peer became inactive (message send to peer failed)"
-            );
-        }
-        if self.outage.as_ref().is_none_or(|outage| outage.reason != *error) {
-            log_mismatch(&id, error);
-        }
-        let now = Instant::now();
-        let outage = self.outage.get_or_insert_with(|| Outage {
-            reason: PeerError::Timeout,
-            next_warning: now + WARNING_INTERVAL,
-        });
-        // Pings time out while a slow connection attempt runs. The attempt's own error is more useful.
-        if *error != PeerError::Timeout {
-            outage.reason = error.clone();
-        }
-        if now >= outage.next_warning {
-            outage.next_warning = now + WARNING_INTERVAL;
-            let rtt = peer.stats().round_trip;
-            tracing::warn!(
-                round_tripper_name = "ROUND_TRIPPER_RAFT_MESSAGE",
-                remote_peer_id = id,
-                remote_peer_urls = peer.urls().join(","),
-                rtt = rtt.map_or_else(|| "0s".to_owned(), |rtt| format!("{rtt:?}")),
-                error = %outage.reason,
-                "prober detected unhealthy status"
-            );
-        }
+/// Runs until it is dropped.
+pub(super) async fn ping_after_hang_ups(peer: &PeerLink) {
+    loop {
+        peer.hung_up.notified().await;
+        sleep(HANG_UP_DELAY).await;
+        peer.lane(Lane::Control).check();
     }
+}
+
+/// Succeeds if both lanes work.
+fn check_lanes(peer: &PeerLink) -> Result<(), PeerError> {
+    let check = |lane| {
+        let verdict = State::verdict(&peer.lane(lane).state.borrow());
+        verdict.unwrap_or(Err(PeerError::Timeout)).map(drop)
+    };
+    check(Lane::Control)?;
+    check(Lane::Bulk).map_err(|error| match error {
+        PeerError::Unreachable(cause) => {
+            PeerError::Unreachable(format!("no connection for log entries: {cause}"))
+        }
+        other => other,
+    })
+}
+
+fn record(peer: &PeerLink, error: Option<&PeerError>) {
+    // `peer` duplicates `peer_id`. It is kept because earlier releases logged it.
+    let id = || format!("{:x}", peer.id);
+    match error {
+        None if peer.record_ping_response() => {
+            tracing::info!(peer_id = id(), peer = id(), "peer became active");
+        }
+        Some(error) if peer.record_no_response(error) => tracing::warn!(
+            peer_id = id(), peer = id(),
+            %error,
+            "peer became inactive (message send to peer failed)"
+        ),
+        _ => {}
+    }
+}
+
+fn log_outage(peer: &PeerLink, so_far: Option<Outage>, reason: PeerError) -> Outage {
+    let id = format!("{:x}", peer.id);
+    if so_far.as_ref().is_none_or(|outage| outage.reason != reason) {
+        log_mismatch(&id, &reason);
+    }
+    let now = Instant::now();
+    let next_warning = so_far.map_or(now + WARNING_INTERVAL, |outage| outage.next_warning);
+    if now < next_warning {
+        return Outage { reason, next_warning };
+    }
+    let rtt = peer.stats().round_trip;
+    tracing::warn!(
+        round_tripper_name = "ROUND_TRIPPER_RAFT_MESSAGE",
+        remote_peer_id = id,
+        remote_peer_urls = peer.listed_urls.borrow().join(","),
+        rtt = rtt.map_or_else(|| "0s".to_owned(), |rtt| format!("{rtt:?}")),
+        error = %reason,
+        "prober detected unhealthy status"
+    );
+    Outage { reason, next_warning: now + WARNING_INTERVAL }
 }
 
 fn log_mismatch(peer: &str, error: &PeerError) {

@@ -1,31 +1,40 @@
 //! The server side of the peer transport: checks the caller's identity, then passes the request to raft.
 
+use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
 use quorate_proto::quoratepb as pb;
 use quorate_proto::quoratepb::peer_server::{Peer, PeerServer};
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tonic::body::Body;
+use tonic::codegen::{StdError, http};
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Request, Response, Status, Streaming};
+use tower::Service;
 
 use super::client::{GrpcTransport, append_size, relay_size};
-use super::delivery::{Deliveries, PeerEndpoint};
+use super::delivery::Deliveries;
 use super::peer::PeerLink;
+use super::tunnel;
 use super::wire::{
-    CALLER, CLUSTER, FOUNDING, Identity, KIND_PING, MESSAGE_MAX, REMOVED, SETTLED, TARGET,
+    BULK, CALLER, CLUSTER, FOUNDING, INCARNATION, Identity, KIND_PING, MESSAGE_MAX, Pong, REMOVED,
+    SETTLED, TARGET,
 };
 use crate::founding::Founding;
-use crate::peer::transport::{Caller, PeerError, PeerHandler, ResponseStream};
+use crate::peer::transport::{Caller, Lane, PeerError, PeerHandler, ResponseStream};
 use quorate_state::types::MemberId;
 
 /// Minimum interval between log lines about requests from another cluster.
 const MISMATCH_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The service on the peer port.
-pub struct PeerService {
+struct PeerService {
     identity: Identity,
     handler: Arc<dyn PeerHandler>,
     /// Holds the per-peer traffic counters.
@@ -34,24 +43,76 @@ pub struct PeerService {
     mismatch_logged: Mutex<Option<Instant>>,
 }
 
+/// The peer protocol as an HTTP service. The transport also serves it through tunnels, until the last clone is dropped.
+#[derive(Clone)]
+pub struct PeerEndpoint {
+    endpoint: Endpoint,
+    _owner: Arc<(Arc<PeerService>, DropGuard)>,
+}
+
+/// A [`PeerEndpoint`] that does not keep raft alive, which would be a reference cycle through the transport.
+#[derive(Clone)]
+pub(super) struct Endpoint {
+    service: Weak<PeerService>,
+    pub(super) port_closed: CancellationToken,
+}
+
 /// Creates the service, ready to be added to a server.
 pub fn peer_service(
     identity: Identity,
     handler: Arc<dyn PeerHandler>,
     transport: GrpcTransport,
 ) -> PeerEndpoint {
-    let (deliveries, mismatch_logged) = (Deliveries::default(), Mutex::default());
-    let service = PeerService {
+    let service = Arc::new(PeerService {
         identity,
         handler,
         transport,
-        deliveries: deliveries.clone(),
-        mismatch_logged,
-    };
-    let server = PeerServer::new(service)
-        .max_decoding_message_size(MESSAGE_MAX)
-        .max_encoding_message_size(MESSAGE_MAX);
-    PeerEndpoint { server, deliveries }
+        deliveries: Deliveries::default(),
+        mismatch_logged: Mutex::default(),
+    });
+    let port_closed = CancellationToken::new();
+    let endpoint = Endpoint { service: Arc::downgrade(&service), port_closed: port_closed.clone() };
+    service.transport.serve_tunnels_with(endpoint.clone());
+    PeerEndpoint { endpoint, _owner: Arc::new((service, port_closed.drop_guard())) }
+}
+
+type Responding = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+
+impl<B> Service<http::Request<B>> for PeerEndpoint
+where
+    B: hyper::body::Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<StdError>,
+{
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = Responding;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<B>) -> Responding {
+        self.endpoint.serve(request.map(Body::new))
+    }
+}
+
+impl Endpoint {
+    pub(super) fn serve(&self, request: http::Request<Body>) -> Responding {
+        let Some(service) = self.service.upgrade() else {
+            let response = Status::unavailable("the member is stopping").into_http();
+            return Box::pin(std::future::ready(Ok(response)));
+        };
+        if request.uri().path() == tunnel::PATH {
+            return Box::pin(async move {
+                Ok(service.accept_tunnel(request).await.unwrap_or_else(Status::into_http))
+            });
+        }
+        let request = service.deliveries.counted(request);
+        PeerServer::from_arc(service)
+            .max_decoding_message_size(MESSAGE_MAX)
+            .max_encoding_message_size(MESSAGE_MAX)
+            .call(request)
+    }
 }
 
 type Output<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -111,6 +172,22 @@ impl PeerService {
             link.record_request();
         }
         Ok(caller)
+    }
+
+    async fn accept_tunnel(
+        &self,
+        request: http::Request<Body>,
+    ) -> Result<http::Response<Body>, Status> {
+        let request = Request::from_http(request);
+        let caller = self.admit(&request)?;
+        let link = self.transport.link(caller.id);
+        let link = link.ok_or_else(|| Status::unavailable("not a known cluster member"))?;
+        let incarnation = parse_id(request.metadata(), INCARNATION).unwrap_or_default();
+        let lane = if request.metadata().contains_key(BULK) { Lane::Bulk } else { Lane::Control };
+        let accepted = tunnel::accept(request.into_inner(), self.transport.incarnation()).await;
+        let (connection, response) = accepted.map_err(|error| to_status(&error))?;
+        link.lane(lane).offered(connection, incarnation);
+        Ok(response)
     }
 
     fn log_cluster_mismatch(&self, from: MemberId, theirs: Option<u64>) {
@@ -236,8 +313,12 @@ impl Peer for PeerService {
             if let Some(link) = self.transport.link(from) {
                 link.set_fallback_urls(&String::from_utf8_lossy(&request.body));
             }
-            let body = self.deliveries.bytes_from(from).to_be_bytes().to_vec().into();
-            return Ok(Response::new(pb::ForwardResponse { body, is_refusal: false }));
+            let pong = Pong {
+                delivered_bytes: self.deliveries.bytes_from(from),
+                incarnation: Some(self.transport.incarnation()),
+            };
+            let response = pb::ForwardResponse { body: pong.encode(), is_refusal: false };
+            return Ok(Response::new(response));
         }
         let response = self.handler.forward(from, request).await;
         response.map(Response::new).map_err(|error| to_status(&error))

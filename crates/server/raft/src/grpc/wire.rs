@@ -1,5 +1,9 @@
 //! Metadata keys, limits and identities shared by both ends of a peer connection. The messages are in `quorate_proto`.
 
+use bytes::{Buf, Bytes};
+use tonic::metadata::{AsciiMetadataValue, MetadataMap};
+
+use crate::peer::transport::Lane;
 use quorate_state::types::MemberId;
 
 /// Metadata key: the sender's cluster ID.
@@ -14,13 +18,14 @@ pub(super) const FOUNDING: &str = "quorate-founding-id";
 pub(super) const SETTLED: &str = "quorate-founding-settled";
 /// Metadata key that is present on streams of bulk data.
 pub(super) const BULK: &str = "quorate-bulk";
+/// Metadata key: a random number that changes whenever the sender's process restarts.
+pub(super) const INCARNATION: &str = "quorate-incarnation";
 /// Metadata key on an error: the caller has been removed from the cluster.
 pub(super) const REMOVED: &str = "quorate-removed";
 /// Maximum message size. A single entry may hold the largest request that an operator allows.
 pub(super) const MESSAGE_MAX: usize = 512 << 20;
-/// The kind of forwarded request that serves as a ping. The transport answers it immediately, with the amount of
-/// bulk data that it has received from the caller. The request lists the caller's advertised peer URLs, separated by
-/// commas. Earlier releases send none, and ignore them.
+/// The kind of forwarded request that serves as a ping. The transport answers it immediately, with a [`Pong`].
+/// The request lists the caller's advertised peer URLs, separated by commas. Earlier releases send none, and ignore them.
 pub(super) const KIND_PING: u32 = 0;
 
 /// The IDs that a member presents to its peers.
@@ -28,4 +33,30 @@ pub(super) const KIND_PING: u32 = 0;
 pub struct Identity {
     pub cluster_id: u64,
     pub member_id: MemberId,
+}
+
+pub(super) fn mark_lane(metadata: &mut MetadataMap, lane: Lane) {
+    if lane == Lane::Bulk {
+        metadata.insert(BULK, AsciiMetadataValue::from_static("1"));
+    }
+}
+
+/// The response to a ping. Earlier releases send only its first field, or nothing.
+pub(super) struct Pong {
+    /// The bulk data that the sender has received from the caller.
+    pub(super) delivered_bytes: u64,
+    /// The sender's [`INCARNATION`]. A sender that has one also accepts tunnels.
+    pub(super) incarnation: Option<u64>,
+}
+
+impl Pong {
+    pub(super) fn encode(&self) -> Bytes {
+        let fields = [Some(self.delivered_bytes), self.incarnation];
+        fields.into_iter().flatten().flat_map(u64::to_be_bytes).collect()
+    }
+
+    pub(super) fn decode(mut body: Bytes) -> Pong {
+        let delivered_bytes = body.try_get_u64().unwrap_or_default();
+        Pong { delivered_bytes, incarnation: body.try_get_u64().ok() }
+    }
 }

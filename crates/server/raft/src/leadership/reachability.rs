@@ -1,8 +1,8 @@
 //! Transfers leadership away from a leader that its followers cannot connect to.
 //!
-//! In a one-way partition the leader's outgoing connections work, but incoming ones fail. Its heartbeats prevent an
-//! election, while every proposal and read on a follower waits for a relay stream that never opens. etcd holds a new
-//! election in this case, because its followers dial the leader for all traffic.
+//! In a one-way partition the leader's outgoing connections work, but incoming ones fail. A follower that runs a release
+//! without tunnels cannot use the leader's connections. The heartbeats prevent an election, while every proposal and read
+//! on that follower waits for a relay stream that never opens.
 
 use std::time::Duration;
 

@@ -242,7 +242,7 @@ pub(super) fn wait_for_cut_off(follower: &Follower) -> BoxFuture<'static, PeerEr
     follower.cut_off.clone().notified_owned().map(error).boxed()
 }
 
-pub(super) fn note_removal(removed: &tokio::sync::watch::Sender<bool>, error: &PeerError) {
+pub(crate) fn note_removal(removed: &tokio::sync::watch::Sender<bool>, error: &PeerError) {
     if *error == PeerError::Removed {
         removed.send_if_modified(|removed| !std::mem::replace(removed, true));
     }

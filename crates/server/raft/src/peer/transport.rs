@@ -86,6 +86,8 @@ pub(crate) fn until_failure<T: 'static>(
 pub struct PeerStats {
     /// Since when the peer has been responding on both lanes; `None` while it is not.
     pub active_since: Option<Instant>,
+    /// This member has no working connection to the peer's URLs, and uses one that the peer has opened.
+    pub is_tunnelled: bool,
     /// Time of the peer's last request of any kind to this member. `None` if there was none, or the transport does not
     /// track it.
     pub last_request_at: Option<Instant>,

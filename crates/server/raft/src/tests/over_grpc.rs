@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_proto::raftpb::{ConfChange, ConfChangeType};
@@ -14,18 +13,19 @@ use tokio_util::sync::CancellationToken;
 
 use super::cluster::eventually;
 use super::machine::{TestDisk, TestMachine, put};
-use crate::grpc::{ChannelSettings, Dialer, GrpcTransport, Identity, PeerEndpoint, peer_service};
-use crate::peer::transport::PeerTransport;
+use crate::grpc::{Dialer, GrpcTransport, Identity, PeerEndpoint, http_server, peer_service};
+use crate::peer::transport::{Call, PeerTransport};
 use crate::*;
 use quorate_state::cluster::{ConfChangeContext, Member};
 use quorate_state::types::MemberId;
-use quorate_tls::TlsDialer;
+use quorate_tls::{Socket, TlsDialer};
 
 struct Node {
     raft: Raft<u64>,
     live: Arc<parking_lot::Mutex<super::machine::State>>,
     stop_serving: CancellationToken,
-    service: PeerEndpoint,
+    service: Option<PeerEndpoint>,
+    transport: GrpcTransport,
     disk: TestDisk,
     dir: tempfile::TempDir,
     address: SocketAddr,
@@ -69,10 +69,10 @@ async fn run(id: MemberId, listener: TcpListener, dir: tempfile::TempDir, disk: 
     };
     let raft = Raft::start(config, machine, environment).await.unwrap();
     let identity = Identity { cluster_id: 77, member_id: id };
-    let service = peer_service(identity, raft.peer_handler(), transport);
+    let service = peer_service(identity, raft.peer_handler(), transport.clone());
     let address = listener.local_addr().unwrap();
     let stop_serving = open(listener, service.clone());
-    Node { raft, live, stop_serving, service, disk, dir, address }
+    Node { raft, live, stop_serving, service: Some(service), transport, disk, dir, address }
 }
 
 /// Serves peers until the returned token is cancelled.
@@ -94,7 +94,7 @@ async fn serve(listener: TcpListener, service: PeerEndpoint) {
     while let Ok((stream, _)) = listener.accept().await {
         let service = TowerToHyperService::new(service.clone());
         connections.spawn(async move {
-            let builder = auto::Builder::new(TokioExecutor::new());
+            let builder = http_server(TokioExecutor::new());
             // A peer that disconnects does not fail the test.
             let _ = builder.http2_only().serve_connection(TokioIo::new(stream), service).await;
         });
@@ -216,6 +216,8 @@ async fn leader_is_replaced_in_a_one_way_partition() {
     })
     .await;
     nodes[first].stop_serving.cancel();
+    // It offers no tunnels, like an earlier release.
+    nodes[first].service = None;
     let others = [(first + 1) % 3, (first + 2) % 3];
     eventually("another leader", || {
         let seen = others.map(|i| nodes[i].raft.leader());
@@ -228,7 +230,10 @@ async fn leader_is_replaced_in_a_one_way_partition() {
     }
     eventually("the old leader to notice", || (!nodes[first].raft.is_leader()).then_some(())).await;
     let listener = bind_again(nodes[first].address).await;
-    nodes[first].stop_serving = open(listener, nodes[first].service.clone());
+    let identity = Identity { cluster_id: 77, member_id: first as u64 + 1 };
+    let Node { raft, transport, .. } = &nodes[first];
+    let service = peer_service(identity, raft.peer_handler(), transport.clone());
+    nodes[first].stop_serving = open(listener, service);
     eventually("equal states", || {
         let states: Vec<_> = nodes.iter().map(|node| node.live.lock().clone()).collect();
         (states[0] == states[1] && states[1] == states[2]).then_some(())
@@ -240,23 +245,45 @@ async fn leader_is_replaced_in_a_one_way_partition() {
     }
 }
 
-/// A member that starts away from its peer URL can win an election, although no peer has ever connected to it.
+/// The first member is not at its peer URL, so everything that it receives goes through its own connections: proposals
+/// while it leads, and entries and a snapshot once it follows.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_has_moved_is_replaced() {
+async fn a_member_that_cannot_be_dialled_leads_and_follows() {
     let listeners = [listen().await, listen().await, listen().await];
     let members = members_at(&listeners);
     let [_never_accepts, second, third] = listeners;
     let mut nodes = vec![bootstrap(1, listen().await, &members).await];
-    // Without the third member, only the first can collect two votes.
     nodes.push(bootstrap(2, second, &members).await);
-    assert_eq!(leader(&nodes).await, 0);
+    let first = leader(&nodes).await;
+    for target in [1 - first, first] {
+        nodes[1 - target].raft.transfer_leader(target as u64 + 1).await.unwrap();
+        assert_eq!(leader(&nodes).await, target);
+        for node in &nodes {
+            node.raft.propose(put("key", &"x".repeat(1 << 20))).await.unwrap();
+            assert!(node.raft.read_index().await.unwrap() > 0);
+        }
+    }
     nodes.push(bootstrap(3, third, &members).await);
-    eventually("another leader", || {
-        let seen = [1, 2].map(|i| nodes[i].raft.leader());
-        seen[0].filter(|leader| seen[1] == Some(*leader) && *leader != 1)
+    leader(&nodes).await;
+    let Node { raft, stop_serving, disk, dir, .. } = nodes.remove(0);
+    stop_serving.cancel();
+    raft.shutdown().await;
+    drop(raft);
+    eventually("another leader", || nodes.iter().find(|node| node.raft.is_leader())).await;
+    leader(&nodes).await;
+    for i in 0..100 {
+        nodes[0].raft.propose(put(&format!("k{i}"), &"x".repeat(2000))).await.unwrap();
+    }
+    eventually("the logs to be purged past the member", || {
+        nodes.iter().all(|node| node.raft.shared.log.purged_index() > 50).then_some(())
     })
     .await;
-    nodes[1].raft.propose(put("key", "v")).await.unwrap();
+    nodes.push(run(1, listen().await, dir, disk).await);
+    eventually("equal states", || {
+        let expected = nodes[0].live.lock().clone();
+        (*nodes[2].live.lock() == expected).then_some(())
+    })
+    .await;
     for node in &nodes {
         node.stop_serving.cancel();
         node.raft.shutdown().await;
@@ -320,14 +347,10 @@ async fn peer_that_closes_a_stream_is_pinged() {
 struct Detour(SocketAddr);
 
 impl Dialer for Detour {
-    fn dial(
-        &self,
-        url: &str,
-        settings: &ChannelSettings,
-    ) -> Result<tonic::transport::Channel, PeerError> {
+    fn dial(&self, url: &str, lane: Lane, limit: Duration) -> Call<Socket> {
         let detour = format!("http://{}", self.0);
-        let url = if settings.lane == Lane::Bulk { &detour } else { url };
-        Dialer::dial(&TlsDialer::default(), url, settings)
+        let url = if lane == Lane::Bulk { &detour } else { url };
+        Dialer::dial(&TlsDialer::default(), url, lane, limit)
     }
 }
 
@@ -336,7 +359,7 @@ async fn a_peer_is_active_only_while_entries_can_reach_it() {
     let (nodes, listener) = (three().await, listen().await);
     let (identity, address) =
         (Identity { cluster_id: 77, member_id: 9 }, listener.local_addr().unwrap());
-    let bulk_port = open(listener, nodes[0].service.clone());
+    let bulk_port = open(listener, nodes[0].service.clone().unwrap());
     let transport = GrpcTransport::new(identity, Arc::new(Detour(address)), HEARTBEAT, ELECTION);
     let peer = Peer { peer_urls: vec![format!("http://{}", nodes[0].address)], ..Peer::default() };
     transport.update_peers(&Membership { members: [(1, peer)].into() });
@@ -344,7 +367,7 @@ async fn a_peer_is_active_only_while_entries_can_reach_it() {
     eventually("an active peer", active_since).await;
     bulk_port.cancel();
     eventually("an inactive peer", || active_since().is_none().then_some(())).await;
-    open(bind_again(address).await, nodes[0].service.clone());
+    open(bind_again(address).await, nodes[0].service.clone().unwrap());
     eventually("a new connection", active_since).await;
     for node in &nodes {
         node.raft.shutdown().await;
