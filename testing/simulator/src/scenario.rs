@@ -10,7 +10,7 @@ use crate::check::{self, HISTORY};
 use crate::cluster::{CLUSTER, Channel, Cluster, Machine, Settings, call};
 use crate::failover;
 use crate::faults::Nemesis;
-use crate::targeted::{self, LeaderFault};
+use crate::targeted::{self, LeaderFault, Silence};
 use crate::workload::{self, Clients};
 use crate::world::random::{between, chance, pick};
 use crate::world::{self, trace};
@@ -30,6 +30,10 @@ pub enum Named {
     NoNewConnections,
     RenewalBurst,
     Rollback,
+    SilentLoss,
+    IdleFirewall,
+    MovedMember,
+    OneWay,
 }
 
 pub async fn run(named: Option<Named>) {
@@ -41,6 +45,10 @@ pub async fn run(named: Option<Named>) {
         Some(Named::NoNewConnections) => targeted::no_new_connections().await,
         Some(Named::RenewalBurst) => targeted::renewal_burst().await,
         Some(Named::Rollback) => targeted::rollback().await,
+        Some(Named::SilentLoss) => targeted::silent_network(Silence::Loss).await,
+        Some(Named::IdleFirewall) => targeted::silent_network(Silence::IdleFirewall).await,
+        Some(Named::MovedMember) => targeted::silent_network(Silence::Move).await,
+        Some(Named::OneWay) => targeted::silent_network(Silence::OneWay).await,
         None => chosen_by_seed().await,
     };
     if let Err(error) = result {

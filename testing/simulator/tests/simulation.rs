@@ -89,6 +89,25 @@ fn a_failover_needs_no_new_connection() {
     }
 }
 
+fn serve_in_time(seeds: std::ops::RangeInclusive<u64>) {
+    for name in ["silent-loss", "idle-firewall", "moved-member", "one-way"] {
+        for trace in seeds.clone().map(|seed| scenario(name, seed)) {
+            assert!(trace.contains("the members served in time"), "{trace}");
+        }
+    }
+}
+
+#[test]
+fn members_serve_again_on_a_silent_network() {
+    serve_in_time(1..=2);
+}
+
+#[test]
+#[ignore = "long"]
+fn many_silent_networks_pass() {
+    serve_in_time(3..=30);
+}
+
 #[test]
 fn a_seed_gives_the_same_trace_in_another_process() {
     let trace = |seed| simulate(&["--child", "--trace", "--seed", seed]);

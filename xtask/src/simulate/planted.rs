@@ -153,17 +153,52 @@ const EDITS: &[Edit] = &[
         faulty: "CORRECT let step_max = if BUG { Duration::MAX } else { step_max };",
     },
     Edit {
-        bug: NEEDS_GRPC,
-        file: "crates/server/raft/src/grpc/pings.rs",
-        correct: "if !is_delivering",
-        faulty: "CORRECT && !BUG",
+        bug: LAZY_BULK_LANE,
+        file: "crates/server/raft/src/grpc/keeper.rs",
+        correct: "let mut listed_urls = self.peer.listed_urls.subscribe();",
+        faulty: "CORRECT
+            if BUG && self.lane == Lane::Bulk {
+                while self.peer.sent_bytes.load(Relaxed) == 0 { sleep(GRACE).await; }
+            }",
+    },
+    Edit {
+        bug: SILENCE_CLOSES,
+        file: "crates/server/raft/src/grpc/keeper.rs",
+        correct: "self.link.set_health(source, connection, Health::InDoubt);",
+        faulty: "CORRECT
+            if BUG { sleep(Duration::from_secs(4)).await; connection.tasks.abort(); }",
+    },
+    Edit {
+        bug: LATE_DIAL,
+        file: "crates/server/raft/src/grpc/keeper.rs",
+        correct: "Lane::Bulk => self.timing.election,",
+        faulty: "Lane::Bulk if BUG => 10 * self.timing.election, CORRECT",
+    },
+    Edit {
+        bug: NO_TUNNELS,
+        file: "crates/server/raft/src/grpc/keeper.rs",
+        correct: "connection.incarnation.get().is_none()",
+        faulty: "CORRECT || BUG",
     },
 ];
 
-/// Only one scenario runs the gRPC transport.
-const NEEDS_GRPC: &str = "the connection for entries is opened on first use";
-/// One in 60 rollbacks shows this bug, and one in ten seeds chooses a rollback. So all of its seeds run that scenario.
+const LAZY_BULK_LANE: &str = "the connection for entries is opened on first use";
+const SILENCE_CLOSES: &str = "a silent connection is closed before another works";
+const LATE_DIAL: &str = "a dead connection for entries is replaced late";
+const NO_TUNNELS: &str = "a connection carries requests in one direction";
 const NEEDS_A_ROLLBACK: &str = "entries with equal IDs count as equal";
+
+/// The scenario that all seeds of a bug run. Only a few scenarios have the gRPC transport, and one in 600 random seeds shows
+/// the rollback's bug.
+fn scenario_for(bug: &str) -> Option<&'static str> {
+    match bug {
+        LAZY_BULK_LANE => Some("no-new-connections"),
+        SILENCE_CLOSES | LATE_DIAL => Some("silent-loss"),
+        NO_TUNNELS => Some("one-way"),
+        NEEDS_A_ROLLBACK => Some("rollback"),
+        _ => None,
+    }
+}
 
 fn plant(edit: &Edit, source: &str) -> Result<String> {
     let Edit { bug, file, correct, faulty } = edit;
@@ -202,8 +237,7 @@ pub(super) fn find_bugs(simulator: &Path, shard: Shard, first_seed: u64, runs: u
     for Edit { bug, .. } in edits {
         let mut command = Command::new(simulator);
         command.env(VARIABLE, bug).args([format!("--seed={first_seed}"), format!("--runs={runs}")]);
-        command.args((*bug == NEEDS_A_ROLLBACK).then_some("--scenario=rollback"));
-        command.args((*bug == NEEDS_GRPC).then_some("--scenario=no-new-connections"));
+        command.args(scenario_for(bug).map(|name| format!("--scenario={name}")));
         match first_failure(&String::from_utf8_lossy(&command.output()?.stdout)) {
             Some((seed, reason)) => println!("| {bug} | {} | {reason} |", seed - first_seed + 1),
             None => survivors.push(*bug),

@@ -1,6 +1,6 @@
 //! Scenarios that random faults do not produce, because they need a long fault, much data or an operator's mistake.
-//! Each runs on a small share of the seeds, except `distant_members`, `failover_time`, `no_new_connections` and `renewal_burst`,
-//! which run on request.
+//! Each runs on a small share of the seeds, except `distant_members`, `failover_time`, `no_new_connections`, `renewal_burst` and
+//! `silent_network`, which run on request.
 
 mod distant_members;
 mod failover_time;
@@ -12,6 +12,7 @@ mod refounding;
 mod renewal_burst;
 mod rollback;
 mod sick_minority;
+mod silent_network;
 
 pub use distant_members::run as distant_members;
 pub use failover_time::{LeaderFault, run as failover_time};
@@ -23,3 +24,4 @@ pub use refounding::run as refounding;
 pub use renewal_burst::run as renewal_burst;
 pub use rollback::run as rollback;
 pub use sick_minority::run as sick_minority;
+pub use silent_network::{Silence, run as silent_network};

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake};
 
@@ -34,6 +34,8 @@ pub enum NetFault {
     Off(usize),
     /// Established gRPC connections work, but new ones fail, as without DNS or with an expired certificate.
     NoNewConnections,
+    /// A stream between members that has been idle for this many milliseconds is [forgotten](forget).
+    ForgetsIdle(u64),
     /// Messages between members are delayed, lost and duplicated.
     Flaky,
     /// Every message between members takes this many milliseconds, and every other message one.
@@ -116,6 +118,16 @@ pub fn reset(one: usize, other: usize) {
     }
 }
 
+/// The open streams between this machine and other members never carry anything again, not even a reset.
+pub fn forget(machine: usize) {
+    for link in links() {
+        let ends = [link.caller.machine, link.callee.machine];
+        if ends.contains(&machine) && !ends.contains(&0) {
+            link.is_forgotten.store(true, Relaxed);
+        }
+    }
+}
+
 /// Makes every waiting stream recheck the faults and its peer.
 pub(super) fn wake_all_streams() {
     links().into_iter().for_each(Wake::wake);
@@ -132,6 +144,8 @@ struct Link {
     caller: &'static Process,
     callee: &'static Process,
     is_reset: AtomicBool,
+    is_forgotten: AtomicBool,
+    last_sent: AtomicU64,
     directions: [Arc<Wakers>; 2],
 }
 
@@ -161,6 +175,14 @@ impl Link {
         self.caller.machine != 0 && has(NetFault::Flaky)
     }
 
+    fn note_traffic(&self) {
+        let idle = now() - self.last_sent.swap(now(), Relaxed);
+        let forgets = |fault: &NetFault| matches!(*fault, NetFault::ForgetsIdle(max) if idle > max);
+        if self.caller.machine != 0 && FAULTS.lock().iter().any(forgets) {
+            self.is_forgotten.store(true, Relaxed);
+        }
+    }
+
     /// The arrival time of a message that is sent now. It is random unless a distance is set.
     fn arrival(&self) -> u64 {
         if let Some(distance) = distance() {
@@ -177,7 +199,8 @@ impl Link {
     /// Whether messages of this stream currently get from one end to the other.
     fn carries(&self, from: &Process, to: &Process) -> bool {
         let (caller, callee) = (self.caller.machine, self.callee.machine);
-        !has(NetFault::Mute { from: from.machine, to: to.machine })
+        !self.is_forgotten.load(Relaxed)
+            && !has(NetFault::Mute { from: from.machine, to: to.machine })
             && !has(NetFault::Firewall { from: caller, to: callee })
     }
 
@@ -217,6 +240,7 @@ impl<T> Pipe<T> {
             self.link.is_reset.store(true, Relaxed);
             return self.link.clone().wake();
         }
+        self.link.note_traffic();
         let arrival = self.link.arrival();
         self.in_flight.lock().push_back((arrival, message));
         wake_at(arrival, self.wakers.clone().into());
@@ -302,8 +326,14 @@ where
     Response: Send + 'static,
 {
     let caller = Process::current().expect("streams are opened by a process");
-    let (is_reset, directions) = Default::default();
-    let link = Arc::new(Link { caller, callee, is_reset, directions });
+    let link = Arc::new(Link {
+        caller,
+        callee,
+        is_reset: AtomicBool::new(false),
+        is_forgotten: AtomicBool::new(false),
+        last_sent: AtomicU64::new(now()),
+        directions: Default::default(),
+    });
     STREAMS.lock().push(Arc::downgrade(&link));
     let (request_pipe, response_pipe) = (Pipe::new(&link, 0), Pipe::new(&link, 1));
     let received = Receiver { pipe: request_pipe.clone(), has_ended: false };
