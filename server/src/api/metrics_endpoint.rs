@@ -127,6 +127,7 @@ fn refresh_peers(context: &Context, local: u64) {
     let network = &context.metrics.network;
     network.known_peers.reset();
     network.active_peers.reset();
+    network.peer_is_tunnelled.reset();
     network.peer_has_other_data.reset();
     for member in context.state.cluster.members().iter() {
         let (local_id, id) = (hex(local), hex(member.id));
@@ -136,8 +137,11 @@ fn refresh_peers(context: &Context, local: u64) {
             continue;
         }
         let stats = context.raft.peer_stats(member.id);
-        let is_active = stats.active_since.is_some();
-        network.active_peers.with_label_values(&pair).set(i64::from(is_active));
+        // A peer that cannot be dialled counts as inactive, as in etcd. It works, but two such members cannot reach each other.
+        let responds = stats.active_since.is_some();
+        let is_tunnelled = responds && stats.is_tunnelled;
+        network.active_peers.with_label_values(&pair).set(i64::from(responds && !is_tunnelled));
+        network.peer_is_tunnelled.with_label_values(&pair).set(is_tunnelled.into());
         network.peer_has_other_data.with_label_values(&pair).set(stats.is_other_founding.into());
         let to = [id.as_str()];
         catch_up(&network.disconnected_peers.with_label_values(&pair), stats.disconnects);

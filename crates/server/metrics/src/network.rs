@@ -44,6 +44,7 @@ pub struct NetworkMetrics {
     pub client_sent_bytes: IntCounter,
     pub known_peers: IntGaugeVec,
     pub active_peers: IntGaugeVec,
+    pub peer_is_tunnelled: IntGaugeVec,
     pub peer_has_other_data: IntGaugeVec,
     pub disconnected_peers: IntCounterVec,
     pub peer_sent_bytes: IntCounterVec,
@@ -78,6 +79,11 @@ impl NetworkMetrics {
             active_peers: b.gauges(
                 "etcd_network_active_peers",
                 "1 while a peer is reachable.",
+                &link_labels,
+            ),
+            peer_is_tunnelled: b.gauges(
+                "quorate_peer_is_tunnelled",
+                "1 while a peer is reachable only through the connections that it has opened.",
                 &link_labels,
             ),
             peer_has_other_data: b.gauges(

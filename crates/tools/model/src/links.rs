@@ -120,8 +120,9 @@ fn classify(
         Connection::Inactive(_) => {}
     }
     let is_mutual = Connection::of(to, from).is_inactive_for(STALL_AFTER);
-    // Only Quorate uses `BothDirections`. etcd's report needs the reverse direction, a second peer or the peer port.
-    let is_conclusive = transport == Transport::BothDirections || is_mutual;
+    // etcd's report needs the reverse direction, a second peer or the peer port.
+    let is_quorate = matches!(transport, Transport::Tunnels | Transport::BothDirections);
+    let is_conclusive = is_quorate || is_mutual;
     match (n_disconnected(cluster, to, STALL_AFTER), cluster.audit.ports.of(to)) {
         _ if is_conclusive => (Reach::Broken, Evidence::Metrics),
         (2.., _) => (Reach::Broken, Evidence::Peers),

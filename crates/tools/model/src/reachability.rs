@@ -80,7 +80,9 @@ pub struct Reachability {
 pub(super) enum Transport {
     /// etcd carries the messages of both members over the connections of either. Only a snapshot needs the leader's.
     EitherDirection,
-    /// A Quorate leader connects to its followers, and they connect to it to forward requests.
+    /// Quorate carries everything over the connections of either member.
+    Tunnels,
+    /// Before 0.4.0, a Quorate leader connects to its followers, and they connect to it to forward requests.
     BothDirections,
     #[default]
     Unknown,
@@ -92,7 +94,10 @@ impl ClusterSnapshot {
             true => self.audit.ports.members.iter().map(of_peer_port_entry).collect(),
             false => self.members.iter().map(|member| of_member(self, member)).collect(),
         };
+        let mut scraped = self.members.iter().filter(|member| member.program.known().is_some());
+        let have_tunnels = scraped.all(|member| member.has_tunnels);
         let transport = match self.members.iter().find(|member| member.program.last().is_some()) {
+            Some(member) if runs_quorate(member) && have_tunnels => Transport::Tunnels,
             Some(member) if runs_quorate(member) => Transport::BothDirections,
             Some(_) => Transport::EitherDirection,
             None => Transport::Unknown,

@@ -78,6 +78,22 @@ fn quorate_needs_both_directions() {
 }
 
 #[test]
+fn one_direction_is_enough_once_every_member_has_tunnels() {
+    let mut cluster = samples::healthy();
+    samples::cut_direction(&mut cluster, [1, 2], STALL_AFTER);
+    for member in &mut cluster.members {
+        member.program = Value::Known("quorate-server".into());
+    }
+    for upgraded in 0..3 {
+        assert!(cluster.reachability().may_be_apart(samples::IDS[1], samples::IDS[2]));
+        cluster.members[upgraded].has_tunnels = true;
+    }
+    let model = cluster.reachability();
+    assert!(model.is_cut(samples::IDS[1], samples::IDS[2]));
+    assert!(!model.may_be_apart(samples::IDS[1], samples::IDS[2]));
+}
+
+#[test]
 fn links_without_metrics_guarantee_nothing() {
     let found = headline(|cluster| {
         for member in &mut cluster.members {

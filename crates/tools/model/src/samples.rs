@@ -128,6 +128,7 @@ pub fn member(at: usize) -> MemberSnapshot {
         inactive_peers: Value::Known(Vec::new()),
         n_unproven_peers: 0,
         has_other_data: false,
+        has_tunnels: false,
         health: Health::Up,
         role: Value::Known(if at == 0 { Role::Leader } else { Role::Follower }),
         leader: Value::Known(Some(IDS[0])),

@@ -175,6 +175,9 @@ pub struct MemberSnapshot {
     /// A peer reports that the member is running with the data of another cluster with the same ID.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_other_data: bool,
+    /// It is a Quorate server that can use the connections that its peers have opened.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_tunnels: bool,
     /// The state as earlier releases reported it. [`MemberSnapshot::state`] is more precise.
     pub health: Health,
     pub role: Value<Role>,
