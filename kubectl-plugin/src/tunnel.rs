@@ -71,9 +71,7 @@ impl Tunnel {
 }
 
 async fn connect(port: u16) -> std::io::Result<TcpStream> {
-    let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+    quorate_host::connect_any(&[(Ipv4Addr::LOCALHOST, port).into()], None, Duration::MAX).await
 }
 
 struct Forwarder {

@@ -1,17 +1,18 @@
 //! Serves `/metrics` and `/health`, which are derived from the agent's status.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
+use axum::serve::ListenerExt;
 use jiff::{SignedDuration, Timestamp};
 use prometheus::{Encoder, Gauge, Opts, Registry, TextEncoder};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::timeline_name::number;
-use tokio::net::{TcpListener, TcpSocket};
+use quorate_host::{BoundSocket, SocketOptions};
 use tokio::sync::watch;
 
 use super::status_file::{DaemonState, DefragOutcome, Status};
@@ -25,12 +26,14 @@ pub async fn serve(
     status: watch::Receiver<Status>,
     reloader: &Reloader,
 ) -> Result<()> {
-    let listener = listen(address).await.map_err(|error| {
-        BackupError::configuration(
-            format!("cannot listen on {address}: {error}"),
-            "Set --metrics-address to a free port on this host.",
-        )
-    })?;
+    let listener =
+        BoundSocket::new(address, false).and_then(BoundSocket::listen).map_err(|error| {
+            BackupError::configuration(
+                format!("cannot listen on {address}: {error}"),
+                "Set --metrics-address to a free port on this host.",
+            )
+        })?;
+    let listener = listener.tap_io(|stream| SocketOptions::Standard.apply(stream));
     let ca_expiry = ca_expiry::follow(reloader.subscribe());
     let pages = Router::new()
         .route("/metrics", get(move |status| metrics(status, *ca_expiry.borrow())))
@@ -43,22 +46,6 @@ pub async fn serve(
         }
     });
     Ok(())
-}
-
-/// As in etcd, a wildcard address stands for both families, or for IPv4 on a host without IPv6.
-async fn listen(mut address: SocketAddr) -> std::io::Result<TcpListener> {
-    if address.ip().is_unspecified() {
-        if let Ok(socket) = TcpSocket::new_v6()
-            && rustix::net::sockopt::set_ipv6_v6only(&socket, false).is_ok()
-        {
-            // As `TcpListener::bind` does. On Windows, the option would let another process take the port.
-            socket.set_reuseaddr(cfg!(unix))?;
-            socket.bind((Ipv6Addr::UNSPECIFIED, address.port()).into())?;
-            return socket.listen(128);
-        }
-        address.set_ip(Ipv4Addr::UNSPECIFIED.into());
-    }
-    TcpListener::bind(address).await
 }
 
 async fn metrics(
@@ -230,16 +217,6 @@ mod tests {
             ..Status::default()
         };
         assert!(problem(&updated(1)).is_none() && problem(&updated(61)).is_some());
-    }
-
-    #[tokio::test]
-    async fn a_wildcard_listens_on_both_families() {
-        let listener = listen((Ipv4Addr::UNSPECIFIED, 0).into()).await.expect("a free port");
-        let port = listener.local_addr().expect("an address").port();
-        let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
-        for ip in ["127.0.0.1"].into_iter().chain(has_ipv6.then_some("::1")) {
-            std::net::TcpStream::connect((ip, port)).expect(ip);
-        }
     }
 
     #[test]

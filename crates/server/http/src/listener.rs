@@ -1,12 +1,10 @@
 //! Binds and accepts on TCP and Unix sockets. Connections are served in `serve`.
 
+use quorate_host::{BoundSocket, SocketOptions};
 use quorate_tls::{Acceptor, Admitted, Peek, Socket};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
-
-/// The listen backlog, and the length of each serving thread's queue.
-pub(super) const ACCEPT_QUEUE: usize = 1024;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
 /// Where to listen.
 #[derive(Clone, Copy, Debug)]
@@ -21,7 +19,7 @@ pub enum Address<'a> {
 /// refused" from each other at once, instead of waiting for each other's response.
 #[derive(Debug)]
 pub enum Bound {
-    Tcp(TcpSocket),
+    Tcp(BoundSocket),
     /// A Unix socket listens as soon as it is bound.
     Unix(Listener),
 }
@@ -30,7 +28,7 @@ impl Bound {
     /// Fails if another process started listening on the address first.
     pub fn listen(self) -> io::Result<Listener> {
         match self {
-            Bound::Tcp(socket) => Ok(Listener::Tcp(socket.listen(ACCEPT_QUEUE as u32)?)),
+            Bound::Tcp(socket) => Ok(Listener::Tcp(socket.listen()?)),
             Bound::Unix(listener) => Ok(listener),
         }
     }
@@ -73,17 +71,7 @@ impl Listener {
         };
         let port = if port.is_empty() { Ok(0) } else { port.parse() };
         let port = port.map_err(|_| io::Error::other("invalid port"))?;
-        let (socket, ip) = match ip {
-            ip if ip.is_unspecified() => wildcard_socket(TcpSocket::new_v6())?,
-            ip @ IpAddr::V4(_) => (TcpSocket::new_v4()?, ip),
-            ip @ IpAddr::V6(_) => (TcpSocket::new_v6()?, ip),
-        };
-        let address = SocketAddr::new(ip, port);
-        // A member that restarts must not wait for the old connections' TIME_WAIT.
-        socket.set_reuseaddr(true)?;
-        socket.set_reuseport(reuse_port)?;
-        socket.bind(address)?;
-        Ok(Bound::Tcp(socket))
+        BoundSocket::new(SocketAddr::new(ip, port), reuse_port).map(Bound::Tcp)
     }
 
     /// Accepts a TCP or Unix connection, which the caller must pass to [`Incoming::admit`].
@@ -95,7 +83,7 @@ impl Listener {
         match self {
             Listener::Tcp(listener) => {
                 let (stream, _) = listener.accept().await?;
-                stream.set_nodelay(true)?;
+                SocketOptions::Standard.apply(&stream);
                 Ok(Connection::Tcp(stream))
             }
             Listener::Unix(listener, _) => Ok(Connection::Unix(listener.accept().await?.0)),
@@ -107,17 +95,6 @@ impl Listener {
 fn localhost() -> IpAddr {
     let found = quorate_host::lookup_host_blocking("localhost", 0).into_iter().flatten();
     found.map(|found| found.ip()).min_by_key(IpAddr::is_ipv6).unwrap_or(Ipv4Addr::LOCALHOST.into())
-}
-
-/// Makes `ipv6` accept IPv4 too, whatever `net.ipv6.bindv6only` says. A host without IPv6 gets an IPv4 socket. Also
-/// returns the address to bind.
-fn wildcard_socket(ipv6: io::Result<TcpSocket>) -> io::Result<(TcpSocket, IpAddr)> {
-    match ipv6 {
-        Ok(socket) if rustix::net::sockopt::set_ipv6_v6only(&socket, false).is_ok() => {
-            Ok((socket, Ipv6Addr::UNSPECIFIED.into()))
-        }
-        _ => Ok((TcpSocket::new_v4()?, Ipv4Addr::UNSPECIFIED.into())),
-    }
 }
 
 /// A wildcard socket reports an IPv4 client as `::ffff:a.b.c.d`, but certificates and logs use the plain address.
@@ -197,12 +174,5 @@ mod tests {
                 assert_eq!(seen_from(listener, ip).await, ip, "{host:?}");
             }
         }
-    }
-
-    #[tokio::test]
-    async fn a_host_without_ipv6_listens_on_ipv4() {
-        let (socket, ip) = wildcard_socket(Err(rustix::io::Errno::AFNOSUPPORT.into())).unwrap();
-        socket.bind(SocketAddr::new(ip, 0)).unwrap();
-        assert_eq!(seen_from(&socket.listen(1).unwrap(), "127.0.0.1").await, "127.0.0.1");
     }
 }

@@ -4,7 +4,7 @@
 //! time than a work-stealing runtime.
 
 use super::identity::CertificateName;
-use super::listener::{ACCEPT_QUEUE, Connection, ConnectionParts, Listener};
+use super::listener::{Connection, ConnectionParts, Listener};
 use super::protocols::Protocols;
 use super::service::{ClientService, Serves};
 use quorate_tls::{Acceptor, Admitted, Peek};
@@ -14,6 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+
+/// The length of each serving thread's queue of accepted connections.
+const ACCEPT_QUEUE: usize = 1024;
 
 /// Each serving thread always has a timer pending that is at most this far ahead. tokio wakes its own thread, at a cost
 /// of two syscalls, whenever a new timer is earlier than all others. Without the pending timer, that would happen for

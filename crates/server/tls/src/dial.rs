@@ -2,7 +2,7 @@
 
 use super::accept::Socket;
 use super::reload::TlsReloader;
-use quorate_host::{connect_any, describe_handshake_error, lookup_host_within};
+use quorate_host::{LOOKUP_TIMEOUT, connect_any, describe_handshake_error, lookup_host_within};
 use rustls::pki_types::ServerName;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,10 +10,6 @@ use std::time::Duration;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-
-/// Time limit for resolving a peer's name. It is independent of the connection timeout, which follows the election
-/// timeout: slow DNS must delay a connection, not prevent it.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
 pub enum DialError {

@@ -7,14 +7,15 @@ mod http;
 mod member_url;
 #[cfg(unix)]
 mod service_manager;
+mod socket;
 mod tcp;
 mod tls;
 mod urls;
 
 pub use blocking::block_on;
 pub use dns::{
-    Dns, Target, is_lookup_failure, lookup_address, lookup_host, lookup_host_blocking,
-    lookup_host_within,
+    Dns, LOOKUP_TIMEOUT, Target, is_lookup_failure, lookup_address, lookup_host,
+    lookup_host_blocking, lookup_host_within, lookup_timed_out,
 };
 pub use http::{BoxError, Duplex, HttpClient, HttpConnection, causes, find_cause, http_client};
 pub use member_url::{
@@ -23,7 +24,8 @@ pub use member_url::{
 };
 #[cfg(unix)]
 pub use service_manager::ServiceManager;
-pub use tcp::{connect, connect_any};
+pub use socket::{BoundSocket, SocketOptions};
+pub use tcp::{connect, connect_any, connect_any_with};
 pub use tls::{
     CertificateInfo, KeyError, Revoked, Role, ServerTrust, TrustedCas, Usage, certificates,
     check_certificate, describe_certificate_error, describe_handshake_error, key_pair,

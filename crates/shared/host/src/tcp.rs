@@ -5,10 +5,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::lookup_host_within;
+use crate::socket::{SocketOptions, socket_for};
 
 /// How long an attempt may be pending before the next address is tried too. Go waits as long before it tries the other family.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(300);
@@ -27,13 +28,24 @@ pub async fn connect_any(
     source: Option<IpAddr>,
     limit: Duration,
 ) -> io::Result<TcpStream> {
+    connect_any_with(addresses, source, limit, SocketOptions::Standard).await
+}
+
+/// Like [`connect_any`], with other options than the standard ones.
+pub async fn connect_any_with(
+    addresses: &[SocketAddr],
+    source: Option<IpAddr>,
+    limit: Duration,
+    options: SocketOptions,
+) -> io::Result<TcpStream> {
     let mut usable = addresses.to_vec();
     usable.retain(|to| source.is_none_or(|source| source.is_ipv4() == to.is_ipv4()));
     let (mut waiting, mut pending) = (usable.into_iter().enumerate(), FuturesUnordered::new());
     let mut first_error = io::Error::other("no address in the same family as the local address");
     loop {
         if let Some((n, to)) = waiting.next() {
-            pending.push(async move { (n, timeout(limit, connect_from(source, to)).await) });
+            pending
+                .push(async move { (n, timeout(limit, connect_from(source, to, options)).await) });
         }
         let finished = tokio::select! {
             finished = pending.next() => finished,
@@ -48,13 +60,19 @@ pub async fn connect_any(
     }
 }
 
-pub(crate) async fn connect_from(source: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
-    let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+pub(crate) async fn connect_from(
+    source: Option<IpAddr>,
+    to: SocketAddr,
+    options: SocketOptions,
+) -> io::Result<TcpStream> {
+    let socket = socket_for(to)?;
     if let Some(source) = source {
         socket.bind(SocketAddr::new(source, 0))?;
     }
-    socket.set_nodelay(true)?;
-    socket.connect(to).await
+    let stream = socket.connect(to).await?;
+    // Set any earlier, a user timeout would also limit the attempt to connect.
+    options.apply(&stream);
+    Ok(stream)
 }
 
 fn timed_out(limit: Duration) -> io::Error {
@@ -63,6 +81,8 @@ fn timed_out(limit: Duration) -> io::Error {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
+    use tokio::net::TcpSocket;
+
     use super::*;
 
     #[tokio::test]
@@ -73,7 +93,7 @@ mod tests {
         let [silent, _closed, open] = sockets;
         let _listeners = [silent.listen(0).unwrap(), open.listen(1).unwrap()];
         // With a full backlog, further attempts get no response.
-        let _queued = connect_from(None, addresses[0]).await.unwrap();
+        let _queued = TcpStream::connect(addresses[0]).await.unwrap();
         let connecting = connect_any(&addresses, None, Duration::MAX);
         let stream = timeout(Duration::from_secs(60), connecting).await.unwrap().unwrap();
         assert_eq!(stream.peer_addr().unwrap(), addresses[2]);

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use super::config::Config;
 use super::order::any_address_like;
+use crate::SocketOptions;
 use crate::tcp::connect_from;
 
 /// The largest response that needs no IP fragments.
@@ -87,7 +88,7 @@ async fn over_udp(server: SocketAddr, request: &Message) -> io::Result<Option<Me
 }
 
 async fn over_tcp(server: SocketAddr, request: &Message) -> io::Result<Message> {
-    let mut stream = connect_from(None, server).await?;
+    let mut stream = connect_from(None, server, SocketOptions::Standard).await?;
     let bytes = request.to_vec().map_err(io::Error::other)?;
     let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_be_bytes(), bytes.as_slice()].concat()).await?;

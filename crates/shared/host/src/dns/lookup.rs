@@ -10,6 +10,9 @@ use tokio::time::timeout;
 use super::hosts::literal;
 use super::resolver::{Dns, failed};
 
+/// The limit for the lookup before a connection. It is independent of the connection's timeout: slow DNS must delay a connection,
+/// not prevent it.
+pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// `getaddrinfo` cannot be cancelled, so without a limit a DNS outage would fill the blocking pool, which disk I/O also uses.
 static LIBRARY_THREADS: Semaphore = Semaphore::const_new(64);
 /// These configure glibc's resolver.
@@ -47,7 +50,12 @@ pub async fn lookup_host_within(
     limit: Duration,
 ) -> io::Result<Vec<SocketAddr>> {
     let found = timeout(limit, lookup_host(host, port)).await;
-    found.unwrap_or_else(|_| Err(failed(host, "no response from DNS")))
+    found.unwrap_or_else(|_| Err(lookup_timed_out(host)))
+}
+
+/// The error for a lookup that took longer than its caller could wait.
+pub fn lookup_timed_out(host: &str) -> io::Error {
+    failed(host, "no response from DNS")
 }
 
 /// [`lookup_host`] for synchronous code.

@@ -7,5 +7,8 @@ mod lookup;
 mod order;
 mod resolver;
 
-pub use lookup::{lookup_address, lookup_host, lookup_host_blocking, lookup_host_within};
+pub use lookup::{
+    LOOKUP_TIMEOUT, lookup_address, lookup_host, lookup_host_blocking, lookup_host_within,
+    lookup_timed_out,
+};
 pub use resolver::{Dns, Target, is_lookup_failure};
