@@ -95,6 +95,8 @@ pub fn error_text(error: &ClientError) -> String {
             Code::DeadlineExceeded => "context deadline exceeded".to_owned(),
             code => format!("rpc error: code = {code:?} desc = {}", status.message()),
         },
+        // Scripts match this text, so the cause is logged on a separate line.
+        ClientError::Timeout { .. } => "context deadline exceeded".to_owned(),
         other => other.message(),
     }
 }

@@ -332,7 +332,17 @@ impl Client {
     }
 
     fn timed_out(&self, last: Option<ClientError>) -> ClientError {
-        ClientError::Timeout { after: self.timeout.unwrap_or_default(), last: last.map(Box::new) }
+        let after = self.timeout.unwrap_or_default();
+        match last {
+            Some(last) => ClientError::Timeout { after, last: Some(Box::new(last)) },
+            None => self.timeout_error(after),
+        }
+    }
+
+    /// The error for an operation that the caller has given up `after` this long. It names a lookup that is still pending.
+    pub fn timeout_error(&self, after: Duration) -> ClientError {
+        let lookup = self.pool.slow_lookup(after);
+        ClientError::Timeout { after, last: lookup.map(Box::new) }
     }
 
     pub(crate) fn grpc(&self, channel: Channel) -> Grpc<Channel> {

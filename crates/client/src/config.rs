@@ -18,14 +18,16 @@ pub const RECEIVE_LIMIT_BYTES: usize = i32::MAX as usize;
 pub struct Config {
     /// Where to connect: `host:port`, `http://…`, `https://…`, `unix://path`, `unixs://path`.
     pub endpoints: Vec<String>,
-    /// Timeout of one connection attempt, including the TLS handshake.
+    /// Timeout of one connection attempt, including the TLS handshake. The name lookup before it may
+    /// take as long as the request can wait.
     pub dial_timeout: Duration,
     /// Timeout of one unary RPC, including retries. `None` disables it.
     pub request_timeout: Option<Duration>,
     /// Interval between pings on an active connection. Values below 10 s are raised to 10 s, as in
     /// Go's library, because etcd disconnects clients that ping more than once per 5 s.
     pub keepalive_time: Duration,
-    /// How long to wait for a ping response before closing the connection.
+    /// How long to wait for a ping response before closing the connection. On Linux, this also
+    /// limits how long sent data may stay unacknowledged.
     pub keepalive_timeout: Duration,
     /// Credentials for a cluster with authentication enabled.
     pub credentials: Option<Credentials>,

@@ -1,18 +1,21 @@
-//! Opens TCP and Unix socket connections, with or without TLS, within the dial timeout.
+//! Opens TCP and Unix socket connections, with or without TLS, within the dial timeout. As with etcd's client, a slow name lookup
+//! may use all of a request's time.
 //!
 //! A [`DialError`] tells the retry logic that a request was never sent.
 
 use crate::config::Config;
 use crate::endpoint::{Endpoint, Target};
 use crate::error::Result;
+use crate::lookup::Lookup;
 use crate::obstacle::{self, Obstacle};
 use crate::preface::{self, Opened};
 use crate::relay::{self, Duplex};
 use crate::tls::Reloader;
 use hyper_util::rt::TokioIo;
-use quorate_host::describe_handshake_error;
+use quorate_host::{SocketOptions, connect_any_with, describe_handshake_error, lookup_host_within};
 use rustls::pki_types::ServerName;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -65,6 +68,10 @@ pub(crate) fn dial_cause(error: &(dyn std::error::Error + 'static)) -> Option<Di
 pub(crate) struct Dialer {
     endpoint: Arc<Endpoint>,
     timeout: Duration,
+    options: SocketOptions,
+    pub(crate) lookup: Lookup,
+    /// Whether `timeout` includes the name lookup.
+    is_lookup_timed: bool,
     tls: Option<(Arc<Reloader>, ServerName<'static>)>,
     /// Shared by all clones.
     is_reconnect_forbidden: Arc<AtomicBool>,
@@ -83,12 +90,24 @@ impl Dialer {
         } else {
             None
         };
+        let options = match alpn {
+            b"h2" => SocketOptions::GrpcClient { ping_timeout: config.keepalive_timeout },
+            _ => SocketOptions::Standard,
+        };
         Ok(Dialer {
             endpoint: Arc::new(endpoint.clone()),
             timeout: config.dial_timeout,
+            options,
+            lookup: Lookup::default(),
+            is_lookup_timed: false,
             tls,
             is_reconnect_forbidden: Arc::default(),
         })
+    }
+
+    /// Counts the name lookup towards the dial timeout, for a caller that has no other limit.
+    pub(crate) fn with_timed_lookup(self) -> Self {
+        Dialer { is_lookup_timed: true, ..self }
     }
 
     /// Makes every later [`Dialer::dial`] fail, so that the current connection is the last one.
@@ -113,14 +132,19 @@ impl Dialer {
             cause: format!("connection timed out after {:?}", self.timeout),
             obstacle,
         };
-        let start = Instant::now();
-        let connection = Box::pin(self.open()).await.map_err(|error| match error.kind() {
+        let failed = |error: io::Error| match error.kind() {
             io::ErrorKind::TimedOut => timed_out(Obstacle::NoConnection),
             _ => DialError { cause: error.to_string(), obstacle: obstacle::of_io(&error) },
-        })?;
+        };
+        let before_lookup = Instant::now();
+        let addresses = Box::pin(self.addresses()).await.map_err(failed)?;
+        let start = if self.is_lookup_timed { before_lookup } else { Instant::now() };
+        let rest = || self.timeout.saturating_sub(start.elapsed());
+        let opened = timeout(rest(), Box::pin(self.open(&addresses))).await;
+        let connection = opened.map_err(|_| timed_out(Obstacle::NoConnection))?.map_err(failed)?;
         let Some((tls, name)) = &self.tls else { return Ok((connection, None)) };
         let handshake = TlsConnector::from(tls.current()).connect(name.clone(), connection);
-        let stream = timeout(self.timeout.saturating_sub(start.elapsed()), handshake)
+        let stream = timeout(rest(), handshake)
             .await
             .map_err(|_| timed_out(Obstacle::NoAnswer))?
             .map_err(|error| DialError::of_handshake(&error))?;
@@ -129,13 +153,25 @@ impl Dialer {
         Ok((Box::new(stream), expiry))
     }
 
-    async fn open(&self) -> io::Result<Connection> {
-        match &self.endpoint.target {
-            Target::Tcp { host, port } => relay::connect_within(host, *port, self.timeout).await,
-            #[cfg(unix)]
-            Target::Unix(path) => {
-                Ok(Box::new(timeout(self.timeout, tokio::net::UnixStream::connect(path)).await??))
+    /// Empty if the connection needs no lookup.
+    async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
+        match self.endpoint.name_to_resolve() {
+            Some((host, port)) if self.is_lookup_timed => {
+                lookup_host_within(host, port, self.timeout).await
             }
+            Some((host, port)) => self.lookup.run(host, port).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    async fn open(&self, addresses: &[SocketAddr]) -> io::Result<Connection> {
+        match &self.endpoint.target {
+            Target::Tcp { host, port } if relay::is_in_use() => relay::connect(host, *port).await,
+            Target::Tcp { .. } => {
+                Ok(Box::new(connect_any_with(addresses, None, self.timeout, self.options).await?))
+            }
+            #[cfg(unix)]
+            Target::Unix(path) => Ok(Box::new(tokio::net::UnixStream::connect(path).await?)),
             #[cfg(windows)]
             Target::Unix(_) => {
                 Err(io::Error::other("Unix sockets are not supported on Windows: use http://"))

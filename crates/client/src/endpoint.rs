@@ -37,6 +37,14 @@ pub(crate) enum Target {
 }
 
 impl Endpoint {
+    /// The host and port that this process must look up before it can connect.
+    pub(crate) fn name_to_resolve(&self) -> Option<(&str, u16)> {
+        match &self.target {
+            Target::Tcp { host, port } if !crate::relay::is_in_use() => Some((host, *port)),
+            _ => None,
+        }
+    }
+
     /// Parses an endpoint. If it has no scheme, `config` determines whether it uses TLS.
     pub fn parse(text: &str, config: &Config) -> Result<Endpoint> {
         // A pasted URL may contain credentials. etcd's clients ignore them, and they must never

@@ -34,12 +34,12 @@ pub enum ClientError {
         /// Whether the request was certainly not sent, because the connection was already closed.
         unsent: bool,
     },
-    /// The request timed out.
-    #[error("context deadline exceeded")]
+    /// The request timed out. If a name lookup is the reason, the message ends with its error.
+    #[error("context deadline exceeded{}", lookup_suffix(.last.as_deref()))]
     Timeout {
         /// The timeout.
         after: Duration,
-        /// The error of the last completed attempt, if any.
+        /// The error of the last completed attempt, or of a pending lookup, if any.
         last: Option<Box<ClientError>>,
     },
     /// A watch cannot continue, because the revision it needs was compacted.
@@ -183,6 +183,15 @@ impl ClientError {
         };
         ClientError::Server { endpoint: endpoint.to_owned(), status: Box::new(status), unsent }
     }
+}
+
+fn lookup_suffix(last: Option<&ClientError>) -> String {
+    let cause = match last {
+        Some(ClientError::Connect { cause, .. }) => cause,
+        Some(ClientError::Server { status, .. }) => status.message(),
+        _ => "",
+    };
+    if quorate_host::is_lookup_failure(cause) { format!(": {cause}") } else { String::new() }
 }
 
 /// The cause of a broken connection, which tonic reports as a status with code Unknown.

@@ -6,6 +6,8 @@ use crate::config::Config;
 use crate::dial::{DialError, Dialer};
 use crate::endpoint::Endpoint;
 use crate::error::{ClientError, Result};
+use crate::lookup::Lookup;
+use crate::obstacle::Obstacle;
 use bytes::Bytes;
 use flate2::read::GzDecoder;
 use http::header::{
@@ -61,6 +63,7 @@ pub async fn http_get(
 pub struct HttpEndpoint {
     endpoint: Endpoint,
     client: HttpClient,
+    lookup: Lookup,
     /// Locked during a request, so that all share one connection, and reach the same member behind a balancer.
     is_connected: Mutex<bool>,
 }
@@ -82,8 +85,9 @@ impl HttpEndpoint {
     pub fn new(config: &Config, endpoint: &str) -> Result<Self> {
         let endpoint = Endpoint::parse(endpoint, config)?;
         let dialer = Dialer::new(&endpoint, config, b"http/1.1")?;
+        let lookup = dialer.lookup.clone();
         let client = http_client(move |_| connect(dialer.clone()));
-        Ok(Self { endpoint, client, is_connected: Mutex::new(false) })
+        Ok(Self { endpoint, client, lookup, is_connected: Mutex::new(false) })
     }
 
     /// Fetches `path` (with its leading slash) within `timeout`. Any HTTP status counts as success.
@@ -154,10 +158,17 @@ impl HttpEndpoint {
                 }
             }
         };
-        match tokio::time::timeout(timeout, fetch).await {
-            Ok(response) => response,
-            Err(_) => Err(self.failed(path, format!("no response within {timeout:?}"), true)),
+        // Dropping the request would end its lookup before that can be blamed.
+        let mut fetch = std::pin::pin!(fetch);
+        if let Ok(response) = tokio::time::timeout(timeout, &mut fetch).await {
+            return response;
         }
+        Err(match self.lookup.blame(self.endpoint.host(), timeout) {
+            Some(cause) => {
+                DialError { cause, obstacle: Obstacle::NoConnection }.at(&self.endpoint.text)
+            }
+            None => self.failed(path, format!("no response within {timeout:?}"), true),
+        })
     }
 
     fn failed(&self, path: &str, cause: String, timed_out: bool) -> ClientError {

@@ -30,6 +30,7 @@ mod kv;
 mod lease;
 mod liveness;
 mod lock;
+mod lookup;
 mod maintenance;
 mod member;
 mod obstacle;

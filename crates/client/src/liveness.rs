@@ -108,17 +108,37 @@ impl Client {
             let codec = ProstCodec::<pb::StatusRequest, pb::StatusResponse>::default();
             grpc.unary(tonic::Request::new(pb::StatusRequest {}), path, codec).await
         };
-        match tokio::time::timeout(limit, request).await {
-            Ok(Ok(status)) if status.get_ref().is_learner => {
+        let response = tokio::select! {
+            biased;
+            response = request => response,
+            () = Box::pin(self.until_overdue(subchannel, limit)) => return Probe::Hangs,
+        };
+        match response {
+            Ok(status) if status.get_ref().is_learner => {
                 subchannel.liveness.mark_learner();
                 Probe::Learner
             }
-            Ok(Ok(_)) => {
+            Ok(_) => {
                 subchannel.liveness.mark_alive();
                 Probe::Alive
             }
-            Ok(Err(_)) => Probe::Alive,
-            Err(_) => Probe::Hangs,
+            Err(_) => Probe::Alive,
+        }
+    }
+
+    /// Resolves when the member has had `limit` to respond, not counting the lookup of its name. A slow lookup is abandoned only for a
+    /// name that resolves sooner. If DNS is slow for all of them, moving on would start the wait again.
+    async fn until_overdue(&self, subchannel: &Subchannel, limit: Duration) {
+        let overdue = async {
+            tokio::time::sleep(limit).await;
+            if subchannel.lookup.is_pending() {
+                self.pool.until_another_resolves(&subchannel.endpoint).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = subchannel.lookup.until_next_end() => tokio::time::sleep(limit).await,
+            () = overdue => {}
         }
     }
 }

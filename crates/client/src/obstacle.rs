@@ -113,7 +113,7 @@ pub async fn knock(config: &Config, endpoint: &str, limit: Duration) -> Result<(
 pub async fn try_connect(config: &Config, endpoint: &str, limit: Duration) -> crate::Result<()> {
     let config = Config { dial_timeout: limit, ..config.clone() };
     let endpoint = Endpoint::parse(endpoint, &config)?;
-    let dialer = Dialer::new(&endpoint, &config, b"h2")?;
+    let dialer = Dialer::new(&endpoint, &config, b"h2")?.with_timed_lookup();
     dialer.dial().await.map(drop).map_err(|error| error.at(&endpoint.text))
 }
 
@@ -122,7 +122,7 @@ pub async fn try_connect(config: &Config, endpoint: &str, limit: Duration) -> cr
 pub async fn diagnose(config: &Config, endpoint: &str, limit: Duration) -> Option<Obstacle> {
     let config = Config { dial_timeout: limit, ..config.clone() };
     let parsed = Endpoint::parse(endpoint, &config).ok()?;
-    let dialer = Dialer::new(&parsed, &config, b"h2").ok()?;
+    let dialer = Dialer::new(&parsed, &config, b"h2").ok()?.with_timed_lookup();
     match dialer.dial().await {
         Err(error) if error.obstacle == Obstacle::OurCertificateRefused => {
             return Some(client_certificate_failure(config.tls.as_ref()));

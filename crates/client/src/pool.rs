@@ -8,6 +8,9 @@ use crate::dial::Dialer;
 use crate::endpoint::Endpoint;
 use crate::error::{ClientError, Result};
 use crate::liveness::Liveness;
+use crate::lookup::{Lookup, cause_of_timeout};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,6 +30,7 @@ pub(crate) struct Subchannel {
     pub(crate) endpoint: Endpoint,
     pub(crate) channel: Channel,
     pub(crate) liveness: Arc<Liveness>,
+    pub(crate) lookup: Lookup,
 }
 
 pub(crate) struct Pool {
@@ -75,6 +79,28 @@ impl Pool {
         self.subchannels.iter().find(|subchannel| subchannel.endpoint.text == text)
     }
 
+    /// The current endpoint's lookup as an error, if it is to blame for a request that has reached its `timeout`.
+    pub(crate) fn slow_lookup(&self, timeout: Duration) -> Option<ClientError> {
+        let Subchannel { endpoint, lookup, .. } = self.current().1;
+        Some(cause_of_timeout(&endpoint.text, lookup.blame(endpoint.host(), timeout)?))
+    }
+
+    /// Resolves once the address of an endpoint other than `slow` is known.
+    pub(crate) async fn until_another_resolves(&self, slow: &Endpoint) {
+        let endpoints = self.subchannels.iter().map(|subchannel| &subchannel.endpoint);
+        let mut lookups = FuturesUnordered::new();
+        for endpoint in endpoints.filter(|endpoint| endpoint.host() != slow.host()) {
+            let Some((host, port)) = endpoint.name_to_resolve() else { return };
+            lookups.push(quorate_host::lookup_host(host, port));
+        }
+        while let Some(found) = lookups.next().await {
+            if found.is_ok() {
+                return;
+            }
+        }
+        std::future::pending::<()>().await;
+    }
+
     /// The endpoints as written.
     pub(crate) fn endpoints(&self) -> impl Iterator<Item = &str> {
         self.subchannels.iter().map(|subchannel| subchannel.endpoint.text.as_str())
@@ -100,6 +126,7 @@ pub(crate) fn subchannel_with(
     // The dialer handles TLS, so tonic is given `http`. The origin carries the real scheme.
     let origin: http::Uri =
         format!("{}://{authority}", endpoint.scheme()).parse().map_err(|e| bad(&e))?;
+    let lookup = dialer.lookup.clone();
     let channel = Channel::from_shared(format!("http://{authority}"))
         .map_err(|e| bad(&e))?
         .origin(origin)
@@ -108,7 +135,7 @@ pub(crate) fn subchannel_with(
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .connect_with_connector_lazy(dialer);
-    Ok(Subchannel { endpoint, channel, liveness: Arc::default() })
+    Ok(Subchannel { endpoint, channel, liveness: Arc::default(), lookup })
 }
 
 #[cfg(test)]

@@ -42,6 +42,11 @@ pub async fn connect_within(host: &str, port: u16, limit: Duration) -> io::Resul
     Ok(Box::new(quorate_host::connect(host, port, limit).await?))
 }
 
+/// Whether connections go through a relay, which then looks up the names.
+pub(crate) fn is_in_use() -> bool {
+    cfg!(unix) && std::env::var_os(VARIABLE).is_some()
+}
+
 /// Reads a certificate or key, from the relay if it has the file.
 ///
 /// # Errors

@@ -89,9 +89,10 @@ fn connect(service: &DiscoveryService) -> Result<Vec<Channel>> {
         let MemberUrl { scheme, address, .. } = MemberUrl::new(text);
         let url = format!("{}://{address}", scheme.unwrap_or(default_scheme).to_lowercase());
         let (dialer, limit) = (dialer(service, &url)?, service.dial_timeout);
+        let ping_timeout = service.keepalive_timeout;
         let connect = tower::service_fn(move |_: Uri| {
             let (dialer, url) = (dialer.clone(), url.clone());
-            async move { dialer.dial(&url, limit).await.map(TokioIo::new) }
+            async move { dialer.dial(&url, limit, ping_timeout).await.map(TokioIo::new) }
         });
         // The scheme is http because the connector adds TLS itself.
         let endpoint = Endpoint::from_shared(format!("http://{address}"))

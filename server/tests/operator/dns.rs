@@ -81,6 +81,14 @@ impl Network {
         members
     }
 
+    /// Runs a tool with this DNS server, and returns whether it succeeded, and its standard error.
+    fn run(&self, tool: &Path, line: &str) -> (bool, String) {
+        let mut command = Command::new("unshare");
+        command.args(self.dns.arguments(tool)).args(line.split(' ')).current_dir(&self.dir);
+        let output = command.output().unwrap();
+        (output.status.success(), String::from_utf8(output.stderr).unwrap())
+    }
+
     async fn wait_for_write(&self, n: usize) {
         let caller = Caller::to(&self.client_url(n)).await;
         until("a successful write", POLLING, async || caller.put("k", "v").await).await;
@@ -168,6 +176,61 @@ fn doctor_reports_a_name_that_fails_while_its_member_serves() {
         ]);
         let report = String::from_utf8(doctor.output().unwrap().stdout).unwrap();
         assert_eq!(report.contains("host name does not resolve"), is_reported, "{report}");
+    }
+}
+
+/// The dial timeout neither restarts a lookup, nor makes the client go from one slow name to the next.
+#[test]
+fn a_slow_lookup_may_outlast_the_dial_timeout() {
+    let network = Network::new(programs::server());
+    let address = network.client_url(0);
+    let member =
+        Member::at(programs::server(), network.dir.path(), "m0", &address, &network.by_address(0));
+    let _member = member.single_node().started();
+    let names =
+        ["a", "b", "c"].map(|name| address.replace("127.0.0.1", &format!("{name}.quorate.test")));
+    let succeeds = |tool: &Path, line: String| {
+        let (is_success, errors) = network.run(tool, &line);
+        assert!(is_success, "{line}: {errors}");
+    };
+    network.dns.set_delay(Duration::from_millis(1200));
+    let one = format!("--endpoints={}", names[0]);
+    succeeds(programs::ctl(), format!("{one} --dial-timeout=1s --command-timeout=60s put k v"));
+    succeeds(
+        programs::agent(),
+        format!(
+            "backup now {one} --dial-timeout=1 --store={}",
+            network.dir.path().join("store").display()
+        ),
+    );
+    // Giving each of the first two names 3 s would leave too little for the third.
+    network.dns.set_delay(Duration::from_millis(4200));
+    let all = format!("--endpoints={} --dial-timeout=3s --command-timeout=10s", names.join(","));
+    succeeds(programs::ctl(), format!("{all} put k v"));
+}
+
+#[test]
+fn a_timeout_names_the_pending_lookup() {
+    let network = Network::new(programs::server());
+    network.dns.set_delay(TIMEOUT);
+    let one = "--endpoints=a.quorate.test:2379";
+    let two = format!("{one},b.quorate.test:2379");
+    let mut lines = Vec::new();
+    for (endpoints, command) in
+        [(one, "get k"), (&two, "put k v"), (one, "lease keep-alive --once 1")]
+    {
+        lines.push((programs::ctl(), format!("{endpoints} --command-timeout=1s {command}")));
+    }
+    let store = network.dir.path().join("store");
+    lines.push((programs::agent(), format!("backup now {one} --store={}", store.display())));
+    for (tool, line) in lines {
+        let (is_success, errors) = network.run(tool, &line);
+        assert!(
+            !is_success && errors.contains("lookup ") && errors.contains(".quorate.test"),
+            "{line}: {errors}"
+        );
+        let has_etcdctls_text = errors.contains("Error: context deadline exceeded\n");
+        assert!(has_etcdctls_text || tool == programs::agent(), "{line}: {errors}");
     }
 }
 

@@ -25,6 +25,7 @@ mod rolling;
 mod safeguards;
 mod serving_threads;
 mod slow_log;
+mod socket_options;
 mod spellings;
 mod tls_files;
 mod upgrade;

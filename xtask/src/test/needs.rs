@@ -124,7 +124,7 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ("server/listeners", &["conformance::"], &[Need::Client(Client::H2spec)]),
     ("server/operator", &["bootstrap::discovery_through_dns", "dns::"], &[Need::Root]),
     ("server/operator", &["ipv6::"], &[Need::Root, Need::S3Server]),
-    ("server/operator", &["resolvers::", "spellings::"], &[Need::Root]),
+    ("server/operator", &["resolvers::", "socket_options::", "spellings::"], &[Need::Root]),
     ("server/operator", &["serving_threads::a_hung_disk"], &[STRACE, Need::Root]),
     ("server/operator", &["upgrade::a_cluster_upgrades"], &[Need::ReleasedServer]),
     ("server/takeover", &["interrupted::a_full_disk"], &[Need::Root]),

@@ -4,7 +4,10 @@ use super::accept::Socket;
 use super::error::TlsError;
 use super::material::{Files, read_files};
 use super::options::Pair;
-use quorate_host::{MemberUrl, ServerTrust, connect, describe_handshake_error};
+use quorate_host::{
+    LOOKUP_TIMEOUT, MemberUrl, ServerTrust, SocketOptions, connect_any_with,
+    describe_handshake_error, lookup_host_within,
+};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use std::io;
@@ -29,15 +32,24 @@ impl DiscoveryDialer {
         Ok(DiscoveryDialer { config: Arc::new(config) })
     }
 
-    /// Connects for HTTP/2, with TLS if the scheme is `https`.
-    pub async fn dial(&self, url: &str, limit: Duration) -> io::Result<Socket> {
+    /// Connects for HTTP/2, with TLS if the scheme is `https`. `limit` does not include the name lookup.
+    pub async fn dial(
+        &self,
+        url: &str,
+        limit: Duration,
+        ping_timeout: Duration,
+    ) -> io::Result<Socket> {
         let MemberUrl { scheme, host, port, .. } = MemberUrl::new(url);
-        if scheme != Some("https") {
-            return Ok(Box::new(connect(host, port.unwrap_or(80), limit).await?));
+        let is_tls = scheme == Some("https");
+        let port = port.unwrap_or(if is_tls { 443 } else { 80 });
+        let addresses = lookup_host_within(host, port, LOOKUP_TIMEOUT).await?;
+        let options = SocketOptions::GrpcClient { ping_timeout };
+        let stream = connect_any_with(&addresses, None, limit, options).await?;
+        if !is_tls {
+            return Ok(Box::new(stream));
         }
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
         let name = name.map_err(io::Error::other)?;
-        let stream = connect(host, port.unwrap_or(443), limit).await?;
         let handshake = TlsConnector::from(self.config.clone()).connect(name, stream);
         let stream = timeout(limit, handshake).await?;
         Ok(Box::new(stream.map_err(|error| io::Error::other(describe_handshake_error(&error)))?))

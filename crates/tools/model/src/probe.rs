@@ -243,8 +243,15 @@ impl Probe {
         Ok(ProbeResponse::Metrics(Box::new(scrape)))
     }
 
-    /// Classifies a timeout by checking whether the host accepts connections.
+    /// Classifies a timeout by checking whether the lookup is still pending, and else whether the host accepts connections.
     async fn classify_timeout(&self, kind: ProbeKind) -> ProbeError {
+        if kind == ProbeKind::Status
+            && let Ok(client) = &*self.client.borrow()
+            && let ClientError::Timeout { last: Some(lookup), .. } =
+                client.timeout_error(self.timeout)
+        {
+            return ProbeError { failure: Failure::NoConnection, reason: reason(&lookup) };
+        }
         let silence = format!("no response within {:.1} s", self.timeout.as_secs_f64());
         let connect = |limit| try_connect(&self.config, &self.endpoint, limit);
         let connected = match kind {
