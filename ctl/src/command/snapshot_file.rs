@@ -13,7 +13,10 @@ use quorate_etcd_files::datadir::{
 };
 use quorate_etcd_files::rescue::Findings;
 use quorate_etcd_files::snapfile::SnapshotFile;
-use quorate_storage::{EngineError, Exported, StoppedError, StoppedMember, StorageError};
+use quorate_storage::{
+    EngineError, Exported, StoppedError, StoppedMember, StorageError, TemporaryExport,
+    data_dir_of_database,
+};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -45,7 +48,7 @@ pub enum Action {
 
 #[derive(clap::Args, Debug)]
 pub struct RestoreArgs {
-    /// Snapshot file to restore
+    /// Snapshot file to restore, or a stopped member's member/snap/db
     #[arg(value_name = "FILE")]
     file: Vec<OsString>,
     /// Data directory to create [default: NAME.etcd]
@@ -127,7 +130,7 @@ pub fn run(action: Action, context: &OfflineContext) -> Outcome {
             let status = opened.file.status().map_err(files_failure)?;
             context.printer.print(&Output::SnapshotStatus(status))
         }
-        Action::Restore(args) => run_restore(args),
+        Action::Restore(args) => run_restore(args, context),
         Action::Export(args) => run_export(&args, context),
     }
 }
@@ -144,7 +147,8 @@ pub fn run_hash(args: HashArgs, context: &OfflineContext) -> Outcome {
 }
 
 fn run_export(args: &ExportArgs, context: &OfflineContext) -> Outcome {
-    let member = StoppedMember::new(&args.data_dir, args.wal_dir.as_deref(), context.lock_timeout);
+    let data_dir = data_dir_of_database(&args.data_dir).unwrap_or_else(|| args.data_dir.clone());
+    let member = StoppedMember::new(&data_dir, args.wal_dir.as_deref(), context.lock_timeout);
     let policy = if args.with_tail { TailPolicy::KeepTail } else { TailPolicy::CommittedOnly };
     let exported = export_or_salvage(&member, policy, args)?;
     warn_of_lost_entries(&exported);
@@ -215,7 +219,7 @@ fn warn_of_damage(findings: &Findings) {
     }
 }
 
-fn run_restore(args: RestoreArgs) -> Outcome {
+fn run_restore(args: RestoreArgs, context: &OfflineContext) -> Outcome {
     let [file] = args.file.as_slice() else {
         return Err(Failure::bad_args("snapshot restore requires exactly one argument"));
     };
@@ -245,14 +249,16 @@ fn run_restore(args: RestoreArgs) -> Outcome {
     };
     let shown = data_dir.display().to_string();
     log("info", "restoring snapshot", &[("path", &text(file)), ("data-dir", &shown)]);
-    let size = Path::new(file).metadata().map(|metadata| metadata.len()).map_err(|error| {
+    let export = export_in_place_of(Path::new(file), context)?;
+    let source = export.as_ref().map_or(Path::new(file), |export| &export.file);
+    let size = source.metadata().map(|metadata| metadata.len()).map_err(|error| {
         Failure::new(exit::ERROR, format!("open {}: {}", text(file), crate::go::io_text(&error)))
     })?;
     // The restore builds its database here. It grows to at most the size of the input.
     let growing = options.data_dir.root().join(UNFINISHED).join("snap").join("db");
     let restored = show_growth("restoring", &growing, size, || match args.for_etcd {
-        Some(release) => restore_for(Path::new(file), &options, release),
-        None => restore(Path::new(file), &options),
+        Some(release) => restore_for(source, &options, release),
+        None => restore(source, &options),
     });
     let restored = restored.map_err(files_failure)?;
     // Scripts wait for these etcdutl log messages.
@@ -272,27 +278,48 @@ fn run_restore(args: RestoreArgs) -> Outcome {
     Ok(())
 }
 
+/// If `path` is the `member/snap/db` of a Quorate member, which has no such file, exports that member.
+fn export_in_place_of(path: &Path, context: &OfflineContext) -> Outcome<Option<TemporaryExport>> {
+    let Some(data_dir) = data_dir_of_database(path) else { return Ok(None) };
+    let member = StoppedMember::new(&data_dir, None, context.lock_timeout);
+    let export = member.export_temporarily().map_err(|error| {
+        let hint = if error.is_in_use() {
+            "`snapshot save FILE` takes a snapshot of a running member".to_owned()
+        } else {
+            let shown = data_dir.display();
+            format!("this is a Quorate data directory. `snapshot export {shown} FILE` reads it, and has --wal-dir and --skip-damaged")
+        };
+        Failure { hint, ..stopped_failure(error) }
+    })?;
+    warn_of_lost_entries(&export.exported);
+    if export.exported.tail > 0 {
+        let text = "skipped the last log entries, which may hold acknowledged writes; `snapshot export --with-tail` includes them";
+        log("warn", text, &[("entries", &export.exported.tail.to_string())]);
+    }
+    Ok(Some(export))
+}
+
 /// A snapshot or database file, locked against writers. A data directory is first exported to a
 /// temporary file.
 struct LockedSnapshot {
     file: SnapshotFile,
     _lock: FileLock,
-    _export: Option<tempfile::TempDir>,
+    _export: Option<TemporaryExport>,
 }
 
 impl LockedSnapshot {
     fn open(path: &Path, context: &OfflineContext) -> Outcome<LockedSnapshot> {
-        if path.is_dir() {
-            let dir = tempfile::Builder::new().prefix("quorate-export-").tempdir();
-            let dir = dir.map_err(|error| Failure::new(exit::IO, error.to_string()))?;
-            let state = dir.path().join("state.db");
+        let export = if path.is_dir() {
             let stopped = StoppedMember::new(path, None, context.lock_timeout);
-            let exported = stopped.export(TailPolicy::CommittedOnly, &state);
-            warn_of_lost_entries(&exported.map_err(stopped_failure)?);
-            let opened = LockedSnapshot::open_file(&state, context.lock_timeout)?;
-            return Ok(LockedSnapshot { _export: Some(dir), ..opened });
-        }
-        LockedSnapshot::open_file(path, context.lock_timeout)
+            let export = stopped.export_temporarily().map_err(stopped_failure)?;
+            warn_of_lost_entries(&export.exported);
+            Some(export)
+        } else {
+            export_in_place_of(path, context)?
+        };
+        let file = export.as_ref().map_or(path, |export| &export.file);
+        let opened = LockedSnapshot::open_file(file, context.lock_timeout)?;
+        Ok(LockedSnapshot { _export: export, ..opened })
     }
 
     fn open_file(path: &Path, lock_timeout: Option<Duration>) -> Outcome<LockedSnapshot> {

@@ -57,6 +57,47 @@ fn a_killed_etcd_member_is_exported_completely() {
     hash_survives(Cluster::launch(&program, directory.path(), 1, &[]), directory.path());
 }
 
+/// Scripts written for etcd name `member/snap/db`, which a Quorate member does not have.
+#[test]
+fn the_path_of_etcds_database_stands_for_a_quorate_member() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
+    let mut cluster = start(directory.path(), 1);
+    let url = cluster.client_urls()[0].clone();
+    write(&url, 0, 3);
+    let hash = live_hash(&url);
+    let database = path("m1/member/snap/db");
+    let run = |program: &Path, arguments: &[&str]| {
+        let output = Command::new(program).args(arguments).output().unwrap();
+        (output.status.success(), String::from_utf8(output.stderr).unwrap())
+    };
+    let restore = ["restore", &database, "--data-dir", &path("by-server")];
+    let (is_success, errors) = run(programs::server(), &restore);
+    assert!(!is_success && errors.contains("stop it"), "{errors}");
+    cluster.members[0].process.stop(LIMIT).unwrap();
+
+    assert_eq!(json(&["hashkv", &database])["hash"], hash);
+    assert_eq!(json(&["snapshot", "status", &database])["revision"], 4);
+    assert!(ctl_ok(&["du", "--file", &database]).contains("key"));
+    ctl_ok(&["snapshot", "export", &database, &path("saved.db")]);
+    ctl_ok(&["snapshot", "restore", &database, "--skip-hash-check", "--data-dir", &path("by-ctl")]);
+    let (is_success, errors) = run(programs::server(), &restore);
+    assert!(is_success, "{errors}");
+    for file in ["saved.db", "by-ctl/member/snap/db", "by-server/member/snap/db"] {
+        assert_eq!(json(&["hashkv", &path(file)])["hash"], hash, "{file}");
+    }
+    let (is_success, errors) = run(programs::agent(), &["verify", "--from-file", &database]);
+    assert!(!is_success && errors.contains("snapshot export"), "{errors}");
+
+    // A snapshot that someone has copied there stands for itself.
+    cluster.members[0].process.start_and_wait(LIMIT).unwrap();
+    write(&url, 3, 1);
+    cluster.members[0].process.stop(LIMIT).unwrap();
+    assert_ne!(json(&["hashkv", &database])["hash"], hash);
+    std::fs::copy(path("saved.db"), &database).unwrap();
+    assert_eq!(json(&["hashkv", &database])["hash"], hash);
+}
+
 /// An export of a Quorate member restores into every etcd release with the same hash, using etcdutl
 /// or `--for-etcd`.
 #[test]

@@ -6,10 +6,8 @@
 use super::error::{Context as _, REPLACE_MEMBER, Result, refuse};
 use super::migration::ORIGIN;
 use crate::raft::StateSide;
-use crate::storage::AppliedMark;
-use quorate_etcd_files::bbolt::Database;
+use crate::storage::{AppliedMark, may_hold_keys};
 use quorate_etcd_files::disk::{Disk, OsDisk};
-use quorate_etcd_files::rows::bucket;
 use quorate_etcd_files::wal::{Reader, Replay};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -52,12 +50,7 @@ pub(super) fn reject_missing_wal(wal_dir: &Path, snap_dir: &Path) -> Result<()> 
 /// Rejects `member/snap/db` next to Quorate's database. Ignoring it would serve old data after an attempted restore.
 pub(super) fn reject_copied_snapshot(snap_dir: &Path) -> Result<()> {
     let path = snap_dir.join("db");
-    // etcd and its tools create a database without keys when they are pointed at Quorate's directory.
-    let has_keys = || -> quorate_etcd_files::Result<bool> {
-        let Some(keys) = Database::open(&path)?.bucket(bucket::KEY)? else { return Ok(false) };
-        Ok(keys.first()?.is_some())
-    };
-    if path.metadata().is_ok_and(|file| file.len() > 0) && has_keys().unwrap_or(true) {
+    if may_hold_keys(&path) {
         refuse!(
             "{} is not this member's database, which is in {}. Copying a snapshot there does not restore it. Move the file \
              aside. To serve its data, run `quorate-server restore FILE` with a new --data-dir.",

@@ -2,8 +2,10 @@
 
 use super::error::{Context as _, Result, refuse};
 use crate::config::RestoreArgs;
+use crate::storage::{StoppedMember, TemporaryExport, data_dir_of_database};
 use quorate_etcd_files::datadir::{self, DataDir, InitialCluster, RestoreOptions};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// Creates a data directory from a snapshot file.
 ///
@@ -34,7 +36,8 @@ pub fn restore(args: &RestoreArgs) -> Result<()> {
         bump_index: None,
     };
     let release = args.for_etcd.as_deref().map(str::parse).transpose().context("--for-etcd")?;
-    let file = Path::new(&args.file);
+    let export = data_dir_of_database(Path::new(&args.file)).map(|dir| export(&dir)).transpose()?;
+    let file = export.as_ref().map_or(Path::new(&args.file), |export| &export.file);
     let restored = match release {
         Some(release) => datadir::restore_for(file, &options, release),
         None => datadir::restore(file, &options),
@@ -49,4 +52,23 @@ pub fn restore(args: &RestoreArgs) -> Result<()> {
         restored.revision
     );
     Ok(())
+}
+
+/// Reads the Quorate member whose `member/snap/db` was named.
+fn export(data_dir: &Path) -> Result<TemporaryExport> {
+    let shown = data_dir.display();
+    let member = StoppedMember::new(data_dir, None, Some(Duration::ZERO));
+    let export = member.export_temporarily().with_context(|| {
+        format!("cannot read the Quorate member in {shown} (stop it, and use `quorate ctl snapshot export` if it needs --wal-dir)")
+    })?;
+    if let Some(lost) = &export.exported.lost {
+        eprintln!("warning: the write-ahead log has lost entries: {lost}");
+    }
+    if export.exported.tail > 0 {
+        eprintln!(
+            "warning: skipped the last log entries, which may hold acknowledged writes. To include them, restore the result of \
+             `quorate ctl snapshot export {shown} FILE --with-tail`."
+        );
+    }
+    Ok(export)
 }

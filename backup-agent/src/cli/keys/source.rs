@@ -281,7 +281,10 @@ impl SourceFlags {
     }
 
     async fn open_path(&self, path: &Path, is_data_dir: bool) -> Result<Source> {
-        if std::fs::metadata(path).map_err(BackupError::io("read", path))?.is_dir() != is_data_dir {
+        let is_dir = || {
+            Ok::<_, BackupError>(path.metadata().map_err(BackupError::io("read", path))?.is_dir())
+        };
+        if quorate_keyspace::data_dir_of_database(path).is_none() && is_dir()? != is_data_dir {
             let negation = if is_data_dir { "not " } else { "" };
             return Err(BackupError::configuration(
                 format!("{} is {negation}a directory", path.display()),

@@ -14,6 +14,7 @@ mod backend;
 mod batch;
 mod bulk_load;
 mod damaged_member;
+mod database_path;
 pub mod engine;
 mod error;
 mod fatal;
@@ -49,6 +50,7 @@ mod written_pages;
 pub use backend::Backend;
 pub use batch::{AppliedMark, Batch, Row};
 pub use damaged_member::SalvagedMember;
+pub use database_path::{data_dir_of_database, may_hold_keys};
 pub use engine::{LengthVisitor, RowVisitor};
 pub use error::{DamagedValue, EngineError, StorageError};
 pub use generation::engine_of;
@@ -59,6 +61,8 @@ pub use nonblocking::nonblocking;
 pub use options::{BackendOptions, CommitObserver, EngineKind, SyncPolicy, ValueLayout};
 pub use rewrite::{DefragmentReport, Replacement};
 pub use sizes::Sizes;
-pub use stopped_member::{Exported, OpenMember, Owner, StoppedError, StoppedMember};
+pub use stopped_member::{
+    Exported, OpenMember, Owner, StoppedError, StoppedMember, TemporaryExport,
+};
 pub use synced_log::{SyncedLog, SyncedPosition};
 pub use view::View;

@@ -87,6 +87,14 @@ pub struct Exported {
     pub findings: Findings,
 }
 
+/// An export whose file is deleted on drop.
+#[derive(Debug)]
+pub struct TemporaryExport {
+    pub file: PathBuf,
+    pub exported: Exported,
+    _temp_dir: tempfile::TempDir,
+}
+
 /// Why a stopped member cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum StoppedError {
@@ -203,6 +211,17 @@ impl StoppedMember {
             lost: files.lost().map(|lost| lost.to_string()),
             findings: Findings::default(),
         })
+    }
+
+    /// Exports the database and the committed part of the log to a temporary file.
+    ///
+    /// # Errors
+    /// As [`StoppedMember::export`].
+    pub fn export_temporarily(&self) -> Result<TemporaryExport, StoppedError> {
+        let temp_dir = self.temp_dir()?;
+        let file = temp_dir.path().join("state.db");
+        let exported = self.export(TailPolicy::CommittedOnly, &file)?;
+        Ok(TemporaryExport { file, exported, _temp_dir: temp_dir })
     }
 
     /// Rewrites the database to release free space.

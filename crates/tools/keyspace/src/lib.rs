@@ -29,5 +29,6 @@ pub use file::{ChangeWriter, FileView};
 pub use live::{DEFAULT_RATE, LiveView, Pacer};
 pub use namespace::Namespace;
 pub use progress::{Progress, Unit};
+pub use quorate_storage::data_dir_of_database;
 pub use selection::Selection;
 pub use view::View;

@@ -10,7 +10,7 @@ use quorate_etcd_files::datadir::{Access, FileLock, TailPolicy};
 use quorate_etcd_files::disk::{Disk, File, OsDisk};
 use quorate_etcd_files::rows::bucket;
 use quorate_etcd_files::snapfile::{SnapshotFile, current_revision};
-use quorate_storage::{StoppedError, StoppedMember};
+use quorate_storage::{StoppedError, StoppedMember, data_dir_of_database};
 use tempfile::TempDir;
 
 use super::Row;
@@ -47,12 +47,15 @@ impl FileView {
     pub const BARE_DATABASE: &str = "This is a bare database: it has no checksum, and lacks the writes that are only in the member's log.";
 
     /// Opens a snapshot, a bare database, a [key file](json), or the data directory of a stopped etcd or Quorate member. A directory is
-    /// exported, with the committed part of its log, to a temporary file in `scratch`.
+    /// exported, with the committed part of its log, to a temporary file in `scratch`. Quorate's `member/snap/db` stands for
+    /// its directory.
     ///
     /// This does not verify the checksum; see [`FileView::verify`].
     pub fn open(path: &Path, scratch: &Path) -> Result<Self> {
         if path.is_dir() {
             Self::open_member(path, scratch)
+        } else if let Some(data_dir) = data_dir_of_database(path) {
+            Self::open_member(&data_dir, scratch)
         } else if json::is_json(path) {
             Self::open_key_file(path, scratch)
         } else {

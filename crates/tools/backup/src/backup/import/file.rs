@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
+use quorate_advice::{Call, Hint};
+use quorate_keyspace::data_dir_of_database;
 
 use super::date;
 use super::unpack::{Unpacked, damaged, unpack};
@@ -22,6 +24,7 @@ pub struct ExternalSnapshot {
 impl ExternalSnapshot {
     /// Writes the copy into `directory`. `taken_at` overrides the file's own date.
     pub async fn open(path: &Path, directory: &Path, taken_at: Option<Timestamp>) -> Result<Self> {
+        reject_quorate_database(path)?;
         let (taken_at, dated_by) = date_of(path, taken_at)?;
         let file = directory.join("external.db");
         let (source, target) = (path.to_owned(), file.clone());
@@ -49,6 +52,17 @@ impl ExternalSnapshot {
         snapshot.manifest.import_warning().inspect(|warning| tracing::warn!("{warning}"));
         Ok(snapshot)
     }
+}
+
+/// A file is dated, and may be opened again after a recovery has moved the data directory aside, so an export cannot stand in for it.
+fn reject_quorate_database(path: &Path) -> Result<()> {
+    let Some(data_dir) = data_dir_of_database(path) else { return Ok(()) };
+    let data_dir = data_dir.display().to_string();
+    let export = Call::ctl(["snapshot", "export", &data_dir, "snapshot.db"]);
+    Err(BackupError::configuration(
+        format!("{data_dir} is a Quorate data directory, whose database is not in member/snap/db"),
+        Hint::from("Stop the member, run ").code(export).then(", and use that file."),
+    ))
 }
 
 fn date_of(path: &Path, given: Option<Timestamp>) -> Result<(Timestamp, DateSource)> {
