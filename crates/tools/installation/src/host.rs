@@ -9,6 +9,8 @@ use std::fs::{self, Metadata};
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 
+use jiff::Timestamp;
+
 use crate::detection::{Problem, ProblemKind};
 use crate::installation::Owner;
 
@@ -334,6 +336,19 @@ fn inode(path: &Path) -> Option<(u64, u64)> {
 
 #[cfg(not(unix))]
 fn inode(_: &Path) -> Option<(u64, u64)> {
+    None
+}
+
+/// The file's ctime. Unlike the modification time, it is updated by a rename.
+#[cfg(unix)]
+pub(crate) fn changed_at(file: &Path) -> Option<Timestamp> {
+    use std::os::unix::fs::MetadataExt;
+    let metadata = fs::symlink_metadata(file).ok()?;
+    Timestamp::new(metadata.ctime(), metadata.ctime_nsec().try_into().ok()?).ok()
+}
+
+#[cfg(not(unix))]
+pub(crate) fn changed_at(_: &Path) -> Option<Timestamp> {
     None
 }
 

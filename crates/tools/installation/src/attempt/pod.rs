@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::file::{is_running, tail, unreadable};
 use super::journal;
 use super::last::{Attempt, Ending, LogLine, Restarts, Writer};
-use crate::host::{Host, ReadError};
+use crate::host::{Host, ReadError, changed_at};
 use crate::installation::Installation;
 
 pub(super) fn of_kubelet(
@@ -35,10 +35,22 @@ pub(super) fn of_kubelet(
 /// A log file is named for the number of restarts before it. An edit of the manifest begins a new directory.
 pub(super) fn restarts(host: &Host, member: &Installation, manifest: &Path) -> Option<Restarts> {
     let newest = newest_log(host, &pod_name(host, member, manifest)).ok()?;
+    restarts_before(host, &newest, manifest)
+}
+
+fn restarts_before(host: &Host, newest: &Path, manifest: &Path) -> Option<Restarts> {
     let count: usize = newest.file_stem()?.to_str()?.parse().ok()?;
-    let log = read(host, &newest.with_file_name(format!("{}.log", count.checked_sub(1)?)));
+    let log = read(host, &newest.with_file_name(format!("{}.log", count.checked_sub(1)?))).ok()?;
+    // A pod is stopped and started by moving its manifest away and back, and the kubelet counts that as a restart.
+    let started = read(host, newest).ok().and_then(|lines| Some(lines.first()?.at));
+    let is_started_by_hand = changed_at(&host.resolve(manifest)).is_some_and(|moved| {
+        log.last().is_some_and(|last| last.at < moved) && started.is_none_or(|at| moved < at)
+    });
+    if is_started_by_hand {
+        return None;
+    }
     let source = "the log of its pod".to_owned();
-    let previous = Attempt { ending: Ending::Unknown, started: None, source, log: Ok(log.ok()?) };
+    let previous = Attempt { ending: Ending::Unknown, started: None, source, log: Ok(log) };
     Some(Restarts { count, previous })
 }
 
@@ -87,4 +99,28 @@ fn line(printed: &str) -> Option<LogLine> {
     }
     let mut fields = printed.splitn(4, ' ');
     line(fields.next()?, fields.nth(2)?)
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use jiff::SignedDuration;
+
+    use super::*;
+
+    #[test]
+    fn a_manifest_that_returns_between_two_runs_is_no_restart() {
+        let root = tempfile::tempdir().unwrap();
+        let host = Host::new(root.path());
+        let manifest = host.path("/etcd.yaml");
+        std::fs::write(&manifest, "").unwrap();
+        // In minutes since the manifest was put in place.
+        for (ended, started, count) in [(-1, 1, None), (1, 2, Some(2)), (-2, -1, Some(2))] {
+            for (name, minutes) in [("/1.log", ended), ("/2.log", started)] {
+                let at = Timestamp::now() + SignedDuration::from_mins(minutes);
+                std::fs::write(host.path(name), format!("{at} stderr F text\n")).unwrap();
+            }
+            let found = restarts_before(&host, &host.path("/2.log"), &manifest);
+            assert_eq!(found.map(|restarts| restarts.count), count, "{ended}, {started}");
+        }
+    }
 }

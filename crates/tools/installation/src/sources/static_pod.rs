@@ -8,7 +8,7 @@ use serde_yaml_ng::Value;
 use super::command::{Program, follow};
 use crate::candidate::{Candidate, server_in_image, server_named};
 use crate::detection::ProblemKind;
-use crate::host::{Host, ReadError, file_name};
+use crate::host::{Host, ReadError, changed_at, file_name};
 use crate::installation::{Control, Kind, Mount, Owner, Server, Setting, SettingSource};
 use crate::launch::{Launch, scalar};
 
@@ -75,18 +75,6 @@ fn parked(host: &Host, manifest_dir: &Path) -> Vec<Candidate> {
         }
     }
     found
-}
-
-/// The file's ctime. Unlike the modification time, it is updated by a rename.
-#[cfg(unix)]
-fn changed_at(file: &Path) -> Option<(i64, i64)> {
-    use std::os::unix::fs::MetadataExt;
-    std::fs::symlink_metadata(file).ok().map(|metadata| (metadata.ctime(), metadata.ctime_nsec()))
-}
-
-#[cfg(not(unix))]
-fn changed_at(_: &Path) -> Option<(i64, i64)> {
-    None
 }
 
 /// Reads the pod manifest in `file`, and describes its first container that runs the server.
