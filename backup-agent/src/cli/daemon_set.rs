@@ -1,5 +1,6 @@
 //! Translates the settings of the agent's pod on this node, so that a command on the node can use them.
 
+use quorate_backup::store::StoreList;
 use quorate_installation::syntax::parse_flags;
 use quorate_installation::{AgentPod, ServiceSettings};
 
@@ -17,8 +18,10 @@ const OF_POD: [&str; 8] = [
     "cert",
     "key",
 ];
-/// The node has these files under the same paths.
-const OF_NODE: &str = "include";
+/// The settings that name a file, although their names do not end in `_FILE`. `--include` is not among them, because the node
+/// has those files under the same paths.
+const OTHER_FILES: [&str; 3] =
+    ["QUORATE_BACKUP_CONFIG", "QUORATE_BACKUP_S3_CACERT", "AWS_CA_BUNDLE"];
 
 pub fn settings(pod: &AgentPod) -> ServiceSettings {
     let flags = parse_flags(&pod.command).into_iter();
@@ -26,7 +29,7 @@ pub fn settings(pod: &AgentPod) -> ServiceSettings {
     let all = pod.variables.clone().into_iter().chain(flags);
     let shared = all.filter(|(name, _)| is_shared(name));
     let environment = shared.map(|(name, value)| {
-        let value = if name == variable(OF_NODE) { value } else { on_node(&value, pod) };
+        let value = on_node(&name, value, pod);
         (name, value)
     });
     ServiceSettings { environment: environment.collect(), ..ServiceSettings::default() }
@@ -40,20 +43,45 @@ fn is_shared(name: &str) -> bool {
     is_setting && !OF_POD.map(variable).contains(&name.to_owned())
 }
 
-/// Rewrites the paths in a value: the value itself, a directory store, or an option in a store's URL.
-fn on_node(value: &str, pod: &AgentPod) -> String {
-    let root = pod.root.display();
-    let rewrite = |part: &str| {
-        let part = part.replace("=/", &format!("={root}/"));
-        let path = part.strip_prefix("file://").unwrap_or(&part);
-        if path.starts_with('/') { format!("{root}{path}") } else { part }
+/// Rewrites the paths in a setting. Only its name shows whether it has any, because a secret may start with a slash too.
+fn on_node(name: &str, value: String, pod: &AgentPod) -> String {
+    let rewrite = |path: &str| {
+        if path.starts_with('/') {
+            format!("{}{path}", pod.root.display())
+        } else {
+            path.to_owned()
+        }
     };
-    Vec::from_iter(value.split(',').map(rewrite)).join(",")
+    if name.ends_with("_FILE") || OTHER_FILES.contains(&name) {
+        rewrite(&value)
+    } else if name == variable("store")
+        && let Ok(StoreList(stores)) = value.parse()
+    {
+        Vec::from_iter(stores.into_iter().map(|store| store.map_paths(rewrite).url())).join(",")
+    } else {
+        value
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::any::TypeId;
+    use std::path::PathBuf;
+
+    use clap::{Args, Command};
+
     use super::*;
+    use crate::cli::run::RunSettings;
+
+    fn values(variables: &[(&str, &str)], flags: &[&str]) -> Vec<String> {
+        let pod = AgentPod {
+            name: "a".into(),
+            root: "/proc/7/root".into(),
+            command: ["agent", "run"].iter().chain(flags).map(ToString::to_string).collect(),
+            variables: variables.iter().map(|&(name, value)| (name.into(), value.into())).collect(),
+        };
+        settings(&pod).environment.into_values().collect()
+    }
 
     #[test]
     fn paths_lead_into_the_container() {
@@ -65,15 +93,36 @@ mod tests {
             ("QUORATE_BACKUP_SPOOL_DIR", "/tmp"),
             ("LD_PRELOAD", "/a.so"),
         ];
-        let pod = AgentPod {
-            name: "a".into(),
-            root: "/proc/7/root".into(),
-            command: ["agent", "run", "--keep-last=3"].map(String::from).into(),
-            variables: variables.map(|(name, value)| (name.into(), value.into())).into(),
-        };
-        let values = Vec::from_iter(settings(&pod).environment.into_values());
-        let store = "s3://b/p?cacert=/proc/7/root/etc/ca,/proc/7/root/backups";
+        let store = "s3://b/p?cacert=/proc/7/root/etc/ca,file:///proc/7/root/backups";
         let ca = "/proc/7/root/etc/quorate/s3-ca.crt";
-        assert_eq!(values, ["/etc/kubernetes/pki/sa.key", "3", ca, store]);
+        assert_eq!(
+            values(&variables, &["--keep-last=3"]),
+            ["/etc/kubernetes/pki/sa.key", "3", ca, store]
+        );
+    }
+
+    #[test]
+    fn values_that_only_look_like_paths_are_kept() {
+        for (name, value) in [
+            ("AWS_SECRET_ACCESS_KEY", "/K7MDENG/bPxRfiCY"),
+            ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "/v2/credentials"),
+            ("QUORATE_BACKUP_PASSWORD", "/a,/b=/c"),
+            ("QUORATE_BACKUP_HEARTBEAT_URL", "https://example.com/ping?from=/a"),
+            ("QUORATE_BACKUP_STORE", "s3://b/a=/p?sse=aws:kms&sse-kms-key-id=/key"),
+        ] {
+            assert_eq!(values(&[(name, value)], &[]), [value]);
+        }
+    }
+
+    #[test]
+    fn every_flag_that_takes_a_path_is_rewritten_or_dropped() {
+        let run = RunSettings::augment_args(Command::new("run"));
+        let paths = run
+            .get_arguments()
+            .filter(|arg| arg.get_value_parser().type_id() == TypeId::of::<PathBuf>());
+        let kept = paths
+            .filter_map(|arg| arg.get_long())
+            .filter(|flag| values(&[], &[&format!("--{flag}=/a")]) == ["/a"]);
+        assert_eq!(Vec::from_iter(kept), ["include"]);
     }
 }

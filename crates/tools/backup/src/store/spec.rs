@@ -33,6 +33,8 @@ const OPTIONS: [&str; 17] = [
     "keep-monthly",
     "keep-within",
 ];
+/// The options whose values are paths.
+const FILE_OPTIONS: [&str; 3] = ["cacert", "access-key-id-file", "secret-access-key-file"];
 
 /// One store with its own options.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,6 +144,20 @@ impl StoreSpec {
     /// Whether the URL sets this option, which then overrides its flag.
     pub fn has_option(&self, name: &str) -> bool {
         self.options.iter().any(|(own, _)| own == name)
+    }
+
+    /// The same store, with `rewrite` applied to its directory and to the files that its options name.
+    #[must_use]
+    pub fn map_paths(mut self, rewrite: impl Fn(&str) -> String) -> Self {
+        if let StoreLocation::Directory(path) = &mut self.location {
+            *path = rewrite(&path.to_string_lossy()).into();
+        }
+        for (name, value) in &mut self.options {
+            if FILE_OPTIONS.contains(&name.as_str()) {
+                *value = rewrite(value);
+            }
+        }
+        self
     }
 
     /// The URL with its options.
