@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 
+use crate::agent::idle_command;
 use crate::credentials::{File, OWN_FILES};
 use crate::error::{Error, Result};
 use crate::kubectl::{Kubectl, Temporary, items, text};
@@ -160,9 +161,7 @@ fn reader_spec(member: &Pod, paths: &[String], image: &str) -> Value {
         (volume, json!({"name": name, "mountPath": path, "readOnly": true}))
     });
     let (volumes, mounts): (Vec<_>, Vec<_>) = files.unzip();
-    // A session waits for its input.
-    let session = ["quorate-backup-agent", "pod", "session", "/dev/shm/idle"];
-    let idle: &[&str] = if is_ours(image) { &session } else { &["sleep", "120"] };
+    let idle = if is_ours(image) { idle_command() } else { json!(["sleep", "120"]) };
     json!({
         "nodeName": spec["nodeName"],
         // The pod network may be what is broken.

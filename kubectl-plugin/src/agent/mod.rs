@@ -5,3 +5,4 @@ mod leader;
 mod session;
 
 pub use command::{AgentCommand, no_agent};
+pub use session::idle_command;

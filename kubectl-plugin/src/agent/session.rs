@@ -5,7 +5,7 @@ use std::io::{IsTerminal, stderr, stdin, stdout};
 use std::process::{ExitCode, Stdio};
 
 use quorate_advice::{SESSION_DIR_PREFIX, Tool};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
@@ -22,6 +22,12 @@ use crate::session::Session;
 const COPIED_FILES: [&str; 2] = ["--identity-file", "--encryption-config"];
 /// How clap ends for a command that it does not know.
 const UNKNOWN_COMMAND: &str = "unrecognized subcommand";
+
+/// Keeps a container of our image running, although that has no `sleep`: a session waits for its input. The container needs
+/// `stdin: true`.
+pub fn idle_command() -> Value {
+    json!([Tool::Agent.released_name(), "pod", "session", format!("{SESSION_DIR_PREFIX}idle")])
+}
 
 pub struct Agent<'a> {
     arguments: &'a Arguments,

@@ -8,7 +8,7 @@ use quorate_advice::{Tool, WORKLOAD_VARIABLE};
 use quorate_installation::{SetupAnswers, SetupRequest, kubeadm_files};
 
 use super::manifests::{Manifests, NAME};
-use super::trial;
+use super::trial::{self, Traces};
 use crate::agent::no_agent;
 use crate::arguments::Arguments;
 use crate::discovery::Cluster;
@@ -30,7 +30,12 @@ pub async fn run(arguments: &Arguments, cluster: &Cluster, words: &[String]) -> 
     }
     let kubectl = &arguments.kubectl.in_namespace(&cluster.namespace);
     let mut manifests = Manifests::read(kubectl, cluster, arguments.has("--dry-run")).await?;
-    let cluster_files = cluster_files(kubectl).await;
+    let cluster_files = cluster_files(kubectl).await.unwrap_or_else(|error| {
+        eprintln!("! Cannot find the cluster's certificates and keys: {error}.\n  To back them up, name them with --include.");
+        Vec::new()
+    });
+    let mut request = SetupRequest { cluster_files, ..SetupRequest::default() };
+    let mut traces = Traces::None;
     let mut image = arguments.image.clone();
     loop {
         let image = match image.take() {
@@ -41,8 +46,7 @@ pub async fn run(arguments: &Arguments, cluster: &Cluster, words: &[String]) -> 
             None => manifests.image().to_owned(),
         };
         manifests.set_image(&image);
-        let variables = manifests.variables(kubectl).await?;
-        let request = SetupRequest { variables, cluster_files: cluster_files.clone() };
+        request.variables = manifests.variables(kubectl).await?;
         let answers = match ask_questions(arguments, cluster, words, &request).await? {
             Ok(answers) => answers,
             Err(code) => return Ok(code),
@@ -54,19 +58,20 @@ pub async fn run(arguments: &Arguments, cluster: &Cluster, words: &[String]) -> 
         }
         show_changes(&manifests, cluster, answers.is_verbose)?;
         if answers.is_interactive && !confirm("Take a backup, and apply this?").await? {
-            eprintln!("Cancelled. Nothing was changed.");
+            eprintln!("Cancelled: {}.", traces.describe());
             return Ok(CANCELLED.into());
         }
-        match Box::pin(trial::run(kubectl, &mut manifests, &answers)).await {
+        match Box::pin(trial::run(kubectl, &mut manifests, &answers, &mut traces)).await {
             Ok(()) => break,
             // The answers so far are the defaults of the next round.
             Err(error) if answers.is_interactive && !error.is_forbidden => {
-                eprintln!(
-                    "✗ {error}\n{}Nothing was changed. Correct the answers, or press Ctrl-C.\n",
-                    error.hint.clone().map(|hint| format!("  {hint}\n")).unwrap_or_default()
-                );
+                let hint =
+                    error.hint.as_ref().map(|hint| format!("  {hint}\n")).unwrap_or_default();
+                eprintln!("✗ {error}\n{hint}So far, {}.", traces.describe());
+                eprintln!("Correct the answers, or press Ctrl-C.\n");
+                request.is_retry = true;
             }
-            Err(error) => return Err(error.context("nothing was changed")),
+            Err(error) => return Err(error.context(traces.describe())),
         }
     }
     install(kubectl, &mut manifests, cluster).await?;
@@ -77,11 +82,15 @@ pub async fn run(arguments: &Arguments, cluster: &Cluster, words: &[String]) -> 
     Ok(ExitCode::SUCCESS)
 }
 
-/// Empty if the API server's pod cannot be read.
-async fn cluster_files(kubectl: &Kubectl) -> Vec<PathBuf> {
-    let pods =
-        kubectl.get(&["pods", "--selector=component=kube-apiserver"]).await.unwrap_or_default();
-    serde_yaml_ng::to_value(&pods["items"][0]).map(|pod| kubeadm_files(&pod)).unwrap_or_default()
+/// The files that the API server's pod names. Never empty.
+async fn cluster_files(kubectl: &Kubectl) -> Result<Vec<PathBuf>> {
+    let pods = kubectl.get(&["pods", "--selector=component=kube-apiserver"]).await?;
+    let pod = serde_yaml_ng::to_value(&pods["items"][0]).unwrap_or_default();
+    let files = kubeadm_files(&pod);
+    if files.is_empty() {
+        return Err(Error::new("no pod with the label component=kube-apiserver names any"));
+    }
+    Ok(files)
 }
 
 /// The inner error is the exit code of an agent that has printed the cause.

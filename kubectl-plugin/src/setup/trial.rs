@@ -3,12 +3,13 @@
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use quorate_advice::Tool;
 use quorate_advice::text::printable;
-use quorate_advice::{SESSION_DIR_PREFIX, Tool};
 use quorate_installation::SetupAnswers;
 use serde_json::{Value, json};
 
 use super::manifests::{Manifests, NAME};
+use crate::agent::idle_command;
 use crate::error::{Error, Result};
 use crate::kubectl::{Kubectl, Temporary, cannot_run, items, text};
 use crate::recover::sidecar::EXITED;
@@ -18,11 +19,31 @@ const TRIAL: &str = "quorate-backup-agent-setup";
 const START_WAIT: Duration = Duration::from_secs(300);
 /// Longer than a backup, its check and a drill may take.
 const LIFETIME_SECONDS: u32 = 3 * 3600;
+const OWN_IMAGE: &str = "name this release's quorate-tools image with --image";
+
+/// What the trials so far have left behind.
+#[derive(Clone, Copy)]
+pub enum Traces {
+    None,
+    Backup,
+}
+
+impl Traces {
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::None => "nothing was changed",
+            Self::Backup => {
+                "the trial's backup stays in its store, but the cluster was not changed"
+            }
+        }
+    }
+}
 
 pub async fn run(
     kubectl: &Kubectl,
     manifests: &mut Manifests,
     answers: &SetupAnswers,
+    traces: &mut Traces,
 ) -> Result<()> {
     let names = vec![format!("pod/{TRIAL}"), format!("secret/{TRIAL}")];
     kubectl.output(&["delete", "--ignore-not-found", &names[0], &names[1]]).await?;
@@ -46,8 +67,8 @@ pub async fn run(
     }
     backup.push("--output=json".to_owned());
     let manifest = exec(kubectl, &Vec::from_iter(backup.iter().map(String::as_str))).await?;
-    let manifest: Value = serde_json::from_str(&manifest).unwrap_or_default();
-    let id = manifest["id"].as_str().unwrap_or("latest");
+    *traces = Traces::Backup;
+    let id = &backup_id(&manifest)?;
     if answers.verifies {
         exec(kubectl, &["verify", id]).await?;
     }
@@ -58,6 +79,14 @@ pub async fn run(
         println!("  ✓ a test restore passed");
     }
     Ok(())
+}
+
+/// `latest` is no substitute, because it may be the running agent's backup, which proves nothing about the new settings.
+fn backup_id(manifest: &str) -> Result<String> {
+    let manifest: Value = serde_json::from_str(manifest).unwrap_or_default();
+    manifest["id"].as_str().map(str::to_owned).ok_or_else(|| {
+        Error::new("cannot read the backup's ID from the agent's output").hint(OWN_IMAGE)
+    })
 }
 
 /// Like the DaemonSet's pods, but idle, and without their labels, by which the DaemonSet would adopt it.
@@ -73,9 +102,7 @@ fn pod(daemon_set: &Value) -> Value {
         }
     }
     let container = &mut spec["containers"][0];
-    // A session waits for its input.
-    let session = format!("{SESSION_DIR_PREFIX}setup");
-    container["command"] = json!([Tool::Agent.released_name(), "pod", "session", session]);
+    container["command"] = idle_command();
     container["stdin"] = true.into();
     for field in ["args", "ports", "readinessProbe", "livenessProbe", "startupProbe"] {
         container[field] = Value::Null;
@@ -98,8 +125,9 @@ async fn wait_until_running(kubectl: &Kubectl, image: &str) -> Result<()> {
             return Err(Error::new(format!("the node cannot pull {image}: {}", said(&state["waiting"])))
                 .hint("push this release's quorate-tools image to a registry that the nodes reach, and name it with --image"));
         } else if state["terminated"].is_object() {
-            return Err(Error::new(format!("{image} does not run this release's agent"))
-                .hint("name this release's quorate-tools image with --image"));
+            return Err(
+                Error::new(format!("{image} does not run this release's agent")).hint(OWN_IMAGE)
+            );
         } else if let Some(condition) = unscheduled {
             return Err(Error::new(format!("no node can run the agent: {}", said(condition))));
         } else if Instant::now() > deadline {
@@ -138,4 +166,17 @@ async fn exec(kubectl: &Kubectl, words: &[&str]) -> Result<String> {
         Some((what, hint)) => Error::new(what).hint(hint),
         None => Error::new(lines),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_without_an_id_fails_the_trial() {
+        assert_eq!(backup_id(r#"{"id": "a-1"}"#).unwrap(), "a-1");
+        for output in ["", "backup a-1 stored", "{}"] {
+            assert!(backup_id(output).is_err(), "{output}");
+        }
+    }
 }

@@ -78,6 +78,44 @@ fn set_up(laptop: &Namespace<'_>) -> Result<()> {
 
 #[test]
 #[ignore = "long"]
+fn a_failed_setup_says_what_is_left_and_asks_again() -> Result<()> {
+    let node = Node::start(&[])?;
+    let endpoint = node.s3_endpoint();
+    let laptop = node.namespace("laptop")?;
+    wait_for("the static pod", || laptop.kubectl("get pod etcd-node1 --namespace kube-system"))?;
+    wait_for("the API server's pod", || {
+        laptop.kubectl("label pod kube-apiserver-node1 component- --namespace kube-system")
+    })?;
+    let setup = format!(
+        "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret kubectl quorate backup setup --image {} \
+         --s3-endpoint {endpoint} --store s3://mistyped/prod --s3-region us-east-1 --delta-every off \
+         --drill-schedule @weekly --server-binary /missing --include-certificates",
+        Server::Quorate.image()
+    );
+    // The first round has the wrong bucket, and the second fails in its drill. The third keeps the corrected bucket.
+    let rest = |confirmation| {
+        [("key ID", ""), ("Encrypt", ""), ("Webhook", ""), ("apply this", confirmation)]
+    };
+    let again = |store| [("image", ""), ("Store", store), ("endpoint", ""), ("Region", "")];
+    let answers =
+        [rest("yes"), again("s3://backups/prod"), rest("yes"), again(""), rest("no")].concat();
+    let Dialogue { screen, code, .. } = at_terminal(&laptop, &setup, &answers)?;
+    ensure!(code == Some(130), "{screen}");
+    let mut remaining = screen.as_str();
+    for wanted in [
+        "Cannot find the cluster's certificates",
+        "So far, nothing was changed",
+        "So far, the trial's backup stays",
+        "[s3://backups/prod]",
+        "Cancelled: the trial's backup stays",
+    ] {
+        remaining = remaining.split_once(wanted).with_context(|| format!("no {wanted:?}"))?.1;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "long"]
 fn every_tool_knows_the_daemon_set() -> Result<()> {
     let node = Node::start(&[])?;
     let s3 = node.lab.start_s3()?;

@@ -16,7 +16,7 @@ use super::notify::{HEARTBEAT_URL, NOTIFY_URL};
 use super::policy::{DRILL_SCHEDULE, SERVER_BINARY, can_decrypt};
 use super::s3_access::CA_FILE;
 use super::settings::{self, Settings, TEMPLATE};
-use super::store::{KEY_ID, SECRET_KEY};
+use super::store::{KEY_ID, SECRET_KEY, STORE_FLAGS};
 use super::{aws, cluster_files, notify, plan, policy, store};
 use crate::cli::flags::StoreFlags;
 use crate::cli::print;
@@ -65,6 +65,9 @@ pub(super) async fn ask(
 ) -> Result<()> {
     policy::check_schedules(&dialogue.settings)?;
     notify::configure(&mut dialogue)?;
+    if request.is_retry {
+        reopen_store_questions(&mut dialogue)?;
+    }
     while let Err(error) = Box::pin(ask_store(&mut dialogue)).await {
         dialogue.retry(error, &["store"])?;
     }
@@ -104,6 +107,18 @@ pub(super) async fn ask(
     }
     plan::show(&dialogue, &run, alerts)?;
     print::json(&SetupAnswers { included: run.backup.include, ..answers(&dialogue, request)? });
+    Ok(())
+}
+
+/// As on a host, a failed check asks again for the store's flags. Their defaults are the last answers, and no longer the flags.
+fn reopen_store_questions(dialogue: &mut Dialogue) -> Result<()> {
+    for flag in STORE_FLAGS {
+        dialogue.given.set(flag, "");
+        dialogue.settings.set(flag, dialogue.saved.get(flag).unwrap_or_default());
+    }
+    if dialogue.settings.get(CA_FILE.flag).is_some() {
+        dialogue.ask_shared(&CA_FILE)?;
+    }
     Ok(())
 }
 

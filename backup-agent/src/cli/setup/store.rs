@@ -19,7 +19,7 @@ use crate::cli::saved_access::SavedAccess;
 /// The names of the two flags for the S3 key files.
 pub(super) const KEY_ID: &str = "s3-access-key-id-file";
 pub(super) const SECRET_KEY: &str = "s3-secret-access-key-file";
-const STORE_FLAGS: [&str; 6] =
+pub(super) const STORE_FLAGS: [&str; 6] =
     ["store", CA_FILE.flag, ENDPOINT.flag, REGION.flag, KEY_ID, SECRET_KEY];
 /// The name of the object that is written to test write access to the store.
 const PROBE: &str = "setup-check";

@@ -73,6 +73,8 @@ pub struct SetupRequest {
     pub variables: BTreeMap<String, String>,
     /// The nodes' files that a rebuilt cluster needs.
     pub cluster_files: Vec<PathBuf>,
+    /// `variables` has this run's earlier answers, whose trial has failed.
+    pub is_retry: bool,
 }
 
 impl SetupRequest {
