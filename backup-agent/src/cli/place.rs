@@ -1,6 +1,7 @@
 //! Finds out how the commands that this run prints must be written: where they are typed, and which flags they repeat.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::Path;
 
 use clap::{Args, Command};
@@ -30,18 +31,9 @@ pub fn flags_to_repeat(command: &Command, settings: &Settings) -> Flags {
     let config = command.get_arguments().filter(|arg| arg.get_id() == "config").cloned();
     let store = StoreFlags::augment_args(Command::new("store").args(config));
     let cluster = ClusterFlags::augment_args(Command::new("cluster"));
-    // A command on the node finds the DaemonSet's settings, as it does the service's.
-    let is_daemon_set = std::env::var_os(DAEMON_SET_VARIABLE).is_some()
-        && settings.subcommand.as_deref() == Some("run");
-    let is_service = is_service() || is_daemon_set;
-    let adopted = adopted_variables(settings);
-    // The plugin runs the next command in the same pod, which has the same variables.
-    let is_in_pod = std::env::var_os(WORKLOAD_VARIABLE).is_some();
-    let is_supplied = |name: &str| {
-        is_service
-            || is_adopted(name, &adopted, settings)
-            || (is_in_pod && !settings.is_typed(name))
-    };
+    let is_service = is_service(settings);
+    let inherited = inherited_variables(settings);
+    let is_supplied = |name: &str| is_service || is_inherited(name, &inherited, settings);
     // A command that names its endpoints may not get the service's TLS files and user.
     let is_services_cluster = !settings.is_given("endpoints") || is_supplied("endpoints");
     let flags_of = |group: &Command, may_be_supplied: bool| {
@@ -64,8 +56,16 @@ pub fn flags_to_repeat(command: &Command, settings: &Settings) -> Flags {
     }
 }
 
-/// The service's variables, if a command without store flags would use the same store and cluster as this one. Otherwise none.
-fn adopted_variables(settings: &Settings) -> BTreeMap<String, String> {
+/// The variables that the next command gets without the operator's help: the pod's, or else the service's, if a command without
+/// store flags would use the same store and cluster as this one.
+fn inherited_variables(settings: &Settings) -> BTreeMap<String, String> {
+    // The plugin runs the next command in the same pod.
+    if std::env::var_os(WORKLOAD_VARIABLE).is_some() {
+        let text = |(name, value): (OsString, OsString)| {
+            name.into_string().ok().zip(value.into_string().ok())
+        };
+        return std::env::vars_os().filter_map(text).collect();
+    }
     let is_from_variable = |name: &&str| settings.is_given(name) && !settings.is_typed(name);
     if !STORE_FLAGS.iter().any(is_from_variable) {
         return BTreeMap::new();
@@ -75,7 +75,7 @@ fn adopted_variables(settings: &Settings) -> BTreeMap<String, String> {
     let variables = variables.unwrap_or_default();
     let is_same = |name: &&str| {
         if settings.is_given(name) {
-            is_adopted(name, &variables, settings)
+            is_inherited(name, &variables, settings)
         } else {
             !variables.contains_key(&variable(name))
         }
@@ -87,14 +87,17 @@ fn adopted_variables(settings: &Settings) -> BTreeMap<String, String> {
     if STORE_FLAGS.iter().all(is_same) && !lacks_endpoints { variables } else { BTreeMap::new() }
 }
 
-/// The service's settings arrive as variables. The operator's own variables are repeated as flags, because sudo drops them.
-fn is_adopted(name: &str, service: &BTreeMap<String, String>, settings: &Settings) -> bool {
+/// The operator's own variables are not, because sudo drops them.
+fn is_inherited(name: &str, inherited: &BTreeMap<String, String>, settings: &Settings) -> bool {
     let own = std::env::var(variable(name)).ok();
-    !settings.is_typed(name) && own.is_some() && own.as_ref() == service.get(&variable(name))
+    !settings.is_typed(name) && own.is_some() && own.as_ref() == inherited.get(&variable(name))
 }
 
-/// Whether this process is the installed service, whose account cannot read its settings file.
-fn is_service() -> bool {
+/// Whether this process is the installed service or the DaemonSet's agent. A command on the host finds all of their settings.
+fn is_service(settings: &Settings) -> bool {
+    if std::env::var_os(DAEMON_SET_VARIABLE).is_some() {
+        return settings.subcommand.as_deref() == Some("run");
+    }
     let groups = std::fs::read_to_string(service::on_host("/proc/self/cgroup"));
     groups.unwrap_or_default().lines().any(|group| Path::new(group).ends_with(service::UNIT))
 }

@@ -42,18 +42,19 @@ impl Restart {
         let deadline = Instant::now() + LEADER_WAIT;
         loop {
             let mut review = Box::pin(journal.review(client, safeguards)).await?;
-            let is_waiting = review.leader_to_restart.is_some() && review.blockers.len() == 1;
-            match (review.blockers.pop(), &requested) {
+            let Some((_, blocker)) = review.take_restart() else {
                 // If the request has failed, the leader has changed by itself.
-                (None, _) => break,
-                (Some(_), Err(cause)) if is_waiting => {
-                    let what = format!(
-                        "cannot restart kube-controller-manager, so no key was written: {cause}"
-                    );
-                    return Err(BackupError::refused(what, self.blocker.hint));
-                }
-                (Some(_), _) if is_waiting && Instant::now() < deadline => {}
-                (Some(blocker), _) => return Err(BackupError::refused(blocker.what, blocker.hint)),
+                let Some(other) = review.blockers.pop() else { break };
+                return Err(BackupError::refused(other.what, other.hint));
+            };
+            if let Err(cause) = &requested {
+                let what = format!(
+                    "cannot restart kube-controller-manager, so no key was written: {cause}"
+                );
+                return Err(BackupError::refused(what, self.blocker.hint));
+            }
+            if Instant::now() >= deadline {
+                return Err(BackupError::refused(blocker.what, blocker.hint));
             }
             tokio::time::sleep(POLL_PAUSE).await;
         }
