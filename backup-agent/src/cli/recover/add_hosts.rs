@@ -48,7 +48,7 @@ struct HostPlan<'a> {
     destination: &'a Destination,
     /// `None` if the member is a voter already.
     rejoin: Option<Rejoined>,
-    /// `None` if the host has the service, or if there is no store.
+    /// `None` if the host has the service, or if there is no store that it can use.
     backups: Option<&'a BackupSettings>,
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use quorate_backup::store::StoreList;
 use quorate_backup::system::program;
 use quorate_backup::system::secret::read_text;
 use quorate_input::split_list;
@@ -12,6 +13,7 @@ use quorate_recovery::host::{OwnCommand, has_backup_service};
 
 use super::terminal::Terminal;
 use crate::cli::service::{self, CLUSTER_SETTINGS, UNIT};
+use crate::cli::setup::require_usable_directory;
 use crate::cli::variables::variable;
 
 /// The flags and the variables that name a file which the other host lacks. `setup` installs a copy of each.
@@ -32,11 +34,15 @@ pub struct BackupSettings {
 }
 
 impl BackupSettings {
-    /// Those of this host's service, or else this command's store. `None` if there is neither.
+    /// Those of this host's service, or else this command's store. `None` if there is neither, or if `setup` would reject
+    /// that store.
     pub async fn find(terminal: &Terminal<'_>) -> Result<Option<Self>> {
         let mut variables = of_service()?;
         if !variables.contains_key(&variable("store")) {
             variables = terminal.store_variables().await.into_iter().collect();
+            if variables.get(&variable("store")).is_some_and(|urls| has_unusable_directory(urls)) {
+                return Ok(None);
+            }
         }
         let Some(urls) = variables.get(&variable("store")) else { return Ok(None) };
         let stores = urls.split(',').filter_map(|url| url.split('?').next());
@@ -67,6 +73,13 @@ impl BackupSettings {
 pub fn retry_failed_backup() {
     // This fails without the service. Otherwise, the agent still retries after its backoff.
     let _ = program::run("systemctl", &["kill", "--kill-who=main", "--signal=HUP", UNIT]);
+}
+
+/// Such as one that root has filled by hand. Other hosts most likely mount the same directory.
+fn has_unusable_directory(urls: &str) -> bool {
+    urls.parse::<StoreList>().is_ok_and(|stores| {
+        stores.directories().any(|path| require_usable_directory(path).is_err())
+    })
 }
 
 /// Takes this host's certificates and keys out of `--include`, because another host may name its own differently. Returns

@@ -28,3 +28,4 @@ pub use command::SetupCommand;
 pub use first_backup::take_first_backup_if_requested;
 pub use old_systemd::prepare_service;
 pub use settings::Settings;
+pub use store::require_usable_directory;

@@ -204,6 +204,19 @@ async fn try_access(store: &dyn SnapshotStore, may_write: bool) -> Result<()> {
 }
 
 fn check_directory(directory: &Path, report: &mut Report) -> Result<()> {
+    require_usable_directory(directory)?;
+    let device = |path: &Path| rustix::fs::stat(path).ok().map(|stat| stat.st_dev);
+    if device(existing_ancestor(directory)) == device(Path::new("/")) {
+        report.warn(format!(
+            "{} is on this host's system disk: the backups will be lost with the host",
+            directory.display()
+        ));
+    }
+    Ok(())
+}
+
+/// Fails if `setup` cannot make this directory the service's store.
+pub fn require_usable_directory(directory: &Path) -> Result<()> {
     let path = directory.display();
     if let Some(hidden) = sandbox::hidden_parent(directory) {
         return Err(BackupError::configuration(
@@ -221,12 +234,5 @@ fn check_directory(directory: &Path, report: &mut Report) -> Result<()> {
         Hint::from("Choose a new subdirectory. ")
             .code(Call::agent(["copy"]))
             .then(" can move existing backups into it."),
-    )?;
-    let device = |path: &Path| rustix::fs::stat(path).ok().map(|stat| stat.st_dev);
-    if device(existing) == device(Path::new("/")) {
-        report.warn(format!(
-            "{path} is on this host's system disk: the backups will be lost with the host"
-        ));
-    }
-    Ok(())
+    )
 }

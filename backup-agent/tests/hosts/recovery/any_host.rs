@@ -165,12 +165,12 @@ fn old_hosts_are_led_to_a_cluster_at_a_new_address() -> Result<()> {
     lab.wait_for_voters(&[0, 1, 2])?;
     lab.etcdctl(1, &["del", &keys[0]])?;
     let script = format!("sudo quorate recover {WAIT} {STORE}");
-    // The members join. Their services get no backups, because `setup` does not take over a directory of root's.
-    let shown = as_operator(&lab.hosts[0], &script, &[SUDO], 8)?;
+    // The members join. Their backups are left to the operator, because `setup` does not take over a directory of root's.
+    let shown = as_operator(&lab.hosts[0], &script, &[SUDO], 0)?;
     ensure!(
         shown.contains("Two clusters accept writes") && shown.contains("the deletion of 1 key")
     );
-    ensure!(shown.contains("On node2, the member has joined. Schedule its backups"));
+    ensure!(shown.contains("On node2: Schedule backups") && !shown.contains("schedule backups to"));
     check_whole(&lab, &[new, 0, 1, 2], &keys)
 }
 
