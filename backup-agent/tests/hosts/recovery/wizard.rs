@@ -56,6 +56,23 @@ fn zero_the_database(host: &Host) -> Result<String> {
     host.run(&format!("systemctl stop etcd; find {DATA}/snap -type f -size +8k ! -name '*.snap' -exec shred -n 0 -zx {{}} +"))
 }
 
+#[test]
+#[ignore = "long"]
+fn a_sole_member_that_serves_without_its_data_is_not_called_down() -> Result<()> {
+    let (lab, keys) = sole_member(etcd(Version::V3_6_18))?;
+    let host = &lab.hosts[0];
+    run(host, &format!("backup now {STORE}"))?;
+    host.run(CONFIGURE_STORE)?;
+    lose_the_data(host)?;
+    host.run("systemctl start etcd")?;
+    lab.wait_for_voters(&[0])?;
+    let shown = wizard(host, &[], 0)?;
+    ensure!(shown.contains("has a quorum, but is empty"));
+    ensure!(shown.contains("has lost its data.") && !shown.contains("is down"));
+    assert_eq!(lab.missing_keys(0, &keys)?, NONE);
+    Ok(())
+}
+
 /// Each recovery leaves a WAL that starts in the middle of the history, as that of any older member does.
 fn every_source(server: PathBuf) -> Result<()> {
     let (lab, mut keys) = sole_member(server)?;

@@ -106,10 +106,10 @@ fn verdict(cluster: &str, hosts: &InPlace) -> (String, Option<String>) {
     silent.retain(|old| !unresolved.contains(old) && !stopped.contains(old));
     let names = |members: &[&MemberFacts]| names_beside(hosts, members);
     let mut verdict = match (&silent[..], hosts.evidence.leaderless.first()) {
-        _ if hosts.old_members.len() == 1 && unreached.is_empty() => format!("{cluster} is down."),
         ([], _) if unresolved.is_empty() && hosts.hosts.iter().any(|host| host.is_standalone) => {
             format!("{cluster} has lost its data.")
         }
+        _ if hosts.old_members.len() == 1 && unreached.is_empty() => format!("{cluster} is down."),
         ([], _) if unresolved.is_empty() => format!("{cluster} has no quorum."),
         (_, Some(witness)) if !unresolved.is_empty() => {
             format!("{cluster} has lost quorum: {witness} has no leader.")
