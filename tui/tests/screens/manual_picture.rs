@@ -1,11 +1,11 @@
-//! Generates `docs/images/dashboard.svg`, the manual's picture, by replaying a recording through the dashboard.
+//! Generates the pictures of the dashboard in the manual and the README, by replaying a recording through the dashboard.
 //!
 //! `examples/record_incident.rs` makes `manual_recording.gz`.
 
 use std::path::Path;
 
-use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
 use quorate_advice::{Place, Program};
 use quorate_tui::app::{App, Message, Settings, World, update};
 use quorate_tui::replay::Player;
@@ -16,28 +16,47 @@ use super::session::Session;
 
 const COLUMNS: u16 = 160;
 const LINES: u16 = 45;
+/// How long before the recording's end the cluster still has no finding.
+const BEFORE_THE_INCIDENT: SignedDuration = SignedDuration::from_secs(43);
 
 #[test]
 fn the_picture_shows_the_real_dashboard() {
-    let path = testbed::docs::path("docs/images/dashboard.svg");
-    let mut app = replayed(Path::new("tests/screens/manual_recording.gz"));
+    let title =
+        "The Quorate dashboard on a three-member etcd cluster while a client reads large ranges";
+    assert_is_current("docs/images/dashboard.svg", SignedDuration::ZERO, title);
+}
+
+#[test]
+fn the_readmes_picture_shows_a_healthy_cluster() {
+    let title = "The Quorate dashboard on a healthy, busy three-member etcd cluster";
+    let app = assert_is_current("docs/images/healthy.svg", BEFORE_THE_INCIDENT, title);
+    assert!(app.world.report.findings.is_empty(), "choose an earlier moment of the recording");
+}
+
+/// Compares an image with the dashboard at a moment of the manual's recording, and returns that dashboard.
+fn assert_is_current(image: &str, before_end: SignedDuration, title: &str) -> App {
+    let path = testbed::docs::path(image);
+    let mut app = replayed_until(Path::new("tests/screens/manual_recording.gz"), before_end);
     // Hide the replay controls, to show the screen as it looks on a live cluster.
     app.world.playing = None;
     assert_eq!(app.world.report.not_checked, [], "record again with examples/record_incident.rs");
-    let title =
-        "The Quorate dashboard on a three-member etcd cluster while a client reads large ranges";
     let picture = svg(&draw(&app, COLUMNS, LINES), title);
     if std::env::var_os("QUORATE_UPDATE_SCREENS").is_some() {
         std::fs::write(&path, &picture).expect("docs/images is writable");
     }
     assert!(
         std::fs::read_to_string(&path).is_ok_and(|committed| committed == picture),
-        "docs/images/dashboard.svg is out of date. Run with QUORATE_UPDATE_SCREENS=1."
+        "{image} is out of date. Run with QUORATE_UPDATE_SCREENS=1."
     );
+    app
 }
 
 /// The dashboard at the end of the recording.
 fn replayed(recording: &Path) -> App {
+    replayed_until(recording, SignedDuration::ZERO)
+}
+
+fn replayed_until(recording: &Path, before_end: SignedDuration) -> App {
     let place = Place::shell(Program::Quorate);
     let settings = Settings {
         name: Some("demo".into()),
@@ -48,7 +67,8 @@ fn replayed(recording: &Path) -> App {
     let look = Appearance::new(ThemeName::Dark, Colours::Many, true);
     let mut world = World::new(settings, look, Timestamp::UNIX_EPOCH);
     let mut player = Player::open(recording, &mut world).expect("the recording is readable");
-    let snapshot = player.snapshot().expect("the recording has a snapshot");
+    let end = player.snapshot().expect("the recording has a snapshot").at;
+    let snapshot = player.seek(end - before_end).expect("the recording has a snapshot");
     world.now = snapshot.at;
     let mut app = App::new(world);
     update(&mut app, Message::Resized(COLUMNS, LINES));
