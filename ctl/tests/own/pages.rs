@@ -3,7 +3,7 @@
 //! ports, `/tmp` and `/etc/quorate` to itself.
 
 use std::process::Command;
-use testbed::{Version, docs, programs, reference};
+use testbed::{Version, docs, programs, reference, shell_blocks};
 
 const TUTORIAL: &str = "docs/server-start.md";
 const RUNBOOK: &str = "docs/operations.md";
@@ -134,6 +134,12 @@ fn first_block(page: &str, title: &str) -> String {
     blocks(page, title).remove(0)
 }
 
+/// All commands in a section of the backup guide. The sandbox runs as root, and `sudo` would drop its variables.
+fn backup_guide(title: &str) -> String {
+    let blocks = shell_blocks(&docs::read(BACKUPS), title);
+    blocks.iter().map(|block| block.commands.replace("sudo ", "")).collect()
+}
+
 /// The backup manual, from the first backup to the recovery of a cluster that has lost all members but one directory.
 #[test]
 #[ignore = "long"]
@@ -145,9 +151,9 @@ fn the_backup_manual_works() {
     let several = first_block(STORES, "Use several stores");
     let encryption = first_block(STORES, "Encrypt backups");
     let schedule = first_block(AGENT_REFERENCE, "Run the service");
-    let prune = first_block(BACKUPS, "Set retention");
-    let check = first_block(BACKUPS, "Monitor backups");
-    let drill = first_block(BACKUPS, "Verify backups and run drills");
+    let prune = backup_guide("Set retention");
+    let check = backup_guide("Monitor backups");
+    let drill = backup_guide("Verify backups and run drills");
     let restore = first_block(RESTORE, "Restore a cluster");
     let point_in_time = first_block(RESTORE, "Restore to a point in time");
     let undo = ["Find the change", "Look at the earlier state", "Restore the keys"];
