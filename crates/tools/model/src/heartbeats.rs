@@ -61,6 +61,11 @@ impl Heartbeats {
     /// How many of the peers reported as active may be silent, because too few heartbeats have arrived. `status` is the
     /// member's own, and gives the etcd version.
     pub(super) fn n_unproven(&self, status: Option<&StatusReply>) -> usize {
+        self.n_active.saturating_sub(self.n_senders(status))
+    }
+
+    /// How many peers are certainly sending, whether or not they are reported as active.
+    pub(super) fn n_senders(&self, status: Option<&StatusReply>) -> usize {
         let Some(last) = self.samples.back() else { return 0 };
         // The fewest peers that could have sent the bytes received since `first`.
         let n_senders = |first: &Sample| {
@@ -70,7 +75,7 @@ impl Heartbeats {
             Some(((last.bytes - first.bytes) / max_per_peer).ceil() as usize)
         };
         // Each window gives a lower bound. It is tightest just below a multiple of the period.
-        self.n_active.saturating_sub(self.samples.iter().filter_map(n_senders).max().unwrap_or(0))
+        self.samples.iter().filter_map(n_senders).max().unwrap_or(0)
     }
 }
 

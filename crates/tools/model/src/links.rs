@@ -119,7 +119,10 @@ fn classify(
         }
         Connection::Inactive(_) => {}
     }
-    let is_mutual = Connection::of(to, from).is_inactive_for(STALL_AFTER);
+    // When a firewall opens, requests that were already under way still fail, and can mark both directions.
+    let hears_all = |member: &MemberSnapshot| member.n_sending_peers + 1 >= cluster.members.len();
+    let is_mutual =
+        Connection::of(to, from).is_inactive_for(STALL_AFTER) && !hears_all(from) && !hears_all(to);
     // etcd's report needs the reverse direction, a second peer or the peer port.
     let is_quorate = matches!(transport, Transport::Tunnels | Transport::BothDirections);
     let is_conclusive = is_quorate || is_mutual;

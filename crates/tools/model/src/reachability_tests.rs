@@ -69,6 +69,17 @@ fn one_report_of_etcd_needs_confirmation() {
 }
 
 #[test]
+fn heartbeats_refute_etcds_reports_of_both_directions() {
+    let mut cluster = samples::healthy();
+    samples::cut_direction(&mut cluster, [1, 2], STALL_AFTER);
+    samples::cut_direction(&mut cluster, [2, 1], STALL_AFTER);
+    for (n_sending_peers, is_cut) in [(1, true), (2, false)] {
+        cluster.members[1].n_sending_peers = n_sending_peers;
+        assert_eq!(cluster.reachability().is_cut(samples::IDS[1], samples::IDS[2]), is_cut);
+    }
+}
+
+#[test]
 fn quorate_needs_both_directions() {
     let found = headline(|cluster| {
         cluster.members[0].program = Value::Known("quorate-server".into());

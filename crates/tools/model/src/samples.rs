@@ -127,6 +127,7 @@ pub fn member(at: usize) -> MemberSnapshot {
         peer_reports: Vec::new(),
         inactive_peers: Value::Known(Vec::new()),
         n_unproven_peers: 0,
+        n_sending_peers: 0,
         has_other_data: false,
         has_tunnels: false,
         health: Health::Up,

@@ -172,6 +172,9 @@ pub struct MemberSnapshot {
     /// How many of its other peers may be silent, although it reports them as active.
     #[serde(default)]
     pub n_unproven_peers: usize,
+    /// How many peers' heartbeats have been seen to arrive. Only etcd counts those.
+    #[serde(default)]
+    pub n_sending_peers: usize,
     /// A peer reports that the member is running with the data of another cluster with the same ID.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_other_data: bool,
