@@ -20,6 +20,7 @@ mod load;
 mod log_end;
 mod membership;
 mod namespaces;
+mod outages;
 mod partition;
 mod pause;
 mod power_loss;

@@ -1,11 +1,12 @@
 //! A scripted DNS server on loopback that resolves every test host to 127.0.0.1. A program uses it as the system resolver
 //! through a mount namespace, which needs root.
 
+use std::collections::HashMap;
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use hickory_proto::op::{Message, MessageType, OpCode, ResponseCode};
@@ -38,13 +39,35 @@ pub struct Dns {
 struct Behavior {
     delay_ms: AtomicU64,
     is_empty: AtomicBool,
+    /// The names, with their trailing dots, that do not lead to 127.0.0.1.
+    addresses: Mutex<HashMap<String, Ipv4Addr>>,
+}
+
+impl Behavior {
+    fn address_of(&self, name: &str) -> Ipv4Addr {
+        let addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        addresses.get(name).copied().unwrap_or(Ipv4Addr::LOCALHOST)
+    }
 }
 
 impl Dns {
     /// Serves `services`, and resolves every host under `domain` to 127.0.0.1. That address has three PTR records:
     /// `host.first.<domain>`, `host.second.<domain>` and `host.third.<domain>`. The resolver's config is written to `dir`.
     pub fn start(dir: &Path, domain: &str, services: Vec<Service>) -> anyhow::Result<Dns> {
-        let (address, socket) = bind()?;
+        Self::serve(bind()?, dir, domain, services)
+    }
+
+    /// Like [`Dns::start`], on an address that other network namespaces can reach.
+    pub fn start_at(address: Ipv4Addr, dir: &Path, domain: &str) -> anyhow::Result<Dns> {
+        Self::serve((address, UdpSocket::bind((address, 53))?), dir, domain, Vec::new())
+    }
+
+    fn serve(
+        (address, socket): (Ipv4Addr, UdpSocket),
+        dir: &Path,
+        domain: &str,
+        services: Vec<Service>,
+    ) -> anyhow::Result<Dns> {
         let resolv_conf = dir.join("resolv.conf");
         std::fs::write(&resolv_conf, format!("nameserver {address}\n"))?;
         // An entry for 127.0.0.1 would take precedence over the PTR records.
@@ -57,7 +80,7 @@ impl Dns {
             let mut buffer = [0; 4096];
             while let Ok((n, from)) = socket.recv_from(&mut buffer) {
                 let Ok(request) = Message::from_vec(&buffer[..n]) else { continue };
-                let mut response = response_to(&request, &suffix, &services);
+                let mut response = response_to(&request, &suffix, &services, &behavior);
                 if behavior.is_empty.load(Ordering::Relaxed) {
                     response.answers.clear();
                     response.metadata.response_code = ResponseCode::NXDomain;
@@ -78,6 +101,12 @@ impl Dns {
     /// Delays every response from now on.
     pub fn set_delay(&self, delay: Duration) {
         self.behavior.delay_ms.store(delay.as_millis() as u64, Ordering::Relaxed);
+    }
+
+    /// Makes `name`, which must be in the domain, lead to `address` from now on.
+    pub fn set_address(&self, name: &str, address: Ipv4Addr) {
+        let mut addresses = self.behavior.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        addresses.insert(format!("{name}."), address);
     }
 
     /// While set, no name exists, as before a pod's records are published.
@@ -113,7 +142,12 @@ fn bind() -> anyhow::Result<(Ipv4Addr, UdpSocket)> {
 }
 
 /// Builds the response to one query. `suffix` is `.<domain>.`.
-fn response_to(request: &Message, suffix: &str, services: &[Service]) -> Message {
+fn response_to(
+    request: &Message,
+    suffix: &str,
+    services: &[Service],
+    behavior: &Behavior,
+) -> Message {
     let mut response = Message::new(request.metadata.id, MessageType::Response, OpCode::Query);
     let Some(query) = request.queries.first() else {
         response.metadata.response_code = ResponseCode::FormErr;
@@ -132,7 +166,7 @@ fn response_to(request: &Message, suffix: &str, services: &[Service]) -> Message
             }
         }
         (None, RecordType::A) if name.ends_with(suffix) => {
-            response.add_answer(record(RData::A(A(Ipv4Addr::LOCALHOST))));
+            response.add_answer(record(RData::A(A(behavior.address_of(&name)))));
         }
         (None, RecordType::PTR) if name == "1.0.0.127.in-addr.arpa." => {
             for zone in ["first", "second", "third"] {

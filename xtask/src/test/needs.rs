@@ -41,6 +41,7 @@ const FAKETIME: Need = program("faketime", "faketime", "simulating a wrong clock
 const GIT: Need = program("git", "git", "listing the files to check");
 const JAVAC: Need = program("javac", "default-jdk-headless", "the jetcd client");
 const MAVEN: Need = program("mvn", "maven", "downloading jetcd");
+const NFT: Need = program("nft", "nftables", "a firewall between network namespaces");
 const NODE: Need = program("node", "nodejs", "the Node.js etcd3 client");
 const NPM: Need = program("npm", "npm", "downloading the Node.js etcd3 client");
 const OPENSSL: Need = program("openssl", "openssl", "an independent TLS implementation");
@@ -116,6 +117,7 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ),
     ("server/clients", &["rust"], &[Need::Client(Client::Rust)]),
     ("server/faults", &["bad_start::full_disk", "catch_up::a_member_without_room"], &[Need::Root]),
+    ("server/faults", &["outages::"], &[Need::Root, NFT]),
     ("server/faults", &["partition::"], &[Need::Root]),
     ("server/listeners", &["certificate_names::"], &[Need::Root]),
     ("server/listeners", &["certificates::"], &[Need::Root]),
@@ -138,6 +140,7 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ("xtask/commands", &["bench::"], &[Need::Client(Client::Load)]),
     ("xtask/commands", &["bench::the_agent"], &[ZSTD]),
     ("xtask/commands", &["bench::the_api_server"], &[Need::Hosts]),
+    ("xtask/commands", &["bench::the_outages"], &[Need::Root, NFT]),
     ("xtask/commands", &["bench::the_slow_disk"], &[Need::Root]),
     ("xtask/commands", &["etcd_"], &[Need::EtcdSuites]),
     ("xtask/commands", &["faults::the_simulator"], &[Need::PlantedBugs]),
