@@ -8,7 +8,7 @@ use super::options::Options;
 use super::phase::Phase;
 use super::report::Report;
 use super::round::Round;
-use super::{api_server, backups, generator, maintenance, objects, scattered, slow_disk};
+use super::{api_server, backups, generator, maintenance, objects, outages, scattered, slow_disk};
 
 pub fn run(options: &Options) -> Result<()> {
     let contenders = &options.contenders;
@@ -24,9 +24,14 @@ pub fn run(options: &Options) -> Result<()> {
         for contender in in_order(&servers, number) {
             let report = &mut report;
             let mut round = Round { options, generator, contender, number, report, interruption };
-            for workload in
-                [objects::run, maintenance::run, scattered::run, slow_disk::run, api_server::run]
-            {
+            for workload in [
+                objects::run,
+                maintenance::run,
+                scattered::run,
+                slow_disk::run,
+                outages::run,
+                api_server::run,
+            ] {
                 workload(&mut round).with_context(|| round.to_string())?;
             }
         }

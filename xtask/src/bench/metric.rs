@@ -1,6 +1,7 @@
 //! The metrics that the report derives from a sample.
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
+use testbed::outages::Scenario;
 
 use super::phase::Phase;
 use super::sample::Sample;
@@ -32,6 +33,13 @@ pub enum Metric {
     CommandRead,
     CommandRss,
     Stored,
+    /// The time until the cluster serves again.
+    #[serde(untagged, serialize_with = "scenario_name")]
+    Delay(Scenario),
+}
+
+fn scenario_name<S: Serializer>(scenario: &Scenario, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(scenario)
 }
 
 use Metric::*;
@@ -57,6 +65,11 @@ impl Metric {
             Phase::Restart => &[&[Seconds, Cpu]],
             Phase::Replace => &[&[Seconds, Snapshots], AVAILABILITY],
             Phase::RollingRestart => &[AVAILABILITY],
+            Phase::Outages => {
+                let scenarios =
+                    Scenario::ELECTION_TIMEOUTS.into_iter().flat_map(Scenario::all_with);
+                return scenarios.map(Delay).collect();
+            }
             Phase::Backup | Phase::BackupSmallKeys => &[COMMAND, &[Stored, MembersCpu, SlowestPut]],
             Phase::Restore
             | Phase::RestoreSmallKeys
@@ -68,8 +81,8 @@ impl Metric {
     }
 
     /// The name and the unit.
-    pub fn label(self) -> (&'static str, &'static str) {
-        match self {
+    pub fn label(self) -> (String, &'static str) {
+        let (name, unit) = match self {
             Seconds => ("duration", "s"),
             Throughput => ("throughput", "op/s"),
             P50 => ("p50", "ms"),
@@ -92,7 +105,9 @@ impl Metric {
             CommandCpu => ("CPU", "s"),
             CommandRead => ("read", "MB"),
             Stored => ("stored", "MB"),
-        }
+            Delay(scenario) => return (scenario.to_string(), "s"),
+        };
+        (name.to_owned(), unit)
     }
 
     pub fn value(self, sample: &Sample) -> Option<f64> {
@@ -121,6 +136,7 @@ impl Metric {
             CommandRead => sample.command_read_bytes? / 1e6,
             CommandRss => sample.command_rss_bytes? / 1e6,
             Stored => sample.stored_bytes? / 1e6,
+            Delay(scenario) => *sample.delay_seconds.get(&scenario.to_string())?,
         })
     }
 

@@ -18,6 +18,7 @@ mod maintenance;
 mod metric;
 mod objects;
 mod options;
+mod outages;
 mod phase;
 mod report;
 mod round;

@@ -15,7 +15,7 @@ pub struct Options {
     /// Report only these phases
     #[arg(long, value_delimiter = ',')]
     only: Vec<Phase>,
-    /// Also run the replace, rolling restart, slow disk, API server, backup and restore phases, and churn with any number of objects
+    /// Also run the replace, rolling restart, slow disk, outage, API server, backup and restore phases, and churn with any number of objects
     #[arg(long, conflicts_with = "only")]
     all: bool,
     /// Number of objects of 2 to 10 kB. Above the default, churn is skipped unless it is requested
@@ -74,7 +74,7 @@ impl Options {
         }
         match phase {
             Phase::SlowDisk | Phase::ApiCreate | Phase::ApiList => self.all,
-            Phase::Replace | Phase::RollingRestart => self.all,
+            Phase::Replace | Phase::RollingRestart | Phase::Outages => self.all,
             Phase::Churn => self.all || self.objects <= STANDARD_OBJECTS,
             _ => self.all || !phase.compares_tools(),
         }

@@ -36,6 +36,8 @@ pub enum Phase {
     Scattered,
     /// Find the highest update rate within `--p99-limit` on slow disks. Needs root
     SlowDisk,
+    /// Time the recovery from networks that fall silent, at election timeouts of 1 and 5 s. Needs root and nft
+    Outages,
     /// Create ConfigMaps through kube-apiserver. Needs `cargo xtask hosts`
     ApiCreate,
     /// List the ConfigMaps through kube-apiserver
@@ -79,6 +81,7 @@ impl Phase {
             Self::Compact => "removed revision",
             Self::Idle => "second",
             Self::Restart => "restart",
+            Self::Outages => "recovery",
             Self::Snapshot => "snapshot",
             Self::Scattered => "range",
             Self::Backup | Self::BackupSmallKeys => "backup",

@@ -76,7 +76,7 @@ impl Report {
         });
         let ratio = quorate.zip(etcd).map(|(a, b)| a / b).filter(|ratio| ratio.is_finite());
         let target = Target::of(phase, metric);
-        let met = target.and_then(|target| target.is_met(quorate, ratio));
+        let met = target.and_then(|target| target.is_met(quorate, etcd, ratio));
         Row { phase, metric, unit: metric.label().1, quorate, etcd, ratio, target, met }
     }
 }
@@ -150,6 +150,24 @@ mod tests {
                 report.add(Record { phase: Phase::SlowDisk, server, round: 1, sample });
             }
             assert_eq!(report.row(Phase::SlowDisk, Metric::Throughput).met, Some(is_met));
+        }
+    }
+
+    #[test]
+    fn a_recovery_may_take_one_more_election_timeout() {
+        for (delay, expected) in [
+            (2.9, "2.90 2.00 1.45 Quorate ≤ etcd + 1: met"),
+            (3.1, "MISSED"),
+            (f64::INFINITY, "inf 2.00 - Quorate ≤ etcd + 1: MISSED"),
+        ] {
+            let mut report = Report::default();
+            for (server, seconds) in [(Subject::Quorate, delay), (Subject::Etcd, 2.0)] {
+                let delay_seconds = [("silent-loss-1s".to_owned(), seconds)].into();
+                let sample = Sample { delay_seconds, ..Sample::default() };
+                report.add(Record { phase: Phase::Outages, server, round: 1, sample });
+            }
+            let line = report.rows()[0].line().split_whitespace().collect::<Vec<_>>().join(" ");
+            assert!(line.starts_with("silent-loss-1s, s") && line.ends_with(expected), "{line}");
         }
     }
 

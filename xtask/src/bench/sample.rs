@@ -1,5 +1,7 @@
 //! The raw result of one phase, as the load generator reports it.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// Costs are totals for the phase, summed over the members. Fields that a phase does not measure are zero or `None`.
@@ -37,6 +39,9 @@ pub struct Sample {
     pub command_rss_bytes: Option<f64>,
     /// The size of a backup in its store.
     pub stored_bytes: Option<f64>,
+    /// The time until the cluster served again, by outage. It is infinite, and `null` in JSON, if the cluster did not.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub delay_seconds: BTreeMap<String, f64>,
     /// The result of `PrepareCrash`, `FindFollower` or `FindLeader`.
     #[serde(skip_serializing)]
     pub member: usize,

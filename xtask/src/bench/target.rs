@@ -16,6 +16,8 @@ pub enum Target {
     RatioAtLeast(f64),
     /// An upper limit on Quorate's value.
     AtMost(f64),
+    /// An upper limit on Quorate's value minus etcd's.
+    ExcessAtMost(f64),
 }
 
 impl Target {
@@ -45,16 +47,25 @@ impl Target {
                 Self::RatioAtMost(1.2)
             }
             (Metric::CommandRss, Backup | Restore | RestoreDeltas) => Self::AtMost(100.0),
+            (Metric::Delay(scenario), _) => {
+                Self::ExcessAtMost(scenario.election_timeout.as_secs_f64())
+            }
             _ => return None,
         })
     }
 
     /// Returns `None` if the run lacks the value that the target limits.
-    pub fn is_met(self, quorate: Option<f64>, ratio: Option<f64>) -> Option<bool> {
+    pub fn is_met(
+        self,
+        quorate: Option<f64>,
+        etcd: Option<f64>,
+        ratio: Option<f64>,
+    ) -> Option<bool> {
         match self {
             Self::RatioAtMost(limit) => Some(ratio? <= limit),
             Self::RatioAtLeast(limit) => Some(ratio? >= limit),
             Self::AtMost(limit) => Some(quorate? <= limit),
+            Self::ExcessAtMost(limit) => Some(quorate? <= etcd? + limit),
         }
     }
 }
@@ -65,6 +76,7 @@ impl fmt::Display for Target {
             Self::RatioAtMost(limit) => write!(formatter, "ratio ≤ {limit}"),
             Self::RatioAtLeast(limit) => write!(formatter, "ratio ≥ {limit}"),
             Self::AtMost(limit) => write!(formatter, "Quorate ≤ {limit}"),
+            Self::ExcessAtMost(limit) => write!(formatter, "Quorate ≤ etcd + {limit}"),
         }
     }
 }

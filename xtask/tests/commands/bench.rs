@@ -78,6 +78,15 @@ fn the_slow_disk_limits_the_update_rate() {
 
 #[test]
 #[ignore = "long"]
+fn the_outages_are_timed() {
+    let medians = bench(&["--only=outages"]);
+    assert_eq!(medians.len(), 20);
+    // The followers wait for about one election timeout before they replace the leader.
+    assert!(value(&medians, "outages", "idle-peers-5s") > 2.0);
+}
+
+#[test]
+#[ignore = "long"]
 fn the_agent_and_the_script_back_up_and_restore() {
     let medians = bench(&[
         "--only=backup,restore,backup-small-keys,restore-small-keys,restore-deltas",
