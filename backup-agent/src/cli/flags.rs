@@ -146,6 +146,10 @@ impl OptionalStoreFlags {
         self.s3.identity_file = Some(path);
     }
 
+    pub fn is_set(&self) -> bool {
+        !self.store.is_empty()
+    }
+
     /// The stores that are directories.
     pub fn directories(&self) -> impl Iterator<Item = &PathBuf> {
         self.store.iter().flat_map(StoreList::directories)

@@ -298,7 +298,7 @@ fn credential_variables(
 }
 
 /// Runs a command that prints JSON. If it fails, returns its error and its hint.
-async fn run<T: DeserializeOwned>(
+pub(super) async fn run<T: DeserializeOwned>(
     host: &Host,
     destination: &Destination,
     command: OwnCommand,

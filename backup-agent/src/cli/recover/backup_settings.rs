@@ -1,4 +1,4 @@
-//! The settings with which `setup` on another host schedules the same backups as this host.
+//! The settings with which `setup` on one host schedules the same backups as another host.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,8 +9,10 @@ use quorate_backup::system::secret::read_text;
 use quorate_input::split_list;
 use quorate_installation::{cluster_files, detect};
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::host::{OwnCommand, has_backup_service};
+use quorate_recovery::host::{Destination, Host, OwnCommand, has_backup_service};
+use serde::{Deserialize, Serialize};
 
+use super::add_hosts::run;
 use super::terminal::Terminal;
 use crate::cli::service::{self, CLUSTER_SETTINGS, UNIT};
 use crate::cli::setup::require_usable_directory;
@@ -27,23 +29,44 @@ const FILE_FLAGS: [&str; 6] = [
 ];
 const FILE_VARIABLES: [&str; 2] = ["SSL_CERT_FILE", "AWS_CA_BUNDLE"];
 
+#[derive(Clone, Serialize, Deserialize)]
 pub struct BackupSettings {
     /// The stores' URLs without their options.
     pub stores: String,
     pub command: OwnCommand,
+    /// The host that they are from. `None` for this one.
+    #[serde(skip)]
+    origin: Option<String>,
 }
 
 impl BackupSettings {
-    /// Those of this host's service, or else this command's store. `None` if there is neither, or if `setup` would reject
-    /// that store.
+    /// Those of this host's service, or else of this command's store. `None` if there is neither, or if `setup` would
+    /// reject that store.
     pub async fn find(terminal: &Terminal<'_>) -> Result<Option<Self>> {
-        let mut variables = of_service()?;
-        if !variables.contains_key(&variable("store")) {
-            variables = terminal.store_variables().await.into_iter().collect();
-            if variables.get(&variable("store")).is_some_and(|urls| has_unusable_directory(urls)) {
-                return Ok(None);
-            }
+        if let Some(settings) = Self::of_this_host()?.or_else(|| terminal.borrowed_settings()) {
+            return Ok(Some(settings));
         }
+        let variables = BTreeMap::from_iter(terminal.store_variables().await);
+        if variables.get(&variable("store")).is_some_and(|urls| has_unusable_directory(urls)) {
+            return Ok(None);
+        }
+        Self::of(variables)
+    }
+
+    /// `None` without a service, or if its store is in a config file.
+    pub fn of_this_host() -> Result<Option<Self>> {
+        Self::of(of_service()?)
+    }
+
+    /// [`Self::of_this_host`] on another host.
+    pub async fn fetch(host: &Host, destination: &Destination) -> Result<Option<Self>> {
+        let arguments = Vec::from(["host-operation", "--backup-settings"].map(str::to_owned));
+        let command = OwnCommand { arguments, ..OwnCommand::default() };
+        let found: Option<Self> = run(host, destination, command).await?;
+        Ok(found.map(|found| Self { origin: Some(destination.host().to_owned()), ..found }))
+    }
+
+    fn of(mut variables: BTreeMap<String, String>) -> Result<Option<Self>> {
         let Some(urls) = variables.get(&variable("store")) else { return Ok(None) };
         let stores = urls.split(',').filter_map(|url| url.split('?').next());
         let stores = Vec::from_iter(stores).join(",");
@@ -57,14 +80,15 @@ impl BackupSettings {
         if remove_cluster_files(&mut variables) {
             arguments.push("--include-certificates".to_owned());
         }
-        Ok(Some(Self { stores, command: OwnCommand { arguments, variables, files } }))
+        Ok(Some(Self { stores, command: OwnCommand { arguments, variables, files }, origin: None }))
     }
 
     /// For a plan.
     pub fn describe(&self) -> String {
         let has_identity = self.command.files.contains_key(&variable("identity-file"));
         let key = if has_identity { ", including the private key" } else { "" };
-        format!("schedule backups to {}, with this host's settings{key}", self.stores)
+        let origin = self.origin.as_deref().unwrap_or("this host");
+        format!("schedule backups to {}, with {origin}'s settings{key}", self.stores)
     }
 }
 

@@ -5,17 +5,27 @@ use quorate_advice::Place;
 use quorate_recovery::error::Result;
 use quorate_recovery::host::{protocol, serve};
 
+use super::backup_settings::BackupSettings;
+use crate::cli::print;
+
 #[derive(Args, Debug)]
 pub struct HostOperationCommand {
     /// Print the release and the protocol version, instead of reading an operation from standard input
     #[arg(long)]
     protocol: bool,
+    /// Print the settings and keys of this host's backup service, instead of reading an operation
+    #[arg(long)]
+    backup_settings: bool,
 }
 
 impl HostOperationCommand {
     pub async fn run(self, place: &Place) -> Result<()> {
         if self.protocol {
             println!("{}", protocol());
+            return Ok(());
+        }
+        if self.backup_settings {
+            print::json(&BackupSettings::of_this_host()?);
             return Ok(());
         }
         serve(place).await

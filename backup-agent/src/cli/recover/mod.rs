@@ -3,6 +3,7 @@
 mod add_hosts;
 mod answers;
 mod backup_settings;
+mod borrowed_store;
 mod command;
 mod flags;
 mod host_operation;

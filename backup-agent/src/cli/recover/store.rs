@@ -15,7 +15,7 @@ use crate::cli::saved_access::SavedAccess;
 use crate::cli::setup::s3_access::{self, CA_FILE, ENDPOINT, KeyAnswer, REGION};
 
 /// A mistyped endpoint, or a missing metadata service, must not cost the whole of `--store-timeout`.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+pub const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether another endpoint, region, CA or pair of keys may fix the error. False for an outage.
 pub fn needs_store_access(error: &RecoveryError) -> bool {

@@ -15,12 +15,16 @@ use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::store::S3Options;
 use quorate_backup::system::progress;
 use quorate_client::{Config, Credentials};
+use quorate_cluster::text::printable;
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::host::Hosts;
+use quorate_recovery::host::{Destination, Host, Hosts};
 use quorate_recovery::{Access, Operator, Store};
 use quorate_survey::ssh::{Person, SshOptions};
 
+use super::backup_settings::BackupSettings;
+use super::borrowed_store::BorrowedStore;
 use crate::cli::flags::{AccessFlags, OptionalStoreFlags};
+use crate::cli::print::wrap;
 use crate::cli::prompt::{
     ask, ask_or_leave, ask_secret, await_operator, is_interactive, time_waited,
 };
@@ -43,6 +47,8 @@ pub struct Terminal<'a> {
     store: RefCell<Option<OptionalStoreFlags>>,
     /// The URL that replaced the configured store when a store was last opened.
     typed_store: RefCell<Option<String>>,
+    /// Stands in for `store`, until the operator types a URL.
+    borrowed: RefCell<Option<BorrowedStore>>,
     /// Set by `--yes`.
     is_confirmed: bool,
     typed_credentials: RefCell<Option<Credentials>>,
@@ -59,6 +65,7 @@ impl<'a> Terminal<'a> {
             given_store: store,
             store: RefCell::new(store.cloned()),
             typed_store: RefCell::default(),
+            borrowed: RefCell::default(),
             is_confirmed: yes,
             typed_credentials: RefCell::default(),
             hosts: RefCell::default(),
@@ -101,6 +108,9 @@ impl<'a> Terminal<'a> {
 
     /// The store's flags with the answers so far. `url` replaces the configured store.
     pub fn store_flags(&self, url: Option<&str>) -> Result<Option<OptionalStoreFlags>> {
+        if let (None, Some(borrowed)) = (url, &*self.borrowed.borrow()) {
+            return Ok(Some(borrowed.flags.clone()));
+        }
         let Some(mut flags) = self.store.borrow().clone() else { return Ok(None) };
         url.iter().try_for_each(|url| flags.set(url))?;
         Ok(Some(flags))
@@ -108,9 +118,31 @@ impl<'a> Terminal<'a> {
 
     /// Reaches buckets in this way for the rest of the command.
     pub fn use_store_access(&self, options: S3Options) {
-        if let Some(store) = &mut *self.store.borrow_mut() {
+        if let Some(borrowed) = &mut *self.borrowed.borrow_mut() {
+            borrowed.flags.set_access(options);
+        } else if let Some(store) = &mut *self.store.borrow_mut() {
             store.set_access(options);
         }
+    }
+
+    /// The settings of the host whose store this command uses.
+    pub fn borrowed_settings(&self) -> Option<BackupSettings> {
+        self.borrowed.borrow().as_ref().map(|borrowed| borrowed.settings.clone())
+    }
+
+    /// Whether a store is configured, typed or borrowed.
+    pub fn has_store(&self) -> bool {
+        let flags = self.store_flags(self.typed_store.borrow().as_deref()).ok().flatten();
+        flags.is_some_and(|flags| flags.is_set())
+    }
+
+    async fn borrow(&self, host: &Host, destination: &Destination) -> Result<()> {
+        let Some(settings) = BackupSettings::fetch(host, destination).await? else { return Ok(()) };
+        let notice =
+            format!("using the backup store of {}, {}", destination.host(), settings.stores);
+        self.borrowed.replace(Some(Box::pin(BorrowedStore::open(settings)).await?));
+        self.notify(&printable(notice.as_bytes()));
+        Ok(())
     }
 
     /// The answers about the bucket, as `--flag=value`. Keys have no flag.
@@ -232,18 +264,35 @@ impl Operator for Terminal<'_> {
     }
 
     fn keys(&self) -> Result<Keys> {
-        Ok(self
-            .store
-            .borrow()
-            .as_ref()
-            .map(OptionalStoreFlags::keys)
-            .transpose()?
-            .unwrap_or_default())
+        let own = self.store.borrow().as_ref().map(OptionalStoreFlags::keys).transpose()?;
+        let own = own.filter(|keys| keys.encrypts() || keys.decrypts());
+        let borrowed = self.borrowed.borrow().as_ref().map(|borrowed| borrowed.keys.clone());
+        Ok(own.or(borrowed).unwrap_or_default())
+    }
+
+    async fn borrow_store(&self, host: &Host, destination: &Destination) -> Option<Vec<Flag>> {
+        if !self.has_store()
+            && let Err(error) = self.borrow(host, destination).await
+        {
+            let name = destination.host();
+            let warning = format!(
+                "Warning: cannot use the backup store of {name} from this host: {error}. To compare the data with the \
+                 backups, run this command on {name}."
+            );
+            self.notify(wrap("", &printable(warning.as_bytes())).trim_end());
+        }
+        let settings = self.borrowed.borrow().as_ref()?.flags.shared_settings().into_iter();
+        // The CA file is a temporary copy.
+        let lasting = settings.filter(|(name, _)| *name != "s3-cacert");
+        let flag =
+            |(name, value): (&str, _)| Flag { name: name.to_owned(), value, is_supplied: false };
+        Some(lasting.map(flag).collect())
     }
 
     async fn open_store(&self, url: Option<&str>, must_exist: bool) -> Result<Store> {
         let Some(flags) = self.store_flags(url)? else { return Ok(None) };
         self.typed_store.replace(url.map(str::to_owned));
+        self.borrowed.borrow_mut().take_if(|_| url.is_some());
         if let Some(missing) = flags.directories().find(|path| must_exist && !path.exists()) {
             return Err(RecoveryError::refused(
                 format!("the directory {} does not exist", missing.display()),

@@ -61,6 +61,42 @@ fn an_empty_member_leads_to_the_hosts_with_the_data() -> Result<()> {
     check_whole(&lab, &[0, 1, 2], &keys)
 }
 
+/// The wiped host is installed again with its old settings. Only the survivor knows the store and its keys.
+#[test]
+#[ignore = "long"]
+fn a_wiped_host_uses_the_store_of_the_survivor() -> Result<()> {
+    let mut lab = lab_with_operator()?;
+    let _s3 = lab.start_s3()?;
+    let store = format!("--store s3://backups/prod --s3-endpoint {}", lab.s3_endpoint());
+    let setup = format!(
+        "AWS_EC2_METADATA_DISABLED=true AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret quorate backup setup --yes {store}"
+    );
+    let mut keys = replicated_keys(&lab, 3)?;
+    lab.hosts[1].run(&setup)?;
+    keys.extend(replicated_keys(&lab, 3)?);
+    power_off(&mut lab, &[2])?;
+    let settings = std::fs::read(lab.hosts[0].path("/etc/default/etcd"))?;
+    lab.wipe(0)?;
+    std::fs::write(lab.hosts[0].path("/etc/default/etcd"), settings)?;
+    wait_for_no_quorum(&lab, 1)?;
+
+    let script = format!("sudo AWS_EC2_METADATA_DISABLED=true quorate recover {WAIT}");
+    let shown = as_operator(&lab.hosts[0], &script, &[SUDO], 0)?;
+    ensure!(shown.contains("using the backup store of node2, s3://backups/prod"));
+    ensure!(shown.contains("took a new backup") && !shown.contains("no --store"));
+    let command = format!("sudo quorate backup setup {store}");
+    ensure!(shown.contains(&format!("Schedule backups on this host: {command}")));
+    ensure!(shown.contains(&format!("{} {command}", lab.hosts[0].client_url())));
+    lab.hosts[0].run("! grep -rqsx secret /tmp /var/lib/quorate-recovery/work")?;
+    let plan = as_operator(&lab.hosts[0], &format!("{script} --undo --dry-run"), &[SUDO], 0)?;
+    ensure!(plan.contains("using the backup store of node2"));
+    lab.hosts[0].run(&setup)?;
+
+    lab.wipe(2)?;
+    run(&lab.hosts[2], &format!("rejoin --yes {WAIT} --endpoints {}", lab.hosts[0].client_url()))?;
+    check_whole(&lab, &[0, 1, 2], &keys)
+}
+
 #[test]
 #[ignore = "long"]
 fn stopped_hosts_are_preferred_to_an_older_backup() -> Result<()> {

@@ -60,10 +60,7 @@ fn after_in_place(workspace: &Workspace, plan: &InPlace) -> Result<Vec<String>> 
         }
     }
     lines.extend(plan.control_planes().next().map(|_| RESTART_KUBERNETES.to_owned()));
-    if !plan.hosts.iter().any(|host| host.has_backup_service) {
-        let setup = Call::agent(["setup"]).as_root().with_store();
-        lines.push(format!("Schedule backups on this host:\n{}", setup.line(place)));
-    }
+    lines.extend(schedule_backups(plan, place));
     let edits = workspace.edits(plan, 0)?;
     if !edits.by_hand.is_empty() {
         lines.push(format!(
@@ -98,15 +95,44 @@ fn after_in_place(workspace: &Workspace, plan: &InPlace) -> Result<Vec<String>> 
     lines.extend(plan.is_majority(lost).then(|| if_they_return.to_owned()));
     if plan.members().count() < plan.old_members.len() {
         let rejoin = rejoin_command(first).line(place);
+        let setup = if has_backup_service(plan) {
+            format!("\n{}", setup_command().elsewhere().line(place))
+        } else {
+            String::new()
+        };
         lines.push(match (first.is_managed(), first.is_unexposed) {
             (false, _) => add_by_hand().render(place),
             (true, false) => format!(
-                "On each replacement host, install the member as on this one, but do not start it. Then run:\n{rejoin}"
+                "On each replacement host, install the member as on this one, but do not start it. Then run:\n{rejoin}{setup}"
             ),
             (true, true) => format!("Other hosts cannot reach the client port of {}. For each replacement on this host:\n{rejoin}", first.name()),
         });
     }
     Ok(lines)
+}
+
+fn has_backup_service(plan: &InPlace) -> bool {
+    plan.hosts.iter().any(|host| host.has_backup_service)
+}
+
+fn setup_command() -> Call {
+    Call::agent(["setup"]).as_root().with_store()
+}
+
+/// If the cluster has the service, a host that has lost its data has probably lost the service with it.
+fn schedule_backups(plan: &InPlace, place: &Place) -> Vec<String> {
+    let here = || format!("Schedule backups on this host:\n{}", setup_command().line(place));
+    if !has_backup_service(plan) {
+        return vec![here()];
+    }
+    let blank =
+        plan.members().filter(|(host, _)| !host.has_backup_service && host.log_end.is_none());
+    let there = setup_command().elsewhere().line(place);
+    let step = blank.map(|(host, member)| match host.ssh {
+        None => here(),
+        Some(_) => format!("Schedule backups on {}:\n{there}", member.name()),
+    });
+    step.collect()
 }
 
 /// The dry run that lists the keys in an old data directory that the cluster lacks.

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use quorate_advice::Flag;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::store::SnapshotStore;
 
 use super::Access;
-use super::host::Hosts;
+use super::host::{Destination, Host, Hosts};
 use super::member::{Administrators, MemberSetup};
 use crate::error::{Question, Result};
 
@@ -41,6 +42,9 @@ pub trait Operator {
     fn hosts(&self, ssh_config: Option<PathBuf>) -> Hosts;
 
     fn keys(&self) -> Result<Keys>;
+    /// Unless a store is configured, makes that of the backup service on `host` the configured one. Returns the flags that
+    /// name a borrowed store, without its keys. A store that cannot be used from here is reported, and left out.
+    async fn borrow_store(&self, host: &Host, destination: &Destination) -> Option<Vec<Flag>>;
     /// Opens the store at `url`, or else the configured one. A missing directory would count as an
     /// empty store, although its volume may only be unmounted, so `must_exist` rejects it.
     async fn open_store(&self, url: Option<&str>, must_exist: bool) -> Result<Store>;

@@ -3,12 +3,13 @@
 use std::cell::{OnceCell, RefCell};
 use std::path::{Path, PathBuf};
 
+use quorate_advice::Flag;
 use quorate_survey::Prober;
 
 use crate::error::Result;
-use crate::host::Hosts;
+use crate::host::{Destination, Hosts};
 use crate::operator::{Operator, Store};
-use crate::options::Options;
+use crate::options::{Options, StoreChoice};
 use crate::workspace::{JOURNAL, Workspace};
 use crate::{Access, Inventory, RecoverRequest, Recovery};
 
@@ -30,6 +31,21 @@ pub struct Planner<'a> {
 impl<'a> Planner<'a> {
     pub fn new(options: &'a Options, operator: &'a dyn Operator, work_dir: PathBuf) -> Self {
         Self { options, operator, work_dir, prober: Prober::default() }
+    }
+
+    /// Lets a host without a store, such as one that was wiped, use that of the first of `lenders` that it can read. Returns the
+    /// flags that name it.
+    pub async fn borrow_store(&self, hosts: &Hosts, lenders: Vec<&Destination>) -> Vec<Flag> {
+        if self.options.store != StoreChoice::Configured {
+            return Vec::new();
+        }
+        for lender in lenders {
+            if let Some(flags) = self.operator.borrow_store(&hosts.get(Some(lender)), lender).await
+            {
+                return flags;
+            }
+        }
+        Vec::new()
     }
 
     /// Opens the configured backup store, or else the store whose URL the operator typed in the

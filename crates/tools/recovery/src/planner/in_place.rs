@@ -54,11 +54,17 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
     let local = &local_member(&examined[0].survey, true)?.setup;
     reject_inside(&planner.work_dir, &local.data_dir(), "--work-dir")?;
     let access = planner.operator.access_to(local)?;
+    let lenders = examined.iter().filter(|host| host.survey.has_backup_service);
+    let lenders = lenders.filter_map(|host| host.ssh.as_ref()).collect();
+    let borrowed = planner.borrow_store(&connections, lenders).await;
     let Surveyed { survey, store } = Box::pin(survey(planner, &access, &examined)).await;
     let sorted = Box::pin(recovery_or_question(planner, &survey, &examined, &connections)).await?;
 
-    // The store's newest backup may be of an empty cluster, or of another one.
     let mut options = options.clone();
+    if !borrowed.is_empty() {
+        options.place.flags.store = borrowed;
+    }
+    // The store's newest backup may be of an empty cluster, or of another one.
     let has_damage = matches!(survey.hosts[0].data, quorate_survey::Data::Damaged(_));
     if sorted.survivors.is_empty() && !has_damage && !options.names_backup() {
         let stored = survey.backup.as_ref().map(|backup| backup.scope.clone());

@@ -1,0 +1,87 @@
+//! The store of another host's backup service, for a recovery on a host that has none.
+//!
+//! Its S3 keys and its private key stay in memory.
+
+use quorate_backup::catalogue::Catalogue;
+use quorate_backup::error::BackupError;
+use quorate_backup::format::encryption::Keys;
+use quorate_backup::store::{AccessKeys, S3Options};
+use quorate_backup::system::durable::write_atomic;
+use quorate_backup::system::spool::Spool;
+use quorate_recovery::error::Result;
+
+use super::backup_settings::BackupSettings;
+use super::store::CHECK_TIMEOUT;
+use crate::cli::flags::OptionalStoreFlags;
+use crate::cli::setup::Settings;
+use crate::cli::variables::variable;
+
+pub struct BorrowedStore {
+    pub settings: BackupSettings,
+    pub flags: OptionalStoreFlags,
+    pub keys: Keys,
+    /// Holds the CA file that `flags` name.
+    _spool: Spool,
+}
+
+impl BorrowedStore {
+    /// Fails unless this host finds backups there. A directory of the same name may be another one.
+    pub async fn open(settings: BackupSettings) -> Result<Self> {
+        let spool = Spool::open(&std::env::temp_dir())?;
+        let mut flags: OptionalStoreFlags =
+            Settings::of_variables(&settings.command.variables).parse()?;
+        let files = &settings.command.files;
+        let ca_names = [&variable("s3-cacert"), "AWS_CA_BUNDLE", "SSL_CERT_FILE"];
+        let mut ca_file = None;
+        if let Some(text) = ca_names.into_iter().find_map(|name| files.get(name)) {
+            write_atomic(ca_file.insert(spool.path().join("ca.pem")), text.as_bytes())?;
+        }
+        let typed_keys = access_keys(&settings);
+        flags.set_access(S3Options { ca_file, typed_keys, ..flags.s3_options() });
+        let keys = read_keys(&flags, &settings, &spool)?;
+        let no_response = BackupError::store_outage(settings.stores.clone(), "no response");
+        let checked = tokio::time::timeout(CHECK_TIMEOUT, Box::pin(require_backups(&flags))).await;
+        checked.unwrap_or(Err(no_response))?;
+        Ok(Self { settings, flags, keys, _spool: spool })
+    }
+}
+
+fn access_keys(settings: &BackupSettings) -> Option<AccessKeys> {
+    let command = &settings.command;
+    let find = |flag: &str, name: &str| {
+        let text = command.files.get(&variable(flag)).or(command.variables.get(name))?;
+        Some(quorate_input::tidy(text.lines().next()?).value.to_owned())
+    };
+    Some(AccessKeys {
+        id: find("s3-access-key-id-file", "AWS_ACCESS_KEY_ID")?,
+        secret: find("s3-secret-access-key-file", "AWS_SECRET_ACCESS_KEY")?,
+    })
+}
+
+/// The private key is a file only while it is parsed, because an interrupted command deletes nothing.
+fn read_keys(
+    flags: &OptionalStoreFlags,
+    settings: &BackupSettings,
+    parent: &Spool,
+) -> Result<Keys> {
+    let mut flags = flags.clone();
+    let spool = Spool::open(parent.path())?;
+    if let Some(text) = settings.command.files.get(&variable("identity-file")) {
+        let file = spool.path().join("identity");
+        write_atomic(&file, text.as_bytes())?;
+        flags.set_identity_file(file);
+    }
+    Ok(flags.keys()?)
+}
+
+async fn require_backups(flags: &OptionalStoreFlags) -> Result<(), BackupError> {
+    let empty = || BackupError::NotFound { what: "it has no backups here".to_owned() };
+    if flags.directories().any(|path| !path.exists()) {
+        return Err(empty());
+    }
+    let store = flags.open().await?.ok_or_else(empty)?;
+    if Catalogue::read(store.as_ref()).await?.backups.is_empty() {
+        return Err(empty());
+    }
+    Ok(())
+}
