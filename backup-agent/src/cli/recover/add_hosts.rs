@@ -46,6 +46,8 @@ struct Addition<'a> {
 
 struct HostPlan<'a> {
     destination: &'a Destination,
+    /// The member's.
+    name: String,
     /// `None` if the member is a voter already.
     rejoin: Option<Rejoined>,
     /// `None` if the host has the service, or if there is no store that it can use.
@@ -158,11 +160,11 @@ impl<'a> Addition<'a> {
         let failed = |error| self.not_joined(destination, &error, "fix this, and run");
         let host = self.connections.get(Some(destination));
         let survey: Survey = host.run(Operation::Survey(None)).await.map_err(failed)?;
-        if survey.member.is_none() {
+        let Some(member) = &survey.member else {
             let what = format!("{destination}: no member is installed");
             let task = "install the member, but do NOT start it: it would form a new, empty cluster. Then run";
             return Err(self.not_joined(destination, &RecoveryError::refused(what, ""), task));
-        }
+        };
         // With `--yes`, the plan is the one that will run: it removes no member but this host's.
         let command = self.rejoin_command(&["--yes", "--dry-run"]);
         let rejoin: Rejoined = run(&host, destination, command).await.map_err(failed)?;
@@ -173,7 +175,7 @@ impl<'a> Addition<'a> {
         }
         let rejoin = rejoin.n_voters.is_none().then_some(rejoin);
         let backups = if survey.has_backup_service { None } else { self.backups.as_ref() };
-        Ok(HostPlan { destination, rejoin, backups })
+        Ok(HostPlan { destination, name: member.setup.name().to_owned(), rejoin, backups })
     }
 
     /// Returns what is left for the operator.
@@ -182,7 +184,7 @@ impl<'a> Addition<'a> {
             return Ok(Vec::new());
         }
         let destination = plan.destination;
-        let name = destination.host();
+        let name = &plan.name;
         let host = self.connections.get(Some(destination));
         let _progress = Progress::work(format!("    adding {name}"));
         let mut flags = vec!["--yes"];
@@ -197,11 +199,11 @@ impl<'a> Addition<'a> {
 
     async fn schedule_backups(&self, plan: &HostPlan<'a>) -> Result<(), Box<Unfinished<'a>>> {
         let destination = plan.destination;
-        let name = destination.host();
+        let name = &plan.name;
         let host = self.connections.get(Some(destination));
         let Some(backups) = plan.backups else { return Ok(()) };
         let _progress = Progress::work(format!("    setting up backups on {name}"));
-        self.set_up(&host, destination, backups).await.map_err(|error| {
+        self.set_up(&host, plan, backups).await.map_err(|error| {
             self.report(&error);
             let call = Call::agent(["setup", "--store", &backups.stores]).as_root().elsewhere();
             Box::new(Unfinished {
@@ -215,7 +217,7 @@ impl<'a> Addition<'a> {
     async fn set_up(
         &self,
         host: &Host,
-        destination: &Destination,
+        HostPlan { destination, name, .. }: &HostPlan<'_>,
         backups: &BackupSettings,
     ) -> Result<()> {
         let mut command = backups.command.clone();
@@ -226,7 +228,7 @@ impl<'a> Addition<'a> {
                 format!("{destination}: backups are not scheduled, because systemd is not running");
             return Err(RecoveryError::host(what, ""));
         }
-        print_line(&format!("  ✓ {} backs up to {}", destination.host(), backups.stores));
+        print_line(&format!("  ✓ {name} backs up to {}", backups.stores));
         for warning in warnings(&done.warnings) {
             print_line(wrap("    ", &warning).trim_end());
         }
@@ -266,7 +268,7 @@ impl<'a> Addition<'a> {
 
 impl HostPlan<'_> {
     fn text(&self, cluster_id: &str) -> String {
-        let name = self.destination.host();
+        let name = &self.name;
         let backups = Vec::from_iter(self.backups.map(BackupSettings::describe));
         let text = match &self.rejoin {
             Some(rejoin) => {

@@ -75,7 +75,7 @@ impl Wizard<'_> {
                 )
             }
             Some(_) => format!("To stop the cluster, this command must log in to {names}."),
-            None => format!("{names} may have newer data."),
+            None => format!("{}.", situation.reason_to_examine(hosts)),
         };
         let Some(answer) = menu.ask(&question) else { return Ok(None) };
         let Some(is_typed) = answer else {

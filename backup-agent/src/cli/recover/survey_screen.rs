@@ -27,10 +27,11 @@ pub fn situation_text(situation: &Situation) -> String {
 }
 
 pub fn hosts_text(survey: &Survey) -> String {
-    // A working cluster has left these behind.
+    // A working cluster has left these behind. Those that a recovery has lost are missed until it is whole again.
     let is_former = |host: &Host| {
-        let is_old = host.address.listed_by > ListedBy::Data;
-        is_old && !host.is_up() && survey.hosts[0].serving().is_some()
+        let Some(cluster) = survey.hosts[0].serving() else { return false };
+        let last_missed = if cluster.n_members < 3 { ListedBy::Recovery } else { ListedBy::Data };
+        host.address.listed_by > last_missed && !host.is_up()
     };
     let hosts = survey.hosts.iter().filter(|host| !is_former(host));
     let mut rows = Vec::from_iter(hosts.map(|host| (label(survey, host), describe(survey, host))));

@@ -99,6 +99,26 @@ fn a_failed_login_names_its_cause() -> Result<()> {
 
 #[test]
 #[ignore = "long"]
+fn a_returning_host_is_named_and_not_doubted() -> Result<()> {
+    let mut lab = lab_with_operator()?;
+    let keys = replicated_keys(&lab, 3)?;
+    power_off(&mut lab, &[1, 2])?;
+    wait_for_no_quorum(&lab, 0)?;
+    lab.hosts[0].run(&format!("quorate recover --yes {WAIT}"))?;
+    bring_back(&mut lab, 1)?;
+    let shown = as_operator(&lab.hosts[0], "sudo quorate recover", &[SUDO], 0)?;
+    ensure!(shown.contains("node2 running without a quorum; not examined node3 no response"));
+    ensure!(shown.contains("node2 is back, and has not joined") && !shown.contains("newer data"));
+    ensure!(
+        shown.contains("node2 has joined") && !shown.contains(&lab.hosts[1].address.to_string())
+    );
+    ensure!(shown.contains("remove the old data of node2"));
+    assert_eq!(lab.missing_keys(1, &keys)?, NONE);
+    Ok(())
+}
+
+#[test]
+#[ignore = "long"]
 fn returning_hosts_are_added_with_their_backups() -> Result<()> {
     let mut lab = lab_with_operator()?;
     let _s3 = lab.start_s3()?;

@@ -1,6 +1,7 @@
 //! The record of the cluster that a recovery on this host has replaced. Its lost members may come
 //! back at any time, and nothing in the new cluster names them.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,9 @@ pub struct FormerCluster {
     pub successor_id: String,
     /// The client URLs of the members that the recovery did not reach.
     pub endpoints: Vec<String>,
+    /// The name of the member at each of `endpoints`. Empty in a record of an earlier release.
+    #[serde(default)]
+    pub names: BTreeMap<String, String>,
 }
 
 impl FormerCluster {

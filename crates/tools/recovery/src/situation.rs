@@ -69,6 +69,22 @@ impl Situation {
         list(&Vec::from_iter(hosts.iter().map(|index| self.survey.hosts[*index].address.label())))
     }
 
+    /// Why these hosts should be examined, as a sentence without its full stop.
+    pub fn reason_to_examine(&self, hosts: &[usize]) -> String {
+        let Survey { hosts: all, replacements, .. } = &self.survey;
+        let names = self.names(hosts);
+        // The recovery has given up their data. A rejoin's plan reports any writes that only they have.
+        let is_recovered = all[0].serving().is_some_and(|cluster| {
+            replacements.iter().any(|replacement| replacement.new == cluster.cluster_id)
+        });
+        let has_returned = |index: &usize| all[*index].address.listed_by == ListedBy::Recovery;
+        if !is_recovered || !hosts.iter().all(has_returned) {
+            return format!("{names} may have newer data");
+        }
+        let (is, has) = if hosts.len() == 1 { ("is", "has") } else { ("are", "have") };
+        format!("{names} {is} back, and {has} not joined the recovered cluster")
+    }
+
     pub fn holder(&self, better: Better) -> String {
         match better {
             Better::Host(index) => self.names(&[index]),
@@ -151,7 +167,7 @@ impl Situation {
                 let ssh = hosts.iter().filter_map(|index| self.destination(*index));
                 let ssh = Vec::from_iter(ssh.map(|host| host.to_string())).join(",");
                 RecoveryError::refused(
-                    format!("{} may have newer data", self.names(hosts)),
+                    self.reason_to_examine(hosts),
                     format!("Add --ssh {ssh}, or run this command there."),
                 )
             }

@@ -102,13 +102,15 @@ fn describe_silence(workspace: &Workspace, n_unresolved: usize) -> String {
 
 /// Lets `doctor` on this host notice if the old cluster comes back.
 pub fn record_old_cluster(workspace: &Workspace, in_place: &InPlace) -> Result<()> {
-    let unreached = in_place.unreached().into_iter();
+    let named = Vec::from_iter(in_place.unreached().into_iter().flat_map(|old| {
+        let urls = client_addresses(&old.client_urls, &old.peer_urls);
+        urls.into_iter().map(|url| (url, old.name.clone()))
+    }));
     let record = FormerCluster {
         id: workspace.old_cluster_id().to_owned(),
         successor_id: workspace.request.cluster_id()?.to_string(),
-        endpoints: unreached
-            .flat_map(|old| client_addresses(&old.client_urls, &old.peer_urls))
-            .collect(),
+        endpoints: named.iter().map(|(url, _)| url.clone()).collect(),
+        names: named.into_iter().collect(),
     };
     if record.endpoints.is_empty() {
         return Ok(());

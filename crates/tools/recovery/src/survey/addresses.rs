@@ -53,7 +53,7 @@ pub fn known_to(member: &MemberSurvey) -> Vec<Address> {
 /// The members that the last recovery on this host did not reach.
 pub(super) fn left_behind(former: &FormerCluster) -> impl Iterator<Item = Address> {
     former.endpoints.iter().map(|url| Address {
-        name: String::new(),
+        name: former.names.get(url).cloned().unwrap_or_default(),
         peer_urls: Vec::new(),
         client_urls: vec![url.clone()],
         listed_by: ListedBy::Recovery,
