@@ -191,8 +191,8 @@ pub fn ask_any(
             "The member's own data, without the store (--no-store)",
             Entry::Ready(State::Survivor),
         ),
-        (!place.is_exec(), "A snapshot file… (--from-file)", Entry::File),
         (!place.is_exec(), "A backup store… (--store)", Entry::Store),
+        (!place.is_exec(), "A snapshot file… (--from-file)", Entry::File),
     ];
     if others.iter().all(|(applies, ..)| !applies) {
         return None;

@@ -206,16 +206,30 @@ impl<'a> Wizard<'a> {
         self.options.is_guided || (is_essential && self.terminal.is_present())
     }
 
-    async fn ask_what_is_missing(
-        &mut self,
-        error: &RecoveryError,
-        question: Question,
-    ) -> Option<()> {
+    fn explain(&self, error: &RecoveryError, question: &Question) {
+        // On a blank host nothing has failed, and the menu offers most of what the hint would say.
+        if matches!(question, Question::Source { has_survivor: false, .. })
+            && !self.options.names_backup()
+            && !self.terminal.has_store()
+            && !self.flags.place.is_exec()
+        {
+            let mut text = format!("{error}. If another host has its data, add --ssh HOST.");
+            text.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
+            return say(&text);
+        }
         say(&format!("Cannot continue yet: {error}."));
         // For these, something else than an answer may be the better way.
         if matches!(question, Question::Hosts(_) | Question::Source { .. }) {
             error.hint().iter().for_each(|hint| say(&hint.render(&self.flags.place)));
         }
+    }
+
+    async fn ask_what_is_missing(
+        &mut self,
+        error: &RecoveryError,
+        question: Question,
+    ) -> Option<()> {
+        self.explain(error, &question);
         match question {
             Question::Member(names) => self.ask_member(&names)?,
             Question::Hosts(hosts) => self.options.hosts.ssh = ask_hosts("Hosts for ssh", &hosts)?,

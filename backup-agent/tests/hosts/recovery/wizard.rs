@@ -8,7 +8,7 @@ use testbed::hosts::{Host, Lab, Layout, Plan};
 use testbed::{LEAVE, MENU, Version, programs, wait_for};
 
 use super::operator::{
-    AGENT, NONE, STORE, confirm_script, converse, dialogue, etcd, fails, power_off,
+    AGENT, NONE, STORE, WAIT, confirm_script, converse, dialogue, etcd, fails, power_off,
     replicated_keys, run, start,
 };
 
@@ -69,6 +69,28 @@ fn a_sole_member_that_serves_without_its_data_is_not_called_down() -> Result<()>
     let shown = wizard(host, &[], 0)?;
     ensure!(shown.contains("has a quorum, but is empty"));
     ensure!(shown.contains("has lost its data.") && !shown.contains("is down"));
+    assert_eq!(lab.missing_keys(0, &keys)?, NONE);
+    Ok(())
+}
+
+#[test]
+#[ignore = "long"]
+fn a_blank_host_is_asked_for_its_store() -> Result<()> {
+    let (lab, keys) = sole_member(etcd(Version::V3_6_18))?;
+    let _s3 = lab.start_s3()?;
+    let endpoint = lab.s3_endpoint();
+    let host = &lab.hosts[0];
+    host.run(&format!(
+        "AWS_EC2_METADATA_DISABLED=true AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret quorate backup now \
+         --store s3://backups/prod --s3-endpoint {endpoint}"
+    ))?;
+    lose_the_data(host)?;
+    let recover = format!("AWS_EC2_METADATA_DISABLED=true quorate recover {WAIT}");
+    let access =
+        [("S3 endpoint", &*endpoint), ("Region", ""), ("Access key", "id"), ("Secret", "secret")];
+    let answers = [&[("Backup store", "s3://backups/prod")], &access[..]].concat();
+    let shown = dialogue(host, 160, &recover, &answers, 0)?.screen;
+    ensure!(shown.contains("No host has usable data") && !shown.contains("Cannot continue"));
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
     Ok(())
 }
