@@ -93,7 +93,10 @@ fn a_wiped_host_uses_the_store_of_the_survivor() -> Result<()> {
     lab.hosts[0].run(&setup)?;
 
     lab.wipe(2)?;
-    run(&lab.hosts[2], &format!("rejoin --yes {WAIT} --endpoints {}", lab.hosts[0].client_url()))?;
+    let rejoin = format!("rejoin --yes {WAIT} --endpoints {}", lab.hosts[0].client_url());
+    let shown = run(&lab.hosts[2], &rejoin)?;
+    ensure!(!shown.contains("stopped node3") && !shown.contains("old data"));
+    lab.hosts[2].run("! ls -d /var/lib/etcd/*.before-*")?;
     check_whole(&lab, &[0, 1, 2], &keys)
 }
 

@@ -245,26 +245,38 @@ pub fn leftovers(workspace: &Workspace) -> Result<Vec<String>> {
             let members = plan.members().enumerate();
             members
                 .map(|(index, (_, member))| {
-                    Ok(leftovers_of(&plan.id, member, &workspace.edits(plan, index)?))
+                    Ok(leftovers_of(&plan.id, member, &workspace.edits(plan, index)?, true))
                 })
+                .filter_map(Result::transpose)
                 .collect()
         }
         Mode::Embedded(_) | Mode::Pods(_) => Ok(Vec::new()),
     }
 }
 
-pub fn leftovers_of(id: &str, member: &MemberSetup, edits: &Reconfiguration) -> String {
+/// `None` if the member had no data, and nothing else has changed.
+pub fn leftovers_of(
+    id: &str,
+    member: &MemberSetup,
+    edits: &Reconfiguration,
+    had_data: bool,
+) -> Option<String> {
     let (name, kept) = (member.name(), kept_path(id, member).display().to_string());
-    let container = match (&member.installation.control, &edits.container) {
-        (Control::Container { name, .. }, Some(_)) => {
-            format!(", and the container {name}{OLD_INFIX}{id}; never start it")
-        }
-        _ => String::new(),
-    };
-    format!(
-        "Once a fresh backup has passed a drill, remove the old data of {name} in {kept}{container}. If a \
-         tool generates its settings, make the same edits there."
-    )
+    let mut old = Vec::from_iter(had_data.then(|| format!("the old data of {name} in {kept}")));
+    if let (Control::Container { name, .. }, Some(_)) =
+        (&member.installation.control, &edits.container)
+    {
+        old.push(format!("the container {name}{OLD_INFIX}{id}; never start it"));
+    }
+    if old.is_empty() {
+        let advice =
+            format!("If a tool generates the settings of {name}, make the same edits there.");
+        return edits.summary().map(|_| advice);
+    }
+    Some(format!(
+        "Once a fresh backup has passed a drill, remove {}. If a tool generates its settings, make the same edits there.",
+        old.join(", and ")
+    ))
 }
 
 #[cfg(test)]

@@ -146,6 +146,18 @@ pub fn set_aside(
     Ok(format!("the old data is in {}{}", kept.display(), wal.unwrap_or_default()))
 }
 
+/// Removes the directory that [`set_aside`] has made, if there was no data to keep. Nothing can be undone afterwards.
+pub fn discard_if_empty(id: &str, member: &impl MemberData) {
+    let kept = kept_path(id, member);
+    let has_only_marker = fs::read_dir(&kept).is_ok_and(|mut entries| {
+        entries.all(|entry| entry.is_ok_and(|it| it.file_name() == MARKER))
+    });
+    if has_only_marker && !kept_data_dir(id, member).wal().exists() {
+        // If this fails, the operator is told to remove the directory.
+        let _ = fs::remove_file(kept.join(MARKER)).and_then(|()| fs::remove_dir(&kept));
+    }
+}
+
 fn check_unchanged(member: &impl MemberData, log_end: (u64, u64)) -> Result<()> {
     if read_log_end(&member.data_dir())? == log_end {
         return Ok(());

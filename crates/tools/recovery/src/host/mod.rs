@@ -38,7 +38,9 @@ mod wrapped;
 
 pub use connection::{Host, Hosts};
 pub use container::OLD_INFIX;
-pub use data::{MemberData, StagedRestore, kept_data_dir, kept_path, undone_path};
+pub use data::{
+    MemberData, StagedRestore, discard_if_empty, kept_data_dir, kept_path, undone_path,
+};
 pub use kubernetes::ControlPlane;
 pub use managed::Managed;
 pub use operation::{Action, Operation};

@@ -19,7 +19,8 @@ use crate::afterwards::{enable_at_boot, leftovers_of, list_old_keys};
 use crate::edit::Reconfiguration;
 use crate::error::{RecoveryError, Result};
 use crate::host::{
-    Action, ControlPlane, Host, Managed, has_backup_service, held_by, kept_path, state_dir,
+    Action, ControlPlane, Host, Managed, discard_if_empty, has_backup_service, held_by, kept_path,
+    state_dir,
 };
 use crate::inventory::count_voters;
 use crate::member::MemberSetup;
@@ -150,7 +151,9 @@ impl Rejoin {
                 list.line(place)
             ));
         }
-        lines.push(leftovers_of(&self.id, &self.member, &self.reconfiguration(&self.remaining)?));
+        let had_data = kept_path(&self.id, &self.member).exists();
+        let edits = self.reconfiguration(&self.remaining)?;
+        lines.extend(leftovers_of(&self.id, &self.member, &edits, had_data));
         Ok(lines)
     }
 
@@ -165,6 +168,7 @@ impl Rejoin {
         execute(steps, None, is_verbose).await?;
         let n_voters = count_voters(&self.members(access).await?);
         std::fs::remove_file(plan_file()).map_err(RecoveryError::io("remove", &plan_file()))?;
+        discard_if_empty(&self.id, &self.member);
         Ok(n_voters)
     }
 
@@ -253,7 +257,9 @@ impl<'a> Run<'a> {
         }));
         let (title, stop) =
             (format!("stop {name}: {}", commands.stop), self.rejoin.apply(Action::Stop));
-        steps.push(Step::new(StepId::Stop, title, "", stop).brief(format!("stopped {name}")));
+        // The step also keeps a member from starting, so it runs in either case.
+        let stop = Step::new(StepId::Stop, title, "", stop);
+        steps.push(if member.was_started { stop.brief(format!("stopped {name}")) } else { stop });
         let edit = async move {
             self.wait_for_edits(remaining).await.map(|_| "they are ready".to_owned())
         };
@@ -277,7 +283,7 @@ impl<'a> Run<'a> {
         let add = async move { Ok(format!("member {}", self.add().await?)) };
         let mut steps = vec![
             Step::new(StepId::AddLearner, format!("add {name} at {peers} as a learner"), "", add),
-            Step::new(StepId::StartFirst, start, "", self.start()).brief("started it"),
+            Step::new(StepId::StartFirst, start, "", self.start()).brief(format!("started {name}")),
             Step::new(StepId::join(name), "promote it once it has caught up", "", self.promote())
                 .brief("it has caught up, and votes"),
         ];
