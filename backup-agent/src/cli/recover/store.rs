@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_backup::error::{BackupError, Result, StoreCause, StoreFault};
-use quorate_backup::store::{RequiredSetting, S3Options};
+use quorate_backup::store::{RequiredSetting, S3Options, SnapshotStore};
 use quorate_recovery::error::RecoveryError;
 
 use super::states::typed_path;
@@ -83,6 +83,18 @@ pub async fn ask_store_access(terminal: &Terminal<'_>, url: Option<&str>) -> Opt
             }
         }
     }
+}
+
+/// Typed keys are never saved, so a run that resumes or undoes a recovery asks for them again, unless it can read the store.
+/// Returns whether it has got them.
+pub async fn ask_store_access_again(terminal: &Terminal<'_>, store: &dyn SnapshotStore) -> bool {
+    // The search for an instance role may be what takes so long.
+    let lacks_access = match tokio::time::timeout(CHECK_TIMEOUT, store.list()).await {
+        Ok(listed) => listed.is_err_and(|error| is_about_access(&error)),
+        Err(_) => true,
+    };
+    let url = terminal.typed_store();
+    lacks_access && Box::pin(ask_store_access(terminal, url.as_deref())).await.is_some()
 }
 
 /// Asks one round of questions. `failure` is the outcome of the previous round.

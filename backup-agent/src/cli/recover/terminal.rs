@@ -130,6 +130,11 @@ impl<'a> Terminal<'a> {
         self.borrowed.borrow().as_ref().map(|borrowed| borrowed.settings.clone())
     }
 
+    /// The URL that was typed in this run, or in the run that it resumes.
+    pub fn typed_store(&self) -> Option<String> {
+        self.typed_store.borrow().clone()
+    }
+
     /// Whether a store is configured, typed or borrowed.
     pub fn has_store(&self) -> bool {
         let flags = self.store_flags(self.typed_store.borrow().as_deref()).ok().flatten();

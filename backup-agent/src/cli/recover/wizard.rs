@@ -11,7 +11,8 @@ use quorate_backup::format::manifest::Manifest;
 use quorate_recovery::decision::Decision;
 use quorate_recovery::error::{Question, RecoveryError, Result};
 use quorate_recovery::{
-    Comparison, Goal, Operator, Options, Origin, StoreChoice, Task, prepare, prepare_in_pods,
+    Comparison, Goal, Operator, Options, Origin, Recovery, StoreChoice, Task, prepare,
+    prepare_in_pods,
 };
 use quorate_survey::Survey;
 
@@ -21,7 +22,9 @@ use super::install::install_text;
 use super::manual::{ask_new_data_dir, ask_survivors, pick_source};
 use super::screen::command_line;
 use super::states::{self, Occasion, Pick, State};
-use super::store::{ask_other_store, ask_store_access, needs_store_access, other_stores};
+use super::store::{
+    ask_other_store, ask_store_access, ask_store_access_again, needs_store_access, other_stores,
+};
 use super::survey_screen::hosts_text;
 use super::terminal::{Terminal, repeat_flag};
 use crate::cli::menu::Menu;
@@ -102,7 +105,9 @@ impl<'a> Wizard<'a> {
         }
         let task = self.prepare(&self.options).await?;
         let Task::Recovery(recovery) = &task else { return Ok(Some(task)) };
-        let Some(compared) = recovery.sources.clone() else { return Ok(Some(task)) };
+        let Some(compared) = recovery.sources.clone() else {
+            return Ok((!self.regains_store(recovery).await).then_some(task));
+        };
         if recovery.is_manual() {
             return Ok(self.keeps_manual_source(&compared)?.then_some(task));
         }
@@ -125,6 +130,17 @@ impl<'a> Wizard<'a> {
         drop(task);
         self.set(state.ok_or_else(|| left("`recover --dry-run -v` compares all sources."))?).await;
         Ok(None)
+    }
+
+    /// Whoever leaves the questions goes on without access, because an undo must work without the store.
+    async fn regains_store(&mut self, recovery: &Recovery) -> bool {
+        let may_ask = self.terminal.is_present() && !self.options.dry_run;
+        let Some(store) = recovery.store().filter(|_| may_ask) else { return false };
+        let is_answered = ask_store_access_again(self.terminal, store).await;
+        if is_answered {
+            self.terminal.repeat_store_answers(&mut self.options.place);
+        }
+        is_answered
     }
 
     fn keeps_manual_source(&mut self, compared: &Comparison) -> Result<bool> {

@@ -92,6 +92,9 @@ fn a_blank_host_is_asked_for_its_store() -> Result<()> {
     let shown = dialogue(host, 160, &recover, &answers, 0)?.screen;
     ensure!(shown.contains("No host has usable data") && !shown.contains("Cannot continue"));
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
+
+    let shown = dialogue(host, 160, &format!("{recover} --undo"), &access, 0)?.screen;
+    ensure!(shown.contains("The recovery is rolled back") && !shown.contains("cannot record"));
     Ok(())
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_advice::Call;
+use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::config_file::{remove, with_suffix};
 use quorate_backup::system::durable::create_private_dir;
 use quorate_backup::system::progress::print_line;
@@ -49,6 +50,11 @@ impl Recovery {
 
     pub fn is_manual(&self) -> bool {
         matches!(self.workspace.request.mode(), Mode::Manual)
+    }
+
+    /// `None` without a store.
+    pub fn store(&self) -> Option<&dyn SnapshotStore> {
+        self.workspace.store.as_deref()
     }
 
     /// Whether `--undo` is carried out by [`Self::run`], and not by [`Self::undo`].
