@@ -170,7 +170,8 @@ fn show_next_steps(report: &Report, settings: &Settings, place: &Place) {
             format!("\nBackups are not scheduled until you run:\n  {start}")
         }
     });
-    if report.n_members > 1 {
+    // Standbys leave no trace in the store, so the hosts that lack an agent are unknown. The advice is given once.
+    if report.n_members > 1 && report.is_first_agent {
         report.line(
             "Run `setup` with this store on each member's host, so that a survivor finds it.",
         );

@@ -17,6 +17,9 @@ pub(super) struct Report {
     pub is_verbose: bool,
     #[serde(skip)]
     pub n_members: usize,
+    /// Neither this host nor a running agent on another one has used the store so far.
+    #[serde(skip)]
+    pub is_first_agent: bool,
     /// Hexadecimal.
     pub cluster_id: String,
     pub endpoints: Vec<String>,

@@ -72,7 +72,9 @@ fn a_wiped_host_uses_the_store_of_the_survivor() -> Result<()> {
         "AWS_EC2_METADATA_DISABLED=true AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret quorate backup setup --yes {store}"
     );
     let mut keys = replicated_keys(&lab, 3)?;
-    lab.hosts[1].run(&setup)?;
+    let advice = "on each member's host";
+    ensure!(lab.hosts[1].run(&setup)?.contains(advice));
+    ensure!(!lab.hosts[1].run(&setup)?.contains(advice));
     keys.extend(replicated_keys(&lab, 3)?);
     power_off(&mut lab, &[2])?;
     let settings = std::fs::read(lab.hosts[0].path("/etc/default/etcd"))?;
@@ -90,7 +92,10 @@ fn a_wiped_host_uses_the_store_of_the_survivor() -> Result<()> {
     lab.hosts[0].run("! grep -rqsx secret /tmp /var/lib/quorate-recovery/work")?;
     let plan = as_operator(&lab.hosts[0], &format!("{script} --undo --dry-run"), &[SUDO], 0)?;
     ensure!(plan.contains("using the backup store of node2"));
-    lab.hosts[0].run(&setup)?;
+    wait_for("the agent of node2 to follow", || {
+        lab.hosts[1].run("quorate backup status | grep 'Next backup.*by node2'")
+    })?;
+    ensure!(!lab.hosts[0].run(&setup)?.contains(advice));
 
     lab.wipe(2)?;
     let rejoin = format!("rejoin --yes {WAIT} --endpoints {}", lab.hosts[0].client_url());
