@@ -432,6 +432,16 @@ fn age_of_the_last_backup() {
 }
 
 #[test]
+fn an_unhealthy_agent_may_not_know_the_newest_backup() {
+    let report = report(|s| {
+        let status = s.audit.backup.as_mut().unwrap().result.as_mut().unwrap();
+        status.is_agent_healthy = Some(false);
+    });
+    let title = "the backup agent is unhealthy; the last backup that it knows of is 12m old";
+    assert_eq!(report.findings[0].title, title);
+}
+
+#[test]
 fn the_agents_report_of_two_clusters_is_one_critical_finding_on_either_side() {
     let own_id = samples::healthy().cluster_id.last().unwrap().to_string();
     let with = |old_id: &str, current_id: &str| {

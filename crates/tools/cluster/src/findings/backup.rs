@@ -45,13 +45,17 @@ pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         let gap = Gap::new("the backup agent is starting", "Check again in a moment.");
         return Verdict::NotChecked(gap.with_kind(GapKind::Harmless));
     }
+    let is_recent = age.map(|age| age <= thresholds.backup_age);
     let fact = match age {
+        // Its status may stem from the lease of an agent that is gone, and omits the backups that were taken by hand since.
+        Some(age) if *is_agent_healthy == Some(false) && is_recent == Some(true) => {
+            format!("the last backup that it knows of is {} old", short_duration(age))
+        }
         Some(age) => format!("the last backup is {} old", short_duration(age)),
         // An agent that cannot read its store reports none either.
         None if is_agent_healthy.is_some() => "the backup agent knows of no backup".to_owned(),
         None => "there is no backup".to_owned(),
     };
-    let is_recent = age.map(|age| age <= thresholds.backup_age);
     let (severity, title) = match (is_recent, is_agent_healthy) {
         _ if status.has_key_loss => {
             (Severity::Warning, "the cluster has lost most of its keys".to_owned())
