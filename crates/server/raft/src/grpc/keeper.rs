@@ -21,8 +21,10 @@ use super::tunnel;
 use super::wire::{Pong, mark_lane};
 use crate::peer::transport::{Lane, PeerError};
 
-/// Minimum interval between two pings or two dials, so that no event can cause a tight loop.
+/// Minimum interval between two pings or two connections, so that no event can cause a tight loop.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// Minimum pause after a failed dial. It is short, because a restarted peer waits for the next one.
+const DIAL_PAUSE_MIN: Duration = Duration::from_millis(20);
 /// How much longer than a replacement the old connection may take to respond. After a pause of the peer, both do.
 const GRACE: Duration = Duration::from_millis(50);
 /// Replacing the connection restarts a snapshot transfer, so a lossy link gets this much more time during one.
@@ -31,7 +33,7 @@ const SNAPSHOT_PATIENCE: u32 = 5;
 /// The periods that follow from Raft's settings.
 #[derive(Clone, Copy)]
 pub(super) struct Timing {
-    /// The interval between pings on the control lane, and the longest pause between dials.
+    /// The interval between pings on the control lane, and the usual pause between dials.
     pub(super) ping_interval: Duration,
     /// The election timeout, with a lower bound. It limits each step of a dial.
     pub(super) election: Duration,
@@ -100,9 +102,8 @@ impl<'a> Keeper<'a> {
                 }
             }
             self.peer.count_failure();
-            sleep(INTERVAL_MIN).await;
-            let rest = self.timing.ping_interval.saturating_sub(INTERVAL_MIN);
-            let _ = timeout(rest, self.link.dial_now.notified()).await;
+            sleep(DIAL_PAUSE_MIN).await;
+            let _ = timeout(self.timing.ping_interval, self.link.dial_now.notified()).await;
         }
     }
 
