@@ -43,7 +43,7 @@ pub fn error_line(errors: &str) -> &str {
     errors.lines().rfind(|line| line.starts_with("Error")).unwrap_or_default()
 }
 
-/// Hides ids, addresses, times and sizes, which differ between any two clusters.
+/// Hides ids, addresses, terms, times and sizes, which differ between any two clusters.
 pub fn mask(text: &str) -> String {
     let is_word =
         |c: char| c.is_ascii_alphanumeric() || c == '.' || c == ':' || c == '/' || c == '-';
@@ -57,7 +57,9 @@ pub fn mask(text: &str) -> String {
             is_time && word.starts_with(|c: char| c.is_ascii_digit()) && word.contains('.');
         let number = word.trim_matches(':');
         let is_number = number.len() >= 17 && number.chars().all(|c| c.is_ascii_digit());
-        out.push_str(if is_address || is_id || is_time || is_number { "X" } else { word });
+        let is_term = out.ends_with("\"raft_term\"") || out.ends_with("\"RaftTerm\" : ");
+        let differs = is_address || is_id || is_time || is_number || is_term;
+        out.push_str(if differs { "X" } else { word });
         word.clear();
     };
     for c in text.chars() {
