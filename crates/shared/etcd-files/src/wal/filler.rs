@@ -1,5 +1,5 @@
 //! The thread that preallocates space ahead of the writer, in the way that [`super::preallocation`]
-//! chooses.
+//! chooses. It also frees the space of removed segments.
 //!
 //! The thread uses separate file handles. The kernel reports a write error only once per handle, so
 //! on a shared handle this thread's sync could consume an error meant for the writer.
@@ -39,10 +39,15 @@ pub(super) struct Job {
     pub(super) write_end: WriteEnd,
 }
 
+enum Task {
+    Fill(Job),
+    Close(Vec<Arc<dyn File>>),
+}
+
 /// The thread's handle. Dropping it stops the thread.
 #[derive(Debug)]
 pub(super) struct Filler {
-    jobs: Option<SyncSender<Job>>,
+    jobs: Option<SyncSender<Task>>,
     is_stopping: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -50,13 +55,18 @@ pub(super) struct Filler {
 impl Filler {
     /// Starts the thread. Returns `None` if that fails, and the writer runs without it.
     pub(super) fn start(disk: Arc<dyn Disk>) -> Option<Filler> {
-        let (jobs, inbox) = sync_channel::<Job>(JOBS_MAX);
+        let (jobs, inbox) = sync_channel(JOBS_MAX);
         let is_stopping = Arc::new(AtomicBool::new(false));
         let stop = is_stopping.clone();
         let run = move || {
-            for job in inbox {
-                // Best effort: if the disk has a real problem, the writer hits it too and reports it.
-                let _ = disk.open(&job.path).and_then(|file| job.run(file.as_ref(), &stop));
+            for task in inbox {
+                match task {
+                    // Best effort: if the disk has a real problem, the writer hits it too and reports it.
+                    Task::Fill(job) => {
+                        let _ = disk.open(&job.path).and_then(|file| job.run(file.as_ref(), &stop));
+                    }
+                    Task::Close(files) => drop(files),
+                }
             }
         };
         let thread = std::thread::Builder::new().name("wal-filler".to_owned()).spawn(run).ok()?;
@@ -65,7 +75,16 @@ impl Filler {
 
     /// Returns whether the job was queued.
     pub(super) fn request(&self, job: Job) -> bool {
-        self.jobs.as_ref().is_some_and(|jobs| jobs.try_send(job).is_ok())
+        self.send(Task::Fill(job))
+    }
+
+    /// Closes the files on this thread, or at once if it is busy.
+    pub(super) fn close(&self, files: Vec<Arc<dyn File>>) {
+        self.send(Task::Close(files));
+    }
+
+    fn send(&self, task: Task) -> bool {
+        self.jobs.as_ref().is_some_and(|jobs| jobs.try_send(task).is_ok())
     }
 }
 

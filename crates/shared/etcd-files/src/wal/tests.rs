@@ -152,6 +152,29 @@ fn zeros_on_a_slow_disk_spare_all_records() {
     assert!(n_syncs(true) > n_syncs(false), "the filler never ran");
 }
 
+/// The filler closes the last handle of a purged segment, and only that frees its space.
+#[cfg(target_os = "linux")]
+#[test]
+fn purged_segments_do_not_stay_open() {
+    let (_temp, dir, mut writer) = new_log(Options { prepare_ahead: true, ..SMALL });
+    for index in 1..=50 {
+        writer.append_entry(&entry(index, 1, &[b'x'; 500]));
+        writer.write().unwrap();
+        writer.sync().unwrap();
+    }
+    assert!(writer.purge(51, 1).unwrap() > 1);
+    let is_purged = |file: PathBuf| file.starts_with(&dir) && !file.exists();
+    let has_purged_file_open = || {
+        let handles = fs::read_dir("/proc/self/fd").unwrap().flatten();
+        handles.filter_map(|handle| fs::read_link(handle.path()).ok()).any(is_purged)
+    };
+    let start = std::time::Instant::now();
+    while has_purged_file_open() {
+        assert!(start.elapsed().as_secs() < 60, "a purged segment is still open");
+        std::thread::sleep(std::time::Duration::from_millis(10));
+    }
+}
+
 /// Purging stops at the segment that holds the index, and at the number of segments to keep.
 #[test]
 fn purge_keeps_what_is_needed() {

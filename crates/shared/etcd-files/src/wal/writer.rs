@@ -261,14 +261,23 @@ impl Writer {
     /// least `keep` segments. Returns how many were removed.
     pub fn purge(&mut self, below_index: u64, keep: usize) -> Result<usize> {
         let mut removed = 0;
+        // Freeing a segment's pages and blocks can take 100 ms, during which no write would be synced. That happens
+        // when its last handle is closed, so the filler gets one.
+        let mut handles = Vec::new();
         while self.segments.len() > keep.max(1) && self.segments[1].first_index <= below_index {
             let segment = self.segments.remove(0);
+            if self.filler.is_some() {
+                handles.extend(self.disk.open_read(&segment.path).ok());
+            }
             self.table.remove(segment.sequence);
             self.disk.remove_file(&segment.path).map_err(Error::io("remove", &segment.path))?;
             removed += 1;
         }
         if removed > 0 {
             self.disk.sync_dir(&self.dir).map_err(Error::io("sync", &self.dir))?;
+            if let Some(filler) = &self.filler {
+                filler.close(handles);
+            }
         }
         Ok(removed)
     }
