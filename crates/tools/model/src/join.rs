@@ -22,9 +22,7 @@ pub(super) fn member_snapshot(
     let polled = endpoint.unwrap_or(&unpolled);
     let status = polled.status.value(context.time).map(|(answer, _)| answer);
     let metrics = polled.metrics.value(context.time);
-    let if_scraped = |result| metrics.clone().try_map(|_| result);
     let scraped = ScrapeValues(metrics.clone());
-    let count = |pick| scraped.number(pick).map(|value| value as u64);
     let Liveness { state, addresses, peer_reports } = member_liveness(entry, endpoint, context);
     MemberSnapshot {
         id: entry.id,
@@ -58,16 +56,16 @@ pub(super) fn member_snapshot(
         db_quota: quota(polled, &status, context),
         live_size: live_size(polled),
         alarms: context.alarms.as_ref().map(|alarms| alarms_of(entry.id, alarms)),
-        fsync_p99: if_scraped(polled.fsync.quantile(0.99)),
-        commit_p99: if_scraped(polled.commit.quantile(0.99)),
+        fsync_p99: scraped.with(polled.fsync.quantile(0.99)),
+        commit_p99: scraped.with(polled.commit.quantile(0.99)),
         puts_per_second: metrics.clone().try_map(|_| polled.puts.per_second()),
         load: metrics.clone().try_map(|scrape| polled.load.load(scrape)),
-        memory: count(|scrape| scrape.memory),
+        memory: scraped.count(|scrape| scrape.memory),
         started: scraped.time(|scrape| scrape.started),
-        open_files: count(|scrape| scrape.open_files),
-        files_limit: count(|scrape| scrape.files_limit),
-        slow_applies: count(|scrape| scrape.slow_applies),
-        leader_changes_seen: count(|scrape| scrape.leader_changes),
+        open_files: scraped.count(|scrape| scrape.open_files),
+        files_limit: scraped.count(|scrape| scrape.files_limit),
+        slow_applies: scraped.count(|scrape| scrape.slow_applies),
+        leader_changes_seen: scraped.count(|scrape| scrape.leader_changes),
         compact_revision: scraped.number(|s| s.compact_revision).map(|value| value as i64),
         last_compaction: scraped.time(|scrape| scrape.last_compaction),
         stored_hash_revision: metrics.clone().try_map(|_| Ok(polled.stored_hash_revision?)),
@@ -122,6 +120,15 @@ impl ScrapeValues<'_> {
     fn number(&self, pick: fn(&Scrape) -> Option<f64>) -> Value<f64> {
         let missing = || "not reported by the member".to_owned();
         self.0.clone().try_map(|scrape| pick(scrape).ok_or_else(missing))
+    }
+
+    fn count(&self, pick: fn(&Scrape) -> Option<f64>) -> Value<u64> {
+        self.number(pick).map(|value| value as u64)
+    }
+
+    /// A value that was derived from earlier scrapes, and is known only while they succeed.
+    fn with<T>(&self, derived: Result<T, String>) -> Value<T> {
+        self.0.clone().try_map(|_| derived)
     }
 
     /// A timestamp metric. Servers report 0 for "never".
