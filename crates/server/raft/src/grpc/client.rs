@@ -325,10 +325,12 @@ fn until_retired<Req: 'static>(
 fn with_root_cause(status: &Status) -> String {
     let message = status.message();
     let root = std::iter::successors(status.source(), |&error| error.source()).last();
-    match root.map(ToString::to_string) {
+    let text = match root.map(ToString::to_string) {
         Some(cause) if !message.contains(&cause) => format!("{message}: {cause}"),
         _ => message.to_owned(),
-    }
+    };
+    // rustls adds a link for programmers to its error for a connection that was cut.
+    text.split(": https://docs.rs/").next().unwrap_or_default().to_owned()
 }
 
 /// A newtype for a request stream. The compiler cannot prove that a bare boxed stream is `Send` inside the generated
