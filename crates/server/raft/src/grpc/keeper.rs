@@ -234,9 +234,14 @@ impl<'a> Keeper<'a> {
     ) -> Result<Pong, PeerError> {
         let progress = || connection.progress.load(Relaxed);
         let judge = async {
+            let mut is_report_stale = false;
             loop {
                 let before = progress();
-                self.wait_for_signs_of_life(self.patience()).await;
+                let start = Instant::now();
+                let patience = self.patience();
+                self.wait_for_signs_of_life(if is_report_stale { GRACE } else { patience }).await;
+                // The first report after an outage can be about data from before it.
+                is_report_stale = start.elapsed() > 2 * patience && progress() != before;
                 if progress() != before {
                     continue;
                 }

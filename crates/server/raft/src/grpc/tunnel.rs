@@ -33,6 +33,9 @@ use quorate_tls::Socket;
 pub(super) const PATH: &str = "/quoratepb.Peer/Tunnel";
 
 const BUFFER_BYTES: usize = 64 << 10;
+/// Smaller frames cannot hold up a ping, so they do not excuse a late one. After an outage, the peer's own pings can arrive
+/// while TCP still backs off in the other direction.
+const BULK_FRAME_MIN: usize = 1024;
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
 /// Offers a tunnel on `connection`, and serves the peer's requests until the tunnel or the endpoint ends. `headers`
@@ -88,13 +91,15 @@ fn outgoing() -> (DuplexStream, Body) {
     (writer, Body::new(StreamBody::new(frames)))
 }
 
-fn byte_stream<B>(incoming: B, outgoing: DuplexStream, received_bytes: Arc<AtomicU64>) -> Socket
+fn byte_stream<B>(incoming: B, outgoing: DuplexStream, bulk_bytes: Arc<AtomicU64>) -> Socket
 where
     B: hyper::body::Body<Data = Bytes> + Unpin + Send + 'static,
     B::Error: Into<StdError>,
 {
     let count = move |data: &Bytes| {
-        received_bytes.fetch_add(data.len() as u64, Relaxed);
+        if data.len() >= BULK_FRAME_MIN {
+            bulk_bytes.fetch_add(data.len() as u64, Relaxed);
+        }
     };
     let data = incoming.into_data_stream().inspect_ok(count).map_err(io::Error::other);
     Box::new(tokio::io::join(StreamReader::new(data), outgoing))
