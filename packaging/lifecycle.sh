@@ -46,19 +46,25 @@ make_old_package() { # name, version, any config file
     else
         printf '%s\n' "Name: $name" "Version: $version" 'Release: 0' 'Summary: old' 'License: Apache-2.0' 'AutoReqProv: no' \
             %description %files > /old/spec
-        find "$root" -type f -printf '/%P\n' | sed "s|^$config\$|%config(noreplace) &|" >> /old/spec
+        find "$root" ! -type d -printf '/%P\n' | sed "s|^$config\$|%config(noreplace) &|" >> /old/spec
         rpmbuild -bb --buildroot "$root" --define '_rpmdir /old' --define "_rpmfilename $name.rpm" --define '_binary_payload w.ufdio' \
             --define '_build_id_links none' /old/spec
     fi
 }
-# Replaces the tools and the agent's service with packages like those of this release: each released name is a file, and there is no
-# `quorate`. Only the agent has to run, and a copy of today's program stands in for it. 0.2.0's package also owned the settings.
+# Replaces the tools and the agent's service with packages like those of this release. A copy of today's program stands in for the
+# agent. Before 0.4.0, each released name was a file, and there was no `quorate`. 0.2.0's package also owned the settings.
 install_old_packages() { # version
     local agent=quorate-backup-agent name owned=
     local unit=/usr/lib/systemd/system/$agent.service settings=/etc/default/$agent
+    local bin=/old/quorate-tools/usr/bin
     rm -rf /old
-    for name in $released_names; do install -D /bin/true "/old/quorate-tools/usr/bin/$name"; done
-    install /usr/bin/quorate "/old/quorate-tools/usr/bin/$agent"
+    if [[ $1 = 0.[23].0 ]]; then
+        for name in $released_names; do install -D /bin/true "$bin/$name"; done
+        install /usr/bin/quorate "$bin/$agent"
+    else
+        install -D /usr/bin/quorate "$bin/quorate"
+        for name in $released_names; do ln -s quorate "$bin/$name"; done
+    fi
     install -D -m 0644 "$unit" "/old/$agent$unit"
     if [ "$1" = 0.2.0 ]; then
         owned=$settings
@@ -74,7 +80,7 @@ install_old_packages() { # version
         rm "$settings"
         rpm -i /old/*.rpm
     fi
-    [ ! -e /usr/bin/quorate ] || fail "the old packages did not replace the new ones"
+    [ ! -e /usr/share/man/man1/quorate.1.gz ] || fail "the old packages did not replace the new ones"
 }
 upgrades_unattended() { # from this version
     local written=/agent-setup-$1.tar.gz before
@@ -95,7 +101,7 @@ upgrades_unattended() { # from this version
     [ "$(readlink "/proc/$(process quorate-backup-agent)/exe")" = /usr/bin/quorate ] || fail "the service does not run the new program"
     systemctl is-enabled --quiet quorate-backup-agent || fail "the upgrade disabled the service"
     backs_up /srv/backups
-    rm -rf /etc/systemd/system/quorate-backup-agent{.service.d,-renewal.path,-renewal.service}
+    rm -rf /etc/systemd/system/quorate-backup-agent{.service.d,-renewal.path,-renewal.service} /etc/default/quorate-backup-agent.member.json
 }
 
 if [ "$format" = deb ]; then
@@ -191,6 +197,7 @@ value tried yes
 
 upgrades_unattended 0.2.0
 upgrades_unattended 0.3.0
+upgrades_unattended 0.4.0
 
 if [ "$format" = rpm ]; then
     say "imitating systemd 219: the units lose every newer directive"

@@ -34,6 +34,7 @@ cp "$here/lifecycle.sh" "$inside/trial"
 cp "$here/systemd-releases.txt" "$inside/"
 cp "$here/../testing/released/00a373a2/agent-setup.tar.gz" "$inside/agent-setup-0.2.0.tar.gz"
 cp "$here/../testing/released/8f28fa7b/agent-setup.tar.gz" "$inside/agent-setup-0.3.0.tar.gz"
+cp "$here/../testing/released/114fa879/agent-setup.tar.gz" "$inside/agent-setup-0.4.0.tar.gz"
 if [ "$format" = deb ]; then
     # Recreate the first release's package from its maintainer scripts and data, with the current binary.
     dpkg-deb -R "$inside"/packages/quorate-server_*.deb "$stage/old"

@@ -6,3 +6,4 @@ mod layouts;
 mod no_flags;
 mod one_file;
 mod recovery;
+mod released_setup;

@@ -37,7 +37,7 @@ async fn stores_of_every_release_restore() {
         assert!(data_dir.join("member").is_dir());
         opened += 1;
     }
-    assert!(opened >= 6, "{} lacks a release", releases.display());
+    assert!(opened >= 7, "{} lacks a release", releases.display());
 }
 
 /// The store of f015747 has a snapshot at revision 11 and deltas up to 31. Revision N put the key `/app/N-1`.
@@ -78,6 +78,7 @@ async fn released_store_keeps_its_pin_and_every_value() {
     assert_pin_and_values("70fe3ee6", "20261230T040435Z-31-f11e899f").await;
     assert_pin_and_values("00a373a2", "20270101T064117Z-31-6560067d").await;
     assert_pin_and_values("8f28fa7b", "20270103T092703Z-31-03983d40").await;
+    assert_pin_and_values("114fa879", "20270105T031834Z-31-87bbb98c").await;
 }
 
 /// The store has a pinned backup at revision 31, in which `/app/N` is `before N` for N up to 30. Revisions 32 to 56

@@ -43,6 +43,7 @@ mod recover_obstacles;
 mod recover_resume;
 mod recover_sources;
 mod recover_wal;
+mod released_files;
 mod released_journals;
 mod restore;
 mod restore_keys;

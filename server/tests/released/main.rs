@@ -206,6 +206,6 @@ async fn data_of_every_release_opens_intact() {
             opened += 1;
         }
     }
-    assert!(opened >= 24, "{} contains too few data directories", releases.display());
+    assert!(opened >= 28, "{} contains too few data directories", releases.display());
     assert_founding_id_is_enforced(&releases.join("70fe3ee6")).await;
 }

@@ -80,7 +80,7 @@ pub fn both_servers() -> [(&'static str, PathBuf); 2] {
 }
 
 /// The commit of Quorate's latest release.
-pub const LATEST_RELEASE: &str = "8f28fa7b";
+pub const LATEST_RELEASE: &str = "114fa879";
 
 /// The directory with that release's `quorate-server`, which `cargo xtask test` builds when a test needs it.
 pub fn released_server_dir() -> PathBuf {

@@ -98,7 +98,7 @@ fn forget_the_future(recording: &Path, world: &mut World) {
 /// Every screen can be drawn from the recordings of earlier releases.
 #[test]
 fn released_recordings_are_drawn() {
-    ["f015747", "51b29e9", "70fe3ee6", "00a373a2", "8f28fa7b"]
+    ["f015747", "51b29e9", "70fe3ee6", "00a373a2", "8f28fa7b", "114fa879"]
         .into_iter()
         .for_each(assert_is_drawn);
 }
