@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use quorate_advice::Place;
 use quorate_backup::backup::included::require_complete;
-use quorate_backup::backup::{BackupOptions, disputed, take, within_deadline};
+use quorate_backup::backup::{BackupOptions, disputed, take, take_with_quorum, within_deadline};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::succession::second_cluster_alert;
 use quorate_backup::error::{BackupError, Result};
@@ -45,6 +45,9 @@ pub struct NowCommand {
     /// Keep this backup until `unpin`, whatever the retention rules say
     #[arg(long, help_heading = "Backup")]
     pin: bool,
+    /// Back up a member that has no quorum, such as the last survivor. It may lack changes that the others have accepted
+    #[arg(long, help_heading = "Backup")]
+    without_quorum: bool,
 }
 
 impl BackupCommand {
@@ -86,8 +89,14 @@ impl NowCommand {
         let store = self.store.open().await?;
         let deadline = Duration::from_secs(self.deadline);
         let options = BackupOptions { pins: self.pin, ..self.backup.options(self.store.keys()?) };
-        let manifest =
-            within_deadline(deadline, Box::pin(take(&client, store.as_ref(), &options))).await?;
+        let backup = async {
+            if self.without_quorum {
+                Box::pin(take(&client, store.as_ref(), &options)).await
+            } else {
+                Box::pin(take_with_quorum(&client, store.as_ref(), &options)).await
+            }
+        };
+        let manifest = within_deadline(deadline, backup).await?;
         match output {
             Output::Json => print::json(&manifest.for_output()),
             Output::Table => print_manifest(&manifest, self.pin),

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use clap::Args;
 use quorate_backup::backup::copy_backup;
-use quorate_backup::catalogue::{BackupSelector, Catalogue};
+use quorate_backup::catalogue::quarantine::quarantine_delta;
+use quorate_backup::catalogue::{BackupSelector, Catalogue, read_delta};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
-use quorate_backup::format::delta::DELTA_SIZE_MAX;
+use quorate_backup::format::delta::DeltaName;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::pin::Pin;
 use quorate_backup::format::timeline_name::in_scope;
@@ -22,7 +23,7 @@ use super::print;
 
 #[derive(Args, Debug)]
 pub struct CopyCommand {
-    /// Backup ID, or `latest` [default: all backups]
+    /// Backup ID, or `latest` for the newest backup and its deltas [default: all backups]
     #[arg(value_name = "ID")]
     id: Option<BackupSelector>,
     #[command(flatten)]
@@ -87,7 +88,7 @@ impl CopyCommand {
             }
         }
         let mut n_deltas = 0;
-        if self.id.is_none() {
+        if !matches!(self.id, Some(BackupSelector::Id(_))) {
             for (from_catalogue, from) in &catalogues {
                 for (to_catalogue, to) in &catalogues {
                     n_deltas += self.copy_deltas(from_catalogue, from, to_catalogue, to).await?;
@@ -116,12 +117,23 @@ impl CopyCommand {
         to: &Arc<dyn SnapshotStore>,
     ) -> Result<usize> {
         let (scope, mut n_copied) = (self.cluster_id.as_deref(), 0);
+        let requested = self.requested(from_catalogue)?;
+        let is_requested = |delta: &&DeltaName| {
+            let follows = |backup: &Manifest| {
+                backup.cluster_id == delta.timeline() && delta.last > backup.snapshot.revision
+            };
+            self.id.is_none() || requested.iter().any(follows)
+        };
         for timeline in from_catalogue.timelines().filter(|timeline| in_scope(timeline, scope)) {
             let coverage = to_catalogue.coverage(timeline);
-            for delta in
-                from_catalogue.deltas_of(timeline).filter(|delta| !coverage.includes(delta))
-            {
-                let bytes = from.get_bytes(&delta.object, DELTA_SIZE_MAX).await?;
+            let deltas = from_catalogue.deltas_of(timeline).filter(is_requested);
+            for delta in deltas.filter(|delta| !coverage.includes(delta)) {
+                let read = read_delta(from.as_ref(), delta).await;
+                // The mark lets the next run copy the other deltas.
+                if matches!(read, Err(BackupError::Integrity { .. })) {
+                    quarantine_delta(from.as_ref(), delta).await;
+                }
+                let (bytes, _) = read?;
                 to.put_bytes(&delta.object, bytes).await?;
                 n_copied += 1;
             }

@@ -17,7 +17,7 @@ use super::selection::required_store;
 #[derive(Args, Debug)]
 #[command(mut_arg("endpoints", |arg| arg.help("Client URLs of the live cluster, to compare the restored data with").long_help(None)))]
 pub struct DrillCommand {
-    /// Backup ID, or `latest` for the newest full backup [default: the newest backup and the changes recorded after it]
+    /// `latest` for the newest recorded state, or an ID for that backup alone [default: latest]
     #[arg(value_name = "ID")]
     id: Option<BackupSelector>,
     /// Use a snapshot file instead of a store (from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd)

@@ -10,6 +10,7 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::timeline_name::selector;
 use quorate_backup::resolve::Purpose;
+use quorate_backup::restore::data_dir::default_bump;
 use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::spool::Spool;
 use quorate_cluster::agent_json::Fetched;
@@ -97,15 +98,21 @@ impl FetchCommand {
         };
         match output {
             Output::Json => print::json(&fetched),
-            Output::Table => println!(
-                "backup {} saved to {}: {}, revision {} of timeline {}, as of {}",
-                fetched.id,
-                self.file.display(),
-                print::bytes(fetched.size_bytes),
-                fetched.revision,
-                fetched.timeline,
-                print::time(fetched.as_of)
-            ),
+            Output::Table => {
+                println!(
+                    "backup {} saved to {}: {}, revision {} of timeline {}, as of {}",
+                    fetched.id,
+                    self.file.display(),
+                    print::bytes(fetched.size_bytes),
+                    fetched.revision,
+                    fetched.timeline,
+                    print::time(fetched.as_of)
+                );
+                let bump = default_bump(Some(&catalogue), 0, fetched.revision);
+                println!(
+                    "If you restore it with etcdutl, add --bump-revision {bump} --mark-compacted, so that watches and caches resync."
+                );
+            }
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use super::print;
 
 #[derive(Args, Debug)]
 pub struct PinCommand {
-    /// Backup IDs, or `latest`
+    /// Backup IDs, or `latest` for the newest backup and its deltas
     #[arg(value_name = "ID", required = true)]
     ids: Vec<BackupSelector>,
     /// The cluster that `latest` refers to, if several share the store
@@ -37,6 +37,9 @@ struct Change {
     id: BackupId,
     was_pinned: bool,
     is_pinned: bool,
+    /// The revision up to which the backup's deltas were pinned with it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revision: Option<i64>,
 }
 
 impl PinCommand {
@@ -46,15 +49,21 @@ impl PinCommand {
         let find = |requested| find_backup(&catalogue, self.cluster_id.as_deref(), requested);
         let backups = self.ids.iter().map(find).collect::<Result<Vec<_>, _>>()?;
         let mut changes = Vec::new();
-        for backup in backups {
+        for (requested, backup) in self.ids.iter().zip(backups) {
             Pin::Manual.set(store.as_ref(), &backup).await?;
             if store.stat(&backup.object()).await?.is_none() {
                 store.delete(&Pin::Manual.object(&backup)).await?;
                 let what = format!("backup {} was pruned before it could be pinned", backup.id);
                 return Err(BackupError::NotFound { what });
             }
+            let revision = Some(catalogue.recorded_until(&backup)).filter(|revision| {
+                *requested == BackupSelector::Latest && *revision > backup.snapshot.revision
+            });
+            if let Some(revision) = revision {
+                Pin::Deltas(revision).set(store.as_ref(), &backup).await?;
+            }
             let was_pinned = catalogue.pins(&backup.id).next().is_some();
-            changes.push(Change { id: backup.id, was_pinned, is_pinned: true });
+            changes.push(Change { id: backup.id, was_pinned, is_pinned: true, revision });
         }
         report(&changes, output);
         Ok(())
@@ -81,7 +90,7 @@ impl UnpinCommand {
                     was_pinned = true;
                 }
             }
-            changes.push(Change { id, was_pinned, is_pinned: false });
+            changes.push(Change { id, was_pinned, is_pinned: false, revision: None });
         }
         report(&changes, output);
         Ok(())
@@ -92,11 +101,14 @@ fn report(changes: &[Change], output: Output) {
     if output == Output::Json {
         return print::json(&changes);
     }
-    for Change { id, was_pinned, is_pinned } in changes {
-        match (was_pinned, is_pinned) {
-            (_, true) => println!("backup {id} is pinned: retention keeps it"),
-            (true, false) => println!("backup {id} is unpinned: retention may delete it"),
-            (false, false) => println!("backup {id} was not pinned"),
+    for Change { id, was_pinned, is_pinned, revision } in changes {
+        match (was_pinned, is_pinned, revision) {
+            (_, true, Some(revision)) => println!(
+                "backup {id} is pinned with its deltas: retention keeps the state at --revision {revision}"
+            ),
+            (_, true, None) => println!("backup {id} is pinned: retention keeps it"),
+            (true, false, _) => println!("backup {id} is unpinned: retention may delete it"),
+            (false, false, _) => println!("backup {id} was not pinned"),
         }
     }
 }

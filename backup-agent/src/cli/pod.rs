@@ -6,7 +6,6 @@ use quorate_backup::catalogue::BackupSelector;
 use quorate_backup::resolve::Target;
 use quorate_recovery::chart::{Pod, Release};
 use quorate_recovery::error::Result;
-use tokio::sync::OnceCell;
 
 use super::flags::OptionalStoreFlags;
 use super::plugin::PluginCommand;
@@ -26,7 +25,7 @@ pub enum PodCommand {
         /// The cluster to restore, if several share the store, or one of its timelines
         #[arg(long, value_name = "ID")]
         cluster_id: Option<String>,
-        /// Found an empty cluster, unless the store has backups of this release
+        /// Found an empty cluster, once the store shows that it has no backups of this release
         #[arg(long)]
         empty: bool,
     },
@@ -64,13 +63,12 @@ impl PodCommand {
     pub async fn run(self, place: &Place) -> Result<()> {
         match self {
             Self::Prepare { store: flags, from_backup, cluster_id, empty } => {
-                // Looked up once, so that a later outage of the store cannot lift the refusal.
-                let (pod, predecessor) = (&Pod::current()?, OnceCell::new());
+                let pod = &Pod::current()?;
                 let initial_data = async || {
                     if empty {
-                        let find = || Box::pin(pod::find_predecessor(pod, flags.open()));
-                        let found = predecessor.get_or_init(find).await.as_deref();
-                        return found.map(pod::would_replace).map_or(Ok(InitialData::Empty), Err);
+                        let store = flags.open().await;
+                        Box::pin(pod::require_no_predecessor(&pod.peer_url(), store)).await?;
+                        return Ok(InitialData::Empty);
                     }
                     let Some(store) = flags.open().await? else { return Ok(InitialData::Empty) };
                     let target = from_backup.clone().map_or(Target::LatestRecorded, Target::from);

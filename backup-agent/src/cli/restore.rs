@@ -11,10 +11,12 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::selector;
-use quorate_backup::resolve::{self, Materialized, Purpose};
+use quorate_backup::resolve::{Materialized, Purpose};
 use quorate_backup::restore::data_dir::{
-    Restoration, RestoredMember, Target, bind_to_state, hash_kv, parse_initial_cluster, token_for,
+    Restoration, RestoredMember, Target, bind_to_state, default_bump, hash_kv,
+    parse_initial_cluster, token_for,
 };
+use quorate_backup::restore::earlier::{Unfinished, fingerprint, next_bump};
 use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::durable::free_bytes;
 use quorate_backup::system::space::{Job, Sizes};
@@ -69,11 +71,12 @@ struct TargetFlags {
     /// Peer URLs of this member, comma-separated [default: from --initial-cluster]
     #[arg(long, value_delimiter = ',')]
     initial_advertise_peer_urls: Vec<String>,
-    /// Increase the revision by this amount, so that it exceeds any revision that clients have seen
+    /// Raise the revision by this amount and mark all earlier ones as compacted, so that watches and caches resync. 0 keeps
+    /// the revision and the history [default: a multiple of 1000000000 that passes every revision in the store]
     #[arg(long)]
     bump_revision: Option<u64>,
-    /// With --bump-revision: mark all earlier revisions as compacted, so that watchers and caches resync
-    #[arg(long, requires = "bump_revision")]
+    /// Accepted as in etcdutl. A raised revision always implies it
+    #[arg(long)]
     mark_compacted: bool,
 }
 
@@ -85,6 +88,8 @@ struct Restored {
     token: String,
     #[serde(flatten)]
     member: RestoredMember,
+    /// The revision of the restored state, before it was raised.
+    state_revision: i64,
     total_keys: u64,
     /// HashKV of the data directory; equal to the snapshot's unless the revision was raised.
     hash_kv: u32,
@@ -94,14 +99,6 @@ struct Restored {
     /// The `--quota-backend-bytes` that the member needs, unless any usual quota will do.
     quota_bytes: Option<u64>,
     other_members: Vec<MemberCommand>,
-    newer_changes: Option<NewerChanges>,
-}
-
-/// The recorded changes that `latest` leaves out, and the command that includes them.
-#[derive(Serialize)]
-struct NewerChanges {
-    revision: i64,
-    command: String,
 }
 
 /// The command that restores the same state for another member.
@@ -112,13 +109,12 @@ struct MemberCommand {
 }
 
 impl TargetFlags {
-    /// Checks the flags before anything is downloaded. The token is filled in later.
+    /// Checks the flags before anything is downloaded. The token and the bump are filled in later.
     fn target(&self) -> Result<Target> {
-        let bump_revision = self.bump_revision.filter(|bump| *bump > 0);
-        if bump_revision.is_some() != self.mark_compacted {
+        if self.bump_revision == Some(0) && self.mark_compacted {
             return Err(BackupError::configuration(
-                "--mark-compacted and a --bump-revision above 0 must be used together",
-                "Pass both flags, or neither.",
+                "--mark-compacted needs a --bump-revision above 0",
+                "Omit one of the two flags.",
             ));
         }
         let initial_cluster = parse_initial_cluster(&self.initial_cluster)?;
@@ -133,8 +129,12 @@ impl TargetFlags {
             initial_cluster,
             token: String::new(),
             peer_urls,
-            bump_revision,
+            bump_revision: None,
         })
+    }
+
+    fn bump_or(&self, default: u64) -> Option<u64> {
+        Some(self.bump_revision.unwrap_or(default)).filter(|bump| *bump > 0)
     }
 
     /// The complete restore command for one member. `source` holds the arguments that select the state.
@@ -150,10 +150,8 @@ impl TargetFlags {
         if let Some(token) = &self.initial_cluster_token {
             flag("--initial-cluster-token", token.to_owned());
         }
-        if let Some(bump) = target.bump_revision {
-            flag("--bump-revision", bump.to_string());
-            args.push("--mark-compacted".to_owned());
-        }
+        // The default depends on the store, which may have changed by then.
+        flag("--bump-revision", target.bump_revision.unwrap_or_default().to_string());
         let call = Call::agent(args).with_store();
         if is_on_this_host(target, name) { call } else { call.elsewhere() }
     }
@@ -212,7 +210,7 @@ impl RestoreCommand {
     ) -> Result<Restored> {
         let token = self.target.initial_cluster_token.clone().unwrap_or_else(|| token_for(seed));
         target.token = bind_to_state(&token, &state.content, target.bump_revision);
-        let member = restoration.finish(state.verified(), &target.token).await?;
+        let member = restoration.finish(state.verified(), target).await?;
         let wal_dir = target.wal_dir.as_ref().unwrap_or(&target.data_dir);
         if let Some(free) = free_bytes(wal_dir).ok().filter(|free| *free < ETCD_START_BYTES) {
             let [free, needed] = [free, ETCD_START_BYTES].map(print::bytes);
@@ -235,6 +233,7 @@ impl RestoreCommand {
             data_dir: target.data_dir.clone(),
             token,
             member,
+            state_revision: state.content.revision,
             total_keys: state.content.total_keys,
             hash_kv,
             timeline: selector(&state.base.cluster_id),
@@ -242,7 +241,6 @@ impl RestoreCommand {
             warnings: state.render_warnings(place),
             quota_bytes: state.quota_to_set(),
             other_members: others.collect(),
-            newer_changes: None,
         })
     }
 
@@ -273,6 +271,7 @@ impl RestoreCommand {
         let scratch = spool.as_ref().map_or(restoration.scratch_dir(), |it| it.path().to_owned());
         let copy = ExternalSnapshot::open_and_warn(path, &scratch).await?;
         let state = Materialized::from(copy);
+        target.bump_revision = self.target.bump_or(default_bump(None, 0, state.content.revision));
         let path = &state.base.source.endpoint;
         // The file's name and date may differ from host to host, so only its content seeds the IDs.
         let (seed, source) = (&state.content.database_sha256, ["--from-file".into(), path.clone()]);
@@ -303,39 +302,67 @@ impl RestoreCommand {
         let state = self.state.materialize(store.as_ref(), &catalogue, &keys, into, place).await?;
         let (base, revision) = (&state.base, state.content.revision);
         let source = source_arguments(base, revision);
-        let mut restored = self
+        target.bump_revision = self.target.bump_or(self.shared_bump(&catalogue, &state, &target)?);
+        let restored = self
             .write((restoration, &state), &mut target, (base.id.as_str(), &source), output, place)
             .await?;
-        record_restore(store.as_ref(), &catalogue, base, &target, &restored.member).await;
-        // `latest` means the newest full backup, so report any deltas that follow it.
-        let recorded = catalogue.recorded_until(base);
-        if matches!(self.state.target(), resolve::Target::Latest) && recorded > revision {
-            let revision = recorded;
-            let command = self
-                .target
-                .command(&target, &target.name, &source_arguments(base, revision))
-                .line(place);
-            restored.newer_changes = Some(NewerChanges { revision, command });
-        }
+        record_restore(store.as_ref(), &catalogue, &state, &target, &restored.member).await;
         match output {
             Output::Json => print::json(&restored),
             Output::Table => print_restored(&restored, &state, &target, false, place),
         }
         Ok(())
     }
+
+    /// The default bump, which is that of the members that were restored before this one.
+    ///
+    /// # Errors
+    /// If those have another state, and this one was not named exactly: `latest` and `--time now` move.
+    fn shared_bump(
+        &self,
+        catalogue: &Catalogue,
+        state: &Materialized,
+        target: &Target,
+    ) -> Result<u64> {
+        let (base, revision) = (&state.base, state.content.revision);
+        let Some(others) = Unfinished::find(catalogue, &target.initial_cluster) else {
+            return Ok(next_bump(catalogue, base, revision));
+        };
+        let notes::Restored { id, member, revision: theirs, bump, at, .. } = others.last;
+        let is_repeated = others.members.contains(target.name.as_str());
+        if others.has_state(base, revision) {
+            // The earlier attempt may have served since, or may not have raised the revision.
+            let bump_min = if is_repeated { default_bump(Some(catalogue), 0, revision) } else { 0 };
+            return Ok(bump_min.max(*bump));
+        }
+        if is_repeated || self.state.is_exact() {
+            return Ok(next_bump(catalogue, base, revision));
+        }
+        let (at, name, own) = (print::time(*at), &target.name, &base.id);
+        Err(BackupError::refused(
+            format!(
+                "{member} was restored from another state at {at}, so {name} could not join it"
+            ),
+            format!(
+                "To join {member}, select its state with `{id} --revision {theirs}`. To start over, \
+                 use `{own} --revision {revision}` on every member."
+            ),
+        ))
+    }
 }
 
 /// Records the new cluster in the store, and warns if this member was restored from the same state before.
 ///
-/// So that members can restore independently, their IDs have no random part. A repeated restore therefore produces the
-/// same IDs, and the new cluster would accept members of the earlier one.
+/// So that members can restore independently, their IDs have no random part. A repeated restore with the same bump
+/// therefore produces the same IDs, and the new cluster would accept members of the earlier one.
 async fn record_restore(
     store: &dyn SnapshotStore,
     catalogue: &Catalogue,
-    manifest: &Manifest,
+    state: &Materialized,
     target: &Target,
     member: &RestoredMember,
 ) {
+    let manifest = &state.base;
     let mut notes = catalogue.fresh_notes(store, &manifest.cluster_id).await;
     if !is_imported(&manifest.cluster_id) {
         notes.add_successor(member.cluster_id.to_string());
@@ -344,6 +371,9 @@ async fn record_restore(
         id: manifest.id.to_string(),
         token: target.token.clone(),
         member: target.name.clone(),
+        revision: state.content.revision,
+        bump: target.bump_revision.unwrap_or_default(),
+        initial_cluster: fingerprint(&target.initial_cluster),
         at: Timestamp::now(),
     });
     if let Some(before) = restored_at {
@@ -386,8 +416,7 @@ fn print_restored(
     }
     if target.bump_revision.is_none() {
         println!(
-            "The revision goes back to {}: restart clients that watch or cache, or restore with \
-             --bump-revision and --mark-compacted.",
+            "The revision goes back to {}: restart clients that watch or cache.",
             restored.member.revision
         );
     }
@@ -405,13 +434,6 @@ fn print_restored(
     let version = &manifest.source.cluster_version;
     if !version.is_empty() {
         println!("Start the member with quorate-server, or with etcd {version} or newer.");
-    }
-    // This comes first, because the other members' commands would copy the older state.
-    if let Some(NewerChanges { revision, command }) = &restored.newer_changes {
-        println!(
-            "\nNewer changes, up to revision {revision}, are in the store but were not restored."
-        );
-        println!("To include them, remove the new directory and run this instead:\n  {command}");
     }
     if is_file && !restored.other_members.is_empty() {
         println!(

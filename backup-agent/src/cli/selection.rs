@@ -10,14 +10,17 @@ use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::policy::parse_duration;
-use quorate_backup::resolve::{Materialized, Plan, Purpose, Request, Target, materialize, resolve};
+use quorate_backup::resolve::{
+    Materialized, Plan, Purpose, Request, Target, materialize_best, resolve,
+};
 use quorate_backup::store::SnapshotStore;
 
 use super::flags::OptionalStoreFlags;
+use super::{print, prompt};
 
 #[derive(Args, Debug)]
 pub struct StateFlags {
-    /// Backup ID, or `latest` for the newest full backup
+    /// `latest` for the newest recorded state, or an ID for that backup alone
     #[arg(value_name = "ID", required_unless_present_any = ["revision", "time"])]
     id: Option<BackupSelector>,
     /// The state right after this revision, from a backup and the changes recorded after it. With an ID, start from that backup
@@ -41,13 +44,18 @@ impl StateFlags {
         }
     }
 
+    /// Whether the flags select the same state whenever they are used.
+    pub fn is_exact(&self) -> bool {
+        self.revision.is_some() || matches!(self.id, Some(BackupSelector::Id(_)))
+    }
+
     /// The objects that the state is built from.
     pub fn plan(&self, catalogue: &Catalogue) -> Result<Plan> {
         Ok(resolve(catalogue, self.cluster_id.as_deref(), &self.target())?)
     }
 
-    /// Builds the state as a file in `directory`. Logs a warning if the state may be older than the operator
-    /// expects.
+    /// Builds the state as a file in `directory`. If it is not what the operator asked for, asks on a terminal, and
+    /// fails otherwise.
     pub async fn materialize(
         &self,
         store: &dyn SnapshotStore,
@@ -58,11 +66,29 @@ impl StateFlags {
     ) -> Result<Materialized> {
         let (scope, target) = (self.cluster_id.as_deref(), &self.target());
         let request = Request { store, keys, scope, target, directory };
-        let mut state = Box::pin(materialize(&request, catalogue, purpose)).await?;
+        let (mut state, objection) =
+            Box::pin(materialize_best(&request, catalogue, purpose)).await?;
+        if let Some(objection) = objection {
+            ask_to_overrule(objection, &state, place)?;
+        }
         state.warnings.extend(state.base.import_warning().map(Into::into));
         state.render_warnings(place).iter().for_each(|warning| tracing::warn!("{warning}"));
         Ok(state)
     }
+}
+
+fn ask_to_overrule(objection: BackupError, state: &Materialized, place: &Place) -> Result<()> {
+    if !prompt::is_interactive() {
+        return Err(objection);
+    }
+    eprintln!("{}", print::wrap("", &objection.explain().render(place)));
+    let question = format!(
+        "Use revision {} anyway, with {} keys, as of {}?",
+        state.content.revision,
+        state.content.total_keys,
+        print::time(state.as_of)
+    );
+    prompt::confirm(&question, "yes")
 }
 
 /// Opens the store of a command that needs one unless `--from-file` is given.

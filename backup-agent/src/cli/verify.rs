@@ -1,4 +1,4 @@
-//! `verify`: downloads a backup and checks every byte of it.
+//! `verify`: downloads a backup, and for `latest` also its deltas, and checks every byte.
 
 use std::path::PathBuf;
 
@@ -8,9 +8,7 @@ use quorate_backup::backup::{check_stored, included};
 use quorate_backup::catalogue::quarantine::quarantine_if_damaged;
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::error::Result;
-use quorate_backup::format::manifest::Manifest;
-use quorate_backup::resolve::find_backup;
-use quorate_backup::snapshot::fetch_verified;
+use quorate_backup::resolve::{Materialized, Purpose, Request, Target, materialize, resolve};
 use quorate_backup::system::spool::Spool;
 use serde::Serialize;
 
@@ -20,7 +18,7 @@ use super::selection::required_store;
 
 #[derive(Args, Debug)]
 pub struct VerifyCommand {
-    /// Backup ID, or `latest`
+    /// `latest` for the newest backup and its deltas, or an ID for that backup alone
     #[arg(value_name = "ID", required_unless_present = "from_file")]
     id: Option<BackupSelector>,
     /// Use a snapshot file instead of a store (from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd)
@@ -50,24 +48,24 @@ struct Verified<'a> {
 impl VerifyCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let spool = Spool::open(&self.spool_dir)?;
-        let (kind, id, manifest) = match &self.from_file {
+        let (kind, id, state) = match &self.from_file {
             Some(path) => {
                 let snapshot = ExternalSnapshot::open(path, spool.path(), None).await?;
-                ("file", path.display().to_string(), snapshot.manifest)
+                ("file", path.display().to_string(), Materialized::from(snapshot))
             }
             None => {
-                let manifest = Box::pin(self.verify_backup(&spool)).await?;
-                ("backup", manifest.id.to_string(), manifest)
+                let state = Box::pin(self.verify_backup(&spool)).await?;
+                ("backup", state.base.id.to_string(), state)
             }
         };
-        let snapshot = &manifest.snapshot;
+        let snapshot = &state.base.snapshot;
         let verified = Verified {
             id,
             size_bytes: snapshot.size_bytes,
-            revision: snapshot.revision,
-            hash_kv: snapshot.hash_kv,
+            revision: state.content.revision,
+            hash_kv: state.content.hash_kv,
             sha256: &snapshot.sha256,
-            warnings: manifest.import_warning().into_iter().collect(),
+            warnings: state.base.import_warning().into_iter().collect(),
         };
         verified.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         match output {
@@ -75,29 +73,36 @@ impl VerifyCommand {
             Output::Table => {
                 let Verified { id, size_bytes, revision, hash_kv, .. } = verified;
                 let size = print::bytes(size_bytes);
-                println!("{kind} {id} is intact: {size}, revision {revision}, HashKV {hash_kv}");
+                let deltas = if revision > snapshot.revision { " with its deltas" } else { "" };
+                println!(
+                    "{kind} {id}{deltas} is intact: {size}, revision {revision}, HashKV {hash_kv}"
+                );
             }
         }
         Ok(())
     }
 
-    async fn verify_backup(&self, spool: &Spool) -> Result<Manifest> {
+    async fn verify_backup(&self, spool: &Spool) -> Result<Materialized> {
         let store = required_store(&self.store).await?;
-        let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
-        let requested = self.id.as_ref().unwrap_or(&BackupSelector::Latest);
-        let manifest = find_backup(&catalogue, self.cluster_id.as_deref(), requested)?;
-        let (file, keys) = (spool.path().join("snapshot.db"), self.store.keys()?);
-        let read = async {
-            check_stored(store.as_ref(), &manifest.snapshot).await?;
-            fetch_verified(store.as_ref(), &manifest.snapshot, &file, &keys).await
-        };
-        quarantine_if_damaged(store.as_ref(), &catalogue, &manifest, read.await).await?;
+        let (store, keys) = (store.as_ref(), &self.store.keys()?);
+        let catalogue = Catalogue::read_expecting_backups(store).await?;
+        let target = &Target::from(self.id.clone().unwrap_or(BackupSelector::Latest));
+        let scope = self.cluster_id.as_deref();
+        let base = resolve(&catalogue, scope, target)?.base;
+        if let Err(error) = check_stored(store, &base.snapshot).await {
+            return quarantine_if_damaged(store, &catalogue, &base, Err(error)).await;
+        }
+        let request = Request { store, keys, scope, target, directory: spool.path() };
+        let mut state = Box::pin(materialize(&request, &catalogue, Purpose::Drill)).await?;
+        // A restore would do without a damaged object, but finding one is the purpose here.
+        if !state.skipped.is_empty() {
+            return Err(state.skipped.swap_remove(0));
+        }
         // The included files are verified separately, so that damage to them does not prevent a restore of the
         // snapshot.
-        if manifest.included.is_some() {
-            let archive = spool.path().join("included.tar");
-            included::fetch(store.as_ref(), &manifest, &keys, &archive).await?;
+        if base.included.is_some() {
+            included::fetch(store, &base, keys, &spool.path().join("included.tar")).await?;
         }
-        Ok(manifest)
+        Ok(state)
     }
 }

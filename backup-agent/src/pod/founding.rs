@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_advice::{Call, Hint, Place, Step};
 use quorate_backup::catalogue::Catalogue;
@@ -11,10 +10,10 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::cluster_of;
-use quorate_backup::resolve::{self, Purpose, Request, materialize};
-use quorate_backup::restore::data_dir::{BUMP, Restoration, Target};
+use quorate_backup::resolve::{self, Materialized, Purpose, Request, materialize_best};
+use quorate_backup::restore::data_dir::{Restoration, Target, default_bump};
 use quorate_backup::snapshot::{file_error, inspect};
-use quorate_backup::store::SnapshotStore;
+use quorate_backup::store::{SnapshotStore, require_all};
 use quorate_backup::system::durable::create_private_file;
 use quorate_etcd_files::bbolt;
 use quorate_etcd_files::datadir::{FreePages, Verified};
@@ -23,9 +22,6 @@ use quorate_etcd_files::rows::bucket;
 use quorate_etcd_files::snapfile::append_digest;
 use quorate_recovery::chart::Pod;
 use quorate_recovery::error::{RecoveryError, Result};
-
-/// How long an unreachable store may delay the founding of an empty cluster.
-const STORE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub enum InitialData {
     Empty,
@@ -39,7 +35,7 @@ pub enum InitialData {
 
 /// Returns a sentence that describes the new cluster.
 pub async fn found(pod: &Pod, data: InitialData, place: &Place) -> Result<String> {
-    let target = Target {
+    let mut new = Target {
         data_dir: pod.data_dir().root().to_owned(),
         wal_dir: None,
         name: pod.name(),
@@ -47,9 +43,9 @@ pub async fn found(pod: &Pod, data: InitialData, place: &Place) -> Result<String
         // IDs derive from the token and the peer URLs, and a StatefulSet repeats the URLs.
         token: format!("{:032x}", rand::random::<u128>()),
         peer_urls: vec![pod.peer_url()],
-        bump_revision: matches!(data, InitialData::Backup { .. }).then_some(BUMP),
+        bump_revision: None,
     };
-    let restoration = Restoration::begin(&target).await?;
+    let restoration = Restoration::begin(&new).await?;
     let directory = &restoration.scratch_dir();
     let mut restored_from = None;
     let (empty, state);
@@ -65,7 +61,8 @@ pub async fn found(pod: &Pod, data: InitialData, place: &Place) -> Result<String
             let catalogue = Catalogue::read(store).await?;
             resolve::resolve(&catalogue, scope, target)
                 .map_err(|refusal| for_chart(refusal.into(), &catalogue, pod))?;
-            state = Box::pin(materialize(&request, &catalogue, Purpose::DataDir)).await?;
+            state = Box::pin(restore(&request, &catalogue)).await?;
+            new.bump_revision = Some(default_bump(Some(&catalogue), 0, state.content.revision));
             if let Some(quota) = state.quota_to_set() {
                 tracing::warn!("the server needs a quota of {quota} bytes or more for this data");
             }
@@ -75,7 +72,7 @@ pub async fn found(pod: &Pod, data: InitialData, place: &Place) -> Result<String
             (state.verified(), source)
         }
     };
-    let member = restoration.finish(verified, &target.token).await?;
+    let member = restoration.finish(verified, &new).await?;
     if let Some((store, catalogue, timeline)) = restored_from
         && let Err(error) =
             catalogue.record_successor(store, &timeline, member.cluster_id.to_string()).await
@@ -85,33 +82,54 @@ pub async fn found(pod: &Pod, data: InitialData, place: &Place) -> Result<String
     Ok(format!("founded cluster {}{source}", member.cluster_id))
 }
 
-/// The cluster that had this pod's address according to the backups, if any. Then the release has lost its
-/// namespace, and a sync is about to put an empty cluster in its place.
-pub async fn find_predecessor(
-    pod: &Pod,
-    store: impl Future<Output = Result<Option<Arc<dyn SnapshotStore>>, BackupError>>,
-) -> Option<String> {
-    let read = async {
-        let Some(store) = store.await? else { return Ok(None) };
-        Catalogue::read(store.as_ref()).await.map(Some)
-    };
-    let read = tokio::time::timeout(STORE_TIMEOUT, read).await;
-    let read = read.map_err(|_| "it does not respond".to_owned());
-    let catalogue = read
-        .and_then(|read| read.map_err(|error| error.to_string()))
-        .inspect_err(|cause| tracing::warn!("cannot check backup.store for older data: {cause}"))
-        .ok()??;
-    let mut newest = live_clusters(&catalogue).into_iter().filter_map(|id| catalogue.newest_of(id));
-    let own = newest.find(|backup| peer_urls(backup).any(|url| *url == pod.peer_url()))?;
-    Some(cluster_of(&own.cluster_id).to_owned())
+/// Nobody is there to accept a state that was not asked for, so the chart's user has to name a backup.
+async fn restore(request: &Request<'_>, catalogue: &Catalogue) -> Result<Materialized> {
+    let (state, objection) = materialize_best(request, catalogue, Purpose::DataDir).await?;
+    let Some(objection) = objection else { return Ok(state) };
+    Err(RecoveryError::refused(
+        objection.to_string(),
+        format!(
+            "Set restore.backup to the ID of the backup to start from, with `helm upgrade`, and \
+             delete the release's pods. The newest usable one is {}, with {} keys.",
+            state.base.id, state.base.snapshot.total_keys
+        ),
+    ))
 }
 
-pub fn would_replace(predecessor: &str) -> RecoveryError {
-    RecoveryError::refused(
-        format!("the volumes are empty, but this release has backups of cluster {predecessor}"),
-        "To restore them, set restore.store to the value of backup.store. To start empty, choose \
-         another backup.store. Then delete the release's pods.",
-    )
+/// Fails unless `store` shows that no cluster has had this pod's address. If one has, the release has lost its
+/// namespace, and a sync is about to put an empty cluster in its place.
+pub async fn require_no_predecessor(
+    peer_url: &str,
+    store: Result<Option<Arc<dyn SnapshotStore>>, BackupError>,
+) -> Result<()> {
+    let unknown = |cause: String| {
+        RecoveryError::refused(
+            format!("cannot tell whether backup.store has backups of this release: {cause}"),
+            "The first pod keeps trying. Repair the store, or correct backup.store, backup.env or \
+             backup.existingSecret and delete the release's pods. To start empty, unset backup.store.",
+        )
+    };
+    let unreadable = |error: BackupError| unknown(error.to_string());
+    let Some(store) = store.map_err(unreadable)? else { return Ok(()) };
+    let catalogue = Catalogue::read(store.as_ref()).await.map_err(unreadable)?;
+    // A damaged backup shows the predecessor as well as an intact one.
+    let mut backups = live_clusters(&catalogue).into_iter().flat_map(|id| catalogue.manifests(id));
+    if let Some(own) = backups.find(|backup| peer_urls(backup).any(|url| url == peer_url)) {
+        let predecessor = cluster_of(&own.cluster_id);
+        return Err(RecoveryError::refused(
+            format!("the volumes are empty, but this release has backups of cluster {predecessor}"),
+            "To restore them, set restore.store to the value of backup.store. To start empty, \
+             choose another backup.store. Then delete the release's pods.",
+        ));
+    }
+    let is_of_unknown_cluster = |object: &str| {
+        object.split('/').next().is_some_and(|name| catalogue.manifests(name).next().is_none())
+    };
+    let mut damaged = catalogue.damaged.iter();
+    if let Some((object, reason)) = damaged.find(|(object, _)| is_of_unknown_cluster(object)) {
+        return Err(unknown(format!("{object}: {reason}")));
+    }
+    require_all(store.as_ref()).await.map_err(unreadable)
 }
 
 fn peer_urls(backup: &Manifest) -> impl Iterator<Item = &String> {
@@ -155,4 +173,29 @@ fn write_empty_snapshot(directory: &Path) -> Result<PathBuf> {
     let appended = OsDisk.open(&path).and_then(|file| append_digest(&*file));
     appended.map_err(RecoveryError::io("write", &path))?;
     Ok(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_backup::store::DirectoryStore;
+
+    use super::*;
+
+    async fn check(root: &Path) -> Result<()> {
+        let store = Arc::new(DirectoryStore::new(root));
+        require_no_predecessor("https://db-0:2380", Ok(Some(store))).await
+    }
+
+    #[tokio::test]
+    async fn only_a_store_that_was_read_counts_as_empty() {
+        let store = tempfile::tempdir().unwrap();
+        check(store.path()).await.unwrap();
+        let manifest = store.path().join("c1/20261121T085857Z-7-0123abcd.manifest.json");
+        std::fs::create_dir(store.path().join("c1")).unwrap();
+        std::fs::write(&manifest, "garbled").unwrap();
+        for unreadable in [store.path(), &manifest] {
+            let error = check(unreadable).await.unwrap_err().to_string();
+            assert!(error.starts_with("cannot tell whether"), "{error}");
+        }
+    }
 }

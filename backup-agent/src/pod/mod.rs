@@ -33,7 +33,7 @@ mod watch;
 
 pub use backup_check::check_backups;
 pub use defrag::defrag;
-pub use founding::{InitialData, find_predecessor, would_replace};
+pub use founding::{InitialData, require_no_predecessor};
 pub use hook::hook;
 pub use prepare::prepare;
 pub use proposal::Proposal;

@@ -100,7 +100,10 @@ async fn a_key_loss_is_reported_until_it_is_unpinned() {
     assert!(Agent::shell(&command(&loss["hint"])).await.fails(3).stderr.contains(&revision));
     let restore = format!("{} --dry-run", command(&alert["key_loss"]));
     assert!(Agent::shell(&restore).await.ok().stdout.contains("Create 23 keys"));
-    let partial = Agent::shell(&restore.replace(&revision, "--from-backup latest")).await.ok();
+    let latest = Agent::shell(&restore.replace(&revision, "--from-backup latest")).await.ok();
+    assert!(latest.stdout.contains("Create 23 keys"), "{}", latest.stdout);
+    let backup = format!("--from-backup {}", good["last_backup_id"].as_str().expect("an id"));
+    let partial = Agent::shell(&restore.replace(&revision, &backup)).await.ok();
     assert!(partial.stderr.contains(&revision), "{}", partial.stderr);
 
     let restarted = Observed::start(&agent, &YEARLY);

@@ -50,7 +50,7 @@ async fn released_deltas_restore_to_a_revision() {
         let restore = store.clone().with("--data-dir", data_dir.to_str().expect("text"));
         let restore = restore.with("--revision", &revision.to_string());
         let restored = restore.run(&["restore", "--output", "json"]).await.ok().json();
-        assert_eq!(restored["revision"], revision);
+        assert_eq!(restored["state_revision"], revision);
         let keys = crate::point_in_time::keys_in(&data_dir);
         assert_eq!(keys.len() as i64, revision - 1);
         assert_eq!(keys[format!("/app/{}", revision - 1).as_bytes()].mod_revision, revision);

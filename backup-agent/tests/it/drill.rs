@@ -44,7 +44,14 @@ async fn a_long_history_fits_the_quota(version: &str) {
     assert!(report["hash_kv"].is_u64() && report["backup_revision"] == 4, "{report}");
 
     let data_dir = dir.path().join("restored");
-    let restore = ["restore", "--revision", &last.to_string(), "--data-dir", text(&data_dir)];
+    let restore = [
+        "restore",
+        "--revision",
+        &last.to_string(),
+        "--bump-revision=0",
+        "--data-dir",
+        text(&data_dir),
+    ];
     let shown = store.run(&restore).await.ok().stdout;
     assert!(shown.contains("compacted at") && !shown.contains("--quota-backend-bytes"), "{shown}");
     let restored = Cluster::boot(version, &data_dir, "default").await;

@@ -20,6 +20,7 @@ mod import;
 mod included;
 mod keys_model;
 mod kubernetes;
+mod latest;
 mod lineage;
 mod many_backups;
 mod model;

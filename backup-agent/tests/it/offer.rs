@@ -51,7 +51,7 @@ async fn a_new_key_starts_with_a_new_backup() {
     let data_dir = dir.path().join("new");
     let restore = [&restore[..], &[text(&data_dir)]].concat();
     assert!(keys[0].run(&restore).await.fails(7).stderr.contains("the backup for age1pq1"));
-    assert_eq!(keys[1].run(&restore).await.ok().json()["revision"], last);
+    assert_eq!(keys[1].run(&restore).await.ok().json()["state_revision"], last);
     assert_eq!(store.run(&["status"]).await.stdout.matches("Needs key").count(), 2);
 }
 

@@ -147,7 +147,7 @@ async fn retention_keeps_the_base_backup_of_deltas() {
     let restore = store.with("--data-dir", text(&dir.path().join("restored")));
     let revision = early.to_string();
     let restored = restore.run(&["restore", "--revision", &revision, "--output", "json"]).await;
-    assert_eq!(restored.ok().json()["revision"], early);
+    assert_eq!(restored.ok().json()["state_revision"], early);
 }
 
 #[tokio::test(flavor = "multi_thread")]

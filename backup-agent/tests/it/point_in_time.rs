@@ -115,6 +115,10 @@ pub fn keys_in(data_dir: &Path) -> Keys {
     for row in rows.expect("rows") {
         let (key, value) = row.expect("a row");
         let kv = KeyValue::decode(value).expect("a key and its value");
+        // A revision bump leaves a row without a key.
+        if kv.key.is_empty() {
+            continue;
+        }
         match RevisionKey::decode(&key).expect("a revision").is_tombstone {
             true => keys.remove(&kv.key[..]),
             false => keys.insert(kv.key.to_vec(), kv),
@@ -153,7 +157,7 @@ async fn restores_to_any_point_in_time(version: &str) {
     let restore = async |flag: &str, value: &str| {
         let data_dir = dir.path().join("restored");
         let path = data_dir.to_str().expect("text");
-        let arguments = ["restore", "--output", "json", "--data-dir", path];
+        let arguments = ["restore", "--bump-revision=0", "--output", "json", "--data-dir", path];
         let report = store.clone().with(flag, value).run(&arguments).await.ok().json();
         let keys = keys_in(&data_dir);
         std::fs::remove_dir_all(&data_dir).expect("removed");

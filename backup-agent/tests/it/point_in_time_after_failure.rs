@@ -82,7 +82,10 @@ async fn an_agent_follows_a_recovery(version: &str) {
         .clone()
         .with("--data-dir", text(&work.path().join("restored")))
         .with("--revision", &last.to_string());
-    assert_eq!(restored.run(&["restore", "--output", "json"]).await.ok().json()["revision"], last);
+    assert_eq!(
+        restored.run(&["restore", "--output", "json"]).await.ok().json()["state_revision"],
+        last
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,7 +133,10 @@ async fn every_revision_restores_despite_a_failing_store() {
         .clone()
         .with("--data-dir", text(&dir.path().join("restored")))
         .with("--revision", &last.to_string());
-    assert_eq!(restored.run(&["restore", "--output", "json"]).await.ok().json()["revision"], last);
+    assert_eq!(
+        restored.run(&["restore", "--output", "json"]).await.ok().json()["state_revision"],
+        last
+    );
 
     let wanted = Agent::default().with("--store", &both);
     let checked = wanted.run(&["check"]).await.fails(9);

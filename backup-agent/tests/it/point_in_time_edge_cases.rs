@@ -56,7 +56,8 @@ async fn encrypted_deltas_are_merged_without_a_key() {
         let data_dir = dir.path().join(format!("data-{revision}"));
         let restore = reader.clone().with("--data-dir", text(&data_dir));
         let restore = restore.with("--revision", &revision.to_string());
-        let restored = restore.run(&["restore", "--output", "json"]).await.ok().json();
+        let restored =
+            restore.run(&["restore", "--bump-revision=0", "--output", "json"]).await.ok().json();
         let hash = member.maintenance().hash_kv(revision).await.expect("a hash").hash;
         assert_eq!(restored["hash_kv"], hash, "revision {revision}");
     }
@@ -92,7 +93,8 @@ async fn a_compacted_gap_needs_a_backup() {
         let data_dir = dir.path().join(format!("data-{revision}"));
         let agent = store.clone().with("--revision", &revision.to_string());
         async move {
-            let flags = ["restore", "--output", "json", "--data-dir", text(&data_dir)];
+            let flags =
+                ["restore", "--bump-revision=0", "--output", "json", "--data-dir", text(&data_dir)];
             agent.run(&flags).await
         }
     };
@@ -182,12 +184,12 @@ async fn changes_during_a_store_outage_keep_their_times() {
         let restore = store.clone().with("--time", &at.to_string());
         let restore = restore.with("--data-dir", text(&data_dir));
         let restored = restore.run(&["restore", "--output", "json"]).await.ok().json();
-        assert_eq!(restored["revision"].as_i64(), Some(revision), "at {at}");
+        assert_eq!(restored["state_revision"].as_i64(), Some(revision), "at {at}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_reports_what_it_approximates_or_leaves_out() {
+async fn a_restore_reports_what_it_approximates() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let member = client(&cluster.endpoints()).await;
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -228,13 +230,6 @@ async fn a_restore_reports_what_it_approximates_or_leaves_out() {
     assert_eq!(warnings(base).await, "[]");
     let both = warnings(leased).await;
     assert!(both.contains("key lock3 will expire 60 s") && both.contains("users and"), "{both}");
-
-    let newer = restore(&["restore", "latest", "--output=json"]).await.json();
-    assert_eq!(newer["newer_changes"]["revision"], last);
-    let shown = restore(&["restore", "latest"]).await.stdout;
-    let advised = Agent::shell(shown.lines().last().expect("a command")).await.ok().stdout;
-    assert!(advised.contains(&format!("revision  {last}\n")), "{advised}");
-    std::fs::remove_dir_all(&data_dir).expect("removed");
 
     // The next backup shows whether users have changed.
     put_many(&member, "k", 1, 10).await;

@@ -235,7 +235,7 @@ async fn recovery_from_a_backup_can_be_resumed_and_undone() {
     let latest = async |name: &str| {
         let restore = store.clone().with("--data-dir", text(&work.path().join(name)));
         let made = restore.run(&["restore", "latest", "--output", "json"]).await.ok().json();
-        made["revision"].as_i64()
+        made["state_revision"].as_i64()
     };
     assert_eq!(latest("before").await, Some(revision));
     cluster.restart(0).await;

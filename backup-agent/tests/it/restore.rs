@@ -31,7 +31,11 @@ async fn a_restored_directory_boots_with_the_same_data() {
         .with("--name", "m1")
         .with("--initial-cluster", "m1=http://127.0.0.1:2380")
         .with("--initial-advertise-peer-urls", "http://127.0.0.1:2380");
-    let restored = restore.run(&["restore", "latest", "--output", "json"]).await.ok().json();
+    let restored = restore
+        .run(&["restore", "latest", "--bump-revision=0", "--output", "json"])
+        .await
+        .ok()
+        .json();
     assert_ne!(restored["cluster_id"], manifest["cluster_id"]);
     assert_eq!(restored["hash_kv"], manifest["snapshot"]["hash_kv"]);
     // A non-empty directory is not modified.

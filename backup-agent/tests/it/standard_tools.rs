@@ -66,7 +66,9 @@ async fn every_kind_of_backup_is_restored_by_the_page() {
         // The checksum has shown that the other kinds give the same file.
         if (compression, is_encrypted) == ("zstd", true) {
             let restored = Cluster::boot(ETCD, &data_dir, "m1").await;
-            assert_eq!(get_all(&client(&restored.endpoints()).await).await, get_all(&source).await);
+            let (keys, revision) = get_all(&source).await;
+            let found = get_all(&client(&restored.endpoints()).await).await;
+            assert_eq!(found, (keys, revision + 1_000_000_000));
         }
     }
 }

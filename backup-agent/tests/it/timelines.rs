@@ -122,15 +122,16 @@ async fn printed_commands_restore_the_same_state_on_every_member() {
     }
 
     // With the same token but another state or bump, a member gets another cluster id and cannot join.
-    let base =
-        member("m2", "base").run(&[&["restore", "latest"][..], &bump].concat()).await.ok().stdout;
-    let unbumped = member("m2", "unbumped").run(&["restore", "--time", &now]).await.ok().stdout;
+    let listed = fixture.store.run(&["list", "--output", "json"]).await.ok().json();
+    let id = listed["backups"][0]["id"].as_str().expect("an id");
+    let base = member("m2", "base").run(&[&["restore", id][..], &bump].concat()).await.ok().stdout;
+    let unbumped = member("m2", "unbumped")
+        .run(&["restore", "--time", &now, "--bump-revision=0"])
+        .await
+        .ok()
+        .stdout;
     assert_ne!(field(&base, "cluster"), field(&first, "cluster"));
     assert_ne!(field(&unbumped, "cluster"), field(&first, "cluster"));
-
-    std::fs::remove_dir_all(fixture.path("base")).expect("removed");
-    let with_deltas = run_as_printed(printed_commands(&base).first().expect("a command"));
-    assert_eq!(field(&with_deltas, "cluster"), field(&first, "cluster"));
 }
 
 async fn a_rollback_starts_a_timeline(version: &str) {
@@ -384,7 +385,8 @@ async fn one_revision_with_many_deletions_is_recorded() {
     let base = listed["backups"][0]["id"].as_str().expect("an id");
     let restore =
         ["restore", base, "--revision", "42", "--data-dir", &fixture.path("r"), "--output", "json"];
-    let restored = fixture.store.run(&restore).await.ok().json();
+    let restored =
+        fixture.store.clone().with("--bump-revision", "0").run(&restore).await.ok().json();
     assert_eq!(restored["hash_kv"], member.maintenance().hash_kv(42).await.expect("a hash").hash);
     assert_eq!(restored["total_keys"], 0);
 }
@@ -397,7 +399,9 @@ async fn after_a_repair_the_alert_names_the_last_good_backup() {
     let good = fixture.backup().await["id"].as_str().expect("an id").to_owned();
     fixture.delete("k").await;
     fixture.backup().await;
-    let emptied = fixture.store.run(&["fetch", "latest", &fixture.path("empty.db")]).await.ok();
+    let refused = fixture.store.run(&["fetch", "latest", &fixture.path("empty.db")]).await.fails(7);
+    assert!(refused.stderr.contains("with 20 keys, add --revision 21."), "{}", refused.stderr);
+    let emptied = fixture.store.run(&["check"]).await.fails(3);
     assert!(emptied.stderr.contains(&format!("--from-backup {good}")), "{}", emptied.stderr);
     let history =
         emptied.stderr.split('`').find(|part| part.starts_with("quorate-backup-agent history"));

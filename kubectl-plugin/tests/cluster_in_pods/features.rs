@@ -272,11 +272,17 @@ fn backups_on_a_volume(node: &Node, name: &str, server: Server) -> Result<()> {
     let doctor = "quorate doctor";
     expect_failure(release.namespace.kubectl(doctor), "--field-selector reason=Waiting")?;
 
-    // An empty cluster takes the release's place, and its agent cannot start.
+    // A store that cannot be read may have such backups too.
     let mut mistyped = backup_values(node, name);
     mistyped["store"] = json!("s3://bakups/db");
     release.upgrade(json!({"backup": mistyped}))?;
+    release.wait_for_event(0, "cannot tell whether backup.store has backups")?;
+    release.check_never_started(0)?;
+
+    // An empty cluster takes the release's place, and its agent cannot start.
+    release.upgrade(json!({"backup": {"store": ""}}))?;
     release.wait_until_whole()?;
+    release.upgrade(json!({"backup": mistyped}))?;
     wait_for("a warning", || expect_failure(release.namespace.kubectl(doctor), "pod cannot run"))?;
     release.upgrade(json!({"backup": {"store": "/backups"}}))?;
     let back_up = "exec deployment/db-backup -- quorate-backup-agent backup now";

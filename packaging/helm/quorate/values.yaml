@@ -93,7 +93,7 @@ backup:
 # The initial data of a new release. These values have no effect once the cluster is founded.
 restore:
   store: ""
-  # A backup's ID. The default is the newest state in the store.
+  # A backup's ID, for that backup alone. The default is the newest backup with its deltas.
   backup: ""
   # The cluster's ID, if the store has the backups of several.
   clusterId: ""

@@ -50,7 +50,7 @@ struct SecondPoint {
     /// This revision of the same timeline, file or cluster as the first state
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(1..))]
     to_revision: Option<i64>,
-    /// A full backup, without the deltas after it: its ID, or `latest`
+    /// A backup's ID for that backup alone, or `latest` for the newest recorded state
     #[arg(long, value_name = "ID")]
     to_backup: Option<BackupSelector>,
     /// A snapshot file

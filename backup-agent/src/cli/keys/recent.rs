@@ -173,13 +173,12 @@ impl Search<'_> {
     async fn search_backups(&self, live: &Source) -> Result<Undo> {
         let mut seen: HashSet<_> =
             live.entries(self.selection).await?.into_iter().map(|entry| entry.key).collect();
-        let latest = Some(BackupSelector::Latest);
-        let mut next = Some(Point { from_backup: latest, ..self.newest_recorded(live) });
+        let named = |id| Point { from_backup: Some(BackupSelector::Id(id)), ..Point::default() };
+        let scope = self.newest_recorded(live).cluster_id;
+        let mut next = Some(named(self.flags.newest_backup(scope.as_deref()).await?));
         while let Some(point) = next {
             let backup =
                 self.flags.open(&point, self.selection, Reach::default(), self.place).await?;
-            let named =
-                |id| Point { from_backup: Some(BackupSelector::Id(id)), ..Point::default() };
             next = backup.older_backup.clone().map(named);
             if self.is_terminating(&backup).await? {
                 continue;

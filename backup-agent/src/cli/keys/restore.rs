@@ -271,6 +271,9 @@ impl RestoreKeysCommand {
             Options { overwrite, delete_extra, leases, source_cluster: source.cluster_id };
         let plan = Plan::new(&source.view, client, &selection, options, &progress).await?;
         drop(progress);
+        if plan.steps.is_empty() && plan.skipped.is_empty() {
+            source.reject_latest_after_changes()?;
+        }
         let target = plan.target.cluster_id();
         // Keys are exported in order to take them elsewhere.
         let may_be_other = self.allow_other_cluster || source.view.is_key_file();

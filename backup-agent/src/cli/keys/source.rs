@@ -28,7 +28,7 @@ use serde::Serialize;
 use super::display;
 use crate::cli::flags::{ClusterFlags, OptionalStoreFlags};
 use crate::cli::print;
-use crate::cli::selection::parse_time;
+use crate::cli::selection::{parse_time, required_store};
 
 #[derive(Args, Debug)]
 pub struct SourceFlags {
@@ -56,7 +56,7 @@ pub struct Point {
     /// The state right after this revision, in the store, or in the source that --from-… or --live names
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(1..))]
     pub revision: Option<i64>,
-    /// A full backup: its ID, or `latest`. The deltas after it are not read, unlike in `recover --from-backup latest`
+    /// A backup's ID for that backup alone, or `latest` for the newest recorded state
     #[arg(long, value_name = "ID", group = "origin")]
     pub from_backup: Option<BackupSelector>,
     /// A snapshot, or keys from `etcdctl get -w json`
@@ -109,6 +109,8 @@ pub struct Source {
     pub previous_timeline: Option<String>,
     /// The valid backup before the one that the state is built on, in the same history.
     pub older_backup: Option<BackupId>,
+    /// A backup from before the recorded changes to the selected keys, or from before a key loss.
+    pub before_changes: Option<BackupId>,
     pub encryption: EncryptionConfig,
     /// What was asked for.
     pub opened: Point,
@@ -217,6 +219,13 @@ impl SourceFlags {
         Ok(source)
     }
 
+    /// The backup that `latest` is built on.
+    pub async fn newest_backup(&self, scope: Option<&str>) -> Result<BackupId> {
+        let store = required_store(&self.store).await?;
+        let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
+        Ok(find_backup(&catalogue, scope, &BackupSelector::Latest)?.id)
+    }
+
     async fn open_store(
         &self,
         point: &Point,
@@ -275,6 +284,7 @@ impl SourceFlags {
             scope: Some(scope),
             earlier: reach.since.and_then(|since| earlier_window(&catalogue, &viewed.base, since)),
             previous_timeline,
+            before_changes: viewed.before_changes,
             older_backup: older_backup(&catalogue, &viewed.base),
             ..Source::new(View::File(viewed.view), Some(spool))
         })
@@ -316,10 +326,24 @@ impl Source {
             earlier: None,
             previous_timeline: None,
             older_backup: None,
+            before_changes: None,
             opened: Point::default(),
             encryption: EncryptionConfig::default(),
             _spool: spool,
         }
+    }
+
+    /// For a restore that has nothing to write. `latest` usually has the very mistake that was to be undone.
+    pub fn reject_latest_after_changes(&self) -> Result<()> {
+        let Point { from_backup, revision, .. } = &self.opened;
+        let is_latest = *from_backup == Some(BackupSelector::Latest) && revision.is_none();
+        let Some(id) = self.before_changes.as_ref().filter(|_| is_latest) else { return Ok(()) };
+        Err(BackupError::refused(
+            "there is nothing to restore: `latest` includes the recent deletions and changes",
+            format!(
+                "For the backup before them, use --from-backup {id}. `history` shows the revision right before each."
+            ),
+        ))
     }
 
     pub async fn entries(&self, selection: &Selection) -> Result<Vec<Entry>> {

@@ -239,7 +239,8 @@ impl<'a> Operator<'a> {
 
     async fn recover(&mut self) -> Verdict {
         let (data_dir, flags) = (self.path("restored"), self.server.member_flags());
-        let mut arguments = vec!["restore", "latest", "--data-dir", text(&data_dir)];
+        let mut arguments =
+            vec!["restore", "latest", "--bump-revision=0", "--data-dir", text(&data_dir)];
         arguments.extend(flags.iter().map(String::as_str));
         match self.agent.run(&arguments).await.code {
             0 => self.restart(Some(data_dir)).await,
@@ -290,11 +291,7 @@ impl<'a> Operator<'a> {
     }
 
     async fn check_restores(&mut self, seed: u64) -> Verdict {
-        for mut question in self.oracle.questions(seed, QUESTIONS_PER_RESTORE, Timestamp::now()) {
-            // The command line can request the latest recorded state only through `--time`.
-            if matches!(question.goal, Goal::LatestRecorded) {
-                question.goal = Goal::Time(Timestamp::now());
-            }
+        for question in self.oracle.questions(seed, QUESTIONS_PER_RESTORE, Timestamp::now()) {
             let answer = self.fetch(&question).await;
             self.note_backups().await?;
             self.oracle.evaluate(&question, &answer)?;
@@ -310,9 +307,17 @@ impl<'a> Operator<'a> {
             Goal::Revision(revision) => format!("--revision={revision}"),
             Goal::Time(time) => format!("--time={time}"),
         };
-        let mut arguments = vec!["fetch", &goal, text(&file), "--output=json"];
-        arguments.extend(question.scope.iter().flat_map(|scope| ["--cluster-id", scope]));
-        let output = self.agent.run(&arguments).await;
+        let fetch = async |goal: &str| {
+            let mut arguments = vec!["fetch", goal, text(&file), "--output=json"];
+            arguments.extend(question.scope.iter().flat_map(|scope| ["--cluster-id", scope]));
+            self.agent.run(&arguments).await
+        };
+        let mut output = fetch(&goal).await;
+        // The state that a refusal offers must keep the promises too.
+        if let Some((_, advice)) = output.stderr.split_once(" anyway, ") {
+            let words = Vec::from_iter(advice.split_whitespace().skip(1).take(2));
+            output = fetch(words.join("=").trim_end_matches('.')).await;
+        }
         if output.code != 0 {
             return Err(output.stderr + &output.stdout);
         }

@@ -9,6 +9,7 @@ use quorate_advice::{Call, Hint, Tip, shell};
 use quorate_client::{ClientError, EtcdError, Obstacle};
 use quorate_host::is_lookup_failure;
 use quorate_model::Refusal;
+use rustix::io::Errno;
 
 pub use crate::store::cause::{StoreCause, StoreFault};
 use crate::system::spool::Spool;
@@ -137,7 +138,7 @@ impl BackupError {
     pub fn damaged(what: impl Into<String>) -> Self {
         Self::Integrity {
             what: what.into(),
-            hint: "Do not restore this backup. With `latest`, --time or --revision, a restore skips it and uses an older one."
+            hint: "Do not restore this backup. With `latest`, --time or --revision, a restore uses an older one if its deltas lead to the same state."
                 .into(),
         }
     }
@@ -227,16 +228,22 @@ impl BackupError {
         Hint::from(format!("{self}. ")).then(self.hint().unwrap_or_default())
     }
 
-    /// True if an object is damaged, missing or not readable for a reason that a retry will not fix.
+    /// True if an object is damaged, missing or not readable for a reason that lies in this object, and that a retry
+    /// will not fix.
     pub fn is_unreadable_object(&self) -> bool {
-        matches!(
-            self,
-            Self::Integrity { .. }
-                | Self::EmptyStore { .. }
-                | Self::NotFound { .. }
-                | Self::Store { retryable: false, .. }
-                | Self::Io { .. }
-        )
+        use ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
+        match self {
+            Self::Integrity { .. } | Self::EmptyStore { .. } | Self::NotFound { .. } => true,
+            Self::Store { retryable: false, cause, .. } => {
+                matches!(cause, None | Some(StoreCause::Archived | StoreCause::Denied(_)))
+            }
+            // EIO is a bad sector, which must not make the other backups on that disk unreadable.
+            Self::Io { source, .. } => {
+                matches!(source.kind(), NotFound | PermissionDenied | IsADirectory | NotADirectory)
+                    || Errno::from_io_error(source) == Some(Errno::IO)
+            }
+            _ => false,
+        }
     }
 
     /// True if a disk or a store is out of space.

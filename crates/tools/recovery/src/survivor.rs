@@ -190,7 +190,7 @@ fn survivor_error(root: &Path, error: StoppedError) -> RecoveryError {
     if error.is_in_use() {
         return RecoveryError::refused(
             format!("a running server has {} open", root.display()),
-            "Stop it first. While it runs, `backup now` takes a snapshot from it even without a quorum.",
+            "Stop it first. While it runs, `backup now --without-quorum` takes a snapshot from it.",
         );
     }
     match error {

@@ -10,6 +10,7 @@ mod pipeline;
 mod poll;
 mod position;
 mod proxy;
+mod quorum;
 mod seal;
 mod select;
 mod stream;
@@ -20,7 +21,8 @@ pub(crate) use cross_check::{CrossCheck, voters};
 pub use cross_check::{HASH_TIMEOUT, hash_at};
 pub use digest::digest_at;
 pub use pipeline::{
-    BackupOptions, disputed, store_import, store_snapshot, take, take_with_watch, within_deadline,
+    BackupOptions, disputed, store_import, store_snapshot, take, take_with_quorum, take_with_watch,
+    within_deadline,
 };
 pub use position::linearizable_read;
 pub use seal::{Provenance, seal};

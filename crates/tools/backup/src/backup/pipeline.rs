@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use futures::future::OptionFuture;
 use jiff::Timestamp;
-use quorate_client::{Client, KvClient, MaintenanceClient, MemberError};
+use quorate_client::{Client, MaintenanceClient, MemberError};
 
 use super::connect::connect_source;
 use super::cross_check::{CrossCheck, ask, voters};
-use super::position::{read_across_election, read_header};
 use super::proxy::await_members;
+use super::quorum::{Quorum, confirmed_revision};
 use super::seal::{Provenance, seal};
 use super::select::rank;
 use super::stream::{Streamed, stream};
@@ -60,12 +60,31 @@ pub async fn take(
     take_with_watch(client, store, options, &WatchLink::default()).await
 }
 
+/// Like [`take`], but fails and stores nothing unless a quorum confirms that the member is up to date.
+pub async fn take_with_quorum(
+    client: &Client,
+    store: &dyn SnapshotStore,
+    options: &BackupOptions,
+) -> Result<Manifest> {
+    run(client, store, options, &WatchLink::default(), Quorum::Required).await
+}
+
 /// Like [`take`], but can use the recorder's unbroken watch as proof that the backup continues the timeline.
 pub async fn take_with_watch(
     client: &Client,
     store: &dyn SnapshotStore,
     options: &BackupOptions,
     watch_link: &WatchLink,
+) -> Result<Manifest> {
+    run(client, store, options, watch_link, Quorum::Optional).await
+}
+
+async fn run(
+    client: &Client,
+    store: &dyn SnapshotStore,
+    options: &BackupOptions,
+    watch_link: &WatchLink,
+    quorum: Quorum,
 ) -> Result<Manifest> {
     let started_at = Timestamp::now();
     let spool = Spool::open(&options.spool_dir)?;
@@ -76,8 +95,15 @@ pub async fn take_with_watch(
     let (catalogue, installation) =
         tokio::join!(Catalogue::read(store), local_member::describe(&survey));
     let catalogue = catalogue?;
-    let context =
-        Context { client, survey: &survey, store, catalogue: &catalogue, options, watch_link };
+    let context = Context {
+        client,
+        survey: &survey,
+        store,
+        catalogue: &catalogue,
+        options,
+        watch_link,
+        quorum,
+    };
     let selection = rank(&survey.states);
     for (endpoint, reason) in &selection.excluded {
         tracing::info!(%endpoint, reason, "member not used");
@@ -110,7 +136,9 @@ pub async fn take_with_watch(
                 return Err(error);
             }
             Err(error) => {
-                tracing::warn!(endpoint = %state.endpoint, %error, "snapshot failed, trying the next member if there is one");
+                if number + 1 < selection.ranked.len() {
+                    tracing::warn!(endpoint = %state.endpoint, %error, "snapshot failed, trying the next member");
+                }
                 last_error = error;
                 // The next attempt needs the space. Dropping the spool removes what is left.
                 let _ = [packed_path(&file), file].map(std::fs::remove_file);
@@ -153,6 +181,7 @@ struct Context<'a> {
     catalogue: &'a Catalogue,
     options: &'a BackupOptions,
     watch_link: &'a WatchLink,
+    quorum: Quorum,
 }
 
 impl Context<'_> {
@@ -189,7 +218,7 @@ impl Context<'_> {
         file: &Path,
         started_at: Timestamp,
     ) -> Result<(Manifest, Placement, Packed)> {
-        let Self { client, survey, store, catalogue, options, watch_link } = *self;
+        let Self { client, survey, store, catalogue, options, watch_link, quorum } = *self;
         self.require_space(state, file.parent().unwrap_or(file))?;
         let attempt_started = tokio::time::Instant::now();
         let (kv, source) = connect_source(client, survey, state).await.map_err(|error| {
@@ -199,7 +228,7 @@ impl Context<'_> {
                 _ => BackupError::Cluster { what },
             }
         })?;
-        let confirmed = confirmed_revision(&kv, survey, state).await;
+        let confirmed = confirmed_revision(&kv, survey, state, quorum).await?;
         let revision_min = confirmed.unwrap_or_default().max(state.revision);
         let streamed = stream_from(&source, state, revision_min, file, &options.packing).await?;
         let voters = voters(survey, Some(state.member_id), suspects);
@@ -248,22 +277,6 @@ impl Context<'_> {
         })
         .await
     }
-}
-
-/// The member's revision, or `None` if no quorum confirms it. The member can still be backed up, since it may be the
-/// only survivor.
-async fn confirmed_revision(kv: &KvClient, survey: &Survey, state: &MemberState) -> Option<i64> {
-    // With a majority, a missing leader is only an election in progress, which is worth waiting for.
-    let majority_responds = 2 * survey.states.len() > survey.members.len();
-    let read = match state.has_leader {
-        _ if majority_responds => read_across_election(kv).await.map_err(|error| error.to_string()),
-        true => read_header(kv).await.map_err(|error| error.to_string()),
-        false => Err("the member has no leader".to_owned()),
-    };
-    let warn = |error| {
-        tracing::warn!(endpoint = %state.endpoint, %error, "cannot confirm that the member has a quorum: the backup may lack recent changes");
-    };
-    read.map_err(warn).ok().map(|header| header.revision)
 }
 
 /// Stores an inspected snapshot file that was rescued from a data directory, in the timeline that `provenance` names.

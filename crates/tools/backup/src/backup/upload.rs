@@ -7,7 +7,7 @@ use crate::error::{BackupError, Result};
 use crate::format::manifest::{Manifest, SnapshotFacts};
 use crate::format::packing::{Packing, StoredFacts, pack};
 use crate::snapshot::{blocking, check_file};
-use crate::store::{Checksum, ObjectFacts, SnapshotStore};
+use crate::store::{Checksum, ObjectFacts, SnapshotStore, repeat_if_damaged};
 
 /// How much of the stored snapshot is read back after the upload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -86,9 +86,12 @@ pub async fn copy_backup(
     spool: &Path,
 ) -> Result<()> {
     let (snapshot, file) = (&manifest.snapshot, spool.join("copied"));
-    from.get_file(&snapshot.object, &file).await?;
     let (size, sha256) = (snapshot.object_bytes(), snapshot.object_sha256());
-    check_file(&snapshot.object, &file, size, sha256).await?;
+    repeat_if_damaged(|_| async {
+        from.get_file(&snapshot.object, &file).await?;
+        check_file(&snapshot.object, &file, size, sha256).await
+    })
+    .await?;
     upload(to, snapshot, &Packed::of(&file, snapshot), ReadBack::Full).await?;
     included::copy(manifest, from, to, spool).await?;
     write_manifest(to, manifest).await

@@ -189,7 +189,7 @@ impl Catalogue {
     }
 
     pub fn pins(&self, id: &BackupId) -> impl Iterator<Item = Pin> {
-        Pin::ALL.into_iter().filter(move |pin| self.pins.contains(&(id.clone(), *pin)))
+        self.pins.iter().filter(move |(pinned, _)| pinned == id).map(|(_, pin)| *pin)
     }
 
     /// Adds pins that are stored elsewhere.
@@ -333,10 +333,13 @@ impl Catalogue {
         readable.chain(self.unreadable_times(timeline)).filter(|at| !self.is_in_future(*at)).max()
     }
 
+    /// The backups whose manifest cannot be read.
+    pub fn unreadable_backups(&self, timeline: &str) -> impl Iterator<Item = &BackupId> {
+        self.timelines.get(timeline).into_iter().flat_map(|contents| &contents.unreadable)
+    }
+
     fn unreadable_times(&self, timeline: &str) -> impl Iterator<Item = Timestamp> {
-        let ids =
-            self.timelines.get(timeline).into_iter().flat_map(|contents| &contents.unreadable);
-        ids.filter_map(BackupId::time)
+        self.unreadable_backups(timeline).filter_map(BackupId::time)
     }
 
     /// The latest time at which `revision` is known to have still been the cluster's newest.

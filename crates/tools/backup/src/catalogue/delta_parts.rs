@@ -4,19 +4,23 @@ use bytes::Bytes;
 
 use crate::error::Result;
 use crate::format::delta::{DELTA_SIZE_MAX, DeltaName, parts_of};
-use crate::store::{SnapshotStore, healthy_first};
+use crate::store::download::first_intact;
+use crate::store::{SnapshotStore, repeat_if_damaged};
 
 /// Downloads a delta object and splits it into the deltas that it contains. With several stores, the first
 /// intact copy is used.
 pub async fn read_parts(store: &dyn SnapshotStore, name: &DeltaName) -> Result<Vec<Bytes>> {
-    let bytes = store.get_bytes(&name.object, DELTA_SIZE_MAX).await?;
-    let mut parts = parts_of(name, &bytes);
-    for replica in healthy_first(store) {
-        if parts.is_err()
-            && let Ok(bytes) = replica.store.get_bytes(&name.object, DELTA_SIZE_MAX).await
-        {
-            parts = parts_of(name, &bytes);
-        }
-    }
-    parts
+    first_intact(store, |store| read_delta(store, name)).await.map(|(_, parts)| parts)
+}
+
+/// Downloads a delta object, and compares it with the hash in its name. Returns its bytes, and its parts.
+pub async fn read_delta(
+    store: &dyn SnapshotStore,
+    name: &DeltaName,
+) -> Result<(Bytes, Vec<Bytes>)> {
+    repeat_if_damaged(|_| async move {
+        let bytes = store.get_bytes(&name.object, DELTA_SIZE_MAX).await?;
+        parts_of(name, &bytes).map(|parts| (bytes, parts))
+    })
+    .await
 }

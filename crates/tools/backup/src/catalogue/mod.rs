@@ -13,5 +13,5 @@ mod selector;
 pub mod succession;
 
 pub use contents::{Catalogue, UNFINISHED_AGE};
-pub use delta_parts::read_parts;
+pub use delta_parts::{read_delta, read_parts};
 pub use selector::BackupSelector;

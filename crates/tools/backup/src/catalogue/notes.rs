@@ -48,6 +48,15 @@ pub struct Restored {
     /// The cluster token.
     pub token: String,
     pub member: String,
+    /// The revision of the restored state.
+    #[serde(default)]
+    pub revision: i64,
+    /// The amount by which that revision was raised.
+    #[serde(default)]
+    pub bump: u64,
+    /// A hash of the new cluster's member names and peer URLs.
+    #[serde(default)]
+    pub initial_cluster: String,
     pub at: Timestamp,
 }
 

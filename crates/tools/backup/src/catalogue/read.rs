@@ -21,7 +21,7 @@ use crate::format::lease::{lease_object, reaches_quorum};
 use crate::format::manifest::{MANIFEST_SIZE_MAX, Manifest};
 use crate::format::pin::Pin;
 use crate::format::timeline_name::{cluster_of, number};
-use crate::store::{SnapshotStore, StoredObject, unreadable_directory};
+use crate::store::{SnapshotStore, StoredObject, repeat_if_damaged, unreadable_directory};
 
 const CONCURRENT_READS: usize = 8;
 /// The largest checkpoint or lease that is read, in bytes.
@@ -170,7 +170,10 @@ impl Catalogue {
             .map(|(id, object, copy)| async move {
                 match copy {
                     Some(copy) => (id, Ok(copy), object, true),
-                    None => (id, read_manifest(store, &object.name).await, object, false),
+                    None => {
+                        let read = repeat_if_damaged(|_| read_manifest(store, &object.name)).await;
+                        (id, read, object, false)
+                    }
                 }
             })
             .buffered(CONCURRENT_READS);

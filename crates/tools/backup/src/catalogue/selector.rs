@@ -1,4 +1,4 @@
-//! A backup as it is named on the command line: by its id, or as `latest`.
+//! A state as it is named on the command line: by a backup's ID, or as `latest`. `resolve` says what each means.
 
 use std::fmt;
 use std::str::FromStr;

@@ -11,26 +11,31 @@ pub enum Pin {
     Manual,
     /// Set by the agent on the last backups from before most keys disappeared.
     KeyLoss,
+    /// Keeps the deltas after the backup, up to this revision. `pin latest` sets it together with `Manual`.
+    Deltas(i64),
 }
 
 impl Pin {
-    pub const ALL: [Self; 2] = [Self::Manual, Self::KeyLoss];
-
-    fn suffix(self) -> &'static str {
-        match self {
-            Self::Manual => ".pin",
-            Self::KeyLoss => ".key-loss.pin",
-        }
-    }
+    /// The pins that keep the backup itself.
+    pub const OF_BACKUP: [Self; 2] = [Self::Manual, Self::KeyLoss];
 
     pub fn object(self, backup: &Manifest) -> String {
-        format!("{}/{}{}", backup.cluster_id, backup.id, self.suffix())
+        let stem = format!("{}/{}", backup.cluster_id, backup.id);
+        match self {
+            Self::Manual => format!("{stem}.pin"),
+            Self::KeyLoss => format!("{stem}.key-loss.pin"),
+            Self::Deltas(revision) => format!("{stem}.to-{revision}.pin"),
+        }
     }
 
     /// Reads an object name. `None` if it is not a pin.
     pub fn parse(object: &str) -> Option<(BackupId, Self)> {
-        let (_, file) = object.split_once('/')?;
-        let parse = |pin: Self| Some((file.strip_suffix(pin.suffix())?.parse().ok()?, pin));
-        Self::ALL.into_iter().find_map(parse)
+        let stem = object.split_once('/')?.1.strip_suffix(".pin")?;
+        let (id, pin) = match stem.split_once('.') {
+            None => (stem, Self::Manual),
+            Some((id, "key-loss")) => (id, Self::KeyLoss),
+            Some((id, kind)) => (id, Self::Deltas(kind.strip_prefix("to-")?.parse().ok()?)),
+        };
+        Some((id.parse().ok()?, pin))
     }
 }

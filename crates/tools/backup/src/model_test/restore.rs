@@ -8,13 +8,13 @@ use super::cluster::{Data, ROW_BYTES};
 use super::oracle::{Goal, Question};
 use super::world::World;
 use crate::catalogue::quarantine::quarantine_if_damaged;
-use crate::catalogue::{Catalogue, read_parts};
+use crate::catalogue::{BackupSelector, Catalogue, read_parts};
 use crate::error::{BackupError, Result};
 use crate::format::delta::Delta;
 use crate::format::encryption::Keys;
 use crate::format::manifest::Manifest;
 use crate::policy::quota::has_room_for_history;
-use crate::resolve::{Failure, Plan, Replay, Target, replay_object, resolve};
+use crate::resolve::{Failure, Plan, Replay, Target, find_backup, replay_object, resolve};
 use crate::snapshot::History;
 use crate::store::SnapshotStore;
 use crate::system::file_hash::{Sha256, hex};
@@ -27,16 +27,19 @@ impl World {
         asked: &Question,
         keys: &Keys,
     ) -> Result<(Data, Manifest)> {
-        let target = match &asked.goal {
-            Goal::Latest => Target::Latest,
-            Goal::LatestRecorded => Target::LatestRecorded,
-            Goal::Backup(id) => Target::Backup(id.parse()?),
-            Goal::Revision(revision) => Target::Revision(*revision),
-            Goal::Time(time) => Target::Time(*time),
-        };
+        let scope = asked.scope.as_deref();
         let mut catalogue = catalogue.clone();
         loop {
-            let plan = resolve(&catalogue, asked.scope.as_deref(), &target)?;
+            let target = match &asked.goal {
+                Goal::Latest => {
+                    Target::Backup(find_backup(&catalogue, scope, &BackupSelector::Latest)?.id)
+                }
+                Goal::LatestRecorded => Target::LatestRecorded,
+                Goal::Backup(id) => Target::Backup(id.parse()?),
+                Goal::Revision(revision) => Target::Revision(*revision),
+                Goal::Time(time) => Target::Time(*time),
+            };
+            let plan = resolve(&catalogue, scope, &target)?;
             match self.execute(&catalogue, &plan, keys).await {
                 Ok(data) => return Ok((data, plan.base)),
                 Err(Failure::Unusable { object, .. }) => catalogue.exclude(&object),

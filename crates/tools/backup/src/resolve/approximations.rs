@@ -13,6 +13,7 @@ use quorate_proto::mvccpb::Event;
 use super::resolver::{Plan, Stop};
 use crate::catalogue::Catalogue;
 use crate::format::delta::{LeaseFacts, UNKNOWN_LEASE_TTL};
+use crate::format::manifest::Manifest;
 
 /// The auth revision of a cluster that has never had a user or a role.
 const INITIAL_AUTH_REVISION: u64 = 1;
@@ -62,6 +63,23 @@ impl UnknownLeases {
     }
 }
 
+/// A backup, usable or not, which shows that users or roles changed between `base` and `revision`.
+pub(super) fn backup_with_newer_users<'a>(
+    catalogue: &'a Catalogue,
+    base: &Manifest,
+    revision: i64,
+) -> Option<&'a Manifest> {
+    let auth_revision = |backup: &Manifest| backup.lineage.as_ref()?.auth_revision;
+    let before = auth_revision(base).unwrap_or_default().max(INITIAL_AUTH_REVISION);
+    catalogue.manifests(&base.cluster_id).find(|backup| {
+        backup.is_valid_backup()
+            && backup.import.is_none()
+            && backup.captured_at() > base.captured_at()
+            && (base.snapshot.revision..=revision).contains(&backup.snapshot.revision)
+            && auth_revision(backup) > Some(before)
+    })
+}
+
 /// Warns unless the next backup shows that users and roles stayed the same, or the cluster has none.
 pub(super) fn auth_warning(
     catalogue: &Catalogue,
@@ -84,7 +102,7 @@ pub(super) fn auth_warning(
         Some(after) => after > before,
         None => before > INITIAL_AUTH_REVISION,
     };
-    may_differ.then(|| {
+    (may_differ || backup_with_newer_users(catalogue, base, revision).is_some()).then(|| {
         format!(
             "users and roles are restored as of the full backup of {:.0}: repeat any later change, such as a deleted user or a new password",
             base.captured_at()

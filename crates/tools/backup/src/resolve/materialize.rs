@@ -9,12 +9,13 @@ use quorate_etcd_files::datadir::{FreePages, Verified};
 use quorate_proto::mvccpb::Event;
 
 use super::approximations::{UnknownLeases, auth_warning};
+use super::key_loss;
 use super::refusal::Refusal;
 use super::replay::{Replay, ReplayError};
 use super::resolver::{Plan, Stop, Target, resolve};
 use super::rows::Rows;
+use super::shortfall::{known_revision, may_be_outdated};
 use crate::backup::import::ExternalSnapshot;
-use crate::catalogue::pins::KeyLoss;
 use crate::catalogue::quarantine::{quarantine_delta, quarantine_if_damaged};
 use crate::catalogue::{Catalogue, read_parts};
 use crate::error::{BackupError, Result};
@@ -114,23 +115,45 @@ impl From<BackupError> for Failure {
 /// Plans a request repeatedly, each time without the objects that turned out to be unusable.
 pub(super) struct Attempts<'a> {
     pub request: &'a Request<'a>,
+    /// What the store had when the request was made.
+    pub listed: &'a Catalogue,
+    /// What is left to plan with.
     pub catalogue: Catalogue,
     /// Empty at the start of each attempt.
     pub scratch_dir: PathBuf,
-    skipped: Vec<(String, BackupError)>,
+    pub excluded: Vec<String>,
+    /// The errors of the excluded objects, except for deltas that may have been merged.
+    pub skipped: Vec<BackupError>,
 }
 
 impl<'a> Attempts<'a> {
-    pub fn new(request: &'a Request<'a>, catalogue: &Catalogue) -> Self {
+    pub async fn new(request: &'a Request<'a>, listed: &'a Catalogue) -> Result<Self> {
+        let is_behind = *request.target == Target::LatestRecorded
+            && resolve(listed, request.scope, request.target).is_ok_and(|plan| {
+                plan.last_revision() < known_revision(listed, &plan.base.cluster_id)
+            });
+        // A listing can miss the deltas that a running agent writes or merges meanwhile.
+        let catalogue = if is_behind {
+            Box::pin(Catalogue::read(request.store)).await?
+        } else {
+            listed.clone()
+        };
         let scratch_dir = request.directory.join("restore");
-        Self { request, catalogue: catalogue.clone(), scratch_dir, skipped: Vec::new() }
+        Ok(Self {
+            request,
+            listed,
+            catalogue,
+            scratch_dir,
+            excluded: Vec::new(),
+            skipped: Vec::new(),
+        })
     }
 
     pub fn plan(&mut self) -> Result<Plan> {
         match resolve(&self.catalogue, self.request.scope, self.request.target) {
             Ok(plan) => create_private_dir(&self.scratch_dir).map(|()| plan),
             Err(refusal) if self.skipped.is_empty() => Err(refusal.into()),
-            Err(_) => Err(self.skipped.swap_remove(0).1),
+            Err(_) => Err(self.skipped.swap_remove(0)),
         }
     }
 
@@ -140,42 +163,57 @@ impl<'a> Attempts<'a> {
             Failure::Fatal(error) => return Err(error),
             Failure::Unusable { object, error } => (object, error),
         };
-        tracing::warn!(%object, %error, "object is not usable, planning without it");
+        tracing::info!(%object, %error, "object is not usable, planning without it");
         std::fs::remove_dir_all(&self.scratch_dir)
             .map_err(BackupError::io("remove", &self.scratch_dir))?;
         // A running agent merges small deltas, so a missing object may have been replaced by a merged one.
-        if matches!(self.request.store.stat(&object).await, Ok(None)) {
+        let is_gone = matches!(self.request.store.stat(&object).await, Ok(None));
+        if is_gone {
             self.catalogue = Catalogue::read(self.request.store).await?;
         }
-        self.skipped.push((object, error));
-        self.skipped.iter().for_each(|(object, _)| self.catalogue.exclude(object));
+        if !is_gone || DeltaName::parse(&object, 0).is_none() {
+            self.skipped.push(error);
+        }
+        self.excluded.push(object);
+        self.excluded.iter().for_each(|object| self.catalogue.exclude(object));
         Ok(())
-    }
-
-    pub fn warnings(&self) -> impl Iterator<Item = String> {
-        self.skipped.iter().map(|(object, error)| format!("skipped {object}: {error}"))
     }
 }
 
 /// # Errors
-/// The resolver's refusal, or the first damage found if no plan avoids it.
+/// The resolver's refusal, the first damage found if no plan avoids it, or the objection of [`materialize_best`].
 pub async fn materialize(
     request: &Request<'_>,
     catalogue: &Catalogue,
     purpose: Purpose,
 ) -> Result<Materialized> {
-    let mut attempts = Attempts::new(request, catalogue);
-    loop {
+    let (state, objection) = materialize_best(request, catalogue, purpose).await?;
+    objection.map_or(Ok(state), Err)
+}
+
+/// Builds the best state that the store can give. It comes with an objection if only the operator can accept it: it is
+/// older than the target, or it is `latest`, is meant to be served, and has lost most of its keys.
+pub async fn materialize_best(
+    request: &Request<'_>,
+    catalogue: &Catalogue,
+    purpose: Purpose,
+) -> Result<(Materialized, Option<BackupError>)> {
+    let mut attempts = Attempts::new(request, catalogue).await?;
+    let (plan, (mut state, replay)) = loop {
         let plan = attempts.plan()?;
-        match execute(&attempts, &plan, purpose).await {
-            Ok(mut state) => {
-                state.warnings.extend(attempts.warnings().map(Hint::from));
-                state.skipped = attempts.skipped.into_iter().map(|(_, error)| error).collect();
-                return Ok(state);
-            }
+        match Box::pin(execute(&attempts, &plan, purpose)).await {
+            Ok(built) => break (plan, built),
             Err(failure) => attempts.recover_from(failure).await?,
         }
+    };
+    let mut objection = attempts.shortfall(&plan, &replay, purpose).await;
+    let will_serve = matches!(purpose, Purpose::DataDir | Purpose::SnapshotFile);
+    if will_serve && *request.target == Target::LatestRecorded {
+        let loss = Box::pin(key_loss::objection(request, &attempts.catalogue, &state)).await;
+        objection = loss.or(objection);
     }
+    state.skipped = attempts.skipped;
+    Ok((state, objection))
 }
 
 /// Downloads and verifies the base backup, and applies the plan's deltas to it.
@@ -183,7 +221,7 @@ async fn execute(
     attempts: &Attempts<'_>,
     plan: &Plan,
     purpose: Purpose,
-) -> Result<Materialized, Failure> {
+) -> Result<(Materialized, Replay), Failure> {
     let Attempts { request, catalogue, scratch_dir, .. } = attempts;
     Job::Download.require_space(plan.sizes(), scratch_dir)?;
     let (base, file) = (&plan.base, scratch_dir.join("base.db"));
@@ -219,20 +257,13 @@ async fn execute(
         }
         content = write_rows(rows, base.clone(), &file, purpose).await?;
     }
-    let mut warnings = warnings(request.target, catalogue, plan, &replay, KeyLoss::with_hint);
+    let mut warnings = Vec::from_iter(recording_gap(catalogue, plan, &replay));
     warnings.extend(leases.warning().map(Hint::from));
     warnings
         .extend(auth_warning(catalogue, plan, auth_revision, replay.revision()).map(Hint::from));
     let size_bytes = file.metadata().map_err(BackupError::io("read", &file))?.len();
-    Ok(Materialized {
-        base,
-        file,
-        content,
-        size_bytes,
-        as_of: replay.as_of(),
-        warnings,
-        skipped: Vec::new(),
-    })
+    let (as_of, skipped) = (replay.as_of(), Vec::new());
+    Ok((Materialized { base, file, content, size_bytes, as_of, warnings, skipped }, replay))
 }
 
 pub(super) async fn fetch_base(
@@ -325,36 +356,13 @@ async fn write_rows(
     }
 }
 
-/// Why the restored state may not be the expected one: a key loss, newer backups that are damaged, or a gap in the
-/// recording before the target time.
-pub(super) fn warnings(
-    target: &Target,
-    catalogue: &Catalogue,
-    plan: &Plan,
-    replay: &Replay,
-    describe_loss: fn(&KeyLoss) -> Hint,
-) -> Vec<Hint> {
-    let (timeline, revision) = (&plan.base.cluster_id, replay.revision());
-    let mut warnings = Vec::new();
-    if matches!(target, Target::Latest | Target::LatestRecorded) {
-        let newer = catalogue.damaged_after(timeline, revision);
-        let loss = catalogue.key_loss(timeline).filter(|loss| !loss.pinned.contains(&plan.base.id));
-        warnings.extend(loss.as_ref().map(describe_loss));
-        warnings.extend(newer.map(|(object, reason)| format!("skipped {object}: {reason}").into()));
-    }
-    if let Stop::Time(time) = plan.stop
-        && !replay.was_watched_at_stop()
-        && catalogue.confirmed_until(timeline, revision).is_none_or(|until| until < time)
-    {
-        let cause = match catalogue.damaged_delta_after(timeline, revision) {
-            Some(object) => format!(" because {object} is damaged"),
-            None => " if there were any, because they were not recorded in time".to_owned(),
-        };
+/// Warns if no agent was recording until the target time.
+pub(super) fn recording_gap(catalogue: &Catalogue, plan: &Plan, replay: &Replay) -> Option<Hint> {
+    let Stop::Time(time) = plan.stop else { return None };
+    may_be_outdated(catalogue, plan, replay, time).then(|| {
         let from = replay.as_of();
-        let text = format!(
-            "the state is from {from}; changes between then and {time} are missing,{cause}"
-        );
-        warnings.push(text.into());
-    }
-    warnings
+        Hint::from(format!(
+            "the state is from {from}; changes between then and {time} are missing, if there were any, because they were not recorded in time"
+        ))
+    })
 }

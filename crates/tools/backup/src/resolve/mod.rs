@@ -1,20 +1,22 @@
 //! From a restore target to a snapshot file. Every command that chooses a backup goes through [`resolve`].
 //!
 //! `resolver` plans from the catalogue alone, `replay` decides which recorded events to apply, and `materialize` does the I/O.
-//! `view` carries out the same plans for reading keys.
+//! `view` carries out the same plans for reading keys. `shortfall` and `key_loss` object to a result that is not what was asked for.
 
 mod approximations;
 mod imported;
+mod key_loss;
 mod materialize;
 mod refusal;
 mod remnants;
 mod replay;
 mod resolver;
 mod rows;
+mod shortfall;
 mod view;
 mod windows;
 
-pub use materialize::{Materialized, Purpose, Request, materialize};
+pub use materialize::{Materialized, Purpose, Request, materialize, materialize_best};
 pub use refusal::Refusal;
 pub use resolver::{Plan, Target, find_backup, resolve, restorable_revision, select_timeline};
 pub use view::open_view;

@@ -22,9 +22,7 @@ use crate::system::space::Sizes;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// The newest full backup, without deltas.
-    Latest,
-    /// The newest full backup and all deltas after it.
+    /// The newest usable backup and all deltas after it.
     LatestRecorded,
     /// Exactly this backup, even if it is disputed or was found damaged.
     Backup(BackupId),
@@ -39,7 +37,7 @@ pub enum Target {
 impl From<BackupSelector> for Target {
     fn from(requested: BackupSelector) -> Self {
         match requested {
-            BackupSelector::Latest => Self::Latest,
+            BackupSelector::Latest => Self::LatestRecorded,
             BackupSelector::Id(id) => Self::Backup(id),
         }
     }
@@ -96,7 +94,6 @@ pub fn resolve(
             let plan = plan.and_then(|base| plan_from(catalogue, base, *revision));
             plan.ok_or(Refusal::NotReachedFrom { id: id.clone(), revision: *revision })
         }
-        Target::Latest => Ok(Plan::of_backup(newest(catalogue, scope)?)),
         Target::LatestRecorded => {
             let mut plan = Plan::of_backup(newest(catalogue, scope)?);
             plan.deltas = chain(catalogue, &plan.base, i64::MAX, Timestamp::MAX);
@@ -144,13 +141,16 @@ pub(super) fn extend_back(catalogue: &Catalogue, mut plan: Plan, since: Timestam
     plan
 }
 
-/// The backup that an id or `latest` means.
+/// The stored backup that an ID names, or that `latest` is built on.
 pub fn find_backup(
     catalogue: &Catalogue,
     scope: Option<&str>,
     requested: &BackupSelector,
 ) -> Result<Manifest, Refusal> {
-    Ok(resolve(catalogue, scope, &requested.clone().into())?.base)
+    match requested {
+        BackupSelector::Latest => newest(catalogue, scope).cloned(),
+        BackupSelector::Id(id) => by_id(catalogue, scope, id).cloned(),
+    }
 }
 
 /// The timeline that a scope names, else the current timeline of the only live cluster.

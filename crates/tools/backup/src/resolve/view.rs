@@ -11,14 +11,15 @@ use quorate_proto::mvccpb::Event;
 
 use super::materialize::{
     Attempts, Failure, Purpose, Request, classify_failure, download_delta, fetch_base,
-    replay_object, warnings,
+    recording_gap, replay_object,
 };
 use super::replay::Replay;
-use super::resolver::{Plan, extend_back};
+use super::resolver::{Plan, Target, extend_back};
 use crate::catalogue::Catalogue;
 use crate::catalogue::pins::KeyLoss;
 use crate::catalogue::quarantine::quarantine_if_damaged;
 use crate::error::{BackupError, Result};
+use crate::format::backup_id::BackupId;
 use crate::format::delta::Delta;
 use crate::format::manifest::Manifest;
 use crate::snapshot::SnapshotHistory;
@@ -34,6 +35,8 @@ pub struct Viewed {
     pub times: BTreeMap<i64, i64>,
     /// The revisions in `times` that happened while no agent was watching. Their times are too late.
     pub late_revisions: BTreeSet<i64>,
+    /// The backup from before an unacknowledged key loss, or else the base if its deltas change a selected key.
+    pub before_changes: Option<BackupId>,
     /// Why the state may be older than the operator expects.
     pub warnings: Vec<Hint>,
 }
@@ -42,22 +45,26 @@ pub struct Viewed {
 /// cover the history from that time.
 ///
 /// # Errors
-/// The resolver's refusal, or the first damage found if no plan avoids it.
+/// The resolver's refusal, or the first damage found if no plan avoids it. A state that is older than the target is an
+/// error too, except for a history, which shows the operator how far the store reaches.
 pub async fn open_view(
     request: &Request<'_>,
     catalogue: &Catalogue,
     selection: &Selection,
     since: Option<Timestamp>,
 ) -> Result<Viewed> {
-    let mut attempts = Attempts::new(request, catalogue);
+    let mut attempts = Attempts::new(request, catalogue).await?;
     loop {
         let mut plan = attempts.plan()?;
         if let Some(since) = since {
             plan = extend_back(&attempts.catalogue, plan, since);
         }
         match read(&attempts, &plan, selection, since.is_some()).await {
-            Ok(mut viewed) => {
-                viewed.warnings.extend(attempts.warnings().map(Hint::from));
+            Ok((mut viewed, replay)) => {
+                match attempts.shortfall(&plan, &replay, Purpose::Read).await {
+                    Some(error) if since.is_none() => return Err(error),
+                    error => viewed.warnings.extend(error.map(|error| error.to_string().into())),
+                }
                 return Ok(viewed);
             }
             Err(failure) => attempts.recover_from(failure).await?,
@@ -71,7 +78,7 @@ async fn read(
     plan: &Plan,
     selection: &Selection,
     keeps_times: bool,
-) -> Result<Viewed, Failure> {
+) -> Result<(Viewed, Replay), Failure> {
     let Attempts { request, catalogue, scratch_dir, .. } = attempts;
     let (base, file) = (&plan.base, scratch_dir.join("base.db"));
     let fetched = fetch_base(attempts, plan, &file, Purpose::Read).await;
@@ -83,6 +90,7 @@ async fn read(
     let (mut times, mut late_revisions) = (BTreeMap::new(), BTreeSet::new());
     let progress =
         Progress::bytes("reading deltas", plan.deltas.iter().map(|name| name.size).sum());
+    let mut has_changes = false;
     let mut apply = |delta: &Delta, events: &[&Event]| {
         for kv in events
             .iter()
@@ -90,6 +98,7 @@ async fn read(
             .filter(|kv| selection.contains(&kv.key))
         {
             changes.push(kv).map_err(BackupError::from)?;
+            has_changes = true;
             if keeps_times {
                 let index = delta.batches.partition_point(|batch| batch.last() < kv.mod_revision);
                 times.insert(kv.mod_revision, delta.batches[index].at_ms);
@@ -108,14 +117,21 @@ async fn read(
         progress.add(name.size);
     }
     let view = FileView::open_file(&file).and_then(|base| changes.finish(base, replay.revision()));
-    Ok(Viewed {
+    let loss = catalogue.key_loss(&base.cluster_id).filter(|loss| {
+        *request.target == Target::LatestRecorded && !loss.pinned.contains(&base.id)
+    });
+    let warnings = loss.iter().map(describe_loss).chain(recording_gap(catalogue, plan, &replay));
+    let before_loss = loss.as_ref().and_then(|loss| loss.pinned.last().cloned());
+    let viewed = Viewed {
         view: view.map_err(BackupError::from)?,
         base: base.clone(),
         as_of: replay.as_of(),
         times,
         late_revisions,
-        warnings: warnings(request.target, catalogue, plan, &replay, describe_loss),
-    })
+        before_changes: before_loss.or_else(|| has_changes.then(|| base.id.clone())),
+        warnings: warnings.collect(),
+    };
+    Ok((viewed, replay))
 }
 
 /// After a deletion, the full advice would repeat the `history` command that is probably running.

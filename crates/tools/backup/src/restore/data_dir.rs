@@ -14,6 +14,7 @@ use quorate_etcd_files::snapfile::SnapshotFile;
 use quorate_model::{ClusterId, MemberId};
 use serde::Serialize;
 
+use crate::catalogue::Catalogue;
 use crate::error::{BackupError, Result};
 use crate::snapshot::{SnapshotContent, blocking, file_error};
 use crate::system::mount_point::Staging;
@@ -46,6 +47,16 @@ pub struct RestoredMember {
     pub cluster_id: ClusterId,
     pub member_id: MemberId,
     pub revision: i64,
+}
+
+/// The bump that takes a state at `revision` at least `BUMP / 2` past `seen_max`, and past every revision in the store.
+///
+/// Clients may have seen much higher revisions, as after an earlier recovery. Any cluster in the store may be a successor
+/// of this one, and too large a bump is harmless. It is rounded, so that members that restore separately get the same.
+pub fn default_bump(catalogue: Option<&Catalogue>, seen_max: i64, revision: i64) -> u64 {
+    let stored = catalogue.into_iter().flat_map(|all| all.timelines().map(|name| all.tip(name)));
+    let n_behind = stored.fold(seen_max, i64::max) - revision;
+    (u64::try_from(n_behind).unwrap_or(0) + BUMP / 2).next_multiple_of(BUMP)
 }
 
 /// Reads `name=url,name=url`.
@@ -93,7 +104,7 @@ pub struct Restoration {
 }
 
 impl Restoration {
-    /// Checks the target, except for its token, which may depend on the data.
+    /// Checks the target, except for its token and its bump, which may depend on the data.
     pub async fn begin(target: &Target) -> Result<Self> {
         let data_dir = DataDir::new(&target.data_dir, target.wal_dir.as_deref());
         let staging = Staging::begin(&data_dir)?;
@@ -104,7 +115,7 @@ impl Restoration {
             initial_cluster_token: String::new(),
             peer_urls: listed_peer_urls(target).await?,
             skip_hash_check: false,
-            bump_revision: target.bump_revision,
+            bump_revision: None,
             bump_index: None,
         };
         let new = NewDataDir::begin(&options).map_err(restore_error)?;
@@ -116,18 +127,20 @@ impl Restoration {
         self.new.scratch()
     }
 
-    pub async fn finish(self, source: Verified<'_>, token: &str) -> Result<RestoredMember> {
+    pub async fn finish(self, source: Verified<'_>, target: &Target) -> Result<RestoredMember> {
         let Verified { path, status_hash, free_pages } = source;
         if !path.starts_with(self.scratch_dir()) || free_pages == FreePages::Drop {
             let database = path.metadata().map_err(BackupError::io("read", path))?.len();
             let job = Job::WriteDataDir { data_dir: self.options.data_dir.root() };
             job.require_space(Sizes { database, ..Sizes::default() }, path)?;
         }
-        let (path, token) = (path.to_owned(), token.to_owned());
+        let (path, token) = (path.to_owned(), target.token.clone());
+        let bump_revision = target.bump_revision;
         blocking(move || {
             let _progress = Progress::work("writing the data directory");
             let Self { staging, new, mut options } = self;
             options.initial_cluster_token = token;
+            options.bump_revision = bump_revision;
             if has_auth(&path).map_err(file_error)? {
                 options.bump_index = Some(index_bump(options.bump_revision));
             }
@@ -146,7 +159,7 @@ impl Restoration {
 
 /// Creates the data directory from a file that is kept.
 pub async fn restore(source: Verified<'_>, target: &Target) -> Result<RestoredMember> {
-    Restoration::begin(target).await?.finish(source, &target.token).await
+    Restoration::begin(target).await?.finish(source, target).await
 }
 
 /// HashKV of a restored member. It takes a pass over the database, and differs from the snapshot's only after a revision bump.

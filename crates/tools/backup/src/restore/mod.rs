@@ -2,5 +2,6 @@
 
 pub mod data_dir;
 pub mod drill;
+pub mod earlier;
 mod live_comparison;
 pub mod loopback_server;

@@ -69,8 +69,12 @@ pub fn plan_prune(
     // Backups to keep whatever the keep rules say, each as its ID and the reason.
     let mut needed = Vec::new();
     for backup in &catalogue.backups {
-        let reason = |pin| if pin == Pin::KeyLoss { Reason::KeyLoss } else { Reason::Pinned };
-        needed.extend(catalogue.pins(&backup.id).map(|pin| (backup.id.to_string(), reason(pin))));
+        let reasons = catalogue.pins(&backup.id).filter_map(|pin| match pin {
+            Pin::Manual => Some(Reason::Pinned),
+            Pin::KeyLoss => Some(Reason::KeyLoss),
+            Pin::Deltas(_) => None,
+        });
+        needed.extend(reasons.map(|reason| (backup.id.to_string(), reason)));
     }
     for timeline in timelines {
         let Some(age) = policy.keep_deltas else { break };
@@ -158,7 +162,7 @@ fn retention_candidates(all: &Series<'_>, timeline: &str) -> Vec<RetentionCandid
     let is_retired = all.retired.contains_key(cluster_of(timeline));
     let latest = match is_retired || catalogue.timelines().any(is_later) {
         true => None,
-        false => resolve(catalogue, Some(&selector(timeline)), &Target::Latest).ok(),
+        false => resolve(catalogue, Some(&selector(timeline)), &Target::LatestRecorded).ok(),
     };
     let candidate = |backup: &Manifest| RetentionCandidate {
         id: backup.id.to_string(),
@@ -191,7 +195,7 @@ struct DeltaPlan {
     expired: Vec<String>,
 }
 
-/// Keeps what the resolver needs for any time from `cutoff` on, for the newest state, and for the time before a key loss.
+/// Keeps what the resolver needs for any time from `cutoff` on, for the newest state, and for pins.
 fn plan_deltas(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> DeltaPlan {
     let scope = selector(timeline);
     let plan = |target| resolve(catalogue, Some(&scope), &target).ok();
@@ -216,23 +220,27 @@ fn plan_deltas(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> Delt
     let bases = bases.map(|plan| plan.base.id.to_string()).collect();
     // The remaining ranges add nothing to `bases`: theirs are kept anyway, as the newest state's base or by a pin.
     ranges.extend(plan(Target::LatestRecorded).map(|plan| (plan.base.snapshot.revision, i64::MAX)));
-    ranges.extend(key_loss_ranges(catalogue, timeline));
+    ranges.extend(pinned_ranges(catalogue, timeline));
     let expired = catalogue
         .deltas_of(timeline)
         .filter(|delta| delta.until < cutoff && !is_in(delta, &ranges));
     DeltaPlan { bases, expired: expired.map(|delta| delta.object.clone()).collect() }
 }
 
-/// The revisions from each backup that a key loss has pinned to the next backup.
-fn key_loss_ranges(catalogue: &Catalogue, timeline: &str) -> Vec<(i64, i64)> {
+/// The revisions whose deltas are pinned. A key loss pins those up to the next backup.
+fn pinned_ranges(catalogue: &Catalogue, timeline: &str) -> Vec<(i64, i64)> {
     let backups: Vec<_> = catalogue.valid_backups(Some(timeline)).collect();
-    let pinned =
-        backups.iter().filter(|backup| catalogue.pins(&backup.id).any(|pin| pin == Pin::KeyLoss));
-    let range = |from: i64| {
+    let mut ranges = Vec::new();
+    for backup in &backups {
+        let from = backup.snapshot.revision;
         let later = backups.iter().map(|backup| backup.snapshot.revision).filter(|at| *at > from);
-        (from, later.min().unwrap_or(i64::MAX))
-    };
-    pinned.map(|backup| range(backup.snapshot.revision)).collect()
+        ranges.extend(catalogue.pins(&backup.id).filter_map(|pin| match pin {
+            Pin::Manual => None,
+            Pin::KeyLoss => Some((from, later.clone().min().unwrap_or(i64::MAX))),
+            Pin::Deltas(to) => Some((from, to)),
+        }));
+    }
+    ranges
 }
 
 fn is_in(delta: &DeltaName, ranges: &[(i64, i64)]) -> bool {
@@ -276,7 +284,7 @@ pub async fn prune(
 }
 
 async fn is_pinned(store: &dyn SnapshotStore, backup: &Manifest) -> Result<bool> {
-    for pin in Pin::ALL {
+    for pin in Pin::OF_BACKUP {
         if store.stat(&pin.object(backup)).await?.is_some() {
             return Ok(true);
         }
@@ -284,7 +292,7 @@ async fn is_pinned(store: &dyn SnapshotStore, backup: &Manifest) -> Result<bool>
     Ok(false)
 }
 
-/// Deletes the plan's deltas, except those that a key loss has pinned since the plan was made.
+/// Deletes the plan's deltas, except those that were pinned since the plan was made.
 async fn delete_deltas(
     plan: &PrunePlan,
     catalogue: &Catalogue,
@@ -297,7 +305,7 @@ async fn delete_deltas(
     catalogue.add_pins(store.list().await?.iter().filter_map(|object| Pin::parse(&object.name)));
     let mut pinned = BTreeSet::new();
     for timeline in catalogue.timelines() {
-        let ranges = key_loss_ranges(&catalogue, timeline);
+        let ranges = pinned_ranges(&catalogue, timeline);
         let deltas = catalogue.deltas_of(timeline).filter(|delta| is_in(delta, &ranges));
         pinned.extend(deltas.map(|delta| &delta.object));
     }

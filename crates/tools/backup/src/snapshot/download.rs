@@ -9,8 +9,8 @@ use crate::error::{BackupError, Result};
 use crate::format::encryption::Keys;
 use crate::format::manifest::SnapshotFacts;
 use crate::format::packing::unpack_into;
-use crate::store::download::{Download, consume};
-use crate::store::{Cache, Checksum, SnapshotStore, healthy_first};
+use crate::store::download::{Download, consume, first_intact};
+use crate::store::{Cache, Checksum, SnapshotStore, repeat_if_damaged};
 use crate::system::file_hash::{Sha256, hash_file, hex};
 use crate::system::growing_file;
 use crate::system::space::Job;
@@ -36,24 +36,15 @@ pub async fn fetch(
     usage: Use,
 ) -> Result<()> {
     Job::Download.require_space(snapshot.sizes(), target.parent().unwrap_or(target))?;
-    let replicas = healthy_first(store);
-    let Some((last, others)) = replicas.split_last() else {
-        return fetch_from(store, snapshot, target, keys, usage).await;
-    };
-    for replica in others {
-        match fetch_from(replica.store.as_ref(), snapshot, target, keys, usage).await {
-            Ok(()) => return Ok(()),
-            Err(error) => {
-                let store = replica.store.describe();
-                tracing::warn!(%store, %error, "cannot read the backup, trying the next store");
-            }
-        }
-    }
-    fetch_from(last.store.as_ref(), snapshot, target, keys, usage).await
+    first_intact(store, |store| {
+        repeat_if_damaged(move |cache| fetch_from(store, cache, snapshot, target, keys, usage))
+    })
+    .await
 }
 
 async fn fetch_from(
     store: &dyn SnapshotStore,
+    cache: Cache,
     snapshot: &SnapshotFacts,
     target: &Path,
     keys: &Keys,
@@ -61,7 +52,7 @@ async fn fetch_from(
 ) -> Result<()> {
     let (file, growth, tail) = growing_file::create(target)?;
     let (facts, own_keys, path) = (snapshot.clone(), keys.clone(), target.to_owned());
-    let unpacking = consume(store, &snapshot.object, Cache::Use, move |download| {
+    let unpacking = consume(store, &snapshot.object, cache, move |download| {
         unpack(download, (growth.announcing(&file), &path), &facts, &own_keys, usage)?;
         if usage == Use::Keep {
             file.sync_data().map_err(BackupError::io("sync", &path))?;
@@ -76,9 +67,12 @@ async fn fetch_from(
         Err(error @ BackupError::Refused { .. }) if keys.decrypts() => {
             let expected = Checksum::Sha256(snapshot.object_sha256().to_owned());
             let found = expected.of_object(store, &snapshot.object).await?;
-            let what =
-                format!("{} is damaged: it has {found}, expected {expected}", snapshot.object);
-            Err(if found == expected { error } else { BackupError::damaged(what) })
+            if found != expected {
+                let name = &snapshot.object;
+                let what = format!("{name} is damaged: it has {found}, expected {expected}");
+                return Err(BackupError::damaged(what));
+            }
+            Err(error)
         }
         Err(error) => Err(error),
     }

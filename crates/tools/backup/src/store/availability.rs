@@ -39,6 +39,19 @@ pub fn healthy_first(store: &dyn SnapshotStore) -> Vec<&Replica> {
     replicas
 }
 
+/// Fails unless each of several stores can be read. Their joint listing leaves out one that cannot, although it may
+/// have data that the others lack.
+pub async fn require_all(store: &dyn SnapshotStore) -> Result<()> {
+    for replica in store.replicas() {
+        if replica.is_unavailable() {
+            let what = "it does not respond, and may have newer data than the other stores";
+            return Err(BackupError::store_outage(replica.store.describe(), what));
+        }
+        replica.store.list().await?;
+    }
+    Ok(())
+}
+
 /// Clears the `unavailable` flag when the store responds. Also ends once the store is no longer in use, as after a
 /// reload.
 async fn probe_until_available(store: Arc<dyn SnapshotStore>, unavailable: Weak<AtomicBool>) {

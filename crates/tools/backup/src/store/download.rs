@@ -6,6 +6,8 @@ use std::path::Path;
 use bytes::{Buf, Bytes};
 use tokio::sync::mpsc;
 
+use super::availability::healthy_first;
+use super::multi_store::note_failure;
 use super::snapshot_store::SnapshotStore;
 use crate::error::{BackupError, Result};
 use crate::snapshot::blocking;
@@ -84,6 +86,51 @@ pub(crate) async fn consume<T: Send + 'static>(
     let sending = store.read(name, cache, sender);
     let ((), result) = tokio::try_join!(sending, async { Ok(reading.await) })?;
     result
+}
+
+/// Downloads and checks an object, and does so again if the check fails. One bad copy does not show that the object is
+/// damaged: a network, a proxy or this host's memory may have changed it.
+pub async fn repeat_if_damaged<T, F>(download: impl Fn(Cache) -> F) -> Result<T>
+where
+    F: Future<Output = Result<T>>,
+{
+    match Box::pin(download(Cache::Use)).await {
+        Err(error @ BackupError::Integrity { .. }) => {
+            tracing::info!(%error, "the download failed its check, repeating it");
+        }
+        result => return result,
+    }
+    Box::pin(download(Cache::Bypass)).await
+}
+
+/// Reads from each of several stores until one has an intact copy. The object counts as damaged only if no store that
+/// may still have one is out of service.
+pub(crate) async fn first_intact<'a, T, F>(
+    store: &'a dyn SnapshotStore,
+    read: impl Fn(&'a dyn SnapshotStore) -> F,
+) -> Result<T>
+where
+    F: Future<Output = Result<T>>,
+{
+    let mut errors = Vec::new();
+    for replica in healthy_first(store) {
+        match read(replica.store.as_ref()).await {
+            Ok(intact) => return Ok(intact),
+            Err(error) => {
+                let store = replica.store.describe();
+                tracing::info!(%store, %error, "cannot read this store's copy");
+                note_failure(replica, &error);
+                errors.push(error);
+            }
+        }
+    }
+    let rank = |error: &BackupError| {
+        (!error.is_unreadable_object(), matches!(error, BackupError::Integrity { .. }))
+    };
+    match errors.into_iter().max_by_key(rank) {
+        Some(error) => Err(error),
+        None => read(store).await,
+    }
 }
 
 pub(super) async fn into_file(

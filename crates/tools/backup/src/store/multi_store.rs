@@ -59,7 +59,7 @@ impl MultiStore {
     }
 }
 
-fn note_failure(replica: &Replica, error: &BackupError) {
+pub(super) fn note_failure(replica: &Replica, error: &BackupError) {
     // A missing or damaged object does not make the store unhealthy.
     if matches!(error, BackupError::Store { retryable: true, .. }) {
         replica.mark_unavailable();
@@ -76,7 +76,7 @@ macro_rules! first {
                 Ok(answer) => return Ok(answer),
                 Err(error) => {
                     note_failure(replica, &error);
-                    tracing::warn!(store = %$store.describe(), %error, "trying the next store");
+                    tracing::info!(store = %$store.describe(), %error, "trying the next store");
                     last_error = Some(error);
                 }
             }

@@ -18,7 +18,7 @@ mod superseded;
 mod witness;
 
 pub use evidence::{Evidence, KvHash};
-pub use placement::{Capture, Placement, place, timeline_of_survivor};
+pub use placement::{Capture, Placement, has_lost_most_keys, place, timeline_of_survivor};
 pub use recording::{ClusterPosition, NeedsBackup, Recording};
 pub use superseded::{is_superseded, mark_superseded};
 pub use witness::{WatchLink, Watched};

@@ -74,7 +74,7 @@ async fn earlier_state(
 ) -> Result<Choice> {
     let (options, History { store, catalogue, keys }) = (planner.options, history);
     // Here, `latest` leaves out the deltas, because they have the mistake that is to be undone.
-    let named = options.backup().cloned().map_or(Target::Latest, Target::from);
+    let named = options.backup().cloned().map_or(Target::LatestRecorded, Target::from);
     let target = &options.time().map_or(named, Target::Time);
     let named = options.cluster_id.as_deref();
     let scope = match (target, named.or(own.as_deref())) {

@@ -6,7 +6,7 @@ use quorate_backup::catalogue::BackupSelector::{Id, Latest};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::timeline_name::is_of;
 use quorate_backup::policy::quota::{QUOTA_DEFAULT, quota_for};
-use quorate_backup::restore::data_dir::{BUMP, token_for};
+use quorate_backup::restore::data_dir::{default_bump, token_for};
 use quorate_etcd_files::datadir::{DataDir, resolve};
 
 use crate::error::{RecoveryError, Result};
@@ -16,7 +16,7 @@ use crate::sources::{Choice, Origin};
 use crate::{Inventory, MemberTarget, RecoverRequest, ServerKind, SourceRequest};
 
 /// `members` and `data_dir` describe the new cluster. `host_revision_max` is the highest revision in any old member's
-/// data. If a bump is needed, the default exceeds that and all revisions in the `catalogue` by at least `BUMP / 2`.
+/// data.
 pub fn new_request(
     options: &Options,
     choice: &Choice,
@@ -26,16 +26,10 @@ pub fn new_request(
     let Choice { source, inventory, compared, .. } = choice;
     let exported = choice.examined.as_ref().map(|examined| examined.exported.clone());
     let is_whole = exported.iter().all(|exported| exported.missing.is_empty());
-    let default_bump = match inventory {
+    let bump = match inventory {
         // The only member of a cluster has every acknowledged write. A learner may lack some.
         Inventory::Survivor(own) if own.members.len() == 1 && own.lost.is_none() && is_whole => 0,
-        // Clients may have seen much higher revisions, as after an earlier recovery. Any cluster in
-        // the store may be a successor of this one, and too large a bump is harmless.
-        _ => {
-            let stored = catalogue.iter().flat_map(|all| all.timelines().map(|name| all.tip(name)));
-            let n_behind = stored.fold(host_revision_max, i64::max) - source.revision_max;
-            (u64::try_from(n_behind).unwrap_or(0) + BUMP / 2).next_multiple_of(BUMP)
-        }
+        _ => default_bump(catalogue, host_revision_max, source.revision_max),
     };
     let is_etcd = matches!(inventory, Inventory::Survivor(own) if own.server == ServerKind::Etcd);
     let default_binary = if is_etcd { "etcd" } else { "quorate-server" };
@@ -51,8 +45,7 @@ pub fn new_request(
         dropped: Vec::new(),
         data_dir,
         token: options.target.token.clone().unwrap_or_else(random_token),
-        bump_revision: Some(options.target.bump_revision.unwrap_or(default_bump))
-            .filter(|bump| *bump > 0),
+        bump_revision: Some(options.target.bump_revision.unwrap_or(bump)).filter(|bump| *bump > 0),
         quota_bytes: options
             .target
             .quota_bytes

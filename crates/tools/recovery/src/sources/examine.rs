@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_backup::error::BackupError;
 use quorate_backup::format::timeline_name::selector;
-use quorate_backup::resolve::{Purpose, Request, Target, materialize};
+use quorate_backup::resolve::{Purpose, Request, Target, materialize_best};
 use quorate_backup::snapshot::{SnapshotContent, SnapshotHistory, inspect};
 use quorate_backup::system::spool::Spool;
 use quorate_backup::timeline::timeline_of_survivor;
@@ -167,12 +167,9 @@ impl Survivor {
         let (spool, scope) = (Spool::open(scratch)?, selector(timeline));
         let (target, directory) = (&Target::LatestRecorded, spool.path());
         let request = Request { store, keys, scope: Some(&scope), target, directory };
-        self.export(
-            tail,
-            Some(materialize(&request, catalogue, Purpose::Read).await?.file),
-            scratch,
-        )
-        .await
+        // Even an older state can fill in what the survivor has lost.
+        let (state, _) = materialize_best(&request, catalogue, Purpose::Read).await?;
+        self.export(tail, Some(state.file), scratch).await
     }
 
     async fn export(

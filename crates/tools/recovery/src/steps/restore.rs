@@ -92,7 +92,7 @@ async fn restore_into(workspace: &Workspace, data_dir: &DataDir) -> Result<Resto
     let status_hash = workspace.ensure_snapshot().await?.status_hash;
     let restoration = Restoration::begin(&target).await?;
     let path = &workspace.move_snapshot(&restoration.scratch_dir())?;
-    Ok(restoration.finish(Verified { path, status_hash, free_pages }, &target.token).await?)
+    Ok(restoration.finish(Verified { path, status_hash, free_pages }, &target).await?)
 }
 
 /// The cluster ID shows whether this recovery created the data, because its token is unique.

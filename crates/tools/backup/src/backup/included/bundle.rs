@@ -9,7 +9,8 @@ use crate::format::included_facts::{IncludedFacts, OBJECT_SUFFIX};
 use crate::format::manifest::Manifest;
 use crate::format::packing::{self, Compression, ENCRYPTED_SUFFIX, Packing, StoredFacts};
 use crate::snapshot::{blocking, check_file};
-use crate::store::{ObjectFacts, SnapshotStore, healthy_first};
+use crate::store::download::first_intact;
+use crate::store::{ObjectFacts, SnapshotStore, repeat_if_damaged};
 use crate::system::durable::write_atomic;
 
 const PACKED_ARCHIVE: &str = "included.packed";
@@ -105,13 +106,9 @@ pub async fn fetch<'a>(
         return Err(BackupError::NotFound { what });
     };
     let packed = target.with_file_name(PACKED_ARCHIVE);
-    let mut outcome = download(store, backup, &included.stored, &packed).await;
-    for replica in healthy_first(store) {
-        if outcome.is_err() {
-            outcome = download(replica.store.as_ref(), backup, &included.stored, &packed).await;
-        }
-    }
-    outcome?;
+    let (stored, file) = (&included.stored, packed.as_path());
+    first_intact(store, |store| repeat_if_damaged(move |_| download(store, backup, stored, file)))
+        .await?;
     let (target, stored, keys) = (target.to_owned(), included.stored.clone(), keys.clone());
     blocking(move || packing::unpack(&packed, &target, &stored, &keys)).await?;
     for problem in &included.missing {

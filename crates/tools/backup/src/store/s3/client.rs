@@ -17,7 +17,7 @@ use quorate_host::MemberUrl;
 use super::aws_settings::{AwsSettings, ca_bundle_variable};
 use super::connector;
 use super::credentials::RoleCredentials;
-use super::errors::{PATH_STYLE_FLAG, REGION_FLAG, required_setting};
+use super::errors::{PATH_STYLE_FLAG, REGION_FLAG, RetryWhenBusy, required_setting};
 use crate::error::{BackupError, Result};
 use crate::store::options::S3Options;
 use crate::store::snapshot_store::RequiredSetting;
@@ -89,6 +89,7 @@ pub(super) async fn connect(bucket: &str, given: &S3Options) -> Result<Connectio
         // Many compatible stores reject the checksum headers that newer SDKs add by default. Uploads request theirs explicitly.
         .request_checksum_calculation(RequestChecksumCalculation::WhenRequired)
         .response_checksum_validation(ResponseChecksumValidation::WhenRequired)
+        .retry_classifier(RetryWhenBusy)
         .force_path_style(options.path_style.unwrap_or_else(|| likely_path_style(&options)));
     // This also discards an endpoint that the SDK has read by itself.
     config.set_endpoint_url(options.endpoint.clone());

@@ -29,7 +29,7 @@ impl S3Store {
             let put = || self.put_object(&key, bytes.clone(), metadata, false, precondition);
             match self.with_accepted_checksum(put).await {
                 Ok(()) => return Ok(true),
-                Err(failed) if failed.error.is_retryable() => return Err(failed.error),
+                Err(failed) if !failed.is_declined => return Err(failed.error),
                 Err(failed) => rejection = Some(failed),
             }
         }

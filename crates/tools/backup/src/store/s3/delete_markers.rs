@@ -12,7 +12,7 @@ use futures::future::try_join_all;
 use jiff::Timestamp;
 
 use super::bucket::{S3Store, VersionCache, stored_object, timestamp};
-use super::errors::Action;
+use super::errors::{Action, is_declined};
 use crate::error::Result;
 use crate::format::backup_id::BackupId;
 use crate::format::pin::Pin;
@@ -98,10 +98,10 @@ impl S3Store {
             let page = self
                 .unless_stalled(|config| request.clone().customize().config_override(config).send())
                 .await;
+            let is_unavailable = seen.is_empty() && page.as_ref().is_err_and(is_declined);
             let page = page.map_err(|error| self.error(Action::ListVersions, &error));
-            let is_first_page = seen.is_empty();
             let page = match page {
-                Err(error) if is_first_page && !error.is_retryable() => {
+                Err(error) if is_unavailable => {
                     if self.options.lock.is_some() {
                         tracing::warn!(%error, "cannot look for locked backups under delete markers; that needs s3:ListBucketVersions");
                     }
@@ -151,13 +151,12 @@ impl S3Store {
                 Ok(error.raw_response().and_then(|raw| retain_until_date(raw.body().bytes()?)))
             }
             Err(error) if error.code() == Some("NoSuchObjectLockConfiguration") => Ok(None),
-            Err(error) => match self.error(Action::ReadLock, &error) {
-                error if error.is_retryable() => Err(error),
-                error => {
-                    tracing::warn!(key, %error, "cannot tell whether a deleted object is locked; that needs s3:GetObjectRetention");
-                    Ok(None)
-                }
-            },
+            Err(error) if is_declined(&error) => {
+                let error = self.error(Action::ReadLock, &error);
+                tracing::warn!(key, %error, "cannot tell whether a deleted object is locked; that needs s3:GetObjectRetention");
+                Ok(None)
+            }
+            Err(error) => Err(self.error(Action::ReadLock, &error)),
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use aws_sdk_s3::config::interceptors::InterceptorContext;
+use aws_sdk_s3::config::retry::{ClassifyRetry, RetryAction};
 use aws_sdk_s3::error::{DisplayErrorContext, ProvideErrorMetadata, SdkError};
 use quorate_advice::text::printable;
 use quorate_host::find_cause;
@@ -23,9 +25,30 @@ const MOVED_PERMANENTLY: u16 = 301;
 const UNAUTHORIZED: u16 = 401;
 pub(super) const FORBIDDEN: u16 = 403;
 const PROXY_AUTHENTICATION_REQUIRED: u16 = 407;
+const REQUEST_TIMEOUT: u16 = 408;
 const TOO_MANY_REQUESTS: u16 = 429;
 /// The status for a request that the store does not support.
 const NOT_IMPLEMENTED: u16 = 501;
+
+/// The statuses that a repeated request would get again. Any other may pass, unless its error code says otherwise.
+const PERMANENT_STATUSES: [u16; 10] = [301, 401, 403, 404, 405, 411, 412, 413, 416, 501];
+/// The codes of that kind among those that come with status 400 or 409, and have no [`StoreCause`].
+const PERMANENT_CODES: [&str; 14] = [
+    "AccessDenied",
+    "AuthorizationHeaderMalformed",
+    "BadDigest",
+    "EntityTooLarge",
+    "EntityTooSmall",
+    "InvalidArgument",
+    "InvalidDigest",
+    "InvalidEncryptionAlgorithmError",
+    "InvalidPart",
+    "InvalidPartOrder",
+    "InvalidRequest",
+    "KeyTooLongError",
+    "MalformedXML",
+    "NotImplemented",
+];
 
 /// The error codes for a bucket in the path, of Alibaba OSS, Tencent COS and Huawei OBS.
 const NO_PATH_STYLE: [&str; 3] =
@@ -96,6 +119,8 @@ impl fmt::Display for Action {
 pub(super) struct WriteError {
     pub error: BackupError,
     pub code: Option<String>,
+    /// See [`is_declined`].
+    pub is_declined: bool,
 }
 
 impl WriteError {
@@ -106,7 +131,7 @@ impl WriteError {
 
 impl From<BackupError> for WriteError {
     fn from(error: BackupError) -> Self {
-        Self { error, code: None }
+        Self { error, code: None, is_declined: false }
     }
 }
 
@@ -152,7 +177,8 @@ impl S3Store {
     where
         E: ProvideErrorMetadata + std::error::Error + 'static,
     {
-        WriteError { error: self.error(action, error), code: error.code().map(str::to_owned) }
+        let code = error.code().map(str::to_owned);
+        WriteError { error: self.error(action, error), code, is_declined: is_declined(error) }
     }
 
     fn classify<E>(&self, action: Action, error: &SdkError<E>) -> Classified
@@ -189,7 +215,10 @@ impl S3Store {
                 format!("cannot reach {server}: {}", root_cause(error)),
                 connector::cause_of(error),
             ),
-            _ => Classified { what: root_cause(error), cause: None, retryable: false },
+            SdkError::ConstructionFailure(_) => {
+                Classified { what: root_cause(error), cause: None, retryable: false }
+            }
+            _ => outage(root_cause(error), None),
         }
     }
 
@@ -197,8 +226,7 @@ impl S3Store {
         let Rejection { status, code, message, required } = rejection;
         let (server, credentials) = (&self.names.server, &self.names.credentials);
         let cause = rejection.cause(action, self.options.lock.is_some());
-        let is_busy =
-            (*status >= 500 && *status != NOT_IMPLEMENTED) || *status == TOO_MANY_REQUESTS;
+        let is_busy = is_busy(*status, *code);
         // The store's message can name a policy or a KMS key. For the other causes, it only repeats ours.
         let (summary, message) = match cause {
             Some(StoreCause::KeysRejected) => (format!("{server} rejects {credentials}: "), None),
@@ -225,12 +253,53 @@ impl S3Store {
         Classified {
             what: format!("{summary}{response} (HTTP {status}){}", advice.unwrap_or_default()),
             cause,
-            retryable: is_busy && cause != Some(StoreCause::Archived),
+            retryable: !rejection.is_permanent(cause),
         }
     }
 }
 
+/// Whether the response says that the store is overloaded, failing or out of patience.
+fn is_busy(status: u16, code: Option<&str>) -> bool {
+    (status >= 500 && status != NOT_IMPLEMENTED)
+        || [REQUEST_TIMEOUT, TOO_MANY_REQUESTS].contains(&status)
+        || code == Some("RequestTimeout")
+}
+
+/// Whether a store that is not busy has answered with an error. Providers decline a feature that they lack with all
+/// kinds of codes, so a request for an optional feature cannot wait for a permanent error.
+pub(super) fn is_declined<E: ProvideErrorMetadata>(error: &SdkError<E>) -> bool {
+    let SdkError::ServiceError(service) = error else { return false };
+    !is_busy(service.raw().status().as_u16(), service.err().code())
+}
+
+/// Makes the SDK repeat a request after HTTP 408 or 429. By itself, it does so only for some error codes in the body.
+#[derive(Debug)]
+pub(super) struct RetryWhenBusy;
+
+impl ClassifyRetry for RetryWhenBusy {
+    fn classify_retry(&self, context: &InterceptorContext) -> RetryAction {
+        match context.response().map(|response| response.status().as_u16()) {
+            Some(REQUEST_TIMEOUT) => RetryAction::transient_error(),
+            Some(TOO_MANY_REQUESTS) => RetryAction::throttling_error(),
+            _ => RetryAction::NoActionIndicated,
+        }
+    }
+
+    fn name(&self) -> &'static str {
+        "HTTP 408 and 429"
+    }
+}
+
 impl Rejection<'_> {
+    fn is_permanent(&self, cause: Option<StoreCause>) -> bool {
+        if is_busy(self.status, self.code) {
+            return cause == Some(StoreCause::Archived);
+        }
+        cause.is_some()
+            || PERMANENT_STATUSES.contains(&self.status)
+            || self.code.is_some_and(|code| PERMANENT_CODES.contains(&code))
+    }
+
     fn cause(&self, action: Action, sends_locks: bool) -> Option<StoreCause> {
         if self.required.is_some() || self.status == MOVED_PERMANENTLY {
             return Some(StoreCause::Addressing);
@@ -252,7 +321,7 @@ impl Rejection<'_> {
             }
             // Every store names its error in the response to a listing.
             ..500 if self.code.is_none() && action == Action::List => {
-                (self.status != TOO_MANY_REQUESTS).then_some(StoreCause::NotS3)
+                (!is_busy(self.status, self.code)).then_some(StoreCause::NotS3)
             }
             _ => None,
         })
@@ -305,4 +374,22 @@ pub(super) fn required_setting<E: ProvideErrorMetadata>(
         value: region.to_owned(),
         reason: "the bucket is in another region",
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_known_errors_are_permanent() {
+        let is_permanent = |(status, code)| {
+            let rejection = Rejection { status, code, message: None, required: None };
+            rejection.is_permanent(rejection.cause(Action::Read, false))
+        };
+        let known =
+            [(403, None), (404, Some("NoSuchKey")), (400, Some("ExpiredToken")), (501, None)];
+        assert_eq!(known.map(is_permanent), [true; 4]);
+        let others = [(408, None), (400, Some("RequestTimeout")), (400, Some("New")), (499, None)];
+        assert_eq!(others.map(is_permanent), [false; 4]);
+    }
 }
