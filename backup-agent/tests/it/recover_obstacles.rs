@@ -83,17 +83,19 @@ async fn the_source_can_change_until_the_data_directory_is_written() {
         agent.run(&["recover", "--yes", "--from-backup", source, "--start-hook", hook]).await
     };
     from(&ids[3], "false").await.fails(3);
-    let failed = from("latest", "false").await.fails(3);
-    assert!(
-        failed.stdout.contains(&format!("Recover from   backup {}", ids[2])),
-        "{}",
-        failed.stdout
-    );
+    // `latest` has less than the store once had, so it names the backup instead of using it.
+    let offers = async |id: &str| {
+        let refused = from("latest", "false").await.fails(7).stderr;
+        assert!(refused.contains(&format!("anyway, use --from-backup {id}")), "{refused}");
+    };
+    offers(&ids[2]).await;
+    let failed = from(&ids[2], "false").await.fails(3);
     assert!(failed.stderr.contains("again with --from-backup latest"), "{}", failed.stderr);
-    from("latest", "false").await.fails(8);
+    offers(&ids[1]).await;
+    from(&ids[1], "false").await.fails(8);
     from(&ids[0], "false").await.fails(7);
     let hook = Hook::new("3.5.1");
-    from("latest", &hook.command()).await.ok();
+    from(&ids[1], &hook.command()).await.ok();
     assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0.len(), 2);
 }
 

@@ -82,8 +82,9 @@ async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recover
         new_data_dir(options, &directories)?;
     }
     let pick = options.manual.picked.unwrap_or(0);
-    let choice =
+    let mut choice =
         Box::pin(choose(options, candidates, (history, planner.scratch_dir()), pick)).await?;
+    choice.question_newest(options, catalogue.as_ref());
     let members = members(options, &choice.inventory, None)?;
     let data_dir = new_data_dir(options, &directories)?;
     choice.reject_empty()?;

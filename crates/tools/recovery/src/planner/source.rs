@@ -56,7 +56,8 @@ pub async fn select(
         }
         _ => Box::pin(choose(options, found, (history, planner.scratch_dir()), 0)).await,
     };
-    let choice = choice.map_err(|error| error.asking(question))?;
+    let mut choice = choice.map_err(|error| error.asking(question))?;
+    choice.question_newest(options, history.map(|history| history.catalogue));
     if let (Inventory::Backup(backup), Some(history)) = (&choice.inventory, history)
         && options.is_guided
     {

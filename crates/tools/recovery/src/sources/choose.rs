@@ -261,9 +261,6 @@ fn selected_backups(
         let name = selector(&backup.cluster_id);
         warnings.push(format!("this is timeline {name} of several, which `list` shows"));
     }
-    let loss =
-        catalogue.key_loss(&backup.cluster_id).filter(|loss| !loss.pinned.contains(&backup.id));
-    warnings.extend(loss.map(|loss| loss.with_hint().render(&options.place)));
     let mut sources = in_store(catalogue, &backup.cluster_id);
     // Other imported files may come from other clusters, so their revisions are not comparable.
     if backup.import.is_some() {

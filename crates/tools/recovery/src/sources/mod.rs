@@ -6,6 +6,7 @@
 mod choose;
 mod examine;
 mod history;
+mod newest;
 mod ranking;
 mod source;
 mod wal;
