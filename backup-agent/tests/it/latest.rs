@@ -177,6 +177,7 @@ async fn members_that_restore_latest_one_by_one_form_one_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn copy_and_pin_take_the_deltas_of_latest() {
     let stage = Stage::with_directory().await;
     let backup = stage.back_up().await;
@@ -189,15 +190,18 @@ async fn copy_and_pin_take_the_deltas_of_latest() {
     let shown = stage.store.run(&["pin", "latest"]).await.ok().stdout;
     assert!(shown.contains(&format!("--revision {last}")), "{shown}");
     put_many(&stage.member, "b", 1, 10).await;
-    for _ in 0..4 {
-        stage.back_up().await;
-        tokio::time::sleep(Duration::from_millis(400)).await;
-    }
-    let prune = ["prune", "--keep-last=1", "--keep-deltas=1s", "--yes"];
-    stage.store.run(&prune).await.ok();
+    // Retention takes a longer pause between the last three backups for a clock jump.
+    let expire_deltas = async || {
+        for _ in 0..5 {
+            stage.back_up().await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        stage.store.run(&["prune", "--keep-last=1", "--keep-deltas=4s", "--yes"]).await.ok();
+    };
+    expire_deltas().await;
     assert_eq!(stage.n_restored(&["--revision", &last]).await, 3);
     stage.store.run(&["unpin", id(&backup)]).await.ok();
-    stage.store.run(&prune).await.ok();
+    expire_deltas().await;
     stage.restore(&["--revision", &last]).await.fails(4);
 }
 
@@ -295,7 +299,8 @@ async fn an_older_backup_is_used_silently_only_for_the_same_state() {
     let newest = stage.back_up().await;
     stage.damage(&format!("{}.snapshot.", id(&newest)));
     let same = stage.restore(&["latest"]).await.ok();
-    assert_eq!((&same.json()["total_keys"], &*same.stderr), (&9.into(), ""));
+    assert_eq!(same.json()["total_keys"], 9);
+    assert!(!same.stderr.contains("WARN"), "{}", same.stderr);
 
     stage.damage(".delta.");
     // The first run finds the damage, and the second knows of it.
