@@ -3,12 +3,23 @@
 use crate::failure::{Failure, exit};
 use crate::terminal::log;
 use quorate_storage::{Exported, StoppedError};
+use std::path::Path;
 
 pub fn warn_of_lost_entries(exported: &Exported) {
     if let Some(lost) = &exported.lost {
         let text = "the write-ahead log has lost entries; using the remaining ones";
         log("warn", text, &[("error", lost)]);
     }
+}
+
+/// Fails if the export of `data_dir` may lack acknowledged writes.
+pub fn reject_lost_entries(exported: &Exported, data_dir: &Path) -> Result<(), Failure> {
+    let Some(lost) = &exported.lost else { return Ok(()) };
+    let text = format!(
+        "the write-ahead log has lost entries: {lost}. To save what remains, run `snapshot export {} FILE --skip-damaged`.",
+        data_dir.display()
+    );
+    Err(Failure::new(exit::ERROR, text))
 }
 
 /// Combines the error with its hint.

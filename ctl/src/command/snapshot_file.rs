@@ -3,7 +3,7 @@
 
 use super::key::text;
 use crate::failure::{Failure, Outcome, exit};
-use crate::offline::{files_failure, stopped_failure, warn_of_lost_entries};
+use crate::offline::{files_failure, reject_lost_entries, stopped_failure, warn_of_lost_entries};
 use crate::print::{Output, Printer};
 use crate::progress::show_growth;
 use crate::terminal::log;
@@ -186,7 +186,20 @@ fn export_or_salvage(
         let (backup, keeps_v2) = (None, false);
         return member.salvage(policy, backup, keeps_v2, &args.file).map_err(stopped_failure);
     }
-    member.export(policy, &args.file).map_err(|error| {
+    let exported = export_undamaged(member, policy, &args.file)?;
+    reject_lost_entries(&exported, member.data_dir().root()).inspect_err(|_| {
+        // The export has just created this file. The lost entries matter more than a failure to remove it.
+        let _ = std::fs::remove_file(&args.file);
+    })?;
+    Ok(exported)
+}
+
+fn export_undamaged(
+    member: &StoppedMember,
+    policy: TailPolicy,
+    file: &Path,
+) -> Result<Exported, Failure> {
+    member.export(policy, file).map_err(|error| {
         let may_salvage = match &error {
             StoppedError::Files(error) => error.is_data_loss() || error.is_not_found(),
             // `State` is an error in Quorate's storage. The message about a damaged value already
@@ -250,6 +263,9 @@ fn run_restore(args: RestoreArgs, context: &OfflineContext) -> Outcome {
     let shown = data_dir.display().to_string();
     log("info", "restoring snapshot", &[("path", &text(file)), ("data-dir", &shown)]);
     let export = export_in_place_of(Path::new(file), context)?;
+    if let Some(export) = &export {
+        reject_lost_entries(&export.exported, Path::new(file))?;
+    }
     let source = export.as_ref().map_or(Path::new(file), |export| &export.file);
     let size = source.metadata().map(|metadata| metadata.len()).map_err(|error| {
         Failure::new(exit::ERROR, format!("open {}: {}", text(file), crate::go::io_text(&error)))
@@ -291,7 +307,6 @@ fn export_in_place_of(path: &Path, context: &OfflineContext) -> Outcome<Option<T
         };
         Failure { hint, ..stopped_failure(error) }
     })?;
-    warn_of_lost_entries(&export.exported);
     if export.exported.tail > 0 {
         let text = "skipped the last log entries, which may hold acknowledged writes; `snapshot export --with-tail` includes them";
         log("warn", text, &[("entries", &export.exported.tail.to_string())]);
@@ -311,12 +326,13 @@ impl LockedSnapshot {
     fn open(path: &Path, context: &OfflineContext) -> Outcome<LockedSnapshot> {
         let export = if path.is_dir() {
             let stopped = StoppedMember::new(path, None, context.lock_timeout);
-            let export = stopped.export_temporarily().map_err(stopped_failure)?;
-            warn_of_lost_entries(&export.exported);
-            Some(export)
+            Some(stopped.export_temporarily().map_err(stopped_failure)?)
         } else {
             export_in_place_of(path, context)?
         };
+        if let Some(export) = &export {
+            warn_of_lost_entries(&export.exported);
+        }
         let file = export.as_ref().map_or(path, |export| &export.file);
         let opened = LockedSnapshot::open_file(file, context.lock_timeout)?;
         Ok(LockedSnapshot { _export: export, ..opened })

@@ -62,7 +62,10 @@ fn export(data_dir: &Path) -> Result<TemporaryExport> {
         format!("cannot read the Quorate member in {shown} (stop it, and use `quorate ctl snapshot export` if it needs --wal-dir)")
     })?;
     if let Some(lost) = &export.exported.lost {
-        eprintln!("warning: the write-ahead log has lost entries: {lost}");
+        refuse!(
+            "the write-ahead log has lost entries: {lost}. To restore what remains, first save it with \
+             `quorate ctl snapshot export {shown} FILE --skip-damaged`."
+        );
     }
     if export.exported.tail > 0 {
         eprintln!(

@@ -1,5 +1,7 @@
 //! Starts a member whose WAL has lost its last record or gained an unknown one.
 
+use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +10,7 @@ use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::wal::{EntryParts, Options, Reader, Replay, Writer};
 use quorate_proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
 use quorate_proto::raftpb::HardState;
+use testbed::{output, programs};
 
 use super::bad_start::{SingleNode, put_by_json};
 
@@ -23,10 +26,8 @@ fn stopped() -> SingleNode {
     node
 }
 
-/// The WAL lacks the last applied entry. `--force-new-cluster` would append its removals at applied indexes, where they would
-/// never be applied. It fails like any other start, and the error says what to do.
-#[test]
-fn lost_last_entry() {
+/// A stopped member whose WAL lacks the last applied entry.
+fn without_last_entry() -> SingleNode {
     let node = stopped();
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let wal = node.data().join("member/wal");
@@ -38,9 +39,40 @@ fn lost_last_entry() {
     let file = disk.open(path).unwrap();
     file.set_len(from).unwrap();
     file.set_len(length).unwrap();
-    let expected = ["has lost its tail", "quorate ctl snapshot export"];
+    node
+}
+
+/// `--force-new-cluster` would append its removals at applied indexes, where they would never be applied. It fails like any
+/// other start, and the error says what to do.
+#[test]
+fn lost_last_entry() {
+    let node = without_last_entry();
+    let expected = ["has lost its tail", "quorate ctl snapshot export --skip-damaged"];
     node.assert_fails_cleanly(&["--force-new-cluster"], &expected);
     node.assert_fails_cleanly(&[], &expected);
+}
+
+/// Nobody knows how many acknowledged writes followed the lost entry.
+#[test]
+fn a_cut_log_is_exported_only_on_request() {
+    let node = without_last_entry();
+    let dir = tempfile::tempdir().unwrap();
+    let run = |program: &Path, arguments: &str| {
+        let arguments = arguments.replace("DATA", node.data().to_str().unwrap());
+        output(Command::new(program).args(arguments.split(' ')).current_dir(&dir))
+    };
+    for (program, arguments) in [
+        (programs::quorate(), "ctl snapshot export DATA saved.db"),
+        (programs::quorate(), "ctl snapshot restore DATA/member/snap/db --data-dir new"),
+        (programs::server(), "restore DATA/member/snap/db --data-dir new"),
+    ] {
+        let error = format!("{:#}", run(program, arguments).unwrap_err());
+        assert!(error.contains("FILE --skip-damaged"), "{error}");
+        assert_eq!(dir.path().read_dir().unwrap().count(), 0, "{arguments}");
+    }
+    run(programs::quorate(), "ctl snapshot export DATA saved.db --skip-damaged").unwrap();
+    let restored = run(programs::server(), "restore saved.db --data-dir new").unwrap();
+    assert!(restored.contains("at revision 6"), "{restored}");
 }
 
 /// A member stops at an entry type from a newer release. Skipping the entry would make its state diverge silently.

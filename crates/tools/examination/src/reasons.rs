@@ -186,7 +186,7 @@ mod rows {
             "its WAL and database do not belong together", "If you have a pair that does, use it instead.", Replace),
         &reason("wal-tail", &["was not torn by a crash", "has lost its tail"],
             "synced WAL records are lost",
-            "`--force-new-cluster` does not help. `{ctl} snapshot export --with-tail` saves what remains.", Replace),
+            "`--force-new-cluster` does not help. `{ctl} snapshot export --skip-damaged` saves what remains.", Replace),
         &reason("copied-snapshot", &["Copying a snapshot there does not restore it"],
             "a snapshot was copied into its data directory",
             "Move `member/snap/db` aside. To serve its data, [restore it](restore.md#use-a-snapshot-file).", Start),

@@ -98,7 +98,7 @@ fn reject_truncated_wal(survivor: &Survivor) -> Result<()> {
     let Some(lost) = survivor.lost() else { return Ok(()) };
     refuse!(
         "{lost}. Nothing was changed. If other members are left, {REPLACE_MEMBER}. If \
-         it is the only member, save the remaining data with `quorate ctl snapshot export`, or restore a snapshot."
+         it is the only member, save the remaining data with `quorate ctl snapshot export --skip-damaged`, or restore a snapshot."
     );
 }
 

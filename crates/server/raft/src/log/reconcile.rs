@@ -132,8 +132,8 @@ fn reject_lost_tail(
     Err(Fatal::new(format_args!(
         "the write-ahead log in {} has lost its tail: it was synced up to entry {} of term {}, but ends at entry \
          {}. Restore the missing WAL files, or remove this member from the cluster, move its data directory \
-         aside, and add it again. If no other member is left, restore a snapshot; `quorate ctl snapshot export` \
-         creates one from the remaining data.",
+         aside, and add it again. If no other member is left, restore a snapshot; `quorate ctl snapshot export \
+         --skip-damaged` creates one from the remaining data.",
         dir.display(),
         synced.index,
         synced.term,
