@@ -58,8 +58,8 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         }
     };
     let released = candidate.leave().await;
-    // Releasing a lost lock fails, and that must not mask the command's exit code.
-    if is_lost { outcome } else { outcome.and(released) }
+    // The command's own failure comes first. Its success is none if another client may have had the lock meanwhile.
+    outcome.and(if is_lost { Err(expired()) } else { released })
 }
 
 /// Prints the lock's key and waits for a signal.
@@ -71,8 +71,12 @@ async fn hold(session: &Session, candidate: &Candidate) -> Outcome {
     session.printer.print(&Output::Get { response, value_only: false })?;
     tokio::select! {
         () = interrupted() => Ok(()),
-        () = candidate.lost() => Err(Failure::new(exit::ERROR, "session expired")),
+        () = candidate.lost() => Err(expired()),
     }
+}
+
+fn expired() -> Failure {
+    Failure::new(exit::ERROR, "session expired")
 }
 
 async fn execute(program: &OsString, arguments: Vec<OsString>, candidate: &Candidate) -> Outcome {

@@ -50,12 +50,11 @@ pub fn request(
         return Err(Failure::bad_args(NO_VALUE));
     };
     let value = pair.next();
-    // etcdctl drops extra arguments silently; warn about them.
-    let rest: Vec<String> = pair.map(|word| word.to_string_lossy().into_owned()).collect();
-    if !rest.is_empty() {
-        let text = "extra arguments were ignored: only the first one after the key is stored. \
-                    Put single quotes around a value with spaces or quotes, such as JSON";
-        log("warn", text, &[("not-stored", &rest.join(" "))]);
+    // etcdctl drops extra arguments, and so stores only the start of the value.
+    if pair.next().is_some() {
+        return Err(Failure::bad_args(
+            "put takes one value, so nothing was stored. Put quotes around a value with spaces",
+        ));
     }
     let lease = lease_id(&args.lease, "lease ID")?;
     if args.ignore_value && value.is_some() {

@@ -75,7 +75,7 @@ fn txn_input_encodings() {
     assert!(output_of(&cut).contains("ends with an empty line"), "{}", output_of(&cut));
 }
 
-/// An empty pipe stores nothing, and extra arguments split off by the shell are reported.
+/// An empty pipe stores nothing, and neither does a value that the shell has split.
 #[test]
 fn unintended_values_are_caught() {
     let dir = tempfile::tempdir().unwrap();
@@ -86,8 +86,12 @@ fn unintended_values_are_caught() {
     assert_eq!(empty.status.code(), Some(128));
     assert!(output_of(&empty).contains("nothing was stored"), "{}", output_of(&empty));
     assert_eq!(ctl_ok(&["--endpoints", &url, "get", "cfg", "--print-value-only"]), "kept\n");
-    let apart = ctl(&["--endpoints", &url, "put", "json", "{a:", "1}"]);
-    assert!(output_of(&apart).contains("not-stored\":\"1}"), "{}", output_of(&apart));
+    let apart = ctl(&["--endpoints", &url, "put", "cfg", "{a:", "1}"]);
+    let in_txn = run(&["--endpoints", &url, "txn"], &[], b"\nput cfg two words\n\n\n");
+    for split in [apart, in_txn] {
+        assert!(!split.status.success());
+        assert!(output_of(&split).contains("put takes one value"), "{}", output_of(&split));
+    }
     let unclosed = run(&["--endpoints", &url, "txn"], &[], b"\nput cfg \"two words\n\n\n");
     assert_eq!(unclosed.status.code(), Some(3));
     assert!(output_of(&unclosed).contains("unclosed quote"), "{}", output_of(&unclosed));

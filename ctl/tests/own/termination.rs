@@ -146,9 +146,14 @@ fn lock_exits_when_its_lease_is_revoked() {
     assert_eq!(exits[0], exits[1]);
 }
 
-/// The warning is immediate, and the command's exit code is preserved.
+/// The warning is immediate, and the exit code of a command that fails is preserved.
 #[test]
-fn losing_the_lock_during_a_command_logs_a_warning() {
+fn losing_the_lock_during_a_command_is_a_failure() {
+    assert_eq!(exit_code_after_losing_the_lock(5), Some(5));
+    assert_eq!(exit_code_after_losing_the_lock(0), Some(1));
+}
+
+fn exit_code_after_losing_the_lock(command_code: i32) -> Option<i32> {
     let dir = tempfile::tempdir().unwrap();
     let cluster = start(&dir.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
@@ -157,7 +162,7 @@ fn losing_the_lock_during_a_command_logs_a_warning() {
     let log = dir.path().join("stderr");
     let errors = std::fs::File::create(&log).unwrap();
     let script = format!(
-        "echo $ETCD_LOCK_KEY; while [ -e '{}' ]; do sleep 0.1; done; exit 5",
+        "echo $ETCD_LOCK_KEY; while [ -e '{}' ]; do sleep 0.1; done; exit {command_code}",
         log.display()
     );
     let args = ["lock", "W", "--ttl", "9", "--", "sh", "-c", script.as_str()];
@@ -168,7 +173,7 @@ fn losing_the_lock_during_a_command_logs_a_warning() {
         std::fs::read_to_string(&log).unwrap().contains("lost the lock")
     });
     std::fs::remove_file(&log).unwrap();
-    assert_eq!(end(child).status.code(), Some(5));
+    end(child).status.code()
 }
 
 /// The exit status or signal name is reported, and the command does not inherit stdin.
