@@ -1,6 +1,7 @@
 //! `backup FILE`: saves a snapshot from the most up-to-date member, and verifies it.
 
-use std::fs::File;
+use std::fs::{File, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -29,7 +30,9 @@ pub async fn run(session: &Session, arguments: &Arguments, file: &Path) -> Resul
         |error: std::io::Error| Error::new(format!("cannot write {}: {error}", file.display()));
     let dir = file.parent().filter(|dir| *dir != Path::new("")).unwrap_or(Path::new("."));
     dir.metadata().map_err(unwritable)?;
-    let work = tempfile::Builder::new().prefix(".quorate-").tempdir_in(dir).map_err(unwritable)?;
+    let private = Permissions::from_mode(0o700);
+    let work = tempfile::Builder::new().prefix(".quorate-").permissions(private).tempdir_in(dir);
+    let work = work.map_err(unwritable)?;
     let (snapshot, flags) = (work.path().join("snapshot"), arguments.without_operands(2));
     let mut save = session.tool(Tool::Ctl);
     if !arguments.has("--endpoints") {

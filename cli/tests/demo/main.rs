@@ -8,6 +8,7 @@ mod visitor;
 
 use std::fs;
 use std::io::{BufRead, BufReader};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -120,8 +121,7 @@ fn ctrl_c_in_the_dashboard_leaves_nothing() {
 }
 
 /// Starts a headless demo in its own process group, and waits until its members and its agent run.
-fn running_demo(temp_dir: &Path) -> Child {
-    let mut demo = demo(temp_dir);
+fn running(mut demo: Command, temp_dir: &Path) -> Child {
     demo.args(["--headless", "120"]).stdout(Stdio::piped()).process_group(0);
     let mut demo = demo.spawn().expect("the demo starts");
     let mut lines =
@@ -132,12 +132,27 @@ fn running_demo(temp_dir: &Path) -> Child {
     demo
 }
 
+/// All its files are in one directory.
+#[test]
+fn only_the_owner_can_enter_its_directory() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let mut demo = Command::new("sh");
+    demo.args(["-c", r#"umask 0; exec "$0" demo "$@""#]).arg(programs::quorate());
+    demo.env("TMPDIR", temp_dir.path());
+    let mut demo = running(demo, temp_dir.path());
+    let files = fs::read_dir(temp_dir.path()).unwrap().flatten();
+    let modes = Vec::from_iter(files.map(|file| file.metadata().unwrap().mode() & 0o777));
+    kill_process(Pid::from_child(&demo), Signal::TERM).unwrap();
+    demo.wait().unwrap();
+    assert_eq!(modes, [0o700]);
+}
+
 /// Its output is closed too, as after a hangup.
 #[test]
 fn a_signal_leaves_nothing() {
     for signal in [Signal::INT, Signal::TERM, Signal::HUP] {
         let temp_dir = tempfile::tempdir().unwrap();
-        let mut demo = running_demo(temp_dir.path());
+        let mut demo = running(demo(temp_dir.path()), temp_dir.path());
         kill_process(Pid::from_child(&demo), signal).unwrap();
         assert_eq!(demo.wait().unwrap().code(), Some(128 + signal.as_raw()));
         assert_nothing_left(temp_dir.path());
@@ -147,7 +162,7 @@ fn a_signal_leaves_nothing() {
 #[test]
 fn the_janitor_cleans_up_after_sigkill() {
     let temp_dir = tempfile::tempdir().unwrap();
-    let mut demo = running_demo(temp_dir.path());
+    let mut demo = running(demo(temp_dir.path()), temp_dir.path());
     kill_process_group(Pid::from_child(&demo), Signal::KILL).unwrap();
     demo.wait().unwrap();
     block_until("the clean-up", Polling::secs(60), || left_behind(temp_dir.path()).is_empty());

@@ -15,6 +15,7 @@ mod leases;
 mod output;
 mod pages;
 mod passwords;
+mod private_files;
 mod salvage;
 mod stopped;
 mod termination;

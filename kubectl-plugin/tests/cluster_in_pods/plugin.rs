@@ -215,8 +215,10 @@ fn kubeadm(laptop: &Namespace<'_>) -> Result<()> {
     laptop.apply(&agent.replace(image, Server::Quorate.image()))?;
     let inside = format!("kubectl exec daemonset/{name} -- quoratectl doctor -w json");
     same_diagnosis(laptop, "-n kube-system", || shell(laptop, &inside), "healthy")?;
-    let saved = expect(laptop, &format!("{plugin} backup etcd.db"), 0, "Saved and verified")?;
+    let save = format!("umask 0; {plugin} backup etcd.db");
+    let saved = expect(laptop, &save, 0, "Saved and verified")?;
     ensure!(!saved.contains("temporary pod"), "the DaemonSet has the files");
+    expect(laptop, "ls -l etcd.db", 0, "-rw-------")?;
     expect(laptop, &format!("{plugin} doctor"), 0, "HEALTHY").map(drop)
 }
 

@@ -17,8 +17,10 @@ use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::rows::{bucket, meta};
 use quorate_etcd_files::wal::{EntryReader, Options, Reader, Replay, SEGMENT_BYTES, Writer};
 use quorate_etcd_files::{Error, ids, snap};
+use quorate_files::{OwnerOnly, create_private};
 use quorate_storage::{Owner, StoppedMember};
 use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -99,11 +101,10 @@ fn create_backup(
     let log = BackupLog::read(&disk, source, &replay, snapshot.as_ref(), with_v3)?;
 
     let snap_dir = staging.join("snap");
-    fs::create_dir_all(&snap_dir).map_err(Error::io("create", &snap_dir))?;
+    create_directories(&snap_dir)?;
     if let Some((_, path)) = &snapshot {
         let copy = snap_dir.join(path.file_name().unwrap_or_default());
-        fs::copy(path, &copy).map_err(Error::io("copy", path))?;
-        sync(&copy)?;
+        copy_privately(path, &copy).map_err(Error::io("copy", path))?;
     }
     let database = snap_dir.join("db");
     match with_v3 {
@@ -116,7 +117,7 @@ fn create_backup(
         None => target.wal(),
     };
     if let Some(parent) = wal.parent() {
-        fs::create_dir_all(parent).map_err(Error::io("create", parent))?;
+        create_directories(parent)?;
     }
     log.write_wal(disk, &wal, source)?;
     sync(staging)?;
@@ -124,6 +125,21 @@ fn create_backup(
     fs::rename(staging, &member).map_err(Error::io("rename", staging))?;
     sync(target.root())?;
     Ok(log.entries.len())
+}
+
+fn create_directories(path: &Path) -> Result<(), Error> {
+    fs::DirBuilder::new()
+        .recursive(true)
+        .owner_only()
+        .create(path)
+        .map_err(Error::io("create", path))
+}
+
+/// `fs::copy` would keep the source's permissions, and etcd lets everyone read its `.snap` files.
+fn copy_privately(from: &Path, to: &Path) -> io::Result<()> {
+    let mut copy = create_private(to)?;
+    io::copy(&mut File::open(from)?, &mut copy)?;
+    copy.sync_all()
 }
 
 fn sync(path: &Path) -> Result<(), Error> {
@@ -230,7 +246,7 @@ impl BackupLog {
 
     /// Writes an empty database whose consistent index marks all committed entries as applied.
     fn write_empty_database(&self, path: &Path) -> Result<(), Error> {
-        let file = File::create_new(path).map_err(Error::io("create", path))?;
+        let file = create_private(path).map_err(Error::io("create", path))?;
         let index = self.hard_state.commit().to_be_bytes();
         write_file(&file, path, |image| {
             image
@@ -253,7 +269,7 @@ impl BackupLog {
         }
         let changes = Changes::from([(meta::CONSISTENT_INDEX.to_vec(), Some(index))]);
         plan.insert(bucket::META.to_owned(), BucketPlan { drops_rows: false, changes });
-        let file = File::create_new(path).map_err(Error::io("create", path))?;
+        let file = create_private(path).map_err(Error::io("create", path))?;
         rewrite(source, plan, &file, path)?;
         file.sync_all().map_err(Error::io("sync", path))
     }
