@@ -4,8 +4,8 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
-use quorate_files::OwnerOnly;
-use tempfile::NamedTempFile;
+use quorate_files::{OwnerOnly, create_private};
+use tempfile::TempDir;
 
 use crate::style::printable;
 
@@ -19,18 +19,36 @@ pub fn write_new(path: &Path, content: &[u8]) -> String {
     }
 }
 
-/// Creates an owner-only temporary file for the editor, in memory if possible. It is deleted when the result is
-/// dropped.
-pub fn to_edit(content: &[u8]) -> io::Result<NamedTempFile> {
-    let dir = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
-    let dir = dir.filter(|dir| dir.is_dir()).unwrap_or_else(std::env::temp_dir);
-    // The extension selects the editor's syntax highlighting.
-    let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(content).is_ok();
+/// Creates a temporary directory that only its owner can enter. It is deleted when the result is dropped.
+pub fn private_directory(prefix: &str, parent: &Path) -> io::Result<TempDir> {
     let mut builder = tempfile::Builder::new();
-    builder.prefix("quorate-edit-").suffix(if is_json { ".json" } else { ".txt" });
-    let mut file = builder.tempfile_in(dir)?;
-    file.write_all(content)?;
-    Ok(file)
+    #[cfg(unix)]
+    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+    builder.prefix(prefix).tempdir_in(parent)
+}
+
+/// A temporary file for the editor, in memory if possible. It is deleted on drop.
+pub struct FileToEdit {
+    path: PathBuf,
+    /// Editors put swap files and backups beside the file, or replace it, with permissions of their own choice.
+    _directory: TempDir,
+}
+
+impl FileToEdit {
+    pub fn create(content: &[u8]) -> io::Result<Self> {
+        let parent = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
+        let parent = parent.filter(|dir| dir.is_dir()).unwrap_or_else(std::env::temp_dir);
+        let directory = private_directory("quorate-edit-", &parent)?;
+        // The extension selects the editor's syntax highlighting.
+        let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(content).is_ok();
+        let path = directory.path().join(if is_json { "value.json" } else { "value.txt" });
+        create_private(&path)?.write_all(content)?;
+        Ok(Self { path, _directory: directory })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
 }
 
 /// How much of the end of a followed file is read.

@@ -253,7 +253,7 @@ impl<'a> EffectRunner<'a> {
 
     /// Opens a value in the editor, using an owner-only temporary file.
     fn edit(&mut self, mut draft: Box<Draft>) -> io::Result<Result<Box<Draft>, String>> {
-        let file = match files::to_edit(&draft.text) {
+        let file = match files::FileToEdit::create(&draft.text) {
             Ok(file) => file,
             Err(error) => {
                 return Ok(Err(format!("cannot create a temporary file for the editor: {error}")));

@@ -108,12 +108,13 @@ pub fn json(usage: &Usage, source: &str) -> String {
 
 fn node_json(node: &Node, has_history: bool) -> Value {
     let children = node.children.iter().map(|child| node_json(child, has_history));
-    let fields = json!({
+    let mut fields = json!({
         "keys": node.size.keys,
         "live_bytes": node.size.live_bytes,
         "history_bytes": has_history.then_some(node.size.history_bytes),
-        "children": Value::from_iter(children),
     });
+    // `json!` would copy the subtree at every level.
+    fields["children"] = children.collect();
     with_key("prefix", &node.prefix, fields)
 }
 

@@ -309,11 +309,10 @@ fn change_key(
     let words: Vec<&Vec<u8>> =
         arguments.iter().filter(|argument| *argument != b"--prefix").collect();
     let change = match (name, &words[..]) {
-        ("put", [key, value]) => KeyChange::Put {
-            key: key.to_vec(),
-            value: value.to_vec(),
-            has_lost_quotes: has_lost_quotes(line, value),
-        },
+        ("put", [_, value]) if has_lost_quotes(line, value) => {
+            return Err("this JSON would lose its quotes: put it in single quotes".into());
+        }
+        ("put", [key, value]) => KeyChange::Put { key: key.to_vec(), value: value.to_vec() },
         ("put", [_, _, _, ..]) => {
             return Err("put takes one value: quote it if it contains spaces".into());
         }

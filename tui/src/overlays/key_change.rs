@@ -20,16 +20,12 @@ use crate::value::edit_diff;
 /// In a longer diff, the old value would push the new one off the screen.
 const PUT_DIFF_LINES_MAX: usize = 6;
 
-const LOST_QUOTES: &str = "no longer valid JSON: its quotes were removed, as in a shell. Put the whole value in single quotes";
-
 /// The requested change.
 #[derive(Debug, Clone)]
 pub enum KeyChange {
     Put {
         key: Vec<u8>,
         value: Vec<u8>,
-        /// Whether the value was JSON as it was typed, and is not without its quotes.
-        has_lost_quotes: bool,
     },
     /// Delete a key or a prefix.
     Delete {
@@ -156,7 +152,7 @@ impl KeyChangeDialog {
 
     /// The plan of a `put` shows the value, because splitting the line into words may have changed it.
     fn open_plan(&self, operation: Operation, world: &World) -> Request {
-        let KeyChange::Put { key, value, has_lost_quotes } = &self.change else {
+        let KeyChange::Put { key, value } = &self.change else {
             return PlanDialog::open(operation, world);
         };
         let was = world.replaced.as_ref().and_then(|replaced| replaced.was.as_ref());
@@ -168,18 +164,13 @@ impl KeyChangeDialog {
             diff = edit_diff(b"", value, is_hidden);
             diff.retain(|(_, line)| line != "- ");
         }
-        let dialog = PlanDialog::of(Intent::Operation(operation), world).with_diff(diff);
-        Request::open(if *has_lost_quotes {
-            dialog.with_syntax_warning(LOST_QUOTES)
-        } else {
-            dialog
-        })
+        Request::open(PlanDialog::of(Intent::Operation(operation), world).with_diff(diff))
     }
 
     /// The operation to plan, given the reply with the current state. The error says why there is nothing to do.
     fn operation(&self, reply: &Reply) -> Result<Operation, String> {
         Ok(match (&self.change, reply) {
-            (KeyChange::Put { key, value, .. }, Reply::Value(found)) => {
+            (KeyChange::Put { key, value }, Reply::Value(found)) => {
                 let read_at = found.mod_revision();
                 Operation::Put { key: key.clone(), value: value.clone(), read_at, lease: 0 }
             }

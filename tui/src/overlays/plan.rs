@@ -83,10 +83,6 @@ impl PlanDialog {
         Self { diff, ..self }
     }
 
-    pub fn with_syntax_warning(self, warning: &str) -> Self {
-        Self { syntax_warning: Some(warning.to_owned()), ..self }
-    }
-
     /// Why the plan cannot be confirmed now.
     fn why_unconfirmable(&self, world: &World) -> Option<String> {
         if let Some(check) = self.plan.blocking() {

@@ -9,12 +9,17 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use super::Symbols;
 
+/// The longest emoji takes 18 bytes per column. Without a limit, each row of one endless grapheme would read all of it.
+const BYTES_PER_COLUMN_MAX: usize = 64;
+
 /// The length in bytes of the longest prefix that fits in `width` columns. The rest of the text is not read.
 fn fitting_len(text: &str, width: usize) -> usize {
     // One more byte, because a combining mark may follow the last letter.
     if text.as_bytes()[..text.len().min(width.saturating_add(1))].is_ascii() {
         return text.len().min(width);
     }
+    let bytes_max = width.saturating_add(1).saturating_mul(BYTES_PER_COLUMN_MAX);
+    let text = &text[..text.floor_char_boundary(bytes_max)];
     let (span, mut used) = (Span::raw(text), 0);
     let overflowing = span.styled_graphemes(Style::new()).find(|grapheme| {
         used += usize::from(grapheme.symbol.cell_width());
@@ -69,8 +74,7 @@ pub fn wrapped_ranges(line: &str, width: usize) -> Vec<Range<usize>> {
         let rest = &line[start..];
         let fit = fitting_len(rest, width);
         let length = match rest[fit..].chars().next() {
-            // A character that is wider than the row must still be consumed.
-            Some(next) if fit == 0 => next.len_utf8(),
+            Some(_) if fit == 0 => split_grapheme(rest, width),
             // Chinese and Japanese have no spaces, and break before any character.
             Some(next) if next != ' ' && next.width() != Some(2) => {
                 rest[..fit].rfind(' ').filter(|space| *space > leading_spaces(rest)).unwrap_or(fit)
@@ -83,6 +87,12 @@ pub fn wrapped_ranges(line: &str, width: usize) -> Vec<Range<usize>> {
             return rows;
         }
     }
+}
+
+/// The length of a row that starts with a grapheme that is wider than it. The row has at least one character.
+fn split_grapheme(text: &str, width: usize) -> usize {
+    // No character takes more than two columns.
+    text.chars().take((width / 2).max(1)).map(char::len_utf8).sum()
 }
 
 /// Wraps text to `width` columns, as this terminal displays it.
@@ -146,6 +156,13 @@ mod tests {
             assert_eq!(rows.concat().replace(' ', ""), text.replace(' ', ""));
             assert!(rows.iter().all(|row| row.width() <= width.max(2)), "{width}: {rows:?}");
         }
+    }
+
+    /// Hangul's leading consonants join into one grapheme.
+    #[test]
+    fn an_endless_grapheme_fills_its_rows() {
+        let rows = wrapped_ranges(&"\u{1100}".repeat(4000), 80);
+        assert_eq!(rows.len(), 100);
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod render;
 mod syntax;
 mod validity;
 mod view;
+mod yaml_depth;
 
 pub use document::Document;
 pub use edit::edit_diff;

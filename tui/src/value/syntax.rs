@@ -103,10 +103,12 @@ fn flow_runs(line: &str, mut start: usize) -> Runs {
                 b'"' | b'\'' => quoted_length(rest),
                 _ => rest.iter().take_while(|byte| is_punctuation(byte) == is_plain).count(),
             };
-        let token = match line[end..].trim_start().starts_with(':') {
-            _ if is_plain => Token::Plain,
-            true => Token::Field,
-            false => scalar_token(&line[start..end]),
+        let token = if is_plain {
+            Token::Plain
+        } else if line[end..].trim_start_matches(' ').starts_with(':') {
+            Token::Field
+        } else {
+            scalar_token(&line[start..end])
         };
         runs.push((end, token));
         start = end;

@@ -2,15 +2,17 @@
 //!
 //! Only objects and lists count as either format, because nearly any text is a valid YAML scalar.
 
-use serde::Deserialize;
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_yaml_ng::Value;
 
 use super::view::escaped;
+use super::yaml_depth::may_be_too_deep;
 use crate::style::clip;
 
 /// A parser's message can quote a whole key.
 const REASON_WIDTH_MAX: usize = 120;
+/// Stands for `*` in YAML. It is a private-use character, so it makes no two keys equal.
+const NOT_AN_ALIAS: &str = "\u{f8f0}";
 
 struct Fault {
     line: Option<usize>,
@@ -50,15 +52,43 @@ fn json(text: &str) -> Result<(), Fault> {
         .map_err(|error| Fault { line: Some(error.line()), reason: error.to_string() })
 }
 
-/// Whether any of the documents is a mapping or a sequence.
+/// Whether any of the documents is a mapping or a sequence. Text past the limits counts as a scalar.
 fn yaml(text: &str) -> Result<bool, Fault> {
-    let mut has_structure = false;
-    for document in serde_yaml_ng::Deserializer::from_str(text) {
-        let value = Value::deserialize(document).map_err(|error| Fault {
-            line: error.location().map(|location| location.line()),
-            reason: error.to_string(),
-        })?;
-        has_structure |= value.is_mapping() || value.is_sequence();
+    // The parser copies a %TAG directive's prefix into every tag that uses it.
+    if may_be_too_deep(text) || text.contains("%TAG") {
+        return Ok(false);
     }
-    Ok(has_structure)
+    // Only a `Value` shows duplicate keys, but it would hold a copy of its anchor for every alias. So the aliases are
+    // checked without one, and then become plain scalars.
+    let parsed = if text.contains('*') {
+        documents::<IgnoredAny>(text, |_| false)
+            .and_then(|_| documents(&text.replace('*', NOT_AN_ALIAS), has_structure))
+    } else {
+        documents(text, has_structure)
+    };
+    match parsed {
+        Ok(has_structure) => Ok(has_structure),
+        // The library has no kind for this error.
+        Err(error) if error.to_string().starts_with("recursion limit exceeded") => Ok(false),
+        Err(error) => Err(Fault {
+            line: error.location().map(|location| location.line()),
+            reason: error.to_string().replace(NOT_AN_ALIAS, "*"),
+        }),
+    }
+}
+
+fn has_structure(value: &Value) -> bool {
+    value.is_mapping() || value.is_sequence()
+}
+
+/// Parses all documents, and returns whether any of them matches.
+fn documents<T: DeserializeOwned>(
+    text: &str,
+    matches: impl Fn(&T) -> bool,
+) -> Result<bool, serde_yaml_ng::Error> {
+    let mut has_match = false;
+    for document in serde_yaml_ng::Deserializer::from_str(text) {
+        has_match |= matches(&T::deserialize(document)?);
+    }
+    Ok(has_match)
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use quorate_client::prefix_end;
 use quorate_client::proto::etcdserverpb as pb;
+use quorate_keyspace::usage::PREFIX_BYTES_MAX;
 
 use super::Source;
 use super::source::ReadError;
@@ -66,9 +67,9 @@ pub async fn folder(
 }
 
 /// The branch under `prefix` that contains a key, up to the next slash. A slash right after the prefix is part of the
-/// name. Returns `None` for a direct child.
+/// name, and so is one beyond [`PREFIX_BYTES_MAX`]. Returns `None` for a direct child.
 pub fn branch_of(prefix: &[u8], key: &[u8]) -> Option<Vec<u8>> {
-    let rest = key.get(prefix.len() + 1..)?;
+    let rest = key.get(prefix.len() + 1..key.len().min(PREFIX_BYTES_MAX))?;
     let slash = rest.iter().position(|byte| *byte == b'/')?;
     Some(key[..prefix.len() + 1 + slash + 1].to_vec())
 }
@@ -287,5 +288,9 @@ mod tests {
         assert_eq!(branch("/registry/pods/", "/registry/pods/a"), None);
         assert_eq!(branch("", "plain"), None);
         assert_eq!(branch("a", "a"), None, "the prefix itself may be a key");
+        let longest = "a/".repeat(PREFIX_BYTES_MAX / 2);
+        let key = longest.repeat(2);
+        assert_eq!(branch(&longest[2..], &key).as_ref(), Some(&longest));
+        assert_eq!(branch(&longest, &key), None);
     }
 }

@@ -85,6 +85,9 @@ fn broken_syntax_is_reported_with_its_line() {
         ("a: 1\n---\nb: 2\n", b"a: 1\n---\nb: c: 2\n", Some("no longer valid YAML: line 3")),
         ("[1]", b"[\n\"\xff\"]", Some("no longer valid JSON: line 2")),
         ("[1]", b"[\n1\n", Some("no longer valid JSON: line 2")),
+        ("a: &x 1\nb: *x\n", b"a: 1\nb: *x\n", Some("no longer valid YAML: line 2")),
+        ("a: &x [1]\nb: *x\n", b"a: &x [1]\na: *x\n", Some("no longer valid YAML: line 1")),
+        ("a: 1", b"a: &x {b: 1}\nc: {<<: *x, d: [*x, '*']}\n'*': 1\nx: 2 * 3", None),
         ("a: 1", b"a: 2", None),
         ("plain text", b"a: b: c", None),
         ("100", b"{", None),
@@ -121,10 +124,10 @@ fn a_draft_is_announced_and_can_be_discarded() {
 }
 
 #[test]
-fn put_shows_its_value_and_warns_of_lost_quotes() {
+fn put_shows_its_value_and_refuses_to_lose_quotes() {
     let put =
         |line: &str| Session::new(samples::healthy(), 120, 40).press(&format!(":put {line}\n"));
-    put(r#"/nowhere {"a":"b"}"#).shows("CHANGES + {a:b}").shows("its quotes were removed");
+    put(r#"/nowhere {"a":"b"}"#).shows("put it in single quotes").lacks("Plan:");
     put(r#"/nowhere '{"a":"b"}'"#).shows(r#"CHANGES + {"a":"b"}"#).lacks("SYNTAX");
     holding(&"old\n".repeat(99), 80, 24).press(":put /a new\n").shows("CHANGES + new");
     put("/nowhere {a:b}").lacks("SYNTAX");

@@ -237,3 +237,23 @@ fn writes_continue_during_defragmentation() {
         quit(&terminal);
     }
 }
+
+/// The members that do not respond from here may have a quorum, and newer writes.
+#[test]
+fn a_snapshot_without_a_leader_needs_the_members_name() {
+    let mut cluster = Cluster::start(3);
+    let home = tempfile::tempdir().expect("a directory");
+    let terminal = open(&cluster, home.path());
+    terminal.wait_for("3 of 3 alive");
+    cluster.kill(1);
+    cluster.kill(2);
+    terminal.wait_for("no quorum");
+    terminal.type_line(":snapshot saved.db");
+    terminal.wait_for_all(&["BLOCKED", "n1 may lack recent writes"]);
+    terminal.press("Escape");
+    terminal.wait_until("the plan to close", |screen| !screen.contains("Plan:"));
+    terminal.type_line(":snapshot saved.db n1");
+    confirm(&terminal);
+    wait_for_end(&terminal);
+    assert!(home.path().join("saved.db").exists());
+}

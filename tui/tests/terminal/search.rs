@@ -50,7 +50,7 @@ fn p99_during(runtime: &Runtime, client: Client, work: impl FnOnce()) -> Duratio
     runtime.block_on(writer).expect("the writer ends")
 }
 
-fn peak_memory(terminal: &Terminal) -> String {
+pub fn peak_memory(terminal: &Terminal) -> String {
     let status =
         std::fs::read_to_string(format!("/proc/{}/status", terminal.child())).expect("it runs");
     status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a peak").trim().to_owned()

@@ -19,7 +19,7 @@ pub fn etcd(flags: &[&str]) -> Cluster {
     Cluster::start_as(Setup { server, n_members: 1, flags })
 }
 
-fn put_all<K: Into<Vec<u8>>, V: Into<Vec<u8>>>(
+pub fn put_all<K: Into<Vec<u8>>, V: Into<Vec<u8>>>(
     cluster: &Cluster,
     pairs: impl IntoIterator<Item = (K, V)>,
 ) {

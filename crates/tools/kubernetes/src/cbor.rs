@@ -6,12 +6,12 @@ use minicbor::Decoder;
 use minicbor::data::Type;
 use serde_json::{Number, Value};
 
+use crate::limits::DEPTH_MAX;
+
 /// The self-describe tag, which starts every object that the API server stores as CBOR.
 pub const MAGIC: &[u8] = b"\xd9\xd9\xf7";
 
 const BASE64_TAG: u64 = 22;
-/// The same limit as serde_json's.
-const DEPTH_MAX: usize = 128;
 
 pub fn decode(bytes: &[u8]) -> Option<Value> {
     let mut decoder = Decoder::new(bytes);

@@ -4,6 +4,8 @@
 
 use serde_json::{Map, Value};
 
+use crate::limits;
+
 /// The fields that `v1beta1` has once in `spec`, and their names in `v1`, which repeats them in each of `spec.versions`.
 const SHARED: [(&str, &str); 4] = [
     ("validation", "schema"),
@@ -12,21 +14,24 @@ const SHARED: [(&str, &str); 4] = [
     ("selectableFields", "selectableFields"),
 ];
 
-/// Leaves any other object unchanged.
-pub fn upgrade(object: &mut Value) {
+/// Leaves any other object unchanged. `None` if the repeated fields would exceed the [`limits`].
+pub fn upgrade(mut object: Value) -> Option<Value> {
     if object["apiVersion"] != "apiextensions.k8s.io/v1beta1"
         || object["kind"] != "CustomResourceDefinition"
         || !object["spec"]["versions"].is_array()
     {
-        return;
+        return Some(object);
     }
     object["apiVersion"] = "apiextensions.k8s.io/v1".into();
-    let Some(spec) = object["spec"].as_object_mut() else { return };
+    let spec = object["spec"].as_object_mut()?;
     spec.remove("version");
     spec.retain(|name, value| name != "preserveUnknownFields" || *value == true);
     let shared =
         SHARED.into_iter().filter_map(|(old, new)| Some((new.to_owned(), spec.remove(old)?)));
     let shared: Map<String, Value> = shared.collect();
+    if !limits::fit(shared.values(), objects(spec.get_mut("versions")).count()) {
+        return None;
+    }
     for version in objects(spec.get_mut("versions")) {
         version.extend(shared.clone());
         for column in objects(version.get_mut("additionalPrinterColumns")) {
@@ -45,6 +50,7 @@ pub fn upgrade(object: &mut Value) {
             }
         }
     }
+    Some(object)
 }
 
 fn objects(list: Option<&mut Value>) -> impl Iterator<Item = &mut Map<String, Value>> {

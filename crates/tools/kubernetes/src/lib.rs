@@ -10,6 +10,7 @@ mod definition;
 mod encryption;
 pub mod export;
 mod json;
+pub mod limits;
 mod object;
 mod protobuf;
 mod schema;

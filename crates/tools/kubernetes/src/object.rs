@@ -4,7 +4,10 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::protobuf::UNKNOWN_FIELD;
-use crate::{cbor, definition, json, protobuf, yaml};
+use crate::{cbor, definition, json, limits, protobuf, yaml};
+
+/// The path of an unknown field repeats at most this much of its parent's path.
+const PARENT_PATH_MAX: usize = 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Kind {
@@ -35,14 +38,14 @@ pub struct Object {
 }
 
 impl Object {
-    /// `None` if the value is not a Kubernetes object, is damaged, or is encrypted.
+    /// `None` if the value is not a Kubernetes object, is damaged, is encrypted, or exceeds the [`limits`].
     pub fn decode(value: &[u8]) -> Option<Self> {
-        let mut json = match value {
+        let json = match value {
             _ if value.starts_with(protobuf::MAGIC) => protobuf::decode(value)?,
             _ if value.starts_with(cbor::MAGIC) => cbor::decode(value)?,
             _ => json::decode(value)?,
         };
-        definition::upgrade(&mut json);
+        let json = definition::upgrade(json).filter(|json| limits::fit([json], 1))?;
         let has_kind = json["apiVersion"].is_string() && json["kind"].is_string();
         (has_kind && json["metadata"].is_object()).then_some(Self { json })
     }
@@ -129,6 +132,7 @@ impl Object {
 }
 
 fn remove_unknown(value: &mut Value, path: &str, paths: &mut Vec<String>) {
+    let path = &path[..path.floor_char_boundary(PARENT_PATH_MAX)];
     match value {
         Value::Object(object) => object.retain(|name, member| {
             let path = format!("{path}.{}", name.escape_debug());

@@ -1,37 +1,29 @@
 //! A private temporary directory for a downloaded snapshot or the export of a stopped member.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use quorate_files::OwnerOnly;
 use tempfile::TempDir;
+
+use crate::files::private_directory;
 
 /// A temporary directory that is removed on drop. Callers drop it right after opening the file in it, which stays
 /// readable through the open handle. From then on, even a killed dashboard leaves no unencrypted data behind.
-pub struct Scratch {
-    private: PathBuf,
-    _outer: TempDir,
-}
+pub struct Scratch(TempDir);
 
 impl Scratch {
     pub fn new() -> Result<Self, String> {
-        let create = || -> std::io::Result<Self> {
-            let outer = tempfile::Builder::new().prefix("quorate-tui-").tempdir()?;
-            let private = outer.path().join("private");
-            std::fs::DirBuilder::new().owner_only().create(&private)?;
-            Ok(Self { private, _outer: outer })
-        };
-        create().map_err(|error| {
+        private_directory("quorate-tui-", &std::env::temp_dir()).map(Self).map_err(|error| {
             format!("cannot create a temporary directory: {error}. Set TMPDIR to a writable one.")
         })
     }
 
     pub fn path(&self) -> &Path {
-        &self.private
+        self.0.path()
     }
 
     /// The size of all files in it.
     pub fn bytes(&self) -> u64 {
-        bytes_under(&self.private)
+        bytes_under(self.path())
     }
 }
 

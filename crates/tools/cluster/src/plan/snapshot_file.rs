@@ -26,13 +26,23 @@ pub(super) fn save_snapshot(
         Some(lag) => format!("source is {lag} entries behind the leader"),
         None => "the source's replication lag is unknown".into(),
     };
+    // An operator who names the member may want a survivor's state. Anyone else expects the cluster's.
+    let may_be_cut_off = source.is_some_and(|member| member.state != MemberState::Healthy);
+    let freshness = if member.is_none() && may_be_cut_off {
+        let problem = format!(
+            "{label} may lack recent writes. To save its state anyway, add {label} after the file name"
+        );
+        Check::required("source is up to date", is_current, problem)
+    } else {
+        Check::new("source is up to date", lag_text, is_current, Verdict::Warns)
+    };
     let is_new = !file.exists();
     let path = file.display().to_string();
     let exists = "the file already exists and will not be overwritten";
     let no_response = format!("source {label} is not responding");
     let checks = vec![
         Check::required("source is responding", responds, no_response),
-        Check::new("source is up to date", lag_text, is_current, Verdict::Warns),
+        freshness,
         Check::required("file does not exist yet", is_new, exists),
     ];
     let size = source.and_then(|member| member.db_size.last());

@@ -14,3 +14,4 @@ mod versions;
 pub use file::of_file;
 pub use live::of_cluster;
 pub use report::{Breakdown, LargeKey, Node, Options, Part, Size, Usage, VersionedKey};
+pub use tree::PREFIX_BYTES_MAX;

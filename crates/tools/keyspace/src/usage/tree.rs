@@ -8,6 +8,10 @@ use std::collections::HashMap;
 
 use super::{Node, Options, Size};
 
+/// A slash after this many bytes of a key does not end a level. Otherwise, the prefixes of one key could take the square
+/// of its size.
+pub const PREFIX_BYTES_MAX: usize = 1024;
+
 pub(super) struct Tree {
     root: Box<[u8]>,
     depth: usize,
@@ -73,7 +77,7 @@ impl Tree {
 
     /// The lengths of the prefixes of `key` below the root. A leading slash does not end a level.
     fn level_ends<'a>(&self, key: &'a [u8]) -> impl Iterator<Item = usize> + use<'a> {
-        let below_root = key.iter().enumerate().skip(self.root.len().max(1));
+        let below_root = key.iter().take(PREFIX_BYTES_MAX).enumerate().skip(self.root.len().max(1));
         below_root.filter(|(_, byte)| **byte == b'/').map(|(at, _)| at + 1)
     }
 
