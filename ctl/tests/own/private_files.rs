@@ -37,6 +37,6 @@ fn backups_snapshots_and_bundles_are_private() {
            "$QUORATE" ctl snapshot restore saved.db --data-dir restored
            "$QUORATE" ctl defrag --data-dir restored"#
     ));
-    assert_eq!(run("find . -name '*.snap' | wc -l").trim(), "2");
+    assert_eq!(run("find new with-v3 -name '*.snap' | wc -l").trim(), "2");
     assert_eq!(run("find . -mindepth 1 -perm /077").trim(), "");
 }

@@ -247,7 +247,7 @@ fn a_snapshot_without_a_leader_needs_the_members_name() {
     terminal.wait_for("3 of 3 alive");
     cluster.kill(1);
     cluster.kill(2);
-    terminal.wait_for("no quorum");
+    terminal.wait_for_all(&["no quorum", "no leader"]);
     terminal.type_line(":snapshot saved.db");
     terminal.wait_for_all(&["BLOCKED", "n1 may lack recent writes"]);
     terminal.press("Escape");

@@ -16,7 +16,7 @@ const MEMORY_MAX_KB: u64 = 400_000;
 fn open(cluster: &Cluster) -> (Terminal, tempfile::TempDir) {
     let home = tempfile::tempdir().expect("a directory");
     let terminal = Terminal::open(120, 44);
-    terminal.type_line("ulimit -v 3000000; unset VISUAL; export EDITOR='sed -i 1s/0/1/'");
+    terminal.type_line("ulimit -v 3000000; unset VISUAL; export EDITOR='sed -i 1,2s/0/1/'");
     start_in(&terminal, home.path(), &format!("--write --endpoints {}", cluster.endpoint(0)));
     terminal.wait_for_all(&["WRITE", "1 of 1 alive"]);
     (terminal, home)
@@ -60,14 +60,14 @@ fn deep_json_is_plain_text() {
 #[test]
 #[ignore = "long"]
 fn deep_yaml_is_plain_text() {
-    let plan = view_and_change(&format!("a0: {}", r#"[a,"]","#.repeat(200_000)), "a0: [a,");
+    let plan = view_and_change(&format!("a0: {}", r#"[a,"]","#.repeat(200_000)), r#"[a,"]",[a,"#);
     assert!(!plan.contains("SYNTAX"), "{plan}");
 }
 
 #[test]
 fn yaml_aliases_are_not_expanded() {
     let value = format!("a0: &a [{}]\nb: [{}]\n", "x,".repeat(30_000), "*a,".repeat(30_000));
-    let plan = view_and_change(&value, "a0: &a [x,");
+    let plan = view_and_change(&value, "[x,x,x,");
     assert!(plan.contains("no longer valid YAML"), "{plan}");
 }
 

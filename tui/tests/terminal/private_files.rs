@@ -54,7 +54,7 @@ fn every_file_is_private() {
     act(":edit /app/a", confirm);
     act(":snapshot snapshot.db", confirm);
     act(":rename /app/ /new/ --prefix", type_the_name);
-    act(":del /other/ --prefix", type_the_name);
+    act(":del /other/ --prefix", confirm);
     terminal.press("1");
     quit(&terminal);
 

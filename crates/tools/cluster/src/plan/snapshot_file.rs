@@ -20,7 +20,9 @@ pub(super) fn save_snapshot(
     let target = source.map_or_else(Target::nobody, |member| Target::of(cluster, member));
     let responds = source.is_some_and(|member| member.state.is_reached());
     let label = target.label();
-    let lag = source.and_then(|member| member.lag.known().copied());
+    // Without a leader, the lag is relative to the members that respond.
+    let has_leader = cluster.leader.known().is_some_and(Option::is_some);
+    let lag = source.and_then(|member| member.lag.known().copied()).filter(|_| has_leader);
     let is_current = lag.is_some_and(|lag| lag < 1_000);
     let lag_text = match lag {
         Some(lag) => format!("source is {lag} entries behind the leader"),
