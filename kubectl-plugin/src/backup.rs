@@ -63,10 +63,15 @@ pub async fn most_recent(session: &Session, arguments: &Arguments) -> Result<Str
     let best = voters
         .max_by_key(|member| (member["Status"]["header"]["revision"].as_i64(), has_leader(member)))
         .ok_or_else(|| Error::new("no voting member responds"))?;
+    let endpoint = text(&best["Endpoint"]);
+    // The members that do not respond may have a quorum, and newer writes.
     if !has_leader(best) {
-        eprintln!("warning: the member has no leader, so its snapshot may lack recent writes");
+        let what = "the most recent member has no leader, so its snapshot may lack recent writes";
+        return Err(
+            Error::new(what).hint(format!("to save that state anyway, add --endpoints {endpoint}"))
+        );
     }
-    Ok(text(&best["Endpoint"]).to_owned())
+    Ok(endpoint.to_owned())
 }
 
 /// Runs the tool and parses its JSON output. A non-empty list is accepted even after a failure,

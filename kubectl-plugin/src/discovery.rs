@@ -105,7 +105,7 @@ pub fn clusters(list: &Value) -> Vec<Cluster> {
     }
     let cluster = |((namespace, (kind, name)), pods): (_, Vec<Pod>)| {
         let agents = items(&list["items"]).filter_map(|json| Pod::backup_agent(json, &pods[0]));
-        // A standby reports the active agent's problems too. The same pod is chosen each time, because it has the undo files.
+        // A standby reports the active agent's problems too.
         let backup_agent = agents.min_by_key(|pod| {
             (!pod.is_reachable(), !pod.is_running(), !pod.is_ready(), pod.name.clone())
         });

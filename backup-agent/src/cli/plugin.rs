@@ -2,6 +2,7 @@
 //!
 //! The plugin starts two processes. One runs the operator's command, and has the terminal. The other is a session, which holds
 //! copies of the operator's files, and carries the command's requests to the plugin. A request and its response are one line each.
+//! The requests restart kube-controller-manager, and write an undo file on the operator's computer.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,16 +11,24 @@ use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, sync_channel};
+use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use clap::Subcommand;
 use quorate_advice::{CHART_VARIABLE, WORKLOAD_VARIABLE};
 use quorate_backup::error::{BackupError, Result};
+use quorate_keyspace::restore::Mirror;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use super::service::continue_as;
 
 const SESSION_VARIABLE: &str = "QUORATE_KUBECTL_SESSION";
 const POD_VARIABLE: &str = "QUORATE_KUBECTL_POD";
 const SOCKET: &str = "requests";
+/// A dead connection of `kubectl exec` may never be closed.
+const RESPONSE_WAIT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Subcommand)]
 pub enum PluginCommand {
@@ -57,13 +66,7 @@ impl PluginCommand {
                 let mut variables =
                     vec![(SESSION_VARIABLE, directory), (WORKLOAD_VARIABLE, workload)];
                 variables.extend(chart.then(|| (CHART_VARIABLE, "1".to_owned())));
-                if let Some(pod) = pod {
-                    // An undo file needs a writable directory.
-                    let temporary = std::env::temp_dir();
-                    std::env::set_current_dir(&temporary)
-                        .map_err(BackupError::io("use", &temporary))?;
-                    variables.push((POD_VARIABLE, pod));
-                }
+                variables.extend(pod.map(|pod| (POD_VARIABLE, pod)));
                 let variables = variables.into_iter().map(|(name, value)| (name.to_owned(), value));
                 Err(continue_as(&arguments, &Vec::from_iter(variables)))
             }
@@ -112,12 +115,8 @@ fn read_line(stream: &UnixStream) -> io::Result<String> {
     BufReader::new(stream).read_line(&mut line).map(|_| line)
 }
 
-/// The pod in which `kubectl quorate` runs this command.
-pub fn pod() -> Option<String> {
-    std::env::var(POD_VARIABLE).ok()
-}
-
-/// The way to the plugin, which has the operator's access to the Kubernetes API.
+/// The way to the plugin, which has the operator's files and access to the Kubernetes API.
+#[derive(Clone, Debug)]
 pub struct Plugin(PathBuf);
 
 impl Plugin {
@@ -126,16 +125,57 @@ impl Plugin {
         std::env::var_os(SESSION_VARIABLE).map(|directory| Self(Path::new(&directory).join(SOCKET)))
     }
 
+    /// Whether this command runs in a pod, and not on the operator's computer.
+    pub fn is_remote(&self) -> bool {
+        std::env::var_os(POD_VARIABLE).is_some()
+    }
+
     /// Gives kube-controller-manager's leader lease to `successor`, if `holder` has it. The error is the plugin's message.
     pub async fn replace_leader(&self, holder: &str, successor: &str) -> Result<(), String> {
-        let socket = self.0.clone();
-        let request = serde_json::json!({"holder": holder, "successor": successor});
-        let exchange = tokio::task::spawn_blocking(move || {
-            let mut stream = UnixStream::connect(socket)?;
-            writeln!(stream, "{request}")?;
+        self.request(json!({"holder": holder, "successor": successor})).await
+    }
+
+    /// Creates the file that the operator has named with `--undo-file`, or else `name` in their working directory.
+    pub async fn create_undo_file(self, name: PathBuf) -> Result<UndoCopy, String> {
+        let path = self.request(json!({"create_undo_file": name})).await?;
+        Ok(UndoCopy { plugin: self, path })
+    }
+
+    async fn request<T: DeserializeOwned + Send + 'static>(
+        &self,
+        request: Value,
+    ) -> Result<T, String> {
+        let plugin = self.clone();
+        let exchange = tokio::task::spawn_blocking(move || plugin.exchange(&request));
+        exchange.await.map_err(|error| error.to_string())?
+    }
+
+    fn exchange<T: DeserializeOwned>(&self, request: &Value) -> Result<T, String> {
+        let send = || {
+            let mut stream = UnixStream::connect(&self.0)?;
+            stream.set_read_timeout(Some(RESPONSE_WAIT))?;
+            stream.set_write_timeout(Some(RESPONSE_WAIT))?;
+            stream.write_all(format!("{request}\n").as_bytes())?;
             io::Result::Ok(serde_json::from_str(&read_line(&stream)?)?)
-        });
-        let response = exchange.await.unwrap_or_else(|error| Err(error.into()));
-        response.map_err(|error| format!("the connection to kubectl was lost: {error}"))?
+        };
+        send().map_err(|error| format!("the connection to kubectl was lost: {error}"))?
+    }
+}
+
+/// An undo file on the operator's computer.
+#[derive(Debug)]
+pub struct UndoCopy {
+    plugin: Plugin,
+    path: PathBuf,
+}
+
+impl Mirror for UndoCopy {
+    fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let request = json!({"append_to_undo_file": STANDARD.encode(bytes)});
+        self.plugin.exchange(&request).map_err(io::Error::other)
     }
 }

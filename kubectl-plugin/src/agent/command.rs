@@ -1,10 +1,12 @@
 //! Recognises `history`, `restore-keys` and the commands under `backup`, and runs them.
 
+use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
 use quorate_advice::text::printable;
 use quorate_advice::{Call, POD_COMMANDS, Place, Tool};
+use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 use super::session::Agent;
 use crate::arguments::Arguments;
@@ -79,6 +81,11 @@ impl<'a> AgentCommand<'a> {
         if may_mean_file && (self.name == "now" || Path::new(self.name).is_file()) {
             eprintln!("{}", self.file_hint());
         }
+        if self.name == "export" {
+            protect_output().map_err(|error| {
+                Error::new(format!("cannot restrict access to stdout: {error}"))
+            })?;
+        }
         if self.name == "setup" {
             return signals
                 .interruptible(Box::pin(setup::run(self.arguments, &cluster, &words)))
@@ -108,7 +115,7 @@ impl<'a> AgentCommand<'a> {
         Agent::here(self.arguments, cluster, &tunnels).run(words).await
     }
 
-    /// An undo file is on the computer or in the pod that has made it.
+    /// An undo file that is not on this computer may be in the pod, where an older image keeps it.
     fn reads_local_file(&self) -> bool {
         let is_here =
             |flag| self.arguments.value(flag).is_some_and(|file| Path::new(file).is_file());
@@ -145,6 +152,14 @@ impl<'a> AgentCommand<'a> {
     fn file_hint(&self) -> String {
         format!("To save a snapshot as a local file named {0}, use `backup ./{0}`.", self.name)
     }
+}
+
+/// A shell creates the file of `export > FILE` readable by everyone, and the agent in its pod sees only a pipe.
+fn protect_output() -> io::Result<()> {
+    if FileType::from_raw_mode(fstat(io::stdout())?.st_mode) == FileType::RegularFile {
+        fchmod(io::stdout(), Mode::RUSR | Mode::WUSR)?;
+    }
+    Ok(())
 }
 
 /// An agent that cannot open its store exits, so its log has the cause.

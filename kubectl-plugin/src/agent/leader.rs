@@ -2,16 +2,14 @@
 
 use serde_json::{Value, json};
 
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::kubectl::Kubectl;
 
 /// `request` names the holder that the agent has read from etcd, and its successor.
 ///
 /// The patch fails if the API shows another holder. The etcd cluster may be the store of another Kubernetes cluster than
 /// the one that it runs in.
-pub async fn replace(kubectl: &Kubectl, request: &str) -> Result<()> {
-    let request: Value =
-        serde_json::from_str(request).map_err(|error| Error::new(error.to_string()))?;
+pub async fn replace(kubectl: &Kubectl, request: &Value) -> Result<()> {
     let path = "/spec/holderIdentity";
     let patch = json!([
         {"op": "test", "path": path, "value": request["holder"]},

@@ -3,6 +3,7 @@
 mod command;
 mod leader;
 mod session;
+mod undo_file;
 
 pub use command::{AgentCommand, no_agent};
 pub use session::idle_command;

@@ -10,6 +10,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 use super::leader;
+use super::undo_file::UndoFile;
 use crate::arguments::Arguments;
 use crate::discovery::Cluster;
 use crate::error::{Error, Result};
@@ -97,9 +98,10 @@ impl<'a> Agent<'a> {
         }
         wrapped.push("--".to_owned());
         wrapped.extend(words);
+        let undo_file = UndoFile::new(self.arguments.value("--undo-file"));
         let outcome = tokio::select! {
             outcome = self.run_command(&wrapped) => outcome,
-            never = channel.serve(&self.kubectl) => never,
+            never = channel.serve(&self.kubectl, undo_file) => never,
         };
         channel.close().await;
         outcome
@@ -166,9 +168,10 @@ impl<'a> Agent<'a> {
 
 impl Channel {
     /// Never returns. If the session is lost, the command reports that when it needs it.
-    async fn serve<T>(&mut self, kubectl: &Kubectl) -> T {
+    async fn serve<T>(&mut self, kubectl: &Kubectl, mut undo_file: UndoFile) -> T {
         while let Ok(Some(request)) = self.requests.next_line().await {
-            let response = leader::replace(kubectl, &request).await.map_err(|error| error.text);
+            let response =
+                respond(&request, kubectl, &mut undo_file).await.map_err(|error| error.text);
             _ = self.responses.write_all(format!("{}\n", json!(response)).as_bytes()).await;
         }
         std::future::pending().await
@@ -178,6 +181,18 @@ impl Channel {
         drop(self.responses);
         _ = tokio::time::timeout(std::time::Duration::from_secs(3), self.process.wait()).await;
         _ = self.process.start_kill();
+    }
+}
+
+async fn respond(request: &str, kubectl: &Kubectl, undo_file: &mut UndoFile) -> Result<Value> {
+    let request: Value =
+        serde_json::from_str(request).map_err(|error| Error::new(error.to_string()))?;
+    if let Some(name) = request["create_undo_file"].as_str() {
+        undo_file.create(name).map(Value::from)
+    } else if let Some(bytes) = request["append_to_undo_file"].as_str() {
+        undo_file.append(bytes).map(Value::from)
+    } else {
+        leader::replace(kubectl, &request).await.map(Value::from)
     }
 }
 

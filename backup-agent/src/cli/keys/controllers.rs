@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::progress::Progress;
 use quorate_client::Client;
-use quorate_keyspace::restore::{Finding, INTERIM_LEADER, Journal, Review, Safeguards};
+use quorate_keyspace::restore::{Finding, INTERIM_LEADER, Journal, Leader, Review, Safeguards};
 
 use crate::cli::plugin::Plugin;
 
@@ -17,7 +17,7 @@ pub const PLAN: &str = "kube-controller-manager is restarted first, because it w
 
 pub struct Restart {
     plugin: Plugin,
-    holder: String,
+    leader: Leader,
     /// Says how to do it by hand.
     blocker: Finding,
 }
@@ -26,27 +26,22 @@ impl Restart {
     /// Takes over the review's demand for a restart, if this command can meet it.
     pub fn take_from(review: &mut Review) -> Option<Self> {
         let plugin = Plugin::find()?;
-        let (holder, blocker) = review.take_restart()?;
-        Some(Self { plugin, holder, blocker })
+        let (leader, blocker) = review.take_restart()?;
+        Some(Self { plugin, leader, blocker })
     }
 
-    /// Returns once the cluster itself shows a new leader, and nothing else blocks the restore.
+    /// Returns once the leader lease has a new holder, and nothing else blocks the restore.
     pub async fn run(
         self,
         journal: &Journal,
         client: &Client,
         safeguards: &Safeguards,
     ) -> Result<()> {
-        let requested = self.plugin.replace_leader(&self.holder, INTERIM_LEADER).await;
+        let requested = self.plugin.replace_leader(&self.leader.holder, INTERIM_LEADER).await;
         let progress = Progress::work("waiting for a new leader of kube-controller-manager");
         let deadline = Instant::now() + LEADER_WAIT;
-        loop {
-            let mut review = Box::pin(journal.review(client, safeguards)).await?;
-            let Some((_, blocker)) = review.take_restart() else {
-                // If the request has failed, the leader has changed by itself.
-                let Some(other) = review.blockers.pop() else { break };
-                return Err(BackupError::refused(other.what, other.hint));
-            };
+        // The request also fails if the leader has changed by itself.
+        while !self.leader.has_successor(client, &safeguards.encryption).await? {
             if let Err(cause) = &requested {
                 let what = format!(
                     "cannot restart kube-controller-manager, so no key was written: {cause}"
@@ -54,12 +49,20 @@ impl Restart {
                 return Err(BackupError::refused(what, self.blocker.hint));
             }
             if Instant::now() >= deadline {
-                return Err(BackupError::refused(blocker.what, blocker.hint));
+                return Err(BackupError::refused(
+                    "kube-controller-manager has no new leader, so no key was written",
+                    "Try again once it runs. If you have stopped it on every host, add --controllers-restarted.",
+                ));
             }
             tokio::time::sleep(POLL_PAUSE).await;
         }
         drop(progress);
         eprintln!("  ✓ kube-controller-manager has a new leader");
-        Ok(())
+        let restarted = Safeguards { controllers_restarted: true, ..safeguards.clone() };
+        let review = Box::pin(journal.review(client, &restarted)).await?;
+        match review.blockers.into_iter().next() {
+            Some(blocker) => Err(BackupError::refused(blocker.what, blocker.hint)),
+            None => Ok(()),
+        }
     }
 }

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::argument::KeyArgument;
 use super::display::{self, JsonList, entry_json, with_key};
-use super::source::{Point, Reach, Source, SourceFlags};
+use super::source::{Point, Source, SourceFlags};
 use super::value::{Content, Shown, ValueFlags};
 use crate::cli::flags::Output;
 use crate::cli::selection::parse_time;
@@ -114,14 +114,12 @@ impl Side {
 impl DiffCommand {
     pub async fn run(self, output: Output, place: &Place) -> Result<()> {
         let (selection, flags) = (self.keys.selection()?, &self.source);
-        let from = flags.open(&flags.point, &selection, Reach::default(), place).await?;
+        let from = flags.open(&flags.point, &selection, place).await?;
         let old = from.entries(&selection).await?;
-        let to = flags
-            .open(&self.to.point(&flags.point, &from), &selection, Reach::default(), place)
-            .await?;
+        let to = flags.open(&self.to.point(&flags.point, &from), &selection, place).await?;
         let new = to.entries(&selection).await?;
         if let Some((first, second)) = from.cluster_id.zip(to.cluster_id).filter(|(a, b)| a != b) {
-            tracing::warn!("the states belong to different clusters: {first:x} and {second:x}");
+            eprintln!("The states belong to different clusters: {first:x} and {second:x}.");
         }
         let values = self.values.then_some(self.value_flags);
         let head = json!({"from": from.facts, "to": to.facts});

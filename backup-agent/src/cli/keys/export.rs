@@ -1,6 +1,8 @@
 //! `export`: the objects of a Kubernetes namespace, as manifests for `kubectl apply`.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
 
 use clap::Args;
 use quorate_advice::Place;
@@ -9,10 +11,11 @@ use quorate_cluster::text::printable;
 use quorate_keyspace::{Namespace, Selection};
 use quorate_kubernetes::Object;
 use quorate_kubernetes::export::{Export, Manifest};
+use rustix::fs::{FileType, Mode, fchmod, fstat};
 use serde_json::json;
 
 use super::namespace::{NamespaceFlags, partly_deleted};
-use super::source::{Reach, Source, SourceFlags};
+use super::source::{Source, SourceFlags};
 use crate::cli::flags::Output;
 use crate::cli::print;
 
@@ -41,8 +44,7 @@ impl ExportCommand {
     pub async fn run(self, output: Output, place: &Place) -> Result<()> {
         let Some(namespace) = self.namespace.namespace() else { return Ok(()) };
         let selection = Selection::namespace(namespace.clone());
-        let source =
-            self.source.open(&self.source.point, &selection, Reach::default(), place).await?;
+        let source = self.source.open(&self.source.point, &selection, place).await?;
         let (objects, mut problems) = self.read(&source, &namespace).await?;
         let export = Export::new(objects);
         let secrets =
@@ -60,6 +62,7 @@ impl ExportCommand {
             problems.push(format!("{name} has fields that this version does not know: {fields}"));
         }
         self.require_complete(&problems)?;
+        protect_output().map_err(BackupError::io("restrict access to", Path::new("stdout")))?;
         match output {
             Output::Json => {
                 let items = Vec::from_iter(manifests.iter().map(|manifest| manifest.object.json()));
@@ -139,6 +142,14 @@ impl ExportCommand {
             "Fix the causes above, or add --allow-incomplete to export the rest. `restore-keys --namespace` writes the stored bytes without decoding them.",
         ))
     }
+}
+
+/// A shell creates the file of `export > FILE` readable by everyone.
+fn protect_output() -> io::Result<()> {
+    if FileType::from_raw_mode(fstat(io::stdout())?.st_mode) == FileType::RegularFile {
+        fchmod(io::stdout(), Mode::RUSR | Mode::WUSR)?;
+    }
+    Ok(())
 }
 
 fn name(object: &Object) -> String {

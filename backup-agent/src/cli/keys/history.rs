@@ -8,16 +8,16 @@ use std::ops::RangeInclusive;
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 use quorate_advice::{Call, Place};
-use quorate_backup::error::Result;
+use quorate_backup::error::{BackupError, Result};
 use quorate_cluster::text::printable;
-use quorate_keyspace::history::{self, Event, History, Options};
+use quorate_keyspace::history::{Event, Newest};
 use quorate_keyspace::{ChangeKind, Namespace, Selection};
 use serde_json::{Value, json};
 
 use super::argument::KeyArgument;
-use super::display::{self, with_key};
+use super::display::with_key;
 use super::namespace::deletion_ranges;
-use super::source::{Reach, Source, SourceFlags};
+use super::source::{Query, Source, SourceFlags};
 use super::undo::{Undo, absolute};
 use crate::cli::flags::Output;
 use crate::cli::print;
@@ -58,9 +58,6 @@ struct Listing {
     starts_after: i64,
     /// The first and last revision of each gap between two windows, newest first.
     gaps: Vec<(i64, i64)>,
-    /// The newest listed revision that is dated too late. A change is dated when the agent receives it, which is late
-    /// for a change made before the agent connected.
-    last_misdated: Option<i64>,
     /// With `--namespace`: the advice on how to bring the namespace back.
     namespace_note: Option<String>,
 }
@@ -74,47 +71,20 @@ impl Listing {
         self.starts_after = starts_after;
     }
 
-    /// Prepends the newest events of `older` that still fit within `limit`, and returns them.
-    fn prepend_events<'a>(
-        &mut self,
-        older: &'a History,
-        limit: usize,
-        undo: impl Fn(&Event) -> String,
-    ) -> &'a [Event] {
-        let n_excess = (older.events.len() + self.events.len()).saturating_sub(limit);
-        self.omitted += older.omitted + n_excess as u64;
-        let kept = older.events.get(n_excess..).unwrap_or_default();
-        self.events.splice(..0, kept.iter().map(|event| (event.clone(), undo(event))));
-        kept
+    /// Prepends the newest events of `older` that still fit within `limit`.
+    fn prepend_events(&mut self, older: &Newest, limit: usize, undo: impl Fn(&Event) -> String) {
+        let n_excess = (older.events().len() + self.events.len()).saturating_sub(limit);
+        self.omitted += older.omitted() + n_excess as u64;
+        let kept = older.events().skip(n_excess);
+        self.events.splice(..0, kept.map(|event| (event.clone(), undo(event))));
     }
 }
 
 impl HistoryCommand {
     pub async fn run(self, output: Output, place: &Place) -> Result<()> {
-        let (selection, point) = (self.keys.selection()?, &self.source_flags.point);
-        let default_since = || point.time.unwrap_or_else(Timestamp::now) - DEFAULT_REACH;
-        let since = match point.from_backup {
-            // Keep the backup that the operator named as the base, instead of extending back to an older one.
-            Some(_) => Timestamp::MAX,
-            None => self.since.unwrap_or_else(default_since),
-        };
-        let reach = Reach { since: Some(since), until: None };
-        let source = self.source_flags.open(point, &selection, reach, place).await?;
-        let mut listing = Listing::default();
-        self.prepend_window(&source, &selection, &mut listing, place).await?;
-        let mut earlier = source.earlier.clone();
-        while let Some(point) = earlier {
-            let older = match self.source_flags.open(&point, &selection, reach, place).await {
-                Ok(older) => older,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot read earlier changes");
-                    break;
-                }
-            };
-            self.prepend_window(&older, &selection, &mut listing, place).await?;
-            earlier = older.earlier;
-        }
-        let (namespace, notes) = (self.keys.namespace.namespace(), notes(&listing, &source));
+        let namespace = self.keys.namespace.namespace();
+        let (listing, source) = Box::pin(self.read(namespace.as_ref(), place)).await?;
+        let notes = notes(&listing, &source);
         if output == Output::Json {
             let events = listing.events.iter().map(|(event, undo)| event_json(event, undo.clone()));
             print::json(&json!({
@@ -141,28 +111,55 @@ impl HistoryCommand {
         Ok(())
     }
 
+    /// Also returns the newest window.
+    async fn read(
+        &self,
+        namespace: Option<&Namespace>,
+        place: &Place,
+    ) -> Result<(Listing, Source)> {
+        let point = &self.source_flags.point;
+        let default_since = || point.time.unwrap_or_else(Timestamp::now) - DEFAULT_REACH;
+        let query = Query {
+            selection: &self.keys.selection()?,
+            namespace,
+            reach: match point.from_backup {
+                // Keep the backup that the operator named as the base, instead of extending back to an older one.
+                Some(_) => Timestamp::MAX,
+                None => self.since.unwrap_or_else(default_since),
+            },
+            since: self.since,
+            limit: self.limit,
+            groups_revisions: !self.by_revision,
+        };
+        let mut newest = self.source_flags.open_history(point, query, place).await?;
+        let mut listing = Listing::default();
+        self.prepend_window(&newest, &mut listing, place).await?;
+        let mut earlier = newest.earlier.clone().zip(newest.base);
+        while let Some((point, (_, read_since))) = earlier {
+            let older = match self.source_flags.open_history(&point, query, place).await {
+                Ok(older) => older,
+                // The list could not show more, and its notes say where it starts.
+                Err(_) if listing.events.len() >= self.limit => break,
+                Err(error) => return Err(unread_before(read_since, error)),
+            };
+            self.prepend_window(&older, &mut listing, place).await?;
+            earlier = older.earlier.zip(older.base);
+        }
+        match newest.shortfall.take() {
+            Some(error) if listing.events.is_empty() => Err(error),
+            _ => Ok((listing, newest)),
+        }
+    }
+
     /// Adds the changes in `source`, which precede those that are already listed.
     async fn prepend_window(
         &self,
         source: &Source,
-        selection: &Selection,
         listing: &mut Listing,
         place: &Place,
     ) -> Result<()> {
-        // Leave revisions that two windows share to the earlier window, whose deltas also have their times.
-        let overlap_end = source.earlier.as_ref().and_then(|point| point.revision).unwrap_or(0);
-        let after = self.since.map_or(0, |since| source.last_revision_before(since));
-        let options = Options {
-            after: after.max(overlap_end),
-            limit: self.limit,
-            only_deletions: self.deletions,
-            groups_revisions: !self.by_revision,
-            times: source.times.clone(),
-        };
-        let progress = display::progress("reading changes");
-        let history = history::read(&source.view, selection, options, &progress).await?;
-        drop(progress);
-        listing.extend_range(history.complete_after.max(overlap_end), source.view.revision());
+        let history = &source.history;
+        listing.extend_range(history.complete_after, source.view.revision());
 
         let mut namespace_deletions = Vec::new();
         if let Some(namespace) = &self.keys.namespace.namespace() {
@@ -177,10 +174,8 @@ impl HistoryCommand {
         }
 
         let undo = |event: &Event| self.undo_command(event, &namespace_deletions, source, place);
-        let added = listing.prepend_events(&history, self.limit, undo);
-        let revisions = added.iter().map(|event| event.first_revision);
-        let last_misdated = revisions.filter(|at| source.late_revisions.contains(at)).max();
-        listing.last_misdated = listing.last_misdated.max(last_misdated);
+        let events = if self.deletions { &history.deletions } else { &history.all };
+        listing.prepend_events(events, self.limit, undo);
         Ok(())
     }
 
@@ -250,8 +245,13 @@ impl HistoryCommand {
     }
 }
 
+fn unread_before(time: Timestamp, error: BackupError) -> BackupError {
+    let hint = error.hint().unwrap_or_default();
+    error.with_hint(hint.then(format!("\nTo list only the later changes, add --since {time}")))
+}
+
 fn time(event: &Event) -> Option<Timestamp> {
-    Timestamp::from_millisecond(event.time_ms?).ok()
+    Timestamp::from_millisecond(event.seen?.at_ms).ok()
 }
 
 fn event_line(event: &Event, namespace: Option<&Namespace>) -> String {
@@ -306,7 +306,7 @@ fn notes(listing: &Listing, source: &Source) -> Vec<String> {
         let gaps = Vec::from_iter(gaps).join(", ");
         notes.push(format!("Revisions {gaps} are not shown, because they were not recorded."));
     }
-    if listing.events.iter().any(|(event, _)| event.time_ms.is_none()) {
+    if listing.events.iter().any(|(event, _)| event.seen.is_none()) {
         notes.push("etcd stores no times. They are known only for changes that the agent recorded in deltas.".into());
     }
     if let Some(previous) = &source.previous_timeline {
@@ -314,7 +314,9 @@ fn notes(listing: &Listing, source: &Source) -> Vec<String> {
             "Earlier changes are in another timeline: add --cluster-id {previous}. Changes between the two timelines were not recorded. `diff` with that flag shows what has been deleted since that timeline's last revision."
         ));
     }
-    if let Some(last) = listing.last_misdated {
+    let late =
+        listing.events.iter().filter(|(event, _)| event.seen.is_some_and(|seen| seen.is_late));
+    if let Some(last) = late.map(|(event, _)| event.first_revision).max() {
         notes.push(format!(
             "Some changes up to revision {last} happened before the agent connected, and are dated too late."
         ));

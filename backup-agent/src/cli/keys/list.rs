@@ -15,7 +15,7 @@ use serde_json::json;
 use super::argument::{KeyArgument, exact_key, key_bytes};
 use super::display::{self, JsonList, count_keys, entry_json, with_key};
 use super::namespace::{NamespaceFlags, is_named};
-use super::source::{Reach, Source, SourceFlags};
+use super::source::{Source, SourceFlags};
 use super::value::{Content, Shown, ValueFlags};
 use crate::cli::flags::Output;
 use crate::cli::print;
@@ -31,8 +31,7 @@ pub struct KeysCommand {
 impl KeysCommand {
     pub async fn run(self, output: Output, place: &Place) -> Result<()> {
         let selection = self.keys.selection()?;
-        let source =
-            self.source.open(&self.source.point, &selection, Reach::default(), place).await?;
+        let source = self.source.open(&self.source.point, &selection, place).await?;
         let entries = source.entries(&selection).await?;
         if output == Output::Json {
             let mut list = JsonList::begin(&json!({"source": source.facts}), "keys");
@@ -84,16 +83,14 @@ impl GetCommand {
             Content::Undecrypted(error) if self.source.encryption_config.is_some() => {
                 return Err(BackupError::refused(
                     format!("{} is {error}", printable(&entry.key)),
-                    "`restore-keys` can restore it without decrypting it. An old backup needs the keys of its time.",
+                    "Pass the encryption configuration that the API server had at that time.",
                 ));
             }
             Content::Object(object) => {
                 object.set_resource_version(entry.mod_revision);
                 let fields = object.unknown_fields().join(", ");
                 if !fields.is_empty() {
-                    tracing::warn!(
-                        "the object has fields that this version does not know: {fields}"
-                    );
+                    eprintln!("The object has fields that this version does not know: {fields}.");
                 }
             }
             _ => {}
@@ -127,8 +124,7 @@ impl GetCommand {
             Some(namespace) => Selection::namespace(namespace.clone()),
             None => exact_key(key.clone())?,
         };
-        let source =
-            self.source.open(&self.source.point, &selection, Reach::default(), place).await?;
+        let source = self.source.open(&self.source.point, &selection, place).await?;
         let mut found = source.entries(&selection).await?;
         found.retain(|entry| {
             namespace.as_ref().is_none_or(|namespace| is_named(namespace, &entry.key, &key))

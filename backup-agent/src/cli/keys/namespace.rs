@@ -9,7 +9,7 @@ use clap::Args;
 use quorate_backup::error::{BackupError, Result};
 use quorate_keyspace::restore::Finding;
 use quorate_keyspace::{Change, Namespace, Selection, View};
-use quorate_kubernetes::{EncryptionConfig, Object};
+use quorate_kubernetes::{EncryptionConfig, Object, Resource};
 
 use super::display;
 
@@ -54,14 +54,8 @@ pub fn is_named(namespace: &Namespace, key: &[u8], argument: &[u8]) -> bool {
         return false;
     };
     let [directory, wanted] = [directory, wanted].map(String::from_utf8_lossy);
-    // A few resources are stored under a key directory that differs from their plural name.
-    let (group, plural) = match directory.trim_end_matches('/') {
-        "services/specs" => ("", "services"),
-        "services/endpoints" => ("", "endpoints"),
-        "ingress" => ("", "ingresses"),
-        "controllers" => ("", "replicationcontrollers"),
-        directory => directory.split_once('/').unwrap_or(("", directory)),
-    };
+    let Resource { group, plural } = Resource::stored_in(&directory);
+    let group = group.unwrap_or_default();
     let wanted = wanted.to_lowercase();
     let (resource, wanted_group) = wanted.split_once('.').unwrap_or((&wanted, group));
     let is_resource = matches!(plural.strip_prefix(resource), Some("" | "s" | "es"))

@@ -11,13 +11,13 @@ use quorate_advice::Place;
 use quorate_advice::text::{ago, printable};
 use quorate_backup::catalogue::BackupSelector;
 use quorate_backup::error::{BackupError, Result};
-use quorate_keyspace::history::{self, Event, Options};
+use quorate_keyspace::history::Event;
 use quorate_keyspace::{ChangeKind, Namespace, Selection};
 
-use super::display::{self, count_keys};
+use super::display::count_keys;
 use super::history::{DEFAULT_REACH, describe};
 use super::namespace::deletion_ranges;
-use super::source::{Point, Reach, Source, SourceFlags};
+use super::source::{Point, Query, Source, SourceFlags};
 use super::undo::{Keys, Undo};
 use crate::cli::menu::Menu;
 use crate::cli::print;
@@ -49,38 +49,47 @@ struct Recorded {
     /// Unix milliseconds, by revision.
     times: BTreeMap<i64, i64>,
     has_backups: bool,
+    /// Why the newest recorded changes are missing.
+    shortfall: Option<BackupError>,
 }
 
 impl Search<'_> {
     pub async fn choose(&self) -> Result<Undo> {
         let point = Point { live: true, ..Point::default() };
-        let live = self.flags.open(&point, self.selection, Reach::default(), self.place).await?;
         // The cluster's history comes first, because the next compaction may remove it.
-        let recent = self.candidates(&live).await.unwrap_or_else(|error| {
-            tracing::warn!("cannot read the cluster's history: {error}");
-            Vec::new()
-        });
+        let live =
+            self.flags.open_history(&point, self.query(), self.place).await.map_err(no_history)?;
+        let recent = self.candidates(&live).await.map_err(no_history)?;
         let mut recorded = Recorded::default();
-        if self.flags.has_store()
-            && !self.flags.point.live
-            && let Err(error) = Box::pin(self.read_store(&live, &mut recorded)).await
-        {
-            let hint = error.hint().map(|hint| hint.render(self.place)).unwrap_or_default();
-            tracing::warn!("the list lacks changes from the backups: {error}. {hint}");
+        let mut store_error = None;
+        if self.flags.has_store() && !self.flags.point.live {
+            let read = Box::pin(self.read_store(&live, &mut recorded)).await;
+            store_error =
+                read.err().filter(|error| !matches!(error, BackupError::EmptyStore { .. }));
         }
         let candidates = merge(recorded.candidates, recent);
-        if candidates.is_empty() && !recorded.has_backups {
-            return Err(nothing_found(
-                "the cluster's history has no deletion or change of these keys",
-            ));
-        }
         // Without a deletion in the list, the backups are the only place to look for keys that are all gone.
         let is_deletion =
             |found: &Candidate| !matches!(found.undo.keys, Keys::One(_, ChangeKind::Changed));
         let is_gone =
             !candidates.iter().any(is_deletion) && live.entries(self.selection).await?.is_empty();
-        if recorded.has_backups && (candidates.is_empty() || is_gone) {
-            return Box::pin(self.search_backups(&live)).await;
+        let needs_backups = candidates.is_empty() || is_gone;
+        match store_error.or(recorded.shortfall.filter(|_| candidates.is_empty())) {
+            Some(error) if needs_backups => return Err(error),
+            // The cluster's history may soon be compacted, so its changes are offered.
+            Some(error) => eprintln!(
+                "Older changes are not listed, because the backups cannot be read: {}",
+                error.explain().render(self.place)
+            ),
+            None if recorded.has_backups && needs_backups => {
+                return Box::pin(self.search_backups(&live)).await;
+            }
+            None if candidates.is_empty() => {
+                return Err(nothing_found(
+                    "the cluster's history has no deletion or change of these keys",
+                ));
+            }
+            None => {}
         }
         let mut menu = Menu::new();
         for Candidate { revisions, description, undo } in candidates {
@@ -98,6 +107,17 @@ impl Search<'_> {
         }
     }
 
+    fn query(&self) -> Query<'_> {
+        Query {
+            selection: self.selection,
+            namespace: self.namespace.as_ref(),
+            reach: Timestamp::now() - DEFAULT_REACH,
+            since: None,
+            limit: EVENTS_MAX,
+            groups_revisions: true,
+        }
+    }
+
     /// The newest state of the live cluster in the store, which other clusters may share.
     fn newest_recorded(&self, live: &Source) -> Point {
         let own = live.cluster_id.map(|id| format!("{id:x}"));
@@ -105,14 +125,19 @@ impl Search<'_> {
     }
 
     async fn read_store(&self, live: &Source, recorded: &mut Recorded) -> Result<()> {
-        let reach = Reach { since: Some(Timestamp::now() - DEFAULT_REACH), until: None };
+        let query = self.query();
         let mut next = Some(self.newest_recorded(live));
         while let Some(point) = next {
-            let source = self.flags.open(&point, self.selection, reach, self.place).await?;
+            let source = self.flags.open_history(&point, query, self.place).await?;
             recorded.has_backups = true;
             let older = self.candidates(&source).await?;
             recorded.candidates = merge(older, std::mem::take(&mut recorded.candidates));
+            let events = source.history.all.events().chain(source.history.deletions.events());
+            recorded
+                .times
+                .extend(events.filter_map(|event| Some((event.first_revision, event.seen?.at_ms))));
             recorded.times.extend(source.times);
+            recorded.shortfall = recorded.shortfall.take().or(source.shortfall);
             next = source.earlier;
         }
         Ok(())
@@ -129,28 +154,16 @@ impl Search<'_> {
                 undo: Undo::all_before(*revisions.start(), source),
             }));
         }
-        // Deletions are read separately, so that frequent changes cannot push them off the list.
-        for kind in [ChangeKind::Deleted, ChangeKind::Changed] {
-            let options = Options {
-                after: 0,
-                limit: EVENTS_MAX,
-                only_deletions: kind == ChangeKind::Deleted,
-                groups_revisions: true,
-                times: source.times.clone(),
-            };
-            let progress = display::progress("reading changes");
-            let events =
-                history::read(&source.view, self.selection, options, &progress).await?.events;
-            for event in events.iter().filter(|event| event.kind == kind && !self.is_noise(event)) {
-                let own = Undo::of(event, &deletions, source).pop();
-                found.extend(own.filter(|undo| undo.keys != Keys::Selected).map(|undo| {
-                    Candidate {
-                        revisions: event.first_revision..=undo.keys.last_revision(event),
-                        description: self.describe(event),
-                        undo,
-                    }
-                }));
-            }
+        let changes = source.history.all.events().filter(|event| event.kind == ChangeKind::Changed);
+        for event in
+            source.history.deletions.events().chain(changes).filter(|event| !self.is_noise(event))
+        {
+            let own = Undo::of(event, &deletions, source).pop();
+            found.extend(own.filter(|undo| undo.keys != Keys::Selected).map(|undo| Candidate {
+                revisions: event.first_revision..=undo.keys.last_revision(event),
+                description: self.describe(event),
+                undo,
+            }));
         }
         Ok(found)
     }
@@ -177,8 +190,7 @@ impl Search<'_> {
         let scope = self.newest_recorded(live).cluster_id;
         let mut next = Some(named(self.flags.newest_backup(scope.as_deref()).await?));
         while let Some(point) = next {
-            let backup =
-                self.flags.open(&point, self.selection, Reach::default(), self.place).await?;
+            let backup = self.flags.open(&point, self.selection, self.place).await?;
             next = backup.older_backup.clone().map(named);
             if self.is_terminating(&backup).await? {
                 continue;
@@ -254,6 +266,12 @@ fn merge(mut preferred: Vec<Candidate>, mut others: Vec<Candidate>) -> Vec<Candi
 fn when(revision: i64, times: &BTreeMap<i64, i64>) -> String {
     let time = times.get(&revision).and_then(|ms| Timestamp::from_millisecond(*ms).ok());
     time.map_or_else(|| format!("revision {revision}"), |time| ago(time, Timestamp::now()))
+}
+
+/// A list without the newest changes would select the wrong one.
+fn no_history(error: BackupError) -> BackupError {
+    let hint = error.hint().unwrap_or_default();
+    error.with_hint(hint.then("\nTo restore without the cluster's history, name a state with --time, --from-backup or --from-file."))
 }
 
 fn nothing_found(what: &str) -> BackupError {

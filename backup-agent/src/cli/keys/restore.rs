@@ -11,7 +11,9 @@ use jiff::Timestamp;
 use quorate_advice::{Call, Hint, Place};
 use quorate_backup::error::{BackupError, Result};
 use quorate_client::Client;
-use quorate_keyspace::restore::{self, Journal, LeasePolicy, Options, Plan, Review, Safeguards};
+use quorate_keyspace::restore::{
+    self, Action, Journal, LeasePolicy, Options, Plan, Review, Safeguards,
+};
 use quorate_keyspace::{ChangeKind, Selection};
 use serde_json::{Value, json};
 
@@ -20,11 +22,12 @@ use super::controllers::{self, Restart};
 use super::display::{self, count_keys};
 use super::recent::Search;
 use super::restore_report::{
-    outcome_json, plan_json, print_outcome, print_plan, report_unverifiable,
+    outcome_json, plan_json, print_outcome, print_plan, report_unverifiable, report_warnings,
 };
-use super::source::{Point, Reach, Source, SourceFlags};
+use super::source::{Point, Source, SourceFlags};
 use super::undo::Keys;
 use crate::cli::flags::Output;
+use crate::cli::plugin::Plugin;
 use crate::cli::{print, prompt};
 
 /// The arguments that describe a new restore, and so conflict with `--resume` and `--undo`.
@@ -152,7 +155,7 @@ impl RestoreKeysCommand {
                 } else {
                     "a prefix is required"
                 },
-                "To restore every key, use --all-keys instead of a prefix.",
+                "Name a prefix such as /app/, a Kubernetes namespace with -n NAMESPACE, or every key with --all-keys.",
             ));
         }
         Ok(selection)
@@ -202,10 +205,8 @@ impl RestoreKeysCommand {
         if plan.steps.is_empty() {
             finish_unchanged(output, &document, "There is nothing to write.");
         } else if self.is_confirmed(output, &document)? {
-            let path = self.undo_file.clone().unwrap_or_else(|| undo_file_name(Timestamp::now()));
-            let progress = display::progress("saving the undo file");
-            let journal = Box::pin(Journal::create(&path, &plan, &progress)).await?;
-            drop((progress, plan, source));
+            let journal = Box::pin(self.save(&plan)).await?;
+            drop((plan, source));
             let work = Work { journal, restart, document };
             self.execute(work, &client, &safeguards, output, place).await?;
         }
@@ -218,6 +219,27 @@ impl RestoreKeysCommand {
                         .into(),
             }),
         }
+    }
+
+    /// A pod's files go with it, so a command in a pod keeps its undo file on the operator's computer.
+    async fn save(&self, plan: &Plan) -> Result<Journal> {
+        let name = undo_file_name(Timestamp::now());
+        let progress = display::progress("saving the undo file");
+        let Some(plugin) = Plugin::find().filter(Plugin::is_remote) else {
+            let path = self.undo_file.as_ref().unwrap_or(&name);
+            return Ok(Journal::create(path, plan, &progress).await?);
+        };
+        // The spool is removed on return, and the open file then goes with this process.
+        let spool = self.source.spool()?;
+        let mut journal = Journal::create(&spool.path().join(&name), plan, &progress).await?;
+        let copy = plugin.create_undo_file(name).await.map_err(|cause| {
+            BackupError::refused(
+                format!("cannot save the undo file on your computer, so no key was written: {cause}"),
+                "Name a new file with --undo-file. The plugin must be at least as recent as the agent's image.",
+            )
+        })?;
+        journal.mirror_to(Box::new(copy))?;
+        Ok(journal)
     }
 
     async fn resume(
@@ -246,16 +268,7 @@ impl RestoreKeysCommand {
     async fn plan(&self, client: &Client, place: &Place) -> Result<(Plan, Source)> {
         let (mut selection, point) = (self.selection()?, &self.source.point);
         self.check_point(point)?;
-        let reach = Reach { since: None, until: self.deleted_until };
-        let source = self.source.open(point, &selection, reach, place).await?;
-        if point.from_backup.is_some()
-            && point.revision.is_none()
-            && let Some(last) = source.recorded_until.filter(|last| *last > source.view.revision())
-        {
-            tracing::warn!(
-                "this leaves out the changes recorded after the backup. To include them, add --revision {last}, or an earlier revision if they contain the mistake"
-            );
-        }
+        let source = self.source.open_until(point, &selection, self.deleted_until, place).await?;
         let progress = display::progress("reading keys");
         if self.deleted_until.is_some() {
             selection =
@@ -274,6 +287,7 @@ impl RestoreKeysCommand {
         if plan.steps.is_empty() && plan.skipped.is_empty() {
             source.reject_latest_after_changes()?;
         }
+        reject_outdated_time(&plan, &source)?;
         let target = plan.target.cluster_id();
         // Keys are exported in order to take them elsewhere.
         let may_be_other = self.allow_other_cluster || source.view.is_key_file();
@@ -402,25 +416,35 @@ impl RestoreKeysCommand {
     }
 }
 
+/// An older state than the requested one must not replace or delete what was written in between.
+fn reject_outdated_time(plan: &Plan, source: &Source) -> Result<()> {
+    let is_destructive = plan.steps.iter().any(|step| step.action() != Action::Create);
+    match source.facts.as_of.filter(|_| source.may_be_outdated && is_destructive) {
+        Some(as_of) => Err(BackupError::refused(
+            "the state at that time was not recorded, so this could revert earlier changes too",
+            format!("To go back to the last recorded state before it, use --time {as_of}"),
+        )),
+        None => Ok(()),
+    }
+}
+
 /// Like a backup ID, the name has a random part, because two restores can start at the same time.
 fn undo_file_name(now: Timestamp) -> PathBuf {
     let time = now.strftime("%Y%m%dT%H%M%SZ");
     format!("restore-keys-{time}-{:08x}.undo", rand::random::<u32>()).into()
 }
 
-/// Prints the review's warnings, and fails with its first blocker.
+/// Fails with the review's first blocker, or adds its warnings to the plan.
 fn enforce_review(
     review: Review,
     restart: Option<&Restart>,
     document: &mut Value,
     output: Output,
 ) -> Result<()> {
-    for warning in &review.warnings {
-        tracing::warn!("{warning}");
-    }
     if let Some(blocker) = review.blockers.into_iter().next() {
         return Err(BackupError::refused(blocker.what, blocker.hint));
     }
+    report_warnings(&review.warnings, document, output);
     report_unverifiable(&review.unverifiable, document, output);
     match (restart, output) {
         (None, _) => {}

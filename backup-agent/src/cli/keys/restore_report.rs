@@ -7,13 +7,13 @@ use bytes::Bytes;
 use quorate_advice::Place;
 use quorate_cluster::plan::shell_word;
 use quorate_cluster::text::printable;
-use quorate_keyspace::restore::{Action, Journal, Outcome, Plan, SkipReason};
+use quorate_keyspace::restore::{Action, Finding, Journal, Outcome, Plan, SkipReason};
 use serde_json::{Value, json};
 
 use super::display::{count_keys, with_key};
 use super::source::Source;
 use crate::cli::flags::Output;
-use crate::cli::{plugin, print};
+use crate::cli::print;
 
 /// How many keys of each kind are listed before a confirmation.
 const KEYS_SHOWN: usize = 10;
@@ -55,6 +55,21 @@ pub fn print_plan(plan: &Plan, source: Option<&Source>, endpoint: &str, shows_al
     }
 }
 
+pub fn report_warnings(warnings: &[Finding], document: &mut Value, output: Output) {
+    match output {
+        Output::Json => {
+            let warnings =
+                warnings.iter().map(|Finding { what, hint }| json!({"what": what, "hint": hint}));
+            document["warnings"] = warnings.collect();
+        }
+        Output::Table => {
+            for Finding { what, hint } in warnings {
+                println!("\nWarning: {what}\n{hint}");
+            }
+        }
+    }
+}
+
 /// Warns about keys that a resume or an undo will create without checking their history, which has been compacted.
 pub fn report_unverifiable(keys: &[Bytes], document: &mut Value, output: Output) {
     match output {
@@ -91,11 +106,7 @@ pub fn print_outcome(
     };
     let verb = if is_undo { "Reverted" } else { "Wrote" };
     println!("\n{verb} {}. To undo this, run:\n  {undo}", count_keys(outcome.written));
-    let fate = match plugin::pod() {
-        Some(pod) => format!("It lasts as long as pod {pod}."),
-        None => "Delete it when you no longer need it.".to_owned(),
-    };
-    println!("The undo file holds the values unencrypted. {fate}");
+    println!("The undo file holds the values unencrypted. Delete it when you no longer need it.");
 }
 
 fn print_skipped(verb: &str, skipped: &[(Bytes, SkipReason)], limit: usize) {
@@ -139,6 +150,7 @@ pub fn outcome_json(outcome: &Outcome, undo_file: &Path, undo: &str) -> Value {
         "watched_seconds": outcome.watched.as_secs(),
         "vanished": Value::from_iter(outcome.vanished.iter().map(|key| with_key(key, json!({})))),
         "address_conflict": outcome.address_conflict,
+        "lost_claims": Value::from_iter(outcome.lost_claims.iter().map(|claim| with_key(&claim.key, json!({"volume": claim.volume})))),
         "undo_file": undo_file.to_string_lossy(),
         "undo": undo,
     })

@@ -4,7 +4,7 @@
 //! In a store, a timeline is one line of a cluster's history; a rollback, for example, starts a new one. A restore window
 //! is a backup and the deltas that follow it without a missing revision.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -17,11 +17,12 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::{cluster_of, selector};
-use quorate_backup::resolve::{Request, Target, find_backup, open_view, resolve, windows};
+use quorate_backup::resolve::{Listing, Request, Target, find_backup, open_view, resolve, windows};
 use quorate_backup::snapshot::blocking;
 use quorate_backup::system::progress::Progress;
 use quorate_backup::system::spool::Spool;
-use quorate_keyspace::{Entry, FileView, LiveView, Selection, View};
+use quorate_keyspace::history::{self, History, Reader};
+use quorate_keyspace::{Entry, FileView, LiveView, Namespace, Selection, View};
 use quorate_kubernetes::EncryptionConfig;
 use serde::Serialize;
 
@@ -75,34 +76,68 @@ pub struct Point {
     pub cluster_id: Option<String>,
 }
 
-/// History that a command needs in addition to the state itself.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Reach {
-    /// Recorded changes back to this time.
+/// The changes that a command lists.
+#[derive(Clone, Copy)]
+pub struct Query<'a> {
+    pub selection: &'a Selection,
+    pub namespace: Option<&'a Namespace>,
+    /// The deltas are read back to at least this time.
+    pub reach: Timestamp,
+    /// Earlier changes are not listed.
     pub since: Option<Timestamp>,
+    pub limit: usize,
+    pub groups_revisions: bool,
+}
+
+impl Query<'_> {
+    fn options(&self, point: &Point, after: i64) -> history::Options {
+        history::Options {
+            after,
+            until: point.revision.unwrap_or(i64::MAX),
+            since_ms: self.since.map(Timestamp::as_millisecond),
+            limit: self.limit,
+            groups_revisions: self.groups_revisions,
+        }
+    }
+
+    /// The revision after which the changes are listed from the window that starts with `base`.
+    fn start_in(&self, catalogue: &Catalogue, base: &Manifest) -> i64 {
+        // Leave revisions that two windows share to the earlier window, whose deltas also have their times.
+        let overlap_end = earlier_window(catalogue, base, self.reach).and_then(|end| end.revision);
+        let is_too_old = self.since.is_some_and(|since| base.captured_at() <= since);
+        overlap_end.max(is_too_old.then_some(base.snapshot.revision)).unwrap_or(0)
+    }
+}
+
+/// What a command needs in addition to the state itself.
+#[derive(Clone, Copy, Default)]
+struct Reach<'a> {
+    query: Option<Query<'a>>,
     /// Changes up to this later revision.
-    pub until: Option<i64>,
+    until: Option<i64>,
 }
 
 /// An opened state: its keys, where they came from, and what is known about the history around them.
 pub struct Source {
     pub view: View,
-    /// The view at [`Reach::until`], if that is set.
+    /// The view at the later revision of [`SourceFlags::open_until`].
     pub later: View,
     pub facts: Facts,
     /// The ID of the cluster that the state belongs to. Snapshot files do not record it.
     pub cluster_id: Option<u64>,
     /// The revision and the time of the backup that the state is built on.
     pub base: Option<(i64, Timestamp)>,
-    /// The last revision that the deltas after that backup reach.
-    pub recorded_until: Option<i64>,
-    /// When the agent saw each revision that changed a selected key, in Unix milliseconds.
+    /// The answer to a [`Query`].
+    pub history: History,
+    /// Why that answer lacks the newest recorded changes.
+    pub shortfall: Option<BackupError>,
+    /// The changes shortly before the requested time may not have been recorded.
+    pub may_be_outdated: bool,
+    /// With a [`Query`]: when the agent saw each change of the Namespace object, in Unix milliseconds by revision.
     pub times: BTreeMap<i64, i64>,
-    /// The revisions in `times` that happened before the agent connected, and so are dated too late.
-    pub late_revisions: BTreeSet<i64>,
     /// The `--cluster-id` that selects other revisions of the same history.
     pub scope: Option<String>,
-    /// The end of the previous restore window, if [`Reach::since`] reaches that window and the cluster is not known
+    /// The end of the previous restore window, if [`Query::reach`] reaches that window and the cluster is not known
     /// to have been rolled back or replaced in between.
     pub earlier: Option<Point>,
     /// The newest timeline before such a rollback or replacement. It is read only if `--cluster-id` names it.
@@ -175,6 +210,10 @@ impl Point {
 }
 
 impl SourceFlags {
+    pub fn spool(&self) -> Result<Spool> {
+        Spool::open(&self.spool_dir)
+    }
+
     pub fn has_store(&self) -> bool {
         self.store.buckets().next().is_some() || self.store.directories().next().is_some()
     }
@@ -193,7 +232,47 @@ impl SourceFlags {
         &self,
         point: &Point,
         selection: &Selection,
-        reach: Reach,
+        place: &Place,
+    ) -> Result<Source> {
+        self.open_until(point, selection, None, place).await
+    }
+
+    /// Like [`SourceFlags::open`], with the changes up to a later revision.
+    pub async fn open_until(
+        &self,
+        point: &Point,
+        selection: &Selection,
+        until: Option<i64>,
+        place: &Place,
+    ) -> Result<Source> {
+        self.open_with(point, selection, Reach { query: None, until }, place).await
+    }
+
+    /// Lists the changes that led to `point`. In a store, the view is valid only for the Namespace object.
+    pub async fn open_history(
+        &self,
+        point: &Point,
+        query: Query<'_>,
+        place: &Place,
+    ) -> Result<Source> {
+        let reach = Reach { query: Some(query), until: None };
+        if !point.live && point.path().is_none() {
+            let viewed = Selection::Keys(query.namespace.map(Namespace::key).into_iter().collect());
+            return self.open_with(point, &viewed, reach, place).await;
+        }
+        let mut source = self.open(point, query.selection, place).await?;
+        let progress = display::progress("reading changes");
+        let options = query.options(point, 0);
+        source.history =
+            Reader::start(&source.view, query.selection, options, &progress).await?.finish();
+        Ok(source)
+    }
+
+    async fn open_with(
+        &self,
+        point: &Point,
+        selection: &Selection,
+        reach: Reach<'_>,
         place: &Place,
     ) -> Result<Source> {
         let encryption = self.encryption()?;
@@ -230,7 +309,7 @@ impl SourceFlags {
         &self,
         point: &Point,
         selection: &Selection,
-        reach: Reach,
+        reach: Reach<'_>,
         place: &Place,
     ) -> Result<Source> {
         let store = self.store.open().await?.ok_or_else(|| {
@@ -240,7 +319,7 @@ impl SourceFlags {
             )
         })?;
         let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
-        let spool = Spool::open(&self.spool_dir)?;
+        let spool = self.spool()?;
         let request = Request {
             store: store.as_ref(),
             keys: &self.store.keys()?,
@@ -248,7 +327,15 @@ impl SourceFlags {
             target: &point.target(&catalogue, reach.until)?,
             directory: spool.path(),
         };
-        let mut viewed = open_view(&request, &catalogue, selection, reach.since).await?;
+        let mut viewed = match reach.query {
+            Some(query) => {
+                let options =
+                    &|base: &Manifest| query.options(point, query.start_in(&catalogue, base));
+                let listing = Listing { selection: query.selection, reach: query.reach, options };
+                open_view(&request, &catalogue, selection, Some(&listing)).await?
+            }
+            None => open_view(&request, &catalogue, selection, None).await?,
+        };
         viewed.warnings.extend(viewed.base.import_warning().map(Into::into));
         let timeline = viewed.base.cluster_id.as_str();
         let related = catalogue.related_timelines(timeline).into_iter();
@@ -278,11 +365,14 @@ impl SourceFlags {
             facts,
             cluster_id: u64::from_str_radix(cluster_of(&viewed.base.cluster_id), 16).ok(),
             base: Some((viewed.base.snapshot.revision, viewed.base.captured_at())),
-            recorded_until: Some(catalogue.recorded_until(&viewed.base)),
+            history: viewed.history,
+            shortfall: viewed.shortfall,
+            may_be_outdated: viewed.may_be_outdated,
             times: viewed.times,
-            late_revisions: viewed.late_revisions,
             scope: Some(scope),
-            earlier: reach.since.and_then(|since| earlier_window(&catalogue, &viewed.base, since)),
+            earlier: reach
+                .query
+                .and_then(|query| earlier_window(&catalogue, &viewed.base, query.reach)),
             previous_timeline,
             before_changes: viewed.before_changes,
             older_backup: older_backup(&catalogue, &viewed.base),
@@ -301,7 +391,7 @@ impl SourceFlags {
                 "Use --from-file for a snapshot, and --from-data-dir for a member's data directory.",
             ));
         }
-        let spool = Spool::open(&self.spool_dir)?;
+        let spool = self.spool()?;
         let (original, scratch) = (path.to_owned(), spool.path().to_owned());
         let (view, warnings) = blocking(move || open_verified(&original, &scratch)).await?;
         let mut source =
@@ -319,9 +409,10 @@ impl Source {
             view,
             cluster_id: None,
             base: None,
-            recorded_until: None,
+            history: History::default(),
+            shortfall: None,
+            may_be_outdated: false,
             times: BTreeMap::new(),
-            late_revisions: BTreeSet::new(),
             scope: None,
             earlier: None,
             previous_timeline: None,
@@ -348,14 +439,6 @@ impl Source {
 
     pub async fn entries(&self, selection: &Selection) -> Result<Vec<Entry>> {
         Ok(self.view.entries(selection, &display::progress("reading keys")).await?)
-    }
-
-    /// Converts `time` to a revision. Every change to the selected keys up to that revision happened before `time`.
-    pub fn last_revision_before(&self, time: Timestamp) -> i64 {
-        let base = self.base.filter(|(_, captured_at)| *captured_at <= time);
-        let base = base.map_or(0, |(revision, _)| revision);
-        let older = self.times.iter().take_while(|(_, at)| **at < time.as_millisecond());
-        older.last().map_or(base, |(revision, _)| *revision)
     }
 }
 

@@ -35,6 +35,13 @@ impl ControlPlane {
         Self { api, store, agent, etcd, directory }
     }
 
+    /// Restarts the API server with another encryption configuration.
+    pub fn encrypt_with(&mut self, encryption: &str) {
+        fs::write(self.path("encryption.yaml"), encryption).expect("a file");
+        self.api.process.kill().and_then(|()| self.api.process.start()).expect("a restart");
+        self.api.kubeconfig.wait_ready().expect("a ready API server");
+    }
+
     pub fn start_controllers(&self) -> Process {
         self.start_manager("controllers", &["--leader-elect=false", "--kube-api-qps=200"])
     }

@@ -13,7 +13,7 @@ use super::control_plane::ControlPlane;
 use crate::support::{QUORATE, client, get_all};
 
 const CHAIN: &str = "widgets,statefulsets,secrets,persistentvolumeclaims";
-const LEASE: &str = "lease kube-controller-manager --namespace=kube-system";
+pub const LEASE: &str = "lease kube-controller-manager --namespace=kube-system";
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
@@ -60,12 +60,9 @@ async fn delete_and_restore(count: usize, flags: &str, wait: Duration) {
         println!("{refusal}");
     }
     assert!(uids(plane).is_empty());
-    let orphans = plane
-        .run("restore-keys /registry/secrets/ --from-backup latest --dry-run")
-        .await
-        .ok()
-        .stderr;
-    assert!(orphans.contains("whose owner is gone: /registry/secrets/shop-0/db"), "{orphans}");
+    let secrets = "restore-keys /registry/secrets/ --from-backup latest --dry-run";
+    let refusal = plane.run(secrets).await.fails(7).stderr;
+    assert!(refusal.contains("does not exist: /registry/namespaces/shop-0"), "{refusal}");
 
     leader.kill().expect("a stopped leader");
     plane.kubectl(&format!(r#"patch {LEASE} --patch={{"spec":{{"leaseDurationSeconds":1}}}}"#));
@@ -115,7 +112,7 @@ async fn check_second_deletion(plane: &ControlPlane) {
     plane.run(&format!("{again} --controllers-restarted")).await.ok();
 }
 
-fn wait_until_gone(plane: &ControlPlane, name: &str) {
+pub fn wait_until_gone(plane: &ControlPlane, name: &str) {
     wait_for("the namespace to be gone", || {
         let found = plane.try_kubectl(&format!("get namespace {name} --ignore-not-found"))?;
         ensure!(found.is_empty(), "{found}");
@@ -125,7 +122,7 @@ fn wait_until_gone(plane: &ControlPlane, name: &str) {
 }
 
 /// In each namespace, a Widget owns a StatefulSet, which owns a claim and a Secret.
-fn create_chains(plane: &ControlPlane, names: &[String]) {
+pub fn create_chains(plane: &ControlPlane, names: &[String]) {
     plane.define_widgets();
     let create = |items: Value| {
         plane.apply(&json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string())
@@ -157,7 +154,7 @@ fn create_chains(plane: &ControlPlane, names: &[String]) {
     }
 }
 
-fn uids(plane: &ControlPlane) -> BTreeSet<String> {
+pub fn uids(plane: &ControlPlane) -> BTreeSet<String> {
     let all = plane.list(&format!("{CHAIN} --all-namespaces"));
     let staying = all
         .iter()

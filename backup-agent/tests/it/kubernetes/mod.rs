@@ -3,4 +3,7 @@
 mod control_plane;
 mod controllers;
 mod decoding;
+mod encryption;
+mod laptop;
 mod namespace;
+mod workloads;

@@ -68,8 +68,8 @@ async fn a_deleted_namespace_comes_back_both_ways() {
     let taken = Agent::shell(&format!("{restore} --dry-run")).await.fails(7).stderr;
     assert!(taken.contains("had cluster IP 10.96.0.10, which now belongs to"), "{taken}");
     let blind = format!("{} --dry-run", restore.replace(&config, ""));
-    let unchecked = Agent::shell(&blind).await.ok().stderr;
-    assert!(unchecked.contains("cannot check for cluster IPs"), "{unchecked}");
+    let unchecked = Agent::shell(&blind).await.fails(7).stderr;
+    assert!(unchecked.contains("as --encryption-config"), "{unchecked}");
     plane.kubectl("delete service thief --namespace=shop-2");
     let restored =
         Agent::shell(&format!("{restore} --yes --undo-file {}", plane.path("undo"))).await.ok();

@@ -1,12 +1,15 @@
 //! Lists the changes to the selected keys, with deletions that belong together grouped into one
 //! event.
 //!
+//! Changes are folded as they are read, so only the listed events take memory.
+//!
 //! Every event can be undone from the state just before its first revision. A group therefore ends before it would
 //! delete a key that was written after the group began.
 
 use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
+use quorate_proto::mvccpb::KeyValue;
 
 use crate::{Change, ChangeKind, Progress, Result, Selection, View};
 
@@ -15,17 +18,27 @@ const GROUP_GAP_MS: i64 = 2000;
 /// The maximum gap in revisions, used when the times are unknown.
 const GROUP_GAP_REVISIONS: i64 = 10;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// Only changes after this revision are listed.
     pub after: i64,
+    /// The last revision to list.
+    pub until: i64,
+    /// Recorded changes before this Unix time in milliseconds are not listed.
+    pub since_ms: Option<i64>,
     /// How many of the newest events are kept.
     pub limit: usize,
-    pub only_deletions: bool,
     /// If false, only the deletions of one revision form a group.
     pub groups_revisions: bool,
-    /// The Unix time of each revision in milliseconds, where it is known.
-    pub times: BTreeMap<i64, i64>,
+}
+
+/// When the agent saw a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Seen {
+    /// Unix time.
+    pub at_ms: i64,
+    /// The change happened earlier, while no agent was watching.
+    pub is_late: bool,
 }
 
 /// A write to one key, or a group of deletions.
@@ -40,70 +53,124 @@ pub struct Event {
     pub keys: u64,
     pub first_revision: i64,
     pub last_revision: i64,
-    /// The Unix time of the first revision in milliseconds.
-    pub time_ms: Option<i64>,
+    /// Of the first revision. Only recorded changes have a time.
+    pub seen: Option<Seen>,
     /// The length of the new value.
     pub size: u64,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct History {
-    /// Oldest first.
-    pub events: Vec<Event>,
-    /// The number of older events that the limit left out.
-    pub omitted: u64,
+    pub all: Newest,
+    /// Kept apart, so that frequent writes cannot push them off the list.
+    pub deletions: Newest,
     /// Nothing is known about changes up to and including this revision.
     pub complete_after: i64,
 }
 
-/// The history up to the view's revision. A live view needs read access to all keys.
-pub async fn read(
-    view: &View,
-    selection: &Selection,
-    options: Options,
-    progress: &Progress,
-) -> Result<History> {
-    let (after, builder) = (options.after, Builder::new(options));
-    let (builder, complete_after) =
-        view.fold_changes(selection, after, progress, builder, Builder::push).await?;
-    Ok(builder.finish(complete_after))
-}
-
-struct Builder {
-    options: Options,
+/// The newest events, up to [`Options::limit`].
+#[derive(Clone, Debug, Default)]
+pub struct Newest {
     /// By last revision, then by order of arrival.
     events: BTreeMap<(i64, u64), Event>,
     /// Includes the events that the limit has dropped.
-    n_emitted: u64,
+    n_added: u64,
+}
+
+impl Newest {
+    /// Oldest first.
+    pub fn events(&self) -> impl ExactSizeIterator<Item = &Event> {
+        self.events.values()
+    }
+
+    /// The number of older events that the limit left out.
+    pub fn omitted(&self) -> u64 {
+        self.n_added - self.events.len() as u64
+    }
+
+    fn add(&mut self, event: Event, limit: usize) {
+        self.n_added += 1;
+        self.events.insert((event.last_revision, self.n_added), event);
+        if self.events.len() > limit {
+            self.events.pop_first();
+        }
+    }
+}
+
+/// Builds a [`History`] from a view, and from the recorded changes that follow it.
+pub struct Reader {
+    options: Options,
+    history: History,
     current_revision: i64,
+    current_time_ms: Option<i64>,
     /// The open group: deletions from earlier revisions, which later deletions may still join.
     group: Option<Event>,
+    /// The time of its last revision.
+    group_time_ms: Option<i64>,
     written_since_group: HashSet<Bytes>,
     /// The deletions and the writes of the current revision, which joins a group as a whole or not at all.
     deletions: Option<Event>,
     writes: Vec<Bytes>,
 }
 
-impl Builder {
+impl Reader {
+    /// Reads the changes up to the view's revision. A live view needs read access to all keys.
+    pub async fn start(
+        view: &View,
+        selection: &Selection,
+        options: Options,
+        progress: &Progress,
+    ) -> Result<Self> {
+        let add = |reader: &mut Self, change: Change<'_>| reader.add(change, None);
+        let (mut reader, complete_after) =
+            view.fold_changes(selection, options.after, progress, Self::new(options), add).await?;
+        reader.history.complete_after = complete_after;
+        Ok(reader)
+    }
+
     fn new(options: Options) -> Self {
-        let (events, written_since_group, writes) = Default::default();
         Self {
             options,
-            events,
-            n_emitted: 0,
+            history: History { complete_after: options.after, ..History::default() },
             current_revision: 0,
+            current_time_ms: None,
             group: None,
-            written_since_group,
+            group_time_ms: None,
+            written_since_group: HashSet::new(),
             deletions: None,
-            writes,
+            writes: Vec::new(),
         }
     }
 
-    fn push(&mut self, change: Change<'_>) {
+    /// Adds the `KeyValue` of a recorded event for a selected key. Events must be in order, and later than the view.
+    pub fn push(&mut self, kv: &KeyValue, seen: Seen) {
+        if self.options.since_ms.is_some_and(|since| seen.at_ms < since) {
+            *self = Self::new(Options {
+                after: self.options.after.max(kv.mod_revision),
+                ..self.options
+            });
+            return;
+        }
+        // Later changes are listed even if a clock has jumped back.
+        self.options.since_ms = None;
+        self.add(Change::of(kv, kv.mod_revision), Some(seen));
+    }
+
+    pub fn finish(mut self) -> History {
+        self.end_revision();
+        self.end_group();
+        self.history
+    }
+
+    fn add(&mut self, change: Change<'_>, seen: Option<Seen>) {
+        if change.revision <= self.options.after || change.revision > self.options.until {
+            return;
+        }
         if change.revision != self.current_revision {
             self.end_revision();
             self.current_revision = change.revision;
-            if self.group.as_ref().is_some_and(|group| !self.is_near(group.last_revision)) {
+            self.current_time_ms = seen.map(|seen| seen.at_ms);
+            if self.group.as_ref().is_some_and(|group| !self.is_near(group)) {
                 self.end_group();
             }
         }
@@ -115,14 +182,12 @@ impl Builder {
             keys: 1,
             first_revision: change.revision,
             last_revision: change.revision,
-            time_ms: self.options.times.get(&change.revision).copied(),
+            seen,
             size: change.value.len() as u64,
         };
         if change.kind != ChangeKind::Deleted {
             self.writes.push(event.key.clone());
-            if !self.options.only_deletions {
-                self.emit(event);
-            }
+            self.history.all.add(event, self.options.limit);
             return;
         }
         if self.written_since_group.contains(change.key) {
@@ -131,19 +196,19 @@ impl Builder {
         merge(&mut self.deletions, event);
     }
 
-    /// Whether the current revision follows `earlier` closely.
-    fn is_near(&self, earlier: i64) -> bool {
-        let times = &self.options.times;
+    /// Whether the current revision follows the open group closely.
+    fn is_near(&self, group: &Event) -> bool {
         self.options.groups_revisions
-            && match times.get(&earlier).zip(times.get(&self.current_revision)) {
+            && match self.group_time_ms.zip(self.current_time_ms) {
                 Some((earlier, now)) => now - earlier <= GROUP_GAP_MS,
-                None => self.current_revision - earlier <= GROUP_GAP_REVISIONS,
+                None => self.current_revision - group.last_revision <= GROUP_GAP_REVISIONS,
             }
     }
 
     fn end_revision(&mut self) {
         if let Some(deletions) = self.deletions.take() {
             merge(&mut self.group, deletions);
+            self.group_time_ms = self.current_time_ms;
         }
         let writes = std::mem::take(&mut self.writes);
         if self.group.is_some() {
@@ -154,23 +219,9 @@ impl Builder {
     fn end_group(&mut self) {
         self.written_since_group.clear();
         if let Some(group) = self.group.take() {
-            self.emit(group);
+            self.history.deletions.add(group.clone(), self.options.limit);
+            self.history.all.add(group, self.options.limit);
         }
-    }
-
-    fn emit(&mut self, event: Event) {
-        self.n_emitted += 1;
-        self.events.insert((event.last_revision, self.n_emitted), event);
-        if self.events.len() > self.options.limit {
-            self.events.pop_first();
-        }
-    }
-
-    fn finish(mut self, complete_after: i64) -> History {
-        self.end_revision();
-        self.end_group();
-        let omitted = self.n_emitted - self.events.len() as u64;
-        History { events: self.events.into_values().collect(), omitted, complete_after }
     }
 }
 
@@ -187,21 +238,19 @@ mod tests {
 
     /// Takes changes such as `5-a` (deleted at revision 5) or `6+b`, and returns the deletion events.
     fn groups(changes: &str, times: &[(i64, i64)]) -> Vec<(i64, i64, u64)> {
-        let times = times.iter().copied().collect();
-        let mut builder = Builder::new(Options {
-            after: 0,
-            limit: 9,
-            only_deletions: true,
-            groups_revisions: true,
-            times,
-        });
+        let times = BTreeMap::from_iter(times.iter().copied());
+        let options =
+            Options { after: 0, until: i64::MAX, since_ms: None, limit: 9, groups_revisions: true };
+        let mut reader = Reader::new(options);
         for change in changes.split(' ') {
             let (revision, key) = change.split_once(['+', '-']).expect("a change");
             let kind = if change.contains('-') { ChangeKind::Deleted } else { ChangeKind::Changed };
             let revision = revision.parse().expect("a revision");
-            builder.push(Change { key: key.as_bytes(), revision, kind, value: b"" });
+            let seen = times.get(&revision).map(|at_ms| Seen { at_ms: *at_ms, is_late: false });
+            reader.add(Change { key: key.as_bytes(), revision, kind, value: b"" }, seen);
         }
-        let events = builder.finish(0).events.into_iter();
+        let history = reader.finish();
+        let events = history.deletions.events();
         events.map(|event| (event.first_revision, event.last_revision, event.keys)).collect()
     }
 

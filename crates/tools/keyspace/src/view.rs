@@ -32,6 +32,11 @@ impl View {
         matches!(self, Self::File(view) if view.lacks_values)
     }
 
+    /// Whether it is a key file that has fewer keys than it counts, as after `etcdctl get --limit`.
+    pub(crate) fn lacks_keys(&self) -> bool {
+        matches!(self, Self::File(view) if view.lacks_keys)
+    }
+
     /// The same source at an earlier revision. Reading it fails if that revision has been compacted.
     pub fn at(&self, revision: i64) -> Result<Self> {
         if revision > self.revision() {

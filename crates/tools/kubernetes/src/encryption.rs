@@ -14,7 +14,7 @@ use salsa20::XSalsa20;
 use salsa20::cipher::{KeyIvInit as _, StreamCipher as _};
 use serde_yaml_ng::Value;
 
-use crate::kind_of;
+use crate::{Resource, kind_of};
 
 const PREFIX: &[u8] = b"k8s:enc:";
 
@@ -26,7 +26,7 @@ const PROVIDERS: [(&str, Decrypt); 3] =
     [("aescbc", aes_cbc), ("aesgcm", aes_gcm), ("secretbox", secretbox)];
 
 /// The header of an encrypted value, `k8s:enc:PROVIDER:VERSION:NAME:`. Its parts are escaped for a terminal.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Encrypted {
     pub provider: String,
     pub version: String,
@@ -35,6 +35,11 @@ pub struct Encrypted {
 }
 
 impl Encrypted {
+    /// Whether only the API server can decrypt it, through a plugin.
+    pub fn is_kms(&self) -> bool {
+        self.provider == "kms"
+    }
+
     pub fn of(value: &[u8]) -> Option<Self> {
         let mut parts = value.strip_prefix(PREFIX)?.splitn(4, |byte| *byte == b':');
         let mut next = || parts.next().map(|part| part.escape_ascii().to_string());
@@ -71,7 +76,71 @@ pub struct ConfigError {
 /// The default stands for no file, and decrypts nothing.
 #[derive(Clone, Default, PartialEq)]
 pub struct EncryptionConfig {
-    keys: Option<Vec<Key>>,
+    entries: Option<Vec<Entry>>,
+}
+
+/// One item of the file's `resources`.
+#[derive(Clone, Default, PartialEq)]
+struct Entry {
+    /// Such as `secrets`, `deployments.apps`, `*.apps` or `*.*`.
+    resources: Vec<String>,
+    keys: Vec<Key>,
+    kms_headers: Vec<String>,
+    /// Without the provider `identity`, the API server rejects unencrypted values.
+    has_identity: bool,
+}
+
+impl Entry {
+    fn parse(item: &Value) -> Result<Self, String> {
+        let resources = items(&item["resources"]).filter_map(Value::as_str).map(str::to_owned);
+        let mut entry = Self { resources: resources.collect(), ..Self::default() };
+        for provider in items(&item["providers"]) {
+            for (name, decrypt) in PROVIDERS {
+                for key in items(&provider[name]["keys"]) {
+                    entry.keys.push(parse_key(name, decrypt, key)?);
+                }
+            }
+            if let Some(name) = provider["kms"]["name"].as_str() {
+                let version = provider["kms"]["apiVersion"].as_str().unwrap_or("v1");
+                entry.kms_headers.push(format!("k8s:enc:kms:{version}:{name}:"));
+            }
+            entry.has_identity |= provider.get("identity").is_some();
+        }
+        Ok(entry)
+    }
+
+    /// How closely the entry names the resource. The API server uses only the closest entries.
+    fn closeness(&self, resource: Resource<'_>) -> Option<Closeness> {
+        let closeness = |pattern: &String| {
+            let (plural, group) = pattern.split_once('.').unwrap_or((pattern, ""));
+            let is_in_group = resource.group.is_none_or(|own| own == group);
+            match (plural, group) {
+                ("*", "*") => Some(Closeness::All),
+                ("*", _) => is_in_group.then_some(Closeness::Group),
+                _ => (is_in_group && plural == resource.plural).then_some(Closeness::Name),
+            }
+        };
+        self.resources.iter().filter_map(closeness).max()
+    }
+
+    fn can_read(&self, key: &[u8], value: &[u8]) -> bool {
+        if !value.starts_with(PREFIX) {
+            return self.has_identity;
+        }
+        let decrypts = |candidate: &Key| {
+            let data = value.strip_prefix(candidate.header.as_bytes());
+            data.and_then(|data| (candidate.decrypt)(&candidate.secret, key, data)).is_some()
+        };
+        self.keys.iter().any(decrypts)
+            || self.kms_headers.iter().any(|header| value.starts_with(header.as_bytes()))
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Closeness {
+    All,
+    Group,
+    Name,
 }
 
 #[derive(Clone)]
@@ -91,7 +160,7 @@ impl PartialEq for Key {
 /// Never prints a secret.
 impl fmt::Debug for EncryptionConfig {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_list().entries(self.keys.iter().flatten().map(|key| &key.header)).finish()
+        formatter.debug_list().entries(self.keys().map(|key| &key.header)).finish()
     }
 }
 
@@ -115,27 +184,39 @@ impl EncryptionConfig {
         if file["kind"] != "EncryptionConfiguration" {
             return Err("its `kind` is not EncryptionConfiguration".into());
         }
-        let mut keys = Vec::new();
-        for entry in items(&file["resources"]).flat_map(|resource| items(&resource["providers"])) {
-            for (provider, decrypt) in PROVIDERS {
-                for key in items(&entry[provider]["keys"]) {
-                    keys.push(parse_key(provider, decrypt, key)?);
-                }
-            }
+        let entries = items(&file["resources"]).map(Entry::parse).collect::<Result<_, _>>()?;
+        Ok(Self { entries: Some(entries) })
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.entries.iter().flatten().flat_map(|entry| &entry.keys)
+    }
+
+    /// Whether an API server with this file can read `value` as an object of `resource`. `None` without a file.
+    pub fn can_read(&self, resource: Resource<'_>, key: &[u8], value: &[u8]) -> Option<bool> {
+        let entries = self.entries.as_ref()?;
+        let kind = self.decrypt(key, value).ok().and_then(|plaintext| kind_of(&plaintext));
+        let stored_group =
+            kind.as_ref().map(|kind| kind.version.split_once('/').map_or("", |(group, _)| group));
+        let resource = Resource { group: resource.group.or(stored_group), ..resource };
+        let closest = entries.iter().filter_map(|entry| entry.closeness(resource)).max();
+        if closest.is_none() {
+            return Some(!value.starts_with(PREFIX));
         }
-        Ok(Self { keys: Some(keys) })
+        let mut used = entries.iter().filter(|entry| entry.closeness(resource) == closest);
+        Some(used.any(|entry| entry.can_read(key, value)))
     }
 
     /// The plaintext of the value that is stored under `key`. A value that is not encrypted is returned as it is.
     pub fn decrypt<'a>(&self, key: &[u8], value: &'a [u8]) -> Result<Cow<'a, [u8]>, Undecrypted> {
         let Some(encrypted) = Encrypted::of(value) else { return Ok(value.into()) };
-        let mut reason = match (encrypted.provider.as_str(), &self.keys) {
+        let mut reason = match (encrypted.provider.as_str(), &self.entries) {
             ("kms", _) => "only the API server can decrypt it, through that plugin",
             (_, None) => "to decrypt it, pass the API server's file with --encryption-config",
             (_, Some(_)) => "the encryption configuration has no such key",
         };
         // Entries for different resources may use the same name for different secrets.
-        for candidate in self.keys.iter().flatten() {
+        for candidate in self.keys() {
             let Some(data) = value.strip_prefix(candidate.header.as_bytes()) else { continue };
             match (candidate.decrypt)(&candidate.secret, key, data) {
                 Some(plaintext) => return Ok(plaintext.into()),

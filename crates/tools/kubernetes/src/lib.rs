@@ -13,10 +13,12 @@ mod json;
 pub mod limits;
 mod object;
 mod protobuf;
+mod resource;
 mod schema;
 mod secret;
 mod yaml;
 
 pub use encryption::{ConfigError, Encrypted, EncryptionConfig, Undecrypted};
 pub use object::{Kind, Object, kind_of};
+pub use resource::Resource;
 pub use secret::{SECRETS_PREFIX, is_secret};

@@ -19,7 +19,7 @@ mod windows;
 pub use materialize::{Materialized, Purpose, Request, materialize, materialize_best};
 pub use refusal::Refusal;
 pub use resolver::{Plan, Target, find_backup, resolve, restorable_revision, select_timeline};
-pub use view::open_view;
+pub use view::{Listing, open_view};
 pub use windows::{Window, windows, windows_of};
 #[cfg(test)]
 pub use {materialize::Failure, materialize::replay_object, replay::Replay, rows::Rows};

@@ -2,11 +2,12 @@
 //!
 //! The base is verified by its SHA-256, and the deltas pass the same checks as in a restore.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use quorate_advice::Hint;
-use quorate_keyspace::{ChangeWriter, FileView, Selection};
+use quorate_keyspace::history::{self, History, Reader, Seen};
+use quorate_keyspace::{ChangeWriter, FileView, Selection, View};
 use quorate_proto::mvccpb::Event;
 
 use super::materialize::{
@@ -24,6 +25,19 @@ use crate::format::delta::Delta;
 use crate::format::manifest::Manifest;
 use crate::snapshot::SnapshotHistory;
 use crate::system::progress::Progress;
+use crate::system::space::Allowance;
+
+/// More than what the temporary database stores for a change, apart from its key and value.
+const ROW_OVERHEAD_BYTES: usize = 128;
+
+/// The history to list while a target is opened. Its values are not kept, so it may cover more keys than the view.
+pub struct Listing<'a> {
+    pub selection: &'a Selection,
+    /// An older base backup is used if one is needed to cover the history from this time.
+    pub reach: Timestamp,
+    /// Takes the base backup.
+    pub options: &'a (dyn Fn(&Manifest) -> history::Options + Sync),
+}
 
 /// The selected keys of a target. The view is not valid for other keys.
 pub struct Viewed {
@@ -31,18 +45,21 @@ pub struct Viewed {
     pub base: Manifest,
     /// When the agent saw this state.
     pub as_of: Timestamp,
-    /// When the agent saw each revision after the base that changed a selected key, in Unix milliseconds.
+    /// With a [`Listing`]: when the agent saw each revision after the base that changed a key of the view, in Unix milliseconds.
     pub times: BTreeMap<i64, i64>,
-    /// The revisions in `times` that happened while no agent was watching. Their times are too late.
-    pub late_revisions: BTreeSet<i64>,
+    /// Empty without a [`Listing`].
+    pub history: History,
+    /// With a [`Listing`]: why the newest recorded changes could not be read.
+    pub shortfall: Option<BackupError>,
+    /// The target is a time, and changes shortly before it may not have been recorded.
+    pub may_be_outdated: bool,
     /// The backup from before an unacknowledged key loss, or else the base if its deltas change a selected key.
     pub before_changes: Option<BackupId>,
     /// Why the state may be older than the operator expects.
     pub warnings: Vec<Hint>,
 }
 
-/// Opens the target. If `since` is set, `times` is filled in, and an older base backup is used if one is needed to
-/// cover the history from that time.
+/// Opens the target.
 ///
 /// # Errors
 /// The resolver's refusal, or the first damage found if no plan avoids it. A state that is older than the target is an
@@ -51,20 +68,23 @@ pub async fn open_view(
     request: &Request<'_>,
     catalogue: &Catalogue,
     selection: &Selection,
-    since: Option<Timestamp>,
+    listing: Option<&Listing<'_>>,
 ) -> Result<Viewed> {
     let mut attempts = Attempts::new(request, catalogue).await?;
     loop {
         let mut plan = attempts.plan()?;
-        if let Some(since) = since {
-            plan = extend_back(&attempts.catalogue, plan, since);
+        if let Some(listing) = listing {
+            plan = extend_back(&attempts.catalogue, plan, listing.reach);
         }
-        match read(&attempts, &plan, selection, since.is_some()).await {
+        match read(&attempts, &plan, selection, listing).await {
             Ok((mut viewed, replay)) => {
                 match attempts.shortfall(&plan, &replay, Purpose::Read).await {
-                    Some(error) if since.is_none() => return Err(error),
-                    error => viewed.warnings.extend(error.map(|error| error.to_string().into())),
+                    Some(error) if listing.is_none() => return Err(error),
+                    error => viewed.shortfall = error,
                 }
+                viewed
+                    .warnings
+                    .extend(viewed.shortfall.as_ref().map(|error| error.to_string().into()));
                 return Ok(viewed);
             }
             Err(failure) => attempts.recover_from(failure).await?,
@@ -77,7 +97,7 @@ async fn read(
     attempts: &Attempts<'_>,
     plan: &Plan,
     selection: &Selection,
-    keeps_times: bool,
+    listing: Option<&Listing<'_>>,
 ) -> Result<(Viewed, Replay), Failure> {
     let Attempts { request, catalogue, scratch_dir, .. } = attempts;
     let (base, file) = (&plan.base, scratch_dir.join("base.db"));
@@ -87,22 +107,31 @@ async fn read(
     let (revision_of_base, compacted) = (base.snapshot.revision, base.snapshot.compact_revision);
     let mut replay = Replay::new(plan, &SnapshotHistory::at(&file, revision_of_base, compacted)?)?;
     let mut changes = ChangeWriter::new(scratch_dir).map_err(BackupError::from)?;
-    let (mut times, mut late_revisions) = (BTreeMap::new(), BTreeSet::new());
+    let mut allowance = Allowance::new(scratch_dir);
+    let mut times = BTreeMap::new();
+    let base_view = FileView::open_file(&file).map_err(BackupError::from)?;
+    let mut reader = match listing {
+        Some(listing) => Some((listing.start(base, &base_view).await?, listing.selection)),
+        None => None,
+    };
     let progress =
         Progress::bytes("reading deltas", plan.deltas.iter().map(|name| name.size).sum());
     let mut has_changes = false;
     let mut apply = |delta: &Delta, events: &[&Event]| {
-        for kv in events
-            .iter()
-            .filter_map(|event| event.kv.as_ref())
-            .filter(|kv| selection.contains(&kv.key))
-        {
-            changes.push(kv).map_err(BackupError::from)?;
-            has_changes = true;
-            if keeps_times {
+        for kv in events.iter().filter_map(|event| event.kv.as_ref()) {
+            let seen = || {
                 let index = delta.batches.partition_point(|batch| batch.last() < kv.mod_revision);
-                times.insert(kv.mod_revision, delta.batches[index].at_ms);
-                late_revisions.extend(delta.batches[index].is_late.then_some(kv.mod_revision));
+                Seen { at_ms: delta.batches[index].at_ms, is_late: delta.batches[index].is_late }
+            };
+            if let Some((reader, _)) = reader.as_mut().filter(|(_, keys)| keys.contains(&kv.key)) {
+                reader.push(kv, seen());
+            }
+            if selection.contains(&kv.key) {
+                let n_bytes = kv.key.len() + kv.value.len() + ROW_OVERHEAD_BYTES;
+                allowance.take(n_bytes).map_err(BackupError::io("write", scratch_dir))?;
+                changes.push(kv).map_err(BackupError::from)?;
+                has_changes = true;
+                times.extend(listing.map(|_| (kv.mod_revision, seen().at_ms)));
             }
         }
         Ok(())
@@ -116,22 +145,33 @@ async fn read(
         }
         progress.add(name.size);
     }
-    let view = FileView::open_file(&file).and_then(|base| changes.finish(base, replay.revision()));
+    let view = changes.finish(base_view, replay.revision());
     let loss = catalogue.key_loss(&base.cluster_id).filter(|loss| {
         *request.target == Target::LatestRecorded && !loss.pinned.contains(&base.id)
     });
-    let warnings = loss.iter().map(describe_loss).chain(recording_gap(catalogue, plan, &replay));
+    let gap = recording_gap(catalogue, plan, &replay);
     let before_loss = loss.as_ref().and_then(|loss| loss.pinned.last().cloned());
     let viewed = Viewed {
         view: view.map_err(BackupError::from)?,
         base: base.clone(),
         as_of: replay.as_of(),
         times,
-        late_revisions,
+        history: reader.map(|(reader, _)| reader.finish()).unwrap_or_default(),
+        shortfall: None,
+        may_be_outdated: gap.is_some(),
         before_changes: before_loss.or_else(|| has_changes.then(|| base.id.clone())),
-        warnings: warnings.collect(),
+        warnings: loss.iter().map(describe_loss).chain(gap).collect(),
     };
     Ok((viewed, replay))
+}
+
+impl Listing<'_> {
+    /// Reads the history that the base backup itself holds.
+    async fn start(&self, base: &Manifest, view: &FileView) -> Result<Reader> {
+        let _progress = Progress::work("reading changes");
+        let view = View::File(view.clone());
+        Ok(Reader::start(&view, self.selection, (self.options)(base), &Default::default()).await?)
+    }
 }
 
 /// After a deletion, the full advice would repeat the `history` command that is probably running.

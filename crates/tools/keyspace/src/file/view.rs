@@ -36,6 +36,8 @@ pub struct FileView {
     is_key_file: bool,
     /// Whether it is a key file in which all values are empty.
     pub(crate) lacks_values: bool,
+    /// Whether it is a key file that has fewer keys than it counts.
+    pub(crate) lacks_keys: bool,
     /// Keeps a server from opening a bare database while it is read.
     _lock: Arc<FileLock>,
     /// Holds the snapshot that a stopped member or a key file was converted to.
@@ -86,14 +88,14 @@ impl FileView {
             cluster_id: None,
             is_key_file: false,
             lacks_values: false,
+            lacks_keys: false,
             _lock: Arc::new(lock),
             export: None,
         })
     }
 
     fn open_key_file(path: &Path, scratch: &Path) -> Result<Self> {
-        let export = tempfile::Builder::new().prefix("quorate-keys-").tempdir_in(scratch);
-        let export = export.map_err(Error::Scratch)?;
+        let export = private_directory(scratch)?;
         let file = export.path().join("keys.db");
         let converted = json::convert(path, &file, scratch)?;
         Ok(Self {
@@ -102,14 +104,14 @@ impl FileView {
             cluster_id: converted.cluster_id,
             is_key_file: true,
             lacks_values: converted.lacks_values,
+            lacks_keys: converted.lacks_keys,
             export: Some(Arc::new(export)),
             ..Self::open_file(&file)?
         })
     }
 
     fn open_member(path: &Path, scratch: &Path) -> Result<Self> {
-        let export = tempfile::Builder::new().prefix("quorate-keys-").tempdir_in(scratch);
-        let export = export.map_err(Error::Scratch)?;
+        let export = private_directory(scratch)?;
         let file = export.path().join("member.db");
         let member = StoppedMember::new(path, None, Some(Duration::ZERO)).with_scratch(scratch);
         let failed = |error: StoppedError| match error {
@@ -195,4 +197,12 @@ impl FileView {
         }
         Ok(())
     }
+}
+
+/// `scratch` may be shared with other accounts.
+fn private_directory(scratch: &Path) -> Result<TempDir> {
+    let mut builder = tempfile::Builder::new();
+    #[cfg(unix)]
+    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+    builder.prefix("quorate-keys-").tempdir_in(scratch).map_err(Error::Scratch)
 }

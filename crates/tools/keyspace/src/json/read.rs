@@ -26,6 +26,7 @@ pub(crate) struct Converted {
     pub cluster_id: Option<u64>,
     pub warnings: Vec<String>,
     pub lacks_values: bool,
+    pub lacks_keys: bool,
 }
 
 /// Writes the keys of the file at `path` to the new file `database`. The spool file is in `scratch`.
@@ -42,6 +43,7 @@ pub(crate) fn convert(path: &Path, database: &Path, scratch: &Path) -> Result<Co
         cluster_id: Some(parsed.header.cluster_id).filter(|id| *id != 0),
         warnings: parsed.warnings(),
         lacks_values: !parsed.has_values,
+        lacks_keys: parsed.count.is_some_and(|count| count > parsed.rows.len() as u64),
     };
     parsed.write_database(database, converted.revision).map_err(Error::Scratch)?;
     Ok(converted)

@@ -29,13 +29,9 @@ impl LiveView {
             // Start at `seen` instead of `seen + 1`, so that the watch fails if the history was compacted at
             // `seen + 1`. etcd may have dropped the deletions of that revision.
             let (key, range_end, start) = (from_key_end(), from_key_end(), seen);
-            let options = WatchOptions {
-                key,
-                range_end,
-                start_revision: start,
-                fragment: true,
-                ..Default::default()
-            };
+            // With fragments, etcd would measure the whole response again after each event.
+            let options =
+                WatchOptions { key, range_end, start_revision: start, ..Default::default() };
             let mut watcher = self.client.watch().start(options);
             while seen < self.revision {
                 let message =

@@ -18,7 +18,7 @@ use quorate_client::{Client, ClientError, Code, Config, EtcdError};
 use super::frame::{Record, Status};
 use super::quota::check_room;
 use super::transaction::{failed_guards, guarded};
-use super::{Journal, SkipReason};
+use super::{Journal, LostClaim, SkipReason};
 use crate::{Change, ChangeKind, Entry, Error, LiveView, Progress, Result, Selection, Unit};
 
 /// The first batch fits etcd's default limits. A server with lower limits rejects it, and the next one is smaller.
@@ -49,6 +49,8 @@ pub struct Outcome {
     pub vanished: Vec<Bytes>,
     /// Describes an address that a restored Service shares with another.
     pub address_conflict: Option<String>,
+    /// Restored claims that Kubernetes marks as Lost.
+    pub lost_claims: Vec<LostClaim>,
 }
 
 /// Writes the steps that are not done yet.
@@ -70,7 +72,13 @@ pub(super) async fn write(
                 executor.needs_history_check = true;
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
-            Err(error) => return Err(error),
+            // A second attempt could append the same bytes to a mirror again.
+            Err(error @ Error::Journal { .. }) => return Err(error),
+            Err(error) => {
+                // This saves which batch was rejected. If it fails, that batch stays in doubt.
+                _ = executor.journal.sync();
+                return Err(error);
+            }
         }
     }
 }

@@ -40,7 +40,7 @@ pub(super) struct Record {
     pub key: Bytes,
     #[prost(message, optional, tag = "2")]
     pub before: Option<KeyValue>,
-    /// Only the value and the lease are set.
+    /// Only the value, the lease and the modification revision in the source are set. Older files lack that revision.
     #[prost(message, optional, tag = "3")]
     pub after: Option<KeyValue>,
     /// A revision at which the key was as in `before`.

@@ -23,6 +23,17 @@ use crate::{Error, LiveView, Progress, Result, Unit};
 
 /// How many values are read from the cluster at a time.
 pub(super) const CONCURRENT_READS: usize = 16;
+/// The most that one call appends to a [`Mirror`].
+const MIRROR_CHUNK_BYTES: u64 = 256 << 10;
+
+/// A copy of an undo file on another host, for a process whose own disk does not last.
+pub trait Mirror: std::fmt::Debug + Send + Sync {
+    /// Where the operator finds the copy.
+    fn path(&self) -> &Path;
+
+    /// Returns once the bytes are durable.
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
+}
 
 /// An open undo file. It is locked, so that only one process works on it.
 #[derive(Debug)]
@@ -36,6 +47,8 @@ pub struct Journal {
     /// See `Plan::is_paired`.
     is_paired: bool,
     steps: Vec<StepState>,
+    /// With the number of bytes that it has.
+    mirror: Option<(Box<dyn Mirror>, u64)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -114,6 +127,7 @@ impl Journal {
             is_undone: false,
             is_paired: false,
             steps: Vec::new(),
+            mirror: None,
         })
     }
 
@@ -154,6 +168,13 @@ impl Journal {
         Ok(self)
     }
 
+    /// Copies the file to an empty `mirror`, now and before each batch of writes. The copy is then the undo file.
+    pub fn mirror_to(&mut self, mirror: Box<dyn Mirror>) -> Result<()> {
+        self.path = mirror.path().to_owned();
+        self.mirror = Some((mirror, 0));
+        self.sync()
+    }
+
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -192,8 +213,7 @@ impl Journal {
         let (mut file, frame) = (&self.file, Frame { undone: true, ..Frame::default() });
         let written =
             file.seek(SeekFrom::Start(self.length)).and_then(|_| file.write_all(&frame.to_bytes()));
-        written.map_err(failed(&self.path))?;
-        self.sync()
+        written.and_then(|()| file.sync_data()).map_err(failed(&self.path))
     }
 
     /// Checks that this is the plan's cluster. The revision guards are meaningless in another cluster or after a rollback.
@@ -245,8 +265,19 @@ impl Journal {
         self.append(&Frame { mark: Some(mark), ..Frame::default() }.to_bytes())
     }
 
-    pub(super) fn sync(&self) -> Result<()> {
-        self.file.sync_data().map_err(failed(&self.path))
+    pub(super) fn sync(&mut self) -> Result<()> {
+        self.file.sync_data().and_then(|()| self.update_mirror()).map_err(failed(&self.path))
+    }
+
+    fn update_mirror(&mut self) -> io::Result<()> {
+        let Some((mirror, copied)) = &mut self.mirror else { return Ok(()) };
+        while *copied < self.length {
+            let mut chunk = vec![0; (self.length - *copied).min(MIRROR_CHUNK_BYTES) as usize];
+            quorate_files::read_exact_at(&self.file, &mut chunk, *copied)?;
+            mirror.append(&chunk)?;
+            *copied += chunk.len() as u64;
+        }
+        Ok(())
     }
 
     fn apply(&mut self, mark: &Mark) -> io::Result<()> {
@@ -286,7 +317,8 @@ async fn record_of(plan: &Plan, index: usize) -> Result<Record> {
         }
     };
     let lease = step.wanted.as_ref().map_or(0, |wanted| wanted.lease);
-    let after = value.map(|value| KeyValue { value, lease, ..KeyValue::default() });
+    let mod_revision = step.wanted.as_ref().map_or(0, |wanted| wanted.mod_revision);
+    let after = value.map(|value| KeyValue { value, lease, mod_revision, ..KeyValue::default() });
     // When a deletion is undone, any write since that deletion is a conflict.
     let seen_at = deleted_at.unwrap_or(plan.target.revision());
     Ok(Record { key: step.key.clone(), before, after, seen_at })

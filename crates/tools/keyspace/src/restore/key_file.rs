@@ -3,10 +3,11 @@
 use bytes::Bytes;
 
 use super::review::name_keys;
-use super::{Action, Finding, Review, Step};
+use super::{Action, Finding, Plan, Review, Step};
 use crate::{Entry, Progress, Result, Selection, View};
 
-pub(super) async fn check(source: &View, steps: &[Step], review: &mut Review) -> Result<()> {
+pub(super) async fn check(source: &View, plan: &Plan, review: &mut Review) -> Result<()> {
+    let steps = &plan.steps;
     let empties = |step: &&Step| {
         step.action() == Action::Overwrite && step.current.as_ref().is_some_and(|now| now.size > 0)
     };
@@ -40,13 +41,38 @@ pub(super) async fn check(source: &View, steps: &[Step], review: &mut Review) ->
                 format!("Select no more than {prefix}."),
             ));
         }
-        // The file does not record what was selected, so it may still lack parts of this prefix.
-        Some(_) => review.warnings.push(Finding::new(
-            "the file has only the keys that were exported, and --delete-extra deletes all other selected keys",
-            "Select no more than the exported prefix.",
-        )),
+        Some(_) => review.blockers.extend(why_partial(source, plan).map(|what| {
+            Finding::new(
+                what,
+                "Omit --delete-extra, or restore from a snapshot or a backup, which has all keys.",
+            )
+        })),
     }
     Ok(())
+}
+
+/// The file does not record what was selected. Only its own cluster can show that an extra key is newer than the export.
+fn why_partial(source: &View, plan: &Plan) -> Option<String> {
+    let deletions = plan.steps.iter().filter(|step| step.action() == Action::Delete);
+    let is_older = |step: &&Step| {
+        step.current.as_ref().is_some_and(|now| now.create_revision <= source.revision())
+    };
+    let left_out = Vec::from_iter(deletions.filter(is_older).map(|step| step.key.clone()));
+    if source.lacks_keys() {
+        Some("the file has only some of the keys that it counts, and --delete-extra would delete the others".to_owned())
+    } else if !plan.is_same_cluster {
+        Some(
+            "the file is not from this cluster, and may lack keys that --delete-extra would delete"
+                .to_owned(),
+        )
+    } else if !left_out.is_empty() {
+        Some(format!(
+            "the export left out keys that existed then, and --delete-extra would delete them: {}",
+            name_keys(&left_out)
+        ))
+    } else {
+        None
+    }
 }
 
 /// What all of these ordered keys start with, up to its last slash if it has one.

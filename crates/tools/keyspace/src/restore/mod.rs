@@ -23,8 +23,9 @@ mod transfer;
 mod undo;
 
 pub use executor::Outcome;
-pub use journal::Journal;
-pub use kubernetes::collector::INTERIM_LEADER;
+pub use journal::{Journal, Mirror};
+pub use kubernetes::leader::{INTERIM_LEADER, Leader};
+pub use kubernetes::volumes::LostClaim;
 pub use plan::{Action, LeasePolicy, Options, Plan, SkipReason, Step};
 pub use review::{Finding, Review, Safeguards};
 pub use run::execute;

@@ -47,6 +47,8 @@ pub struct Plan {
     /// The names that a rename, or its undo, is meant to free.
     pub(super) old_names: Option<Selection>,
     pub(super) values: Values,
+    /// Whether the values are known to come from the target cluster.
+    pub(super) is_same_cluster: bool,
 }
 
 /// Where the values to write are.
@@ -99,6 +101,8 @@ pub enum SkipReason {
     OtherName,
     /// It has a value, and the source is a key file without values.
     NoValue,
+    /// A Kubernetes controller made it for an owner that has been created anew, and would delete it at once.
+    Obsolete,
 }
 
 impl SkipReason {
@@ -113,6 +117,7 @@ impl SkipReason {
             Self::OtherOwner => "that a running client now holds with its own lease",
             Self::Conflict => "that another client has changed meanwhile",
             Self::NoValue => "whose value the file lacks (export it without --keys-only)",
+            Self::Obsolete => "that Kubernetes no longer needs, because the owner was created anew",
             Self::NameTaken => "whose new name is taken",
             Self::OtherName => "whose other name in the rename cannot be reverted",
             Self::Namespace => {
@@ -154,6 +159,7 @@ impl Plan {
         let is_same_cluster = options.source_cluster == Some(target.cluster_id());
         let mut leases = Leases::new(client);
         let mut plan = Self::empty(target, Values::View(Box::new(source.clone())));
+        plan.is_same_cluster = is_same_cluster;
         for difference in compare(wanted, current) {
             let key = difference.key().clone();
             let (mut wanted, current) = match difference {
@@ -212,6 +218,7 @@ impl Plan {
             is_paired: false,
             old_names: None,
             values,
+            is_same_cluster: true,
         }
     }
 }

@@ -1,16 +1,18 @@
 //! The checks before a restore, an undo or a resume. The command line and the dashboard only display the result.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_client::Client;
-use quorate_kubernetes::EncryptionConfig;
+use quorate_kubernetes::{Encrypted, EncryptionConfig};
 
-use super::kubernetes::{Registry, Writes, addresses, collector, decode};
+use super::kubernetes::{
+    Registry, Writes, addresses, collector, decode, encryption, namespaces, volumes,
+};
 use super::plan::Values;
-use super::{Journal, Plan, key_file};
+use super::{Journal, Leader, Plan, SkipReason, key_file};
 use crate::{Namespace, Progress, Result, Selection, View};
 
 /// The operator's settings for the checks before and after the writes.
@@ -47,7 +49,7 @@ impl Finding {
         )
     }
 
-    fn still_terminating(name: &str) -> Self {
+    pub(super) fn still_terminating(name: &str) -> Self {
         let name = name.escape_debug();
         Self::new(
             format!(
@@ -73,12 +75,12 @@ pub struct Review {
     pub warnings: Vec<Finding>,
     /// Keys to create whose recent history has been compacted. Another client may have created and deleted them.
     pub unverifiable: Vec<Bytes>,
-    /// The holder of kube-controller-manager's leader lease, if a blocker demands its restart.
-    pub leader_to_restart: Option<String>,
+    /// The leading kube-controller-manager, if a blocker demands its restart.
+    pub leader_to_restart: Option<Leader>,
 }
 
 impl Plan {
-    /// Checks the plan, and puts its steps in a safe order. `namespace` is the one that was selected by name.
+    /// Checks the plan, drops its obsolete steps, and puts the others in a safe order. `namespace` is the one that was selected by name.
     pub async fn review(
         &mut self,
         namespace: Option<&Namespace>,
@@ -101,23 +103,42 @@ impl Plan {
         if let Values::View(source) = &self.values
             && source.is_key_file()
         {
-            key_file::check(source, &self.steps, &mut review).await?;
+            key_file::check(source, self, &mut review).await?;
         }
+        let source = match &self.values {
+            Values::View(source) => Some(&**source),
+            Values::Journal(..) => None,
+        };
+        let foreign_source = source.filter(|_| !self.is_same_cluster);
         let mut ranks = HashMap::new();
-        for registry in Registry::find(Writes::Planned(self), &self.target, encryption).await? {
-            Box::pin(review.check(&registry, safeguards)).await?;
+        let mut obsolete = HashSet::new();
+        for mut registry in Registry::find(Writes::Planned(self), &self.target, encryption).await? {
+            if source.is_some() && registry.has_control_plane {
+                obsolete.extend(Box::pin(collector::obsolete_steps(&registry)).await?);
+                registry.items.retain(|item| !obsolete.contains(&item.step));
+            }
+            Box::pin(review.check(&registry, foreign_source, safeguards)).await?;
             ranks.extend(collector::ranks(&registry));
         }
-        if !ranks.is_empty() && !self.is_paired {
-            let mut order = Vec::from_iter(0..self.steps.len());
-            // Unranked steps go last, except for namespaces that have the rank `usize::MAX`.
-            order.sort_by_key(|step| ranks.get(step).copied().unwrap_or(usize::MAX - 1));
-            self.steps = order.iter().map(|step| self.steps[*step].clone()).collect();
-            if let Values::Journal(_, indexes) = &mut self.values {
-                *indexes = order.iter().map(|step| indexes[*step]).collect();
-            }
+        if !self.is_paired {
+            self.arrange(&ranks, &obsolete);
         }
         Ok(review)
+    }
+
+    /// Both arguments refer to steps by their index.
+    fn arrange(&mut self, ranks: &HashMap<usize, usize>, obsolete: &HashSet<usize>) {
+        let (dropped, mut order): (Vec<_>, Vec<_>) =
+            (0..self.steps.len()).partition(|step| obsolete.contains(step));
+        self.skipped.extend(
+            dropped.iter().map(|step| (self.steps[*step].key.clone(), SkipReason::Obsolete)),
+        );
+        // Unranked steps go last, except for namespaces that have the rank `usize::MAX`.
+        order.sort_by_key(|step| ranks.get(step).copied().unwrap_or(usize::MAX - 1));
+        self.steps = order.iter().map(|step| self.steps[*step].clone()).collect();
+        if let Values::Journal(_, indexes) = &mut self.values {
+            *indexes = order.iter().map(|step| indexes[*step]).collect();
+        }
     }
 }
 
@@ -133,82 +154,33 @@ impl Journal {
             Registry::find(Writes::Saved(self), &live, &safeguards.encryption).await?
         {
             registry.items.retain(|item| self.status(item.step).is_remaining());
-            Box::pin(review.check(&registry, safeguards)).await?;
+            Box::pin(review.check(&registry, None, safeguards)).await?;
         }
         Ok(review)
     }
 }
 
 impl Review {
-    /// If a restart of the controller manager is the only blocker, removes that, and returns it with the lease's holder.
-    pub fn take_restart(&mut self) -> Option<(String, Finding)> {
-        let holder = self.leader_to_restart.take().filter(|_| self.blockers.len() == 1)?;
-        Some((holder, self.blockers.pop()?))
+    /// If a restart of the controller manager is the only blocker, removes that, and returns it with the leader.
+    pub fn take_restart(&mut self) -> Option<(Leader, Finding)> {
+        let leader = self.leader_to_restart.take().filter(|_| self.blockers.len() == 1)?;
+        Some((leader, self.blockers.pop()?))
     }
 
     /// Checks the objects to restore under one API server's key prefix, which `registry` holds.
-    async fn check(&mut self, registry: &Registry, safeguards: &Safeguards) -> Result<()> {
-        for item in &registry.items {
-            if item.kind == "Namespace" && item.is_terminating {
-                let name =
-                    item.key.rsplit(|byte| *byte == b'/').next().unwrap_or_default().escape_ascii();
-                self.warnings.push(Finding::new(
-                    format!("namespace {name} is terminating in this state, so Kubernetes will delete it again"),
-                    format!("Use an earlier state. `history --namespace {name}` prints the exact revision."),
-                ));
-            }
-        }
-        let encryption_keys: BTreeSet<_> = registry
-            .items
-            .iter()
-            .filter_map(|item| Some(item.encrypted.as_ref()?.to_string()))
-            .collect();
-        self.warnings.extend(encryption_keys.into_iter().map(|encrypted| {
-            Finding::new(
-                format!("some values are {encrypted}"),
-                "The API server must still have that key, or it cannot list their resource.",
-            )
-        }));
+    async fn check(
+        &mut self,
+        registry: &Registry,
+        foreign_source: Option<&View>,
+        safeguards: &Safeguards,
+    ) -> Result<()> {
+        encryption::check(registry, foreign_source, self).await?;
+        namespaces::check_restored(registry, self).await?;
         addresses::check(registry, self).await?;
         if registry.has_control_plane {
-            self.check_namespaces(registry).await?;
+            namespaces::check_others(registry, self).await?;
+            volumes::check(registry, self).await?;
             collector::check(registry, safeguards.controllers_restarted, self).await?;
-        }
-        Ok(())
-    }
-
-    /// Checks the namespaces that get objects, but are not themselves restored.
-    async fn check_namespaces(&mut self, registry: &Registry) -> Result<()> {
-        let names: BTreeSet<_> = registry
-            .items
-            .iter()
-            .filter(|item| item.is_created)
-            .filter_map(|item| registry.namespace_of(item))
-            .collect();
-        let mut missing = Vec::new();
-        for name in names {
-            let key = registry.key(&format!("namespaces/{name}"));
-            if registry.keys.contains(&key) {
-                continue;
-            }
-            match registry
-                .live
-                .get(&key)
-                .await?
-                .map(|kv| decode(&key, &kv.value, &registry.encryption))
-            {
-                None => missing.push(key),
-                Some(Some(object)) if object.deletion_time().is_some() => {
-                    self.blockers.push(Finding::still_terminating(name))
-                }
-                Some(_) => {}
-            }
-        }
-        if !missing.is_empty() {
-            self.warnings.push(Finding::new(
-                format!("the namespace of some objects does not exist: {}", name_keys(&missing)),
-                "Restore it too.",
-            ));
         }
         Ok(())
     }
@@ -224,11 +196,8 @@ impl Review {
         let found = view.entries(&Selection::key(key.clone()), &Progress::default()).await?;
         let Some(entry) = found.first() else { return Ok(None) };
         let value = view.value(entry).await?;
-        if let Err(error) = encryption.decrypt(&key, &value) {
-            self.warnings.push(Finding::new(
-                "cannot check whether the namespace is terminating",
-                format!("It is {error}."),
-            ));
+        if encryption.decrypt(&key, &value).is_err() {
+            encryption::report_undecrypted(&key, Encrypted::of(&value).as_ref(), self);
         }
         Ok(decode(&key, &value, encryption)
             .and_then(|object| object.deletion_time().map(str::to_owned)))

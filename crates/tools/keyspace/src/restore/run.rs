@@ -4,7 +4,7 @@
 //! The journal is the undo file, with one step per key. A `Registry` holds the restored objects
 //! under one API server's key prefix.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,8 +13,8 @@ use quorate_client::Client;
 
 use super::executor::write;
 use super::journal::CONCURRENT_READS;
-use super::kubernetes::{Item, Registry, Writes, addresses, decode};
-use super::{Finding, Journal, Outcome, Review, Safeguards};
+use super::kubernetes::{Item, Registry, Writes, addresses, decode, volumes};
+use super::{Finding, Journal, LostClaim, Outcome, Review, Safeguards};
 use crate::{Error, Progress, Result};
 
 /// How long to wait before checking restored Kubernetes objects. The garbage collector reacts
@@ -62,17 +62,23 @@ pub async fn execute(
         outcome.address_conflict =
             taken_address(&mut registries, journal, client).await?.map(|conflict| conflict.what);
     }
+    for registry in registries.iter_mut().filter(|registry| registry.has_control_plane) {
+        registry.live = journal.pin(client).await?;
+        outcome.lost_claims.extend(volumes::lost_claims(registry).await?);
+    }
     Ok(outcome)
 }
 
 impl Outcome {
-    /// What went wrong after the keys were written: some were deleted again, or two Services share
-    /// an address.
+    /// What went wrong after the keys were written: some were deleted again, two Services share
+    /// an address, or claims lack their volumes.
     pub fn setback(&self) -> Option<Finding> {
         if self.vanished.is_empty() {
             let hint =
                 "Both Services have that address now. Delete one of them, and create it again.";
-            return self.address_conflict.as_ref().map(|what| Finding::new(what, hint));
+            let conflict = self.address_conflict.as_ref().map(|what| Finding::new(what, hint));
+            let heading = "these claims are Lost, so their Pods cannot start";
+            return conflict.or_else(|| LostClaim::finding(heading, &self.lost_claims));
         }
         Some(Finding::new(
             format!(
@@ -107,10 +113,9 @@ async fn vanished(
 ) -> Result<Vec<Bytes>> {
     let items = registries.iter().flat_map(|registry| &registry.items);
     let items: HashMap<usize, &Item> = items.map(|item| (item.step, item)).collect();
-    let uids: HashSet<&str> = items.values().map(|item| &*item.uid).collect();
     let mut steps = Vec::from_iter(0..journal.len());
     steps.retain(|step| {
-        items.get(step).map_or(safeguards.watch.is_some(), |item| !is_short_lived(item, &uids))
+        items.get(step).map_or(safeguards.watch.is_some(), |item| !is_short_lived(item))
     });
     let checks = stream::iter(steps).map(|step| if_vanished(journal, step, client, safeguards));
     let (mut checks, mut keys) = (checks.buffered(CONCURRENT_READS), Vec::new());
@@ -121,10 +126,10 @@ async fn vanished(
     Ok(keys)
 }
 
-/// Whether Kubernetes removes or replaces this object in normal operation. A restored owner is checked in its place.
-fn is_short_lived(item: &Item, restored: &HashSet<&str>) -> bool {
-    let is_replaceable = matches!(&*item.kind, "Pod" | "Job" | "EndpointSlice")
-        && item.owners.iter().any(|owner| restored.contains(&*owner.uid));
+/// Whether Kubernetes removes or replaces this object in normal operation. Its owner decides how many it needs.
+fn is_short_lived(item: &Item) -> bool {
+    let is_replaceable =
+        matches!(&*item.kind, "Pod" | "Job" | "EndpointSlice") && !item.owners.is_empty();
     is_replaceable || item.has_ttl || item.is_terminating && item.kind != "Namespace"
 }
 

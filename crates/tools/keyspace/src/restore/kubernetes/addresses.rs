@@ -11,9 +11,10 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_kubernetes::Object;
+use quorate_kubernetes::{Encrypted, Object};
 use quorate_proto::mvccpb::KeyValue;
 
+use super::encryption::report_undecrypted;
 use super::{Registry, decode};
 use crate::restore::frame::Record;
 use crate::restore::review::{Finding, Review};
@@ -96,13 +97,12 @@ fn restored_addresses(registry: &Registry) -> HashMap<Address, &Bytes> {
 /// Blocks a restore that would give a Service the address of another.
 pub async fn check(registry: &Registry, review: &mut Review) -> Result<()> {
     let wanted = restored_addresses(registry);
-    let undecrypted =
-        registry.items.iter().find(|item| item.is_opaque() && registry.is_in(item, SERVICES));
-    let (mut unreadable, mut taken) = (undecrypted.map(|item| item.key.clone()), None);
+    let mut unreadable = None;
+    let mut taken = None;
     if !wanted.is_empty() {
         let visit = |kv: &KeyValue| match decode(&kv.key, &kv.value, &registry.encryption) {
             _ if registry.keys.contains(&kv.key) => {}
-            None => unreadable = Some(kv.key.clone()),
+            None => unreadable = Some(kv.clone()),
             Some(other) => {
                 if let Some(address) =
                     Address::all_of(&other).iter().find(|address| wanted.contains_key(address))
@@ -118,10 +118,9 @@ pub async fn check(registry: &Registry, review: &mut Review) -> Result<()> {
             .await?;
     }
     review.blockers.extend(taken.map(|what| Finding::new(what, "Use `export --namespace` instead, which lets the API server assign addresses. In its output, change any node port that is taken.")));
-    review.warnings.extend(unreadable.map(|key| Finding::new(
-        format!("cannot check for cluster IPs and node ports that are already taken, because {} cannot be decoded", key.escape_ascii()),
-        "If Services are encrypted at rest, pass --encryption-config. Otherwise create no Service for 3 minutes after the restore.",
-    )));
+    if let Some(kv) = unreadable {
+        report_undecrypted(&kv.key, Encrypted::of(&kv.value).as_ref(), review);
+    }
     if registry.has_control_plane
         && !wanted.is_empty()
         && let Some(bitmap) = registry.live.get(&registry.key(BITMAPS[0])).await?

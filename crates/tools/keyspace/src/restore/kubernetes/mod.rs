@@ -2,6 +2,11 @@
 
 pub(super) mod addresses;
 pub(super) mod collector;
+pub(super) mod encryption;
+pub(super) mod leader;
+pub(super) mod namespaces;
+mod owners;
 mod registry;
+pub(super) mod volumes;
 
 pub(super) use registry::{Item, Registry, Writes, decode, root_in_use};

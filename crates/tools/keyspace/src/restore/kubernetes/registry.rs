@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
 use quorate_client::EtcdError;
-use quorate_kubernetes::{Encrypted, EncryptionConfig, Object};
+use quorate_kubernetes::{Encrypted, EncryptionConfig, Object, Resource};
 
 use super::addresses::Address;
+use super::volumes::Binding;
 use crate::restore::plan::Values;
 use crate::restore::{Journal, Plan};
 use crate::{Error, LiveView, Namespace, Result};
@@ -33,6 +34,7 @@ impl Writes<'_> {
         self,
         step: usize,
         key: &Bytes,
+        layout: &Namespace,
         encryption: &EncryptionConfig,
     ) -> Result<Option<Item>> {
         let (value, is_created, source_revision) = match self {
@@ -48,7 +50,8 @@ impl Writes<'_> {
             }
             Self::Saved(journal) => {
                 let record = journal.record(step)?;
-                (record.after.map(|kv| kv.value), record.before.is_none(), None)
+                let revision = record.after.as_ref().map(|kv| kv.mod_revision).filter(|at| *at > 0);
+                (record.after.map(|kv| kv.value), record.before.is_none(), revision)
             }
         };
         let Some(value) = value else { return Ok(None) };
@@ -59,6 +62,11 @@ impl Writes<'_> {
             is_created,
             source_revision,
             encrypted,
+            fits_config: encryption.can_read(
+                Resource::stored_in(directory(layout, key)),
+                key,
+                &value,
+            ),
             ..Item::default()
         };
         Ok(match decode(key, &value, encryption) {
@@ -76,13 +84,16 @@ pub struct Item {
     pub key: Bytes,
     /// The key is absent in the target cluster, so the restore creates it.
     pub is_created: bool,
-    /// When it was last changed in the source. An undo file does not record that.
+    /// When it was last changed in the source. Older undo files do not record that.
     pub source_revision: Option<i64>,
     pub encrypted: Option<Encrypted>,
+    /// Whether an API server with the operator's encryption configuration can read it. `None` without that file.
+    pub fits_config: Option<bool>,
     pub kind: String,
     pub uid: String,
     pub owners: Vec<Owner>,
     pub addresses: Vec<Address>,
+    pub binding: Option<Binding>,
     pub is_terminating: bool,
     pub has_ttl: bool,
 }
@@ -92,6 +103,7 @@ pub struct Owner {
     pub kind: String,
     pub name: String,
     pub uid: String,
+    pub is_controller: bool,
 }
 
 impl Item {
@@ -100,13 +112,14 @@ impl Item {
         let owners = references.into_iter().flatten().map(|owner| {
             let [api_version, kind, name, uid] = ["apiVersion", "kind", "name", "uid"]
                 .map(|field| owner[field].as_str().unwrap_or_default().to_owned());
-            Owner { api_version, kind, name, uid }
+            Owner { api_version, kind, name, uid, is_controller: owner["controller"] == true }
         });
         Self {
             kind: object.kind().to_owned(),
             uid: object.uid().to_owned(),
             owners: owners.collect(),
             addresses: Address::all_of(object),
+            binding: Binding::of(object),
             is_terminating: object.deletion_time().is_some(),
             has_ttl: object.json()["spec"]["ttlSecondsAfterFinished"].is_number(),
             ..self
@@ -121,6 +134,12 @@ impl Item {
 
 pub fn decode(key: &[u8], value: &[u8], encryption: &EncryptionConfig) -> Option<Object> {
     Object::decode(&encryption.decrypt(key, value).ok()?)
+}
+
+/// The directory of the key's resource, without the prefix. Empty if the key has none.
+fn directory<'a>(layout: &Namespace, key: &'a [u8]) -> &'a str {
+    let relative = layout.directory(key).map(|directory| &directory[layout.root().len()..]);
+    relative.and_then(|directory| std::str::from_utf8(directory).ok()).unwrap_or_default()
 }
 
 /// The part of a restore that is under one API server's `--etcd-prefix`.
@@ -145,15 +164,17 @@ impl Registry {
         let keys = writes.keys()?;
         let mut found = Vec::new();
         for (root, has_control_plane) in roots(writes, &keys, live, encryption).await? {
-            let (mut items, mut inside) = (Vec::new(), HashSet::new());
+            let layout = Namespace::new(&root, "");
+            let mut items = Vec::new();
+            let mut inside = HashSet::new();
             for (step, key) in keys.iter().enumerate() {
                 if key.starts_with(root.as_bytes()) {
                     inside.insert(key.clone());
-                    items.extend(writes.item(step, key, encryption).await?);
+                    items.extend(writes.item(step, key, &layout, encryption).await?);
                 }
             }
-            let (layout, live, encryption) =
-                (Namespace::new(&root, ""), live.clone(), encryption.clone());
+            let live = live.clone();
+            let encryption = encryption.clone();
             found.push(Self { layout, has_control_plane, items, keys: inside, live, encryption });
         }
         Ok(found)
@@ -161,6 +182,11 @@ impl Registry {
 
     pub fn key(&self, path: &str) -> Bytes {
         [&self.layout.root()[..], path.as_bytes()].concat().into()
+    }
+
+    /// The directory of the item's resource, such as `secrets/`.
+    pub fn directory_of<'a>(&self, item: &'a Item) -> &'a str {
+        directory(&self.layout, &item.key)
     }
 
     pub fn is_in(&self, item: &Item, directory: &str) -> bool {
@@ -196,8 +222,9 @@ async fn roots(
     let mut roots = BTreeMap::new();
     for (directory, steps) in directories {
         let is_default = directory == &Namespace::DEFAULT_PREFIX[1..];
+        let layout = Namespace::new(directory, "");
         for step in [steps[0], steps[steps.len() / 2], steps[steps.len() - 1]] {
-            if !is_default && writes.item(step, &keys[step], encryption).await?.is_none() {
+            if !is_default && writes.item(step, &keys[step], &layout, encryption).await?.is_none() {
                 continue;
             }
             match root_in_use(&String::from_utf8_lossy(&keys[step]), live).await? {

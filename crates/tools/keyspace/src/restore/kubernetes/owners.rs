@@ -1,0 +1,134 @@
+//! Finds out what has become of the owners of restored objects in the target cluster.
+
+use std::collections::{HashMap, HashSet};
+
+use bytes::Bytes;
+
+use super::registry::Owner;
+use super::{Item, Registry, decode};
+use crate::{Progress, Result, Selection};
+
+/// Whether an owner exists in the target cluster.
+#[derive(Clone)]
+enum Presence {
+    /// The key, and the revision that created it.
+    Created(Bytes, i64),
+    Replaced,
+    Missing,
+    Unknown,
+}
+
+/// What the garbage collector finds for an owner reference after the restore.
+pub enum OwnerState {
+    /// This restore or an earlier one brings the owner back at this key, so the collector may remember it as deleted.
+    Recreated(Bytes),
+    /// Another object has the owner's kind and name.
+    Replaced,
+    Missing,
+    IntactOrUnknown,
+}
+
+impl OwnerState {
+    pub fn is_gone(&self) -> bool {
+        matches!(self, Self::Replaced | Self::Missing)
+    }
+}
+
+/// Looks up owners in the target cluster, and reads each directory once.
+#[derive(Default)]
+pub struct LiveOwners {
+    /// For each directory, whether all its objects could be decoded.
+    is_readable: HashMap<String, bool>,
+    by_uid: HashMap<String, Presence>,
+    /// The kind, namespace and name of each object.
+    names: HashSet<[String; 3]>,
+    /// The cached results of `is_recreated`, by the owner's step index.
+    recreated: HashMap<usize, bool>,
+}
+
+impl LiveOwners {
+    /// Classifies one owner of `item`. `written` holds the restored objects by UID.
+    pub async fn state(
+        &mut self,
+        registry: &Registry,
+        written: &HashMap<&str, &Item>,
+        item: &Item,
+        owner: &Owner,
+    ) -> Result<OwnerState> {
+        if let Some(restored) = written.get(&*owner.uid) {
+            return Ok(match self.is_recreated(registry, restored).await? {
+                true => OwnerState::Recreated(restored.key.clone()),
+                false => OwnerState::IntactOrUnknown,
+            });
+        }
+        Ok(match self.find(registry, item, owner).await? {
+            // An owner that is newer than the reference to it comes from an earlier restore.
+            Presence::Created(key, at)
+                if item.source_revision.is_some_and(|source| at > source) =>
+            {
+                OwnerState::Recreated(key)
+            }
+            Presence::Created(..) | Presence::Unknown => OwnerState::IntactOrUnknown,
+            Presence::Replaced => OwnerState::Replaced,
+            Presence::Missing => OwnerState::Missing,
+        })
+    }
+
+    /// Whether writing `owner` brings back a UID that the cluster does not have now.
+    async fn is_recreated(&mut self, registry: &Registry, owner: &Item) -> Result<bool> {
+        if let Some(known) = self.recreated.get(&owner.step) {
+            return Ok(*known);
+        }
+        let is_recreated = owner.is_created
+            || registry.object(&owner.key).await?.is_none_or(|object| object.uid() != owner.uid);
+        self.recreated.insert(owner.step, is_recreated);
+        Ok(is_recreated)
+    }
+
+    async fn find(&mut self, registry: &Registry, item: &Item, owner: &Owner) -> Result<Presence> {
+        let namespace = registry.namespace_of(item).unwrap_or_default();
+        let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
+        let directory = match (group, &*owner.kind) {
+            ("", "Node") => format!("minions/{}", owner.name),
+            ("", "Service") => format!("services/specs/{namespace}/"),
+            ("apps" | "batch", kind) | ("", kind @ ("Pod" | "ConfigMap" | "Secret")) => {
+                format!("{}s/{namespace}/", kind.to_lowercase())
+            }
+            _ if group.contains('.') && !group.ends_with(".k8s.io") => format!("{group}/"),
+            _ => return Ok(Presence::Unknown),
+        };
+        if !self.is_readable.contains_key(&directory) {
+            let is_opaque = |item: &Item| item.is_opaque() && registry.is_in(item, &directory);
+            let mut is_readable = !registry.items.iter().any(is_opaque);
+            let (selection, progress) =
+                (Selection::Prefix(registry.key(&directory)), Progress::default());
+            let scan = registry.live.scan(&selection, &progress, |kv| {
+                match decode(&kv.key, &kv.value, &registry.encryption) {
+                    Some(object) => {
+                        let presence =
+                            Presence::Created(kv.key.to_vec().into(), kv.create_revision);
+                        self.by_uid.insert(object.uid().to_owned(), presence);
+                        let namespace = object.json()["metadata"]["namespace"].as_str();
+                        let name = [object.kind(), namespace.unwrap_or_default(), object.name()];
+                        self.names.insert(name.map(str::to_owned));
+                    }
+                    None => is_readable = false,
+                }
+            });
+            scan.await?;
+            self.is_readable.insert(directory.clone(), is_readable);
+        }
+        // The owner is in the object's namespace, or in none.
+        let is_replaced = [namespace, ""].into_iter().any(|namespace| {
+            self.names.contains(&[&*owner.kind, namespace, &*owner.name].map(str::to_owned))
+        });
+        let otherwise = if is_replaced {
+            Presence::Replaced
+        } else if self.is_readable[&directory] {
+            Presence::Missing
+        } else {
+            Presence::Unknown
+        };
+        Ok(self.by_uid.get(&owner.uid).cloned().unwrap_or(otherwise))
+    }
+}

@@ -1,0 +1,52 @@
+//! Keeps the undo file of a `restore-keys` that runs in a pod on this computer, where it outlasts the pod.
+//!
+//! The agent sends the plan before its first write, and its progress before each further one.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+use crate::error::{Error, Result};
+
+pub struct UndoFile {
+    /// The value of `--undo-file`.
+    typed: Option<PathBuf>,
+    file: Option<File>,
+}
+
+impl UndoFile {
+    pub fn new(typed: Option<&str>) -> Self {
+        Self { typed: typed.map(PathBuf::from), file: None }
+    }
+
+    /// Returns the file's full path. The pod only proposes a name: it cannot choose a directory, or replace a file.
+    pub fn create(&mut self, proposed: &str) -> Result<String> {
+        let name = Path::new(proposed).file_name().filter(|_| proposed.ends_with(".undo"));
+        let path = self.typed.as_deref().or(name.map(Path::new));
+        let path =
+            path.ok_or_else(|| Error::new(format!("{proposed:?} does not name an undo file")))?;
+        let create = || {
+            let path = std::path::absolute(path)?;
+            let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
+            // `--resume` and `--undo` reject a locked file.
+            file.try_lock()?;
+            File::open(path.parent().unwrap_or(&path))?.sync_all()?;
+            io::Result::Ok((file, path))
+        };
+        let (file, path) =
+            create().map_err(|error| Error::new(format!("{}: {error}", path.display())))?;
+        self.file = Some(file);
+        Ok(path.display().to_string())
+    }
+
+    pub fn append(&mut self, base64: &str) -> Result<()> {
+        let file = self.file.as_mut().ok_or_else(|| Error::new("no undo file is open"))?;
+        let bytes = STANDARD.decode(base64).map_err(|error| Error::new(error.to_string()))?;
+        let written = file.write_all(&bytes).and_then(|()| file.sync_data());
+        written.map_err(|error| Error::new(error.to_string()))
+    }
+}
