@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use quorate_advice::Place;
-use quorate_backup::backup::included::require_complete;
-use quorate_backup::backup::{BackupOptions, disputed, take, take_with_quorum, within_deadline};
+use quorate_backup::backup::{
+    BackupOptions, disputed, included, take, take_with_quorum, v2_keys, within_deadline,
+};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::succession::second_cluster_alert;
 use quorate_backup::error::{BackupError, Result};
@@ -13,6 +14,7 @@ use quorate_backup::format::manifest::{Manifest, Verdict};
 use quorate_backup::format::timeline_name::selector;
 use quorate_backup::health::{failing_stores, store_summaries};
 use quorate_backup::notify::{Event, Kind, no_quorum};
+use quorate_backup::policy::SECONDS_MAX;
 use quorate_cluster::text::printable;
 
 use super::flags::{BackupFlags, ClusterFlags, Output, StoreFlags};
@@ -41,6 +43,7 @@ pub struct NowCommand {
     notify: NotifyFlags,
     /// Fail if the backup, including upload and verification, takes longer than this many seconds
     #[arg(long, env = "QUORATE_BACKUP_DEADLINE", default_value_t = 3600, help_heading = "Backup")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
     deadline: u64,
     /// Keep this backup until `unpin`, whatever the retention rules say
     #[arg(long, help_heading = "Backup")]
@@ -128,6 +131,11 @@ impl NowCommand {
     }
 }
 
+fn require_complete(backup: &Manifest) -> Result<()> {
+    included::require_complete(backup)?;
+    v2_keys::require_accepted(backup)
+}
+
 fn print_manifest(manifest: &Manifest, is_pinned: bool) {
     let Manifest { snapshot, source, proof, .. } = manifest;
     println!("backup {} stored{}", manifest.id, if is_pinned { " and pinned" } else { "" });
@@ -159,6 +167,7 @@ fn print_manifest(manifest: &Manifest, is_pinned: bool) {
 /// One word for the result of cross-checking the snapshot's hash with the other members.
 pub fn verdict(backup: &Manifest) -> &'static str {
     match backup.proof.verdict {
+        _ if backup.v2_keys.is_incomplete() => "incomplete",
         Verdict::Confirmed => "confirmed",
         // A single-node cluster has no other member to ask, so the backup has passed every check that applies.
         Verdict::Unconfirmed if backup.members.len() == 1 => "verified",

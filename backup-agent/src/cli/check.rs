@@ -1,4 +1,4 @@
-//! `check`: the health verdict as an exit code. It reads only the store, so a monitor can run it on any host.
+//! `check`: the health verdict as an exit code. It needs only the store, so a monitor can run it on any host.
 
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
@@ -7,19 +7,19 @@ use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::notes::{Failure, PassedDrill};
 use quorate_backup::catalogue::pins::KeyLoss;
 use quorate_backup::catalogue::succession::has_only_neighbours;
-use quorate_backup::error::Result;
+use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::timeline_name::cluster_of;
-use quorate_backup::health::{Health, Limits, Offer, StoreSummary};
+use quorate_backup::health::{AgentState, Health, Limits, Offer, StoreSummary};
+use quorate_backup::resolve::select_timeline;
 use quorate_backup::store::StoreList;
 use quorate_cluster::agent_json::{self, Checked, StatusSummary};
-use quorate_cluster::text::ago;
 use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
 use super::variables::variable;
 use super::{print, service};
-use crate::daemon::{ActiveAgent, DefragStatus};
+use crate::daemon::{ActiveAgent, Status};
 
 #[derive(Args, Debug)]
 pub struct CheckCommand {
@@ -43,7 +43,7 @@ pub struct Assessment {
     pub health: Health,
     pub offer: Offer,
     pub agent: Option<ActiveAgent>,
-    /// Why a restore or the next backup is in doubt, or which scheduled job has failed. It leaves the exit code alone.
+    /// What needs attention although backups work. It leaves the exit code alone.
     pub warning: Option<String>,
 }
 
@@ -66,9 +66,9 @@ struct Report<'a> {
 }
 
 impl HealthFlags {
-    /// What this host's service reports, if it uses this store. It cannot say so in the lease if it is a standby, or if the
-    /// store rejects it.
-    fn problem_of_service(&self) -> Option<String> {
+    /// What this host's service reports, if it uses this store and does not do its work. It cannot say so in the lease if
+    /// it is a standby, or if the store rejects it.
+    fn failing_service(&self) -> Option<Status> {
         let (_, service) = service::read_any().ok()?;
         let stores: StoreList = service.environment.get(&variable("store"))?.parse().ok()?;
         let is_ours = stores
@@ -78,8 +78,42 @@ impl HealthFlags {
             .eq(self.store.describe().split(", "));
         let status = service::status(&service)?;
         let is_running = service::on_host(&format!("/proc/{}", status.pid)).exists();
-        let problem = status.problem.filter(|_| is_ours && is_running && !status.starting)?;
-        Some(format!("The agent on this host reports: {problem}"))
+        let fails = !status.ready && !status.starting && !status.is_problem_in_store;
+        (is_ours && is_running && fails).then_some(status)
+    }
+
+    /// The active agent as its lease shows it, and with what only this host knows.
+    fn agent_state(&self, found: &Result<Option<ActiveAgent>>) -> Option<AgentState> {
+        let here = || AgentState {
+            name: "this host".to_owned(),
+            is_running: true,
+            seen_at: Timestamp::now(),
+            ..AgentState::default()
+        };
+        let active = match found {
+            Ok(agent) => agent.as_ref().map(|agent| agent.state.clone()),
+            Err(error) => {
+                let warning = Some(format!("Cannot read the agent's lease: {error}."));
+                Some(AgentState { warning, ..here() })
+            }
+        };
+        let Some(Status { problem: Some(problem), role, .. }) = self.failing_service() else {
+            return active;
+        };
+        let state = active.unwrap_or_else(here);
+        Some(if role.is_working() {
+            AgentState {
+                problem: Some(problem),
+                cadence: state.cadence,
+                two_clusters: state.two_clusters,
+                ..here()
+            }
+        } else {
+            AgentState {
+                warning: Some(format!("The agent on this host reports: {problem}.")),
+                ..state
+            }
+        })
     }
 
     pub async fn assess(&self, place: &Place) -> Result<Assessment> {
@@ -87,41 +121,20 @@ impl HealthFlags {
         let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
         let local = || local_agents_cluster().filter(|id| has_only_neighbours(&catalogue, id));
         let scope = self.cluster_id.clone().or_else(local);
-        let mut health = Health::assess(&store, &catalogue, scope.as_deref(), self.limits).await?;
+        let scope = scope.as_deref();
+        let agent = match select_timeline(&catalogue, scope) {
+            Ok(timeline) => ActiveAgent::find(&store, cluster_of(timeline)).await,
+            // The verdict says why.
+            Err(_) => Ok(None),
+        };
+        let state = self.agent_state(&agent);
+        let assessed = Health::assess(&store, &catalogue, scope, self.limits, state.as_ref());
+        let mut health = Box::pin(assessed).await?;
         // A monitor may share the agent's settings without being allowed to read its private key.
         let offer = health.offer(&catalogue, &self.store.keys().unwrap_or_default());
-        let agent = ActiveAgent::find(&store, cluster_of(&health.newest.cluster_id)).await;
-        if let Ok(Some(ActiveAgent { two_clusters: Some(seen), .. })) = &agent {
-            health.add_two_clusters(seen);
-        }
-        let of_agent = match &agent {
-            Ok(agent) => agent.as_ref().and_then(|agent| agent_warning(agent, health.taken_at)),
-            Err(error) => Some(format!("Cannot read the agent's lease: {error}")),
-        };
-        let of_agent = of_agent.or_else(|| self.problem_of_service());
-        let warning = of_agent
-            .into_iter()
-            .chain(health.warning().map(|warning| warning.render(place)))
-            .reduce(|first, second| format!("{}. {second}", first.trim_end_matches('.')));
+        let warning = health.warning().map(|warning| warning.render(place));
         Ok(Assessment { catalogue, health, offer, agent: agent.ok().flatten(), warning })
     }
-}
-
-/// Why the agent needs attention, if it does. `taken_at` is the time of the last backup.
-fn agent_warning(agent: &ActiveAgent, taken_at: Option<Timestamp>) -> Option<String> {
-    let name = &agent.name;
-    if let Some(problem) = &agent.problem {
-        return Some(format!("The agent on {name} reports: {problem}"));
-    }
-    if let Some(warning) = agent.defrag.as_ref().and_then(DefragStatus::warning) {
-        return Some(warning);
-    }
-    // A later backup shows that something else, such as cron, has replaced the agent. S3 dates objects to the second.
-    let is_replaced = taken_at.is_some_and(|at| at.as_second() > agent.seen_at.as_second());
-    (!agent.running && !is_replaced).then(|| {
-        let when = ago(agent.seen_at, Timestamp::now());
-        format!("The agent on {name} stopped {when}. Start it again.")
-    })
 }
 
 /// The cluster that the agent beside this process backs up, as in the chart's backup pod.
@@ -133,8 +146,12 @@ fn local_agents_cluster() -> Option<String> {
 
 impl CheckCommand {
     pub async fn run(self, output: Output, place: &Place) -> Result<()> {
-        let Assessment { catalogue, health, warning, .. } = self.flags.assess(place).await?;
-        let Some(taken_at) = health.taken_at else { return health.into_result() };
+        let assessed = self.flags.assess(place).await;
+        let Assessment { catalogue, health, warning, .. } =
+            assessed.inspect_err(|error| print_failure(error, output))?;
+        let Some(taken_at) = health.taken_at else {
+            return health.into_result().inspect_err(|error| print_failure(error, output));
+        };
         let newest = &health.newest;
         let checked = Checked {
             problem: health.problem(),
@@ -142,13 +159,13 @@ impl CheckCommand {
             id: newest.id.to_string(),
             cluster_id: newest.cluster_id.clone(),
             revision: newest.snapshot.revision,
-            age_seconds: Timestamp::now().duration_since(taken_at).as_secs(),
+            age_seconds: Some(Timestamp::now().duration_since(taken_at).as_secs()),
             two_clusters: health.two_clusters.clone(),
         };
         let from_future = catalogue.from_future(Some(&newest.cluster_id));
         let report = Report {
             checked,
-            max_age_seconds: self.flags.limits.max_age.as_secs(),
+            max_age_seconds: health.max_age.as_secs(),
             from_future: from_future.map(|backup| &backup.id).collect(),
             pruning_fails: health.notes.pruning_fails.as_ref(),
             proved: health.notes.proved.as_ref(),
@@ -164,9 +181,17 @@ impl CheckCommand {
     }
 }
 
+/// For `doctor`, which must tell a store that fails from a command that could not run.
+fn print_failure(error: &BackupError, output: Output) {
+    if output == Output::Json && !matches!(error, BackupError::Configuration { .. }) {
+        print::json(&Checked { problem: Some(error.to_string()), ..Checked::default() });
+    }
+}
+
 fn print_report(report: &Report<'_>) {
     let Checked { id, revision, age_seconds, .. } = &report.checked;
-    let [age, limit] = [*age_seconds, report.max_age_seconds].map(SignedDuration::from_secs);
+    let [age, limit] =
+        [age_seconds.unwrap_or_default(), report.max_age_seconds].map(SignedDuration::from_secs);
     println!("newest backup {id}, revision {revision}, {age:#} old (limit {limit:#})");
     if let Some(at) = report.recorded_at {
         println!("all changes are recorded up to {}", print::time(at));

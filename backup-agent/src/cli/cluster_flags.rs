@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_backup::error::{BackupError, Result};
+use quorate_backup::policy::SECONDS_MAX;
 use quorate_backup::system::secret::{read_password, systemd_credential};
 use quorate_client::{Client, Config, Credentials, Patience, Tls};
 use quorate_cluster::connection::{EtcdctlVariables, Target, TargetError};
@@ -64,6 +65,7 @@ pub struct AccessFlags {
     pub password_file: Option<PathBuf>,
     /// Timeout of each connection attempt, in seconds
     #[arg(long, env = "QUORATE_BACKUP_DIAL_TIMEOUT", default_value_t = 3)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
     pub dial_timeout: u64,
 }
 

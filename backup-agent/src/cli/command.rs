@@ -7,6 +7,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use quorate_advice::{Call, Executable, Flags, Hint, Invocation, Place, Program};
 use quorate_backup::error::{BackupError, Result};
+use quorate_backup::restore::tether::{self, Tethered};
 use quorate_backup::store::DETAILS;
 use quorate_cluster::agent_json::{Rejected, Rejection};
 
@@ -98,13 +99,13 @@ enum Command {
     List(ListCommand),
     /// Show whether the cluster is protected by its backups
     ///
-    /// Reads only the store, so it works on any host. It has the same limits and exit codes as `check`. It also warns if the
-    /// agent has stopped or reports a problem.
+    /// Reads only the store, so it works on any host. It has the same verdict and exit codes as `check`.
     Status(StatusCommand),
     /// Fail if backups are too old or unhealthy (for monitoring)
     ///
-    /// Fails if the newest backup is older than --max-age, a key loss alert is unacknowledged, the recording of changes has stopped
-    /// or is incomplete, or pruning is failing. With --max-drill-age, it also fails if there is no recent successful drill.
+    /// Fails if the agent has stopped or reports a problem, the newest backup is late or lacks v2 keys, the last scheduled drill has
+    /// failed, a key loss alert is unacknowledged, the recording of changes has stopped or is incomplete, or pruning is failing.
+    /// With --max-drill-age, it also fails if there is no recent successful drill.
     Check(CheckCommand),
     /// Download a backup and verify its integrity
     Verify(VerifyCommand),
@@ -188,6 +189,9 @@ enum Command {
     /// Copy the credentials of the service, for systemd before 247
     #[command(hide = true)]
     PrepareService,
+    /// Become a drill's server, which ends with the drill
+    #[command(hide = true, name = tether::COMMAND)]
+    Tethered(Tethered),
 }
 
 /// Parses the arguments and the config file. Exits the process for help, usage errors and `--print-config`.
@@ -224,10 +228,15 @@ pub fn read_command_line(invocation: &Invocation) -> Result<CommandLine> {
         std::process::exit(0);
     }
     let repeated = flags_to_repeat(&command, &settings);
-    let mut config_warnings = unknown_variable_warnings(&command);
-    config_warnings.extend(settings.empty_recipients_warning());
+    let config_warnings = unknown_variable_warnings(&command);
     let global = GlobalFlags::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let mut command = chosen_command(&matches).unwrap_or_else(|error| error.exit());
+    if matches!(
+        command,
+        Command::Setup(_) | Command::Backup(_) | Command::Run(_) | Command::Import(_)
+    ) {
+        settings.require_recipients_if_set()?;
+    }
     if let Command::Setup(setup) = &mut command {
         setup.given = settings.explicit();
     }
@@ -333,6 +342,7 @@ pub async fn execute(
         Command::Completion(command) => command.run(released_definition())?,
         Command::Generate(command) => command.run(released_definition())?,
         Command::PrepareService => prepare_service()?,
+        Command::Tethered(command) => command.run()?,
     }
     Ok(())
 }

@@ -4,14 +4,16 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_advice::Place;
+use quorate_backup::backup::v2_keys::require_accepted_in;
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
-use quorate_backup::error::Result;
+use quorate_backup::error::{BackupError, Result};
 use quorate_backup::resolve::{Request, Target};
 use quorate_backup::restore::drill::{Drill, DrillReport, default_server};
 use quorate_backup::system::spool::Spool;
 
 use super::flags::{ClusterFlags, OptionalStoreFlags, Output};
 use super::print;
+use super::run::stop_on_signal;
 use super::selection::required_store;
 
 #[derive(Args, Debug)]
@@ -40,6 +42,13 @@ pub struct DrillCommand {
 
 impl DrillCommand {
     pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+        // Without a handler, a signal would leave the restored data behind until the next run.
+        let stop = stop_on_signal()?;
+        let finished = stop.run_until_cancelled(Box::pin(self.drill(output, place))).await;
+        finished.unwrap_or(Err(BackupError::Cancelled))
+    }
+
+    async fn drill(&self, output: Output, place: &Place) -> Result<()> {
         let spool = Spool::open(&self.spool_dir)?;
         let binary = &self.server_binary.clone().unwrap_or_else(default_server);
         let drill = Drill {
@@ -48,43 +57,60 @@ impl DrillCommand {
             cluster: None,
             place,
         };
-        let (report, kind) = match &self.from_file {
-            Some(path) => (Box::pin(drill.run_file(path, spool.path())).await?, "file"),
-            None => (Box::pin(self.drill_backup(drill, spool.path())).await?, "backup"),
-        };
-        report.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-        match output {
-            Output::Json => print::json(&report),
-            Output::Table => print_report(&report, kind, binary),
+        match &self.from_file {
+            Some(path) => {
+                show(&Box::pin(drill.run_file(path, spool.path())).await?, "file", binary, output);
+                Ok(())
+            }
+            None => Box::pin(self.drill_backup(drill, spool.path(), output)).await,
         }
-        Ok(())
     }
 
-    async fn drill_backup(&self, drill: Drill<'_>, directory: &Path) -> Result<DrillReport> {
+    async fn drill_backup(&self, drill: Drill<'_>, directory: &Path, output: Output) -> Result<()> {
         let store = required_store(&self.store).await?;
         let (store, keys) = (store.as_ref(), &self.store.keys()?);
         let catalogue = Catalogue::read_expecting_backups(store).await?;
         let target = &self.id.clone().map_or(Target::LatestRecorded, Target::from);
         let request = Request { store, keys, scope: self.cluster_id.as_deref(), target, directory };
         // A drill must also work while the cluster is lost, so it neither looks for one nor needs its TLS files.
-        let cluster = match self.cluster.is_configured() {
-            true => {
-                self.cluster.connect().await.inspect_err(|error| tracing::warn!("{error}")).ok()
-            }
-            false => None,
-        };
-        let report = Drill { cluster: cluster.as_ref(), ..drill }.run(&request, &catalogue).await?;
-        if let Err(error) = report.record(store, &catalogue).await {
-            tracing::info!(%error, "cannot record the drill in the store");
+        let connected =
+            if self.cluster.is_configured() { Some(self.cluster.connect().await) } else { None };
+        let cluster = connected.as_ref().and_then(|client| client.as_ref().ok());
+        let binary = drill.binary;
+        let mut report = Drill { cluster, ..drill }.run(&request, &catalogue).await?;
+        if let Some(Err(error)) = &connected {
+            report.not_compared = Some(error.to_string());
         }
-        Ok(report)
+        let recorded = report.record(store, &catalogue).await;
+        show(&report, "backup", binary, output);
+        match recorded {
+            Ok(_) => {}
+            Err(error) if catalogue.drill_failure(&report.timeline).is_some() => {
+                return Err(error.with_hint(
+                    "The earlier failure is reported until a drill is noted in the store. Use credentials that may write.",
+                ));
+            }
+            // Credentials that may only read are enough for a drill.
+            Err(error) => tracing::info!(%error, "cannot record the drill in the store"),
+        }
+        let base = catalogue.backups.iter().find(|backup| backup.id.as_str() == report.id);
+        base.map_or(Ok(()), |base| require_accepted_in(&catalogue, base))
+    }
+}
+
+fn show(report: &DrillReport, kind: &str, binary: &Path, output: Output) {
+    report.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    match output {
+        Output::Json => print::json(report),
+        Output::Table => print_report(report, kind, binary),
     }
 }
 
 fn print_report(report: &DrillReport, kind: &str, binary: &Path) {
     let DrillReport { id, revision, seconds, .. } = report;
     let deltas = if *revision > report.backup_revision { " and its deltas" } else { "" };
-    println!("drill of {kind} {id}{deltas} passed");
+    let omitted = if report.lacks_v2_keys { ", without the cluster's v2 keys" } else { "" };
+    println!("drill of {kind} {id}{deltas} passed{omitted}");
     println!("  state     revision {revision}, as of {}", print::time(report.as_of));
     let quota = report
         .quota_bytes

@@ -10,7 +10,7 @@ const EXAMPLES: &[&str] = &[
     "backup now --endpoints http://10.0.0.1:2379 --store s3://backups/etcd",
     "list --store s3://backups/etcd",
     "status --store s3://backups/etcd",
-    "check --max-age 2h --store s3://backups/etcd",
+    "check --store s3://backups/etcd",
     "verify latest --store s3://backups/etcd",
     "fetch latest snapshot.db --store s3://backups/etcd",
     "copy --store s3://backups/etcd --store file:///mnt/backups",
@@ -50,8 +50,8 @@ Exit codes:
   6    the store is unreachable or returned an error
   7    a precondition failed; nothing was changed
   8    a server or a host failed during a drill or a recovery
-  9    the newest backup, recording or drill is too old
-  10   restore-keys did not write every key of its plan
+  9    the backups, the recording or the drills are late or failing
+  10   incomplete: a backup lacks files or v2 keys, or restore-keys skipped keys
   130  stopped by a signal or by the operator
 Any other code is a failure.
 

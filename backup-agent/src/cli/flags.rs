@@ -10,6 +10,7 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::encryption::{Keys, Recipient};
 use quorate_backup::format::packing::{Compression, Packing};
 use quorate_backup::notify::webhook::Webhook;
+use quorate_backup::policy::SECONDS_MAX;
 use quorate_backup::store::{
     AccessKeys, AwsSettings, KeyOrigin, LockMode, MultiStore, ObjectLock, Replica, S3Checksum,
     S3Options, STORE_TIMEOUT, SnapshotStore, StoreList, StoreLocation, StoreSpec, open_store,
@@ -235,7 +236,7 @@ struct S3Flags {
         long,
         env = "QUORATE_BACKUP_STORE_TIMEOUT",
         default_value_t = STORE_TIMEOUT.as_secs(),
-        value_parser = clap::value_parser!(u64).range(1..),
+        value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX),
         help_heading = "Store"
     )]
     store_timeout: u64,
@@ -260,6 +261,7 @@ struct S3Flags {
     identity_file: Option<PathBuf>,
     /// Number of stores that must receive a backup for it to succeed [default: all]
     #[arg(long, env = "QUORATE_BACKUP_STORES_NEEDED", value_name = "N", help_heading = "Store")]
+    #[arg(value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
     stores_needed: Option<usize>,
     /// Endpoint URL of an S3-compatible store [default: as for the AWS CLI]
     #[arg(long, env = "QUORATE_BACKUP_S3_ENDPOINT", value_name = "URL")]
@@ -404,6 +406,15 @@ pub struct BackupFlags {
     /// Files or directories to store with each backup, such as certificates, separated by commas. Needs --encrypt-to
     #[arg(long, env = "QUORATE_BACKUP_INCLUDE", value_name = "PATH", value_delimiter = ',')]
     pub include: Vec<PathBuf>,
+    /// Accept that backups of etcd lack the keys of its v2 API. The store remembers this for the cluster
+    #[arg(
+        long,
+        env = "QUORATE_BACKUP_IGNORE_V2_KEYS",
+        value_name = "BOOL",
+        hide_short_help = true
+    )]
+    #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_value_t = false, default_missing_value = "true")]
+    pub ignore_v2_keys: bool,
 }
 
 impl BackupFlags {
@@ -427,6 +438,7 @@ impl BackupFlags {
             packing: Packing { compression: self.compression, keys },
             include: self.include.clone(),
             pins: false,
+            ignores_v2_keys: self.ignore_v2_keys,
             expects_new_timeline: false,
         }
     }

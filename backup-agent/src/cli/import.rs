@@ -81,6 +81,7 @@ impl ImportCommand {
             packing: Packing { compression: self.compression, keys: self.store.keys()? },
             include: Vec::new(),
             pins: true,
+            ignores_v2_keys: false,
             expects_new_timeline: false,
         };
         let (mut report, mut first_error) = (Report::default(), None);
@@ -117,11 +118,18 @@ impl ImportCommand {
         let is_same =
             |backup: &&Manifest| backup.snapshot.sha256 == snapshot.manifest.snapshot.sha256;
         if let Some(known) = catalogue.valid_backups(Some(IMPORTED)).find(is_same) {
-            let mut imported = Imported::of(file, known, false);
             if self.taken_at.is_some_and(|at| at != known.started_at) {
-                imported.warnings.push("--taken-at is ignored: an import keeps its date".into());
+                return Err(BackupError::refused(
+                    format!(
+                        "{} is already imported as {}, with the date {}",
+                        file.display(),
+                        known.id,
+                        known.started_at
+                    ),
+                    "The date of an import cannot be changed. To keep it, omit --taken-at.",
+                ));
             }
-            return Ok(imported);
+            return Ok(Imported::of(file, known, false));
         }
         let taken_at = snapshot.manifest.started_at;
         if taken_at > Timestamp::now() && catalogue.is_in_future(taken_at) {

@@ -6,11 +6,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clap::{ArgAction, Args};
+use clap::{ArgAction, Args, value_parser};
 use jiff::SignedDuration;
 use quorate_advice::{Executable, Place};
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::policy::{Jitter, RetentionPolicy, Schedule, parse_duration};
+use quorate_backup::policy::{Jitter, RetentionPolicy, SECONDS_MAX, Schedule, parse_duration};
 use quorate_backup::restore::drill::default_server;
 use quorate_backup::system::secret::systemd_credentials;
 use quorate_cluster::plan::MinGain;
@@ -34,7 +34,7 @@ pub struct RunCommand {
     #[arg(long)]
     pub print_config: bool,
     /// Exit after this many backups. They run even if another agent is active
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     runs: Option<u32>,
 }
 
@@ -60,7 +60,7 @@ pub struct RunSettings {
     /// Time zone of the schedule: an IANA name, UTC or local
     #[arg(long, env = "QUORATE_BACKUP_TIME_ZONE", default_value = "UTC")]
     time_zone: String,
-    /// Store a delta of all changes at this interval, or "off". Enables point-in-time restore
+    /// Store a delta of all changes at this interval (100ms to 24h), or "off". Enables point-in-time restore
     #[arg(long, env = "QUORATE_BACKUP_DELTA_EVERY", value_name = "DURATION", value_parser = DeltaInterval::parse)]
     delta_every: Option<DeltaInterval>,
     /// Delay each backup by up to this long. The delay is constant for a host and store, and shorter than the time between backups
@@ -68,6 +68,7 @@ pub struct RunSettings {
     jitter: SignedDuration,
     /// Timeout of each backup, in seconds
     #[arg(long, env = "QUORATE_BACKUP_DEADLINE", default_value_t = 3600)]
+    #[arg(value_parser = value_parser!(u64).range(1..=SECONDS_MAX))]
     deadline: u64,
     /// Report as unhealthy when a backup has not started this long after it was due, or recording has failed for this long
     ///
@@ -79,6 +80,7 @@ pub struct RunSettings {
     lease_duration: Duration,
     /// Seconds that a running backup may continue after SIGTERM
     #[arg(long, env = "QUORATE_BACKUP_GRACE", default_value_t = 30)]
+    #[arg(value_parser = value_parser!(u64).range(..=SECONDS_MAX))]
     grace: u64,
     /// Write the agent's status to this file, as JSON
     #[arg(long, env = "QUORATE_BACKUP_STATUS_FILE")]
@@ -125,21 +127,27 @@ pub struct DefragFlags {
     pub defrag_allow_downtime: bool,
 }
 
+/// Each interval costs requests to the cluster and the store.
+const DELTA_INTERVAL_MIN: Duration = Duration::from_millis(100);
+
 /// `None` turns recording off.
 #[derive(Clone, Copy, Debug)]
-struct DeltaInterval(Option<SignedDuration>);
+struct DeltaInterval(Option<Duration>);
 
 impl DeltaInterval {
     fn parse(text: &str) -> Result<Self, String> {
-        (!is_off(text)).then(|| parse_duration(text)).transpose().map(Self)
+        (!is_off(text)).then(|| parse_at_least(DELTA_INTERVAL_MIN, text)).transpose().map(Self)
     }
 }
 
 /// The settings of the jobs that can be turned off.
 pub const OPTIONAL_JOBS: [&str; 3] = ["delta-every", "drill-schedule", "defrag-schedule"];
 
+/// A period of zero is how gardener's etcd-backup-restore turns deltas off.
 pub fn is_off(value: &str) -> bool {
-    ["off", "none"].iter().any(|word| value.trim().eq_ignore_ascii_case(word))
+    let value = value.trim();
+    ["off", "none", "0"].iter().any(|word| value.eq_ignore_ascii_case(word))
+        || parse_duration(value).is_ok_and(|period| period.is_zero())
 }
 
 impl DefragFlags {
@@ -169,11 +177,6 @@ impl RunSettings {
         let connections = reloader.current();
         let (keys, include) =
             (&connections.backup_options.packing.keys, &connections.backup_options.include);
-        if options.drill.is_some() && keys.encrypts() && !keys.decrypts() {
-            tracing::error!(
-                "no drill will succeed: backups are encrypted, and --identity-file has no key to decrypt them"
-            );
-        }
         quorate_backup::backup::included::check_options(include, keys)?;
         let stop = stop_on_signal()?;
         if let Some(address) = address {
@@ -222,16 +225,12 @@ impl RunSettings {
         Ok(DaemonOptions {
             policy: self.policy(),
             schedule: Schedule::parse(&self.schedule, &self.time_zone)?,
-            jitter: Jitter::stable(positive(self.jitter)?, &jitter_seed),
+            jitter: Jitter::stable(self.jitter.unsigned_abs(), &jitter_seed),
             retention: self.retention.clone(),
             deadline: Duration::from_secs(self.deadline),
             overdue_after: self.overdue_after,
             grace: Duration::from_secs(self.grace),
-            delta_every: self
-                .delta_every
-                .and_then(|interval| interval.0)
-                .map(positive)
-                .transpose()?,
+            delta_every: self.delta_every.and_then(|interval| interval.0),
             drill,
             defrag,
             runs_max: None,
@@ -269,9 +268,15 @@ impl Connect for RunSettings {
 }
 
 fn parse_interval(text: &str) -> Result<Duration, String> {
-    match parse_duration(text)?.unsigned_abs() {
-        interval if (1..=86_400).contains(&interval.as_secs()) => Ok(interval),
-        _ => Err("must be between 1s and 24h".to_owned()),
+    parse_at_least(Duration::from_secs(1), text)
+}
+
+fn parse_at_least(min: Duration, text: &str) -> Result<Duration, String> {
+    let interval = parse_duration(text)?.unsigned_abs();
+    if (min..=Duration::from_secs(SECONDS_MAX)).contains(&interval) {
+        Ok(interval)
+    } else {
+        Err(format!("must be between {min:?} and 24h"))
     }
 }
 
@@ -279,13 +284,8 @@ fn signal_error(error: std::io::Error) -> BackupError {
     BackupError::io("watch for signals in", std::path::Path::new("process"))(error)
 }
 
-fn positive(duration: SignedDuration) -> Result<Duration> {
-    Duration::try_from(duration)
-        .map_err(|error| BackupError::configuration(error.to_string(), "Use a positive duration."))
-}
-
 /// A token that SIGTERM or SIGINT cancels.
-fn stop_on_signal() -> Result<CancellationToken> {
+pub(super) fn stop_on_signal() -> Result<CancellationToken> {
     let mut terminate = signal(SignalKind::terminate()).map_err(signal_error)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(signal_error)?;
     let stop = CancellationToken::new();

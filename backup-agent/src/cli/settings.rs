@@ -188,16 +188,19 @@ impl Settings {
         values.collect()
     }
 
-    /// An empty recipient list is probably a mistake, because a template may have failed to fill it in.
-    pub fn empty_recipients_warning(&self) -> Option<String> {
+    /// Rejects an empty recipient list, which a template leaves when it fails to fill in the key.
+    pub fn require_recipients_if_set(&self) -> Result<()> {
         const FLAG: &str = "encrypt-to";
-        let (Source::Default, _) = self.resolved.get(FLAG)? else { return None };
+        let Some((Source::Default, _)) = self.resolved.get(FLAG) else { return Ok(()) };
         let source = match std::env::var_os(variable(FLAG)) {
             Some(_) => variable(FLAG),
             None if self.is_in_file(FLAG) => format!("{FLAG} in the config file"),
-            None => return None,
+            None => return Ok(()),
         };
-        Some(format!("{source} is empty: nothing is encrypted"))
+        Err(BackupError::configuration(
+            format!("{source} is empty, so backups would not be encrypted"),
+            "Set it to an age public key. To store backups unencrypted, remove it.",
+        ))
     }
 
     fn is_in_file(&self, name: &str) -> bool {

@@ -74,6 +74,7 @@ struct LastBackup {
     without_quorum_at: Option<Timestamp>,
     revision: i64,
     size_bytes: u64,
+    lacks_v2_keys: bool,
 }
 
 impl StatusCommand {
@@ -103,6 +104,7 @@ impl StatusCommand {
             without_quorum_at: (!newest.has_quorum()).then_some(newest.started_at),
             revision: newest.snapshot.revision,
             size_bytes: newest.snapshot.size_bytes,
+            lacks_v2_keys: newest.v2_keys.are_omitted,
         });
         report.recorded_at = health.recorded.map(|recorded| recorded.at);
         (report.last_drill, report.stores) = (health.notes.proved.clone(), health.stores.clone());
@@ -155,7 +157,8 @@ impl Report {
             (None, None) => "age unknown".to_owned(),
         };
         let size = print::bytes(backup.size_bytes);
-        row("Last backup", &format!("{when}, {size}, revision {}", backup.revision));
+        let omitted = if backup.lacks_v2_keys { ", without v2 keys" } else { "" };
+        row("Last backup", &format!("{when}, {size}, revision {}{omitted}", backup.revision));
         row("Can restore to", &self.restorable_text(now));
         if let Some(Earlier { timeline, since, until }) = &self.earlier {
             let (since, until) = (print::time_after(*since), print::time_after(*until));

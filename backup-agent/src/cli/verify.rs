@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_backup::backup::import::ExternalSnapshot;
+use quorate_backup::backup::v2_keys::require_accepted_in;
 use quorate_backup::backup::{check_stored, included};
 use quorate_backup::catalogue::quarantine::quarantine_if_damaged;
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
@@ -103,6 +104,7 @@ impl VerifyCommand {
         if base.included.is_some() {
             included::fetch(store, &base, keys, &spool.path().join("included.tar")).await?;
         }
+        require_accepted_in(&catalogue, &base)?;
         Ok(state)
     }
 }

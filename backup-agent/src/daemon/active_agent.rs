@@ -5,16 +5,13 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use quorate_backup::error::Result;
 use quorate_backup::format::lease::lease_object;
+use quorate_backup::health::{ABSENCE_MAX, AgentState};
 use quorate_backup::store::{SnapshotStore, replicas};
-use quorate_cluster::agent_json::TwoClusters;
 use serde::Serialize;
 
 use super::lease::Lease;
 use super::state::SharedPolicy;
 use super::status_file::DefragStatus;
-
-/// Added to the lease duration, for a takeover, a short outage and the difference between clocks.
-const SLACK_SECONDS: u64 = 120;
 
 /// The last holder of the lease.
 #[derive(Debug, Serialize)]
@@ -29,7 +26,7 @@ pub struct ActiveAgent {
     #[serde(skip)]
     pub policy: SharedPolicy,
     #[serde(skip)]
-    pub two_clusters: Option<TwoClusters>,
+    pub state: AgentState,
 }
 
 impl ActiveAgent {
@@ -53,18 +50,31 @@ impl ActiveAgent {
         let Some(stored) = store.stat(object).await? else { return Ok(None) };
         let age = Timestamp::now().duration_since(stored.modified).as_secs().max(0).unsigned_abs();
         Ok(store.observe(object).await?.as_ref().and_then(Lease::decode).map(|lease| {
-            let running =
-                !lease.is_released && age <= lease.duration_seconds.saturating_add(SLACK_SECONDS);
-            let is_starting = lease.report.is_starting();
+            let slack = ABSENCE_MAX.as_secs().unsigned_abs();
+            let running = !lease.is_released && age <= lease.duration_seconds.saturating_add(slack);
+            let is_current = running && !lease.report.is_starting();
+            let report = lease.report;
+            let problem = report.problem.filter(|_| is_current);
+            let defrag = report.defrag.filter(|_| running);
+            let state = AgentState {
+                name: lease.holder.clone(),
+                is_running: running,
+                seen_at: stored.modified,
+                // The reader's own view of the store is newer.
+                problem: problem.clone().filter(|_| !report.is_problem_in_store),
+                warning: defrag.as_ref().and_then(DefragStatus::warning),
+                two_clusters: report.two_clusters.filter(|_| running),
+                cadence: report.cadence,
+            };
             Self {
                 name: lease.holder,
                 policy: lease.policy,
                 running,
                 seen_at: stored.modified,
-                next_backup_at: lease.report.next_run_at.filter(|_| running),
-                problem: lease.report.problem.filter(|_| running && !is_starting),
-                two_clusters: if running { lease.report.two_clusters } else { None },
-                defrag: lease.report.defrag.filter(|_| running),
+                next_backup_at: report.next_run_at.filter(|_| running),
+                problem,
+                defrag,
+                state,
             }
         }))
     }

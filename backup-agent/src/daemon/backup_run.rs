@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_backup::backup::included::require_complete;
+use quorate_backup::backup::v2_keys::require_accepted;
 use quorate_backup::backup::{disputed, take_with_watch, within_deadline};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::manifest::Manifest;
@@ -30,7 +31,7 @@ impl Daemon {
         match with_grace(attempt, stop, grace).await {
             Ok((manifest, watch)) => self.conclude(&manifest, watch, stop).await,
             Err(BackupError::Cancelled) => {
-                tracing::warn!("stopping: the running backup was cancelled");
+                tracing::info!("stopping: the running backup was cancelled");
             }
             Err(error) => {
                 if !self.retry_quietly(&error) {
@@ -54,7 +55,7 @@ impl Daemon {
         let is_tolerated = is_store_outage(error)
             && self.retry == Retry::OnSchedule
             && self.options.runs_max.is_none()
-            && self.status.status().healthy;
+            && self.status.status().ready;
         if is_tolerated {
             tracing::warn!(%error, "cannot store the backup, retrying in a minute");
             self.retry = Retry::AfterPause;
@@ -117,20 +118,23 @@ impl Daemon {
         self.requests.backup_stored(manifest, watch);
         // Fails if a file of `--include` could not be read.
         let included_files_check = require_complete(manifest);
+        let v2_check = require_accepted(manifest).inspect_err(|error| self.note_v2_keys(error));
         match (manifest.has_quorum(), &included_files_check) {
             (false, _) => {
                 self.note_failure(&no_quorum(manifest), Some(manifest), Retry::WithQuorum)
             }
             (true, Ok(())) => {
                 self.note_success(manifest);
-                self.send_heartbeat().await;
+                if v2_check.is_ok() {
+                    self.send_heartbeat().await;
+                }
             }
             (true, Err(error)) => {
                 self.status.update(|status| note_stored(status, manifest));
                 self.note_failure(error, Some(manifest), Retry::AfterPause);
             }
         }
-        self.last_failure = included_files_check.err();
+        self.last_failure = included_files_check.and(v2_check).err();
         // Pruning and the drill are safe to interrupt, and are repeated after the next backup.
         let maintenance = async {
             self.expect_next_backup(manifest, "pruning");
@@ -155,6 +159,18 @@ impl Daemon {
         self.status.update_if_changed(|status| status.next_run_at = Some(due_at));
         let overdue = format!("the backup due at {due_at:.0} is waiting for {activity}");
         self.set_watchdog_deadline(due_at, overdue);
+    }
+
+    /// Notifies once. Another backup would lack the keys too, so this is no failure to retry.
+    fn note_v2_keys(&self, error: &BackupError) {
+        let known = self.status.status().store_problems;
+        if known.iter().all(|(cause, _)| *cause != Cause::LacksV2Keys) {
+            let hint = error.hint().map(|hint| hint.render(&self.options.place));
+            tracing::error!(hint, "{error}");
+            self.notifications.send(Event::of_error(Kind::CheckFailed, error));
+            let problem = (Cause::LacksV2Keys, error.to_string());
+            self.status.update(|status| status.store_problems.push(problem));
+        }
     }
 
     fn note_success(&mut self, manifest: &Manifest) {
@@ -208,7 +224,15 @@ fn note_stored(status: &mut Status, manifest: &Manifest) {
     status.last_backup_id = Some(manifest.id.to_string());
     status.last_success_at = Some(manifest.started_at);
     status.n_stored += 1;
-    status.store_problem.take_if(|(cause, _)| *cause != Cause::PruningFails);
+    // A new backup fixes every other problem. The next read of the store confirms that.
+    let remains = |cause| {
+        matches!(
+            cause,
+            Cause::PruningFails | Cause::DrillFails | Cause::LacksV2Keys | Cause::MissingKey
+        )
+    };
+    status.store_problems.retain(|(cause, _)| remains(*cause));
+    status.lasting_problem.take_if(|cause| !remains(*cause));
     status.last_backup = Some(LastBackup {
         revision: manifest.snapshot.revision,
         size_bytes: manifest.snapshot.size_bytes,

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use axum::serve::ListenerExt;
@@ -19,6 +19,8 @@ use super::status_file::{DaemonState, DefragOutcome, Status};
 use super::{Reloader, ca_expiry};
 
 const STALE_AFTER: SignedDuration = SignedDuration::from_mins(1);
+/// How the `User-Agent` of a kubelet's probes starts.
+const KUBELET_PROBE: &[u8] = b"kube-probe/";
 
 /// Serves the endpoints until the agent exits.
 pub async fn serve(
@@ -56,24 +58,36 @@ async fn metrics(
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
 }
 
-async fn health(State(status): State<watch::Receiver<Status>>) -> impl IntoResponse {
+/// A kubelet's probe is told only whether the agent does its work. If a failed drill made the pods unready, it would
+/// block every rollout, including the one with the fix.
+async fn health(
+    State(status): State<watch::Receiver<Status>>,
+    headers: HeaderMap,
+) -> impl IntoResponse {
     let status = status.borrow();
-    let reason = problem(&status);
+    let caller = headers.get(header::USER_AGENT).map(HeaderValue::as_bytes);
+    let is_probe = caller.is_some_and(|name| name.starts_with(KUBELET_PROBE));
+    let is_tolerated = is_probe && status.ready && !is_stuck(&status);
+    let reason = problem(&status).filter(|_| !is_tolerated);
     let (is_healthy, reason) = (reason.is_none(), reason.unwrap_or_default());
     // Uses etcd's response format, so that the same probe works for both.
-    let body = serde_json::json!({ "health": is_healthy.to_string(), "reason": reason });
+    let mut body = serde_json::json!({ "health": is_healthy.to_string(), "reason": reason });
+    if let Some(warning) = &status.warning {
+        body["warning"] = warning.as_str().into();
+    }
     let code = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, [(header::CONTENT_TYPE, "application/json")], body.to_string())
 }
 
-/// The reason why the agent is unhealthy, if any. The watchdog refreshes the status every few
-/// seconds, so a stale status means that the agent is stuck, even if that status reports no problem.
+/// The reason why the agent is unhealthy, if any.
 fn problem(status: &Status) -> Option<&str> {
-    let is_stale =
-        status.updated_at.is_some_and(|at| Timestamp::now().duration_since(at) > STALE_AFTER);
-    let stale =
-        is_stale.then_some("the agent is stuck: its status has not been updated for a minute");
-    status.problem.as_deref().or(stale)
+    let stuck = "the agent is stuck: its status has not been updated for a minute";
+    status.problem.as_deref().or(is_stuck(status).then_some(stuck))
+}
+
+/// The watchdog refreshes the status every few seconds.
+fn is_stuck(status: &Status) -> bool {
+    status.updated_at.is_some_and(|at| Timestamp::now().duration_since(at) > STALE_AFTER)
 }
 
 /// The gauges of one `/metrics` response. They are rebuilt from the status for every request.

@@ -34,6 +34,7 @@ mod session;
 mod state;
 mod status_file;
 mod store_health;
+mod store_outage;
 mod supervisor;
 mod two_clusters;
 mod watch_start;

@@ -10,7 +10,7 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::selector;
-use quorate_backup::health::{Health, Offer};
+use quorate_backup::health::{Cause, Health, Offer};
 use quorate_backup::notify::{Event, Kind};
 use quorate_backup::policy::{Due, Jitter, Schedule, next_due};
 use quorate_backup::resolve::{Request, Target};
@@ -84,7 +84,7 @@ impl Daemon {
             if let Some((timeline, _)) = catalogue.drill_failure(&health.newest.cluster_id) {
                 self.note_drill_failure(timeline, None).await;
             }
-            health.notes.drill_fails = None;
+            health.problems.retain(|(cause, _)| *cause != Cause::DrillFails);
             return;
         }
         let passed_at = health.notes.proved.as_ref().map(|drill| drill.at);
@@ -124,7 +124,7 @@ async fn drill_if_due(
     let request = Request { store, keys, scope: Some(&scope), target, directory: spool.path() };
     let report = drill.run(&request, &catalogue).await?;
     report.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    tracing::info!(id = %report.id, revision = report.revision, seconds = report.seconds, not_compared = report.not_compared, "restore drill passed");
+    tracing::info!(id = %report.id, revision = report.revision, seconds = report.seconds, not_compared = report.not_compared, lacks_v2_keys = report.lacks_v2_keys, "restore drill passed");
     report.record(store, &catalogue).await.map(Some)
 }
 

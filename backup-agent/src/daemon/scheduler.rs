@@ -32,7 +32,7 @@ const STILL_READING: &str = "cannot schedule a backup: still reading the store";
 
 impl Daemon {
     pub(super) fn has_done_all_runs(&self) -> bool {
-        self.options.runs_max.is_some_and(|max| self.n_runs >= max.max(1))
+        self.options.runs_max.is_some_and(|max| self.n_runs >= max)
     }
 
     /// Takes backups and records changes until `tenure` is cancelled, or the given number of runs is done. `tenure` is
@@ -183,7 +183,7 @@ impl Daemon {
     /// Discards the timestamps from while the clock was ahead, so that the last backup's time is read from the
     /// store again.
     fn forget_times(&mut self) {
-        tracing::warn!("the clock was set back: rescheduling the next backup");
+        tracing::info!("the clock was set back: rescheduling the next backup");
         self.last_run_at = None;
         self.status.update(|status| status.last_success_at = None);
         self.schedule_defrag();
@@ -231,7 +231,7 @@ impl Daemon {
                 now
             }
             Due::CatchUp { missed_at } => {
-                tracing::warn!(%missed_at, "a run was missed, catching up once");
+                tracing::info!(%missed_at, "a run was missed, catching up once");
                 now
             }
             Due::At(at) => {
@@ -241,11 +241,11 @@ impl Daemon {
         })
     }
 
-    /// Reads the catalogue. A healthy agent retries for up to `outage_max`, because a store outage makes every standby
+    /// Reads the catalogue. A ready agent retries for up to `outage_max`, because a store outage makes every standby
     /// start working, and that is no failure unless the outage lasts.
     async fn read_through_outage(&self) -> Result<Catalogue> {
         let mut retry_for = Duration::ZERO;
-        if self.status.status().healthy {
+        if self.status.status().ready {
             retry_for = self.outage_max();
             let until = Timestamp::now().checked_add(retry_for).unwrap_or(Timestamp::MAX);
             self.set_watchdog_deadline(until, STILL_READING.to_owned());

@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use quorate_advice::Place;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::Manifest;
+use quorate_backup::health::Cadence;
 use quorate_backup::policy::{Jitter, RetentionPolicy, Schedule};
 use quorate_backup::store::{PinsAcrossStores, SnapshotStore};
 use quorate_cluster::plan::MinGain;
@@ -64,6 +65,13 @@ pub struct DaemonOptions {
     pub members: Option<MembersFile>,
 }
 
+impl DaemonOptions {
+    pub(super) fn cadence(&self) -> Option<Cadence> {
+        let allowance = self.jitter.delay() + self.overdue_after + self.deadline;
+        Cadence::of(&self.schedule, allowance.try_into().ok()?)
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct DefragOptions {
     pub schedule: Schedule,
@@ -87,8 +95,8 @@ pub(super) struct StoreWatch {
     pub(super) degraded_since: Option<Instant>,
     /// Whether that was notified.
     pub(super) is_degraded_reported: bool,
-    /// The states of recording and pruning at that read, from `Daemon::activity`. A change triggers another read.
-    pub(super) activity: [bool; 4],
+    /// The states of recording, pruning and the lease at that read, from `Daemon::activity`. A change triggers another read.
+    pub(super) activity: [bool; 5],
     pub(super) old_clusters: OldClusters,
 }
 
@@ -180,7 +188,7 @@ impl Daemon {
         self.watchdog_deadline.send_replace(Some(WatchdogDeadline { by, otherwise }));
     }
 
-    /// How long the store may be unreachable or behind before the agent is unhealthy.
+    /// How long the store may be unreachable or behind before the agent notifies, and is no longer ready.
     pub(super) fn outage_max(&self) -> Duration {
         2 * self.options.overdue_after
     }

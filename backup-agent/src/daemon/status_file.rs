@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use jiff::Timestamp;
-use quorate_backup::health::Cause;
+use quorate_backup::health::{Cadence, Cause};
 use quorate_backup::system::durable::write_atomic;
 use quorate_cluster::agent_json::TwoClusters;
 use serde::{Deserialize, Serialize};
@@ -53,6 +53,10 @@ impl Role {
 #[serde(default)]
 pub(super) struct Report {
     pub(super) problem: Option<String>,
+    pub(super) is_problem_in_store: bool,
+    /// Whether the agent does its work despite `problem`.
+    pub(super) is_problem_tolerated: bool,
+    pub(super) cadence: Option<Cadence>,
     pub(super) warning: Option<String>,
     pub(super) last_backup_id: Option<String>,
     pub(super) last_success_at: Option<Timestamp>,
@@ -123,6 +127,10 @@ impl Report {
         self.problem.as_deref() == Some(STARTING)
     }
 
+    pub(super) fn is_ready(&self) -> bool {
+        self.problem.is_none() || self.is_problem_tolerated
+    }
+
     /// An etcd member does not respond while it is defragmented. An agent that has no other endpoint then seems to have
     /// lost the cluster.
     pub(super) fn is_defragmenting(&self) -> bool {
@@ -151,7 +159,11 @@ pub struct Status {
     pub healthy: bool,
     /// The reason that `/health` gives.
     pub problem: Option<String>,
-    /// What needs attention although backups work, such as a failed drill.
+    /// Whether anyone who reads the store finds `problem` too.
+    pub is_problem_in_store: bool,
+    /// Whether the agent does its work. A failed drill or a short outage of the store leaves it ready, but not healthy.
+    pub ready: bool,
+    /// What needs attention although backups work, such as a failed defragmentation.
     pub warning: Option<String>,
     /// The part of `warning` that comes from the health verdict, or from the active agent.
     #[serde(skip)]
@@ -215,9 +227,17 @@ pub struct Status {
     /// Set once `recording_lacks` has left fewer than `--stores-needed` stores for some time.
     #[serde(skip)]
     pub store_shortfall: Option<String>,
-    /// What the health verdict has found wrong with the store.
+    /// What the health verdict has found wrong with the store, the most serious first.
     #[serde(skip)]
-    pub store_problem: Option<(Cause, String)>,
+    pub store_problems: Vec<(Cause, String)>,
+    /// The first of them that affects readiness, unless it may still be a short outage.
+    #[serde(skip)]
+    pub lasting_problem: Option<Cause>,
+    /// The error, while the store does not respond.
+    #[serde(skip)]
+    pub store_outage: Option<String>,
+    #[serde(skip)]
+    pub cadence: Option<Cadence>,
     /// Set until the agent has a verdict on the store.
     #[serde(skip)]
     pub is_reading_store: bool,
@@ -228,28 +248,47 @@ pub struct Status {
 }
 
 impl Status {
+    /// Joins the verdict on the store to the agent's own failure, as `check` does with the failure in the lease.
     fn update_health(&mut self) {
-        let two_clusters = self.two_clusters.as_ref().map(ToString::to_string);
+        let is_stopped = self.state == DaemonState::Stopped;
+        let two_clusters = self.two_clusters.as_ref().filter(|_| !is_stopped);
+        let own = self.own_problem().filter(|_| two_clusters.is_none());
+        let found_by_agent = two_clusters.map(ToString::to_string);
+        let found_by_agent =
+            found_by_agent.or_else(|| self.key_loss.clone().or(self.store_shortfall.clone()));
+        let is_ready = own.is_none()
+            && found_by_agent.is_none()
+            && self.lasting_problem.is_none()
+            && !self.is_reading_store;
+        let in_store = found_by_agent
+            .or_else(|| self.store_problems.first().map(|(_, text)| text.clone()))
+            .or(self.store_outage.clone());
+        // A store may keep rejecting only this agent.
+        let is_in_store =
+            own.is_none() && in_store.is_some() && self.lasting_problem != Some(Cause::Unreadable);
+        let problem = own.map(str::to_owned).or(in_store);
+        let problem = problem.or(self.is_reading_store.then(|| STARTING.to_owned()));
+        // The store may have rejected the note about a failed drill.
+        self.problem = problem.or(self.last_drill_error.clone());
+        self.is_problem_in_store = is_in_store;
+        self.ready = is_ready;
+        self.healthy = self.problem.is_none();
+        self.warning = self.store_warning.clone().or_else(|| self.defrag.as_ref()?.warning());
+        self.starting = self.is_starting();
+    }
+
+    /// A failure that the store does not show.
+    fn own_problem(&self) -> Option<&str> {
         let by_state = match (self.state, self.role) {
             (DaemonState::Stopped, _) => Some("the agent has stopped"),
-            _ if two_clusters.is_some() => two_clusters.as_deref(),
             (_, Role::Starting) => Some(STARTING),
             (_, Role::Standby) => self.standby_problem.as_deref(),
             // A retry that is still running does not clear the failure.
             _ if self.is_failing() => Some(self.last_error.as_deref().unwrap_or_default()),
             _ => None,
         };
-        let recording = if self.is_recording_overdue { &self.recording_error } else { &None };
-        let others = [&self.overdue, recording, &self.key_loss, &self.store_shortfall];
-        let problem = by_state.or_else(|| others.into_iter().find_map(Option::as_deref));
-        let problem = problem.or(self.store_problem.as_ref().map(|(_, text)| text.as_str()));
-        let problem = problem.or(self.is_reading_store.then_some(STARTING));
-        self.problem = problem.map(str::to_owned);
-        // The store may have rejected the note about a failed drill.
-        let warning = self.store_warning.as_ref().or(self.last_drill_error.as_ref());
-        self.warning = warning.cloned().or_else(|| self.defrag.as_ref()?.warning());
-        self.healthy = self.problem.is_none();
-        self.starting = self.is_starting();
+        let recording = self.recording_error.as_deref().filter(|_| self.is_recording_overdue);
+        by_state.or(self.overdue.as_deref()).or(recording)
     }
 
     fn is_starting(&self) -> bool {
@@ -257,8 +296,10 @@ impl Status {
             || self.next_run_at.is_none_or(|at| at <= Timestamp::now());
         let awaits_first_backup =
             self.role.is_working() && self.last_success_at.is_none() && is_due;
-        let is_in_trouble =
-            self.state == DaemonState::Stopped || self.is_failing() || self.overdue.is_some();
+        let is_in_trouble = self.state == DaemonState::Stopped
+            || self.is_failing()
+            || self.overdue.is_some()
+            || self.store_outage.is_some();
         !is_in_trouble
             && (self.role == Role::Starting || self.is_reading_store || awaits_first_backup)
     }
@@ -270,6 +311,9 @@ impl Status {
     pub(super) fn report(&self) -> Report {
         Report {
             problem: self.problem.clone(),
+            is_problem_in_store: self.is_problem_in_store,
+            is_problem_tolerated: self.ready && !self.healthy,
+            cadence: self.cadence.clone(),
             warning: self.warning.clone(),
             last_backup_id: self.last_backup_id.clone(),
             last_success_at: self.last_success_at,

@@ -8,13 +8,12 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use jiff::SignedDuration;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::{ObjectKind, object_kind};
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::cluster_of;
-use quorate_backup::health::{Cause, Health, Limits};
+use quorate_backup::health::{AgentState, Cause, Health, Limits};
 use quorate_backup::notify::{Event, Kind};
 use quorate_backup::store::{Replica, StoredObject, replicas, while_responsive};
 use tokio::time::Instant;
@@ -40,8 +39,9 @@ impl Daemon {
             if probed_at.elapsed() >= self.options.overdue_after {
                 probed_at = Instant::now();
                 is_stale |= self.has_newest_changed().await;
-                // An operator may have repeated the drill.
-                is_stale |= self.status.status().last_drill_error.is_some();
+                // An operator may have repeated the drill, or accepted the loss of v2 keys.
+                let status = self.status.status();
+                is_stale |= status.ready && !status.healthy;
             }
             is_stale |= Box::pin(self.probe_old_clusters()).await;
             if n_ticks.is_multiple_of(CHECK_PINS_EVERY_TICKS) {
@@ -55,14 +55,15 @@ impl Daemon {
         }
     }
 
-    /// Flags for the state of recording and pruning, only ever compared. When one changes, so may the verdict.
-    fn activity(&self) -> [bool; 4] {
+    /// Flags for the state of recording, pruning and the lease, only ever compared. When one changes, so may the verdict.
+    fn activity(&self) -> [bool; 5] {
         let status = self.status.status();
         [
             status.recorded_at.is_some(),
             status.recording_error.is_some(),
             status.recording_lacks.is_some(),
             status.last_prune_error.is_some(),
+            status.lease_error.is_some(),
         ]
     }
 
@@ -169,7 +170,7 @@ impl Daemon {
                 if !self.store.replicas().iter().any(Replica::is_unavailable) {
                     self.replace_lost_backups(catalogue, None);
                 }
-                vec![(Cause::NoRecentBackup, error)]
+                vec![(Cause::NoBackup, error)]
             }
             // Several clusters share the store, and this agent's cluster has not responded yet.
             Err(_) => Vec::new(),
@@ -191,15 +192,19 @@ impl Daemon {
     }
 
     async fn assess(&self, catalogue: &Catalogue) -> Result<Health> {
-        let limits = Limits {
-            // The watchdog compares the age with the schedule instead.
-            max_age: SignedDuration::MAX,
-            max_drill_age: None,
-            max_recording_age: None,
-            ignore_recording: self.options.delta_every.is_none(),
+        let limits =
+            Limits { ignore_recording: self.options.delta_every.is_none(), ..Limits::default() };
+        // The status has this agent's own failures, which change between reads.
+        let own = AgentState {
+            is_running: true,
+            cadence: self.options.cadence(),
+            ..AgentState::default()
         };
         let scope = self.timeline.as_deref().map(cluster_of);
-        Box::pin(Health::assess(&self.store, catalogue, scope, limits)).await
+        let assessed = Health::assess(&self.store, catalogue, scope, limits, Some(&own));
+        let mut health = Box::pin(assessed).await?;
+        health.offer(catalogue, &self.connections.backup_options.packing.keys);
+        Ok(health)
     }
 
     /// Alerts and requests a new backup if the newest one has disappeared, or a store has become empty. Reacts only to
@@ -253,7 +258,7 @@ impl Daemon {
         self.requests.request_fresh();
     }
 
-    /// Writes the most serious problem into the status. Skips those that are reported elsewhere or may be transient.
+    /// Writes the problems into the status, except those that are reported elsewhere. Notifies about one that lasts.
     fn publish_problem(&mut self, mut problems: Vec<(Cause, BackupError)>) {
         let (status, outage_max) = (self.status.status(), self.outage_max());
         let rules = &self.options.retention;
@@ -272,25 +277,28 @@ impl Daemon {
         });
         let (watch, now) = (&mut self.store_watch, Instant::now());
         watch.read_at = Some(now);
-        watch.failing_since = problems.first().map(|_| watch.failing_since.unwrap_or(now));
-        // A good verdict survives a short outage and the backfill after it, but not missing backups or failed pruning.
-        // A starting agent (`is_reading_store`) has no verdict to keep.
-        let is_tolerated = status.store_problem.is_none()
+        let mut serious = problems.iter().filter(|(cause, _)| cause.affects_readiness()).peekable();
+        watch.failing_since = serious.peek().map(|_| watch.failing_since.unwrap_or(now));
+        // Nobody has to act on a short outage and the backfill after it, unlike on missing backups or failed pruning.
+        // A starting agent (`is_reading_store`) cannot know that the outage is short.
+        let is_tolerated = status.lasting_problem.is_none()
             && !status.is_reading_store
             && watch.failing_since.is_some_and(|since| now - since < outage_max);
-        let problem = problems.into_iter().find(|(cause, _)| {
-            !is_tolerated || matches!(cause, Cause::NoRecentBackup | Cause::PruningFails)
+        let lasting = serious.find(|(cause, _)| {
+            !is_tolerated || matches!(cause, Cause::NoBackup | Cause::PruningFails)
         });
-        if let Some((cause, error)) = problem.as_ref().filter(|_| status.healthy) {
+        if let Some((cause, error)) = lasting.filter(|_| status.ready) {
             tracing::error!("{error}");
             // `replace_lost_backups` has notified about that one.
-            if *cause != Cause::NoRecentBackup {
+            if *cause != Cause::NoBackup {
                 self.notifications.send(Event::of_error(Kind::CheckFailed, error));
             }
         }
-        let problem = problem.map(|(cause, error)| (cause, error.to_string()));
+        let texts = problems.iter().map(|(cause, error)| (*cause, error.to_string()));
         self.status.update_if_changed(|status| {
-            (status.store_problem, status.is_reading_store) = (problem, false)
+            status.store_problems = texts.collect();
+            status.lasting_problem = lasting.map(|(cause, _)| *cause);
+            status.is_reading_store = false;
         });
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_advice::Place;
 use quorate_backup::error::{BackupError, Result};
+use quorate_backup::health::Cause;
 use quorate_backup::notify::{Event, Kind};
 use quorate_host::ServiceManager;
 use tokio::signal::unix::Signal;
@@ -22,7 +23,7 @@ use super::probe::{Reachability, keep_probing};
 use super::reload::Reloader;
 use super::state::{Daemon, DaemonOptions};
 use super::status_file::{DaemonState, Report, Role, Status, StatusFile};
-use super::watchdog;
+use super::{store_outage, watchdog};
 
 /// How long queued notifications may delay the exit after a signal.
 const DELIVERY_GRACE: Duration = Duration::from_secs(10);
@@ -42,6 +43,7 @@ impl Daemon {
         if let Err(error) = manager.ready("waiting") {
             tracing::warn!(%error, "cannot notify the service manager");
         }
+        status.update_if_changed(|status| status.cadence = options.cadence());
         let (notifications, delivery) = Notifications::start(reloader.subscribe(), status.clone());
         let (mut helpers, mut election) = (JoinSet::new(), JoinSet::new());
         let resign = CancellationToken::new();
@@ -66,6 +68,7 @@ impl Daemon {
         let (deadlines, limit) =
             (daemon.watchdog_deadline.subscribe(), daemon.options.overdue_after);
         helpers.spawn(watchdog::run(deadlines, status.clone(), notifications, limit));
+        helpers.spawn(store_outage::run(reloader.subscribe(), status.clone()));
         let (members, every) = (daemon.options.members.clone(), daemon.options.lease_duration / 6);
         let result = tokio::select! {
             result = Box::pin(daemon.alternate(stop)) => result,
@@ -117,9 +120,9 @@ impl Daemon {
                     // trigger alerts.
                     (status.recorded_at, status.recorded_revision) = (None, None);
                     status.last_proved_at = None;
-                    // Only a healthy standby has a current verdict. Otherwise its timestamps may come from a dead
+                    // Only a ready standby has a current verdict. Otherwise its timestamps may come from a dead
                     // agent's lease, so the store must be read first.
-                    status.is_reading_store = !status.healthy;
+                    status.is_reading_store = !status.ready;
                 });
             }
             if decision.role == Role::Standby {
@@ -133,7 +136,7 @@ impl Daemon {
                 }
                 had_mismatch = mismatch.is_some();
                 if let Some(lease) = decision.holder.as_ref().filter(|_| decision.is_renewed)
-                    && lease.report.problem.is_none()
+                    && lease.report.is_ready()
                     && !had_mismatch
                 {
                     self.notifications.taken_over_by(&lease.holder);
@@ -145,7 +148,7 @@ impl Daemon {
                 let is_restart =
                     starting_since.is_some_and(|at| at.elapsed() < self.options.lease_duration);
                 self.status.update_if_changed(|status| {
-                    if !(is_restart && status.healthy && status.role == Role::Standby) {
+                    if !(is_restart && status.ready && status.role == Role::Standby) {
                         mirror_active_agent(status, &decision, &self.options.place);
                     }
                 });
@@ -193,25 +196,37 @@ fn mirror_active_agent(status: &mut Status, decision: &Decision, place: &Place) 
         Some(lease) => lease.report.clone(),
         None => status.report(),
     };
+    let reported = holder
+        .zip(report.problem.as_ref())
+        .map(|(lease, problem)| format!("the active agent {} reports: {problem}", lease.holder));
+    // Until there is news from the active agent, its last verdict stands.
+    let tolerated = reported.clone().filter(|_| report.is_ready());
+    let store_problems = match holder {
+        Some(_) => Vec::from_iter(tolerated.map(|text| (Cause::Agent, text))),
+        None => std::mem::take(&mut status.store_problems),
+    };
     let problem = match (&decision.error, holder) {
         _ if mismatch.is_some() => mismatch,
         // If the outage lasts, this agent starts to work without the lease, and judges the store itself.
-        (Some(_), _) if status.healthy => None,
+        (Some(_), _) if status.ready => None,
         (Some(error), _) => Some(format!("cannot read or write the lease: {error}")),
-        (None, Some(lease)) if decision.is_renewed => match &report.problem {
-            Some(problem) => Some(format!("the active agent {} reports: {problem}", lease.holder)),
+        (None, Some(_)) if decision.is_renewed => match reported.filter(|_| !report.is_ready()) {
+            Some(problem) => Some(problem),
             None if decision.reach == Reachability::Quorum => None,
-            None if status.healthy && report.is_defragmenting() => None,
+            None if status.ready && report.is_defragmenting() => None,
             None => Some("this standby cannot reach a quorum of the cluster".to_owned()),
         },
         // After an outage, the agents compete for the lease again. That is no failure.
-        (None, _) if status.healthy => None,
+        (None, _) if status.ready => None,
         (None, _) => Some("waiting for the active agent to renew its lease".to_owned()),
     };
     *status = Status {
         role: Role::Standby,
         active_agent: holder.map(|lease| lease.holder.clone()),
         standby_problem: problem,
+        store_problems,
+        store_outage: status.store_outage.take(),
+        cadence: status.cadence.take(),
         store_warning: report.warning,
         lease_error: decision.error.clone(),
         last_backup_id: report.last_backup_id,
@@ -246,7 +261,7 @@ mod tests {
             lease.report.defrag = Some(DefragStatus { running, ..DefragStatus::default() });
             let decision =
                 Decision { holder: Some(lease), is_renewed: true, ..Decision::new(Role::Standby) };
-            let mut status = Status { healthy: true, ..Status::default() };
+            let mut status = Status { ready: true, ..Status::default() };
             mirror_active_agent(&mut status, &decision, &Place::default());
             status.standby_problem.is_some()
         };

@@ -35,7 +35,7 @@ async fn a_hung_drill_makes_the_next_backup_overdue() {
     for event in ["backup_failed", "drill_failed", "backup_recovered"] {
         inbox.wait_for(event).await;
     }
-    running.until_healthy("active").await;
+    running.until(|status| status["ready"] == true && status["overdue"].is_null()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -175,22 +175,17 @@ async fn a_failed_drill_is_reported_everywhere_until_one_passes_or_drills_are_tu
         let agent = store.clone().with("--endpoints", &cluster.endpoints());
         let flags =
             ["--schedule=@yearly", "--drill-schedule=@yearly", "--server-binary=/bin/false"];
-        let warning = async |command| {
-            store.run(&[command, "--output=json"]).await.ok().json()["warning"].to_string()
-        };
         // The second process has run no drill.
         for _ in 0..2 {
             let running = Observed::start(&agent, &flags);
             running
-                .until(|status| status["warning"].to_string().contains("restore drill failed"))
+                .until(|status| status["problem"].to_string().contains("restore drill failed"))
                 .await;
             running.assert_metrics(&["drill_failing 1"]).await;
-            for command in ["status", "check"] {
-                assert!(warning(command).await.contains("drill failed"), "{command}");
-            }
-            let shown = store.run(&["status"]).await.ok().stdout;
+            assert!(store.run(&["check"]).await.fails(9).stderr.contains("drill failed"));
+            let shown = store.run(&["status"]).await.fails(9).stdout;
             assert!(
-                shown.starts_with("WARNING") && shown.contains("Last drill      failed"),
+                shown.starts_with("FAILING") && shown.contains("Last drill      failed"),
                 "{shown}"
             );
         }
@@ -199,7 +194,6 @@ async fn a_failed_drill_is_reported_everywhere_until_one_passes_or_drills_are_tu
         }
         let running = Observed::start(&agent, if is_repaired { &flags } else { &flags[..1] });
         running.until_healthy("active").await;
-        running.until(|status| status["warning"].is_null()).await;
-        assert!(!warning("status").await.contains("drill"));
+        store.run(&["status"]).await.ok();
     }
 }

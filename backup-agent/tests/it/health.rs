@@ -152,7 +152,7 @@ async fn one_empty_store_of_two_is_reported_at_the_start_and_refilled_later() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
-async fn only_a_long_store_outage_is_reported() {
+async fn only_a_long_store_outage_is_notified() {
     let cluster = Cluster::start(QUORATE, 1).await;
     let (s3, inbox) = (S3Server::start().await, Inbox::start().await);
     let proxy = FaultyS3Proxy::start(&s3.url).await;
@@ -162,16 +162,16 @@ async fn only_a_long_store_outage_is_reported() {
     let flags = [YEARLY[0], YEARLY[1], "--lease-duration", "6s", "--overdue-after", "1h"];
     let patient = inbox.attach(agent("patient"));
     let pair = [start(&patient, &flags).await, Observed::start(&patient, &flags)];
-    let are_healthy = || pair.iter().all(|agent| agent.status()["healthy"] == true);
-    until("a healthy standby", POLLING, async || are_healthy()).await;
+    let are_ready = || pair.iter().all(|agent| agent.status()["ready"] == true);
+    until("a ready standby", POLLING, async || are_ready()).await;
 
     // The S3 client would spend most of the test's timeout on retrying a 503.
     proxy.set(ProxyFault::Refuse("", 400, "InvalidRequest"));
-    eager.until(|status| status["healthy"] == false).await;
+    eager.until(|status| status["ready"] == false).await;
     for running in &pair {
         running.until(|status| status["role"] == "uncoordinated").await;
     }
-    assert!(are_healthy(), "{} {}", pair[0].status(), pair[1].status());
+    assert!(are_ready(), "{} {}", pair[0].status(), pair[1].status());
     proxy.set(ProxyFault::None);
     assert_eq!(eager.until_healthy("active").await["n_stored"], 0);
     until("the lease", POLLING, async || {

@@ -146,6 +146,8 @@ async fn imports_are_kept_separate_from_a_real_cluster() {
     let third = save(&cluster, directory.path(), "third");
     store.run(&["import", text(&third), "--taken-at", "2999-01-01T00:00:00Z"]).await.fails(2);
     store.run(&["import", text(&third), "--taken-at", "2021-01-01T00:00:00Z"]).await.ok();
+    store.run(&["import", text(&third), "--taken-at", "2021-01-01T00:00:00Z"]).await.ok();
+    store.run(&["import", text(&third), "--taken-at", "2022-01-01T00:00:00Z"]).await.fails(7);
     store.run(&["verify", "latest"]).await.fails(7);
 
     let take = store.clone().with("--endpoints", &cluster.endpoints());

@@ -32,7 +32,7 @@ async fn encrypted_deltas_are_merged_without_a_key() {
         .clone()
         .with("--endpoints", &cluster.endpoints())
         .with("--encrypt-to", &identity.to_public().to_string());
-    let recorder = Running::recorder(&take, "50ms");
+    let recorder = Running::recorder(&take, "100ms");
     store.wait_for_backups(1).await;
     let mut last = 0;
     let deadline = Instant::now() + Duration::from_secs(60);

@@ -157,8 +157,13 @@ impl Fleet {
             let failure = (checked.code != 0).then_some(checked.stderr);
             self.alarms.lock().expect("the lock").extend(failure);
             for _ in 0..10 {
+                // An outage of the store shows while it lasts, but must leave the agents ready.
+                let is_outage = |status: &serde_json::Value| {
+                    status["ready"] == true && status["problem"].to_string().contains("s3://")
+                };
+                let statuses = self.statuses().into_iter();
                 let unhealthy =
-                    self.statuses().into_iter().filter(|status| status["healthy"] != true);
+                    statuses.filter(|status| status["healthy"] != true && !is_outage(status));
                 let problems =
                     unhealthy.map(|status| format!("{}: {}", status["role"], status["problem"]));
                 self.alarms.lock().expect("the lock").extend(problems);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use testbed::wait::{Polling, require, until};
 
-use crate::support::{Agent, Cluster, QUORATE, free_ports, server_binary};
+use crate::support::{Agent, Cluster, Observed, QUORATE, StrictS3, free_ports, server_binary};
 
 /// An empty store gets a backup at once, and later ones follow the schedule and are pruned. SIGTERM exits with 0. The status file reports
 /// all of it.
@@ -102,4 +102,41 @@ async fn a_cluster_that_is_down_is_reported() {
     assert!(status["last_error"].as_str().expect("text").contains("no usable endpoint"));
     agent.kill().expect("killed");
     agent.wait().expect("ended");
+}
+
+/// Users of gardener's etcd-backup-restore turn deltas off like this.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delta_interval_of_zero_turns_recording_off() {
+    let (cluster, s3) = (Cluster::start("3.7.4", 1).await, StrictS3::start().await);
+    let agent = Agent::with_s3_at(&s3.url, "p").with("--endpoints", &cluster.endpoints());
+    let running = Observed::start(&agent, &["--delta-every", "0s"]);
+    running.until_healthy("active").await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(running.status()["recorded_at"].is_null(), "{}", running.status());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn intervals_and_counts_have_limits() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let agent = Agent::with_directory(directory.path());
+    for (flag, value, limit) in [
+        ("--delta-every", "1ms", "100ms"),
+        ("--delta-every", "25h", "24h"),
+        ("--deadline", "0", "1..=86400"),
+        ("--deadline", "18446744073709551615", "1..=86400"),
+        ("--grace", "86401", "86400"),
+        ("--dial-timeout", "0", "1..=86400"),
+        ("--store-timeout", "86401", "1..=86400"),
+        ("--stores-needed", "0", "1.."),
+        ("--runs", "0", "1.."),
+        ("--jitter", "7000000d", "36500d"),
+        ("--keep-within", "7000000d", "36500d"),
+        ("--keep-disputed-days", "4000000000", "36500"),
+    ] {
+        // If the value were accepted, this would exit with 0, and start no agent.
+        let error = agent.run(&["run", "--print-config", flag, value]).await.fails(2).stderr;
+        assert!(error.contains(flag) && error.contains(limit), "{error}");
+    }
+    let error = agent.run(&["recover", "--dry-run", "--wait", "86401"]).await.fails(2).stderr;
+    assert!(error.contains("86400"), "{error}");
 }

@@ -45,25 +45,29 @@ async fn print_config_output_is_a_valid_config_file() {
     assert!(again.contains("keep-daily = 7"), "{again}");
 }
 
-/// An empty recipient list may come from a failed template, so it is logged, unless a source with higher precedence sets a key.
+/// An empty recipient list may come from a failed template.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_recipient_list_logs_a_warning() {
-    const WARNING: &str = "is empty: nothing is encrypted";
+async fn nothing_is_stored_with_an_empty_recipient_list() {
+    let cluster = crate::support::Cluster::start("3.7.4", 1).await;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let config = dir.path().join("backup.toml");
     let store = format!("store = \"file://{}/b\"\n", dir.path().display());
     std::fs::write(&config, format!("{store}encrypt_to = \"\"\n")).expect("written");
     let agent = Agent::default().with("--config", config.to_str().expect("text"));
-    let list = async |agent: &Agent| agent.run(&["list"]).await.ok().stderr;
-    assert!(list(&agent).await.contains(&format!("encrypt-to in the config file {WARNING}")));
+    let now = ["backup", "now", "--endpoints", &cluster.endpoints()];
+    let run = ["run", "--runs=1", "--endpoints", &cluster.endpoints()];
+    for arguments in [&now[..], &run, &["import", "snapshot.db"]] {
+        let error = agent.run(arguments).await.fails(2).stderr;
+        assert!(error.contains("encrypt-to in the config file is empty"), "{error}");
+    }
+    assert!(!dir.path().join("b").exists());
+    agent.run(&["list"]).await.ok();
 
     let key = age::pq::Identity::generate().to_public().to_string();
-    let keyed = agent.clone().with_variable("QUORATE_BACKUP_ENCRYPT_TO", &key);
-    assert!(!list(&keyed).await.contains(WARNING));
+    agent.clone().with_variable("QUORATE_BACKUP_ENCRYPT_TO", &key).run(&now).await.ok();
     std::fs::write(&config, store).expect("written");
-    assert!(!list(&agent).await.contains(WARNING));
     let blank = agent.with_variable("QUORATE_BACKUP_ENCRYPT_TO", " ");
-    assert!(list(&blank).await.contains(&format!("QUORATE_BACKUP_ENCRYPT_TO {WARNING}")));
+    assert!(blank.run(&now).await.fails(2).stderr.contains("QUORATE_BACKUP_ENCRYPT_TO is empty"));
 }
 
 /// The order is the caller, the service's variables, and the service's config file.

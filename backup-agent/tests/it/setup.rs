@@ -214,7 +214,7 @@ async fn the_plan_and_the_result_fit_on_one_screen() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn v2_keys_are_mentioned_only_if_etcd_serves_them() {
+async fn the_v2_api_is_not_mentioned_while_it_has_no_keys() {
     for extra in [vec![], vec!["--enable-v2".to_owned()]] {
         let root = tempfile::tempdir().expect("a temporary directory");
         let program = reference(Version::V3_5_1, "etcd");
@@ -224,7 +224,7 @@ async fn v2_keys_are_mentioned_only_if_etcd_serves_them() {
         let agent = agent.with("--endpoints", &cluster.members[0].client_url);
         let shown = agent.run(&["setup", "--dry-run", "--store", "/mnt/etcd"]).await.ok().stdout;
         assert_shows(&shown, &["Store      file:///mnt/etcd\n"]);
-        assert_eq!(shown.contains("do not contain v2 keys"), !extra.is_empty(), "{shown}");
+        assert!(!shown.contains("v2 keys"), "{shown}");
     }
 }
 

@@ -69,7 +69,7 @@ fn word(name: &str) -> &'static str {
         "user" => "root",
         "stores-needed" | "object-lock-days" => "1",
         "s3-region" => "us-east-1",
-        "s3-path-style" | "defrag-allow-downtime" => "true",
+        "s3-path-style" | "defrag-allow-downtime" | "ignore-v2-keys" => "true",
         "s3-sse" => "aws:kms",
         "s3-sse-kms-key-id" => "alias/backups",
         "s3-checksum" | "compression" => "none",

@@ -80,9 +80,8 @@ async fn restore_backup(env: &Environment, backup: &Backup) -> Result<()> {
         binary: env.server.path.clone(),
         data_dir: env.tools.dir.join("restored"),
         name: "default".to_owned(),
-        is_force_new_cluster: false,
         quota_bytes: None,
-        log_file: env.tools.dir.join("restored.log"),
+        directory: env.tools.dir.join("restored-server"),
         credentials: None,
     };
     let data_dir = format!("--data-dir={}", options.data_dir.display());

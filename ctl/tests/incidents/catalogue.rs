@@ -167,7 +167,7 @@ catalogue! {
         not on Etcd35 because "3.5.1 has no --listen-client-http-urls";
     #[ignore = "long"]
     backup_agent_stopped: host::stale_backup,
-        finds "backup" "the last backup is 3" on [],
+        finds "backup" "the last backup that it knows of is 3" on [],
         fix ByHand("Fix what the agent reports", host::start_backup_agent),
         only on Etcd37 because "the rule reads the agent's status file";
 

@@ -177,7 +177,7 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: Read the reason at /health on the backup agents of {{ $labels.cluster }}. Backups or the recording of changes have stopped.
+          summary: Read the reason at /health on the backup agents of {{ $labels.cluster }}. Backups have stopped, are incomplete, or fail their restore drill.
           runbook: docs/backup-reference.md#health
 
       - alert: BackupAgentUnhealthy

@@ -1,15 +1,12 @@
 //! Finds the cluster, and checks that the agent may back it up.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use quorate_backup::backup::Survey;
 use quorate_backup::backup::local_member::LocalMember;
+use quorate_backup::backup::{Survey, v2_keys};
 use quorate_backup::error::{BackupError, Result};
-use quorate_client::{Client, Config, Credentials, HttpEndpoint};
+use quorate_client::{Client, Config, Credentials};
 use quorate_cluster::connection::{EtcdctlVariables, Target};
-use quorate_cluster::model::Collector;
-use quorate_cluster::plan::runs_quorate;
 
 use super::dialogue::Dialogue;
 use crate::cli::cluster_flags::no_target;
@@ -18,7 +15,6 @@ use crate::cli::prompt::ask_secret;
 use crate::cli::service::on_host;
 
 const ADDRESS_FLAGS: [&str; 4] = ["endpoints", "cacert", "cert", "key"];
-const V2_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Finds a cluster that allows backups, and records how to connect to it. Prompts only if detection and the current
 /// settings do not lead to a usable cluster.
@@ -108,12 +104,7 @@ async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
             "! {url} does not respond. If its member is gone, pass the current --endpoints"
         ));
     }
-    if let Some(state) = survey.states.first()
-        && omits_v2_keys(&config, &state.endpoint).await
-    {
-        let text = "! This etcd serves the v2 API, but its snapshots do not contain v2 keys: they are not backed up.";
-        dialogue.report.line(text);
-    }
+    dialogue.has_v2_keys = v2_keys::are_served(&config, &survey).await == Some(true);
     // With all members listed, backups continue while this host's member is down.
     let endpoints = match keeps_endpoints {
         true => config.endpoints.clone(),
@@ -121,17 +112,6 @@ async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
     };
     save_connection(dialogue, Config { endpoints, ..config })?;
     Ok(client)
-}
-
-/// Whether the member serves v2 keys that its snapshots lack. Quorate's snapshots contain them.
-async fn omits_v2_keys(config: &Config, endpoint: &str) -> bool {
-    let Ok(http) = HttpEndpoint::new(config, endpoint) else { return false };
-    let response = http.get("/v2/keys", V2_PROBE_TIMEOUT).await;
-    // The v2 API has separate accounts, so it may deny access.
-    if !response.is_ok_and(|response| matches!(response.status, 200 | 401)) {
-        return false;
-    }
-    !Collector::poll_once(config.clone(), V2_PROBE_TIMEOUT).await.members.iter().any(runs_quorate)
 }
 
 /// Rejects TLS files under `directories`, which are paths into a running container. The service would lose those files

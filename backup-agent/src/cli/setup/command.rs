@@ -16,6 +16,7 @@ use super::sandbox::Access;
 use super::settings::{Settings, read_service};
 use super::{
     aws, cluster, cluster_files, daemon_set, environment, files, notify, plan, store, systemd,
+    v2_keys,
 };
 use crate::cli::flags::Output;
 use crate::cli::prompt::is_interactive;
@@ -93,6 +94,7 @@ impl SetupCommand {
         let webhook = notify::configure(&mut dialogue)?;
         Box::pin(cluster::configure(&mut dialogue)).await?;
         let store_dirs = Box::pin(store::configure(&mut dialogue)).await?;
+        Box::pin(v2_keys::configure(&mut dialogue)).await?;
         cluster_files::configure(&mut dialogue, flags.include_certificates)?;
         notify::ask(&mut dialogue).await?;
         Box::pin(policy::follow_active_agent(&mut dialogue)).await?;
@@ -146,6 +148,7 @@ impl SetupCommand {
             is_interactive: !self.flags.yes && is_interactive(),
             is_dry_run: self.flags.dry_run,
             member: None,
+            has_v2_keys: false,
             key_origin: None,
             unused_keys: None,
             has_own_aws_settings: false,

@@ -15,6 +15,7 @@ use super::settings::Settings;
 use super::store::{KEY_ID, SECRET_KEY};
 use crate::cli::flags::{ServiceAccess, StoreFlags};
 use crate::cli::prompt::ask;
+use crate::cli::run::is_off;
 
 /// The state shared by all prompts.
 pub(super) struct Dialogue {
@@ -27,6 +28,7 @@ pub(super) struct Dialogue {
     pub is_dry_run: bool,
     /// The cluster's member on this host.
     pub member: Option<LocalMember>,
+    pub has_v2_keys: bool,
     /// Where this run has the S3 key from. `None` if it keeps the saved one.
     pub key_origin: Option<KeyOrigin>,
     /// Why the keys that are at hand cannot be used for the store.
@@ -63,7 +65,8 @@ impl Dialogue {
     /// Asks whether to turn on what `flag` enables. With yes, it keeps its value or gets `value`.
     pub fn offer(&mut self, flag: &str, question: &str, value: &str) -> Result<()> {
         if self.is_interactive && self.given.get(flag).is_none() {
-            let value = self.settings.get(flag).unwrap_or(value).to_owned();
+            let value =
+                self.settings.get(flag).filter(|it| !is_off(it)).unwrap_or(value).to_owned();
             self.settings
                 .set(flag, if ask_yes_or_no(question, Some("yes"))? { &value } else { "" });
         }

@@ -23,6 +23,7 @@ mod sandbox;
 mod settings;
 mod store;
 mod systemd;
+mod v2_keys;
 
 pub use command::SetupCommand;
 pub use first_backup::take_first_backup_if_requested;

@@ -206,7 +206,7 @@ pub(super) fn describe(
         "" => "keep all backups".to_owned(),
         rules => format!("keep {rules}, and delete the store's other backups"),
     };
-    let deltas = match settings.get("delta-every") {
+    let deltas = match settings.get("delta-every").filter(|_| options.delta_every.is_some()) {
         Some(interval) => format!("every {interval}"),
         None => "off (for point-in-time recovery, pass --delta-every 10s)".to_owned(),
     };

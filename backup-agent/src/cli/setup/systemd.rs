@@ -147,10 +147,9 @@ fn restart() -> Result<()> {
 }
 
 pub(super) fn is_enabled_and_healthy() -> bool {
-    let has_passed_drill =
-        |pid: &str| status_of(pid).is_some_and(|it| it.last_drill_error.is_none());
+    let is_healthy = |pid: &str| status_of(pid).is_some_and(|status| status.healthy);
     PreviousState::read().was_enabled
-        && main_pid().is_ok_and(|pid| problem(&pid).is_none() && has_passed_drill(&pid))
+        && main_pid().is_ok_and(|pid| problem(&pid).is_none() && is_healthy(&pid))
 }
 
 /// Returns the problem of a service that keeps running, but does not become healthy.
@@ -191,7 +190,8 @@ fn problem(pid: &str) -> Option<String> {
         return Some("it has not written its status file".to_owned());
     };
     let is_elected = matches!(status.role, Role::Active | Role::Standby);
-    if is_elected && status.healthy && status.last_success_at.is_some() {
+    // An earlier release has no `ready`.
+    if is_elected && (status.ready || status.healthy) && status.last_success_at.is_some() {
         return None;
     }
     let reason = status.problem.or(status.lease_error).or(status.last_error);

@@ -42,10 +42,10 @@ impl Site {
         }
         let mut keys = replicated_keys(&lab, 2)?;
         let s3 = lab.start_s3()?;
-        set_up_backups(&lab, SURVIVOR, &keys)?;
         if lab.has_v2_api() {
             lab.hosts[0].run(&format!("curl -fsS -X PUT {V2_KEY} -d value=10.1.0.0/16"))?;
         }
+        set_up_backups(&lab, SURVIVOR, &keys)?;
         keys.extend(replicated_keys(&lab, 2)?);
         Ok(Self { _s3: s3, lab, layout, keys })
     }
@@ -147,7 +147,8 @@ fn set_up_backups(lab: &Lab, index: usize, keys: &[String]) -> Result<()> {
         "--store s3://backups/prod --s3-endpoint {endpoint} --s3-region us-east-1 \
          --s3-access-key-id-file key-id --s3-secret-access-key-file secret-key"
     );
-    run(host, &format!("setup --yes {store}"))?;
+    let answer = if lab.has_v2_api() { "--ignore-v2-keys" } else { "" };
+    run(host, &format!("setup --yes {store} {answer}"))?;
     host.run(&format!("systemctl is-enabled {AGENT}; systemctl is-active {AGENT}"))?;
     check_new_backup(lab, index, &[], keys)
 }

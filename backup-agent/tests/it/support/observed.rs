@@ -33,8 +33,16 @@ impl Observed {
         Self { process: process.expect("the agent starts"), port, directory }
     }
 
+    pub fn status_file(&self) -> std::path::PathBuf {
+        self.directory.path().join("status")
+    }
+
+    pub fn url(&self) -> String {
+        format!("http://127.0.0.1:{}", self.port)
+    }
+
     pub fn status(&self) -> Value {
-        let bytes = std::fs::read(self.directory.path().join("status")).unwrap_or_default();
+        let bytes = std::fs::read(self.status_file()).unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
     }
 
@@ -57,9 +65,18 @@ impl Observed {
 
     /// The whole response, with its status line.
     pub async fn get(&self, path: &str) -> String {
+        self.send(&format!("GET {path} HTTP/1.0\r\n\r\n")).await
+    }
+
+    /// The response to the readiness probe of the chart and the DaemonSet.
+    pub async fn probe(&self) -> String {
+        self.send("GET /health HTTP/1.0\r\nUser-Agent: kube-probe/1.34\r\n\r\n").await
+    }
+
+    async fn send(&self, request: &str) -> String {
         let mut socket =
             TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).await.expect("a port");
-        socket.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await.expect("sent");
+        socket.write_all(request.as_bytes()).await.expect("sent");
         let mut response = String::new();
         socket.read_to_string(&mut response).await.expect("a response");
         response

@@ -183,7 +183,7 @@ pub struct Fetched {
 }
 
 /// The fields of the `check` output that readers need. The agent flattens them into its full output.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct Checked {
     /// Why the check fails.
     pub problem: Option<String>,
@@ -196,7 +196,9 @@ pub struct Checked {
     pub cluster_id: String,
     #[serde(default)]
     pub revision: i64,
-    pub age_seconds: i64,
+    /// `None` if no usable backup was found. Required, so that other JSON does not read as a passed check.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub age_seconds: Option<i64>,
     pub two_clusters: Option<TwoClusters>,
 }
 

@@ -220,16 +220,19 @@ pub struct LeaseCount {
 }
 
 /// What the backup agent reports.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupStatus {
     /// The file, URL or program that was asked.
     pub source: String,
     /// When the newest valid backup was taken. `None` if there is none.
     pub last_success: Option<Timestamp>,
-    /// Whether the agent is running and on schedule. `None` if only the store was inspected.
+    /// The verdict of the agent or of `check`. `None` if the latter has passed, which does not show that an agent runs.
     pub is_agent_healthy: Option<bool>,
     /// Why the agent is not healthy, if the source gives a reason.
     pub problem: Option<String>,
+    /// What needs attention although the verdict is good.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
     /// Whether the agent has not had the time yet to read its store or to take its first backup.
     #[serde(default)]
     pub is_agent_starting: bool,

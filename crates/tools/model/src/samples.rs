@@ -81,10 +81,7 @@ fn audit() -> Audit {
             source: "/run/quorate-backup-agent/status.json".into(),
             last_success: Some(moment() - Duration::from_secs(720)),
             is_agent_healthy: Some(true),
-            problem: None,
-            is_agent_starting: false,
-            two_clusters: None,
-            has_key_loss: false,
+            ..BackupStatus::default()
         })),
     }
 }

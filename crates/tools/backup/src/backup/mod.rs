@@ -16,6 +16,7 @@ mod select;
 mod stream;
 mod survey;
 mod upload;
+pub mod v2_keys;
 
 pub(crate) use cross_check::{CrossCheck, voters};
 pub use cross_check::{HASH_TIMEOUT, hash_at};

@@ -20,7 +20,7 @@ use super::stream::{Streamed, stream};
 use super::survey::{MemberState, Survey};
 use super::upload::{Packed, ReadBack, pack_snapshot, packed_path, upload, write_manifest};
 use crate::backup::import::ExternalSnapshot;
-use crate::backup::{included, local_member};
+use crate::backup::{included, local_member, v2_keys};
 use crate::catalogue::Catalogue;
 use crate::error::{BackupError, Result};
 use crate::format::manifest::{Manifest, Verdict};
@@ -44,6 +44,8 @@ pub struct BackupOptions {
     pub include: Vec<PathBuf>,
     /// Exempts the backup from retention.
     pub pins: bool,
+    /// Accepts that this backup and later ones lack the cluster's v2 keys.
+    pub ignores_v2_keys: bool,
     /// Suppresses the warning about a new timeline, which every recovery starts.
     pub expects_new_timeline: bool,
 }
@@ -95,6 +97,8 @@ async fn run(
     let (catalogue, installation) =
         tokio::join!(Catalogue::read(store), local_member::describe(&survey));
     let catalogue = catalogue?;
+    let v2_keys =
+        v2_keys::describe(client.config(), &survey, &catalogue, options.ignores_v2_keys).await;
     let context = Context {
         client,
         survey: &survey,
@@ -116,7 +120,7 @@ async fn run(
         let file = spool.path().join(format!("snapshot-{number}.db"));
         match context.take_from(state, &suspects, &file, started_at).await {
             Ok((manifest, placement, object)) if manifest.is_valid_backup() => {
-                let manifest = Manifest { included, installation, ..manifest };
+                let manifest = Manifest { included, installation, v2_keys, ..manifest };
                 return upload_to_stores(
                     manifest,
                     placement,

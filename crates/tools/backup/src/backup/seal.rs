@@ -9,7 +9,9 @@ use quorate_etcd_files::snapfile::SnapshotFile;
 use super::survey::{MemberState, Survey};
 use crate::error::Result;
 use crate::format::backup_id::BackupId;
-use crate::format::manifest::{Manifest, MemberFacts, Proof, SnapshotFacts, Source, Verdict};
+use crate::format::manifest::{
+    Manifest, MemberFacts, Proof, SnapshotFacts, Source, V2Keys, Verdict,
+};
 use crate::snapshot::{SnapshotContent, file_error, member_facts, stored_alarms};
 
 /// The member and the cluster that a snapshot came from.
@@ -128,5 +130,6 @@ pub fn seal(
         import: None,
         included: None,
         installation: None,
+        v2_keys: V2Keys::default(),
     }
 }

@@ -67,6 +67,27 @@ pub struct Manifest {
         deserialize_with = "ignore_unreadable"
     )]
     pub installation: Option<Box<InstallationFacts>>,
+    #[serde(default, skip_serializing_if = "V2Keys::is_default")]
+    pub v2_keys: V2Keys,
+}
+
+/// The keys of etcd's v2 API, which its snapshots lack.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct V2Keys {
+    /// The cluster had some, and the snapshot lacks them.
+    pub are_omitted: bool,
+    /// The operator has passed `--ignore-v2-keys`, for this backup or an earlier one.
+    pub are_ignored: bool,
+}
+
+impl V2Keys {
+    pub fn is_incomplete(self) -> bool {
+        self.are_omitted && !self.are_ignored
+    }
+
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// Where a snapshot came from.
@@ -395,6 +416,7 @@ pub(crate) mod tests {
             import: None,
             included: None,
             installation: None,
+            v2_keys: V2Keys::default(),
         }
     }
 

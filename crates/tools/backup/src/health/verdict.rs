@@ -9,8 +9,10 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_advice::{Call, Hint};
 use quorate_model::agent_json::TwoClusters;
 
+use super::agent::{ABSENCE_MAX, AgentState, CHECK_AGENT};
 use super::offer::Offer;
 use super::store_summary::{StoreSummary, failing_stores, newest_is_archived, store_summaries};
+use crate::backup::v2_keys::require_accepted_in;
 use crate::catalogue::notes::{Failure, Notes};
 use crate::catalogue::pins::KeyLoss;
 use crate::catalogue::replaced::replaced_clusters;
@@ -28,14 +30,14 @@ use crate::store::SnapshotStore;
 /// checkpoints, and for a takeover by another agent.
 const RECORDING_SLACK: SignedDuration = SignedDuration::from_mins(2);
 
-const CHECK_AGENT: &str =
-    "Check that the agent is running (`systemctl status quorate-backup-agent`) and read its log.";
+/// Without an agent, the schedule is unknown. This allows for a daily one.
+const DEFAULT_MAX_AGE: SignedDuration = SignedDuration::from_hours(26);
 
-#[derive(clap::Args, Clone, Copy, Debug)]
+#[derive(clap::Args, Clone, Copy, Debug, Default)]
 pub struct Limits {
-    /// Maximum age of the newest backup, for example "90m" or "26h"
-    #[arg(long, env = "QUORATE_BACKUP_MAX_AGE", default_value = "26h", value_parser = parse_duration)]
-    pub max_age: SignedDuration,
+    /// Maximum age of the newest backup, for example "90m" [default: from the agent's schedule, or else 26h]
+    #[arg(long, env = "QUORATE_BACKUP_MAX_AGE", value_parser = parse_duration)]
+    pub max_age: Option<SignedDuration>,
     /// Maximum age of the last successful restore drill [default: not checked]
     #[arg(long, env = "QUORATE_BACKUP_MAX_DRILL_AGE", value_parser = parse_duration)]
     pub max_drill_age: Option<SignedDuration>,
@@ -51,7 +53,9 @@ pub struct Limits {
 pub enum Cause {
     TwoClusters,
     Unreadable,
-    NoRecentBackup,
+    /// There is no backup that is known to have been up to date.
+    NoBackup,
+    Stale,
     MissingChanges,
     Archived,
     MissingKey,
@@ -59,7 +63,17 @@ pub enum Cause {
     TooFewStores,
     RecordingStopped,
     NoRecentDrill,
+    DrillFails,
+    LacksV2Keys,
     PruningFails,
+    Agent,
+}
+
+impl Cause {
+    /// False if the agent does its work nevertheless. Such a problem must not hold up a rollout of the agents.
+    pub fn affects_readiness(self) -> bool {
+        !matches!(self, Self::Stale | Self::MissingKey | Self::DrillFails | Self::LacksV2Keys)
+    }
 }
 
 #[derive(Debug)]
@@ -68,6 +82,8 @@ pub struct Health {
     pub newest: Manifest,
     /// The start of the last backup that is known to have been up to date.
     pub taken_at: Option<Timestamp>,
+    /// `--max-age`, or its default.
+    pub max_age: SignedDuration,
     /// The store should have every change up to this position.
     pub recorded: Option<Confirmed>,
     pub key_loss: Option<KeyLoss>,
@@ -78,12 +94,15 @@ pub struct Health {
     pub stores: Vec<StoreSummary>,
     /// Set if a store is failing, but `--stores-needed` others are not.
     pub failing_stores: Option<BackupError>,
+    /// What needs attention about an agent, although backups work.
+    pub agent_warning: Option<Hint>,
     /// The most serious comes first, and decides the exit code.
     pub problems: Vec<(Cause, BackupError)>,
 }
 
 impl Health {
     /// Assesses the cluster that `scope`, a `--cluster-id` value, selects. With one healthy store, this sends no request.
+    /// `agent` is the last holder of that cluster's lease.
     ///
     /// # Errors
     /// There is no usable backup, `scope` is ambiguous, or the store cannot be read.
@@ -92,8 +111,9 @@ impl Health {
         catalogue: &Catalogue,
         scope: Option<&str>,
         limits: Limits,
+        agent: Option<&AgentState>,
     ) -> Result<Self> {
-        let two_clusters = two_clusters(catalogue, scope);
+        let two_clusters = two_clusters(catalogue, scope).or_else(|| agent?.two_clusters.clone());
         let timeline = select_timeline(catalogue, scope).map_err(|refusal| {
             two_clusters.as_ref().map_or_else(|| refusal.into(), two_clusters_error)
         })?;
@@ -106,55 +126,55 @@ impl Health {
             missing_changes(store.as_ref(), catalogue, timeline, required_revision).await?;
         let taken_at = catalogue.last_success(Some(&newest.cluster_id));
         let key_loss = catalogue.key_loss(timeline);
-        let notes = Notes {
-            proved: catalogue.last_drill(timeline).cloned(),
-            pruning_fails: catalogue.pruning_failure(timeline).cloned(),
-            drill_fails: catalogue.drill_failure(timeline).map(|(_, failure)| failure.clone()),
-            ..catalogue.notes(timeline).clone()
-        };
+        let notes = current_notes(catalogue, timeline);
+        let agent = agent.filter(|agent| !agent.is_retired(catalogue, timeline));
+        let scheduled = || agent?.cadence.as_ref()?.max_age(taken_at?, &newest);
+        let max_age = limits.max_age.or_else(scheduled).unwrap_or(DEFAULT_MAX_AGE);
+        let (agent_problem, agent_warning) = judge_agent(agent, catalogue, &newest, limits);
         let stores = store_summaries(store, catalogue, Some(&selector(&newest.cluster_id))).await;
-        let too_few = too_few_stores(&stores, store.n_needed(), limits.max_age, required_revision);
+        let too_few = too_few_stores(&stores, store.n_needed(), max_age, required_revision);
         let failing_stores = failing_stores(&stores, catalogue, timeline, required_revision)
             .filter(|_| too_few.is_none());
         let key_loss_error =
             |loss: &KeyLoss| BackupError::Integrity { what: loss.to_string(), hint: loss.hint() };
+        let age_cause = if taken_at.is_some() { Cause::Stale } else { Cause::NoBackup };
         let problems = [
             (Cause::TwoClusters, two_clusters.as_ref().map(two_clusters_error)),
             (Cause::MissingChanges, missing),
             (Cause::Archived, archived(store.as_ref(), catalogue, timeline)),
             (Cause::KeyLoss, key_loss.as_ref().map(key_loss_error)),
-            (Cause::NoRecentBackup, backup_too_old(catalogue, &newest, taken_at, limits.max_age)),
+            (age_cause, backup_too_old(catalogue, &newest, taken_at, max_age)),
             (Cause::TooFewStores, too_few),
             (Cause::RecordingStopped, recording_too_old(catalogue, recording, limits)),
+            (Cause::DrillFails, notes.drill_fails.as_ref().map(failed_drill)),
             (Cause::NoRecentDrill, limits.max_drill_age.and_then(|max| drill_too_old(&notes, max))),
             (Cause::PruningFails, failed_pruning(store.as_ref(), &notes)),
+            (Cause::LacksV2Keys, require_accepted_in(catalogue, &newest).err()),
+            (Cause::Agent, agent_problem),
         ];
         let problems =
             problems.into_iter().filter_map(|(cause, error)| Some((cause, error?))).collect();
         Ok(Self {
             newest,
             taken_at,
+            max_age,
             recorded,
             key_loss,
             two_clusters,
             notes,
             stores,
             failing_stores,
+            agent_warning,
             problems,
         })
     }
 
-    /// Adds what an agent has seen on the network. The store shows the old cluster only if that has an agent too.
-    pub fn add_two_clusters(&mut self, seen: &TwoClusters) {
-        if self.two_clusters.is_none() {
-            self.problems.insert(0, (Cause::TwoClusters, two_clusters_error(seen)));
-            self.two_clusters = Some(seen.clone());
-        }
-    }
-
     /// What can be restored with `keys`. It is a problem if that excludes the newest state.
     pub fn offer(&mut self, catalogue: &Catalogue, keys: &Keys) -> Offer {
-        let recorded = self.recorded.filter(|_| self.problems.is_empty());
+        let is_about_data = |(cause, _): &(Cause, _)| {
+            !matches!(cause, Cause::DrillFails | Cause::LacksV2Keys | Cause::Agent)
+        };
+        let recorded = self.recorded.filter(|_| !self.problems.iter().any(is_about_data));
         let recorded = recorded.map(|confirmed| confirmed.revision);
         let offer = Offer::of(catalogue, &self.newest.cluster_id, keys, recorded);
         if offer.restorable.is_none() && offer.lacks_key {
@@ -174,21 +194,41 @@ impl Health {
 
     /// What needs attention although the backups are up to date.
     pub fn warning(&self) -> Option<Hint> {
-        self.failing_stores.as_ref().map(BackupError::explain).or_else(|| self.drill_warning())
-    }
-
-    fn drill_warning(&self) -> Option<Hint> {
-        let error = self.notes.drill_fails.as_ref()?.error.trim_end_matches(['.', ':']);
-        // With this process's store flags, the command would not use the agent's other settings.
-        let hint =
-            Hint::from(format!("The last restore drill failed: {error}. Fix that, then run "))
-                .code(Call::agent(["drill"]).elsewhere())
-                .then(" with the agent's settings (on its host, with sudo).");
-        Some(hint)
+        let of_stores = self.failing_stores.as_ref().map(BackupError::explain);
+        let all = self.agent_warning.clone().into_iter().chain(of_stores);
+        all.reduce(|first, second| first.then(" ").then(second))
     }
 
     pub fn into_result(self) -> Result<()> {
         self.problems.into_iter().next().map_or(Ok(()), |(_, error)| Err(error))
+    }
+}
+
+/// The timeline's notes, with the drills and the pruning failure since the last known break.
+fn current_notes(catalogue: &Catalogue, timeline: &str) -> Notes {
+    Notes {
+        proved: catalogue.last_drill(timeline).cloned(),
+        pruning_fails: catalogue.pruning_failure(timeline).cloned(),
+        drill_fails: catalogue.drill_failure(timeline).map(|(_, failure)| failure.clone()),
+        ..catalogue.notes(timeline).clone()
+    }
+}
+
+/// The agent's problem and its warning.
+fn judge_agent(
+    agent: Option<&AgentState>,
+    catalogue: &Catalogue,
+    newest: &Manifest,
+    limits: Limits,
+) -> (Option<BackupError>, Option<Hint>) {
+    let Some(agent) = agent else { return (None, None) };
+    match agent.absence(catalogue.read_at()) {
+        None => (agent.failure(newest), agent.warning.clone().map(Hint::from)),
+        // With --max-age, the operator has said how long backups may pause.
+        Some((absence, error)) if absence > ABSENCE_MAX && limits.max_age.is_none() => {
+            (Some(error), None)
+        }
+        Some((_, error)) => (None, Some(error.explain())),
     }
 }
 
@@ -262,7 +302,7 @@ fn backup_too_old(
         Some(age) => {
             let age = SignedDuration::from_secs(age.as_secs());
             (
-                format!("the newest backup is {age:#} old, but --max-age is {max_age:#}"),
+                format!("the newest backup is {age:#} old, but the limit is {max_age:#}"),
                 CHECK_AGENT.into(),
             )
         }
@@ -289,6 +329,15 @@ fn recording_too_old(
         None => "no agent has confirmed that changes are being recorded".to_owned(),
     };
     Some(BackupError::TooOld { what, hint: CHECK_AGENT.into() })
+}
+
+fn failed_drill(Failure { error, .. }: &Failure) -> BackupError {
+    let what = format!("the last restore drill failed: {}", error.trim_end_matches(['.', ':']));
+    // With this process's store flags, the command would not use the agent's other settings.
+    let hint = Hint::from("Fix that, then run ")
+        .code(Call::agent(["drill"]).elsewhere())
+        .then(" with the agent's settings (on its host, with sudo).");
+    BackupError::TooOld { what, hint }
 }
 
 fn drill_too_old(notes: &Notes, max_age: SignedDuration) -> Option<BackupError> {

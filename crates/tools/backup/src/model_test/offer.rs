@@ -16,7 +16,7 @@ use crate::snapshot::History;
 use crate::store::SnapshotStore;
 
 pub const NO_LIMITS: Limits = Limits {
-    max_age: SignedDuration::MAX,
+    max_age: Some(SignedDuration::MAX),
     max_drill_age: None,
     max_recording_age: Some(SignedDuration::MAX),
     ignore_recording: false,
@@ -35,7 +35,7 @@ impl World {
         let (store, scope): (Arc<dyn SnapshotStore>, _) =
             (Arc::new(self.store.clone()), self.default_scope());
         let health =
-            Box::pin(Health::assess(&store, &catalogue, scope.as_deref(), NO_LIMITS)).await;
+            Box::pin(Health::assess(&store, &catalogue, scope.as_deref(), NO_LIMITS, None)).await;
         self.check_cluster(&catalogue, health.as_ref().ok())?;
         let Ok(health) = health else { return Ok(()) };
         let timeline = &health.newest.cluster_id;

@@ -130,15 +130,9 @@ async fn prune_and_check(world: &mut World, script: &Script, reconnects: bool) -
 
 /// Runs the health check of the `check` command, with its default limits.
 async fn check(world: &mut World) -> Verdict {
-    let limits = Limits {
-        max_age: SignedDuration::from_hours(26),
-        max_drill_age: None,
-        max_recording_age: None,
-        ignore_recording: false,
-    };
     let store: Arc<dyn SnapshotStore> = Arc::new(world.store.clone());
     let catalogue = world.catalogue(0).await.map_err(|error| error.to_string())?;
-    let health = Box::pin(Health::assess(&store, &catalogue, None, limits)).await;
+    let health = Box::pin(Health::assess(&store, &catalogue, None, Limits::default(), None)).await;
     if let Ok(health) = &health {
         let offer = Offer::of(&catalogue, &health.newest.cluster_id, &world.keys, None);
         offer.restorable.ok_or("`status` offers nothing")?;

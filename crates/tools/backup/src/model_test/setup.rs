@@ -137,7 +137,7 @@ impl World {
         let catalogue = Catalogue::read_as_of(both.as_ref(), self.clock(0))
             .await
             .map_err(|error| error.to_string())?;
-        match Health::assess(&both, &catalogue, Some(&self.cluster_id), NO_LIMITS).await {
+        match Health::assess(&both, &catalogue, Some(&self.cluster_id), NO_LIMITS, None).await {
             Ok(health) if health.problems.is_empty() && health.failing_stores.is_none() => {
                 Err("`status` is OK although a store denies everything".to_owned())
             }

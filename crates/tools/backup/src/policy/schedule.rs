@@ -131,6 +131,10 @@ impl Schedule {
     pub fn expression(&self) -> &str {
         &self.expression
     }
+
+    pub fn zone_name(&self) -> Option<&str> {
+        self.zone.iana_name()
+    }
 }
 
 /// A delay that is the same for every run of one agent and differs between agents, so that many agents with one

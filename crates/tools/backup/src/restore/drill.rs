@@ -1,5 +1,5 @@
-//! Restore drill: makes the restore that an operator would make, into a temporary directory. It starts a real server on
-//! loopback with the cluster's quota, compares the data, and writes a key.
+//! Restore drill: makes the restore that an operator would make, into a temporary directory. It starts a real server
+//! with the cluster's quota, compares the data, and writes a key.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -20,14 +20,16 @@ use crate::error::{BackupError, Result};
 use crate::format::timeline_name::cluster_of;
 use crate::resolve::{Materialized, Purpose, Request, materialize, resolve};
 use crate::restore::data_dir::{Target, restore, token_for};
-use crate::restore::loopback_server::{LoopbackOptions, LoopbackServer, is_auth_error};
+use crate::restore::loopback_server::{
+    LoopbackOptions, LoopbackServer, find_program, is_auth_error,
+};
 use crate::snapshot::SnapshotContent;
 use crate::store::SnapshotStore;
 use crate::system::space::{Job, Sizes, while_free};
 
 pub const SERVERS: [&str; 2] = ["quorate-server", "etcd"];
 const NAME: &str = "drill";
-/// Only used to derive the IDs. The server listens on free loopback ports.
+/// Only used to derive the IDs. The server listens on no port.
 const PEER_URL: &str = "http://127.0.0.1:2380";
 /// Written to the temporary server only.
 const TEST_KEY: &str = "quorate-drill";
@@ -65,6 +67,8 @@ pub struct DrillReport {
     pub quota_bytes: Option<u64>,
     /// Why the data was not compared with the live cluster. `None` if it is equal.
     pub not_compared: Option<String>,
+    /// The cluster had keys of the v2 API, which the restored data lacks.
+    pub lacks_v2_keys: bool,
     pub warnings: Vec<String>,
     /// Seconds from the start of the download until the server was ready.
     pub seconds: f64,
@@ -72,9 +76,7 @@ pub struct DrillReport {
 
 /// The server for drills without `--server-binary`.
 pub fn default_server() -> PathBuf {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_on_path =
-        |name: &&str| std::env::split_paths(&path).any(|directory| directory.join(name).is_file());
+    let is_on_path = |name: &&str| find_program(Path::new(name)).is_ok();
     SERVERS.into_iter().find(is_on_path).unwrap_or(SERVERS[0]).into()
 }
 
@@ -152,9 +154,8 @@ impl Drill<'_> {
             binary: self.binary.to_owned(),
             data_dir,
             name: NAME.into(),
-            is_force_new_cluster: false,
             quota_bytes,
-            log_file: directory.join("server.log"),
+            directory: directory.join("server"),
             credentials: self.credentials.clone(),
         };
         let serve = async {
@@ -214,6 +215,7 @@ async fn test(
         has_written: written.is_some(),
         quota_bytes: None,
         not_compared: None,
+        lacks_v2_keys: state.base.v2_keys.are_omitted,
         warnings,
         seconds,
     })

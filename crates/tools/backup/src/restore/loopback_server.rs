@@ -1,28 +1,37 @@
-//! A temporary single-node server on loopback. It must not use the member's real addresses, where its old peers could reach it.
+//! A temporary single-node server that only this account can reach. It has no TLS and often no login, so it listens on
+//! Unix sockets in a private directory, and on no port.
 //!
-//! [`LoopbackServer::stop`] sends SIGTERM, and dropping the value sends SIGKILL.
+//! [`LoopbackServer::stop`] sends SIGTERM. Dropping the value, or the death of this process, sends SIGKILL.
 
 use std::fs::File;
-use std::net::{SocketAddr, TcpListener};
+use std::io::ErrorKind;
+use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use quorate_advice::Tip;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError, Code, Config, Credentials, EtcdError, http_get};
-use tokio::process::{Child, Command};
+use quorate_files::OwnerOnly;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
 
+use super::tether;
 use crate::error::{BackupError, Result};
+use crate::system::durable::create_private_file;
 
 /// A log of millions of entries takes minutes to replay.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_PAUSE: Duration = Duration::from_millis(50);
-/// Another process may take a free port before the server does; then other ports are tried.
-const PORT_TRIES: u32 = 4;
+/// File names in the server's working directory. etcd 3.4 accepts only names that look like an address.
+const CLIENT_SOCKET: &str = "localhost:0";
+const PEER_SOCKET: &str = "localhost:1";
+const LOG_FILE: &str = "server.log";
+/// The longest path of a socket that both Linux and macOS accept.
+const SOCKET_PATH_MAX: usize = 103;
 /// Lines of the server's log shown with an error.
 const LOG_LINES: usize = 8;
 
@@ -32,12 +41,10 @@ pub struct LoopbackOptions {
     pub binary: PathBuf,
     pub data_dir: PathBuf,
     pub name: String,
-    /// Passes `--force-new-cluster`, which removes all other members.
-    pub is_force_new_cluster: bool,
     /// `None` for the server's default.
     pub quota_bytes: Option<u64>,
-    /// Where the server's output goes.
-    pub log_file: PathBuf,
+    /// For the sockets and the log. It must not exist yet.
+    pub directory: PathBuf,
     /// Needed if auth is enabled.
     pub credentials: Option<Credentials>,
 }
@@ -46,50 +53,38 @@ pub struct LoopbackOptions {
 pub struct LoopbackServer {
     child: Child,
     client_url: String,
+    /// `client_url` may lead through this descriptor.
+    _directory: File,
     options: LoopbackOptions,
 }
 
 impl LoopbackServer {
     /// Starts a server and waits until it has elected itself.
     pub async fn start(options: &LoopbackOptions) -> Result<Self> {
-        let mut n_tries = 1;
-        loop {
-            let mut server = Self::spawn(options)?;
-            match server.wait_for_leader().await {
-                Ok(()) => return Ok(server),
-                Err(error) => {
-                    let is_port_taken =
-                        log_tail(&options.log_file).contains("address already in use");
-                    server.kill().await;
-                    if !is_port_taken || n_tries == PORT_TRIES {
-                        return Err(error);
-                    }
-                    n_tries += 1;
-                }
-            }
-        }
+        let mut server = Self::spawn(options)?;
+        server.wait_for_leader().await?;
+        Ok(server)
     }
 
     fn spawn(options: &LoopbackOptions) -> Result<Self> {
-        let [client_url, peer_url] = free_addresses()?.map(|address| format!("http://{address}"));
-        let log = File::create(&options.log_file)
-            .map_err(BackupError::io("create", &options.log_file))?;
-        let error_log = log.try_clone().map_err(BackupError::io("open", &options.log_file))?;
-        let mut command = Command::new(&options.binary);
+        let path = &options.directory;
+        let created = std::fs::DirBuilder::new().owner_only().create(path);
+        let directory = created.and_then(|()| File::open(path));
+        let directory = directory.map_err(BackupError::io("create", path))?;
+        let log = create_private_file(&path.join(LOG_FILE))?;
+        let error_log = log.try_clone().map_err(BackupError::io("open the log in", path))?;
+        let mut command = tether::command(&find_program(&options.binary)?);
         command
             .arg(format!("--name={}", options.name))
-            .arg(format!("--data-dir={}", options.data_dir.display()))
-            .arg(format!("--listen-client-urls={client_url}"))
-            .arg(format!("--advertise-client-urls={client_url}"))
-            .arg(format!("--listen-peer-urls={peer_url}"))
+            .arg(format!("--data-dir={}", absolute(&options.data_dir)?.display()))
+            .arg(format!("--listen-client-urls=unix://{CLIENT_SOCKET}"))
+            .arg(format!("--advertise-client-urls=unix://{CLIENT_SOCKET}"))
+            .arg(format!("--listen-peer-urls=unix://{PEER_SOCKET}"))
+            .current_dir(path)
             .env_remove("NOTIFY_SOCKET")
             .stdin(Stdio::null())
             .stdout(log)
-            .stderr(error_log)
-            .kill_on_drop(true);
-        if options.is_force_new_cluster {
-            command.arg("--force-new-cluster");
-        }
+            .stderr(error_log);
         command.args(options.quota_bytes.map(|bytes| format!("--quota-backend-bytes={bytes}")));
         for (name, _) in std::env::vars_os() {
             // An environment variable meant for the real member could make this server use the real addresses.
@@ -99,8 +94,9 @@ impl LoopbackServer {
             }
         }
         let child = command.spawn().map_err(BackupError::io("start", &options.binary))?;
+        let client_url = client_url(path, &directory);
         tracing::debug!(binary = %options.binary.display(), %client_url, "server started");
-        Ok(Self { child, client_url, options: options.clone() })
+        Ok(Self { child, client_url, _directory: directory, options: options.clone() })
     }
 
     pub async fn client(&self) -> Result<Client> {
@@ -149,26 +145,17 @@ impl LoopbackServer {
 
     /// Stops the server cleanly, so that its database is complete on disk.
     pub async fn stop(mut self) -> Result<()> {
-        if let Some(pid) = self.child.id().and_then(|id| i32::try_from(id).ok())
-            && let Some(pid) = rustix::process::Pid::from_raw(pid)
-        {
-            // Fails only if the process has already exited.
-            let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
-        }
-        match tokio::time::timeout(STOP_TIMEOUT, self.child.wait()).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(self.failed(&format!("cannot be waited for: {error}"))),
-            Err(_) => {
-                self.kill().await;
-                Err(self.failed(&format!("did not stop within {STOP_TIMEOUT:?} and was killed")))
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        // Fails only if the process has already exited.
+        let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);
+        while Instant::now() < deadline {
+            match self.child.try_wait() {
+                Ok(Some(_)) => return Ok(()),
+                Ok(None) => tokio::time::sleep(POLL_PAUSE).await,
+                Err(error) => return Err(self.failed(&format!("cannot be waited for: {error}"))),
             }
         }
-    }
-
-    async fn kill(&mut self) {
-        if let Err(error) = self.child.kill().await {
-            tracing::debug!(%error, "cannot kill the server");
-        }
+        Err(self.failed(&format!("did not stop within {STOP_TIMEOUT:?} and was killed")))
     }
 
     /// The error for a failed request.
@@ -181,9 +168,18 @@ impl LoopbackServer {
 
     /// An error about this server, with the end of its log.
     fn failed(&self, what: &str) -> BackupError {
-        let log = log_tail(&self.options.log_file);
+        let log = log_tail(&self.options.directory.join(LOG_FILE));
         let log = if log.is_empty() { "nothing" } else { &log };
         BackupError::Server { what: format!("the server {what}; its log ends with:\n{log}") }
+    }
+}
+
+impl Drop for LoopbackServer {
+    /// Waits, so that the server writes no file while the caller removes its data.
+    fn drop(&mut self) {
+        if let Err(error) = self.child.kill().and_then(|()| self.child.wait()) {
+            tracing::debug!(%error, "cannot kill the server");
+        }
     }
 }
 
@@ -211,13 +207,28 @@ pub fn log_tail(path: &Path) -> String {
     reason.into_iter().chain(lines[first..].iter().copied()).collect::<Vec<_>>().join("\n")
 }
 
-/// Finds two unused ports on loopback.
-fn free_addresses() -> Result<[SocketAddr; 2]> {
-    let ip = quorate_host::loopback_address();
-    // Both are held at once, so that they differ.
-    let addresses = || -> std::io::Result<[SocketAddr; 2]> {
-        let (first, second) = (TcpListener::bind((ip, 0))?, TcpListener::bind((ip, 0))?);
-        Ok([first.local_addr()?, second.local_addr()?])
+/// `directory` is `path`, opened.
+fn client_url(path: &Path, directory: &File) -> String {
+    let socket = path.join(CLIENT_SOCKET);
+    match socket.to_str().filter(|socket| socket.len() <= SOCKET_PATH_MAX) {
+        Some(socket) => format!("unix://{socket}"),
+        None => format!("unix:///proc/self/fd/{}/{CLIENT_SOCKET}", directory.as_raw_fd()),
+    }
+}
+
+/// The absolute path of a program, which is looked up on the PATH if it has no slash.
+pub(super) fn find_program(program: &Path) -> Result<PathBuf> {
+    let found = if program.to_string_lossy().contains('/') {
+        Some(program.to_owned()).filter(|file| file.is_file())
+    } else {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let mut files = std::env::split_paths(&path).map(|directory| directory.join(program));
+        files.find(|file| file.is_file())
     };
-    addresses().map_err(BackupError::io("find a free port on", Path::new(&ip.to_string())))
+    absolute(&found.ok_or_else(|| BackupError::io("start", program)(ErrorKind::NotFound.into()))?)
+}
+
+/// The server has another working directory than this process.
+fn absolute(path: &Path) -> Result<PathBuf> {
+    std::path::absolute(path).map_err(BackupError::io("find", path))
 }

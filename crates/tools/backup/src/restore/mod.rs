@@ -5,3 +5,4 @@ pub mod drill;
 pub mod earlier;
 mod live_comparison;
 pub mod loopback_server;
+pub mod tether;

@@ -2,7 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use quorate_etcd_files::datadir::resolve;
@@ -127,7 +127,9 @@ pub fn remove(path: &Path) -> Result<()> {
 
 pub fn create_parent(path: &Path) -> Result<()> {
     let parent = path.parent().unwrap_or(Path::new("/"));
-    fs::create_dir_all(parent).map_err(BackupError::io("create", parent))
+    // Under a permissive umask, others could otherwise replace the config file.
+    let created = fs::DirBuilder::new().recursive(true).mode(0o755).create(parent);
+    created.map_err(BackupError::io("create", parent))
 }
 
 /// Appends `suffix` to the last component of `path`.

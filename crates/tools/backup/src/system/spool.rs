@@ -52,10 +52,23 @@ impl Spool {
 
 impl Drop for Spool {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.path) {
+        if let Err(error) = remove(&self.path) {
             tracing::warn!(path = %self.path.display(), %error, "cannot remove the spool directory");
         }
     }
+}
+
+/// The lock file goes last, because [`sweep`] would never finish the removal of a directory without it.
+fn remove(spool: &Path) -> std::io::Result<()> {
+    for entry in fs::read_dir(spool)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())?;
+        } else if entry.file_name() != LOCK {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    fs::remove_dir_all(spool)
 }
 
 fn is_spool(directory: &Path) -> bool {
@@ -74,7 +87,7 @@ fn sweep(parent: &Path) {
         let Ok(lock) = File::open(entry.path().join(LOCK)) else { continue };
         if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok() {
             tracing::info!(path = %entry.path().display(), "removing temporary files of a crashed run");
-            let _ = fs::remove_dir_all(entry.path());
+            let _ = remove(&entry.path());
         }
     }
 }

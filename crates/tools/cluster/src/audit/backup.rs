@@ -60,10 +60,7 @@ impl BackupSource {
         match status {
             Some(url) if url.contains("://") => Some(Self::Page(url.to_owned())),
             Some(path) => Some(Self::File(path.into())),
-            None => {
-                let check_args = ["check", "--output", "json", "--max-age", "3650d"];
-                agent_for(backup, &check_args).map(Self::Agent)
-            }
+            None => agent_for(backup, &["check", "--output", "json"]).map(Self::Agent),
         }
     }
 
@@ -82,9 +79,7 @@ impl BackupSource {
                 let page = http_get(&Config::default(), url, "/metrics", METRICS_TIMEOUT).await;
                 let page = page.map_err(|error| error.message())?;
                 let mut status = parse_metrics(self.label(), &page.text())?;
-                if status.is_agent_healthy == Some(false) {
-                    status.problem = unhealthy_because(url).await.or(status.problem);
-                }
+                add_reasons(&mut status, url).await;
                 Ok((status, None))
             }
             Self::Agent(command) => {
@@ -147,25 +142,28 @@ pub(super) async fn look_up(
     }
 }
 
-/// The metrics have no room for the cause.
-async fn unhealthy_because(url: &str) -> Option<String> {
+/// The metrics have no room for text.
+async fn add_reasons(status: &mut BackupStatus, url: &str) {
     let base = url.trim_end_matches('/').trim_end_matches("/metrics");
-    let page = http_get(&Config::default(), base, "/health", METRICS_TIMEOUT).await.ok()?;
-    let health: serde_json::Value = serde_json::from_str(&page.text()).ok()?;
-    let reason = health["reason"].as_str().filter(|reason| !reason.is_empty())?;
-    Some(printable(reason.as_bytes()))
+    let Ok(page) = http_get(&Config::default(), base, "/health", METRICS_TIMEOUT).await else {
+        return;
+    };
+    let health: serde_json::Value = serde_json::from_slice(&page.body).unwrap_or_default();
+    let text = |field: &str| {
+        let text = health[field].as_str().filter(|text| !text.is_empty())?;
+        Some(printable(text.as_bytes()))
+    };
+    status.problem = text("reason");
+    status.warning = text("warning");
 }
 
 fn failing_pod(source: &BackupSource) -> Option<BackupStatus> {
     let reason = std::env::var(CHART_FAILURE_VARIABLE).ok()?;
     Some(BackupStatus {
         source: source.label(),
-        last_success: None,
         is_agent_healthy: Some(false),
         problem: Some(format!("the agent's pod cannot run: {}", printable(reason.as_bytes()))),
-        is_agent_starting: false,
-        two_clusters: None,
-        has_key_loss: false,
+        ..BackupStatus::default()
     })
 }
 
@@ -232,7 +230,7 @@ fn parse_status(
     let stopped_at = status.updated_at.filter(|at| now.duration_since(*at) > STATUS_STALE_AFTER);
     let problem = match stopped_at {
         Some(at) => Some(format!("the agent has not updated its status since {at:.0}")),
-        None => status.problem.or(status.warning).map(|problem| printable(problem.as_bytes())),
+        None => status.problem.map(|problem| printable(problem.as_bytes())),
     };
     let cluster = status.timeline.as_deref().and_then(cluster_of);
     let (last_success, is_agent_healthy) = (status.last_success_at, Some(problem.is_none()));
@@ -243,6 +241,7 @@ fn parse_status(
         last_success,
         is_agent_healthy,
         problem,
+        warning: status.warning.map(|warning| printable(warning.as_bytes())),
         is_agent_starting,
         two_clusters,
         has_key_loss: status.key_loss.is_some() && stopped_at.is_none(),
@@ -260,10 +259,7 @@ fn parse_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
     };
     let last_success = value("last_success_timestamp_seconds")
         .and_then(|seconds| Timestamp::from_second(seconds as i64).ok());
-    let jobs = [("drill_failing", "restore drill"), ("defrag_failing", "defragmentation")];
-    let failed = jobs.into_iter().find(|(metric, _)| value(metric).is_some_and(|flag| flag > 0.0));
-    let problem = failed.map(|(_, job)| format!("the last {job} failed"));
-    let is_agent_healthy = value("healthy").map(|flag| flag > 0.0 && problem.is_none());
+    let is_agent_healthy = value("healthy").map(|flag| flag > 0.0);
     let is_agent_starting = value("starting").is_some_and(|flag| flag > 0.0);
     let has_key_loss = value("key_loss").is_some_and(|flag| flag > 0.0);
     samples.next().ok_or("the page has no metrics of the backup agent")?;
@@ -271,10 +267,9 @@ fn parse_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
         source,
         last_success,
         is_agent_healthy,
-        problem,
         is_agent_starting,
-        two_clusters: None,
         has_key_loss,
+        ..BackupStatus::default()
     })
 }
 
@@ -298,29 +293,21 @@ async fn run_check(source: String, command: &[String]) -> Result<BackupStatus, S
     let output = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
     let output = output.map_err(|_| format!("{program} timed out"))?;
     let output = output.map_err(|error| format!("{program}: {error}"))?;
-    let no_backup = BackupStatus {
-        source,
-        last_success: None,
-        is_agent_healthy: None,
-        problem: None,
-        is_agent_starting: false,
-        two_clusters: None,
-        has_key_loss: false,
-    };
+    let no_backup = BackupStatus { source, ..BackupStatus::default() };
     if output.status.code() == Some(EXIT_NO_BACKUP) {
         return Ok(no_backup);
     }
     match serde_json::from_slice::<Checked>(&output.stdout) {
         Ok(Checked { age_seconds, problem, warning, two_clusters, .. }) => {
-            let age = SignedDuration::from_secs(age_seconds);
-            let at = Timestamp::now().checked_sub(age).map_err(|error| error.to_string())?;
-            let problem = problem.or(warning).map(|problem| printable(problem.as_bytes()));
-            // A store without problems does not prove that an agent is running.
-            let is_agent_healthy = problem.as_ref().map(|_| false);
+            let taken_at =
+                |seconds| Timestamp::now().checked_sub(SignedDuration::from_secs(seconds));
+            let last_success = age_seconds.map(taken_at).transpose();
             Ok(BackupStatus {
-                last_success: Some(at),
-                is_agent_healthy,
-                problem,
+                last_success: last_success.map_err(|error| error.to_string())?,
+                // A store without problems does not prove that an agent is running.
+                is_agent_healthy: problem.as_ref().map(|_| false),
+                problem: problem.map(|problem| printable(problem.as_bytes())),
+                warning: warning.map(|warning| printable(warning.as_bytes())),
                 two_clusters,
                 ..no_backup
             })
@@ -345,7 +332,7 @@ mod tests {
     #[test]
     fn check_command_targets_the_backup_store() {
         let backup = "ssh b agent --config c backup now --endpoints x:1 --store s3://b/p --s3-region=eu --yes";
-        let asked = "ssh b agent --config c check --output json --max-age 3650d --store s3://b/p --s3-region=eu";
+        let asked = "ssh b agent --config c check --output json --store s3://b/p --s3-region=eu";
         assert_eq!(BackupSource::of(None, &words(backup)), Some(BackupSource::Agent(words(asked))));
         assert_eq!(BackupSource::of(None, &words("make backup")), None);
         let named = |status| BackupSource::of(Some(status), &words(backup));

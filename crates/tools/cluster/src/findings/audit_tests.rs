@@ -417,18 +417,19 @@ fn age_of_the_last_backup() {
             source: "a".into(),
             last_success,
             is_agent_healthy,
-            problem: None,
-            is_agent_starting: false,
-            two_clusters: None,
-            has_key_loss: false,
+            ..BackupStatus::default()
         };
         found(|s| s.audit.backup.as_mut().unwrap().result = Ok(status))
     };
     assert!(with(Some(25), None).is_empty());
     assert_eq!(with(Some(27), Some(false)), ["warning backup"]);
     assert_eq!(with(None, None), ["warning backup"]);
-    assert_eq!(with(Some(100), Some(true)), ["info backup"], "a weekly schedule");
+    assert!(with(Some(100), Some(true)).is_empty(), "a weekly schedule");
     assert_eq!(with(Some(1), Some(false)), ["warning backup"]);
+    let warned = found(|s| {
+        s.audit.backup.as_mut().unwrap().result.as_mut().unwrap().warning = Some("a store".into());
+    });
+    assert_eq!(warned, ["warning backup"]);
 }
 
 #[test]

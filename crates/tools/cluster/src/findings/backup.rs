@@ -1,4 +1,4 @@
-//! Rule about the age of the last backup.
+//! Relays the verdict of the backup agent or of its `check`, and has no limits of its own.
 
 use jiff::SignedDuration;
 use quorate_advice::{Step, Title};
@@ -14,7 +14,7 @@ use crate::text::short_duration;
 /// A backup time that is further in the future than this means that a clock is wrong.
 const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_mins(5);
 
-pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+pub(super) fn backup(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let is_down =
         cluster.audit.host.as_ref().is_some_and(|host| host.backup_service == BackupService::Down);
     let status = match cluster.audit.backup.as_ref().map(|audit| &audit.result) {
@@ -41,14 +41,13 @@ pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         return Verdict::NotChecked(Gap::new(reason, remedy));
     }
     let age = last_success.map(|at| cluster.at.duration_since(at).try_into().unwrap_or_default());
-    if *is_agent_starting && age.is_none_or(|age| age <= thresholds.backup_age) {
+    if *is_agent_starting {
         let gap = Gap::new("the backup agent is starting", "Check again in a moment.");
         return Verdict::NotChecked(gap.with_kind(GapKind::Harmless));
     }
-    let is_recent = age.map(|age| age <= thresholds.backup_age);
     let fact = match age {
         // Its status may stem from the lease of an agent that is gone, and omits the backups that were taken by hand since.
-        Some(age) if *is_agent_healthy == Some(false) && is_recent == Some(true) => {
+        Some(age) if *is_agent_healthy == Some(false) => {
             format!("the last backup that it knows of is {} old", short_duration(age))
         }
         Some(age) => format!("the last backup is {} old", short_duration(age)),
@@ -56,29 +55,24 @@ pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         None if is_agent_healthy.is_some() => "the backup agent knows of no backup".to_owned(),
         None => "there is no backup".to_owned(),
     };
-    let (severity, title) = match (is_recent, is_agent_healthy) {
-        _ if status.has_key_loss => {
-            (Severity::Warning, "the cluster has lost most of its keys".to_owned())
-        }
-        (Some(true), Some(true) | None) => return Verdict::Passed(fact),
-        (Some(true), Some(false)) => {
-            (Severity::Warning, format!("the backup agent is unhealthy; {fact}"))
-        }
-        // The agent is on schedule, so the long interval is intended.
-        (Some(false), Some(true)) => (Severity::Info, fact),
-        (Some(false) | None, _) => (Severity::Warning, fact),
+    let title = match (is_agent_healthy, age, &status.warning) {
+        _ if status.has_key_loss => "the cluster has lost most of its keys".to_owned(),
+        (Some(false), Some(_), _) => format!("the backup agent is unhealthy; {fact}"),
+        (_, None, _) => fact,
+        (_, Some(_), Some(_)) => format!("the backup agent has a warning; {fact}"),
+        (_, Some(_), None) => return Verdict::Passed(fact),
     };
     let when = last_success.map_or_else(|| "none".into(), |at| format!("{at:.0}"));
-    let problem = problem.as_ref().map_or_else(String::new, |problem| format!("; {problem}"));
-    let next = match is_agent_healthy {
+    let reason = problem.as_ref().or(status.warning.as_ref());
+    let problem = reason.map_or_else(String::new, |reason| format!("; {reason}"));
+    let next = match reason {
         _ if cluster.reachability().quorum != Reach::Working => {
             "Backups resume once the cluster serves again."
         }
-        Some(true) => "If that is too much, shorten the agent's --schedule.",
-        Some(false) => "Fix what the agent reports.",
+        Some(_) => "Fix what the agent reports.",
         None => "Check that the agent runs, and its --schedule.",
     };
-    let finding = Finding::new(Rule::Backup, severity, title)
+    let finding = Finding::new(Rule::Backup, Severity::Warning, title)
         .evidence(format!("last valid backup according to {source}: {when}{problem}"))
         .advice(format!("A restore loses the writes since the last backup or delta. {next}"))
         .steps(cluster, show_cause(cluster), [Step::ExplainBackups]);

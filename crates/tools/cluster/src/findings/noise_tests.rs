@@ -115,7 +115,7 @@ fn an_absent_or_starting_agent_is_no_problem() {
         })
     };
     assert!(starting(None).findings.is_empty() && starting(None).unexplained_gaps().is_empty());
-    assert_eq!(starting(Some(Duration::from_hours(99))).findings[0].severity, Severity::Warning);
+    assert!(starting(Some(Duration::from_hours(99))).findings.is_empty(), "the agent judges it");
 }
 
 #[test]

@@ -41,8 +41,6 @@ pub struct Thresholds {
     /// Fraction of the open file limit that triggers a warning.
     pub files_share: f64,
     pub load: LoadLimits,
-    /// An older backup is reported: a daily schedule, with two hours to spare.
-    pub backup_age: Duration,
     /// The members' `--heartbeat-interval`, which they do not reveal. `None` takes that of this host's member, or else the default.
     pub heartbeat_interval: Option<Duration>,
     /// The members' `--election-timeout`, which they do not reveal. `None` takes that of this host's member, or else the default.
@@ -123,7 +121,6 @@ impl Default for Thresholds {
             clock_seconds: 2,
             files_share: 0.80,
             load: LoadLimits::default(),
-            backup_age: Duration::from_hours(26),
             heartbeat_interval: None,
             election_timeout: None,
         }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use quorate_advice::shell::quote;
 use quorate_backup::system::config_file::remove;
 use quorate_backup::system::durable::write_atomic;
+use quorate_files::OwnerOnly;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 
@@ -149,7 +150,8 @@ impl Launch {
 }
 
 fn append_to(log: &Path) -> io::Result<File> {
-    File::options().create(true).append(true).open(log)
+    // etcd logs the keys of slow requests.
+    File::options().create(true).append(true).owner_only().open(log)
 }
 
 fn null_terminated(file: &Path) -> Option<Vec<OsString>> {

@@ -186,6 +186,7 @@ fn options(
         read_back,
         packing,
         include: Vec::new(),
+        ignores_v2_keys: false,
         pins: false,
         expects_new_timeline: true,
     })

@@ -1,6 +1,6 @@
 //! Reads the included files out of a backup, and puts back those that a host lacks.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Component, Path, PathBuf};
@@ -15,7 +15,7 @@ use crate::format::encryption::Keys;
 use crate::format::manifest::Manifest;
 use crate::store::SnapshotStore;
 use crate::system::config_file::set_mode;
-use crate::system::durable::write_atomic;
+use crate::system::durable::{create_private_dir, write_atomic};
 use crate::system::spool::Spool;
 
 const DEFAULT_DIRECTORY_MODE: u32 = 0o755;
@@ -93,7 +93,7 @@ impl IncludedFiles {
         for file in self.files.iter().filter(|file| file.is_missing()) {
             let missing = file.path.ancestors().skip(1).take_while(|parent| !parent.exists());
             for directory in Vec::from_iter(missing).into_iter().rev() {
-                fs::create_dir(directory).map_err(BackupError::io("create", directory))?;
+                create_private_dir(directory)?;
                 match self.directories.iter().find(|known| known.path == directory) {
                     Some(known) => set_attributes(directory, known.owner, known.mode)?,
                     None => set_mode(directory, DEFAULT_DIRECTORY_MODE)?,
@@ -128,6 +128,8 @@ fn set_attributes(path: &Path, Owner { uid, gid }: Owner, mode: u32) -> Result<(
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::super::archive::Archive;
     use super::*;
 

@@ -1,0 +1,260 @@
+//! `check`, `status`, `/health`, `doctor` and the dashboard give one verdict.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::Value;
+use testbed::programs;
+use testbed::wait::{Polling, require, until};
+
+use crate::setup::{SETTINGS, assert_shows, converse};
+use crate::support::{
+    Agent, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, QUORATE, StrictS3, YEARLY,
+    server_binary, text,
+};
+
+const POLLING: Polling = Polling::secs(60).every_ms(200);
+/// The agent looks for changes in the store every two seconds.
+const EAGER: [&str; 4] = [YEARLY[0], YEARLY[1], "--overdue-after", "2s"];
+
+/// The findings of `doctor` about the backups, as it reads the agent's status file and its port.
+fn findings(cluster: &Cluster, running: &Observed) -> [String; 2] {
+    [text(&running.status_file()), &running.url()].map(|source| {
+        let mut doctor = Command::new(programs::ctl());
+        doctor.args(["doctor", "-w", "json", "--endpoints", &cluster.endpoints()]);
+        doctor.args(["--backup-status", source]).env("QUORATE_HOST_ROOT", "/nonexistent");
+        let printed = doctor.output().expect("doctor runs").stdout;
+        let report: Value = serde_json::from_slice(&printed).expect("JSON");
+        let all = report["findings"].as_array().expect("findings").iter();
+        all.filter(|finding| finding["rule"] == "backup").map(Value::to_string).collect()
+    })
+}
+
+fn dashboard(cluster: &Cluster, running: &Observed) -> String {
+    let mut command = Command::new(programs::tui());
+    command.args(["--once", "--endpoints", &cluster.endpoints()]);
+    command.env("QUORATE_BACKUP_STATUS_FILE", running.status_file());
+    let printed = command.env("QUORATE_HOST_ROOT", "/nonexistent").output().expect("it runs");
+    String::from_utf8(printed.stdout).expect("text")
+}
+
+async fn assert_all_ok(cluster: &Cluster, store: &Agent, running: &Observed) {
+    running.until_healthy("active").await;
+    // The lease follows the status.
+    until("a passed check", POLLING, async || store.run(&["check"]).await.code == 0).await;
+    assert!(store.run(&["status"]).await.ok().stdout.starts_with("OK  "));
+    assert!(running.get("/health").await.contains(" 200 "));
+    assert_eq!(findings(cluster, running), ["", ""]);
+    assert!(!dashboard(cluster, running).contains("backup agent"));
+}
+
+/// The agent does its work nevertheless, so its pod must stay ready.
+async fn assert_all_fail(
+    cluster: &Cluster,
+    store: &Agent,
+    running: &Observed,
+    why: &str,
+    code: i32,
+) {
+    running.until(|status| status["problem"].to_string().contains(why)).await;
+    assert_shows(&running.get("/health").await, &[" 503 ", why]);
+    assert_shows(&running.probe().await, &[" 200 "]);
+    running.assert_metrics(&["healthy 0"]).await;
+    assert_shows(&store.run(&["check"]).await.fails(code).stderr, &[why]);
+    assert!(store.run(&["status"]).await.fails(code).stdout.starts_with("FAILING  "));
+    findings(cluster, running).iter().for_each(|found| assert_shows(found, &["warning", why]));
+    assert_shows(&dashboard(cluster, running), &["backup agent"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn a_failing_drill_fails_everywhere_but_leaves_the_agents_ready() {
+    let (cluster, s3) = (Cluster::start("3.7.4", 1).await, StrictS3::start().await);
+    let store = Agent::with_s3_at(&s3.url, "p");
+    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let agent = agent.with("--drill-schedule", "@yearly").with("--server-binary", "/bin/false");
+    let running = Observed::start(&agent, &EAGER);
+    assert_all_fail(&cluster, &store, &running, "the last restore drill failed", 9).await;
+
+    // As in a rolling update of the DaemonSet.
+    let standby = Observed::start(&agent, &EAGER);
+    let status = standby.until(|status| status["ready"] == true).await;
+    assert!(status["role"] == "standby" && status["healthy"] == false, "{status}");
+    assert_shows(&standby.probe().await, &[" 200 "]);
+
+    store.run(&["drill", "--server-binary", text(&server_binary("3.7.4"))]).await.ok();
+    store.run(&["check"]).await.ok();
+    assert_all_ok(&cluster, &store, &running).await;
+    standby.until_healthy("standby").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn a_store_that_is_down_shows_at_once_but_notifies_nobody() {
+    let (cluster, s3) = (Cluster::start("3.7.4", 1).await, StrictS3::start().await);
+    let (proxy, inbox) = (FaultyS3Proxy::start(&s3.url).await, Inbox::start().await);
+    let store = Agent::with_s3_at(&proxy.url, "p");
+    let agent = inbox.attach(store.clone()).with("--endpoints", &cluster.endpoints());
+    let running = Observed::start(&agent, &YEARLY);
+    assert_all_ok(&cluster, &store, &running).await;
+
+    proxy.set(ProxyFault::Hang);
+    let is_unhealthy = async || running.status()["healthy"] == false;
+    until("the outage to show", Polling::secs(40), is_unhealthy).await;
+    let impatient = store.clone().with("--store-timeout", "1");
+    assert_all_fail(&cluster, &impatient, &running, "s3://backups/p", 6).await;
+    let checked = impatient.run(&["check", "--output", "json"]).await.fails(6).json();
+    assert!(checked["problem"].is_string() && checked["age_seconds"].is_null(), "{checked}");
+    assert_eq!(inbox.events(), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_backup_fails_the_check() {
+    let (mut cluster, s3) = (Cluster::start("3.7.4", 1).await, StrictS3::start().await);
+    let store = Agent::with_s3_at(&s3.url, "p");
+    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let running = Observed::start(&agent, &["--schedule=@every 2s", "--lease-duration=6s"]);
+    running.until_healthy("active").await;
+    cluster.kill(0);
+    running.until(|status| status["state"] == "failing").await;
+    assert_shows(&running.probe().await, &[" 503 "]);
+    until("the check to fail", POLLING, async || {
+        let checked = store.run(&["check"]).await;
+        require(checked.code == 9 && checked.stderr.contains("reports: "), checked.stderr)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn a_stopped_agent_fails_the_check_until_cron_has_taken_over() {
+    let (cluster, s3) = (Cluster::start("3.7.4", 1).await, StrictS3::start().await);
+    let store = Agent::with_s3_at(&s3.url, "p");
+    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let max_age = async || {
+        let checked = store.run(&["check", "--output", "json"]).await.ok().json();
+        checked["max_age_seconds"].as_u64().expect("a limit")
+    };
+    let running = Observed::start(&agent, &["--lease-duration=3s"]);
+    running.until_healthy("active").await;
+    assert!(max_age().await <= 2 * 3600 + 60, "the limit follows the hourly schedule");
+    running.signal(Signal::TERM);
+    running.until(|status| status["state"] == "stopped").await;
+    // It may only be restarting.
+    store.run(&["check"]).await.ok();
+
+    tokio::time::sleep(Duration::from_secs(125)).await;
+    assert_shows(&store.run(&["check"]).await.fails(9).stderr, &["stopped at"]);
+    assert!(store.run(&["status"]).await.fails(9).stdout.starts_with("FAILING  "));
+    agent.run(&["backup", "now"]).await.ok();
+    store.run(&["check"]).await.fails(9);
+    agent.run(&["backup", "now"]).await.ok();
+    assert!(store.run(&["status"]).await.ok().stdout.starts_with("OK  "));
+    assert_eq!(max_age().await, 26 * 3600);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_is_stale_once_its_successor_is_late() {
+    let (cluster, dir) = (Cluster::start("3.7.4", 1).await, tempfile::tempdir().expect("a store"));
+    let store = Agent::with_directory(dir.path());
+    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let flags =
+        ["--schedule=@every 2s", "--deadline=5", "--overdue-after=1s", "--lease-duration=3s"];
+    let running = Observed::start(&agent, &flags);
+    running.until_healthy("active").await;
+    // A frozen agent reports nothing.
+    running.signal(Signal::STOP);
+    until("the check to fail", POLLING, async || {
+        let checked = store.run(&["check"]).await;
+        require(checked.code == 9 && checked.stderr.contains("but the limit is"), checked.stderr)
+    })
+    .await;
+    store.run(&["check", "--max-age", "1h"]).await.ok();
+    running.signal(Signal::CONT);
+    until("the check to pass", POLLING, async || store.run(&["check"]).await.code == 0).await;
+}
+
+async fn put_v2_key(cluster: &Cluster) {
+    let url = cluster.endpoints();
+    let line =
+        format!("/usr/bin/curl -fsS --noproxy '*' -X PUT {url}/v2/keys/net/config -d value=1");
+    Agent::shell(&line).await.ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn a_backup_without_the_v2_keys_fails_everywhere_until_that_is_accepted() {
+    let cluster = Cluster::start_with("3.4.23", 1, &["--enable-v2"]).await;
+    let (s3, inbox) = (StrictS3::start().await, Inbox::start().await);
+    let store = Agent::with_s3_at(&s3.url, "p");
+    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let drill = store.clone().with("--server-binary", text(&server_binary("3.4.23")));
+    put_v2_key(&cluster).await;
+    let running = Observed::start(&inbox.attach(agent.clone()), &EAGER);
+    assert_all_fail(&cluster, &store, &running, "v2 keys", 10).await;
+    assert_shows(&inbox.wait_for("check_failed").await["hint"].to_string(), &["--ignore-v2-keys"]);
+    assert_shows(&agent.run(&["backup", "now"]).await.fails(10).stdout, &["content   incomplete"]);
+    store.run(&["verify", "latest"]).await.fails(10);
+    assert_shows(&drill.run(&["drill"]).await.fails(10).stdout, &["without the cluster's v2 keys"]);
+
+    agent.run(&["backup", "now", "--ignore-v2-keys"]).await.ok();
+    assert_all_ok(&cluster, &store, &running).await;
+    // The answer outlasts the backup with which it was given.
+    agent.run(&["backup", "now"]).await.ok();
+    store.run(&["prune", "--keep-last", "1"]).await.ok();
+    assert_shows(&store.run(&["status"]).await.ok().stdout, &["without v2 keys"]);
+    assert_shows(&drill.run(&["drill"]).await.ok().stdout, &["without the cluster's v2 keys"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn v2_keys_are_not_mentioned_unless_a_backup_lacks_some() {
+    for version in ["3.5.1", QUORATE] {
+        let cluster = Cluster::start_with(version, 1, &["--enable-v2"]).await;
+        if version == QUORATE {
+            put_v2_key(&cluster).await;
+        }
+        let dir = tempfile::tempdir().expect("a directory");
+        let store = Agent::with_directory(dir.path());
+        let taken = store.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
+        assert_shows(&taken.stdout, &["content   verified"]);
+        assert!(!store.run(&["status"]).await.ok().stdout.contains("v2 keys"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn setup_asks_about_v2_keys_once_for_all_hosts() {
+    let cluster = Cluster::start_with("3.5.1", 1, &["--enable-v2"]).await;
+    let s3 = StrictS3::start().await;
+    put_v2_key(&cluster).await;
+    let hosts = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let setup = async |host: &Path| {
+        std::fs::create_dir_all(host.join("etc")).expect("created");
+        let agent = Agent::with_s3_at(&s3.url, "p").with_variable("QUORATE_HOST_ROOT", text(host));
+        agent.run(&["setup", "--yes", "--endpoints", &cluster.endpoints()]).await
+    };
+    assert_shows(&setup(hosts[0].path()).await.fails(7).stderr, &["--ignore-v2-keys"]);
+    assert!(!hosts[0].path().join(SETTINGS).exists());
+
+    let arguments = format!(
+        "setup --endpoints {} --store s3://backups/p --s3-endpoint {} --s3-region us-east-1 \
+         --delta-every 0s --drill-schedule off",
+        cluster.endpoints(),
+        s3.url
+    );
+    let keys = crate::support::credentials();
+    let keys = Vec::from_iter(keys.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    let answers = [
+        ("Access key ID", ""),
+        ("Encrypt", ""),
+        ("without its v2 keys", "yes"),
+        ("Webhook", ""),
+        ("Save the", "yes"),
+    ];
+    let (code, screen) = converse(hosts[0].path(), &arguments, &keys, &answers);
+    assert_eq!(code, Some(0), "{screen}");
+    assert_shows(&screen, &["Deltas     off"]);
+    assert!(!setup(hosts[1].path()).await.ok().stdout.contains("v2 keys"));
+}
