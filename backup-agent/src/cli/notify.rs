@@ -8,6 +8,7 @@ use quorate_backup::error::Result;
 use quorate_backup::notify::webhook::Webhook;
 use quorate_backup::notify::{Format, Notifier};
 use quorate_backup::system::file_hash::hex;
+use quorate_backup::system::host_name;
 use quorate_backup::system::secret::{first_line, systemd_credential};
 use sha2::{Digest, Sha256};
 
@@ -67,10 +68,6 @@ impl NotifyFlags {
             failure_marker: state_file("failed", cluster, store, backup),
         })
     }
-}
-
-pub fn host_name() -> String {
-    rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 /// The path of an empty file in the spool directory that outlives the process. Each combination of user, cluster and

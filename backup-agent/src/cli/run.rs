@@ -19,7 +19,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::flags::{BackupFlags, ClusterFlags, StoreFlags};
-use super::notify::{NotifyFlags, host_name, state_file};
+use super::notify::{NotifyFlags, state_file};
 use super::setup::take_first_backup_if_requested;
 use crate::daemon::{
     Connect, Connections, Daemon, DaemonOptions, DefragOptions, DrillOptions, Reloader,
@@ -220,7 +220,7 @@ impl RunSettings {
             }),
             None => None,
         };
-        let host = host_name();
+        let host = quorate_backup::system::host_name();
         let jitter_seed = format!("{host} {}", self.store.describe());
         Ok(DaemonOptions {
             policy: self.policy(),

@@ -121,6 +121,7 @@ impl Election {
         decisions: watch::Sender<Decision>,
     ) {
         let _ = contacts.wait_for(Option::is_some).await;
+        let mut without_quorum_since = None;
         loop {
             let (contact, last) =
                 (contacts.borrow().unwrap_or_default(), decisions.borrow().clone());
@@ -134,6 +135,11 @@ impl Election {
                 (self.own_lease.reach, self.own_lease.report) = (contact.reach, report);
                 self.own_lease.sequence += 1;
                 self.own_lease.position = contact.position;
+                if last.role != Role::Active || contact.reach == Reachability::Quorum {
+                    without_quorum_since = None;
+                }
+                self.own_lease.seconds_without_quorum =
+                    without_quorum_since.map_or(0, |since: Instant| since.elapsed().as_secs());
                 let decision = self.decide(contact, last.role).await;
                 let decision = Decision {
                     reach: contact.reach,
@@ -141,6 +147,9 @@ impl Election {
                     mismatch: self.comparison.mismatch(),
                     ..decision
                 };
+                if decision.role == Role::Active && contact.reach != Reachability::Quorum {
+                    without_quorum_since.get_or_insert_with(Instant::now);
+                }
                 if decision.role != last.role {
                     log_role(&decision);
                 }

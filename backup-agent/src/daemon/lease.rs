@@ -12,20 +12,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_backup::error::Result;
-use quorate_backup::format::lease::lease_object;
+use quorate_backup::format::lease::{DURATION_MAX, Position, lease_object};
 use quorate_backup::store::{Observed, SnapshotStore};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::probe::Reachability;
-use super::same_cluster::Position;
 use super::state::SharedPolicy;
 use super::status_file::Report;
 
 /// A new holder reads the lease back after this long, because a store may ignore the condition of a write.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
-/// Caps the duration read from a stored lease, so that an invalid value cannot block a takeover indefinitely.
-const DURATION_MAX: Duration = Duration::from_secs(86_400);
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -41,6 +38,8 @@ pub(super) struct Lease {
     pub(super) duration_seconds: u64,
     pub(super) is_released: bool,
     pub(super) reach: Reachability,
+    /// How long this holder has been writing that it reaches no quorum. Any standby that reaches one takes over soon.
+    pub(super) seconds_without_quorum: u64,
     /// Lets a standby confirm that it reaches the same cluster.
     pub(super) position: Option<Position>,
     pub(super) report: Report,

@@ -12,6 +12,7 @@ mod early_watch;
 mod election;
 mod empty_store_guard;
 mod endpoints;
+mod fence;
 mod identity;
 mod interim_reads;
 mod interruption;

@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use quorate_backup::backup::linearizable_read;
+use quorate_backup::format::lease::Position;
 use quorate_client::Client;
 
 use tokio::sync::watch;
 
 use super::reload::Connections;
-use super::same_cluster::Position;
 pub(super) use quorate_backup::format::lease::Reachability;
 
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -3,21 +3,13 @@
 //! Both agents keep making linearizable reads, and the active one publishes its last in the lease. In one cluster, a
 //! later read never returns a lower revision. The order of the reads is known from their count, without any clock.
 
-use serde::{Deserialize, Serialize};
+use quorate_backup::format::lease::Position;
 
 /// After this many new positions in the lease, the last was certainly read after the comparison began. The earlier ones
 /// may have been waiting to be written.
 const THEIR_READS: u32 = 4;
 /// Likewise for this agent's own reads, one of which may have been in flight.
 const OWN_READS: u64 = 2;
-
-/// The result of an agent's last linearizable read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Position {
-    pub(super) revision: i64,
-    /// Counts the agent's probes.
-    pub(super) sequence: u64,
-}
 
 #[derive(Clone, Copy)]
 struct Sample {

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use quorate_advice::Place;
+use quorate_backup::catalogue::lease_watch::LeaseWatch;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::health::Cause;
 use quorate_backup::notify::{Event, Kind};
@@ -17,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::election::{Decision, Election};
+use super::fence::Fence;
 use super::members::follow;
 use super::notifications::Notifications;
 use super::probe::{Reachability, keep_probing};
@@ -56,6 +58,13 @@ impl Daemon {
             helpers.spawn(keep_probing(reloader.subscribe(), contact, options.lease_duration / 6));
             let campaign = Election::new(reloader.subscribe(), status.clone(), &options);
             election.spawn(campaign.run(contacts, decisions.clone(), resign.clone()));
+            let fence = Fence {
+                connections: reloader.subscribe(),
+                notifications: notifications.clone(),
+                place: options.place.clone(),
+                leases: LeaseWatch::default(),
+            };
+            helpers.spawn(fence.run(options.lease_duration / 6));
         }
         let mut daemon = Self::new(
             reloader.clone(),

@@ -49,7 +49,7 @@ impl Daemon {
                 tracing::error!(hint, "{error}");
                 self.notifications.send(Event::of_error(Kind::TwoClusters, &error));
             }
-            (Some(_), None) => tracing::info!("two clusters no longer accept writes"),
+            (Some(_), None) => tracing::info!("only one cluster is running again"),
             _ => {}
         }
         self.status.update_if_changed(|status| status.two_clusters = found);
@@ -91,7 +91,7 @@ impl Daemon {
 }
 
 /// Whether the cluster `id` has a quorum at `url`.
-async fn serves(config: &Config, url: &str, id: &str) -> bool {
+pub(super) async fn serves(config: &Config, url: &str, id: &str) -> bool {
     let mut config = config.clone();
     // Anyone may have the address by now, and only TLS shows who that is.
     if !url.starts_with("https://") && !config.endpoints.iter().any(|own| own == url) {

@@ -34,10 +34,23 @@ impl MaintenanceClient {
         self.0.unary(Method::read("/etcdserverpb.Maintenance/Alarm"), request).await
     }
 
+    /// Raises an alarm, which lasts until it is disarmed.
+    pub async fn alarm_raise(&self, alarm: pb::AlarmMember) -> Result<pb::AlarmResponse> {
+        self.change_alarm(pb::alarm_request::AlarmAction::Activate, alarm).await
+    }
+
     /// Clears one alarm. The response contains it if it was raised.
     pub async fn alarm_disarm(&self, alarm: pb::AlarmMember) -> Result<pb::AlarmResponse> {
+        self.change_alarm(pb::alarm_request::AlarmAction::Deactivate, alarm).await
+    }
+
+    async fn change_alarm(
+        &self,
+        action: pb::alarm_request::AlarmAction,
+        alarm: pb::AlarmMember,
+    ) -> Result<pb::AlarmResponse> {
         let request = pb::AlarmRequest {
-            action: pb::alarm_request::AlarmAction::Deactivate as i32,
+            action: action as i32,
             member_id: alarm.member_id,
             alarm: alarm.alarm,
         };

@@ -57,7 +57,7 @@ fn an_old_cluster_without_a_quorum_is_not_said_to_accept_writes() {
         });
         Session::new(cluster, 160, 45).press("2")
     };
-    replaced(samples::healthy()).shows("two clusters accept writes");
+    replaced(samples::healthy()).shows("two clusters are running");
     replaced(samples::no_quorum()).shows("a recovery has replaced").lacks("two clusters");
 }
 

@@ -120,6 +120,9 @@ pub struct RecoverCommand {
     /// you have verified it
     #[arg(long)]
     others_are_off: bool,
+    /// Practise on a spare host while the cluster runs. The store is only read
+    #[arg(long, conflicts_with_all = ["ssh", "roll_back", "undo"])]
+    rehearsal: bool,
     /// Continue even if the old cluster has accepted writes since the plan was made. Those writes are lost
     #[arg(long)]
     without_later_writes: bool,
@@ -195,7 +198,8 @@ impl RecoverCommand {
             },
             abandon: self.abandon,
             has_typed_password: false,
-            others_are_off: self.others_are_off,
+            others_are_off: self.others_are_off || self.rehearsal,
+            is_rehearsal: self.rehearsal,
             without_later_writes: self.without_later_writes,
             work_dir: self.work_dir.clone(),
             temp_dir: std::env::temp_dir(),

@@ -104,7 +104,7 @@ fn verdict(situation: &Situation) -> String {
         _ => match survey.hosts.iter().find_map(Host::serving) {
             None => format!("{} is down.", cluster_name(survey)),
             Some(cluster) if !situation.rivals(cluster).is_empty() => {
-                "Two clusters accept writes.".to_owned()
+                "Two clusters are running.".to_owned()
             }
             Some(cluster) => {
                 format!("Cluster {:.8} has a quorum, but not on every host.", cluster.cluster_id)
@@ -125,7 +125,7 @@ fn with_quorum(situation: &Situation, cluster: &Serving) -> String {
     let rivals = situation.rivals(cluster);
     if !rivals.is_empty() {
         return format!(
-            "Two clusters accept writes. Cluster {id:.8} at {} is current. The one on {} is obsolete, \
+            "Two clusters are running. Cluster {id:.8} at {} is current. The one on {} is obsolete, \
              and what clients write to it will be lost.",
             cluster.url,
             situation.names(&rivals)

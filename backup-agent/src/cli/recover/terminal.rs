@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use quorate_advice::{Flag, Place};
+use quorate_backup::catalogue::lease_watch::LeaseWatch;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::import_facts::is_imported;
@@ -24,7 +25,6 @@ use quorate_survey::ssh::{Person, SshOptions};
 use super::backup_settings::BackupSettings;
 use super::borrowed_store::BorrowedStore;
 use crate::cli::flags::{AccessFlags, OptionalStoreFlags};
-use crate::cli::print::wrap;
 use crate::cli::prompt::{
     ask, ask_or_leave, ask_secret, await_operator, is_interactive, time_waited,
 };
@@ -53,6 +53,7 @@ pub struct Terminal<'a> {
     is_confirmed: bool,
     typed_credentials: RefCell<Option<Credentials>>,
     hosts: RefCell<Option<Hosts>>,
+    leases: LeaseWatch,
     /// What has been said, so that a new round of planning does not repeat it.
     notified: RefCell<BTreeSet<String>>,
     launched: Instant,
@@ -69,6 +70,7 @@ impl<'a> Terminal<'a> {
             is_confirmed: yes,
             typed_credentials: RefCell::default(),
             hosts: RefCell::default(),
+            leases: LeaseWatch::default(),
             notified: RefCell::default(),
             launched: Instant::now(),
         }
@@ -268,6 +270,10 @@ impl Operator for Terminal<'_> {
         hosts.get_or_insert_with(|| Hosts::new(SshOptions { config, person })).clone()
     }
 
+    fn leases(&self) -> LeaseWatch {
+        self.leases.clone()
+    }
+
     fn keys(&self) -> Result<Keys> {
         let own = self.store.borrow().as_ref().map(OptionalStoreFlags::keys).transpose()?;
         let own = own.filter(|keys| keys.encrypts() || keys.decrypts());
@@ -275,23 +281,17 @@ impl Operator for Terminal<'_> {
         Ok(own.or(borrowed).unwrap_or_default())
     }
 
-    async fn borrow_store(&self, host: &Host, destination: &Destination) -> Option<Vec<Flag>> {
-        if !self.has_store()
-            && let Err(error) = self.borrow(host, destination).await
-        {
-            let name = destination.host();
-            let warning = format!(
-                "Warning: cannot use the backup store of {name} from this host: {error}. To compare the data with the \
-                 backups, run this command on {name}."
-            );
-            self.notify(wrap("", &printable(warning.as_bytes())).trim_end());
+    async fn borrow_store(&self, host: &Host, destination: &Destination) -> Result<Vec<Flag>> {
+        if !self.has_store() {
+            self.borrow(host, destination).await?;
         }
-        let settings = self.borrowed.borrow().as_ref()?.flags.shared_settings().into_iter();
+        let borrowed = self.borrowed.borrow();
+        let settings = borrowed.iter().flat_map(|borrowed| borrowed.flags.shared_settings());
         // The CA file is a temporary copy.
         let lasting = settings.filter(|(name, _)| *name != "s3-cacert");
         let flag =
             |(name, value): (&str, _)| Flag { name: name.to_owned(), value, is_supplied: false };
-        Some(lasting.map(flag).collect())
+        Ok(lasting.map(flag).collect())
     }
 
     async fn open_store(&self, url: Option<&str>, must_exist: bool) -> Result<Store> {

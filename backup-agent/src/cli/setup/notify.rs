@@ -5,12 +5,13 @@ use std::path::Path;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::notify::send_test;
 use quorate_backup::notify::webhook::Webhook;
+use quorate_backup::system::host_name;
 
 use super::dialogue::Dialogue;
 use super::files::NOTIFY_URL_FILE;
 use super::report::Report;
 use super::s3_access::{NONE, UNCHANGED, ask_optional};
-use crate::cli::notify::{WebhookFlags, host_name};
+use crate::cli::notify::WebhookFlags;
 use crate::cli::service::on_host;
 
 /// The name of the flag for the URL's file.

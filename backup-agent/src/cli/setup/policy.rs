@@ -7,13 +7,13 @@ use jiff::tz::TimeZone;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::policy::Schedule;
 use quorate_backup::restore::drill::SERVERS;
+use quorate_backup::system::host_name;
 use quorate_cluster::text::printable;
 use quorate_installation::{detect, is_same_file};
 
 use super::dialogue::Dialogue;
 use super::settings::Settings;
 use super::{sandbox, systemd};
-use crate::cli::notify::host_name;
 use crate::cli::run::RunSettings;
 use crate::cli::service::on_host;
 use crate::daemon::{ActiveAgent, DaemonOptions};

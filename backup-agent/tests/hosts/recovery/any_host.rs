@@ -210,7 +210,7 @@ fn the_old_majority_is_led_to_the_recovered_cluster() -> Result<()> {
 
     let script = format!("sudo quorate recover {WAIT} --store /mnt/shared/etcd");
     let shown = as_operator(&lab.hosts[1], &script, &[SUDO], 0)?;
-    ensure!(shown.contains("Two clusters accept writes"));
+    ensure!(shown.contains("Two clusters are running"));
     ensure!(shown.matches("5 keys that the cluster lacks, kept on node").count() == 2);
     lab.hosts[2].run("systemctl is-active quorate-backup-agent")?;
     // The host without our tools has the writes that were set aside, and the printed command lists them.
@@ -227,7 +227,7 @@ fn old_hosts_are_led_to_a_cluster_at_a_new_address() -> Result<()> {
     let mut lab = lab_with_operator()?;
     let mut keys = replicated_keys(&lab, 3)?;
     run(&lab.hosts[0], &format!("backup now {STORE}"))?;
-    // Only an agent's lease shows that the new cluster is no rehearsal.
+    // An agent's lease shows that the new cluster is no rehearsal.
     let agent = format!("{AGENT} run --schedule @yearly --lease-duration 6s {STORE}");
     lab.hosts[0].run(&format!("systemd-run --setenv=AWS_EC2_METADATA_DISABLED=true {agent}"))?;
     let wait_for_lease = |lab: &Lab, reach: &str| {
@@ -254,9 +254,7 @@ fn old_hosts_are_led_to_a_cluster_at_a_new_address() -> Result<()> {
     let script = format!("sudo quorate recover {WAIT} {STORE}");
     // The members join. Their backups are left to the operator, because `setup` does not take over a directory of root's.
     let shown = as_operator(&lab.hosts[0], &script, &[SUDO], 0)?;
-    ensure!(
-        shown.contains("Two clusters accept writes") && shown.contains("the deletion of 1 key")
-    );
+    ensure!(shown.contains("Two clusters are running") && shown.contains("the deletion of 1 key"));
     ensure!(shown.contains("On node2: Schedule backups") && !shown.contains("schedule backups to"));
     check_whole(&lab, &[new, 0, 1, 2], &keys)
 }

@@ -86,12 +86,12 @@ fn old_host_returns(lab: &mut Lab) -> Result<[usize; 3]> {
     bring_back(lab, 2)?;
     // The two old members form the old cluster again.
     lab.write_keys(1, 1)?;
-    fails(&lab.hosts[0], "recover --yes", 8, "two clusters accept writes")?;
+    fails(&lab.hosts[0], "recover --yes", 8, "two clusters are running")?;
     let diagnosis = lab.hosts[0].run("! quoratectl doctor")?;
     ensure!(diagnosis.contains("the old one is back after a recovery"), "{diagnosis}");
     let rejoin = format!("rejoin --yes {WAIT}");
     let left = run(&lab.hosts[1], &format!("{rejoin} --endpoints {}", lab.hosts[0].client_url()))?;
-    ensure!(left.contains("still accepts writes"), "{left}");
+    ensure!(left.contains("still has a quorum"), "{left}");
     run(&lab.hosts[2], &rejoin)?;
     Ok([0, 1, 2])
 }

@@ -23,6 +23,9 @@
 //!
 //! `model::samples` (feature `samples`) has snapshots for tests. This crate has no terminal code and prints nothing.
 
+// Proving that the futures of the audit are `Send` needs more than the default.
+#![recursion_limit = "256"]
+
 pub use quorate_model::agent_json;
 pub mod audit;
 pub mod connection;

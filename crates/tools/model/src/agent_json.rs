@@ -129,7 +129,7 @@ impl fmt::Display for StoreSummary {
     }
 }
 
-/// A cluster that a recovery has replaced, and its replacement. Where it is reported, both accept writes.
+/// A cluster that a recovery has replaced, and its replacement. Where it is reported, both have a quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TwoClusters {
     /// Hexadecimal, like `current_id`.
@@ -148,7 +148,7 @@ impl TwoClusters {
 impl fmt::Display for TwoClusters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { old_id, current_id, current_endpoint } = self;
-        write!(f, "two clusters accept writes: the old cluster {old_id} is back after a recovery")?;
+        write!(f, "two clusters are running: the old cluster {old_id} is back after a recovery")?;
         write!(f, ", and the current one is {current_id}")?;
         current_endpoint.as_ref().map_or(Ok(()), |url| write!(f, " at {url}"))
     }

@@ -46,6 +46,7 @@ mod reachability;
 mod reachability_tests;
 mod recording;
 mod recurring;
+mod replaced_alarm;
 mod replay;
 mod rounds;
 mod route;

@@ -137,7 +137,7 @@ fn bytes(number: i64) -> Option<u64> {
 }
 
 /// Parses `memberID:<decimal> alarm:NOSPACE`. Go's protobuf text format deliberately varies the spacing.
-fn alarm(text: &str) -> Option<Alarm> {
+pub(super) fn alarm(text: &str) -> Option<Alarm> {
     let field = |name: &str| text.split_whitespace().find_map(|word| word.strip_prefix(name));
     let kind = match field("alarm:")? {
         "NOSPACE" => AlarmKind::Nospace,

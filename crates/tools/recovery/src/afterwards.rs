@@ -15,7 +15,7 @@ use super::k3s::reset_procedure;
 use super::member::MemberSetup;
 use super::steps::prepared_snapshot;
 use super::text::list;
-use super::{InPlace, MemberTarget, Mode, Workspace};
+use super::{InPlace, MemberTarget, Mode, Succession, Workspace};
 use crate::error::Result;
 
 const RESTART_KUBERNETES: &str = "Restart the kubelet on every worker, and the control plane on every host \
@@ -25,11 +25,20 @@ const REJOIN_LOST_HOSTS: &str =
 /// `rejoin` does not work on a member that is started by hand.
 const KEEP_LOST_STOPPED: &str = "If the lost hosts return, do not start their members with the old data. Add them as new members.";
 
+const END_REHEARSAL: &str =
+    "Check the data, and then undo the rehearsal. Do not back it up to the live cluster's store.";
+
 const SAVE_FLAGS: &str = "Save each member's new flags, above all --data-dir, in whatever starts it. \
     Use --initial-cluster-state=existing, so that it cannot found a new cluster without its data.";
 
 pub fn next_steps(workspace: &Workspace) -> Result<Vec<String>> {
     Ok(match workspace.request.mode() {
+        // The usual steps would move the live cluster's hosts and clients into it.
+        Mode::Manual | Mode::InPlace(_)
+            if workspace.request.succession == Succession::Rehearsal =>
+        {
+            vec![END_REHEARSAL.to_owned()]
+        }
         Mode::Manual => after_manual(workspace),
         Mode::Pods(_) => Vec::new(),
         Mode::InPlace(plan) => after_in_place(workspace, plan)?,
@@ -60,7 +69,7 @@ fn after_in_place(workspace: &Workspace, plan: &InPlace) -> Result<Vec<String>> 
         }
     }
     lines.extend(plan.control_planes().next().map(|_| RESTART_KUBERNETES.to_owned()));
-    lines.extend(schedule_backups(plan, place));
+    lines.extend(schedule_backups(workspace, plan));
     let edits = workspace.edits(plan, 0)?;
     if !edits.by_hand.is_empty() {
         lines.push(format!(
@@ -137,7 +146,11 @@ fn setup_elsewhere(place: &Place) -> String {
 }
 
 /// If the cluster has the service, a host that has lost its data has probably lost the service with it.
-fn schedule_backups(plan: &InPlace, place: &Place) -> Vec<String> {
+fn schedule_backups(workspace: &Workspace, plan: &InPlace) -> Vec<String> {
+    let place = &workspace.place;
+    if let Some(step) = back_up_unless_rehearsal(workspace) {
+        return vec![step];
+    }
     let here = || format!("Schedule backups on this host:\n{}", setup_command().line(place));
     if !has_backup_service(plan) {
         return vec![here()];
@@ -150,6 +163,16 @@ fn schedule_backups(plan: &InPlace, place: &Place) -> Vec<String> {
         Some(_) => format!("Schedule backups on {}:\n{there}", member.name()),
     });
     step.collect()
+}
+
+/// Only the operator knows whether the new cluster belongs in a store that the recovery has left alone.
+fn back_up_unless_rehearsal(workspace: &Workspace) -> Option<String> {
+    matches!(workspace.request.succession, Succession::Unproved { .. }).then(|| {
+        let setup = setup_command().line(&workspace.place);
+        format!(
+            "The new cluster has no backup. Unless this is a rehearsal, schedule backups:\n{setup}"
+        )
+    })
 }
 
 /// The dry run that lists the keys in an old data directory that the cluster lacks.
@@ -231,6 +254,7 @@ fn after_manual(workspace: &Workspace) -> Vec<String> {
         ));
     }
     lines.push(SAVE_FLAGS.to_owned());
+    lines.extend(back_up_unless_rehearsal(workspace));
     lines
 }
 

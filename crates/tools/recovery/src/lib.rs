@@ -8,6 +8,7 @@
 //! - The `planner` takes a `survey` of the hosts and the store, from which a pure `decision` follows. If that
 //!   is to recover, it ranks the `sources` and runs the `preflight`. Its result is a `request`, from which the
 //!   `plan` and its `summary` are derived.
+//! - The `succession` says whether the new cluster takes the old one's place, or may be a rehearsal.
 //! - `steps` has one list for each mode. The `journal` records their progress, so that an interrupted
 //!   recovery resumes, and `undo` reverses them.
 //! - A `rollback` returns a working cluster to an earlier state, with the same steps.
@@ -47,6 +48,7 @@ pub mod situation;
 mod snapshot;
 mod sources;
 mod steps;
+mod succession;
 mod summary;
 mod survey;
 mod survivor;
@@ -61,6 +63,7 @@ use journal::{Journal, Phase, Progress};
 use member::MemberTarget;
 use pods::InPods;
 use request::{Mode, RecoverRequest, SourceRequest};
+use succession::Succession;
 use survivor::Exported;
 use workspace::Workspace;
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_advice::Flag;
+use quorate_backup::catalogue::lease_watch::LeaseWatch;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::store::SnapshotStore;
 
@@ -41,10 +42,13 @@ pub trait Operator {
     /// The connections to other hosts. They outlast a plan, so that nobody logs in twice.
     fn hosts(&self, ssh_config: Option<PathBuf>) -> Hosts;
 
+    /// What the clusters' leases have shown. It outlasts a plan too, so that nobody waits twice.
+    fn leases(&self) -> LeaseWatch;
+
     fn keys(&self) -> Result<Keys>;
     /// Unless a store is configured, makes that of the backup service on `host` the configured one. Returns the flags that
-    /// name a borrowed store, without its keys. A store that cannot be used from here is reported, and left out.
-    async fn borrow_store(&self, host: &Host, destination: &Destination) -> Option<Vec<Flag>>;
+    /// name a borrowed store, without its keys.
+    async fn borrow_store(&self, host: &Host, destination: &Destination) -> Result<Vec<Flag>>;
     /// Opens the store at `url`, or else the configured one. A missing directory would count as an
     /// empty store, although its volume may only be unmounted, so `must_exist` rejects it.
     async fn open_store(&self, url: Option<&str>, must_exist: bool) -> Result<Store>;

@@ -28,6 +28,7 @@ pub struct Options {
     /// The credentials were typed at a prompt, and may have a typo.
     pub has_typed_password: bool,
     pub others_are_off: bool,
+    pub is_rehearsal: bool,
     pub without_later_writes: bool,
     /// `None` for the default of the mode.
     pub work_dir: Option<PathBuf>,

@@ -8,7 +8,7 @@ use quorate_cluster::model::ClusterId;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
 use serde::{Deserialize, Serialize};
 
-use super::{Exported, InPlace, InPods, Inventory, MemberTarget, ServerKind, Tail};
+use super::{Exported, InPlace, InPods, Inventory, MemberTarget, ServerKind, Succession, Tail};
 use crate::error::Result;
 use crate::inventory::{Base, SurvivorFacts};
 use crate::rollback::Rollback;
@@ -87,6 +87,8 @@ pub struct RecoverRequest {
     pub warnings: Vec<String>,
     #[serde(default)]
     pub has_store: bool,
+    #[serde(default)]
+    pub succession: Succession,
     /// The store's URL, if the operator typed it at a prompt.
     pub typed_store: Option<String>,
     /// Present if the recovery stops, configures and starts the members itself.

@@ -18,7 +18,7 @@ use crate::planner::{SurveyedHost, member_of};
 use crate::preflight::{find_old_members, not_lost};
 use crate::survey::address_of;
 use crate::text::list;
-use crate::{Mode, Operator, Options, Workspace};
+use crate::{Mode, Operator, Options, Succession, Workspace};
 
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -43,6 +43,9 @@ impl Growth {
     /// `None` unless a finished recovery has left out members that other hosts could replace.
     pub(crate) async fn after(workspace: &Workspace) -> Option<Self> {
         let Mode::InPlace(plan) = workspace.request.mode() else { return None };
+        if workspace.request.succession == Succession::Rehearsal {
+            return None;
+        }
         if plan.members().count() >= plan.old_members.len() || !plan.first().accepts_other_hosts() {
             return None;
         }
@@ -199,7 +202,7 @@ impl Situation {
             let rivals = self.names(&rivals);
             return RecoveryError::refused(
                 format!(
-                    "two clusters accept writes: {:.8} at {} is current, and an obsolete one runs on {rivals}",
+                    "two clusters are running: {:.8} at {} is current, and an obsolete one runs on {rivals}",
                     cluster.cluster_id, cluster.url
                 ),
                 Hint::from("Run ").code(rejoin).then(format!(" on {rivals}, one after the other.")),

@@ -10,7 +10,7 @@ use super::host::{MemberData, kept_path};
 use super::losses::{known_losses, possible_loss, staleness, unexamined};
 use super::sources::Comparison;
 use super::text::{list, time};
-use super::{InPlace, InPods, Inventory, Mode, SourceRequest, Workspace};
+use super::{InPlace, InPods, Inventory, Mode, SourceRequest, Succession, Workspace};
 use crate::error::Result;
 
 /// The maximum number of loss lines, because a damaged database can lack thousands of keys.
@@ -36,7 +36,7 @@ impl Summary {
         let (request, id) = (&workspace.request, workspace.old_cluster_id());
         let cluster =
             if is_imported(id) { "The cluster".into() } else { format!("Cluster {id:.8}") };
-        let ((mut verdict, precaution), mut changes) = match request.mode() {
+        let ((mut verdict, mut precaution), mut changes) = match request.mode() {
             Mode::Manual => {
                 let (name, path) = (&request.first().name, request.data_dir.display());
                 let create = format!("create {path} for {name}, as a one-member cluster");
@@ -77,6 +77,16 @@ impl Summary {
                     .bump_revision
                     .map(|_| "raise the revision, so that watches and caches resync".into()),
             );
+        }
+        match request.succession {
+            Succession::Replaces(_) => {}
+            Succession::Unproved { .. } => changes.push(
+                "leave the store alone, because nothing shows that its cluster is down".into(),
+            ),
+            Succession::Rehearsal => {
+                verdict = format!("This is a rehearsal. {cluster} and its store are not changed.");
+                precaution = None;
+            }
         }
         let damage = request.exported.iter().flat_map(|exported| &exported.damage);
         Ok(Self {

@@ -65,20 +65,24 @@ impl Recovery {
             None => UNDONE,
         };
         let mut lines = vec![verdict.to_owned()];
-        let has_begun = |step| journal.record(step).is_some();
-        match workspace.store.as_deref() {
-            Some(store) if has_begun(&StepId::Restore) => record_rollback(workspace, store).await,
-            None if has_begun(&StepId::Keep) || has_begun(&StepId::Backup) => lines.push(
-                "The store still lists the rolled-back cluster as current, which affects `latest` and \
-                 `check`. Run this command again with --store."
-                    .to_owned(),
-            ),
-            _ => {}
-        }
+        let has_restored = journal.record(&StepId::Restore).is_some();
         journal.note_rolled_back()?;
+        if let Some(store) = workspace.store_to_write().filter(|_| has_restored) {
+            record_rollback(workspace, store).await.map_err(store_not_updated)?;
+        }
         lines.extend(undone_writes(&journal).map(|note| format!("Note: {note}")));
         Ok(Undone { done, closing: lines })
     }
+}
+
+/// Until the store knows of the undo, `latest` is the discarded cluster, and the old one may have its writes stopped.
+fn store_not_updated(error: RecoveryError) -> RecoveryError {
+    RecoveryError::host(
+        format!(
+            "the old data is back, but the store still lists the discarded cluster as current: {error}"
+        ),
+        "Run this command again when the store works.",
+    )
 }
 
 /// After a rollback, a note that says where to find the writes that the recovered cluster had

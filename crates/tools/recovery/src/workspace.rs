@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use quorate_advice::Place;
 use quorate_backup::catalogue::Catalogue;
+use quorate_backup::catalogue::lease_watch::LeaseWatch;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::snapshot::{SnapshotContent, SnapshotHistory};
+use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_backup::timeline::timeline_of_survivor;
@@ -20,7 +22,9 @@ use super::edit::Reconfiguration;
 use super::hook_processes::HookProcesses;
 use super::host::{Host, Hosts, Managed};
 use super::sources::Inspected;
-use super::{Access, HostPlan, InPlace, Inventory, MemberTarget, RecoverRequest, Store};
+use super::{
+    Access, HostPlan, InPlace, Inventory, MemberTarget, RecoverRequest, Store, Succession,
+};
 use crate::error::{RecoveryError, Result};
 
 /// Name of an in-place recovery's work directory, in the state directory.
@@ -38,6 +42,7 @@ pub struct Workspace {
     pub access: Access,
     pub hosts: Hosts,
     pub prober: Prober,
+    pub leases: LeaseWatch,
     pub place: Place,
     /// Members that start hooks have started on this host.
     pub hook_processes: RefCell<HookProcesses>,
@@ -54,6 +59,14 @@ impl Workspace {
             .rollback
             .as_ref()
             .map_or(cluster_of(self.inventory.cluster_id()), |rollback| &rollback.cluster_id)
+    }
+
+    /// `None` without a store, and if the store's cluster may be running.
+    pub fn store_to_write(&self) -> Option<&dyn SnapshotStore> {
+        match self.request.succession {
+            Succession::Replaces(_) => self.store.as_deref(),
+            Succession::Unproved { .. } | Succession::Rehearsal => None,
+        }
     }
 
     /// The revision that the plan recovers. For a plan without an export, it is an upper bound.

@@ -136,6 +136,21 @@ impl Survey {
         }
     }
 
+    /// The settings may give a member another address than the data does, because it has moved, or in another spelling.
+    /// Keeps such an address only if it shows more life.
+    pub fn drop_second_addresses(&mut self) {
+        let life = |host: &Host| (host.serving().is_some(), host.is_running(), host.is_up());
+        let all = self.hosts.clone();
+        self.hosts.retain(|host| {
+            let is_better = |other: &Host| {
+                other.address.listed_by <= ListedBy::Data
+                    && other.address.name == host.address.name
+                    && life(other) >= life(host)
+            };
+            host.address.listed_by != ListedBy::Settings || !all.iter().any(is_better)
+        });
+    }
+
     pub fn is_replaced(&self, old: &str, new: &str) -> bool {
         self.replacements.iter().any(|known| known.old == old && known.new == new)
     }

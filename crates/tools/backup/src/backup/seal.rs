@@ -126,6 +126,7 @@ pub fn seal(
         quota_bytes: None,
         tool_version: quorate_version::RELEASE.to_owned(),
         tool_commit: Some(quorate_version::COMMIT.to_owned()),
+        taken_on: Some(crate::system::host_name()),
         lineage: None,
         import: None,
         included: None,

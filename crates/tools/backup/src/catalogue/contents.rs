@@ -49,7 +49,7 @@ pub struct Catalogue {
     pub(super) archived: BTreeMap<String, String>,
     /// The restores that the notes record, each as the IDs of the source cluster and the new one.
     pub(super) restores: BTreeSet<(String, String)>,
-    /// Those of `restores` that were made while the source was known to be down.
+    /// Those of `restores` that have taken the source's place.
     pub(super) recoveries: BTreeSet<(String, String)>,
     /// The IDs of the clusters whose notes say that they are copies.
     pub(super) copies: BTreeSet<String>,

@@ -4,6 +4,7 @@ mod contents;
 mod coverage;
 mod delta_parts;
 mod index;
+pub mod lease_watch;
 pub mod notes;
 pub mod pins;
 pub mod quarantine;
@@ -11,6 +12,7 @@ mod read;
 pub mod replaced;
 mod selector;
 pub mod succession;
+pub mod takeover;
 
 pub use contents::{Catalogue, UNFINISHED_AGE};
 pub use delta_parts::{read_delta, read_parts};

@@ -23,8 +23,8 @@ pub struct Notes {
     pub drill_fails: Option<Failure>,
     /// IDs of the clusters that `recover` and `restore` created from this one's backups, oldest first.
     pub successors: Vec<String>,
-    /// Those of `successors` that `recover` created while this cluster was known to be down. They are no rehearsals,
-    /// whatever their addresses.
+    /// Those of `successors` that `recover` created in this cluster's place. They are no rehearsals, whatever their
+    /// addresses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub replaced_by: Vec<String>,
     /// The most recently restored members.

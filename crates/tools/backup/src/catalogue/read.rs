@@ -3,7 +3,9 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
@@ -17,7 +19,7 @@ use crate::format::backup_id::{BackupId, ObjectKind, object_kind};
 use crate::format::checkpoint::{Checkpoint, checkpoint_object};
 use crate::format::delta::DeltaName;
 use crate::format::import_facts::is_imported;
-use crate::format::lease::{lease_object, reaches_quorum};
+use crate::format::lease::{Holder, lease_object};
 use crate::format::manifest::{MANIFEST_SIZE_MAX, Manifest};
 use crate::format::pin::Pin;
 use crate::format::timeline_name::{cluster_of, number};
@@ -25,9 +27,11 @@ use crate::store::{SnapshotStore, StoredObject, repeat_if_damaged, unreadable_di
 
 const CONCURRENT_READS: usize = 8;
 /// The largest checkpoint or lease that is read, in bytes.
-pub(super) const STATE_SIZE_MAX: u64 = 64 << 10;
+const STATE_SIZE_MAX: u64 = 64 << 10;
 /// An older lease does not show that its cluster is running.
 pub(super) const LEASE_AGE_MAX: SignedDuration = SignedDuration::from_mins(5);
+/// How long one of several stores may delay the reading of a status object.
+const COPY_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The size of every listed object, by name.
 type Sizes<'a> = BTreeMap<&'a str, u64>;
@@ -123,7 +127,7 @@ impl Catalogue {
                 if has_several
                     && self.read_at.duration_since(object.modified) <= LEASE_AGE_MAX
                     && let Ok(bytes) = store.get_bytes(&object.name, STATE_SIZE_MAX).await
-                    && reaches_quorum(&bytes)
+                    && Holder::decode(&bytes).is_some_and(|holder| holder.has_quorum())
                 {
                     self.leases.insert(directory.to_owned(), object.modified);
                 }
@@ -289,6 +293,30 @@ impl Timeline {
 /// A backup's objects are directly in their timeline's directory. At another depth, they belong to a store above or below this one.
 fn is_own(name: &str) -> bool {
     name.matches('/').count() == 1
+}
+
+/// Every store's copy of a status object, with its modification time. A store that rejects writes keeps an old one.
+///
+/// # Errors
+/// No store responds.
+pub(super) async fn read_copies(
+    store: &dyn SnapshotStore,
+    object: &str,
+) -> Result<Vec<(Timestamp, Bytes)>> {
+    let available = store.replicas().iter().filter(|replica| !replica.is_unavailable());
+    let reads = available.map(|replica| read_copy(replica.store.as_ref(), object));
+    let reads = Vec::from_iter(reads.map(|read| tokio::time::timeout(COPY_TIMEOUT, read)));
+    let results = join_all(reads).await;
+    let copies: Vec<_> = results.into_iter().flatten().filter_map(Result::ok).collect();
+    if copies.is_empty() {
+        return read_copy(store, object).await.map(Vec::from_iter);
+    }
+    Ok(copies.into_iter().flatten().collect())
+}
+
+async fn read_copy(store: &dyn SnapshotStore, object: &str) -> Result<Option<(Timestamp, Bytes)>> {
+    let Some(stored) = store.stat(object).await? else { return Ok(None) };
+    Ok(Some((stored.modified, store.get_bytes(object, STATE_SIZE_MAX).await?)))
 }
 
 /// Reads every store's copy, because a store that rejects writes keeps an old one.

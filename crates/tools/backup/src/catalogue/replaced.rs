@@ -1,7 +1,7 @@
 //! Tells a cluster that a recovery has replaced from one that has only been copied, and notices when it serves again.
 //!
 //! A rehearsal runs the same commands as a recovery. The restored cluster therefore counts as a replacement only with
-//! evidence: it has taken one of the original's addresses, or the original's lease showed that it was down at the time.
+//! evidence: it has taken one of the original's addresses, or `recover` has recorded that it replaces the original.
 
 use std::collections::BTreeSet;
 
@@ -12,12 +12,11 @@ use quorate_model::agent_json::TwoClusters;
 use quorate_model::{client_addresses, is_loopback};
 
 use super::Catalogue;
-use super::read::{LEASE_AGE_MAX, STATE_SIZE_MAX};
+use super::lease_watch::Life;
+use super::read::LEASE_AGE_MAX;
 use super::succession::{last_seen, links, reachable, silence_max};
-use crate::format::lease::{Reachability, lease_object, reach_of_holder};
 use crate::format::manifest::Manifest;
 use crate::format::timeline_name::cluster_of;
-use crate::store::SnapshotStore;
 
 /// An agent may renew its lease once more before it notices that a rollback has stopped its cluster.
 const LEASE_LAG: SignedDuration = SignedDuration::from_secs(15);
@@ -100,19 +99,13 @@ pub fn replaced_clusters(catalogue: &Catalogue) -> Vec<Replaced> {
     catalogue.current_timelines().into_iter().filter_map(describe).collect()
 }
 
-/// Whether the cluster's agents have lost its quorum, or have vanished. An agent that was stopped shows nothing.
-pub async fn is_known_down(
-    catalogue: &Catalogue,
-    store: &dyn SnapshotStore,
-    timeline: &str,
-) -> bool {
-    let cluster = cluster_of(timeline);
-    let Some(written_at) = last_word_of_agent(catalogue, timeline) else { return false };
-    let Ok(lease) = store.get_bytes(&lease_object(cluster), STATE_SIZE_MAX).await else {
-        return false;
-    };
-    let is_stale = catalogue.read_at.duration_since(written_at) > LEASE_AGE_MAX;
-    reach_of_holder(&lease).is_some_and(|reach| is_stale || reach != Reachability::Quorum)
+/// Whether the cluster's agents have lost its quorum or have vanished, or its backups have long stopped. `life` is what its
+/// lease shows.
+pub fn is_known_down(catalogue: &Catalogue, cluster: &str, life: &Life) -> bool {
+    let Some(timeline) = catalogue.current_timeline(cluster) else { return false };
+    let is_overdue = last_seen(catalogue, timeline)
+        .is_some_and(|at| catalogue.read_at.duration_since(at) > silence_max(catalogue, timeline));
+    is_overdue || (*life == Life::Silent && last_word_of_agent(catalogue, timeline).is_some())
 }
 
 /// Whether commands ignore the timeline's cluster, even if it has run since it was replaced. If it has outlasted its
@@ -161,13 +154,14 @@ fn has_taken_address(catalogue: &Catalogue, old: &str, new: &str) -> bool {
     let new_members = of_cluster(new).into_iter().flat_map(|backup| &backup.members);
     new_members
         .flat_map(|member| &member.peer_urls)
-        .any(|url| old_urls.contains(url) && identifies_host(url, last))
+        .any(|url| old_urls.contains(url) && identifies_host(url, Some(last)))
 }
 
 /// A second copy of a Compose project has the same short names as the first.
-fn identifies_host(url: &str, backup: &Manifest) -> bool {
+pub fn identifies_host(url: &str, backup: Option<&Manifest>) -> bool {
     let is_short_name = !host_of(url).contains(['.', ':']);
-    let is_installed = backup.installation.as_ref().is_some_and(|it| it.kind != Kind::Container);
+    let installation = backup.and_then(|backup| backup.installation.as_ref());
+    let is_installed = installation.is_some_and(|it| it.kind != Kind::Container);
     !is_on_every_host(url) && (is_installed || !is_short_name)
 }
 
@@ -185,7 +179,7 @@ mod tests {
 
     #[test]
     fn addresses_that_a_rehearsal_has_too_identify_no_host() {
-        let identifies = |url| identifies_host(url, &sample("20261121T085857Z-7-0123abcd"));
+        let identifies = |url| identifies_host(url, Some(&sample("20261121T085857Z-7-0123abcd")));
         assert!(identifies("http://10.0.0.1:2380") && identifies("https://cp1.example.com:2380"));
         assert!(identifies("http://[fd00::1]:2380"));
         assert!(!identifies("http://etcd1:2380") && !identifies("http://0.0.0.0:2380"));

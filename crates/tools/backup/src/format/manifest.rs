@@ -51,6 +51,9 @@ pub struct Manifest {
     /// The commit that this program was built from. Absent before 0.2.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tool_commit: Option<String>,
+    /// The name of the host that took the backup. It tells a recovery from a rehearsal if the members' addresses do not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub taken_on: Option<String>,
     /// Absent in manifests of older releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lineage: Option<Lineage>,
@@ -412,6 +415,7 @@ pub(crate) mod tests {
             finished_at: "2026-11-21T08:58:59Z".parse().expect("a timestamp"),
             tool_version: "0.1.0".into(),
             tool_commit: None,
+            taken_on: None,
             lineage: None,
             import: None,
             included: None,

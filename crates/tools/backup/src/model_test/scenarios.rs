@@ -6,6 +6,7 @@ use super::cluster::Data;
 use super::oracle::{Goal, Question};
 use super::script::{Op, Script, Setup};
 use super::world::World;
+use crate::catalogue::lease_watch::Life;
 use crate::catalogue::read_parts;
 use crate::catalogue::replaced::{is_known_down, replaced_clusters};
 use crate::catalogue::succession::{live_clusters, replacement, second_cluster_alert};
@@ -47,12 +48,13 @@ impl World {
         self.n_moves += 1;
     }
 
-    /// Like `recover`, an hour after the last backup. The new cluster has the current addresses.
-    async fn recover_as(&mut self, source: &str, id: &str) {
+    /// Like `recover`, an hour after the last backup. The new cluster has the current addresses. `life` is what the
+    /// source's lease has shown.
+    async fn recover_as(&mut self, source: &str, id: &str, life: &Life) {
         let catalogue = self.catalogue(0).await.expect("a catalogue");
         let mut notes = catalogue.fresh_notes(&self.store, source).await;
         notes.add_successor(id.into());
-        if is_known_down(&catalogue, &self.store, source).await {
+        if is_known_down(&catalogue, source, life) {
             notes.replaced_by.push(id.into());
         }
         notes.write(&self.store, source).await.expect("written");
@@ -146,7 +148,7 @@ async fn a_running_agent_keeps_the_original_live_until_it_loses_its_cluster() {
 #[tokio::test]
 async fn a_replaced_cluster_that_returns_raises_the_alarm_and_displaces_nothing() {
     let mut world = World::backed_up_every(1).await;
-    world.recover_as("c0", "c1").await;
+    world.recover_as("c0", "c1", &Life::Unknown).await;
     world.renew_lease("c1", "quorum").await;
     world.renew_lease("c0", "member_without_quorum").await;
     assert_eq!(world.fate_of_original().await, Some(("c1".into(), false)));
@@ -179,7 +181,7 @@ async fn a_lease_that_lags_behind_a_rollback_raises_no_alarm() {
 #[tokio::test]
 async fn a_new_timeline_of_a_replaced_cluster_does_not_become_the_latest() {
     let mut world = World::backed_up_every(1).await;
-    world.recover_as("c0", "c1").await;
+    world.recover_as("c0", "c1", &Life::Unknown).await;
     world.run_agent_of("c0", &Data::empty()).await.expect("a backup");
     assert_eq!(world.after(0, &[]).await[0], "c0.2 c1");
 }
@@ -187,7 +189,7 @@ async fn a_new_timeline_of_a_replaced_cluster_does_not_become_the_latest() {
 #[tokio::test]
 async fn a_replacement_that_was_given_up_raises_no_alarm() {
     let mut world = World::backed_up_every(1).await;
-    world.recover_as("c0", "c1").await;
+    world.recover_as("c0", "c1", &Life::Unknown).await;
     world.renew_lease("c1", "nothing").await;
     world.renew_lease("c0", "quorum").await;
     assert_eq!(world.fate_of_original().await, Some(("c1".into(), false)));
@@ -197,11 +199,11 @@ async fn a_replacement_that_was_given_up_raises_no_alarm() {
 
 #[tokio::test]
 async fn a_recovery_at_other_addresses_replaces_only_a_cluster_that_was_down() {
-    for (lease, hours_ago, is_replaced) in [
-        (Some("quorum"), 0, false),
-        (None, 1, false),
-        (Some("quorum"), 1, true),
-        (Some("nothing"), 0, true),
+    for (lease, life, hours_ago, is_replaced) in [
+        (Some("quorum"), Life::Serving { agent: "m1".into() }, 0, false),
+        (None, Life::Unknown, 1, false),
+        (Some("quorum"), Life::Silent, 1, true),
+        (Some("nothing"), Life::Silent, 0, true),
     ] {
         let mut world = World::backed_up_every(1).await;
         if let Some(reach) = lease {
@@ -209,7 +211,7 @@ async fn a_recovery_at_other_addresses_replaces_only_a_cluster_that_was_down() {
         }
         world.after(hours_ago, &[]).await;
         world.n_moves += 1;
-        world.recover_as("c0", "c1").await;
+        world.recover_as("c0", "c1", &life).await;
         world.renew_lease("c0", "quorum").await;
         let expected = is_replaced.then(|| ("c1".to_owned(), true));
         assert_eq!(world.fate_of_original().await, expected, "{lease:?}, {hours_ago} h ago");
@@ -219,10 +221,10 @@ async fn a_recovery_at_other_addresses_replaces_only_a_cluster_that_was_down() {
 #[tokio::test]
 async fn a_chain_of_recoveries_leads_to_the_last_that_was_not_undone() {
     let mut world = World::backed_up_every(1).await;
-    world.recover_as("c0", "c1").await;
+    world.recover_as("c0", "c1", &Life::Unknown).await;
     world.renew_lease("c1", "nothing").await;
     world.n_moves += 1;
-    world.recover_as("c1", "c2").await;
+    world.recover_as("c1", "c2", &Life::Silent).await;
     for id in ["c2", "c1"] {
         assert_eq!(world.fate_of_original().await, Some((id.into(), false)));
         let catalogue = world.catalogue(0).await.expect("a catalogue");
@@ -239,7 +241,7 @@ async fn a_copy_is_no_replacement_even_at_the_same_addresses() {
     let mut world = World::backed_up_every(1).await;
     let catalogue = world.catalogue(0).await.expect("a catalogue");
     catalogue.record_copy(&world.store, "c1").await.expect("recorded");
-    world.recover_as("c0", "c1").await;
+    world.recover_as("c0", "c1", &Life::Unknown).await;
     assert_eq!(world.fate_of_original().await, None);
 }
 

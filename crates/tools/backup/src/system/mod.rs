@@ -4,6 +4,7 @@ pub mod config_file;
 pub mod durable;
 pub mod file_hash;
 pub(crate) mod growing_file;
+mod host_name;
 pub mod http;
 pub mod mount_point;
 mod no_proxy;
@@ -13,3 +14,5 @@ pub mod secret;
 pub mod space;
 pub mod spool;
 pub mod waiting;
+
+pub use host_name::host_name;

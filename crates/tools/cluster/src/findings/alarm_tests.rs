@@ -215,3 +215,16 @@ fn a_cluster_without_a_leader_is_not_said_to_have_quorum() {
     assert_eq!(found(|s| *s = cluster.clone()), ["critical leader", "warning member-up"]);
     assert_eq!(cluster.reachability().headline().unwrap(), "2 of 3 alive, 2 needed");
 }
+
+#[test]
+fn the_alarm_of_a_replaced_cluster_is_explained_once_and_not_as_corruption() {
+    let mut cluster = samples::healthy();
+    corrupt(&mut cluster, MemberId(Alarm::REPLACED.member_id));
+    let report = super::tests::report(|s| s.clone_from(&cluster));
+    let [finding] = &report.findings[..] else { panic!("{report:#?}") };
+    assert_eq!((finding.rule, finding.severity), (Rule::OneCluster, Severity::Critical));
+    let commands = Vec::from_iter(finding.remedies.iter().flat_map(|remedy| &remedy.commands));
+    let [forward, back, by_hand] = commands[..] else { panic!("{finding:#?}") };
+    assert!(forward.contains("rejoin") && back.contains("recover --undo"), "{finding:#?}");
+    assert!(by_hand.contains("alarm disarm"), "{finding:#?}");
+}

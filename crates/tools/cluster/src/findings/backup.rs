@@ -31,7 +31,7 @@ pub(super) fn backup(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     };
     // The `one-cluster` rule reports it.
     if reported_by_agent(cluster).is_some() {
-        return Verdict::NoInput("two clusters accept writes".into());
+        return Verdict::NoInput("two clusters are running".into());
     }
     let BackupStatus { source, last_success, is_agent_healthy, problem, is_agent_starting, .. } =
         status;

@@ -26,7 +26,9 @@ pub(super) fn alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
             .into(),
         );
     };
-    Verdict::Checked(alarms.iter().map(|alarm| finding_for(snapshot, thresholds, alarm)).collect())
+    // The `one-cluster` rule explains that alarm.
+    let alarms = alarms.iter().filter(|alarm| !alarm.is_replaced());
+    Verdict::Checked(alarms.map(|alarm| finding_for(snapshot, thresholds, alarm)).collect())
 }
 
 fn finding_for(snapshot: &ClusterSnapshot, thresholds: &Thresholds, alarm: &Alarm) -> Finding {

@@ -2,12 +2,15 @@
 //!
 //! The host that ran the recovery has a record of it. Any other host learns of it from the backup agent.
 
+use quorate_advice::Title;
+
 use super::quorum::{displaced_by, public_endpoint};
 use super::{Finding, Rule, Severity, Topic, step};
 use crate::agent_json::TwoClusters;
 use crate::model::{
     ClusterId, ClusterSnapshot, Reach, UnmatchedEndpoint, UnmatchedState, is_loopback,
 };
+use crate::plan::Etcdctl;
 use crate::text::printable;
 
 /// The backup agent's report, if it is about the cluster shown.
@@ -21,17 +24,55 @@ pub(super) fn reported_by_agent(cluster: &ClusterSnapshot) -> Option<&TwoCluster
 pub(super) fn is_other_side(cluster: &ClusterSnapshot, unmatched: &UnmatchedEndpoint) -> bool {
     let UnmatchedState::OtherCluster { cluster_id } = unmatched.state else { return false };
     let id = cluster_id.to_string();
-    cluster.audit.successor_id.as_ref() == Some(&id)
+    (cluster.is_replaced() && displaced_by(cluster, unmatched).is_some())
+        || cluster.audit.successor_id.as_ref() == Some(&id)
         || reported_by_agent(cluster).is_some_and(|two| two.includes(&id))
 }
 
 /// Whether a recovery has replaced the cluster shown with this one.
 pub(super) fn is_successor(cluster: &ClusterSnapshot, id: ClusterId) -> bool {
     let reported = reported_by_agent(cluster).map(|two| &two.current_id);
-    reported.or(cluster.audit.successor_id.as_ref()) == Some(&id.to_string())
+    cluster.is_replaced()
+        || reported.or(cluster.audit.successor_id.as_ref()) == Some(&id.to_string())
+}
+
+/// Explains the alarm with which an agent has stopped the old cluster's writes.
+fn stopped(cluster: &ClusterSnapshot) -> Finding {
+    let mut others = cluster.unmatched_endpoints.iter();
+    let at_members_address = others.find(|other| displaced_by(cluster, other).is_some());
+    let reported = reported_by_agent(cluster).and_then(|two| two.current_endpoint.as_deref());
+    let url = reported.or(at_members_address.map(|other| other.endpoint.as_str()));
+    let place = url.map(|url| format!(" The current cluster is at {url}.")).unwrap_or_default();
+    let title = "a recovery has replaced this cluster, so its backup agent has stopped its writes";
+    let undo = step::recover(cluster, None, &["--undo"]);
+    let disarm = Etcdctl::of(cluster).step(&["alarm", "disarm"]);
+    let regret = "the recovery was a mistake";
+    let finding = Finding::new(Rule::OneCluster, Severity::Critical, title)
+        .about(at_members_address.and_then(|other| displaced_by(cluster, other)).map(|it| it.id))
+        .subject("old cluster")
+        .evidence("the CORRUPT alarm does that, and no data is damaged; reads return old data")
+        .advice(format!("Point the clients to the current cluster.{}", printable(place.as_bytes())))
+        .steps(
+            cluster,
+            "join the current cluster on each old host, one at a time",
+            [step::rejoin(cluster, None, url)],
+        )
+        .steps(cluster, Title::when(regret, "discard its writes on the host that ran it"), [undo])
+        .steps(
+            cluster,
+            Title::when(
+                "the recovered cluster is stopped for good, and the alarm stays",
+                "disarm it",
+            ),
+            [disarm],
+        );
+    Finding { topic: Some(Topic::Separation), ..finding }
 }
 
 pub(super) fn finding(cluster: &ClusterSnapshot) -> Option<Finding> {
+    if cluster.is_replaced() {
+        return Some(stopped(cluster));
+    }
     let own_id = cluster.cluster_id.last()?.to_string();
     let reported = reported_by_agent(cluster);
     let others = cluster.unmatched_endpoints.iter().filter(|it| is_other_side(cluster, it));
@@ -68,7 +109,7 @@ pub(super) fn finding(cluster: &ClusterSnapshot) -> Option<Finding> {
     let title = if is_only_recorded && cluster.reachability().quorum != Reach::Working {
         "a recovery has replaced the cluster shown"
     } else {
-        "two clusters accept writes: the old one is back after a recovery"
+        "two clusters are running: the old one is back after a recovery"
     };
     let displaced = others.iter().filter_map(|other| displaced_by(cluster, other));
     let finding = Finding::new(Rule::OneCluster, Severity::Critical, title)

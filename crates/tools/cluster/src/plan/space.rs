@@ -137,6 +137,7 @@ fn names(cluster: &ClusterSnapshot, alarms: &[Alarm]) -> String {
 pub(crate) fn alarm_name(cluster: &ClusterSnapshot, alarm: &Alarm) -> String {
     let who = match cluster.member(alarm.member) {
         Some(member) => member.label(),
+        None if alarm.is_replaced() => "this replaced cluster".to_owned(),
         // The periodic check of early etcd 3.5 releases names no member.
         None if alarm.member.0 == 0 => "an unknown member".to_owned(),
         None if cluster.members.is_empty() => alarm.member.to_string(),

@@ -128,6 +128,7 @@ pub fn drop_unrelated(survey: &mut Survey) {
         let is_raised = other.revision.is_some_and(|revision| is_raised(revision, log.reach()));
         other.cluster_id == log.cluster_id
             || is_heir
+            || (other.cluster_id.is_empty() && own.serving().is_none())
             || (log.n_members == 1 && is_ahead)
             || (is_raised && own.serving().is_none())
     });

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use quorate_advice::Flag;
 use quorate_survey::Prober;
 
-use crate::error::Result;
+use crate::error::{RecoveryError, Result};
 use crate::host::{Destination, Hosts};
 use crate::operator::{Operator, Store};
 use crate::options::{Options, StoreChoice};
 use crate::workspace::{JOURNAL, Workspace};
-use crate::{Access, Inventory, RecoverRequest, Recovery};
+use crate::{Access, Inventory, RecoverRequest, Recovery, Succession};
 
 pub enum Task {
     /// A planned recovery, which the caller runs or, with `--undo`, rolls back.
@@ -35,17 +35,35 @@ impl<'a> Planner<'a> {
 
     /// Lets a host without a store, such as one that was wiped, use that of the first of `lenders` that it can read. Returns the
     /// flags that name it.
-    pub async fn borrow_store(&self, hosts: &Hosts, lenders: Vec<&Destination>) -> Vec<Flag> {
+    ///
+    /// # Errors
+    /// A lender has a store, but none can be read from here.
+    pub async fn borrow_store(
+        &self,
+        hosts: &Hosts,
+        lenders: Vec<&Destination>,
+    ) -> Result<Vec<Flag>> {
+        let mut outcome = Ok(Vec::new());
         if self.options.store != StoreChoice::Configured {
-            return Vec::new();
+            return outcome;
         }
         for lender in lenders {
-            if let Some(flags) = self.operator.borrow_store(&hosts.get(Some(lender)), lender).await
-            {
-                return flags;
+            let name = lender.host();
+            match self.operator.borrow_store(&hosts.get(Some(lender)), lender).await {
+                Ok(flags) if flags.is_empty() => {}
+                Ok(flags) => return Ok(flags),
+                Err(error) => {
+                    outcome = Err(RecoveryError::refused(
+                        format!("cannot use the backup store of {name} from this host: {error}"),
+                        format!(
+                            "It may have newer data than the hosts, so run this command on {name}. To recover \
+                             without it, add --no-store."
+                        ),
+                    ));
+                }
             }
         }
-        Vec::new()
+        outcome
     }
 
     /// Opens the configured backup store, or else the store whose URL the operator typed in the
@@ -56,12 +74,12 @@ impl<'a> Planner<'a> {
         }
         let configured = self.operator.open_store(self.options.typed_store(), must_exist).await?;
         let Some(resumed) = resumed.filter(|_| configured.is_none()) else { return Ok(configured) };
-        // The earlier run had a configured store. This run has none, so it cannot update that
-        // store.
-        if resumed.has_store && resumed.typed_store.is_none() {
-            self.operator.notify(
-                "Warning: this recovery began with a store, which is not updated without --store.",
-            );
+        let must_update = matches!(resumed.succession, Succession::Replaces(_));
+        if resumed.has_store && resumed.typed_store.is_none() && must_update {
+            return Err(RecoveryError::refused(
+                "this recovery began with a store, which must learn which cluster is current",
+                "Repeat the recovery's --store. If that store is lost, add --no-store.",
+            ));
         }
         self.operator.open_store(resumed.typed_store.as_deref(), must_exist).await
     }
@@ -81,6 +99,12 @@ impl<'a> Planner<'a> {
         inventory: Inventory,
         (store, access, hosts): (Store, Access, Hosts),
     ) -> Result<Workspace> {
+        if self.options.is_rehearsal && request.succession != Succession::Rehearsal {
+            return Err(RecoveryError::refused(
+                format!("the recovery in {} is no rehearsal", self.work_dir.display()),
+                "Run this command without --rehearsal to resume it, or roll it back with --undo.",
+            ));
+        }
         Ok(Workspace {
             request,
             inventory,
@@ -90,6 +114,7 @@ impl<'a> Planner<'a> {
             access,
             hosts,
             prober: self.prober.clone(),
+            leases: self.operator.leases(),
             place: self.options.place.clone(),
             hook_processes: RefCell::default(),
             planned: None,

@@ -3,7 +3,6 @@
 
 use std::path::Path;
 
-use jiff::Timestamp;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::policy::quota::{QUOTA_DEFAULT, quota_for};
@@ -21,7 +20,7 @@ use super::hosts::{
 };
 use super::set_aside::{newer_siblings, set_aside};
 use super::source::{select, which_source};
-use super::store::OpenStore;
+use super::store::{OpenStore, settle_succession};
 use super::target::{new_request, reject_inside};
 use crate::decision::{Answers, Decision, Sorted, decide, sort};
 use crate::error::{Question, Result};
@@ -32,7 +31,7 @@ use crate::options::{Goal, absolute};
 use crate::preflight::{check_lost, uncovered_address};
 use crate::rollback::Rollback;
 use crate::situation::{Situation, connections};
-use crate::sources::{Candidates, Choice, Source};
+use crate::sources::{Candidates, Choice};
 use crate::survey::{Surveyed, survey};
 use crate::text::list;
 use crate::undo::undone_writes;
@@ -60,13 +59,17 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
     let Surveyed { survey, store } = Box::pin(survey(planner, &access, &examined)).await;
     let sorted = Box::pin(recovery_or_question(planner, &survey, &examined, &connections)).await?;
 
+    // Starting or rejoining a member needs no store.
+    let has_survivor = !sorted.survivors.is_empty();
+    let borrowed = borrowed
+        .map_err(|error| error.asking(Question::Source { cluster_id: None, has_survivor }))?;
     let mut options = options.clone();
     if !borrowed.is_empty() {
         options.place.flags.store = borrowed;
     }
     // The store's newest backup may be of an empty cluster, or of another one.
     let has_damage = matches!(survey.hosts[0].data, quorate_survey::Data::Damaged(_));
-    if sorted.survivors.is_empty() && !has_damage && !options.names_backup() {
+    if !has_survivor && !has_damage && !options.names_backup() {
         let stored = survey.backup.as_ref().map(|backup| backup.scope.clone());
         options.cluster_id = options.cluster_id.or(stored);
     }
@@ -188,9 +191,13 @@ async fn plan_recovery(
     let hosts = (surveyed, &survivors[..]);
     let source = (&choice, catalogue.as_ref());
     let request = request(options, hosts, source, in_place, rollback, earlier.as_ref())?;
-    let workspace =
+    let mut workspace =
         planner.workspace(request, choice.inventory.clone(), (store, access, connections))?;
     workspace.request.in_place.iter().try_for_each(|in_place| check_quota(&workspace, in_place))?;
+    let controlled = survey.hosts.iter().filter(|host| host.is_examined());
+    let controlled =
+        Vec::from_iter(controlled.filter_map(|host| Some(&*host.serving()?.cluster_id)));
+    Box::pin(settle_succession(planner, &mut workspace, catalogue.as_ref(), &controlled)).await?;
     Recovery::new(options, workspace, choice, earlier)
 }
 
@@ -242,7 +249,7 @@ fn request(
     let mut request = new_request(options, choice, target, (catalogue, host_revision_max))?;
     request.warnings.extend(host_warnings(surveyed, choice));
     if !options.is_rollback() {
-        request.warnings.extend(signs_of_life(survivors, choice, &in_place));
+        request.warnings.extend(startable_majority(survivors, choice));
     }
     request.undone_writes = earlier.and_then(undone_writes);
     if let Some((rollback, catalogue)) = rollback.as_ref().zip(catalogue) {
@@ -359,20 +366,13 @@ fn host_warnings(surveyed: &[SurveyedHost], choice: &Choice) -> Vec<String> {
     lines
 }
 
-/// Warnings that the cluster may not be lost.
-fn signs_of_life(survivors: &[WithData<'_>], choice: &Choice, in_place: &InPlace) -> Vec<String> {
-    let mut lines = Vec::new();
+fn startable_majority(survivors: &[WithData<'_>], choice: &Choice) -> Option<String> {
     let n_voters = count_voters(survivors.iter().take(1).flat_map(|data| &data.facts.members));
     let is_intact = choice.examined.iter().all(|examined| examined.exported.damage.is_empty());
-    if is_intact && n_voters > 1 && is_majority(survivors.len(), n_voters) {
-        lines.push("a majority still has its data. If you can start and connect it, no recovery is needed.".into());
-    }
-    let revision_max = survivors.iter().map(|data| data.facts.revision_max()).max();
-    let unreached = in_place.unreached();
-    if unreached.len() > in_place.stopped().len() && in_place.is_majority(unreached) {
-        lines.extend(recent_backup_warning(choice, revision_max.unwrap_or(0)));
-    }
-    lines
+    (is_intact && n_voters > 1 && is_majority(survivors.len(), n_voters)).then(|| {
+        "a majority still has its data. If you can start and connect it, no recovery is needed."
+            .into()
+    })
 }
 
 /// Under `docker exec`, the member looks as if it was started by hand. But its container usually ends with it, and so would the recovery.
@@ -388,18 +388,6 @@ fn own_container_warning(local: &SurveyedHost) -> Option<String> {
         "this is a container. If stopping {} stops it too, cancel, and run `recover` on its host",
         member.setup.name()
     ))
-}
-
-/// `revision_max` is the highest revision that any survivor may have.
-pub fn recent_backup_warning(choice: &Choice, revision_max: i64) -> Option<String> {
-    let joined = choice.inventory.joined().map(|facts| facts.revision_max());
-    let is_recent = |source: &Source| {
-        revision_max.max(joined.unwrap_or(0)) < source.revision
-            && source.as_of.is_some_and(|at| Timestamp::now().duration_since(at).as_secs() < 60)
-    };
-    choice.compared.iter().flat_map(|compared| &compared.sources).any(is_recent).then(|| {
-        "the store has received newer data within the last minute, so the cluster may be running".into()
-    })
 }
 
 /// The quota that all members get: this host's, unless the data leaves less than 25% headroom.

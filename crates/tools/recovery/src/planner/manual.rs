@@ -12,6 +12,7 @@ use quorate_installation::Installation;
 
 use super::context::Planner;
 use super::members::members;
+use super::store::{settle_succession, unusable};
 use super::target::{is_same_source, new_request, reject_inside};
 use crate::error::{Question, RecoveryError, Result};
 use crate::host::{Host, Hosts, detect_members};
@@ -64,14 +65,7 @@ async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recover
     let needs_backup = directories.is_empty() && options.file().is_none();
     let catalogue = match store.as_deref() {
         Some(store) if needs_backup => Some(Catalogue::read_expecting_backups(store).await?),
-        Some(store) => match Catalogue::read(store).await {
-            // A store error must not block recovery from a survivor.
-            Err(error) if !candidates.survivors.is_empty() => {
-                tracing::warn!(%error, "the store's backups are not compared");
-                None
-            }
-            read => Some(read?),
-        },
+        Some(store) => Some(Catalogue::read(store).await.map_err(|error| unusable(error.into()))?),
         None if options.backup().is_some() => return Err(RecoveryError::no_store()),
         None => None,
     };
@@ -90,7 +84,8 @@ async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recover
     choice.reject_empty()?;
     let request = new_request(options, &choice, (members, data_dir), (catalogue.as_ref(), 0))?;
     let connections = (store, access(planner, &request)?, Hosts::default());
-    let workspace = planner.workspace(request, choice.inventory.clone(), connections)?;
+    let mut workspace = planner.workspace(request, choice.inventory.clone(), connections)?;
+    Box::pin(settle_succession(planner, &mut workspace, catalogue.as_ref(), &[])).await?;
     Recovery::new(options, workspace, choice, earlier)
 }
 

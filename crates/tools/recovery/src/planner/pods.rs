@@ -8,10 +8,9 @@ use quorate_backup::catalogue::BackupSelector;
 use quorate_backup::format::timeline_name::cluster_of;
 
 use super::context::Planner;
-use super::in_place::recent_backup_warning;
 use super::resume::{adopt_flags, partly_rolled_back};
 use super::source::select;
-use super::store::OpenStore;
+use super::store::{OpenStore, settle_succession};
 use super::target::{is_same_request, new_request};
 use crate::chart::{Foreign, Pod};
 use crate::error::{Question, RecoveryError, Result};
@@ -162,11 +161,8 @@ async fn plan(
     let (target, own_revision) = ((vec![first], data_dir.clone()), own_revision.unwrap_or(0));
     let mut request = new_request(options, &choice, target, (catalogue.as_ref(), own_revision))?;
     let original = cluster_of(inventory.cluster_id());
-    let is_shared = catalogue.is_some_and(|all| !all.timelines_of(original).is_empty());
-    request.warnings.extend(match is_copy {
-        true => is_shared.then(|| SHARED_STORE.to_owned()),
-        false => recent_backup_warning(&choice, own_revision).filter(|_| rollback.is_none()),
-    });
+    let is_shared = catalogue.as_ref().is_some_and(|all| !all.timelines_of(original).is_empty());
+    request.warnings.extend((is_copy && is_shared).then(|| SHARED_STORE.to_owned()));
     (request.quota_bytes, request.rollback) = (pod.quota_bytes(), rollback);
     request.in_pods = Some(Box::new(InPods {
         id,
@@ -178,7 +174,8 @@ async fn plan(
         foreign: foreign.map(|foreign| foreign.to_string()),
         is_copy,
     }));
-    let workspace = planner.workspace(request, inventory, (store, access, Hosts::default()))?;
+    let mut workspace = planner.workspace(request, inventory, (store, access, Hosts::default()))?;
+    Box::pin(settle_succession(planner, &mut workspace, catalogue.as_ref(), &[])).await?;
     Recovery::new(options, workspace, choice, earlier)
 }
 

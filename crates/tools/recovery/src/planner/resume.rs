@@ -66,19 +66,20 @@ pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<
             leave_out(planner, &mut request, journal.has_source())?;
         }
     }
-    borrow_store_again(planner, &request).await;
+    borrow_store_again(planner, &request).await?;
     let store = planner.store(Some(&request), true).await?;
     Ok(Task::Recovery(Box::new(Recovery::resumed(workspace(planner, request, store)?))))
 }
 
 /// The journal has no keys, so a store that the first run has borrowed is borrowed again.
-async fn borrow_store_again(planner: &Planner<'_>, request: &RecoverRequest) {
+async fn borrow_store_again(planner: &Planner<'_>, request: &RecoverRequest) -> Result<()> {
     if request.has_store && request.typed_store.is_none() {
         let in_place = hosts_of(request);
         let lenders = in_place.hosts.iter().filter(|host| host.has_backup_service);
         let lenders = lenders.filter_map(|host| host.ssh.as_ref()).collect();
-        planner.borrow_store(&planner.operator.hosts(in_place.ssh_config.clone()), lenders).await;
+        planner.borrow_store(&planner.operator.hosts(in_place.ssh_config.clone()), lenders).await?;
     }
+    Ok(())
 }
 
 /// A person who has named nothing may not know of the unfinished recovery, and so is asked.

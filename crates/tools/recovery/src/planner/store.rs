@@ -6,9 +6,9 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
 
 use super::context::Planner;
-use crate::Store;
-use crate::error::{RecoveryError, Result};
+use crate::error::{Question, RecoveryError, Result};
 use crate::sources::{Candidates, History};
+use crate::{Inventory, SourceRequest, Store, Succession, Workspace};
 
 /// The name of the object that is written to test write access to the store.
 const PROBE: &str = "recover-check";
@@ -24,6 +24,7 @@ impl OpenStore {
     pub async fn read(planner: &Planner<'_>) -> Result<Self> {
         let Some(store) = planner.store(None, true).await? else { return Ok(Self::default()) };
         let catalogue = Catalogue::read(store.as_ref()).await?;
+        planner.operator.leases().begin(store.as_ref(), &catalogue).await;
         Ok(Self { store: Some(store), catalogue: Some(catalogue) })
     }
 
@@ -38,11 +39,7 @@ impl OpenStore {
         let has_data =
             !found.survivors.is_empty() || !found.files.is_empty() || options.file().is_some();
         if has_data && !is_named {
-            let open = read.map_err(unusable)?;
-            if !options.dry_run {
-                open.check_write().await.map_err(unusable)?;
-            }
-            return Ok(open);
+            return read.map_err(unusable);
         }
         match read? {
             Self { store: None, .. } if is_named => Err(RecoveryError::no_store()),
@@ -62,19 +59,36 @@ impl OpenStore {
     pub fn history<'a>(&'a self, keys: &'a Keys) -> Option<History<'a>> {
         Some(History { store: self.store.as_deref()?, catalogue: self.catalogue.as_ref()?, keys })
     }
+}
 
-    /// A read-only store must not fail the recovery halfway.
-    async fn check_write(&self) -> Result<()> {
-        let Some(store) = &self.store else { return Ok(()) };
-        store.put_bytes(PROBE, "written by quorate-backup-agent recover\n".into()).await?;
-        // Credentials that cannot delete are enough for a recovery.
-        let _ = store.delete(PROBE).await;
-        Ok(())
+/// Decides whether the recovery may write to the store, and checks that it can. `controlled` is as for
+/// [`Succession::find`].
+pub async fn settle_succession(
+    planner: &Planner<'_>,
+    workspace: &mut Workspace,
+    catalogue: Option<&Catalogue>,
+    controlled: &[&str],
+) -> Result<()> {
+    workspace.request.succession = Succession::find(workspace, catalogue, controlled).await?;
+    // A backup cannot do without its store, and its credentials may only read.
+    let is_optional = !matches!(workspace.request.source, SourceRequest::Backup { .. });
+    let Some(store) = workspace.store_to_write() else { return Ok(()) };
+    if !is_optional || planner.options.dry_run {
+        return Ok(());
     }
+    // A read-only store must not fail the recovery halfway.
+    if let Err(error) = store.put_bytes(PROBE, "written by quorate recover\n".into()).await {
+        let cluster_id = Some(workspace.old_cluster_id().to_owned());
+        let has_survivor = matches!(workspace.inventory, Inventory::Survivor(_));
+        return Err(unusable(error.into()).asking(Question::Source { cluster_id, has_survivor }));
+    }
+    // Credentials that cannot delete are enough for a recovery.
+    let _ = store.delete(PROBE).await;
+    Ok(())
 }
 
 /// The error for a store that fails, although a survivor could be recovered without it.
-fn unusable(error: RecoveryError) -> RecoveryError {
+pub fn unusable(error: RecoveryError) -> RecoveryError {
     RecoveryError::refused(
         format!("cannot use the backup store: {error}"),
         "It may have newer data than the survivors, so fix it if you can. To recover without it, \

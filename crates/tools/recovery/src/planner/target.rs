@@ -13,7 +13,7 @@ use crate::error::{RecoveryError, Result};
 use crate::inventory::BaseOrigin;
 use crate::options::{Options, absolute};
 use crate::sources::{Choice, Origin};
-use crate::{Inventory, MemberTarget, RecoverRequest, ServerKind, SourceRequest};
+use crate::{Inventory, MemberTarget, RecoverRequest, ServerKind, SourceRequest, Succession};
 
 /// `members` and `data_dir` describe the new cluster. `host_revision_max` is the highest revision in any old member's
 /// data.
@@ -65,6 +65,11 @@ pub fn new_request(
         n_keys: source.n_keys,
         warnings: choice.warnings.clone(),
         has_store: catalogue.is_some(),
+        succession: if options.is_rehearsal {
+            Succession::Rehearsal
+        } else {
+            Succession::default()
+        },
         typed_store: options.typed_store().map(str::to_owned),
         in_place: None,
         in_pods: None,

@@ -266,7 +266,7 @@ async fn losses(
         )],
     };
     let warning = format!(
-        "cluster {old:.8} still accepts writes. Those that it gets from now on are set aside too."
+        "cluster {old:.8} still has a quorum. Any writes that it gets from now on are set aside too."
     );
     lines.extend(has_quorum.then_some(warning));
     lines

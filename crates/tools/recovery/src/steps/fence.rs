@@ -11,18 +11,21 @@ use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::system::config_file;
 use quorate_backup::system::progress::print_line;
+use quorate_client::proto::etcdserverpb::StatusResponse;
 use quorate_cluster::membership::is_majority;
-use quorate_cluster::model::client_addresses;
+use quorate_cluster::model::{Alarm, client_addresses};
 use quorate_installation::FormerCluster;
 
 use super::{Step, StepId};
+use crate::access::cannot;
 use crate::afterwards::rejoin_command;
 use crate::error::{Question, RecoveryError, Result};
 use crate::inventory::count_voters;
 use crate::member::Administrators;
 use crate::preflight::{check_lost, find_old_members, responds};
 use crate::sources::stored_revision;
-use crate::{InPlace, Inventory, Workspace};
+use crate::succession::require_no_life;
+use crate::{InPlace, Inventory, Succession, Workspace};
 
 const HEALTH_COMMAND: [&str; 1] = ["etcdctl endpoint health --cluster   # must fail everywhere"];
 
@@ -34,6 +37,7 @@ pub fn check_all_stopped(workspace: &Workspace) -> Step<'_> {
     };
     let check = "no peer or client port of an old member responds";
     let step = Step::new(StepId::Fence, title, check, async move {
+        reject_live_lease(workspace).await?;
         match is_fenced {
             true => Ok("not probed: confirmed by the operator".into()),
             false => reject_responding(workspace.inventory.members()).await,
@@ -83,6 +87,7 @@ pub fn check_no_quorum<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> S
         let (connections, is_fenced) =
             ((&workspace.access, &workspace.hosts, &workspace.prober), workspace.request.is_fenced);
         let evidence = Box::pin(check_lost(connections, in_place, is_fenced, None)).await?;
+        reject_live_lease(workspace).await?;
         let place = if in_place.may_serve() { " elsewhere" } else { "" };
         Ok(format!("no quorum{place}; {}", describe_silence(workspace, evidence.unresolved.len())))
     });
@@ -112,7 +117,7 @@ pub fn record_old_cluster(workspace: &Workspace, in_place: &InPlace) -> Result<(
         endpoints: named.iter().map(|(url, _)| url.clone()).collect(),
         names: named.into_iter().collect(),
     };
-    if record.endpoints.is_empty() {
+    if record.endpoints.is_empty() || workspace.request.succession == Succession::Rehearsal {
         return Ok(());
     }
     Ok(config_file::write(
@@ -135,7 +140,7 @@ pub async fn check_old_members(workspace: &Workspace, in_place: &InPlace) -> Res
     let remedy = format!("run `{}`", rejoin_command(in_place.first()).line(&workspace.place));
     if has_quorum {
         return Err(RecoveryError::host(
-            format!("two clusters accept writes: the recovered one, and the old one on {names}"),
+            format!("two clusters are running: the recovered one, and the old one on {names}"),
             format!(
                 "Act now: writes to the old cluster will be lost. On each of those hosts, one after \
                  the other, {remedy}. Then run this command again."
@@ -174,9 +179,23 @@ pub async fn reject_old_quorum(workspace: &Workspace, in_place: &InPlace) -> Res
     }
 }
 
-/// Fails if the old cluster's backups have advanced since the plan was made. A majority behind a
+/// Repeats the planner's check, which costs one request unless the lease has changed since.
+pub async fn reject_live_lease(workspace: &Workspace) -> Result<()> {
+    let Some(store) = workspace.store.as_deref() else { return Ok(()) };
+    for id in workspace.request.succession.silent() {
+        match require_no_life(workspace, store, id).await {
+            // The steps that need the store report its errors.
+            Ok(_) | Err(RecoveryError::Backup(_)) => {}
+            Err(refusal) => return Err(refusal),
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the old cluster's lease shows life, or its backups have advanced since the plan was made. A majority behind a
 /// network partition does not respond, but its agent may still reach the store.
 pub async fn reject_new_writes(workspace: &Workspace) -> Result<()> {
+    reject_live_lease(workspace).await?;
     let (request, inventory) = (&workspace.request, &workspace.inventory);
     // A cluster that is rolled back writes until it is stopped. That matters only if its majority may be elsewhere.
     let is_stopped_here = request.rollback.is_some()
@@ -187,6 +206,7 @@ pub async fn reject_new_writes(workspace: &Workspace) -> Result<()> {
     let is_checked = !request.is_later_lost
         && !is_stopped_here
         && !request.is_copy()
+        && request.succession != Succession::Rehearsal
         && !is_imported(workspace.old_cluster_id());
     let Some(store) = workspace.store.as_deref().filter(|_| is_checked) else { return Ok(()) };
     // The steps that need the store report its errors.
@@ -210,6 +230,16 @@ pub async fn reject_new_writes(workspace: &Workspace) -> Result<()> {
          they are down, you can then start over with the newer data. To continue without that data \
          instead, add --without-later-writes.",
     ))
+}
+
+/// The data of a cluster whose writes an agent has stopped still has that alarm.
+pub async fn lift_replaced_alarm(workspace: &Workspace, status: &StatusResponse) -> Result<()> {
+    if !Alarm::is_replaced_in(&status.errors) {
+        return Ok(());
+    }
+    let maintenance = workspace.first_client().await?.maintenance();
+    let disarmed = maintenance.alarm_disarm(Alarm::REPLACED).await;
+    disarmed.map(drop).map_err(cannot("disarm the old cluster's alarm"))
 }
 
 /// The names of the old members that respond, and whether they have a quorum.

@@ -4,7 +4,7 @@
 use quorate_advice::PodAction;
 use quorate_backup::system::progress::print_line;
 
-use super::fence::reject_new_writes;
+use super::fence::{reject_live_lease, reject_new_writes};
 use super::hosts::{save_log_ends, saved_log_ends, written_since_plan};
 use super::join::{compare_hashes, member_list};
 use super::{Step, StepId, serving, source};
@@ -26,6 +26,7 @@ pub fn check_no_quorum(workspace: &Workspace) -> Step<'_> {
             if matches!(workspace.inventory, Inventory::Backup(_)) {
                 Administrators::of_snapshot(&workspace.snapshot())?.check(&workspace.access)?;
             }
+            reject_live_lease(workspace).await?;
             match Box::pin(Sidecar::current()?.has_quorum()).await? {
                 true if workspace.request.rollback.is_some() => Ok("the cluster serves".into()),
                 true => Err(not_lost()),

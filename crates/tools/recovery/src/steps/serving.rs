@@ -6,6 +6,7 @@ use quorate_backup::system::progress::print_line;
 use quorate_client::proto::etcdserverpb::{AlarmType, StatusResponse};
 use quorate_client::{ClientError, EtcdError};
 
+use super::fence::lift_replaced_alarm;
 use super::{Step, StepId};
 use crate::access::cannot;
 use crate::error::{RecoveryError, Result};
@@ -26,6 +27,7 @@ pub fn start_first<'a>(
             let goal = started.goal("serve");
             let serving = Box::pin(wait_for(workspace, first, &goal, |status| status.leader != 0));
             let status = started.unless_it_fails(serving).await?;
+            lift_replaced_alarm(workspace, &status).await?;
             ensure_quota(workspace, &status).await?;
             verify_first(workspace, status.header.unwrap_or_default().revision).await
         },

@@ -10,7 +10,7 @@
 use quorate_advice::{Hint, Tool};
 use quorate_backup::backup::{BackupOptions, Provenance, ReadBack, disputed, store_snapshot, take};
 use quorate_backup::catalogue::Catalogue;
-use quorate_backup::catalogue::replaced::is_known_down;
+use quorate_backup::catalogue::takeover::{Takeover, TakeoverState};
 use quorate_backup::error::BackupError;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::Source;
@@ -23,7 +23,7 @@ use super::{Step, StepId};
 use crate::error::{RecoveryError, Result};
 use crate::inventory::id_text;
 use crate::sources::{History, stored_revision, use_the_store};
-use crate::{Inventory, SurvivorFacts, Workspace};
+use crate::{Inventory, Succession, SurvivorFacts, Workspace};
 
 const RETAINED: &str = "the backup is kept until retention deletes it";
 
@@ -47,10 +47,14 @@ pub fn compare_export(workspace: &Workspace) -> Option<Step<'_>> {
 }
 
 pub fn upload_export(workspace: &Workspace) -> Option<Step<'_>> {
+    workspace.store_to_write()?;
     Some(upload_step("", SurvivorExport::of(workspace)?.upload()))
 }
 
 pub fn compare_and_upload_export(workspace: &Workspace) -> Option<Step<'_>> {
+    if workspace.store_to_write().is_none() {
+        return compare_export(workspace);
+    }
     let export = SurvivorExport::of(workspace)?;
     Some(upload_step(", before anything is changed", async move {
         export.compare().await?;
@@ -65,12 +69,13 @@ fn upload_step<'a>(when: &str, run: impl Future<Output = Result<String>> + 'a) -
 }
 
 pub fn take_first_backup(workspace: &Workspace) -> Option<Step<'_>> {
-    let store = workspace.store.as_deref()?;
+    let store = workspace.store_to_write()?;
     let step = Step::new(
         StepId::Backup,
         "take a first backup of the recovered cluster",
         "it is in the store, and no member contradicts it",
         async move {
+            record_succession(workspace, store).await?;
             let client = workspace.first_client().await?;
             let options = options(workspace, &Catalogue::read(store).await?, ReadBack::Head)?;
             let manifest = take(&client, store, &options).await?;
@@ -192,59 +197,77 @@ fn options(
     })
 }
 
-/// Records the new cluster as the old one's successor, so that its agent also prunes the old backups.
-/// A copy is recorded as such, and does not start otherwise: it could be taken for the successor.
+/// A copy is recorded as such, and does not start otherwise: it could be taken for the successor. Any other cluster starts
+/// although the store fails, and its first backup repeats the record.
 pub async fn record_new_cluster(workspace: &Workspace, new_id: &str) -> Result<()> {
-    let cluster_id = workspace.old_cluster_id();
-    let Some(store) = workspace.store.as_deref().filter(|_| !is_imported(cluster_id)) else {
-        return Ok(());
-    };
+    let Some(store) = workspace.store_to_write() else { return Ok(()) };
     if workspace.request.is_copy() {
         return Ok(Catalogue::read(store).await?.record_copy(store, new_id).await?);
     }
-    let noted = async {
-        let catalogue = Catalogue::read(store).await?;
-        // A rollback replaces the running cluster, wherever its source is from.
-        let matched = workspace
-            .source_timeline(&catalogue)
-            .await?
-            .filter(|_| workspace.request.rollback.is_none());
-        let old = matched.as_deref().or(catalogue.current_timeline(cluster_id));
-        let old = old.unwrap_or(cluster_id);
-        let mut notes = catalogue.fresh_notes(store, old).await;
-        notes.add_successor(new_id.to_owned());
-        let current = catalogue.current_timeline(cluster_id).unwrap_or(old);
-        if !notes.replaced_by.iter().any(|id| id == new_id)
-            && is_known_down(&catalogue, store, current).await
-        {
-            notes.replaced_by.push(new_id.to_owned());
-        }
-        Ok::<_, RecoveryError>(notes.write(store, old).await?)
-    };
-    if let Err(error) = noted.await {
-        tracing::warn!(%error, "cannot record the new cluster in the store");
+    if let Err(error) = record_succession(workspace, store).await {
+        tracing::debug!(%error, "cannot record the new cluster in the store yet");
     }
     Ok(())
 }
 
-/// Records a rollback: the old cluster is current again, although the new one has newer backups.
-pub async fn record_rollback(workspace: &Workspace, store: &dyn SnapshotStore) {
-    let noted = async {
-        let new_id = workspace.request.cluster_id()?.to_string();
-        let catalogue = Catalogue::read(store).await?;
-        for timeline in catalogue.timelines_of(workspace.old_cluster_id()) {
-            let mut notes = catalogue.notes(timeline).clone();
-            if notes.successors.extract_if(.., |successor| *successor == new_id).count() > 0 {
-                notes.replaced_by.retain(|id| *id != new_id);
-                notes.write(store, timeline).await?;
-            }
-        }
-        let new_timeline = catalogue.current_timeline(&new_id).unwrap_or(&new_id);
-        let mut notes = catalogue.fresh_notes(store, new_timeline).await;
-        notes.undone = Some(jiff::Timestamp::now());
-        Ok::<_, RecoveryError>(notes.write(store, new_timeline).await?)
+/// Records the new cluster as the old one's successor. Its agent then also prunes the old backups, and the old cluster's
+/// agents stop that cluster's writes if it returns.
+async fn record_succession(workspace: &Workspace, store: &dyn SnapshotStore) -> Result<()> {
+    let request = &workspace.request;
+    let Succession::Replaces(replaced) = &request.succession else { return Ok(()) };
+    let new_id = request.cluster_id()?.to_string();
+    let endpoints = request.final_members().filter_map(|member| member.client_url.clone());
+    let takeover = Takeover {
+        successor_id: new_id.clone(),
+        successor_endpoints: endpoints.collect(),
+        taken_members: replaced.taken_members.clone(),
+        at: replaced.at,
+        state: TakeoverState::Confirmed,
     };
-    if let Err(error) = noted.await {
-        tracing::warn!(%error, "cannot record the rollback in the store");
+    // A restore with the original's token has the original's ID.
+    for old_id in replaced.clusters.iter().filter(|old_id| **old_id != new_id) {
+        takeover.write(store, old_id).await?;
     }
+
+    let cluster_id = workspace.old_cluster_id();
+    if is_imported(cluster_id) || request.is_copy() {
+        return Ok(());
+    }
+    let catalogue = Catalogue::read(store).await?;
+    // A rollback replaces the running cluster, wherever its source is from.
+    let matched = match request.rollback {
+        Some(_) => None,
+        None => workspace.source_timeline(&catalogue).await?,
+    };
+    let old = matched.as_deref().or(catalogue.current_timeline(cluster_id)).unwrap_or(cluster_id);
+    let mut notes = catalogue.fresh_notes(store, old).await;
+    notes.add_successor(new_id.clone());
+    if !notes.replaced_by.contains(&new_id) {
+        notes.replaced_by.push(new_id);
+    }
+    Ok(notes.write(store, old).await?)
+}
+
+/// Records an undo: the old cluster is current again, although the new one has newer backups.
+pub async fn record_rollback(workspace: &Workspace, store: &dyn SnapshotStore) -> Result<()> {
+    let Succession::Replaces(replaced) = &workspace.request.succession else { return Ok(()) };
+    let new_id = workspace.request.cluster_id()?.to_string();
+    for old_id in &replaced.clusters {
+        let record = Takeover::read(store, old_id).await?;
+        if let Some(record) = record.filter(|record| record.successor_id == new_id) {
+            Takeover { state: TakeoverState::Undone, ..record }.write(store, old_id).await?;
+        }
+    }
+    let catalogue = Catalogue::read(store).await?;
+    for timeline in catalogue.timelines_of(workspace.old_cluster_id()) {
+        let mut notes = catalogue.notes(timeline).clone();
+        if notes.successors.extract_if(.., |successor| *successor == new_id).count() > 0 {
+            notes.replaced_by.retain(|id| *id != new_id);
+            notes.write(store, timeline).await?;
+        }
+    }
+    let new_timeline = catalogue.current_timeline(&new_id).unwrap_or(&new_id);
+    let mut notes = catalogue.fresh_notes(store, new_timeline).await;
+    notes.undone = Some(jiff::Timestamp::now());
+    Ok(notes.write(store, new_timeline).await?)
 }

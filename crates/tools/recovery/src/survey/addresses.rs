@@ -31,8 +31,7 @@ pub fn known_to(member: &MemberSurvey) -> Vec<Address> {
     let mut all = Vec::from_iter(stored.map(|old| address_of(old, ListedBy::Data)));
     let pairs = quorate_input::split_list(setup.setting("initial-cluster").unwrap_or_default());
     for (name, url) in pairs.filter_map(|pair| pair.split_once('=')) {
-        // The data is right, and the settings may only spell the address differently.
-        if all.iter().any(|known| known.name == name) && !member.is_empty {
+        if all.iter().any(|known| known.peer_urls.iter().any(|own| own == url)) {
             continue;
         }
         let peer_urls = vec![url.to_owned()];

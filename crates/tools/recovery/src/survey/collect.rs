@@ -61,6 +61,7 @@ pub async fn survey(planner: &Planner<'_>, access: &Access, examined: &[Surveyed
     survey.replacements.extend(recorded);
     survey.drop_aliases();
     drop_unrelated(&mut survey);
+    survey.drop_second_addresses();
     surveyor.refresh(&mut survey, examined).await;
     Surveyed { survey, store }
 }

@@ -3,7 +3,7 @@
 
 /// The subdirectory of a timeline that holds the later generations.
 pub const DIRECTORY: &str = "state";
-/// Every object that is written more than once must be listed here.
+/// Every object that can be written hundreds of times must be listed here.
 const OVERWRITTEN: [&str; 5] =
     ["checkpoint.json", "damaged.json", "index.json.zst", "lease.json", "notes.json"];
 

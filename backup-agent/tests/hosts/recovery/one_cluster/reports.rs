@@ -4,12 +4,12 @@ use anyhow::{Result, ensure};
 use testbed::hosts::{Host, Layout};
 use testbed::wait_for;
 
-use super::operator::{
+use crate::recovery::operator::{
     AGENT, STORE, WAIT, bring_back, fails, power_off, replicated_keys, run, start,
     wait_for_no_quorum,
 };
 
-const ALARM: &str = "two clusters accept writes";
+const ALARM: &str = "two clusters are running";
 
 fn start_agent(host: &Host) -> Result<()> {
     host.run(&format!(
@@ -65,18 +65,14 @@ fn check_quiet(host: &Host) -> Result<()> {
     Ok(())
 }
 
-fn check_alarm(host: &Host, side: &str, current_url: &str) -> Result<()> {
+/// Returns `doctor`'s report.
+fn check_alarm(host: &Host, current_url: &str) -> Result<String> {
     wait_for_agent(host, true)?;
     let status = wait_for("the alarm", || fails(host, &format!("status {STORE}"), 7, ALARM))?;
     println!("{status}");
     ensure!(status.starts_with("CRITICAL") && status.contains(current_url), "{status}");
     fails(host, &format!("check {STORE}"), 7, ALARM)?;
-    let report = doctor(host)?;
-    ensure!(report.contains(&format!("CRITICAL {ALARM}")), "{report}");
-    ensure!(report.matches(ALARM).count() == 1, "{report}");
-    ensure!(report.contains(&format!("the cluster shown is the {side} one")), "{report}");
-    ensure!(report.contains("sudo quorate recover"), "{report}");
-    Ok(())
+    doctor(host)
 }
 
 #[test]
@@ -108,10 +104,19 @@ fn the_old_majority_is_reported_on_both_sides_until_it_has_rejoined() -> Result<
     // Without an agent, the old cluster leaves no trace in the store.
     bring_back(&mut lab, 1)?;
     bring_back(&mut lab, 2)?;
-    check_alarm(&lab.hosts[0], "current", &url)?;
+    let report = check_alarm(&lab.hosts[0], &url)?;
+    ensure!(report.contains(&format!("CRITICAL {ALARM}")), "{report}");
+    ensure!(report.matches(ALARM).count() == 1, "{report}");
+    ensure!(report.contains("the cluster shown is the current one"), "{report}");
+    ensure!(report.contains("sudo quorate recover"), "{report}");
     lab.hosts[1..].iter().try_for_each(start_agent)?;
     for host in &lab.hosts[1..] {
-        check_alarm(host, "old", &url)?;
+        wait_for("the old cluster's writes to stop", || {
+            let report = check_alarm(host, &url)?;
+            ensure!(report.contains("has stopped its writes") && report.contains(&url), "{report}");
+            ensure!(report.matches("CRITICAL").count() == 1, "{report}");
+            Ok(())
+        })?;
     }
     fails(&lab.hosts[1], &format!("backup now {STORE}"), 7, "different clusters")?;
     let latest = run(&lab.hosts[1], &format!("keys /acknowledged/ {STORE}"))?;

@@ -1,0 +1,156 @@
+//! The ways in which a user could end up with two clusters.
+
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+use testbed::{Version, programs, wait_for};
+
+use super::site::{Protection, Site};
+use crate::recovery::operator::{NONE, WAIT, bring_back, etcd, power_off, wait_for_no_quorum};
+
+const FROM_BACKUP: &str = "--in-place --from-backup latest";
+
+#[test]
+fn recover_refuses_until_the_majority_is_really_off() -> Result<()> {
+    let mut site = Site::start(etcd(Version::V3_6_18), Protection::Agents)?;
+    site.cut(0, &[1, 2])?;
+    wait_for_no_quorum(&site.lab, 0)?;
+    for flags in ["", "--others-are-off --without-later-writes"] {
+        site.recover(0, flags)?.expect(7, "is not lost: its backup agent on node2")?;
+    }
+    site.host(0).run("systemctl is-active etcd; ! ls /var/lib/etcd/*before*")?;
+
+    power_off(&mut site.lab, &[1, 2])?;
+    site.recover(0, "")?.expect(0, "Recovered in")?;
+    assert_eq!(site.lab.missing_keys(0, &site.keys)?, NONE);
+    Ok(())
+}
+
+/// The data of both members has addresses at which nobody listens.
+#[test]
+#[ignore = "long"]
+fn a_cluster_at_an_address_in_the_settings_is_found() -> Result<()> {
+    let mut site = Site::start(etcd(Version::V3_6_18), Protection::None)?;
+    let new = [site.lab.add_replacement()?, site.lab.add_replacement()?];
+    let peers = new.map(|host| site.host(host).peer_url());
+    for (old, new) in new.into_iter().enumerate() {
+        site.host(old).run(&format!(
+            "systemctl stop etcd; tar -C /var/lib/etcd -cf /mnt/shared/{old}.tar default"
+        ))?;
+        site.host(new).run(&format!(
+            "tar -C /var/lib/etcd -xf /mnt/shared/{old}.tar
+            printf 'ETCD_NAME=node{}\\nETCD_INITIAL_CLUSTER=node1={},node2={}\\n' >> /etc/default/etcd",
+            old + 1,
+            peers[0],
+            peers[1]
+        ))?;
+    }
+    power_off(&mut site.lab, &[0, 1, 2])?;
+    site.recover(new[0], "")?.expect(0, "Recovered in")?;
+    let url = site.host(new[0]).client_url();
+    site.recover(new[1], "")?.expect(7, "rejoin")?;
+    site.quorate(new[1], &format!("rejoin --yes {WAIT} --endpoints {url}"))?.expect(0, "")?;
+    assert_eq!(site.lab.missing_keys(new[1], &site.keys)?, NONE);
+    Ok(())
+}
+
+/// The spare host reaches the store, but not the cluster.
+fn rehearse(protection: Protection) -> Result<()> {
+    let mut site = Site::start(etcd(Version::V3_5_37), protection)?;
+    let spare = site.lab.add_replacement()?;
+    site.cut(spare, &[0, 1, 2])?;
+    site.quorate(1, "backup check")?.expect(0, "")?;
+    let before = site.objects()?;
+    let mut flags = FROM_BACKUP.to_owned();
+    if protection == Protection::Agents {
+        site.recover(spare, &flags)?.expect(7, "add --rehearsal")?;
+        flags += " --rehearsal";
+    }
+    site.recover(spare, &flags)?.expect(0, "rehearsal")?;
+    assert_eq!(site.lab.missing_keys(spare, &site.keys)?, NONE);
+    ensure!(site.objects()? == before, "the rehearsal has changed the store");
+
+    site.heal()?;
+    site.check_writes_continue(&[0])?;
+    site.quorate(1, "backup check")?.expect(0, "")?;
+    let before = site.objects()?;
+    site.recover(spare, "--undo")?.expect(0, "rolled back")?;
+    ensure!(site.objects()? == before, "the undo has changed the store");
+    Ok(())
+}
+
+#[test]
+#[ignore = "long"]
+fn a_rehearsal_beside_agents_leaves_the_store_alone() -> Result<()> {
+    rehearse(Protection::Agents)
+}
+
+#[test]
+#[ignore = "long"]
+fn a_rehearsal_beside_cron_leaves_the_store_alone() -> Result<()> {
+    rehearse(Protection::Cron)
+}
+
+/// Recovers the first host, boots the others, and waits until their agents have stopped their writes.
+fn with_stopped_majority(server: PathBuf) -> Result<Site> {
+    let mut site = Site::start(server, Protection::Agents)?;
+    power_off(&mut site.lab, &[1, 2])?;
+    site.recover(0, "")?.expect(0, "Recovered in")?;
+    for host in [1, 2] {
+        bring_back(&mut site.lab, host)?;
+        site.start_agent(host)?;
+    }
+    site.wait_until_writes_stop(1)?;
+    wait_for("the notification", || {
+        ensure!(site.n_stops() > 0);
+        Ok(())
+    })?;
+    let report = site.quorate(2, "doctor")?.printed;
+    for text in ["its backup agent has stopped its writes", "quorate rejoin", "recover --undo"] {
+        ensure!(report.contains(text), "the report lacks {text:?}");
+    }
+    site.check_writes_continue(&[0])?;
+    Ok(site)
+}
+
+fn rejoin_after_the_alarm(server: PathBuf) -> Result<()> {
+    let site = with_stopped_majority(server)?;
+    let url = site.host(0).client_url();
+    for host in [1, 2] {
+        site.quorate(host, &format!("rejoin --yes {WAIT} --endpoints {url}"))?.expect(0, "")?;
+    }
+    site.lab.wait_for_voters(&[0, 1, 2])?;
+    site.check_writes_continue(&[0, 1, 2])
+}
+
+fn undo_after_the_alarm(server: PathBuf) -> Result<()> {
+    let site = with_stopped_majority(server)?;
+    site.recover(0, "--undo")?.expect(0, "rolled back")?;
+    site.lab.write_keys(1, 1)?;
+    site.lab.wait_for_voters(&[0, 1, 2])?;
+    site.check_writes_continue(&[0, 1, 2])
+}
+
+#[test]
+#[ignore = "long"]
+fn the_old_majority_of_etcd_3_4_is_stopped_and_rejoins() -> Result<()> {
+    rejoin_after_the_alarm(etcd(Version::V3_4_23))
+}
+
+#[test]
+#[ignore = "long"]
+fn the_old_majority_of_etcd_3_5_is_stopped_until_an_undo() -> Result<()> {
+    undo_after_the_alarm(etcd(Version::V3_5_37))
+}
+
+#[test]
+#[ignore = "long"]
+fn the_old_majority_of_etcd_3_7_is_stopped_and_rejoins() -> Result<()> {
+    rejoin_after_the_alarm(etcd(Version::V3_7_4))
+}
+
+#[test]
+#[ignore = "long"]
+fn the_old_majority_of_quorate_is_stopped_until_an_undo() -> Result<()> {
+    undo_after_the_alarm(programs::server().to_owned())
+}

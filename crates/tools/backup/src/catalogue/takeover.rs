@@ -1,0 +1,52 @@
+//! The record that a recovery leaves for the agents of the cluster that it replaces. They stop that cluster's writes if
+//! it returns.
+//!
+//! It is not part of the notes, because the old cluster's agent rewrites those, and every agent polls this.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::read::read_copies;
+use crate::error::Result;
+use crate::store::SnapshotStore;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Takeover {
+    /// The ID of the cluster that the recovery has created.
+    pub successor_id: String,
+    /// The client URLs of its first members.
+    pub successor_endpoints: Vec<String>,
+    /// The IDs of the old members whose data or addresses the successor has.
+    pub taken_members: Vec<String>,
+    /// When the recovery found that the old cluster was down.
+    pub at: Timestamp,
+    pub state: TakeoverState,
+}
+
+/// A record only moves to a later state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TakeoverState {
+    Confirmed,
+    /// An agent has seen that the old cluster was whole throughout, so the recovery may have been a rehearsal.
+    Disproved,
+    Undone,
+}
+
+fn takeover_object(cluster_id: &str) -> String {
+    format!("{cluster_id}/replaced.json")
+}
+
+impl Takeover {
+    /// The newest record in any store. A damaged one counts as none.
+    pub async fn read(store: &dyn SnapshotStore, cluster_id: &str) -> Result<Option<Self>> {
+        let copies = read_copies(store, &takeover_object(cluster_id)).await?;
+        let records = copies.iter().filter_map(|(_, bytes)| serde_json::from_slice(bytes).ok());
+        Ok(records.max_by_key(|record: &Self| (record.at, record.state)))
+    }
+
+    pub async fn write(&self, store: &dyn SnapshotStore, cluster_id: &str) -> Result<()> {
+        let bytes = serde_json::to_vec_pretty(self).expect("a record is plain data");
+        store.put_bytes(&takeover_object(cluster_id), bytes.into()).await
+    }
+}

@@ -1,0 +1,5 @@
+//! The name of this host.
+
+pub fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
