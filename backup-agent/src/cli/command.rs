@@ -167,8 +167,7 @@ enum Command {
     /// Run it again to resume, or add --undo.
     ///
     /// With --from-data-dir, --data-dir, --name, --initial-cluster, --client-urls or --start-hook, it changes no installation. It writes a
-    /// new data directory, and you or the hook start the members. In a script, the same applies to --from-backup and --from-file, unless you add
-    /// --in-place or --ssh.
+    /// new data directory, and you or the hook start the members.
     Recover(RecoverCommand),
     /// Add this host to a running cluster, or replace a failed member
     ///

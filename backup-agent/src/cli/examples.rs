@@ -28,7 +28,7 @@ const EXAMPLES: &[&str] = &[
     "export --namespace shop --time \"10 minutes ago\" --reveal --store s3://backups/etcd > shop.yaml",
     "drill --server-binary etcd --store s3://backups/etcd",
     "sudo recover",
-    "sudo recover --roll-back --from-backup latest --ssh cp2,cp3",
+    "sudo recover --roll-back --time \"1 hour ago\" --ssh cp2,cp3",
     "sudo rejoin --endpoints https://10.0.0.1:2379",
     "completion bash",
 ];

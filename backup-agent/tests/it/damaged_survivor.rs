@@ -281,7 +281,7 @@ fn link_tree(from: &Path, to: &Path) -> Vec<PathBuf> {
     files
 }
 
-fn keys_in(path: &Path) -> Keys {
+pub fn keys_in(path: &Path) -> Keys {
     let database = SnapshotFile::open(path).and_then(|file| file.database()).expect("a database");
     let rows = database.bucket(bucket::KEY).expect("readable").expect("a bucket").rows();
     let mut keys = Keys::new();

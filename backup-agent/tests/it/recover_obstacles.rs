@@ -83,19 +83,23 @@ async fn the_source_can_change_until_the_data_directory_is_written() {
         agent.run(&["recover", "--yes", "--from-backup", source, "--start-hook", hook]).await
     };
     from(&ids[3], "false").await.fails(3);
-    // `latest` has less than the store once had, so it names the backup instead of using it.
-    let offers = async |id: &str| {
+    let older_state = async || {
         let refused = from("latest", "false").await.fails(7).stderr;
-        assert!(refused.contains(&format!("anyway, use --from-backup {id}")), "{refused}");
+        let (_, revision) = refused.rsplit_once("--revision").expect("the way forward");
+        let revision = revision.trim().trim_end_matches('.');
+        agent.run(&["recover", "--yes", "--revision", revision, "--start-hook", "false"]).await
     };
-    offers(&ids[2]).await;
-    let failed = from(&ids[2], "false").await.fails(3);
+    let failed = older_state().await.fails(3);
+    assert!(
+        failed.stdout.contains(&format!("Recover from   backup {}", ids[2])),
+        "{}",
+        failed.stdout
+    );
     assert!(failed.stderr.contains("again with --from-backup latest"), "{}", failed.stderr);
-    offers(&ids[1]).await;
-    from(&ids[1], "false").await.fails(8);
+    older_state().await.fails(8);
     from(&ids[0], "false").await.fails(7);
     let hook = Hook::new("3.5.1");
-    from(&ids[1], &hook.command()).await.ok();
+    from("latest", &hook.command()).await.ok();
     assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0.len(), 2);
 }
 

@@ -314,6 +314,7 @@ async fn the_services_login_is_used_only_for_its_own_cluster() {
 
     // A manual recovery uses the service's store only if its source is there.
     let agent = agent.with("--work-dir", text(&root.path().join("work")));
+    let agent = agent.with("--data-dir", text(&root.path().join("new")));
     let copy = root.path().join("copy");
     for source in ["--from-data-dir", "--from-file", "--from-backup"] {
         let value = if source == "--from-backup" { "latest" } else { text(&copy) };

@@ -7,6 +7,7 @@ use crate::offline::{files_failure, reject_lost_entries, stopped_failure, warn_o
 use crate::print::{Output, Printer};
 use crate::progress::show_growth;
 use crate::terminal::log;
+use quorate_etcd_files::Error as FileError;
 use quorate_etcd_files::datadir::{
     Access, DataDir, FileLock, InitialCluster, Release, RestoreOptions, TailPolicy, UNFINISHED,
     parse_urls, restore, restore_for,
@@ -100,14 +101,25 @@ pub struct ExportArgs {
     /// Directory of the write-ahead log [default: inside the data directory]
     #[arg(long)]
     wal_dir: Option<PathBuf>,
-    /// Include log entries that may not have been committed. Use when this is the only surviving
-    /// member
-    #[arg(long)]
+    /// How to treat entries at the end of the WAL that are not known to be committed
+    #[arg(long, value_enum, default_value_t)]
+    tail: Tail,
+    /// The same as --tail keep
+    #[arg(long, hide = true, conflicts_with = "tail")]
     with_tail: bool,
     /// Save what is readable of damaged files, fill in from the log, and list what is missing. Use
     /// only if no intact member or recent backup exists
     #[arg(long)]
     skip_damaged: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
+enum Tail {
+    /// Keep them: the leader may have acknowledged some. Others may never have been acknowledged
+    #[default]
+    Keep,
+    /// Drop them and export only committed entries. An acknowledged write may be lost
+    CommittedOnly,
 }
 
 #[derive(clap::Args, Debug)]
@@ -149,17 +161,12 @@ pub fn run_hash(args: HashArgs, context: &OfflineContext) -> Outcome {
 fn run_export(args: &ExportArgs, context: &OfflineContext) -> Outcome {
     let data_dir = data_dir_of_database(&args.data_dir).unwrap_or_else(|| args.data_dir.clone());
     let member = StoppedMember::new(&data_dir, args.wal_dir.as_deref(), context.lock_timeout);
-    let policy = if args.with_tail { TailPolicy::KeepTail } else { TailPolicy::CommittedOnly };
+    let is_tail_kept = args.with_tail || matches!(args.tail, Tail::Keep);
+    let policy = if is_tail_kept { TailPolicy::KeepTail } else { TailPolicy::CommittedOnly };
     let exported = export_or_salvage(&member, policy, args)?;
     warn_of_lost_entries(&exported);
     warn_of_damage(&exported.findings);
     let written = &exported.rescued;
-    // `tail` counts the log entries that are not known to be committed.
-    if exported.tail > 0 && !args.with_tail {
-        let count = exported.tail.to_string();
-        let text = "skipped the last log entries, which may hold acknowledged writes; use --with-tail to include them";
-        log("warn", text, &[("entries", &count)]);
-    }
     let path = args.file.display().to_string();
     context.printer.print(&Output::Plain {
         lines: vec![format!("Snapshot saved at {path}"), format!("Revision {}", written.revision)],
@@ -169,7 +176,7 @@ fn run_export(args: &ExportArgs, context: &OfflineContext) -> Outcome {
             ("revision", written.revision.into()),
             ("entriesFromLog", written.entries.into()),
             ("tailEntries", exported.tail.into()),
-            ("tailTaken", args.with_tail.into()),
+            ("tailTaken", is_tail_kept.into()),
             ("skippedRevisions", exported.findings.n_missing_revisions.into()),
         ],
     })
@@ -201,6 +208,10 @@ fn export_undamaged(
 ) -> Result<Exported, Failure> {
     member.export(policy, file).map_err(|error| {
         let may_salvage = match &error {
+            StoppedError::Files(FileError::Mismatch { .. }) => {
+                let text = format!("{error}. To save the database alone, add --skip-damaged.");
+                return Failure::new(exit::ERROR, text);
+            }
             StoppedError::Files(error) => error.is_data_loss() || error.is_not_found(),
             // `State` is an error in Quorate's storage. The message about a damaged value already
             // suggests the flag.
@@ -307,10 +318,6 @@ fn export_in_place_of(path: &Path, context: &OfflineContext) -> Outcome<Option<T
         };
         Failure { hint, ..stopped_failure(error) }
     })?;
-    if export.exported.tail > 0 {
-        let text = "skipped the last log entries, which may hold acknowledged writes; `snapshot export --with-tail` includes them";
-        log("warn", text, &[("entries", &export.exported.tail.to_string())]);
-    }
     Ok(Some(export))
 }
 
@@ -339,7 +346,7 @@ impl LockedSnapshot {
     }
 
     fn open_file(path: &Path, lock_timeout: Option<Duration>) -> Outcome<LockedSnapshot> {
-        let failed = |error: quorate_etcd_files::Error| match error {
+        let failed = |error: FileError| match error {
             error if error.is_not_found() => {
                 let text = format!("stat {}: no such file or directory", path.display());
                 Failure::new(exit::ERROR, text)

@@ -65,8 +65,7 @@ impl Member {
 
     /// Returns whether the export succeeded, and its messages.
     fn export(&self, flags: &[&str]) -> (bool, String) {
-        let export =
-            ["snapshot", "export", &self.path("m1"), &self.path("saved.db"), "--with-tail"];
+        let export = ["snapshot", "export", &self.path("m1"), &self.path("saved.db")];
         let output = ctl(&[&export[..], flags].concat());
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     }

@@ -34,7 +34,7 @@ fn hash_survives(mut cluster: Cluster, directory: &Path) {
     // The last entries may be beyond the commit index that is on disk.
     let saved = directory.join("saved.db");
     let saved = saved.to_str().unwrap();
-    let export = json(&["snapshot", "export", dir, saved, "--with-tail"]);
+    let export = json(&["snapshot", "export", dir, saved]);
     assert_eq!(export["revision"], 33);
     assert_eq!(json(&["hashkv", saved])["hash"], hash);
     // The export only read the directory, so the member restarts with all its data.

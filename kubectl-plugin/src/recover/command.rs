@@ -36,6 +36,15 @@ struct Flags {
     /// Recover the state at this time, such as "2 hours ago"
     #[arg(long, conflicts_with_all = ["from_backup", "from_file", "no_store", "undo"])]
     time: Option<String>,
+    /// Recover the state right after this revision, from the store
+    #[arg(long, conflicts_with_all = ["from_file", "time", "no_store", "undo"])]
+    revision: Option<i64>,
+    /// If a pod's WAL does not continue its database, recover the WAL
+    #[arg(long, conflicts_with_all = ["time", "roll_back"])]
+    with_wal: bool,
+    /// If a pod's WAL does not continue its database, recover the database
+    #[arg(long, conflicts_with_all = ["with_wal", "from_backup", "from_file", "time", "roll_back"])]
+    without_wal: bool,
     /// Stop a working cluster, and return it to --time, --from-backup or --from-file
     #[arg(long, conflicts_with = "undo")]
     roll_back: bool,
@@ -75,11 +84,14 @@ impl Flags {
             ("from-backup", self.from_backup),
             ("from-file", uploaded),
             ("time", self.time),
+            ("revision", self.revision.map(|revision| revision.to_string())),
             ("cluster-id", self.cluster_id),
             ("leave-out", Some(self.leave_out.join(",")).filter(|pods| !pods.is_empty())),
             ("wait", self.wait.map(|seconds| seconds.to_string())),
         ];
         let switches = [
+            ("with-wal", self.with_wal),
+            ("without-wal", self.without_wal),
             ("no-store", self.no_store),
             ("without-later-writes", self.without_later_writes),
             ("roll-back", self.roll_back),

@@ -67,11 +67,5 @@ fn export(data_dir: &Path) -> Result<TemporaryExport> {
              `quorate ctl snapshot export {shown} FILE --skip-damaged`."
         );
     }
-    if export.exported.tail > 0 {
-        eprintln!(
-            "warning: skipped the last log entries, which may hold acknowledged writes. To include them, restore the result of \
-             `quorate ctl snapshot export {shown} FILE --with-tail`."
-        );
-    }
     Ok(export)
 }

@@ -4,14 +4,10 @@ use quorate_backup::catalogue::BackupSelector;
 use quorate_recovery::Options;
 
 pub fn flags_of(options: &Options) -> Vec<String> {
-    let needs_mode = options.hosts.in_place
-        && options.names_backup()
-        && !options.is_rollback()
-        && !options.place.is_exec();
     let switches = [
         ("--roll-back", options.is_rollback()),
-        ("--in-place", needs_mode),
         ("--with-wal", options.with_wal),
+        ("--without-wal", options.without_wal),
         ("--no-store", options.ignores_store()),
     ];
     let switches =
@@ -29,6 +25,7 @@ pub fn source_flags(options: &Options) -> impl Iterator<Item = String> {
     });
     let values = [
         ("from-backup", backup),
+        ("revision", options.revision.map(|revision| revision.to_string())),
         ("cluster-id", options.cluster_id.clone()),
         ("time", options.time().map(|at| at.to_string())),
         ("from-file", options.file().map(|path| path.display().to_string())),

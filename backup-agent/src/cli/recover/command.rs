@@ -101,14 +101,13 @@ impl RecoverCommand {
             wizard.options.is_undo() && (wizard.options.abandon || !recovery.undoes_rollback());
         show(&match is_undo {
             true => undo_text(&plan),
-            false => {
-                self.plan_text(&plan, sources.as_ref(), &wizard.answers(!recovery.is_manual()))
-            }
+            false => self.plan_text(&plan, sources.as_ref(), &wizard.answers()),
         });
         let mut printed =
             Printed { sources: sources.as_ref(), plan: &plan, done: None, report: None };
-        let outcome;
+        let mut outcome;
         let mut growth = None;
+        let mut failure = None;
         if !self.dry_run {
             let confirm = || match plan.summary.is_rollback && !is_undo {
                 true => terminal.confirm_rollback(&plan.summary.cluster_id),
@@ -128,6 +127,7 @@ impl RecoverCommand {
             tokio::spawn(explain_interruption(Arc::clone(&is_finished)));
             outcome = Box::pin(recovery.run(&plan, terminal.time_worked(), self.verbose)).await?;
             is_finished.store(true, Ordering::Relaxed);
+            failure = outcome.failure.take();
             (printed.done, printed.report) = (Some(&outcome.done[..]), Some(&outcome.report));
             show(&self.outcome_text(&plan, &outcome, &wizard.options.place));
             growth = outcome.growth.as_ref().map(|growth| (growth, outcome.is_survivor));
@@ -135,6 +135,7 @@ impl RecoverCommand {
         if output == Output::Json {
             print::json(&printed);
         }
+        failure.map_or(Ok(()), Err)?;
         let Some((growth, is_survivor)) = growth else { return Ok(()) };
         Box::pin(wizard.offer_growth(growth, is_survivor)).await
     }

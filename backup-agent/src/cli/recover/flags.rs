@@ -32,9 +32,7 @@ pub struct RecoverCommand {
     /// Config file for ssh, for ports, keys and jump hosts [default: ~/.ssh/config and /etc/ssh/ssh_config]
     #[arg(long, value_name = "FILE", help_heading = "In place")]
     ssh_config: Option<PathBuf>,
-    /// Recover this host's installation
-    ///
-    /// A script needs this with --from-backup or --from-file, which otherwise select a manual recovery
+    /// Recover this host's installation, which is the default
     #[arg(long, conflicts_with_all = MANUAL, help_heading = "In place")]
     in_place: bool,
     /// The member to recover, if this host has several
@@ -56,7 +54,7 @@ pub struct RecoverCommand {
     /// How to treat entries at the end of the WAL that are not known to be committed
     #[arg(long, value_enum, default_value_t, help_heading = "Source")]
     tail: Tail,
-    /// Recover from a backup in --store: an ID, or `latest` for the newest state including deltas
+    /// Recover from a backup in --store: `latest` for the newest recorded state, or an ID for that backup alone
     #[arg(long, help_heading = "Source")]
     from_backup: Option<BackupSelector>,
     /// Recover from a snapshot file
@@ -67,11 +65,17 @@ pub struct RecoverCommand {
     /// Recover the state at this time, such as "2 hours ago"
     #[arg(long, value_parser = parse_time, conflicts_with_all = MANUAL, conflicts_with_all = ["from_backup", "from_file", "with_wal", "no_store"], help_heading = "Source")]
     time: Option<Timestamp>,
-    /// Continue --from-backup or --from-file with the later writes in the member's WAL
+    /// Recover the state right after this revision, from the store's backups and deltas
+    #[arg(long, conflicts_with_all = ["from_data_dir", "from_file", "time", "with_wal", "without_wal", "no_store"], help_heading = "Source")]
+    revision: Option<i64>,
+    /// Apply the member's WAL to a backup or to --from-file, in place of its database
     ///
-    /// Fails unless the WAL provably continues it
-    #[arg(long, conflicts_with_all = MANUAL, help_heading = "Source")]
+    /// Fails unless the WAL provably continues it, or has the cluster's whole history
+    #[arg(long, help_heading = "Source")]
     with_wal: bool,
+    /// If the member's WAL does not continue its database, recover the database alone
+    #[arg(long, conflicts_with_all = ["with_wal", "from_backup", "from_file", "time", "roll_back"], help_heading = "Source")]
+    without_wal: bool,
     /// Cluster ID (hex) for `latest`, if several clusters share the store
     #[arg(long, help_heading = "Source")]
     cluster_id: Option<String>,
@@ -137,7 +141,7 @@ pub struct RecoverCommand {
     pub(super) yes: bool,
     /// Return a working cluster to an earlier state
     ///
-    /// Stops all members, saves their present state, and restores --time, --from-backup or --from-file. Here, `latest` is the newest full backup, without its deltas.
+    /// Stops all members, saves their present state, and restores --time, --revision, --from-backup or --from-file
     #[arg(long, conflicts_with_all = MANUAL, conflicts_with_all = ["undo", "with_wal"])]
     roll_back: bool,
     /// Undo the last recovery or rollback
@@ -170,12 +174,15 @@ impl RecoverCommand {
             (false, true) => Goal::RollBack,
             (false, false) => Goal::Recover,
         };
-        let backup = self.from_backup.clone().map(Wanted::Backup);
+        let backup = self.from_backup.clone().or(self.revision.map(|_| BackupSelector::Latest));
+        let backup = backup.map(Wanted::Backup);
         let file = self.from_file.clone().map(Wanted::File);
         Options {
             goal,
             source: backup.or(file).or(self.time.map(Wanted::Time)).unwrap_or(Wanted::Best),
+            revision: self.revision,
             with_wal: self.with_wal,
+            without_wal: self.without_wal,
             tail: match self.tail {
                 Tail::Keep => quorate_recovery::Tail::Keep,
                 Tail::CommittedOnly => quorate_recovery::Tail::CommittedOnly,

@@ -1,5 +1,6 @@
 //! The wizard's questions about which state to bring back.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use jiff::Timestamp;
@@ -30,13 +31,18 @@ pub enum State {
     Store(String),
     /// The members' own data, whatever the store has.
     Survivor,
+    /// The two states of a member whose WAL does not continue its database.
+    Database,
+    Wal,
 }
 
 impl State {
     pub fn apply(self, options: &mut Options) {
         options.source = Wanted::Best;
         options.hosts.in_place = true;
+        options.revision = None;
         options.with_wal = false;
+        options.without_wal = false;
         match self {
             Self::Backup(id, scope) => {
                 options.source = Wanted::Backup(id);
@@ -46,12 +52,16 @@ impl State {
             Self::File(path) => options.source = Wanted::File(path),
             Self::Store(url) => options.store = StoreChoice::Typed(url),
             Self::Survivor => options.store = StoreChoice::Ignored,
+            Self::Database => options.without_wal = true,
+            Self::Wal => options.with_wal = true,
         }
     }
 
     fn of(source: &Source) -> Option<Self> {
         let scope = selector(&source.cluster_id);
         Some(match &source.origin {
+            Origin::DataDir { .. } if source.trust == Trust::Mismatched => Self::Database,
+            Origin::DataDir { .. } if source.base.is_some() => Self::Wal,
             Origin::DataDir { .. } => Self::Survivor,
             Origin::Backup { id } => Self::Backup(id.parse().ok()?, scope),
             Origin::Recorded { .. } => Self::Backup(BackupSelector::Latest, scope),
@@ -75,12 +85,13 @@ pub fn has_real_choice(compared: &Comparison) -> bool {
 /// Offers the best source of each kind.
 pub fn ask_among_best(compared: &Comparison, place: &Place) -> Option<Pick> {
     let (mut menu, mut kinds) = (Menu::new(), Vec::new());
+    let has_mismatch = compared.sources.iter().any(|source| source.trust == Trust::Mismatched);
     for source in &compared.sources {
-        let kind = std::mem::discriminant(&source.origin);
+        let kind = (std::mem::discriminant(&source.origin), source.trust == Trust::Mismatched);
+        let is_offered = source.trust != Trust::Damaged && (source.base.is_none() || has_mismatch);
         if kinds.is_empty() {
             menu.add(row(source, compared), Some(Pick::Best));
-        } else if !kinds.contains(&kind) && source.trust != Trust::Damaged && source.base.is_none()
-        {
+        } else if !kinds.contains(&kind) && is_offered {
             menu.add(row(source, compared), Some(Pick::Other(State::of(source)?)));
         } else {
             continue;
@@ -96,6 +107,8 @@ pub fn ask_among_best(compared: &Comparison, place: &Place) -> Option<Pick> {
 
 fn row(source: &Source, compared: &Comparison) -> String {
     let name = match source.origin {
+        Origin::DataDir { .. } if source.trust == Trust::Mismatched => "Database",
+        Origin::DataDir { .. } if source.is_wal_alone() => "WAL",
         Origin::DataDir { .. } if source.base.is_some() => "Backup + WAL",
         Origin::DataDir { .. } => &source.member,
         Origin::Backup { .. } => "Backup",
@@ -110,7 +123,10 @@ fn row(source: &Source, compared: &Comparison) -> String {
         (Trust::Read, Some(_), _) if is_behind => {
             format!("also loses {}", compared.loss(source, Timestamp::now()))
         }
-        (_, None, Some(at)) if !is_dated_by_copy(source) => loss_since(at),
+        (_, None, Some(at)) if !is_dated_by_copy(source) => {
+            let newest = compared.newest_stored().filter(|it| it.revision > source.revision);
+            loss_until(at, newest.and_then(|newest| newest.as_of))
+        }
         (_, None, Some(_)) => "its age is unknown".to_owned(),
         _ => match compared.loss(source, Timestamp::now()) {
             loss if loss.starts_with("no ") => loss,
@@ -130,8 +146,13 @@ fn is_dated_by_copy(source: &Source) -> bool {
     manifest.import.iter().any(|file| file.dated_by == DateSource::ModificationTime)
 }
 
-fn loss_since(at: Timestamp) -> String {
-    format!("loses the last {}", short_age(Timestamp::now().duration_since(at).unsigned_abs()))
+/// `newest` is the time of the newest known state, if that is another one. Nobody knows how long the cluster accepted
+/// writes after that, and the time since then may be all downtime.
+fn loss_until(at: Timestamp, newest: Option<Timestamp>) -> String {
+    match newest.map(|newest| newest.duration_since(at)).filter(|lost| lost.as_secs() > 0) {
+        Some(lost) => format!("loses at least {}", short_age(lost.unsigned_abs())),
+        None => "loses any later writes".to_owned(),
+    }
 }
 
 fn columns(name: &str, at: Option<Timestamp>, size: &str, remark: &str) -> String {
@@ -172,11 +193,20 @@ pub fn ask_any(
     let all = catalogue.map(|catalogue| backups(catalogue, cluster_id)).unwrap_or_default();
     let is_mixed =
         all.iter().any(|backup| cluster_of(&backup.cluster_id) != cluster_of(&all[0].cluster_id));
+    let timelines = BTreeSet::from_iter(all.iter().map(|backup| &backup.cluster_id));
+    let last_window = |name: &str| catalogue.and_then(|catalogue| windows(catalogue, name).pop());
+    let last_windows =
+        BTreeMap::from_iter(timelines.into_iter().map(|name| (name, last_window(name))));
     let rows = all.iter().map(|backup| {
         let (at, n_keys) = (backup.started_at, backup.snapshot.total_keys);
         let name = if is_mixed { &format!("Of {:.8}", backup.cluster_id) } else { "Backup" };
-        let remark =
-            if occasion == Occasion::Keys { ago(at, Timestamp::now()) } else { loss_since(at) };
+        let remark = if occasion == Occasion::Keys {
+            ago(at, Timestamp::now())
+        } else {
+            let window = last_windows.get(&backup.cluster_id).and_then(Option::as_ref);
+            let newer = window.filter(|window| window.to > backup.snapshot.revision);
+            loss_until(at, newer.map(|window| window.until))
+        };
         let state =
             State::Backup(BackupSelector::Id(backup.id.clone()), selector(&backup.cluster_id));
         (columns(name, Some(at), &format!("{n_keys} keys"), &remark), state)

@@ -69,7 +69,10 @@ impl<'a> Wizard<'a> {
             identity_file: None,
             has_offered_files: false,
             is_wal_decided: is_settled || flags.with_wal || flags.is_manual(),
-            is_state_chosen: is_settled || flags.names_backup(),
+            is_state_chosen: is_settled
+                || flags.names_backup()
+                || flags.with_wal
+                || flags.without_wal,
         }
     }
 
@@ -409,7 +412,7 @@ impl<'a> Wizard<'a> {
 
     /// Adds the answers to the error's hint, so that the operator can go on from there.
     pub fn with_answers(&self, error: RecoveryError) -> RecoveryError {
-        match (error.hint(), command_line(&self.answers(self.options.hosts.in_place))) {
+        match (error.hint(), command_line(&self.answers())) {
             (Some(hint), flags) if !flags.is_empty() => {
                 error.with_hint(hint.then(format!("\nYour answers as flags: {flags}")))
             }
@@ -418,12 +421,10 @@ impl<'a> Wizard<'a> {
     }
 
     /// The flags that the answers so far stand for.
-    pub fn answers(&self, is_in_place: bool) -> Vec<String> {
+    pub fn answers(&self) -> Vec<String> {
         let given = flags_of(self.flags);
-        let mut options = self.options.clone();
-        options.hosts.in_place = is_in_place;
         let identity = self.identity_file.iter().map(|file| format!("--identity-file={file}"));
-        let flags = flags_of(&options).into_iter().filter(|flag| !given.contains(flag));
+        let flags = flags_of(&self.options).into_iter().filter(|flag| !given.contains(flag));
         flags.chain(identity).chain(self.terminal.store_answers()).collect()
     }
 }

@@ -40,7 +40,7 @@ pub fn record_a_moment(lab: &Lab) -> Result<(Vec<String>, String, Vec<String>)> 
     Ok((before, moment, after))
 }
 
-fn sole_member(server: PathBuf) -> Result<(Lab, Vec<String>)> {
+pub fn sole_member(server: PathBuf) -> Result<(Lab, Vec<String>)> {
     let lab =
         Lab::start(Plan { members: 1, api_servers: 0, ..Plan::new(Layout::Systemd, server) })?;
     let keys = lab.write_keys(0, 3)?;
@@ -110,7 +110,7 @@ fn every_source(server: PathBuf) -> Result<()> {
     let save = || host.run("quoratectl --local snapshot save '/root/last night.db'");
     save()?;
     lose_the_data(host)?;
-    ensure!(wizard(host, &[(MENU, LEAVE)], 7)?.contains("--in-place --from-file FILE"));
+    ensure!(wizard(host, &[(MENU, LEAVE)], 7)?.contains("or --from-file FILE"));
     ensure!(wizard(host, &file, 0)?.contains("node1 is down: it has no data"));
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
 
@@ -138,11 +138,13 @@ fn every_source(server: PathBuf) -> Result<()> {
 
     let (before, moment, after) = record_a_moment(&lab)?;
     lose_the_data(host)?;
-    wizard(
+    let shown = wizard(
         host,
         &[(MENU, "An earlier"), (MENU, "A point in time"), ("Time", "soon"), ("Time", &moment)],
         0,
     )?;
+    // The time since the last delta may be all downtime.
+    ensure!(shown.contains("writes loses any later writes"));
     assert_eq!(lab.missing_keys(0, &[keys.clone(), before, after.clone()].concat())?, after);
 
     lose_the_data(host)?;

@@ -56,6 +56,13 @@ pub enum Error {
         /// What was found instead.
         what: String,
     },
+    /// Nothing proves that a member's log continues its database.
+    #[error("the WAL in {} does not continue the database: {reason}", path.display())]
+    Mismatch {
+        /// The log's directory.
+        path: PathBuf,
+        reason: String,
+    },
     /// A write-ahead log directory holds no segment.
     #[error("no write-ahead log segment in {}", path.display())]
     NoSegments { path: PathBuf },
@@ -148,6 +155,9 @@ impl Error {
             ),
             Error::Unsupported { .. } => Some(
                 "Check that the path is right and that the file was written by etcd 3.4 or newer.",
+            ),
+            Error::Mismatch { .. } => Some(
+                "One of the two was replaced. `quorate recover` offers each as a state of its own.",
             ),
             Error::NoSegments { .. } => Some("Check that the path is the member/wal directory."),
             Error::Poisoned { .. } => {

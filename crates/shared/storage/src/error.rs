@@ -178,7 +178,7 @@ impl StorageError {
                 "If the other members have a quorum, remove this member, move its data directory aside, and \
                  add it again. Otherwise keep the directory, and recover from an intact member. If there is none, \
                  restore a backup into a new directory, or save the intact revisions with \
-                 `quorate ctl snapshot export DATA_DIR FILE --with-tail --skip-damaged`"
+                 `quorate ctl snapshot export DATA_DIR FILE --skip-damaged`"
             }
             EngineError::Foreign(_) => {
                 "Start the version or the --storage-engine that wrote it, or restore from a snapshot"

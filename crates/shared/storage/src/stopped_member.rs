@@ -193,7 +193,7 @@ impl StoppedMember {
     /// regardless of the number of keys, except with sled, whose files are copied first.
     ///
     /// # Errors
-    /// A server has the directory open, the database or log is damaged, or there is a gap between them.
+    /// A server has the directory open, the database or log is damaged, or they do not belong together.
     pub fn outline(&self) -> Result<OpenMember, StoppedError> {
         self.open(Scope::Outline)
     }
@@ -213,14 +213,14 @@ impl StoppedMember {
         })
     }
 
-    /// Exports the database and the committed part of the log to a temporary file.
+    /// Exports the database and the whole log to a temporary file.
     ///
     /// # Errors
     /// As [`StoppedMember::export`].
     pub fn export_temporarily(&self) -> Result<TemporaryExport, StoppedError> {
         let temp_dir = self.temp_dir()?;
         let file = temp_dir.path().join("state.db");
-        let exported = self.export(TailPolicy::CommittedOnly, &file)?;
+        let exported = self.export(TailPolicy::KeepTail, &file)?;
         Ok(TemporaryExport { file, exported, _temp_dir: temp_dir })
     }
 
@@ -251,9 +251,13 @@ impl StoppedMember {
     }
 
     fn open(&self, scope: Scope) -> Result<OpenMember, StoppedError> {
+        let open_files = match scope {
+            Scope::Whole => Survivor::open,
+            Scope::Outline => Survivor::open_outline,
+        };
         let Owner::Quorate(engine) = self.owner()? else {
             let lock = FileLock::take(&self.database(), Access::Shared, self.lock_timeout)?;
-            let files = Survivor::open(&self.data_dir)?;
+            let files = open_files(&self.data_dir)?;
             return Ok(OpenMember { files, _held: HeldState::Etcd(lock) });
         };
         let export_dir = self.temp_dir()?;
@@ -261,7 +265,7 @@ impl StoppedMember {
         let stage = DataDir::new(export_dir.path(), Some(&self.data_dir.wal()));
         let view = backend.view()?;
         stage_view(if scope == Scope::Outline { Outline::of(view)? } else { view }, &stage)?;
-        let files = Survivor::open(&stage)?;
+        let files = open_files(&stage)?;
         Ok(OpenMember {
             files,
             _held: HeldState::Quorate(Stage { backend, _temp_dir: export_dir }),

@@ -22,8 +22,6 @@ pub enum Tip {
     /// The disk of a command's temporary files is full.
     MoveSpool,
     StopOtherRun,
-    /// Continues a sentence that names a source.
-    WithInPlace,
 }
 
 impl Tip {
@@ -44,8 +42,7 @@ impl Tip {
         match self {
             Self::RegainQuorum => "Start a majority of the members. If they are permanently lost,",
             Self::NameSurvivors => {
-                "Name the hosts of other survivors with --ssh, or pass --store, or --in-place \
-                 --from-file FILE."
+                "Name the hosts of other survivors with --ssh, or pass --store, or --from-file FILE."
             }
             Self::FindSurvivor => {
                 "Run this command on a host whose member still has its data. If there is none, pass a store that has backups with --store, or a snapshot with --from-file."
@@ -85,7 +82,6 @@ impl Tip {
                  service, pass it to setup."
             }
             Self::StopOtherRun => "Wait for it to finish or stop it, then run this command again.",
-            Self::WithInPlace => ", with --in-place for an in-place recovery",
         }
     }
 
@@ -116,7 +112,6 @@ impl Tip {
             Self::StopOtherRun => {
                 "Wait for it to finish or delete its pod, then run this command again."
             }
-            Self::WithInPlace => "",
         }
     }
 }

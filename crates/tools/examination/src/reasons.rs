@@ -174,7 +174,7 @@ mod rows {
         &reason("log-conflict", &["log conflicts with that of its leader"],
             "it has writes that its leader lacks",
             "[Members were restored from different times](#members-were-restored-from-different-times). Save its data with \
-             `{ctl} snapshot export --with-tail` before you replace any member.", Nothing),
+             `{ctl} snapshot export` before you replace any member.", Nothing),
         &REMOVED,
         &PERMISSION,
         &READ_ONLY,

@@ -62,7 +62,7 @@ pub struct SurvivorFacts {
     pub base: Option<Base>,
 }
 
-/// The backup or snapshot file that a member's WAL continues.
+/// The backup, snapshot file or empty database that a member's WAL continues.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Base {
     /// For example "the backup of 2027-01-01 14:00:00Z".
@@ -75,6 +75,12 @@ pub struct Base {
 pub enum BaseOrigin {
     Backup(BackupId),
     File(PathBuf),
+    /// The WAL has its cluster's whole history.
+    Empty,
+}
+
+impl Base {
+    pub const EMPTY: &str = "an empty database";
 }
 
 /// One entry that is not known to be committed.

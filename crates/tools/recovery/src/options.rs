@@ -17,7 +17,10 @@ use crate::error::{RecoveryError, Result};
 pub struct Options {
     pub goal: Goal,
     pub source: Wanted,
+    /// Where the deltas of [`Wanted::Backup`] stop.
+    pub revision: Option<i64>,
     pub with_wal: bool,
+    pub without_wal: bool,
     pub tail: Tail,
     pub cluster_id: Option<String>,
     pub store: StoreChoice,

@@ -17,7 +17,7 @@ use super::situation::Growth;
 use super::sources::{Choice, Comparison, Examined};
 use super::steps::{StepId, check_dropped, execute, steps_of};
 use super::workspace::{JOURNAL, Workspace};
-use super::write_test::write_problem;
+use super::write_test::{WriteProblem, write_problem};
 use super::{Journal, Mode, Options, Phase, Progress};
 use crate::error::{RecoveryError, Result};
 
@@ -41,6 +41,8 @@ pub struct Outcome {
     pub growth: Option<Growth>,
     /// The data was this host's own.
     pub is_survivor: bool,
+    /// Set if the test write has failed.
+    pub failure: Option<RecoveryError>,
 }
 
 impl Recovery {
@@ -68,7 +70,7 @@ impl Recovery {
         Choice { compared, examined, objection, .. }: Choice,
         earlier: Option<Journal>,
     ) -> Result<Self> {
-        // The store was chosen over a survivor that contradicts it. The store may be stale, so `--yes` is not enough.
+        // `--yes` confirms a plan, and does not choose between sources.
         if let Some(objection) = objection.filter(|_| options.yes && !options.dry_run) {
             return Err(objection);
         }
@@ -132,6 +134,7 @@ impl Recovery {
         // A resumed run is timed from the journal's start.
         let began = journal.started_at();
         let began = if began < confirmed_at { began } else { confirmed_at - planning };
+        let failure = problem.as_ref().and_then(WriteProblem::error);
         let report = RecoveryReport::make(workspace, (&journal, began), plan, problem)?;
         if !is_on_host {
             remove(&workspace.snapshot())?;
@@ -141,7 +144,7 @@ impl Recovery {
         let growth = Growth::after(workspace).await;
         let is_survivor =
             workspace.request.source_member() == Some(&workspace.request.first().name);
-        Ok(Outcome { done, report, report_file, growth, is_survivor })
+        Ok(Outcome { done, report, report_file, growth, is_survivor, failure })
     }
 }
 

@@ -14,6 +14,7 @@ use super::plan::Plan;
 use super::steps::StepId;
 use super::summary::source_name;
 use super::text::section;
+use super::write_test::WriteProblem;
 use super::{Journal, Mode, Workspace};
 use crate::error::Result;
 
@@ -57,7 +58,7 @@ impl RecoveryReport {
         workspace: &Workspace,
         (journal, began): (&Journal, Timestamp),
         plan: &Plan,
-        write_problem: Option<String>,
+        write_problem: Option<WriteProblem>,
     ) -> Result<Self> {
         let request = &workspace.request;
         let revision = workspace.snapshot_revision()?;
@@ -103,7 +104,8 @@ impl RecoveryReport {
                     None => {
                         format!("{done} in {seconds:.0} s. The cluster accepts writes, {size}.")
                     }
-                    Some(problem) => format!(
+                    Some(WriteProblem::Failed(_)) => "The data is back.".to_owned(),
+                    Some(WriteProblem::Untested(problem)) => format!(
                         "The data is back, but writes may fail: {problem}. Run `{}` next.",
                         Call::ctl(["doctor"]).line(&workspace.place)
                     ),
@@ -119,7 +121,7 @@ impl RecoveryReport {
             steps: steps.collect(),
             clients,
             needs_cluster_reset: matches!(request.mode(), Mode::Embedded(_)),
-            write_problem,
+            write_problem: write_problem.map(|problem| problem.reason().to_owned()),
             verdict,
             is_in_place: request.in_place.is_some(),
         })

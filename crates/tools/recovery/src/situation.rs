@@ -215,7 +215,7 @@ impl Situation {
             return error;
         }
         let hint = Hint::from(
-            "It is a single-member cluster. If it was started without its data, restore a backup with --in-place \
+            "It is a single-member cluster. If it was started without its data, restore a backup with \
              --from-backup latest. To restore over newer data, add --roll-back. To add a host, run ",
         );
         error.with_hint(hint.code(Call::agent(["rejoin"]).elsewhere()).then(" on that host."))

@@ -53,6 +53,9 @@ pub struct Exported {
     /// key, revision range or bucket. A lost end of the log is in [`SurvivorFacts::lost`] instead.
     pub missing: Vec<String>,
     pub n_v2_keys: u64,
+    /// Why the WAL does not continue the database. The snapshot is then the database alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mismatch: Option<String>,
     /// What the export found when it read its file back. It says nothing about a copy of that file,
     /// and is not journaled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -66,9 +69,10 @@ impl Exported {
         has_no_keys && Administrators::of_snapshot(file).is_ok_and(|users| !users.is_auth_enabled())
     }
 
-    fn new(rescued: &Rescued, Findings { damage, missing, n_v2_keys, .. }: Findings) -> Self {
+    fn new(rescued: &Rescued, findings: Findings) -> Self {
+        let Findings { damage, missing, n_v2_keys, mismatch, .. } = findings;
         let content = Some(SnapshotContent::new(rescued.inspection.clone(), rescued.digest));
-        Self { revision: rescued.revision, damage, missing, n_v2_keys, content }
+        Self { revision: rescued.revision, damage, missing, n_v2_keys, mismatch, content }
     }
 }
 

@@ -7,8 +7,9 @@ use crate::node::error::{Context as _, REPLACE_MEMBER, Result, refuse};
 use crate::raft::{Membership, Peer, StoredMembership};
 use crate::storage::{AppliedMark, Backend, BackendOptions};
 use crate::types::ETCD_VERSION;
+use quorate_etcd_files::Error as FileError;
 use quorate_etcd_files::bbolt::Database;
-use quorate_etcd_files::datadir::Survivor;
+use quorate_etcd_files::datadir::{DataDir, Survivor};
 use quorate_etcd_files::disk::Disk;
 use quorate_etcd_files::rows::{bucket, meta};
 use quorate_etcd_files::wal;
@@ -20,7 +21,7 @@ const CHUNK: u64 = 1 << 20;
 /// Builds the staging directory, which must not exist yet, and commits the migration by writing `ORIGIN`.
 pub(super) fn build(layout: &Layout, options: &BackendOptions, stamp: String) -> Result<Origin> {
     let data_dir = layout.data_dir();
-    let survivor = Survivor::open_locked(&data_dir).context("failed to read etcd's directory")?;
+    let survivor = open(&data_dir)?;
     let etcd = supported_release(survivor.database())?;
     log_source(&survivor, &etcd, layout);
     reject_truncated_wal(&survivor)?;
@@ -40,6 +41,20 @@ pub(super) fn build(layout: &Layout, options: &BackendOptions, stamp: String) ->
     let origin = Origin { stamp, etcd, kept: kept.into_iter().flatten().collect(), fingerprint };
     origin.write(disk, layout)?;
     Ok(origin)
+}
+
+fn open(data_dir: &DataDir) -> Result<Survivor> {
+    match Survivor::open_locked(data_dir) {
+        Err(error @ FileError::Mismatch { .. }) => refuse!(
+            "{error}. Nothing was changed. If other members are left, {REPLACE_MEMBER}. Otherwise \
+             `quorate recover` offers the states that these files have."
+        ),
+        Err(error @ (FileError::DamagedRow { .. } | FileError::Unsupported { .. })) => refuse!(
+            "{error}. Nothing was changed. If other members are left, {REPLACE_MEMBER}. Otherwise \
+             restore a snapshot."
+        ),
+        opened => opened.context("failed to read etcd's directory"),
+    }
 }
 
 fn log_source(survivor: &Survivor, etcd: &str, layout: &Layout) {

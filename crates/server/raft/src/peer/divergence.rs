@@ -121,7 +121,7 @@ impl DivergenceCheck {
             "this member's log conflicts with that of its leader {leader:x}, which lacks its entry {index}. Members \
              were probably restored from disk or VM snapshots of different times, and each side may have writes \
              that the other lacks. Before you replace a member, save its keys with `quorate ctl snapshot export \
-             DATA_DIR FILE --with-tail`. If the other members have a quorum, remove this member from the cluster, \
+             DATA_DIR FILE`. If the other members have a quorum, remove this member from the cluster, \
              move its data directory aside, and add it again. If they have none, stop member {leader:x}, start the \
              members that logged this error, and replace {leader:x} instead. Then copy the saved keys back with \
              `quorate restore-keys PREFIX --from-file FILE`."

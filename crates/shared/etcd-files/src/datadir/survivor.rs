@@ -4,7 +4,7 @@
 //! acknowledged writes. This module is read-only, and the caller applies the entries.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use quorate_proto::raftpb::{self, EntryType};
@@ -13,6 +13,7 @@ use super::layout::DataDir;
 use crate::bbolt::Database;
 use crate::disk::{Disk, OsDisk};
 use crate::error::{Error, Result};
+use crate::rescue::{Joined, prove};
 use crate::rows::{bucket, meta};
 use crate::wal::{EntryReader, EntryRef, Reader, Replay, SalvagedLog};
 
@@ -40,24 +41,32 @@ pub struct Survivor {
     /// The file and offset at which the log ends.
     end: (PathBuf, u64),
     is_sole_voter: OnceLock<bool>,
+    has_whole_history: bool,
     /// [`SalvagedLog::control_indexes`], if they are known.
     control_indexes: Option<BTreeSet<u64>>,
 }
 
 impl Survivor {
-    /// Opens the directory read-only. Fails if a server has it open, if there is a gap between
-    /// database and log, or if the parts read here are corrupt ([`Database::check`] checks the
+    /// Opens the directory read-only. Fails if a server has it open, if the log does not provably
+    /// continue the database, or if the parts read here are corrupt ([`Database::check`] checks the
     /// whole database). A log that has lost its end still opens; see [`Survivor::lost`].
     pub fn open(data_dir: &DataDir) -> Result<Survivor> {
-        if !data_dir.is_idle()? {
-            let advice = "stop the server that has this data directory open";
-            return Err(Error::InUse { path: data_dir.root().to_owned(), advice });
-        }
+        reject_running(data_dir)?;
         Survivor::open_locked(data_dir)
+    }
+
+    /// [`Survivor::open`] for an overview, never for an export. It reads only the newest key.
+    pub fn open_outline(data_dir: &DataDir) -> Result<Survivor> {
+        reject_running(data_dir)?;
+        Survivor::read(data_dir, Joined::Outline)
     }
 
     /// [`Survivor::open`] for a caller that holds [`DataDir::lock`].
     pub fn open_locked(data_dir: &DataDir) -> Result<Survivor> {
+        Survivor::read(data_dir, Joined::Own)
+    }
+
+    fn read(data_dir: &DataDir, joined: Joined) -> Result<Survivor> {
         let disk: Arc<dyn Disk> = Arc::new(OsDisk);
         let wal = data_dir.wal();
         let mut reader = Reader::open(&disk, &wal)?;
@@ -68,10 +77,13 @@ impl Survivor {
         let mut survivor =
             Survivor::of_parts(data_dir, database, consistent_index, replay, entries);
         survivor.end = (tail.segment.path, tail.offset);
-        survivor.check_no_gap(&wal)?;
-        Ok(survivor)
+        match prove(&mut survivor, joined) {
+            Err(Error::Refused(reason)) => Err(Error::Mismatch { path: wal, reason }),
+            proof => proof.map(|()| survivor),
+        }
     }
 
+    /// The caller must [`prove`] the pair before it applies an entry.
     pub(crate) fn of_salvage(
         data_dir: &DataDir,
         database: Database,
@@ -81,7 +93,11 @@ impl Survivor {
     ) -> Survivor {
         let survivor =
             Survivor::of_parts(data_dir, database, consistent_index, replay, log.entries.clone());
-        Survivor { control_indexes: Some(log.control_indexes.clone()), ..survivor }
+        Survivor {
+            has_whole_history: survivor.has_whole_history && log.is_complete(consistent_index),
+            control_indexes: Some(log.control_indexes.clone()),
+            ..survivor
+        }
     }
 
     fn of_parts(
@@ -94,6 +110,7 @@ impl Survivor {
         let (end, data_dir, is_sole_voter) =
             ((data_dir.wal(), 0), data_dir.clone(), OnceLock::new());
         Survivor {
+            has_whole_history: replay.is_whole_history(),
             data_dir,
             database,
             replay,
@@ -116,6 +133,28 @@ impl Survivor {
                 && pending
                     .all(|entry| entry.is_ok_and(|read| read.r#type() == EntryType::EntryNormal))
         })
+    }
+
+    /// Whether the log has every entry that led to the database.
+    pub(crate) fn has_whole_history(&self) -> bool {
+        self.has_whole_history && self.consistent_index <= self.replay.last_index()
+    }
+
+    pub(crate) fn set_consistent_index(&mut self, index: u64) {
+        self.consistent_index = index;
+    }
+
+    /// Makes the log an empty one that follows the database.
+    pub(crate) fn discard_entries(&mut self) {
+        self.replay.entries.clear();
+        self.replay.first_index = self.consistent_index + 1;
+        self.has_whole_history = false;
+    }
+
+    /// Records that the entries up to `index` are committed, as far as the log has them.
+    pub(crate) fn raise_commit_index(&mut self, index: u64) {
+        let known = self.replay.hard_state.commit();
+        self.replay.hard_state.commit = Some(known.max(index.min(self.replay.last_index())));
     }
 
     /// The database as of its last flush.
@@ -259,18 +298,14 @@ impl Survivor {
         let all = self.control_indexes.is_none().then_some((first, last));
         known.chain(all).flat_map(move |(first, last)| self.range_of(replay, first, last))
     }
+}
 
-    fn check_no_gap(&self, wal: &Path) -> Result<()> {
-        let (first, next) = (self.replay.first_index, self.consistent_index + 1);
-        if first > next {
-            let what = format!(
-                "the log starts at entry {first}, but the database ends at entry {}; the entries in between are missing",
-                self.consistent_index
-            );
-            return Err(Error::unsupported(wal, what));
-        }
-        Ok(())
+fn reject_running(data_dir: &DataDir) -> Result<()> {
+    if data_dir.is_idle()? {
+        return Ok(());
     }
+    let advice = "stop the server that has this data directory open";
+    Err(Error::InUse { path: data_dir.root().to_owned(), advice })
 }
 
 /// Opens the database, or a newer one that was received from the leader but not yet moved into

@@ -1,262 +1,396 @@
-//! Proves that a member's log continues a snapshot.
+//! Proves that a log continues a database. Whatever applies log entries to a database calls this first.
 //!
-//! IDs, indexes and terms are not enough: a cluster that is recreated with the same flags repeats
-//! them all. So the log must also overlap the snapshot, and its entries up to the snapshot's index
-//! must account for the snapshot's newest revisions, in order. The log records neither revisions
-//! nor results, so the two are matched backwards from that index.
+//! IDs, indexes and terms are not enough: a restore resets the applied index, and a cluster that is
+//! recreated with the same flags repeats them all. So the entries up to the database's index must
+//! also account for its newest revisions, which `overlap` checks.
+//!
+//! An intact member may have no write in both files, as after a restore or a snapshot from the
+//! leader. Its own database therefore needs no shared write, if it stands where the log expects it.
 
-use std::collections::HashSet;
-use std::ops::Range;
+use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use prost::Message;
-use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
-use quorate_proto::etcdserverpb::{DeleteRangeRequest, InternalRaftRequest, request_op::Request};
+use quorate_proto::etcdserverpb::InternalRaftRequest;
+use quorate_proto::etcdserverpb::compare::{CompareResult, TargetUnion};
+use quorate_proto::etcdserverpb::request_op::Request;
 use quorate_proto::mvccpb::KeyValue;
+use quorate_proto::raftpb::{ConfChange, EntryType};
 
 use super::apply::apply;
-use super::describe::{may_write, quote, request_of, writes};
-use super::rebuild::{main_revision_of, rows_after};
-use super::state::State;
-use super::{auth, permission};
-use crate::datadir::Survivor;
+use super::describe::{affected_keys, quote, request_of, writes};
+use super::overlap::{self, Scope};
+use super::rebuild::rows_after;
+use super::state::{KeyIndex, State};
+use crate::bbolt::Database;
+use crate::datadir::{FIRST_TERM, Survivor, TailPolicy};
 use crate::error::{Error, Result};
-use crate::rows::{bucket, member_key, meta};
+use crate::rows::{bucket, member_key, meta, parse_member_key};
+use crate::snapfile::current_revision;
 
 /// Begins the reason for a refusal if the two contradict each other, and do not merely lack proof.
 pub const OTHER_HISTORY: &str = "the WAL belongs to another history";
 
-/// `joined` has the snapshot as its database. Fails with [`Error::Refused`] if there is no proof.
-pub(super) fn prove(joined: &Survivor, is_id_unique: bool) -> Result<()> {
-    check_position(joined)?;
-    let mut overlap = Overlap::new(joined)?;
-    let (first, end) = (joined.replay().first_index, joined.consistent_index() + 1);
-    for index in (first..end).rev() {
-        let entry = joined.range(index, index).next().transpose()?;
-        if let Some(request) = entry.as_ref().and_then(request_of) {
-            overlap.step_back(index, &request)?;
-        }
+/// How many of its own database's revisions are matched with a member's log. Every recovery waits for this.
+const OWN_REVISIONS: i64 = 1000;
+
+/// The database that a log is joined to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Joined {
+    /// The one in the member's directory.
+    Own,
+    /// The same, if not all of its keys can be read. Only its position is checked.
+    Outline,
+    /// A backup or a file. It must share a write with the log, unless `is_id_unique`: no other
+    /// history can have had its cluster ID.
+    Snapshot { is_id_unique: bool },
+}
+
+/// The releases that differ in what their databases record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Schema {
+    /// No term, and only a write or a Raft snapshot advances the applied index.
+    V3_4,
+    /// The rows of the term and the members may be left over from another release.
+    V3_5,
+    /// Also Quorate's.
+    Later,
+}
+
+impl Joined {
+    fn is_own(self) -> bool {
+        matches!(self, Self::Own | Self::Outline)
     }
-    let Overlap { state, oldest, settled_at, rules_from, has_shared_value, .. } = overlap;
-    let compacted = state.compact_revision;
-    check_no_writes(joined, state, settled_at.map_or(first, |at| at + 1).max(rules_from)..end)?;
-    let Some((index, oldest)) = oldest.filter(|_| has_shared_value || is_id_unique) else {
-        if is_id_unique {
+
+    fn name(self) -> &'static str {
+        if self.is_own() { "the database" } else { "the snapshot" }
+    }
+}
+
+/// Fails with [`Error::Refused`], and the reason, if there is no proof. Otherwise the pending
+/// entries of `pair` are those that its database lacks.
+pub(crate) fn prove(pair: &mut Survivor, joined: Joined) -> Result<()> {
+    prove_with_keys(pair, joined, None)
+}
+
+/// `keys` is the database's index, which saves a pass over it.
+pub(super) fn prove_with_keys(
+    pair: &mut Survivor,
+    joined: Joined,
+    keys: Option<&KeyIndex>,
+) -> Result<()> {
+    check_position(pair, joined)?;
+    if joined.is_own() && is_superseded(pair)? {
+        pair.discard_entries();
+    }
+    let log = pair.replay();
+    let is_log_lost = log.entries.is_empty() && log.snapshots.is_empty();
+    let index = pair.consistent_index();
+    // A database that is ahead of its log is compared with no entry, so an outline is enough.
+    let needs_keys = index <= log.last_index();
+    if (joined == Joined::Outline && needs_keys) || (joined.is_own() && is_log_lost) {
+        return Ok(());
+    }
+    let first = log.first_index;
+    let schema = schema_of(pair.database())?;
+    let attempt = |pair: &Survivor, from| Proof { pair, joined, schema, keys, from }.run();
+    let refusal = match attempt(pair, first) {
+        Err(refusal @ Error::Refused(_)) if joined.is_own() => refusal,
+        other => return other.map(drop),
+    };
+    // Before 3.5.22 and 3.6.1, --force-new-cluster replaces entries that the database has applied.
+    let replaced = log.overwritten.iter().filter(|indexes| indexes.start <= index);
+    if let Some(end) = replaced.map(|indexes| indexes.end).max()
+        && attempt(pair, end.clamp(first, index + 1)).is_ok()
+    {
+        return Ok(());
+    }
+    // etcd 3.5.0 to 3.5.2 can save an entry's index without its write, if it is killed.
+    if schema == Schema::V3_5 && log.entry_ref(index).is_some() {
+        pair.set_consistent_index(index - 1);
+        if attempt(pair, first).is_ok_and(|has_shared_write| has_shared_write) {
             return Ok(());
         }
-        let what = "the WAL has none of the snapshot's last writes, so nothing shows that they \
-                    belong to the same history";
-        return Err(Error::Refused(what.into()));
-    };
-    // The matching must have ended because the log begins, and not because the histories differ.
-    if oldest.revision > compacted && rules_from < index {
-        let before = State::load_up_to(joined.database(), oldest.revision - 1)?;
-        check_no_writes(joined, before, rules_from..index)?;
+        pair.set_consistent_index(index);
     }
-    Ok(())
+    Err(refusal)
 }
 
-fn check_position(joined: &Survivor) -> Result<()> {
-    let (log, index) = (joined.replay(), joined.consistent_index());
-    let state = State::load_up_to(joined.database(), 0)?;
-    let (first, last) = (log.first_index, log.last_index());
+fn check_position(pair: &Survivor, joined: Joined) -> Result<()> {
+    let name = joined.name();
+    let index = pair.consistent_index();
+    let first = pair.replay().first_index;
+    let last = pair.replay().last_index();
     if first - 1 > index {
         return Err(Error::Refused(format!(
-            "there is a gap: the snapshot ends at entry {index}, and the WAL is unbroken only from \
-             entry {first}"
+            "there is a gap: {name} ends at entry {index}, and the WAL is unbroken only from entry \
+             {first}"
         )));
     }
-    if last < index {
-        let what = format!("the WAL ends at entry {last}, before the snapshot's entry {index}");
+    // A member's own database may be ahead of its log, which then adds nothing.
+    if last < index && !joined.is_own() {
+        let what = format!("the WAL ends at entry {last}, before {name}'s entry {index}");
         return Err(Error::Refused(what));
     }
-    let member = member_key(log.metadata.node_id());
-    if state.row(bucket::MEMBERS, member.as_bytes())?.is_none() {
-        return Err(other_history(format!("the snapshot does not list its member {member}")));
-    }
-    // Releases before 3.5 record no term, and never update the term 1 that a restore records.
-    let term = state.row(bucket::META, meta::TERM)?.and_then(|term| meta::decode_number(&term));
-    match term.filter(|term| *term > 1).zip(log.entry_ref(index)) {
-        Some((term, entry)) if term != entry.term => Err(other_history(format!(
-            "its entry {index} has term {}, and the snapshot's has term {term}",
-            entry.term
-        ))),
-        _ => Ok(()),
-    }
-}
-
-/// Fails if one of these entries, which match no revision, would have changed a key of `state`.
-fn check_no_writes(joined: &Survivor, mut state: State<'_>, indexes: Range<u64>) -> Result<()> {
-    let revision = state.revision;
-    for entry in joined.range(indexes.start, indexes.end - 1) {
-        let entry = entry?;
-        if request_of(&entry).is_some_and(|request| may_write(&request)) {
-            apply(&mut state, &entry)?;
-        }
-        if state.revision != revision {
-            let index = entry.index();
-            return Err(other_history(format!("the snapshot lacks the write in entry {index}")));
-        }
+    if pair.has_whole_history() {
+        check_revision(name, current_revision(pair.database())?, index)?;
     }
     Ok(())
 }
 
-fn other_history(evidence: String) -> Error {
-    Error::Refused(format!("{OTHER_HISTORY}: {evidence}"))
-}
-
-/// The rows of one main revision that compaction has left. A tombstone has version 0.
-struct RevisionRows {
-    revision: i64,
-    pairs: Vec<KeyValue>,
-}
-
-impl RevisionRows {
-    fn may_result_from(&self, request: &InternalRaftRequest) -> bool {
-        let writes = writes(request);
-        self.pairs.iter().all(|pair| {
-            let is_tombstone = pair.version == 0;
-            let is_cause = |write: &Request| match write {
-                Request::RequestPut(put) if !is_tombstone => {
-                    put.key == pair.key
-                        && (put.ignore_value || put.value == pair.value)
-                        && (put.ignore_lease || put.lease == pair.lease)
-                }
-                Request::RequestDeleteRange(delete) => is_tombstone && covers(delete, &pair.key),
-                _ => false,
-            };
-            // A revision bump leaves a row without a key, which no request has written.
-            !pair.key.is_empty()
-                && (writes.iter().any(is_cause) || (is_tombstone && request.lease_revoke.is_some()))
-        })
+/// For a log with its cluster's whole history: no entry creates more than one revision.
+fn check_revision(name: &str, revision: i64, applied_index: u64) -> Result<()> {
+    if revision.saturating_sub_unsigned(applied_index) <= 1 {
+        return Ok(());
     }
+    Err(other_history(format!(
+        "{name} has revision {revision} at entry {applied_index}, as if it was restored elsewhere"
+    )))
 }
 
-fn covers(
-    DeleteRangeRequest { key: start, range_end, .. }: &DeleteRangeRequest,
-    key: &Bytes,
-) -> bool {
-    key == start || (key > start && (range_end[..] == [0] || key < range_end))
+/// Quorate installs a leader's snapshot before its log records that. After a crash in between, the
+/// log ends with uncommitted entries of an earlier term.
+fn is_superseded(pair: &Survivor) -> Result<bool> {
+    let log = pair.replay();
+    let index = pair.consistent_index();
+    let is_quorate = log.written.keys().any(|(_, leader)| *leader != 0);
+    let terms = stored_term(pair.database())?.zip(log.entry_ref(index));
+    let is_later = terms.is_some_and(|(term, entry)| term > entry.term);
+    Ok(is_quorate && is_later && index > log.hard_state.commit())
 }
 
-/// The backward walk over the entries that the snapshot has applied.
-struct Overlap<'a> {
-    state: State<'a>,
-    /// Receives the auth requests, which must not change `state`.
-    scratch: State<'a>,
-    /// No entry creates more than one revision, so the log cannot reach below this one.
-    revision_min: i64,
-    /// The newest revision that has no entry yet.
-    unmatched: Option<RevisionRows>,
-    /// The oldest revision that has an entry, with that entry's index.
-    oldest: Option<(u64, RevisionRows)>,
-    /// An entry at which the snapshot's last revision existed.
-    settled_at: Option<u64>,
-    /// The snapshot's permissions and alarms apply from this index on. An earlier write may have
-    /// been rejected for a reason that is no longer known.
-    rules_from: u64,
-    lacks_last_revision: bool,
-    has_shared_value: bool,
-    later_puts: HashSet<Vec<u8>>,
-    later_deletes: Vec<DeleteRangeRequest>,
+struct Proof<'a> {
+    pair: &'a Survivor,
+    joined: Joined,
+    schema: Schema,
+    keys: Option<&'a KeyIndex>,
+    /// The first entry that the database is compared with.
+    from: u64,
 }
 
-impl<'a> Overlap<'a> {
-    fn new(joined: &'a Survivor) -> Result<Self> {
-        let (state, first) = (State::load(joined.database())?, joined.replay().first_index);
-        let n_entries = joined.consistent_index() + 1 - first;
-        let mut overlap = Overlap {
-            revision_min: (state.revision.saturating_sub_unsigned(n_entries) + 1).max(1),
-            state,
-            scratch: State::load_up_to(joined.database(), 0)?,
-            unmatched: None,
-            oldest: None,
-            settled_at: None,
-            rules_from: first,
-            lacks_last_revision: false,
-            has_shared_value: false,
-            later_puts: HashSet::new(),
-            later_deletes: Vec::new(),
+impl Proof<'_> {
+    /// Returns whether the database and the log share a write.
+    fn run(&self) -> Result<bool> {
+        let Self { pair, joined, from, .. } = *self;
+        let is_whole = pair.has_whole_history() && from == 1;
+        let is_within_log = pair.consistent_index() <= pair.replay().last_index();
+        let scope = Scope {
+            name: joined.name(),
+            from,
+            n_revisions: if joined == Joined::Own { OWN_REVISIONS } else { i64::MAX },
+            is_whole,
+            may_index_lag: self.schema != Schema::Later && self.term()?.is_none(),
         };
-        overlap.unmatched = overlap.newest_rows(overlap.state.revision)?;
-        overlap.lacks_last_revision =
-            overlap.unmatched.as_ref().is_none_or(|rows| rows.revision < overlap.state.revision);
-        Ok(overlap)
+        let has_shared_write = is_within_log && overlap::compare(pair, self.state()?, scope)?;
+        self.check_members(has_shared_write)?;
+        self.check_term(has_shared_write)?;
+        match joined {
+            _ if has_shared_write => {}
+            Joined::Snapshot { is_id_unique: true } => {}
+            // Only the empty state is known to begin every history.
+            _ if is_whole && current_revision(pair.database())? == 1 => {}
+            Joined::Snapshot { is_id_unique: false } => return Err(self.lacks_shared_write()),
+            Joined::Own | Joined::Outline if is_whole => {}
+            Joined::Own | Joined::Outline => self.check_expected()?,
+        }
+        Ok(has_shared_write)
     }
 
-    fn newest_rows(&self, revision_max: i64) -> Result<Option<RevisionRows>> {
-        for revision in (self.revision_min..=revision_max).rev() {
-            let mut pairs = Vec::new();
-            for row in rows_after(self.state.database, revision - 1)? {
-                let (key, value) = row?;
-                if main_revision_of(&key) != revision {
-                    break;
-                }
-                pairs.push(KeyValue::decode(value).unwrap_or_default());
-            }
-            if !pairs.is_empty() {
-                return Ok(Some(RevisionRows { revision, pairs }));
-            }
-        }
-        Ok(None)
+    fn state(&self) -> Result<State<'_>> {
+        let Some(keys) = self.keys else { return State::load(self.pair.database()) };
+        let mut state = State::load_up_to(self.pair.database(), 0)?;
+        state.live = keys.clone();
+        Ok(state)
     }
 
-    fn step_back(&mut self, index: u64, request: &InternalRaftRequest) -> Result<()> {
-        let is_disarm =
-            request.alarm.is_some_and(|alarm| alarm.action() == AlarmAction::Deactivate);
-        if is_disarm || auth::apply(&mut self.scratch, request).is_some() {
-            self.rules_from = self.rules_from.max(index);
+    /// Releases before 3.5 never update the first term, which a restore records.
+    fn term(&self) -> Result<Option<u64>> {
+        Ok(stored_term(self.pair.database())?.filter(|term| *term > FIRST_TERM))
+    }
+
+    fn lacks_shared_write(&self) -> Error {
+        Error::Refused(format!(
+            "the WAL has none of {}'s last writes, so nothing shows that they belong to the same \
+             history",
+            self.joined.name()
+        ))
+    }
+
+    /// Whether the database has applied nothing since the restore that began the log.
+    fn is_at_restore(&self) -> bool {
+        self.pair.replay().restore_record().map(|record| record.index())
+            == Some(self.pair.consistent_index())
+    }
+
+    /// A database may not list a member that has just joined, but then it lists one that the log knows.
+    fn check_members(&self, has_shared_write: bool) -> Result<()> {
+        let log = self.pair.replay();
+        // A restore by etcdctl 3.4, whose record has no members, keeps the old cluster's in the database.
+        let is_old_restore = log.restore_record().is_some_and(|it| it.conf_state.is_none());
+        let may_be_stale = match self.schema {
+            Schema::V3_5 => is_old_restore || has_shared_write,
+            Schema::V3_4 | Schema::Later => is_old_restore && self.is_at_restore(),
+        };
+        let own = log.metadata.node_id();
+        let listed = listed_members(self.pair.database())?;
+        if may_be_stale || listed.is_empty() || listed.contains(&own) {
+            return Ok(());
         }
-        let mut existing = request.compaction.map(|compaction| compaction.revision);
-        if let Some(rows) = self.unmatched.take_if(|rows| rows.may_result_from(request)) {
-            existing = Some(rows.revision);
-            self.has_shared_value |= rows.pairs.iter().any(|pair| pair.version > 0);
-            self.unmatched = self.newest_rows(rows.revision - 1)?;
-            self.oldest = Some((index, rows));
-        } else if let Some((at, rows)) = &mut self.oldest
-            && rows.may_result_from(request)
-        {
-            // The later entry was a retry that changed nothing.
-            *at = index;
+        if !listed.is_disjoint(&logged_members(self.pair)?) {
+            return Ok(());
         }
-        // Older releases compact even the last revision away, if it is a deletion.
-        let is_delete = |write: &Request| matches!(write, Request::RequestDeleteRange(_));
-        let may_be_last = self.lacks_last_revision
-            && (request.lease_revoke.is_some() || writes(request).iter().any(is_delete));
-        if may_be_last || existing == Some(self.state.revision) {
-            self.settled_at.get_or_insert(index);
+        let name = self.joined.name();
+        Err(other_history(format!("{name} does not list its member {}", member_key(own))))
+    }
+
+    fn check_term(&self, has_shared_write: bool) -> Result<()> {
+        let index = self.pair.consistent_index();
+        let is_explained = has_shared_write || self.is_at_restore();
+        let may_be_stale = self.joined.is_own() && self.schema == Schema::V3_5;
+        if index < self.from || (may_be_stale && is_explained) {
+            return Ok(());
         }
-        if index >= self.rules_from {
-            self.check_last_put(request)?;
+        match self.term()?.zip(self.pair.replay().entry_ref(index)) {
+            Some((term, entry)) if term != entry.term => Err(other_history(format!(
+                "its entry {index} has term {}, and {}'s has term {term}",
+                entry.term,
+                self.joined.name()
+            ))),
+            _ => Ok(()),
         }
-        for write in writes(request) {
-            match write {
-                Request::RequestPut(put) => _ = self.later_puts.insert(put.key.to_vec()),
-                Request::RequestDeleteRange(delete) => self.later_deletes.push(delete),
-                _ => {}
-            }
+    }
+
+    /// Without a shared write, the database must be the one that the member last saved.
+    fn check_expected(&self) -> Result<()> {
+        // A server saves its database before it records a Raft snapshot.
+        let saved_at = self.pair.replay().last_snapshot().map_or(0, |record| record.index());
+        if saved_at > self.pair.consistent_index() {
+            return Err(self.lacks_shared_write());
+        }
+        if self.is_at_restore() {
+            check_not_applied(self.pair)?;
+            check_compared_revisions(self.pair, self.state()?)?;
         }
         Ok(())
     }
+}
 
-    /// If a key's last write is a put that cannot fail, the snapshot has its value. Unlike the
-    /// order of revisions, this can be checked after a compaction too.
-    fn check_last_put(&self, request: &InternalRaftRequest) -> Result<()> {
-        let Some(put) = &request.put else { return Ok(()) };
-        let may_fail = put.lease != 0
-            || put.ignore_value
-            || put.ignore_lease
-            || !self.state.alarms.is_empty()
-            || permission::check(&self.state, request).is_some();
-        if may_fail || self.later_puts.contains(&put.key[..]) {
-            return Ok(());
+/// Every restore with the same flags has the same position, also that of a later snapshot of this
+/// very log. Such a database has the value of an entry that seems to be pending.
+fn check_not_applied(pair: &Survivor) -> Result<()> {
+    let mut newest = None;
+    for row in rows_after(pair.database(), 0)? {
+        let stored = KeyValue::decode(row?.1).unwrap_or_default();
+        if stored.version > 0 {
+            newest = Some(stored);
         }
-        let is_consistent = match self.state.live.get(&put.key) {
-            Some(live) => self.state.pair(live)?.value == put.value,
-            None => self.later_deletes.iter().rev().any(|delete| covers(delete, &put.key)),
-        };
-        let differs =
-            || other_history(format!("the snapshot lacks its put of {}", quote(&put.key)));
-        is_consistent.then_some(()).ok_or_else(differs)
     }
+    let Some(newest) = newest else { return Ok(()) };
+    let mut repeated_at = None;
+    let mut is_repeatable = true;
+    for entry in pair.pending(TailPolicy::KeepTail) {
+        let entry = entry?;
+        let Some(request) = request_of(&entry) else { continue };
+        let is_cause = |write: &Request| matches!(write, Request::RequestPut(put) if overlap::may_store(put, &newest));
+        if writes(&request).iter().any(is_cause) {
+            repeated_at = Some(entry.index());
+        }
+        is_repeatable &= is_unconditional(&request);
+    }
+    // A client may have written the same value again. That is harmless if a second replay gives the same keys.
+    let Some(index) = repeated_at.filter(|_| !is_repeatable) else { return Ok(()) };
+    Err(Error::Refused(format!(
+        "the database already has the put of {} in entry {index}, as if it was restored from a \
+         later snapshot",
+        quote(&newest.key)
+    )))
+}
+
+/// Clients compare revisions that they have read. After the restore of another snapshot than this
+/// database's, the log therefore names revisions that the keys never had.
+fn check_compared_revisions(pair: &Survivor, mut state: State<'_>) -> Result<()> {
+    let mut unknown = BTreeSet::new();
+    for entry in pair.pending(TailPolicy::KeepTail) {
+        let txn = request_of(&entry?).and_then(|request| request.txn);
+        for compare in txn.iter().flat_map(|txn| &txn.compare) {
+            if let Some(TargetUnion::ModRevision(revision)) = compare.target_union
+                && compare.result() == CompareResult::Equal
+                && compare.range_end.is_empty()
+                && revision > state.compact_revision.max(0)
+            {
+                unknown.insert((revision, compare.key.to_vec()));
+            }
+        }
+    }
+    let Some((oldest, _)) = unknown.first() else { return Ok(()) };
+    for row in rows_after(pair.database(), oldest - 1)? {
+        let stored = KeyValue::decode(row?.1).unwrap_or_default();
+        unknown.remove(&(stored.mod_revision, stored.key.to_vec()));
+    }
+    for entry in pair.pending(TailPolicy::KeepTail) {
+        let entry = entry?;
+        apply(&mut state, &entry)?;
+        for range in affected_keys(&entry) {
+            if let Some(live) = state.live.get(&range.key) {
+                unknown.remove(&(live.modified.main, range.key.to_vec()));
+            }
+        }
+    }
+    let Some((revision, key)) = unknown.first() else { return Ok(()) };
+    Err(other_history(format!("the database never had {} at revision {revision}", quote(key))))
+}
+
+/// Whether what a request writes is independent of the state that it is applied to.
+fn is_unconditional(request: &InternalRaftRequest) -> bool {
+    let is_plain = |write: &Request| match write {
+        Request::RequestPut(put) => overlap::is_plain(put),
+        _ => true,
+    };
+    request.txn.is_none() && request.lease_revoke.is_none() && writes(request).iter().all(is_plain)
+}
+
+fn meta_row(database: &Database, key: &[u8]) -> Result<Option<bytes::Bytes>> {
+    database.bucket(bucket::META)?.map_or(Ok(None), |rows| rows.get(key))
+}
+
+fn stored_term(database: &Database) -> Result<Option<u64>> {
+    Ok(meta_row(database, meta::TERM)?.and_then(|term| meta::decode_number(&term)))
+}
+
+fn schema_of(database: &Database) -> Result<Schema> {
+    if meta_row(database, meta::STORAGE_VERSION)?.is_some() {
+        return Ok(Schema::Later);
+    }
+    Ok(stored_term(database)?.map_or(Schema::V3_4, |_| Schema::V3_5))
+}
+
+/// The IDs of the database's present and removed members.
+fn listed_members(database: &Database) -> Result<BTreeSet<u64>> {
+    let mut ids = BTreeSet::new();
+    for name in [bucket::MEMBERS, bucket::MEMBERS_REMOVED] {
+        let Some(rows) = database.bucket(name)? else { continue };
+        for row in rows.rows()? {
+            ids.extend(parse_member_key(&row?.0));
+        }
+    }
+    Ok(ids)
+}
+
+/// The IDs of all members that the log mentions.
+fn logged_members(pair: &Survivor) -> Result<BTreeSet<u64>> {
+    let log = pair.replay();
+    let mut ids = BTreeSet::from_iter(log.written.keys().map(|(_, leader)| *leader));
+    for members in log.snapshots.iter().filter_map(|record| record.conf_state.as_ref()) {
+        ids.extend(members.voters.iter().chain(&members.learners));
+    }
+    for entry in pair.control_entries(log, log.first_index, log.last_index()) {
+        let entry = entry?;
+        if entry.r#type() == EntryType::EntryConfChange {
+            ids.extend(ConfChange::decode(entry.data()).ok().map(|change| change.node_id()));
+        }
+    }
+    Ok(ids)
+}
+
+pub(super) fn other_history(evidence: String) -> Error {
+    Error::Refused(format!("{OTHER_HISTORY}: {evidence}"))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::continuity;
+use super::continuity::{Joined, prove};
 use super::salvage::{Salvage, SalvageOptions, Staged, damaged};
 use super::write::Method;
 use crate::datadir::{DataDir, Survivor, consistent_index};
@@ -39,6 +39,11 @@ impl MemberLog {
         (self.replay.entries.last().map_or(0, |entry| entry.term), self.replay.last_index())
     }
 
+    /// Whether it has all that its cluster has ever applied, and so continues an empty database.
+    pub fn is_whole_history(&self) -> bool {
+        self.replay.is_whole_history() && self.log.is_complete(0)
+    }
+
     /// Only Quorate records the leader in its entries.
     pub fn is_quorate(&self) -> bool {
         self.replay.written.keys().next_back().is_some_and(|(_, leader)| *leader != 0)
@@ -54,8 +59,8 @@ impl MemberLog {
         let MemberLog { data_dir, log, replay } = self;
         let database = SnapshotFile::open(snapshot)?.database()?;
         let (index, file) = (consistent_index(&database)?, Some(database.clone()));
-        let survivor = Survivor::of_salvage(&data_dir, database, index, replay, &log);
-        continuity::prove(&survivor, is_id_unique)?;
+        let mut survivor = Survivor::of_salvage(&data_dir, database, index, replay, &log);
+        prove(&mut survivor, Joined::Snapshot { is_id_unique })?;
         let damage = log.damage.iter().map(|(path, what)| damaged(path, what)).collect();
         let options = SalvageOptions { staged, ..SalvageOptions::default() };
         Ok(Salvage {
@@ -65,6 +70,7 @@ impl MemberLog {
             gaps: BTreeMap::new(),
             options,
             damage,
+            mismatch: None,
             keys: None.into(),
             method: Method::Rewrite,
         })

@@ -12,6 +12,7 @@ mod etcd_v2;
 mod fill;
 mod incomplete;
 mod member_log;
+mod overlap;
 mod permission;
 mod rebuild;
 mod salvage;
@@ -22,7 +23,8 @@ mod v2;
 mod write;
 
 pub use continuity::OTHER_HISTORY;
+pub(crate) use continuity::{Joined, prove};
 pub use describe::{KeyRange, affected_keys, describe, may_write, request_of};
 pub use member_log::MemberLog;
-pub use salvage::{Findings, Salvage, SalvageOptions, Salvaged, Staged};
+pub use salvage::{Findings, Salvage, SalvageOptions, Salvaged, Staged, write_empty_database};
 pub use write::{Rescued, rescue};

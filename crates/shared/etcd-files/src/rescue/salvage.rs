@@ -3,6 +3,8 @@
 //! A bbolt file has two *versions*, one for each of its last two transactions. The salvage uses the
 //! newest version, the previous one or an empty database, whichever the log can first bring up to
 //! date without loss. Otherwise it uses the readable rows, and `fill` repairs what it can.
+//!
+//! A log that does not provably continue the database is left out, and reported as a mismatch.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,6 +15,7 @@ use bytes::Bytes;
 use prost::Message;
 use quorate_proto::mvccpb;
 
+use super::continuity::{Joined, prove_with_keys};
 use super::fill::{Filled, fill};
 use super::state::{KeyIndex, State, index_row};
 use super::write::{Method, Rescued, replay, write};
@@ -23,7 +26,7 @@ use crate::error::{Error, Result};
 use crate::rows::{self, RevisionKey, bucket, meta};
 use crate::snap;
 use crate::snapfile::{self, SnapshotFile};
-use crate::wal::{LogCache, SalvagedLog};
+use crate::wal::{LogCache, Replay, SalvagedLog};
 
 /// What [`Salvage::open`] reads.
 #[derive(Clone, Debug, Default)]
@@ -61,6 +64,8 @@ pub struct Salvage {
     pub(super) gaps: BTreeMap<String, Vec<Gap>>,
     pub(super) options: SalvageOptions,
     pub(super) damage: Vec<String>,
+    /// [`Findings::mismatch`].
+    pub(super) mismatch: Option<String>,
     /// [`Version::keys`], until an export takes it.
     pub(super) keys: Mutex<Option<KeyIndex>>,
     pub(super) method: Method,
@@ -84,6 +89,8 @@ pub struct Findings {
     pub n_missing_revisions: u64,
     /// The number of v2 API keys in the snapshot.
     pub n_v2_keys: u64,
+    /// Why the log does not continue the database. The snapshot is then the database alone.
+    pub mismatch: Option<String>,
 }
 
 impl Salvage {
@@ -127,16 +134,35 @@ impl Salvage {
                     return Err(Error::unsupported(data_dir.root(), what));
                 }
             };
-        let mut replay = log.replay_after(index);
-        let commit = replay.hard_state.commit().max(applied.min(replay.last_index()));
-        replay.hard_state.commit = Some(commit);
         // A rewrite skips the free pages, so with many of them it is no slower, and its result is smaller.
         let is_dense = used_bytes >= database.size() / 10 * 9;
         let method = if is_dense && damage.is_empty() { Method::Append } else { Method::Rewrite };
-        let survivor = Survivor::of_salvage(data_dir, database, index, replay, &log);
         damage.extend(log.damage.iter().map(|(path, what)| damaged(path, what)));
+        let replay = replay_for(&log, index, !damage.is_empty());
+        let survivor = Survivor::of_salvage(data_dir, database, index, replay, &log);
         let keys = Mutex::new(keys.filter(|_| gaps.is_empty()));
-        Ok(Salvage { survivor, log, file, gaps, options, damage, keys, method })
+        let mut salvage =
+            Salvage { survivor, log, file, gaps, options, damage, mismatch: None, keys, method };
+        salvage.prove()?;
+        salvage.survivor.raise_commit_index(applied);
+        Ok(salvage)
+    }
+
+    /// Without a proof, no entry is pending. The log still gives the member's identity and progress.
+    fn prove(&mut self) -> Result<()> {
+        // A database without its position is an empty one, which `fill` completes and verifies.
+        if self.gaps.contains_key(bucket::META) {
+            return Ok(());
+        }
+        let is_readable = !self.options.is_outline && self.gaps.is_empty();
+        let joined = if is_readable { Joined::Own } else { Joined::Outline };
+        let keys = self.keys.get_mut().ok().and_then(|keys| keys.as_ref());
+        match prove_with_keys(&mut self.survivor, joined, keys) {
+            Err(Error::Refused(reason)) => self.mismatch = Some(reason),
+            proof => return proof,
+        }
+        self.survivor.set_consistent_index(self.survivor.replay().last_index());
+        Ok(())
     }
 
     /// The usable database and log. The database may be empty or lack rows.
@@ -144,9 +170,9 @@ impl Salvage {
         &self.survivor
     }
 
-    /// Whether the database is known to lack rows.
+    /// Whether the database is known to lack rows, or the log's writes.
     pub fn has_gaps(&self) -> bool {
-        !self.gaps.is_empty()
+        !self.gaps.is_empty() || self.mismatch.is_some()
     }
 
     /// The size of the database, or an estimate if it is rebuilt from the log.
@@ -183,23 +209,39 @@ impl Salvage {
             false => incomplete::replay_on(&mut state, &self.survivor, policy, &mut filled)?,
         };
         let Filled { mut missing, n_missing_revisions, .. } = filled;
+        let mut damage = self.damage.clone();
+        if let Some(reason) = self.mismatch.clone() {
+            damage
+                .push(Error::Mismatch { path: self.survivor.data_dir().wal(), reason }.to_string());
+            missing.push("the writes in the WAL, which does not continue the database".into());
+        }
         let mut n_v2_keys = etcd_v2::count(state.v2.tree());
         if self.options.staged.is_none() {
-            n_v2_keys = match keeps_v2 {
-                true => etcd_v2::add(self, policy, &mut state, &mut missing)?,
-                false => 0,
+            // etcd keeps its v2 keys with the log, and not in the database.
+            n_v2_keys = if keeps_v2 && self.mismatch.is_none() {
+                etcd_v2::add(self, policy, &mut state, &mut missing)?
+            } else {
+                0
             };
         }
         let rescued = write(state, replayed, self.method, self.options.omits_digest, target)?;
-        let mut damage = self.damage.clone();
         let snaps = snap::list(&self.survivor.data_dir().snap()).unwrap_or_default();
         damage
             .extend(snaps.iter().filter_map(|(_, path)| Some(snap::read(path).err()?.to_string())));
-        Ok(Salvaged {
-            rescued,
-            findings: Findings { damage, missing, n_missing_revisions, n_v2_keys },
-        })
+        let mismatch = self.mismatch.clone();
+        let findings = Findings { damage, missing, n_missing_revisions, n_v2_keys, mismatch };
+        Ok(Salvaged { rescued, findings })
     }
+}
+
+/// The log for a database that has applied `index`. A gap between them is a known loss if damage or
+/// a crash explains it. Any other gap is left for the proof to find.
+fn replay_for(log: &SalvagedLog, index: u64, is_damaged: bool) -> Replay {
+    let newest = log.replay_after(u64::MAX);
+    // etcd records a leader's snapshot before the commit index that makes the record valid.
+    let was_receiving = newest.snapshots.last() != newest.last_snapshot();
+    let has_gap = newest.first_index > index.saturating_add(1);
+    if has_gap && !is_damaged && !was_receiving { newest } else { log.replay_after(index) }
 }
 
 pub(super) fn damaged(path: &Path, what: &str) -> String {
@@ -210,7 +252,7 @@ struct Version {
     rows: Readable,
     /// The consistent index.
     index: u64,
-    /// Built while the rows are checked, if a replay will need it. Valid only without gaps.
+    /// Built while the rows are checked, for the proof and the replay. Valid only without gaps.
     keys: Option<KeyIndex>,
 }
 
@@ -297,9 +339,7 @@ fn read_version(
     log: &SalvagedLog,
 ) -> Result<Version> {
     let path = database.path();
-    let has_pending =
-        consistent_index(database).is_ok_and(|index| log.covers(index, index.saturating_add(1)));
-    let mut keys = (has_pending && unchecked_bucket.is_none()).then(KeyIndex::new);
+    let mut keys = unchecked_bucket.is_none().then(KeyIndex::new);
     let mut version = database.readable(unchecked_bucket, |name, key, value| {
         check_row(path, name, key, value)?;
         if let (bucket::KEY, Some(keys), Some(row)) = (name, &mut keys, RevisionKey::decode(key)) {
@@ -344,8 +384,8 @@ pub(super) fn check_row(path: &Path, name: &str, key: &[u8], value: &Bytes) -> R
     is_plausible.then_some(()).ok_or_else(error)
 }
 
-/// The database of a member that has applied nothing. The buckets in `lost` count as gaps.
-fn empty_database(scratch: &Path, lost: &[&str], index: u64) -> Result<Version> {
+/// Writes the database of a member that has applied nothing into the directory `scratch`.
+pub fn write_empty_database(scratch: &Path) -> Result<PathBuf> {
     let path = scratch.join("empty.db");
     let file = File::create(&path).map_err(Error::io("create", &path))?;
     write_file(file, &path, |image| {
@@ -358,6 +398,12 @@ fn empty_database(scratch: &Path, lost: &[&str], index: u64) -> Result<Version> 
         });
         written.map_err(Error::io("write", &path))
     })?;
+    Ok(path)
+}
+
+/// The buckets in `lost` count as gaps.
+fn empty_database(scratch: &Path, lost: &[&str], index: u64) -> Result<Version> {
+    let path = write_empty_database(scratch)?;
     let gaps = lost.iter().map(|name| ((*name).to_owned(), vec![Gap::default()])).collect();
     let rows = Readable { database: Database::open(&path)?, gaps, damage: None, used_bytes: 0 };
     Ok(Version { rows, index, keys: None })

@@ -2,6 +2,7 @@
 //! positions. Entry data stays on disk, so even a large log needs little memory.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use quorate_proto::{raftpb, walpb};
@@ -47,6 +48,8 @@ pub struct Replay {
     /// it was later truncated. A snapshot record counts as the entry at its index. etcd's entries
     /// have leader 0.
     pub written: BTreeMap<(u64, u64), u64>,
+    /// The indexes of the entries that later ones have replaced, in the order of that.
+    pub overwritten: Vec<Range<u64>>,
     /// Old segments are gone, so the log does not begin with entry 1.
     pub is_purged: bool,
     /// Set when a torn tail was repaired on opening.
@@ -112,6 +115,18 @@ impl Replay {
         self.snapshots.iter().rev().find(|snapshot| snapshot.index() <= commit)
     }
 
+    /// The snapshot record with which a restore may have begun the log.
+    pub(crate) fn restore_record(&self) -> Option<&walpb::Snapshot> {
+        self.snapshots.iter().find(|record| may_be_of_restore(record))
+    }
+
+    /// Whether the entries are all that the cluster has ever applied. The log of a restored cluster
+    /// also begins with entry 1, but lacks the restored data.
+    pub fn is_whole_history(&self) -> bool {
+        let has_first_entry = self.entry_ref(1).is_some();
+        has_first_entry && self.hole.is_none() && self.restore_record().is_none()
+    }
+
     pub(super) fn index_entry(
         &mut self,
         entry: &raftpb::Entry,
@@ -129,6 +144,9 @@ impl Replay {
         }
         if index - 1 > self.last_index() {
             return Err(format!("entry {index} follows entry {}", self.last_index()));
+        }
+        if index <= self.last_index() {
+            self.overwritten.push(index..self.last_index() + 1);
         }
         self.entries.truncate((index - self.first_index) as usize);
         self.entries.push(EntryRef { term: entry.term(), position });
@@ -160,6 +178,10 @@ impl Replay {
             None => snapshot.index() > self.last_index(),
         }
     }
+}
+
+pub(super) fn may_be_of_restore(record: &walpb::Snapshot) -> bool {
+    record.index() > 0 && record.term() <= 1
 }
 
 /// Whether a snapshot record marks a log reset. After installing a snapshot beyond the end of its log, Quorate

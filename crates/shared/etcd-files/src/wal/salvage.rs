@@ -13,7 +13,7 @@ use quorate_proto::{raftpb, walpb};
 use super::entry_reader::{EntryReader, SegmentTable};
 use super::frame::{HEADER, Position, Record};
 use super::reader::{Reader, Tail};
-use super::replay::Replay;
+use super::replay::{Replay, may_be_of_restore};
 use super::segment::Segment;
 use super::writer::SEGMENT_BYTES;
 use crate::disk::{Disk, OsDisk};
@@ -213,7 +213,7 @@ impl SalvagedLog {
                 }
             }
             Record::Snapshot(snapshot) => {
-                self.may_be_restored |= snapshot.index() > 0 && snapshot.term() <= 1;
+                self.may_be_restored |= may_be_of_restore(&snapshot);
                 if self.last.gap.is_some() && snapshot.index() > self.last.replay.last_index() {
                     self.begin_run();
                 }

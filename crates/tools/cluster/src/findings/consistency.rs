@@ -168,7 +168,7 @@ fn bootstrapped_twice(cluster: &ClusterSnapshot) -> Option<Finding> {
         "stop all members, export one member of each side, move every data directory aside, \
                    and restore the right file on all members",
     );
-    let export = Call::ctl(["snapshot", "export", "DATA_DIR", "FILE", "--with-tail"]).elsewhere();
+    let export = Call::ctl(["snapshot", "export", "DATA_DIR", "FILE"]).elsewhere();
     let replace = Title::when(
         "nothing is missing",
         "stop the members that do not serve, and run doctor again",

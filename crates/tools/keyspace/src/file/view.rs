@@ -120,20 +120,13 @@ impl FileView {
             StoppedError::Room(error) => Error::Scratch(error),
             error => Error::Member(error),
         };
-        let exported = member.export(TailPolicy::CommittedOnly, &file).map_err(failed)?;
+        let exported = member.export(TailPolicy::KeepTail, &file).map_err(failed)?;
         let mut view = Self::open_file(&file)?;
         view.cluster_id =
             Some(member.outline().map_err(failed)?.survivor().replay().metadata.cluster_id());
         view.export = Some(Arc::new(export));
         view.warnings
             .extend(exported.lost.map(|lost| format!("The log has lost entries: {lost}.")));
-        if exported.tail > 0 {
-            view.warnings.push(format!(
-                "The last {} log entries are left out, because they may not be committed. To \
-                 include them, export the member with `snapshot export --with-tail`.",
-                exported.tail
-            ));
-        }
         Ok(view)
     }
 

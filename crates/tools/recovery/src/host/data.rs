@@ -203,7 +203,7 @@ pub fn check_kept(id: &str, member: &impl MemberData, had_data: bool) -> Result<
                 missing.display()
             ),
             "If that host has joined with `rejoin`, stop its member and add --leave-out HOST. Otherwise, to return to an earlier state, stop \
-             the members and restore a backup with --in-place --from-backup ID.",
+             the members and restore a backup with --from-backup ID.",
         )),
     }
 }

@@ -78,7 +78,7 @@ pub fn reject_accidental_cluster(catalogue: &Catalogue, survivors: &[WithData<'_
              store's backups are of another one",
             member.setup.name()
         ),
-        "If this is a replacement host, restore the backup: add --in-place --from-backup latest. To \
+        "If this is a replacement host, restore the backup: add --from-backup latest. To \
          recover this host's data instead, add --no-store.",
     ))
 }

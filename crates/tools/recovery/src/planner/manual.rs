@@ -76,9 +76,8 @@ async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recover
         new_data_dir(options, &directories)?;
     }
     let pick = options.manual.picked.unwrap_or(0);
-    let mut choice =
+    let choice =
         Box::pin(choose(options, candidates, (history, planner.scratch_dir()), pick)).await?;
-    choice.question_newest(options, catalogue.as_ref());
     let members = members(options, &choice.inventory, None)?;
     let data_dir = new_data_dir(options, &directories)?;
     choice.reject_empty()?;
@@ -261,8 +260,7 @@ fn new_data_dir(options: &Options, survivors: &[Directory]) -> Result<PathBuf> {
     }
     let error = RecoveryError::configuration(
         "no target data directory was specified",
-        "Add --data-dir DIR. The directory must be empty or not exist. To restore this host's member \
-         instead, add --in-place.",
+        "Add --data-dir DIR. The directory must be empty or not exist.",
     );
     Err(error.asking(Question::NewDataDir(survivors.to_vec())))
 }

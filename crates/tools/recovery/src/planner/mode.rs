@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use quorate_advice::Tip;
+use quorate_advice::{Hint, Tip};
 use quorate_installation::Control;
 
 use super::context::{Planner, Task};
@@ -20,6 +20,7 @@ use crate::workspace::{JOURNAL, WORK_DIR};
 use crate::{Journal, Phase, RecoverRequest, SourceRequest};
 
 const MANUAL_WORK_DIR: &str = "quorate-recovery";
+const OR_MANUALLY: &str = " To only write a data directory, add --data-dir DIR.";
 
 /// Plans the recovery. Changes nothing.
 pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Task> {
@@ -56,8 +57,7 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Task>
 }
 
 /// The mode that the flags or an unfinished recovery select: `true` for in place, `false` for
-/// manual, and `None` if they leave it open. Flags that selected a manual recovery in earlier
-/// releases still do in a script, which thus never edits an installation unasked.
+/// manual, and `None` if they leave it open. A terminal, `--yes` and `--dry-run` make no difference.
 fn selects_in_place(options: &Options) -> Option<bool> {
     if options.is_manual() {
         return Some(false);
@@ -70,16 +70,7 @@ fn selects_in_place(options: &Options) -> Option<bool> {
     if is_asked_for || has_hosts || options.is_rollback() || options.time().is_some() {
         return Some(true);
     }
-    let pending_mode =
-        [false, true].into_iter().find(|in_place| pending_request(options, *in_place).is_some());
-    if pending_mode.is_some() || !options.names_backup() {
-        return pending_mode;
-    }
-    if !options.is_guided {
-        return Some(false);
-    }
-    let found = detect_members().installations;
-    (!found.is_empty()).then(|| found.iter().any(|member| member.control != Control::Unmanaged))
+    [false, true].into_iter().find(|in_place| pending_request(options, *in_place).is_some())
 }
 
 /// The recovery of this mode that the command would continue.
@@ -107,8 +98,7 @@ pub fn may_use_service_store(options: &Options) -> bool {
         || pending_request(options, false).is_some_and(is_from_backup)
 }
 
-/// Whether this host has a member that can be recovered in place. If not, a person is asked how to go on, and a script
-/// recovers manually.
+/// Whether this host has a member that can be recovered in place. Fails if it has no member at all.
 async fn is_installed(options: &Options, operator: &dyn Operator) -> Result<bool> {
     let detection = detect_members();
     let is_root = rustix::process::geteuid().is_root();
@@ -119,18 +109,25 @@ async fn is_installed(options: &Options, operator: &dyn Operator) -> Result<bool
     if !is_root {
         operator.notify("If this host has a member, stop this command and run it with sudo.");
     }
-    if !options.is_guided || options.is_undo() || !detection.installations.is_empty() {
+    let has_manual_journal = Journal::load(&work_dir(options, false).join(JOURNAL))
+        .is_ok_and(|journal| journal.request().in_place.is_none());
+    if has_manual_journal || options.is_undo() || !detection.installations.is_empty() {
         operator
             .notify("Found no member to recover in place. You will start the members yourself.");
         return Ok(false);
+    }
+    let no_member = |tip: Tip| {
+        RecoveryError::refused("this host has no etcd member", Hint::from(tip).then(OR_MANUALLY))
+    };
+    if !options.is_guided {
+        return Err(no_member(Tip::RunWhereDataIs));
     }
     let planner = Planner::new(options, operator, work_dir(options, true));
     let surveyed = Box::pin(survey_backups(&planner)).await;
     let question = Question::Source { cluster_id: None, has_survivor: false };
     let (survey, backup) = surveyed.map_err(|error| error.asking(question))?;
     let is_another_up = survey.hosts.iter().any(|host| host.is_up() && !host.is_here);
-    let hint = if is_another_up { Tip::RunWhereDataIs } else { Tip::InstallMember };
-    let error = RecoveryError::refused("this host has no etcd member", hint);
+    let error = no_member(if is_another_up { Tip::RunWhereDataIs } else { Tip::InstallMember });
     let question =
         Question::NotInstalled { survey: Box::new(survey), backup: backup.map(Box::new) };
     Err(error.asking(question))

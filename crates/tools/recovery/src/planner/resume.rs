@@ -13,6 +13,7 @@ use crate::operator::Store;
 use crate::options::{Goal, Options, absolute};
 use crate::steps::check_old_members;
 use crate::survivor::read_live;
+use crate::write_test::alarm;
 use crate::{InPlace, Journal, MemberTarget, Phase, RecoverRequest, Recovery, Workspace};
 
 pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Task> {
@@ -161,6 +162,9 @@ async fn report_finished(workspace: &Workspace) -> Result<Option<String>> {
         return Ok(None);
     }
     let old = check_old_members(workspace, hosts_of(request)).await?;
+    if let Some(error) = alarm(&workspace.first_client().await?).await.and_then(|it| it.error()) {
+        return Err(error);
+    }
     let rejoin = Call::agent(["rejoin"]).elsewhere().line(&workspace.place);
     Ok(Some(format!(
         "Its cluster has a quorum. Old members: {old}.\nTo add a host, run `{rejoin}` on it."

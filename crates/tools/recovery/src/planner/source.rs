@@ -56,8 +56,7 @@ pub async fn select(
         }
         _ => Box::pin(choose(options, found, (history, planner.scratch_dir()), 0)).await,
     };
-    let mut choice = choice.map_err(|error| error.asking(question))?;
-    choice.question_newest(options, history.map(|history| history.catalogue));
+    let choice = choice.map_err(|error| error.asking(question))?;
     if let (Inventory::Backup(backup), Some(history)) = (&choice.inventory, history)
         && options.is_guided
     {
@@ -96,7 +95,8 @@ async fn earlier_state(
         let request = Request { store, keys, scope, target, directory: spool.path() };
         base = replayed.insert(materialize(&request, catalogue, Purpose::Read).await?).base.clone();
     }
-    let source = Wanted::Backup(BackupSelector::Id(base.id.clone()));
+    let selected = options.backup().cloned();
+    let source = Wanted::Backup(selected.unwrap_or_else(|| BackupSelector::Id(base.id.clone())));
     let cluster_id = Some(selector(&base.cluster_id));
     let options = Options { source, cluster_id, ..options.clone() };
     let mut choice = choose(&options, found, (Some(history), planner.scratch_dir()), 0).await?;

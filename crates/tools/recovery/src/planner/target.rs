@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_backup::catalogue::BackupSelector::{Id, Latest};
 use quorate_backup::catalogue::Catalogue;
+use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::timeline_name::is_of;
 use quorate_backup::policy::quota::{QUOTA_DEFAULT, quota_for};
 use quorate_backup::restore::data_dir::{default_bump, token_for};
@@ -123,11 +124,24 @@ pub fn is_same_request(options: &Options, earlier: &RecoverRequest) -> Result<bo
 pub fn is_same_source(options: &Options, earlier: &SourceRequest) -> Result<bool> {
     let paths = options.named_directories().chain(options.file());
     let paths = paths.map(|path| absolute(path)).collect::<Result<Vec<_>>>()?;
+    if let (SourceRequest::Backup { id, until_revision, .. }, Some(wanted)) =
+        (earlier, options.revision)
+    {
+        let revision = until_revision.or_else(|| Some(id.parse::<BackupId>().ok()?.revision()));
+        if revision != Some(wanted) {
+            return Ok(false);
+        }
+    }
+    if options.without_wal && earlier.base().is_some() {
+        return Ok(false);
+    }
     if options.with_wal {
+        let file = options.file().map(|path| absolute(path)).transpose()?;
         return Ok(earlier.base().is_some_and(|base| match (&base.origin, options.backup()) {
             (BaseOrigin::Backup(id), Some(Id(named))) => id == named,
-            (BaseOrigin::Backup(_), _) => paths.is_empty(),
-            (BaseOrigin::File(path), named) => named.is_none() && paths.iter().all(|it| it == path),
+            (BaseOrigin::Backup(_), _) => file.is_none(),
+            (BaseOrigin::File(path), named) => named.is_none() && file.iter().all(|it| it == path),
+            (BaseOrigin::Empty, _) => !options.names_backup(),
         }));
     }
     Ok(match (earlier, options.backup()) {

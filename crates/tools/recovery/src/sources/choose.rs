@@ -25,6 +25,7 @@ use super::history::History;
 use super::ranking::{Comparison, Unreadable};
 use super::source::{Origin, Source, Trust, in_store, recorded_at, stored_revision};
 use super::wal::{BaseSearch, Wal};
+use super::{latest, mismatch};
 use crate::Tail;
 use crate::error::{RecoveryError, Result};
 use crate::inventory::{BackupFacts, Inventory, RecordedFacts};
@@ -51,8 +52,7 @@ pub struct Choice {
     /// `None` for a file, because nothing proves that it is of the same cluster as any other source.
     pub compared: Option<Comparison>,
     pub warnings: Vec<String>,
-    /// Set if the store was chosen over a survivor that contradicts it. Either may be right, so a
-    /// person must confirm the choice.
+    /// Set if two sources contradict each other. Either may be right, so a person must confirm the choice.
     pub objection: Option<RecoveryError>,
 }
 
@@ -76,16 +76,16 @@ pub async fn choose(
     (history, scratch): (Option<History<'_>>, &Path),
     pick: usize,
 ) -> Result<Choice> {
-    let (mut warnings, mut objection) = (Vec::new(), None);
+    let mut warnings = Vec::new();
     if let Some(path) = options.file().filter(|_| !options.with_wal) {
         let source = file_source(path, &options.temp_dir).await?;
         let (inventory, examined, compared) = (inventory_of(&source.origin, None)?, None, None);
-        return Ok(Choice { source, inventory, examined, compared, warnings, objection });
+        return Ok(Choice { source, inventory, examined, compared, warnings, objection: None });
     }
     identify_cluster(&mut candidates.survivors, history)?;
     let alarms = candidates.survivors.iter().flat_map(|each| each.facts.corrupt_members.clone());
     let corrupt: Vec<_> = alarms.collect();
-    if options.backup().is_none() && !options.with_wal {
+    if !options.names_backup() {
         examine_best(options.tail, &mut candidates, &corrupt, history, scratch).await?;
     }
     if options.backup().is_none() || options.with_wal {
@@ -93,41 +93,34 @@ pub async fn choose(
             Box::pin(BaseSearch { options, history, scratch }.join_all(&mut candidates)).await?;
     }
     reject_mixed_timelines(&candidates.survivors)?;
-    let Candidates { mut survivors, unreadable, files, .. } = candidates;
-    let mut sources: Vec<_> = survivors.iter().map(|survivor| survivor.source(&corrupt)).collect();
-    // Prefer the first exported survivor whose timeline is known for certain.
-    let examined = survivors.iter().rev().filter(|survivor| survivor.examined.is_some());
-    let best = examined.max_by_key(|each| each.timeline().map(|(_, is_matched)| is_matched));
-    let stored = match (history, best) {
-        (Some(history), Some(best)) => timeline_backups(history, best, &mut warnings)?,
-        (Some(history), None) => selected_backups(options, history, &mut sources, &mut warnings)?,
-        (None, _) => Vec::new(),
-    };
-    let has_intact_survivor = sources.iter().any(|source| source.trust == Trust::Read);
-    sources.extend(stored);
-    if options.backup().is_none() && !has_intact_survivor {
-        sources.extend(newest_readable(&files, &options.temp_dir).await);
-    }
-    warnings.extend(unreadable.iter().map(Unreadable::to_string));
-    let compared = Comparison::of(sources, unreadable);
-    let source = select(options, &compared, pick)?.clone();
-    if !source.trust.is_usable() {
-        warnings.push(format!("the data of {source} is {}, so it may be wrong", source.trust));
-    }
-
-    let chosen = survivors.extract_if(.., |survivor| survivor.source(&corrupt) == source).next();
-    for (name, other) in survivors.into_iter().filter_map(|each| Some(each.name).zip(each.examined))
-    {
-        warnings.extend(other.exported.damage.iter().map(|damage| format!("{name}: {damage}")));
-        let advice = format!("To use {name} anyway, add --no-store.");
-        warnings.extend(other.objection.iter().map(|found| format!("{found}. {advice}")));
-        if chosen.is_none() {
-            let n_keys = Some(other.exported.n_v2_keys).filter(|n_keys| *n_keys > 0);
-            warnings.extend(n_keys.map(|n| format!("only {name} has the {n} keys of the v2 API")));
-            objection = objection.or(other.objection);
+    let compared = compare(options, &candidates, &corrupt, history, &mut warnings).await?;
+    let mut survivors = candidates.survivors;
+    let mut source = select(options, &compared, pick)?.clone();
+    let mut objection = None;
+    if let Some(history) = history.filter(|_| source.is_stored()) {
+        match (options.backup(), options.revision) {
+            (Some(selected), Some(revision)) => {
+                source =
+                    latest::at_revision(history.catalogue, &source.cluster_id, selected, revision)?;
+            }
+            (Some(BackupSelector::Latest) | None, _) if pick == 0 => {
+                objection = Box::pin(latest::check(&source, history, scratch)).await?;
+                warnings.extend(objection.iter().map(ToString::to_string));
+            }
+            _ => {}
         }
     }
-    let (inventory, examined) = match chosen {
+    if matches!(source.trust, Trust::Contradicted | Trust::Damaged) {
+        warnings.push(format!("the data of {source} is {}, so it may be wrong", source.trust));
+    }
+    let is_named = options.with_wal || options.without_wal;
+    objection =
+        mismatch::objection(&source, &survivors, &compared).filter(|_| !is_named).or(objection);
+
+    let chosen = survivors.extract_if(.., |survivor| survivor.source(&corrupt) == source).next();
+    let contradiction = describe_unused(survivors, chosen.is_some(), &mut warnings);
+    objection = contradiction.or(objection);
+    let (inventory, mut examined) = match chosen {
         Some(Survivor { mut facts, examined, .. }) => {
             // With its log applied, the database may be much larger than its file.
             let exported = examined.iter().filter_map(|it| it.file().metadata().ok());
@@ -136,7 +129,57 @@ pub async fn choose(
         }
         None => (inventory_of(&source.origin, history.map(|history| history.catalogue))?, None),
     };
+    if let Some(examined) = &mut examined {
+        examined.exported.missing.extend(mismatch::losses(&source, &compared));
+    }
     Ok(Choice { source, inventory, examined, compared: Some(compared), warnings, objection })
+}
+
+/// Ranks the survivors with the backups and files that could take their place.
+async fn compare(
+    options: &Options,
+    Candidates { survivors, unreadable, files, .. }: &Candidates,
+    corrupt: &[MemberId],
+    history: Option<History<'_>>,
+    warnings: &mut Vec<String>,
+) -> Result<Comparison> {
+    let mut sources: Vec<_> = survivors.iter().map(|survivor| survivor.source(corrupt)).collect();
+    // Prefer the first exported survivor whose timeline is known for certain.
+    let examined = survivors.iter().rev().filter(|survivor| survivor.examined.is_some());
+    let best = examined.max_by_key(|each| each.timeline().map(|(_, is_matched)| is_matched));
+    let stored = match (history, best) {
+        (Some(history), Some(best)) => timeline_backups(history, best, warnings)?,
+        (Some(history), None) => selected_backups(options, history, &mut sources, warnings)?,
+        (None, _) => Vec::new(),
+    };
+    let has_intact_survivor = sources.iter().any(|source| source.trust == Trust::Read);
+    sources.extend(stored);
+    if options.backup().is_none() && !has_intact_survivor {
+        sources.extend(newest_readable(files, &options.temp_dir).await);
+    }
+    warnings.extend(unreadable.iter().map(Unreadable::to_string));
+    Ok(Comparison::of(sources, unreadable.clone()))
+}
+
+/// Warns of the survivors that are not used. Returns the objection of one that the chosen backup contradicts.
+fn describe_unused(
+    survivors: Vec<Survivor>,
+    is_survivor_chosen: bool,
+    warnings: &mut Vec<String>,
+) -> Option<RecoveryError> {
+    let mut objection = None;
+    for (name, other) in survivors.into_iter().filter_map(|each| Some(each.name).zip(each.examined))
+    {
+        warnings.extend(other.exported.damage.iter().map(|damage| format!("{name}: {damage}")));
+        let advice = format!("To use {name} anyway, add --no-store.");
+        warnings.extend(other.objection.iter().map(|found| format!("{found}. {advice}")));
+        if !is_survivor_chosen {
+            let n_keys = Some(other.exported.n_v2_keys).filter(|n_keys| *n_keys > 0);
+            warnings.extend(n_keys.map(|n| format!("only {name} has the {n} keys of the v2 API")));
+            objection = objection.or(other.objection);
+        }
+    }
+    objection
 }
 
 /// Only the log records the cluster's ID. If that is lost, the member IDs identify the cluster.
@@ -277,6 +320,9 @@ fn select<'a>(options: &Options, compared: &'a Comparison, pick: usize) -> Resul
         Some(BackupSelector::Latest) => sources.find(|source| source.log_end.is_none()),
         Some(BackupSelector::Id(id)) => {
             sources.find(|source| source.origin == Origin::Backup { id: id.to_string() })
+        }
+        None if options.without_wal => {
+            sources.find(|source| source.trust == Trust::Mismatched).or(compared.sources.first())
         }
         None => sources.nth(pick),
     };

@@ -80,6 +80,7 @@ impl Survivor {
         let (facts, examined) = (&self.facts, self.examined.as_ref());
         let exact = examined.map(|examined| examined.exported.revision);
         let trust = match examined {
+            _ if self.mismatch().is_some() => Trust::Mismatched,
             _ if facts.member_id.is_some_and(|id| corrupt.contains(&id)) => Trust::Contradicted,
             Some(examined) if examined.objection.is_some() => Trust::Contradicted,
             Some(examined) if !examined.exported.missing.is_empty() => Trust::Salvaged,
@@ -98,6 +99,11 @@ impl Survivor {
             log_end: Some(facts.log_end()),
             base: facts.base.as_ref().map(|base| base.name.clone()),
         }
+    }
+
+    /// Why its WAL does not continue its database. Only an export shows that.
+    pub(super) fn mismatch(&self) -> Option<&str> {
+        self.examined.as_ref()?.exported.mismatch.as_deref()
     }
 
     pub fn timeline(&self) -> Option<&(String, bool)> {
@@ -124,6 +130,14 @@ impl Survivor {
         scratch: &Path,
     ) -> Result<Examined> {
         let Some(history) = history else { return Ok(examined) };
+        // The database may be of any history. Only the WAL names the cluster.
+        if examined.exported.mismatch.is_some() {
+            let timeline = history.catalogue.current_timeline(&self.facts.cluster_id);
+            return Ok(Examined {
+                timeline: timeline.map(|name| (name.into(), false)),
+                ..examined
+            });
+        }
         let (file, content) = (examined.file(), &examined.inspected.content);
         let own = SnapshotHistory::open(&file, content)?;
         let found = timeline_of_survivor(history.catalogue, &self.facts.cluster_id, &own)?;

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use quorate_advice::{Hint, Tip};
+use quorate_advice::Hint;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
@@ -22,9 +22,8 @@ use crate::text::time;
 
 /// The hint for an error in which the survivor and the store disagree.
 pub fn use_the_store() -> Hint {
-    Hint::from("To use the store, pass --from-backup latest")
-        .then(Tip::WithInPlace)
-        .then(". To use the survivor anyway, add --no-store.")
+    "To use the store, pass --from-backup latest. To use the survivor anyway, add --no-store."
+        .into()
 }
 
 #[derive(Clone, Copy)]
@@ -110,7 +109,7 @@ impl History<'_> {
                         "Recover from a member of cluster {id}. Or restore its newest backup, taken at \
                          {}: pass --from-backup latest --cluster-id {id}",
                         time(last.started_at)
-                    )).then(Tip::WithInPlace).then(". To return to the old data anyway, add --no-store."),
+                    )).then(". To return to the old data anyway, add --no-store."),
                 ));
             }
         }

@@ -6,7 +6,8 @@
 mod choose;
 mod examine;
 mod history;
-mod newest;
+mod latest;
+mod mismatch;
 mod ranking;
 mod source;
 mod wal;

@@ -8,6 +8,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use jiff::Timestamp;
+use quorate_backup::timeline::has_lost_most_keys;
 use quorate_cluster::text::ago;
 use serde::Serialize;
 
@@ -55,6 +56,7 @@ impl Comparison {
             (source.revision, matches!(source.origin, Origin::Backup { .. }), source.as_of)
         });
         let n_survivors = sources.iter().filter(|source| source.log_end.is_some()).count();
+        let fuller = survivor.and_then(|wal| fuller_database(wal, &sources));
         let (best, reason) = match (survivor, stored) {
             (Some(survivor), Some(stored)) if stored.revision > survivor.revision_max => (
                 Some(stored),
@@ -66,9 +68,10 @@ impl Comparison {
             {
                 (Some(stored), "the survivor is damaged and has nothing newer".to_owned())
             }
+            _ if fuller.is_some() => (fuller, "its WAL has far fewer keys".to_owned()),
             (Some(_), _) if n_survivors > 1 => (survivor, NEWEST_LOG.to_owned()),
             (Some(Source { base: Some(base), .. }), _) => {
-                (survivor, format!("its WAL has the writes since {base}"))
+                (survivor, format!("its WAL continues {base}"))
             }
             (Some(_), _) => (survivor, ONLY_LOG.to_owned()),
             (None, Some(_)) => (stored, "no survivor is usable".to_owned()),
@@ -81,6 +84,11 @@ impl Comparison {
             (Some(source) != best.as_ref(), is_doubtful, reach)
         });
         Self { sources, reason, unreadable }
+    }
+
+    /// The usable state in the store that has the most data.
+    pub fn newest_stored(&self) -> Option<&Source> {
+        self.sources.iter().find(|source| source.trust.is_usable() && source.is_stored())
     }
 
     /// The highest revision that other sources may have beyond `chosen`, or 0.
@@ -102,7 +110,8 @@ impl Comparison {
                 && other.revision > source.revision_max
                 && other.as_of <= source.as_of
         };
-        if source.log_end.is_some() && self.sources.iter().any(disproves) {
+        let is_disproved = source.log_end.is_some() && self.sources.iter().any(disproves);
+        if is_disproved || source.trust == Trust::Mismatched {
             return None;
         }
         source.as_of
@@ -112,6 +121,10 @@ impl Comparison {
     pub fn loss(&self, source: &Source, now: Timestamp) -> String {
         let n_missing = self.revision_beyond(source) - source.revision_max;
         let since = match (source.log_end, source.as_of) {
+            _ if source.trust == Trust::Mismatched => return "its WAL".to_owned(),
+            _ if self.sources.iter().any(|database| database.is_replaced_in(source)) => {
+                return "its database".to_owned();
+            }
             _ if source.trust == Trust::Salvaged => return "what is damaged".to_owned(),
             _ if source.trust == Trust::Cut && n_missing <= 0 => {
                 return "the end of its log".to_owned();
@@ -123,6 +136,12 @@ impl Comparison {
         };
         if n_missing > 0 { format!("{since}, {}", revisions(n_missing)) } else { since }
     }
+}
+
+/// A member that was started without its data begins a new WAL, and the real database may have been copied back since.
+fn fuller_database<'a>(wal: &Source, sources: &'a [Source]) -> Option<&'a Source> {
+    let database = sources.iter().find(|database| database.is_replaced_in(wal))?;
+    (wal.is_wal_alone() && has_lost_most_keys(database.n_keys?, wal.n_keys?)).then_some(database)
 }
 
 fn revisions(n: i64) -> String {

@@ -10,6 +10,8 @@ use quorate_backup::format::timeline_name::selector;
 use quorate_backup::resolve::{Target, resolve, windows};
 use serde::{Deserialize, Serialize};
 
+use crate::inventory::Base;
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
@@ -48,6 +50,8 @@ pub enum Trust {
     Cut,
     /// The database is damaged, and parts of it are missing.
     Salvaged,
+    /// The WAL does not continue the database, and the source is the database alone.
+    Mismatched,
     /// Other members or the store had other content, or a CORRUPT alarm names the member.
     Contradicted,
     /// The backup turned out to be damaged when it was last downloaded.
@@ -57,7 +61,7 @@ pub enum Trust {
 impl Trust {
     /// Whether a source may be recommended.
     pub fn is_usable(self) -> bool {
-        !matches!(self, Self::Contradicted | Self::Damaged)
+        !matches!(self, Self::Mismatched | Self::Contradicted | Self::Damaged)
     }
 }
 
@@ -94,6 +98,7 @@ impl fmt::Display for Trust {
             Self::Read => "no damage found",
             Self::Cut => "its disk has lost writes",
             Self::Salvaged => "damaged, partly salvaged",
+            Self::Mismatched => "its database does not match its WAL",
             Self::Contradicted => "contradicted",
             Self::Damaged => "damaged",
         })
@@ -115,6 +120,21 @@ impl fmt::Display for Source {
 }
 
 impl Source {
+    pub(super) fn is_stored(&self) -> bool {
+        matches!(self.origin, Origin::Backup { .. } | Origin::Recorded { .. })
+    }
+
+    /// Whether it is a WAL with its cluster's whole history.
+    pub fn is_wal_alone(&self) -> bool {
+        self.base.as_deref() == Some(Base::EMPTY)
+    }
+
+    /// Whether `self` is the database of a member, and `other` has its WAL.
+    pub(super) fn is_replaced_in(&self, other: &Source) -> bool {
+        let is_same_member = self.origin == other.origin && self.member == other.member;
+        self.trust == Trust::Mismatched && other.base.is_some() && is_same_member
+    }
+
     pub fn of_manifest(backup: &Manifest) -> Self {
         Self {
             origin: Origin::Backup { id: backup.id.to_string() },
@@ -127,6 +147,22 @@ impl Source {
             trust: Trust::Unconfirmed,
             log_end: None,
             base: None,
+        }
+    }
+
+    /// The state at `revision`, from `base` and its deltas.
+    pub(super) fn recorded(catalogue: &Catalogue, base: &Manifest, revision: i64) -> Self {
+        let backup = Self::backup(catalogue, base);
+        if revision == backup.revision {
+            return backup;
+        }
+        Self {
+            origin: Origin::Recorded { id: base.id.to_string(), revision },
+            revision,
+            revision_max: revision,
+            n_keys: None,
+            as_of: recorded_at(catalogue, &base.cluster_id, revision),
+            ..backup
         }
     }
 
@@ -153,15 +189,7 @@ pub fn in_store(catalogue: &Catalogue, timeline: &str) -> Vec<Source> {
     if let Ok(plan) = resolve(catalogue, Some(&selector(timeline)), &Target::LatestRecorded)
         && !plan.deltas.is_empty()
     {
-        let revision = plan.last_revision();
-        sources.push(Source {
-            origin: Origin::Recorded { id: plan.base.id.to_string(), revision },
-            revision,
-            revision_max: revision,
-            n_keys: None,
-            as_of: recorded_at(catalogue, timeline, revision),
-            ..Source::backup(catalogue, &plan.base)
-        });
+        sources.push(Source::recorded(catalogue, &plan.base, plan.last_revision()));
     }
     sources
 }

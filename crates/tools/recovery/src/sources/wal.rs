@@ -1,5 +1,5 @@
 //! Makes a survivor of a member whose database is unusable, by joining its WAL to a *base*: a
-//! backup or snapshot file that the WAL provably continues. The base is on this host, so the
+//! backup, snapshot file or empty database that the WAL provably continues. The base is on this host, so the
 //! member has to be too.
 
 use std::cmp::Reverse;
@@ -17,7 +17,7 @@ use quorate_backup::snapshot::{blocking, file_error};
 use quorate_cluster::model::ClusterId;
 use quorate_etcd_files::Error as FileError;
 use quorate_etcd_files::datadir::DataDir;
-use quorate_etcd_files::rescue::{MemberLog, OTHER_HISTORY};
+use quorate_etcd_files::rescue::{MemberLog, OTHER_HISTORY, write_empty_database};
 
 use super::choose::Candidates;
 use super::examine::{EXPORT, Examined, Survivor, open_spool};
@@ -136,7 +136,11 @@ impl BaseSearch<'_> {
         };
         let timeline =
             found.survivors.iter().find(|each| is_own(each)).and_then(Survivor::timeline);
-        let bases = self.bases(&cluster_id, timeline.map(|(name, _)| &**name), &found.files)?;
+        let mut bases = self.bases(&cluster_id, timeline.map(|(name, _)| &**name), &found.files)?;
+        let is_mismatched = found.survivors.iter().any(|it| is_own(it) && it.mismatch().is_some());
+        if is_mismatched && log.is_whole_history() {
+            bases.push(vec![Base { name: Base::EMPTY.into(), origin: BaseOrigin::Empty }]);
+        }
         if !is_forced && (bases.is_empty() || found.survivors.iter().any(is_as_good)) {
             return Ok(());
         }
@@ -145,10 +149,14 @@ impl BaseSearch<'_> {
         {
             return Err(unusable(&data_dir, format!("it belongs to cluster {cluster_id}")));
         }
-        if found.survivors.iter().any(|each| is_own(each) && each.facts.log_end() != log.end()) {
+        let ends_elsewhere = |each: &Survivor| is_own(each) && each.facts.log_end() != log.end();
+        if !is_mismatched && found.survivors.iter().any(ends_elsewhere) {
             return Err(unusable(&data_dir, "there is a gap between it and the member's database"));
         }
         let (facts, mut examined) = self.export_on_first(bases, &data_dir).await?;
+        if is_mismatched && examined.exported.is_empty(&examined.file()) {
+            return Err(unusable(&data_dir, "no key was ever written to it"));
+        }
         let name = wal.name.as_ref().or(facts.own().map(|own| &own.name));
         let name = name.map_or("this member", String::as_str).to_owned();
         let (host, path, wal_dir) = (Host::Local, wal.path.clone(), wal.wal_dir.clone());
@@ -158,10 +166,13 @@ impl BaseSearch<'_> {
         if let Some(objection) = &examined.objection {
             return Err(unusable(&data_dir, objection));
         }
-        if let Some(own) = found.survivors.iter().position(is_own) {
+        // A database that is intact by itself remains a choice.
+        if let Some(own) = found.survivors.iter().position(is_own).filter(|_| !is_mismatched) {
             let salvaged = found.survivors.remove(own).examined;
             salvaged.into_iter().for_each(|own| examined.exported.damage = own.exported.damage);
-        } else if let Some(own) = found.unreadable.iter().position(|each| each.path == wal.path) {
+        } else if !is_mismatched
+            && let Some(own) = found.unreadable.iter().position(|each| each.path == wal.path)
+        {
             // Hosts may share the path, but this host is listed first.
             found.unreadable.remove(own);
             examined.exported.damage.push(format!("the database of {} is unusable", joined.name));
@@ -281,6 +292,7 @@ async fn fetch(
         BaseOrigin::File(path) => {
             return Ok(ExternalSnapshot::open(path, directory, None).await?.file);
         }
+        BaseOrigin::Empty => return Ok(write_empty_database(directory).map_err(file_error)?),
         BaseOrigin::Backup(id) => id,
     };
     let History { store, catalogue, keys } = history.ok_or_else(RecoveryError::no_store)?;

@@ -154,8 +154,8 @@ pub fn export_survivor<'a>(
 fn export_command(place: &Place, data_dir: &Path, tail: Tail) -> String {
     let data_dir = data_dir.to_string_lossy();
     let mut arguments = vec!["snapshot", "export"];
-    if tail == Tail::Keep {
-        arguments.push("--with-tail");
+    if tail == Tail::CommittedOnly {
+        arguments.push("--tail=committed-only");
     }
     arguments.extend([&data_dir, "WORK/snapshot.db"]);
     place.program.command(Tool::Ctl, &arguments)

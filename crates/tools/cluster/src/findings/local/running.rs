@@ -204,7 +204,7 @@ fn save_and_replace(
     } else {
         (finding, Title { condition: Condition::OnceThatHasWorked, .."restore it".into() })
     };
-    let restore = step::recover(cluster, Some(local), &["--in-place", "--from-file", RESCUED]);
+    let restore = step::recover(cluster, Some(local), &["--from-file", RESCUED]);
     finding.and("Stop the clients first, or the copy may be incomplete.").steps(
         cluster,
         title,

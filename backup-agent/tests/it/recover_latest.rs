@@ -1,0 +1,68 @@
+//! `recover` exits with 0 only if the cluster serves the state that was asked for, and accepts writes.
+
+use std::path::Path;
+
+use quorate_client::proto::etcdserverpb::DeleteRangeRequest;
+
+use crate::support::{Agent, Cluster, Hook, Running, client, get_all, put_many, text};
+
+const ETCD: &str = "3.5.1";
+
+fn manual(agent: Agent, work: &Path, hook: &Hook) -> Agent {
+    agent
+        .with("--data-dir", text(&work.join("new")))
+        .with("--work-dir", text(&work.join("work")))
+        .with("--start-hook", &hook.command())
+        .with("--wait", "60")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_rejects_its_test_write_is_a_failure() {
+    let mut cluster = Cluster::start(ETCD, 1).await;
+    let writer = client(&cluster.endpoints()).await;
+    put_many(&writer, "key", 20, 100_000).await;
+    let before = get_all(&writer).await;
+    cluster.kill(0);
+
+    // This release does not report its quota.
+    let hook = Hook::with_flags(ETCD, &["--quota-backend-bytes=1000000".into()]);
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let agent = manual(Agent::default(), work.path(), &hook)
+        .with("--from-data-dir", text(&cluster.members[0].data_dir));
+    let failed = agent.run(&["recover", "--yes"]).await.fails(8);
+    assert!(failed.stderr.contains("rejects writes: it has a NOSPACE alarm"), "{}", failed.stderr);
+    assert_eq!(get_all(&client(&cluster.endpoints()).await).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_loss_in_the_deltas_is_not_recovered_unasked() {
+    let mut cluster = Cluster::start(ETCD, 1).await;
+    let writer = client(&cluster.endpoints()).await;
+    put_many(&writer, "early", 30, 10).await;
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&work.path().join("store"));
+    let recorder =
+        Running::recorder(&store.clone().with("--endpoints", &cluster.endpoints()), "200ms");
+    store.wait_for_backups(1).await;
+    let revision = put_many(&writer, "late", 5, 10).await;
+    let before = get_all(&writer).await.0;
+    let all =
+        DeleteRangeRequest { key: vec![0].into(), range_end: vec![0].into(), ..Default::default() };
+    writer.kv().delete(all).await.expect("deleted");
+    store.wait_recorded(revision + 1).await;
+    drop(recorder);
+    cluster.kill(0);
+
+    let hook = Hook::new(ETCD);
+    let agent = manual(store, work.path(), &hook).with("--from-backup", "latest");
+    for flag in ["--dry-run", "--yes"] {
+        let refused = agent.run(&["recover", flag]).await.fails(7).stderr;
+        let refused = Vec::from_iter(refused.split_whitespace()).join(" ");
+        assert!(refused.contains(&format!("35 keys, add --revision {revision}.")), "{refused}");
+    }
+    assert!(!work.path().join("new").exists());
+    let emptied = (revision + 1).to_string();
+    agent.run(&["recover", "--dry-run", "--revision", &emptied]).await.ok();
+    agent.run(&["recover", "--yes", "--revision", &revision.to_string()]).await.ok();
+    assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0, before);
+}
