@@ -3,9 +3,9 @@
 use quorate_proto::mvccpb::Event;
 use quorate_proto::mvccpb::event::EventType;
 
-use super::materialize::{Materialized, Request, download_delta};
+use super::materialize::{Materialized, Request};
 use super::resolver::{Target, resolve};
-use crate::catalogue::Catalogue;
+use crate::catalogue::{Catalogue, read_parts};
 use crate::error::{BackupError, Result};
 use crate::format::delta::{Delta, by_revision, revision};
 use crate::format::manifest::Manifest;
@@ -71,7 +71,7 @@ impl Search {
             if self.is_done() {
                 break;
             }
-            for part in download_delta(request, &name).await? {
+            for part in read_parts(request.store, &name).await? {
                 for batch in Delta::decode(&name, &part, request.keys)?.batches {
                     by_revision(&batch.events).for_each(|events| self.feed(events));
                 }
@@ -86,12 +86,12 @@ fn permanent_keys(backup: &Manifest) -> u64 {
     backup.permanent_keys().unwrap_or(backup.snapshot.total_keys)
 }
 
-/// The last backup before a loss that `state` has not recovered from. The loss may be only in the deltas.
+/// The last backup before a loss that a state on `base` with `n_keys` has not recovered from. The loss may be only in the deltas.
 fn backup_before_loss<'a>(
     catalogue: &'a Catalogue,
-    state: &'a Materialized,
+    base: &'a Manifest,
+    n_keys: u64,
 ) -> Option<&'a Manifest> {
-    let (base, n_keys) = (&state.base, state.content.total_keys);
     // After a loss that ended a timeline, the operator has already had to name one.
     let loss = catalogue.key_loss(&base.cluster_id).filter(|loss| !loss.ended_timeline);
     let pinned = loss.and_then(|mut loss| loss.pinned.pop());
@@ -110,22 +110,47 @@ pub(super) async fn objection(
     catalogue: &Catalogue,
     state: &Materialized,
 ) -> Option<BackupError> {
-    let backup = backup_before_loss(catalogue, state)?;
+    let newest = KeyCount { revision: state.content.revision, n_keys: state.content.total_keys };
+    objection_to(request, catalogue, &state.base, newest).await
+}
+
+/// The same check for a plan. It reads the deltas of `latest`, but not its backup.
+///
+/// # Errors
+/// The objection, or a failure of the store.
+pub async fn reject_key_loss(request: &Request<'_>, catalogue: &Catalogue) -> Result<()> {
+    let base = resolve(catalogue, request.scope, &Target::LatestRecorded)?.base;
+    let mut count = Search { n_permanent: 0, ..Search::new(&base) };
+    match count.read(request, catalogue, &base).await {
+        Ok(()) => objection_to(request, catalogue, &base, count.current).await.map_or(Ok(()), Err),
+        Err(error @ BackupError::Store { .. }) => Err(error),
+        // Damage or a missing key stops the restore too, which reports it.
+        Err(_) => Ok(()),
+    }
+}
+
+async fn objection_to(
+    request: &Request<'_>,
+    catalogue: &Catalogue,
+    base: &Manifest,
+    newest: KeyCount,
+) -> Option<BackupError> {
+    let backup = backup_before_loss(catalogue, base, newest.n_keys)?;
     let mut search = Search::new(backup);
     if let Err(error) = search.read(request, catalogue, backup).await {
         tracing::info!(%error, "cannot read all changes before the key loss");
     }
     let KeyCount { revision, n_keys } = search.before_loss;
-    let scope = if backup.cluster_id == state.base.cluster_id {
+    let scope = if backup.cluster_id == base.cluster_id {
         String::new()
     } else {
         format!("--cluster-id {} ", selector(&backup.cluster_id))
     };
-    let (id, newest) = (&backup.id, &state.content);
+    let id = &backup.id;
     Some(BackupError::refused(
         format!(
             "the cluster lost most of its keys after backup {id}, and the newest state has only {}",
-            newest.total_keys
+            newest.n_keys
         ),
         format!(
             "For the state before the loss, with {n_keys} keys, add {scope}--revision {revision}. \

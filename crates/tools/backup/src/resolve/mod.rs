@@ -16,6 +16,7 @@ mod shortfall;
 mod view;
 mod windows;
 
+pub use key_loss::reject_key_loss;
 pub use materialize::{Materialized, Purpose, Request, materialize, materialize_best};
 pub use refusal::Refusal;
 pub use resolver::{Plan, Target, find_backup, resolve, restorable_revision, select_timeline};

@@ -73,7 +73,6 @@ async fn earlier_state(
     own: Option<String>,
 ) -> Result<Choice> {
     let (options, History { store, catalogue, keys }) = (planner.options, history);
-    // Here, `latest` leaves out the deltas, because they have the mistake that is to be undone.
     let named = options.backup().cloned().map_or(Target::LatestRecorded, Target::from);
     let target = &options.time().map_or(named, Target::Time);
     let named = options.cluster_id.as_deref();

@@ -103,7 +103,7 @@ pub async fn choose(
                 source =
                     latest::at_revision(history.catalogue, &source.cluster_id, selected, revision)?;
             }
-            (Some(BackupSelector::Latest) | None, _) if pick == 0 => {
+            (Some(BackupSelector::Latest) | None, _) if pick == 0 && source.trust.is_usable() => {
                 objection = Box::pin(latest::check(&source, history, scratch)).await?;
                 warnings.extend(objection.iter().map(ToString::to_string));
             }

@@ -6,7 +6,7 @@ use std::path::Path;
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::timeline_name::selector;
-use quorate_backup::resolve::{Target, resolve};
+use quorate_backup::resolve::{Request, Target, reject_key_loss, resolve};
 
 use super::history::History;
 use super::source::Source;
@@ -34,11 +34,14 @@ pub(super) async fn check(
     history: History<'_>,
     scratch: &Path,
 ) -> Result<Option<RecoveryError>> {
-    let History { catalogue, .. } = history;
+    let History { store, catalogue, keys } = history;
     if is_imported(&newest.cluster_id) {
         return Ok(None);
     }
-    let _ = scratch;
+    let scope = selector(&newest.cluster_id);
+    let target = &Target::LatestRecorded;
+    let request = Request { store, keys, scope: Some(&scope), target, directory: scratch };
+    reject_key_loss(&request, catalogue).await?;
     let known = catalogue.tip(&newest.cluster_id);
     let revision = newest.revision;
     Ok((known > revision).then(|| {
