@@ -232,7 +232,8 @@ async fn after_a_key_loss_latest_names_the_state_before_it() {
     let recover = stage.store.clone().with("--data-dir", text(&stage.path("new")));
     let recover = recover.with("--work-dir", text(&stage.path("work")));
     let hint = recover.run(&["recover", "--yes", "--from-backup", "latest"]).await.fails(7).stderr;
-    assert!(hint.contains(&format!("before the loss, use --from-backup {}", id(&good))), "{hint}");
+    let [flag, before] = advised(&hint, "with 25 keys, add");
+    recover.run(&["recover", "--dry-run", flag, before]).await.ok();
 
     // The cluster can be lost before the agent has taken the backup that reports the loss.
     for part in [".manifest.", ".snapshot.", ".key-loss.pin"] {

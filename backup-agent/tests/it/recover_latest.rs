@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_client::proto::etcdserverpb::DeleteRangeRequest;
 
-use crate::support::{Agent, Cluster, Hook, Running, client, get_all, put_many, text};
+use crate::support::{Agent, Cluster, Hook, Running, S3Server, client, get_all, put_many, text};
 
 const ETCD: &str = "3.5.1";
 
@@ -32,6 +32,22 @@ async fn a_cluster_that_rejects_its_test_write_is_a_failure() {
     let failed = agent.run(&["recover", "--yes"]).await.fails(8);
     assert!(failed.stderr.contains("rejects writes: it has a NOSPACE alarm"), "{}", failed.stderr);
     assert_eq!(get_all(&client(&cluster.endpoints()).await).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_fails_is_not_skipped_unasked() {
+    let mut cluster = Cluster::start(ETCD, 1).await;
+    let writer = client(&cluster.endpoints()).await;
+    put_many(&writer, "key", 3, 10).await;
+    get_all(&writer).await;
+    cluster.kill(0);
+    let s3 = S3Server::start().await;
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_s3(&s3, "prod").with_variable("AWS_SECRET_ACCESS_KEY", "mistyped");
+    let agent = manual(store, work.path(), &Hook::new(ETCD))
+        .with("--from-data-dir", text(&cluster.members[0].data_dir));
+    assert!(agent.run(&["recover", "--yes"]).await.fails(7).stderr.contains("--no-store"));
+    agent.run(&["recover", "--dry-run", "--no-store"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -80,7 +80,15 @@ impl Generator {
                 let _ =
                     client.kv().compact(pb::CompactionRequest { revision, physical: true }).await;
             }
-            _ => _ = client.maintenance().defragment().await.expect("defragmented"),
+            _ => self.defragment(client).await,
+        }
+    }
+
+    /// If etcd 3.5.1 crashes after this and is restarted, it applies its last writes twice. So it gets here
+    /// only in the last life of a history.
+    async fn defragment(&self, client: &Client) {
+        if self.version != ETCD_3_5 || self.crashed.len() % 2 == 1 {
+            client.maintenance().defragment().await.expect("defragmented");
         }
     }
 
@@ -92,6 +100,10 @@ impl Generator {
         }
         for _ in 0..self.rng.random_range(0..25) {
             self.act(&client).await;
+        }
+        if self.crashed.len() % 4 == 1 {
+            self.update(&client, "last").await;
+            self.defragment(&client).await;
         }
         let keys = get_all(&client).await.0;
         self.cluster.kill(0);
@@ -144,20 +156,27 @@ impl Generator {
         let case = format!("{}: {:?} with the log of {:?}", self.version, database.dir, log.dir);
         let root = self.pair(database, log);
         let file = root.join("salvaged.db");
-        let salvaged = export(&root, None, &file).expect("an export");
+        let strict_file = root.join("strict.db");
+        let strict =
+            StoppedMember::new(&root, None, None).export(TailPolicy::KeepTail, &strict_file);
+        let is_refused = matches!(strict, Err(StoppedError::Files(FileError::Mismatch { .. })));
+        let salvaged = match export(&root, None, &file) {
+            // A database that was never saved is no state.
+            Err(error) if is_refused && database.dir != log.dir => {
+                assert!(error.to_string().contains("nothing can be recovered"), "{case}: {error}");
+                return false;
+            }
+            salvaged => salvaged.expect(&case),
+        };
         let is_joined = salvaged.findings.missing.is_empty() && salvaged.lost.is_none();
-        assert!(is_joined || database.dir != log.dir, "{case}: {salvaged:?}");
-        if is_joined {
-            assert_eq!(keys_in(&file), log.keys, "{case}");
+        assert!(is_joined || database.dir != log.dir, "{case}: {:?}", salvaged.findings);
+        let expected = if is_joined { log.keys.clone() } else { self.keys_of_database(database) };
+        assert_eq!(keys_in(&file), expected, "{case}");
+        if is_refused {
+            assert!(!is_joined, "{case}");
         } else {
-            assert_eq!(keys_in(&file), self.keys_of_database(database), "{case}");
-        }
-
-        let strict = root.join("strict.db");
-        match StoppedMember::new(&root, None, None).export(TailPolicy::KeepTail, &strict) {
-            Ok(_) => assert_eq!(keys_in(&strict), keys_in(&file), "{case}"),
-            Err(StoppedError::Files(FileError::Mismatch { .. })) => assert!(!is_joined, "{case}"),
-            Err(error) => panic!("{case}: {error}"),
+            strict.expect(&case);
+            assert_eq!(keys_in(&strict_file), expected, "{case}");
         }
         is_joined
     }

@@ -17,7 +17,7 @@ use quorate_proto::mvccpb::KeyValue;
 use quorate_proto::raftpb::{ConfChange, EntryType};
 
 use super::apply::apply;
-use super::describe::{affected_keys, quote, request_of, writes};
+use super::describe::{KeyRange, affected_keys, quote, request_of, writes};
 use super::overlap::{self, Scope};
 use super::rebuild::rows_after;
 use super::state::{KeyIndex, State};
@@ -32,6 +32,9 @@ pub const OTHER_HISTORY: &str = "the WAL belongs to another history";
 
 /// How many of its own database's revisions are matched with a member's log. Every recovery waits for this.
 const OWN_REVISIONS: i64 = 1000;
+
+/// How many later entries are tried as a database's real position. Each try reads all of its keys.
+const OTHER_INDEXES_MAX: usize = 8;
 
 /// The database that a log is joined to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,15 +107,31 @@ pub(super) fn prove_with_keys(
     {
         return Ok(());
     }
-    // etcd 3.5.0 to 3.5.2 can save an entry's index without its write, if it is killed.
-    if schema == Schema::V3_5 && log.entry_ref(index).is_some() {
-        pair.set_consistent_index(index - 1);
+    for real_index in other_applied_indexes(pair)? {
+        pair.set_consistent_index(real_index);
         if attempt(pair, first).is_ok_and(|has_shared_write| has_shared_write) {
             return Ok(());
         }
-        pair.set_consistent_index(index);
     }
+    pair.set_consistent_index(index);
     Err(refusal)
+}
+
+/// Whether etcd 3.5 has saved the database since its creation or restore.
+fn may_have_wrong_index(database: &Database) -> Result<bool> {
+    Ok(schema_of(database)? == Schema::V3_5 && stored_term(database)? > Some(FIRST_TERM))
+}
+
+/// Where a database of etcd 3.5 may really stand. Up to 3.5.2, it can save an entry's index without
+/// its write. Up to 3.5.5, a defragmentation saves the last writes without their index.
+fn other_applied_indexes(pair: &Survivor) -> Result<Vec<u64>> {
+    let index = pair.consistent_index();
+    if !may_have_wrong_index(pair.database())? {
+        return Ok(Vec::new());
+    }
+    let mut indexes = overlap::pending_causes(pair, OTHER_INDEXES_MAX)?;
+    indexes.extend(pair.replay().entry_ref(index).map(|_| index - 1));
+    Ok(indexes)
 }
 
 fn check_position(pair: &Survivor, joined: Joined) -> Result<()> {
@@ -131,7 +150,8 @@ fn check_position(pair: &Survivor, joined: Joined) -> Result<()> {
         let what = format!("the WAL ends at entry {last}, before {name}'s entry {index}");
         return Err(Error::Refused(what));
     }
-    if pair.has_whole_history() {
+    let is_index_exact = !joined.is_own() || !may_have_wrong_index(pair.database())?;
+    if pair.has_whole_history() && is_index_exact {
         check_revision(name, current_revision(pair.database())?, index)?;
     }
     Ok(())
@@ -305,38 +325,50 @@ fn check_not_applied(pair: &Survivor) -> Result<()> {
     )))
 }
 
-/// Clients compare revisions that they have read. After the restore of another snapshot than this
-/// database's, the log therefore names revisions that the keys never had.
+/// Clients compare revisions that they have read. If the log began with another snapshot than this
+/// database's, it names revisions that the keys never had, or no longer have.
 fn check_compared_revisions(pair: &Survivor, mut state: State<'_>) -> Result<()> {
-    let mut unknown = BTreeSet::new();
-    for entry in pair.pending(TailPolicy::KeepTail) {
-        let txn = request_of(&entry?).and_then(|request| request.txn);
-        for compare in txn.iter().flat_map(|txn| &txn.compare) {
-            if let Some(TargetUnion::ModRevision(revision)) = compare.target_union
-                && compare.result() == CompareResult::Equal
-                && compare.range_end.is_empty()
-                && revision > state.compact_revision.max(0)
-            {
-                unknown.insert((revision, compare.key.to_vec()));
-            }
-        }
-    }
-    let Some((oldest, _)) = unknown.first() else { return Ok(()) };
-    for row in rows_after(pair.database(), oldest - 1)? {
-        let stored = KeyValue::decode(row?.1).unwrap_or_default();
-        unknown.remove(&(stored.mod_revision, stored.key.to_vec()));
-    }
+    let compacted = state.compact_revision;
+    let mut failed = BTreeSet::new();
+    let mut written = BTreeSet::new();
+    let mut has_match = false;
     for entry in pair.pending(TailPolicy::KeepTail) {
         let entry = entry?;
-        apply(&mut state, &entry)?;
-        for range in affected_keys(&entry) {
-            if let Some(live) = state.live.get(&range.key) {
-                unknown.remove(&(live.modified.main, range.key.to_vec()));
+        for (revision, key) in request_of(&entry).iter().flat_map(compared_revisions) {
+            if state.live.get(&key[..]).is_some_and(|live| live.modified.main == revision) {
+                has_match = true;
+            } else {
+                failed.insert((revision, key));
             }
         }
+        apply(&mut state, &entry)?;
+        for KeyRange { key, .. } in affected_keys(&entry) {
+            written.extend(state.live.get(&key).map(|live| (live.modified.main, key.to_vec())));
+        }
     }
-    let Some((revision, key)) = unknown.first() else { return Ok(()) };
-    Err(other_history(format!("the database never had {} at revision {revision}", quote(key))))
+    // A client may lose a race, but then the key had that revision before.
+    if has_match && let Some((oldest, _)) = failed.first() {
+        for row in rows_after(pair.database(), oldest - 1)? {
+            let stored = KeyValue::decode(row?.1).unwrap_or_default();
+            failed.remove(&(stored.mod_revision, stored.key.to_vec()));
+        }
+        failed.retain(|compared| compared.0 > compacted && !written.contains(compared));
+    }
+    let Some((revision, key)) = failed.first() else { return Ok(()) };
+    Err(other_history(format!("the database does not have {} at revision {revision}", quote(key))))
+}
+
+/// The modification revisions that a transaction expects existing keys to have.
+fn compared_revisions(request: &InternalRaftRequest) -> Vec<(i64, Vec<u8>)> {
+    let compares = request.txn.iter().flat_map(|txn| &txn.compare);
+    let expected = compares.filter_map(|compare| {
+        let Some(TargetUnion::ModRevision(revision @ 1..)) = compare.target_union else {
+            return None;
+        };
+        let is_equality = compare.result() == CompareResult::Equal && compare.range_end.is_empty();
+        is_equality.then(|| (revision, compare.key.to_vec()))
+    });
+    expected.collect()
 }
 
 /// Whether what a request writes is independent of the state that it is applied to.

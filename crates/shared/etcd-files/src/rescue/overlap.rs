@@ -22,8 +22,10 @@ use super::describe::{may_write, quote, request_of, writes};
 use super::rebuild::{main_revision_of, rows_after};
 use super::state::State;
 use super::{auth, permission};
-use crate::datadir::Survivor;
+use crate::bbolt::Database;
+use crate::datadir::{Survivor, TailPolicy};
 use crate::error::Result;
+use crate::snapfile::current_revision;
 
 /// What to compare.
 #[derive(Clone, Copy)]
@@ -78,6 +80,23 @@ pub(super) fn compare(pair: &Survivor, state: State<'_>, scope: Scope) -> Result
     }
 }
 
+/// The indexes of the first `n_max` pending entries that may have written the database's last revision.
+pub(super) fn pending_causes(pair: &Survivor, n_max: usize) -> Result<Vec<u64>> {
+    let revision = current_revision(pair.database())?;
+    let Some(rows) = RevisionRows::read(pair.database(), revision)? else { return Ok(Vec::new()) };
+    let mut indexes = Vec::new();
+    for entry in pair.pending(TailPolicy::KeepTail) {
+        let entry = entry?;
+        if request_of(&entry).is_some_and(|request| rows.may_result_from(&request)) {
+            indexes.push(entry.index());
+        }
+        if indexes.len() == n_max {
+            break;
+        }
+    }
+    Ok(indexes)
+}
+
 pub(super) fn may_store(put: &PutRequest, pair: &KeyValue) -> bool {
     put.key == pair.key
         && (put.ignore_value || put.value == pair.value)
@@ -104,6 +123,18 @@ struct RevisionRows {
 }
 
 impl RevisionRows {
+    fn read(database: &Database, revision: i64) -> Result<Option<Self>> {
+        let mut pairs = Vec::new();
+        for row in rows_after(database, revision - 1)? {
+            let (key, value) = row?;
+            if main_revision_of(&key) != revision {
+                break;
+            }
+            pairs.push(KeyValue::decode(value).unwrap_or_default());
+        }
+        Ok((!pairs.is_empty()).then_some(Self { revision, pairs }))
+    }
+
     fn may_result_from(&self, request: &InternalRaftRequest) -> bool {
         let writes = writes(request);
         self.pairs.iter().all(|pair| {
@@ -222,16 +253,8 @@ impl<'a> Overlap<'a> {
 
     fn newest_rows(&self, revision_max: i64) -> Result<Option<RevisionRows>> {
         for revision in (self.revision_min..=revision_max).rev() {
-            let mut pairs = Vec::new();
-            for row in rows_after(self.state.database, revision - 1)? {
-                let (key, value) = row?;
-                if main_revision_of(&key) != revision {
-                    break;
-                }
-                pairs.push(KeyValue::decode(value).unwrap_or_default());
-            }
-            if !pairs.is_empty() {
-                return Ok(Some(RevisionRows { revision, pairs }));
+            if let Some(rows) = RevisionRows::read(self.state.database, revision)? {
+                return Ok(Some(rows));
             }
         }
         Ok(None)

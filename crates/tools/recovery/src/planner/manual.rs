@@ -12,13 +12,13 @@ use quorate_installation::Installation;
 
 use super::context::Planner;
 use super::members::members;
-use super::store::{settle_succession, unusable};
+use super::store::settle_succession;
 use super::target::{is_same_source, new_request, reject_inside};
 use crate::error::{Question, RecoveryError, Result};
 use crate::host::{Host, Hosts, detect_members};
 use crate::options::{Directory, Options, absolute};
 use crate::sources::{
-    Candidates, History, Origin, Survivor, Unreadable, Wal, choose, inventory_of,
+    Candidates, History, Origin, Survivor, Unreadable, Wal, choose, inventory_of, unusable_store,
 };
 use crate::survivor::{read_stopped, reread_joined};
 use crate::{Access, Inventory, Journal, Phase, RecoverRequest, Recovery, SourceRequest};
@@ -65,7 +65,7 @@ async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recover
     let needs_backup = directories.is_empty() && options.file().is_none();
     let catalogue = match store.as_deref() {
         Some(store) if needs_backup => Some(Catalogue::read_expecting_backups(store).await?),
-        Some(store) => Some(Catalogue::read(store).await.map_err(|error| unusable(error.into()))?),
+        Some(store) => Some(Catalogue::read(store).await.map_err(unusable_store)?),
         None if options.backup().is_some() => return Err(RecoveryError::no_store()),
         None => None,
     };

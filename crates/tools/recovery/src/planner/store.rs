@@ -7,7 +7,7 @@ use quorate_backup::format::encryption::Keys;
 
 use super::context::Planner;
 use crate::error::{Question, RecoveryError, Result};
-use crate::sources::{Candidates, History};
+use crate::sources::{Candidates, History, unusable_store};
 use crate::{Inventory, SourceRequest, Store, Succession, Workspace};
 
 /// The name of the object that is written to test write access to the store.
@@ -39,7 +39,7 @@ impl OpenStore {
         let has_data =
             !found.survivors.is_empty() || !found.files.is_empty() || options.file().is_some();
         if has_data && !is_named {
-            return read.map_err(unusable);
+            return read.map_err(unusable_store);
         }
         match read? {
             Self { store: None, .. } if is_named => Err(RecoveryError::no_store()),
@@ -80,20 +80,11 @@ pub async fn settle_succession(
     if let Err(error) = store.put_bytes(PROBE, "written by quorate recover\n".into()).await {
         let cluster_id = Some(workspace.old_cluster_id().to_owned());
         let has_survivor = matches!(workspace.inventory, Inventory::Survivor(_));
-        return Err(unusable(error.into()).asking(Question::Source { cluster_id, has_survivor }));
+        return Err(unusable_store(error).asking(Question::Source { cluster_id, has_survivor }));
     }
     // Credentials that cannot delete are enough for a recovery.
     let _ = store.delete(PROBE).await;
     Ok(())
-}
-
-/// The error for a store that fails, although a survivor could be recovered without it.
-pub fn unusable(error: RecoveryError) -> RecoveryError {
-    RecoveryError::refused(
-        format!("cannot use the backup store: {error}"),
-        "It may have newer data than the survivors, so fix it if you can. To recover without it, \
-         add --no-store.",
-    )
 }
 
 fn no_source(found: &Candidates, place: &Place) -> RecoveryError {

@@ -5,6 +5,7 @@
 //! several, and their revisions cannot be compared.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::path::Path;
 
 use quorate_advice::Hint;
@@ -24,6 +25,15 @@ use crate::text::time;
 pub fn use_the_store() -> Hint {
     "To use the store, pass --from-backup latest. To use the survivor anyway, add --no-store."
         .into()
+}
+
+/// The error for a store that fails, although a survivor could be recovered without it.
+pub fn unusable_store(error: impl Display) -> RecoveryError {
+    RecoveryError::refused(
+        format!("cannot use the backup store: {error}"),
+        "It may have newer data than the survivors, so fix it if you can. To recover without it, \
+         add --no-store.",
+    )
 }
 
 #[derive(Clone, Copy)]

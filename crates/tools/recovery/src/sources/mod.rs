@@ -14,7 +14,7 @@ mod wal;
 
 pub use choose::{Candidates, Choice, choose, inventory_of};
 pub use examine::{Examined, Inspected, Survivor};
-pub use history::{History, use_the_store};
+pub use history::{History, unusable_store, use_the_store};
 pub use ranking::{Comparison, Unreadable};
 pub use source::Trust;
 pub use source::{Origin, Source, stored_revision};

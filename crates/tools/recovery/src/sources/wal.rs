@@ -21,7 +21,7 @@ use quorate_etcd_files::rescue::{MemberLog, OTHER_HISTORY, write_empty_database}
 
 use super::choose::Candidates;
 use super::examine::{EXPORT, Examined, Survivor, open_spool};
-use super::history::{History, use_the_store};
+use super::history::{History, unusable_store, use_the_store};
 use super::source::{Source, Trust};
 use crate::error::{RecoveryError, Result};
 use crate::host::Host;
@@ -109,7 +109,11 @@ impl BaseSearch<'_> {
                 Err(RecoveryError::Refused { what, .. }) if !is_forced => {
                     warnings.extend(wal.note_refusal(what, &mut found.survivors))
                 }
-                // A store that fails must not block the recovery from a survivor.
+                Err(error @ RecoveryError::Backup(BackupError::Store { .. }))
+                    if !is_forced && !found.survivors.is_empty() =>
+                {
+                    return Err(unusable_store(error));
+                }
                 Err(error) if !is_forced && !found.survivors.is_empty() => {
                     warnings.push(unusable(&wal.data_dir(), error).to_string())
                 }
