@@ -34,7 +34,11 @@ async fn a_released_undo_file_reverts_its_restore() {
     let cluster = Cluster::boot("3.6.18", &dir.path().join("m1"), "m1").await;
     let agent = Agent::default().with("--endpoints", &cluster.endpoints());
     let file = dir.path().join("keys.undo");
-    agent.run(&["restore-keys", "--undo", text(&file), "--yes"]).await.ok();
+    let redo = dir.path().join("redo.undo");
+    agent
+        .run(&["restore-keys", "--undo", text(&file), "--undo-file", text(&redo), "--yes"])
+        .await
+        .ok();
     let (keys, _) = get_all(&client(&cluster.endpoints()).await).await;
     let pairs = keys
         .iter()
