@@ -137,6 +137,24 @@ async fn a_value_needs_evidence_that_the_api_server_reads_it() {
     }
 }
 
+/// k3s names each new key after the time of its rotation.
+#[tokio::test]
+async fn two_rotations_in_one_hour_are_told_apart() {
+    let stage = Stage::kubernetes("a").await;
+    let put = |name: &str, time: &str| {
+        let value = format!("k8s:enc:aescbc:v1:aescbckey-2026-12-18T{time}Z:data");
+        stage.etcdctl(&format!("put /registry/secrets/shop/{name} {value}"));
+    };
+    put("db", "03:04:11");
+    put("kept", "03:04:11");
+    let file = stage.export("keys", "/registry/");
+    stage.etcdctl("del /registry/secrets/shop/db");
+    let restore = format!("-n shop --from-file {file}");
+    stage.plan(&restore).await.ok();
+    put("kept", "03:40:00");
+    stage.refuses(&restore, "key aescbckey-2026-12-18T03:40:00Z").await;
+}
+
 #[tokio::test]
 async fn a_restore_makes_kubernetes_delete_no_namespace_or_volume() {
     let stage = Stage::kubernetes("a").await;

@@ -41,11 +41,25 @@ impl Encrypted {
     }
 
     pub fn of(value: &[u8]) -> Option<Self> {
-        let mut parts = value.strip_prefix(PREFIX)?.splitn(4, |byte| *byte == b':');
-        let mut next = || parts.next().map(|part| part.escape_ascii().to_string());
-        let header = Self { provider: next()?, version: next()?, key: next()? };
-        parts.next().map(|_| header)
+        let mut parts = value.strip_prefix(PREFIX)?.splitn(3, |byte| *byte == b':');
+        Some(Self {
+            provider: parts.next()?.escape_ascii().to_string(),
+            version: parts.next()?.escape_ascii().to_string(),
+            key: key_name(parts.next()?)?.escape_ascii().to_string(),
+        })
     }
+}
+
+/// The name at the start of `NAME:DATA`. k3s and RKE2 end a rotated key's name with an RFC 3339 time, which has colons too.
+fn key_name(rest: &[u8]) -> Option<&[u8]> {
+    let colon = rest.iter().position(|byte| *byte == b':')?;
+    let follows = |pattern: &str| {
+        let shape =
+            rest[colon..].iter().map(|byte| if byte.is_ascii_digit() { b'0' } else { *byte });
+        shape.take(pattern.len()).eq(pattern.bytes())
+    };
+    let time = [":00:00Z:", ":00:00+00:00:", ":00:00-00:00:"].into_iter().find(|end| follows(end));
+    Some(&rest[..colon + time.map_or(0, |end| end.len() - 1)])
 }
 
 impl fmt::Display for Encrypted {
@@ -321,6 +335,19 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn the_time_in_a_key_name_is_kept_whole() {
+        let times =
+            ["2026-12-18T03:04:11Z", "2026-12-18T03:04:11+05:30", "2026-12-18T03:04:11-08:00"];
+        for name in times.into_iter().chain(["1"]).map(|end| format!("aescbckey-{end}")) {
+            for data in ["", "12:34:data"] {
+                let value = format!("k8s:enc:aescbc:v1:{name}:{data}");
+                assert_eq!(Encrypted::of(value.as_bytes()).unwrap().key, name);
+            }
+        }
+        assert_eq!(Encrypted::of(b"k8s:enc:aescbc:v1:unfinished"), None);
     }
 
     #[test]
