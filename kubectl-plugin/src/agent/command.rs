@@ -83,7 +83,8 @@ impl<'a> AgentCommand<'a> {
         }
         if self.name == "export" {
             protect_output().map_err(|error| {
-                Error::new(format!("cannot restrict access to stdout: {error}"))
+                Error::new(format!("cannot make the output file private: {error}"))
+                    .hint("run `umask 077` and redirect to a new file, or use a pipe")
             })?;
         }
         if self.name == "setup" {
@@ -156,7 +157,10 @@ impl<'a> AgentCommand<'a> {
 
 /// A shell creates the file of `export > FILE` readable by everyone, and the agent in its pod sees only a pipe.
 fn protect_output() -> io::Result<()> {
-    if FileType::from_raw_mode(fstat(io::stdout())?.st_mode) == FileType::RegularFile {
+    let mode = fstat(io::stdout())?.st_mode;
+    // Only the owner may change the mode, and under `sudo -u` that is another account.
+    let is_shared = Mode::from_raw_mode(mode).intersects(Mode::RWXG | Mode::RWXO);
+    if is_shared && FileType::from_raw_mode(mode) == FileType::RegularFile {
         fchmod(io::stdout(), Mode::RUSR | Mode::WUSR)?;
     }
     Ok(())

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 
 use clap::Args;
 use quorate_advice::Place;
@@ -62,7 +61,12 @@ impl ExportCommand {
             problems.push(format!("{name} has fields that this version does not know: {fields}"));
         }
         self.require_complete(&problems)?;
-        protect_output().map_err(BackupError::io("restrict access to", Path::new("stdout")))?;
+        protect_output().map_err(|error| {
+            BackupError::refused(
+                format!("cannot make the output file private: {error}"),
+                "Run `umask 077` and redirect to a new file, or use a pipe.",
+            )
+        })?;
         match output {
             Output::Json => {
                 let items = Vec::from_iter(manifests.iter().map(|manifest| manifest.object.json()));
@@ -146,7 +150,10 @@ impl ExportCommand {
 
 /// A shell creates the file of `export > FILE` readable by everyone.
 fn protect_output() -> io::Result<()> {
-    if FileType::from_raw_mode(fstat(io::stdout())?.st_mode) == FileType::RegularFile {
+    let mode = fstat(io::stdout())?.st_mode;
+    // Only the owner may change the mode, and under `sudo -u` that is another account.
+    let is_shared = Mode::from_raw_mode(mode).intersects(Mode::RWXG | Mode::RWXO);
+    if is_shared && FileType::from_raw_mode(mode) == FileType::RegularFile {
         fchmod(io::stdout(), Mode::RUSR | Mode::WUSR)?;
     }
     Ok(())

@@ -133,6 +133,17 @@ async fn the_undo_file_reaches_the_laptop_and_outlasts_the_pod() {
             .expect("an export");
         let export = laptop.home.join(name).metadata().expect("a file");
         assert!(export.len() > 0 && export.permissions().mode() & 0o777 == 0o600, "{export:?}");
+
+        // Without CAP_FOWNER, root cannot change the mode of another account's file either.
+        let start = start.replace("kubectl quorate", "kubectl-quorate");
+        let export_with_mode = |mode: &str| {
+            output(&mut laptop.shell(&format!(
+                "chown 65534 {name}; chmod {mode} {name}; setpriv --bounding-set=-fowner {start} -n default > {name}"
+            )))
+        };
+        let refusal = export_with_mode("644").expect_err("a refusal");
+        assert!(format!("{refusal:#}").contains("umask 077"), "{refusal:#}");
+        export_with_mode("600").expect("an export");
     }
 
     laptop.delete_agent_pod();
