@@ -49,7 +49,7 @@ impl FileView {
     pub const BARE_DATABASE: &str = "This is a bare database: it has no checksum, and lacks the writes that are only in the member's log.";
 
     /// Opens a snapshot, a bare database, a [key file](json), or the data directory of a stopped etcd or Quorate member. A directory is
-    /// exported, with the committed part of its log, to a temporary file in `scratch`. Quorate's `member/snap/db` stands for
+    /// exported, with its whole log, to a temporary file in `scratch`. Quorate's `member/snap/db` stands for
     /// its directory.
     ///
     /// This does not verify the checksum; see [`FileView::verify`].
