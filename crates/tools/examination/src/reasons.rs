@@ -182,7 +182,7 @@ mod rows {
         &WAL_MISSING,
         &reason("snap-missing", &["requires a database at entry", "has no CURRENT file", "Put the missing file back"],
             "files in member/snap are missing or old", "If you have them, put them back instead.", Replace),
-        &reason("wal-mismatch", &["does not match the state", "raft stopped unexpectedly"],
+        &reason("wal-mismatch", &["does not match the state", "does not continue the database", "raft stopped unexpectedly"],
             "its WAL and database do not belong together", "If you have a pair that does, use it instead.", Replace),
         &reason("wal-tail", &["was not torn by a crash", "has lost its tail"],
             "synced WAL records are lost",
