@@ -228,3 +228,12 @@ fn the_alarm_of_a_replaced_cluster_is_explained_once_and_not_as_corruption() {
     assert!(forward.contains("rejoin") && back.contains("recover --undo"), "{finding:#?}");
     assert!(by_hand.contains("alarm disarm"), "{finding:#?}");
 }
+
+#[test]
+fn a_guarded_disarm_does_not_revive_a_replaced_cluster() {
+    let mut cluster = samples::healthy();
+    corrupt(&mut cluster, MemberId(Alarm::REPLACED.member_id));
+    let disarm = plan::plan(&cluster, &Operation::Disarm { member: None });
+    let check = disarm.blocking().expect("a blocked plan");
+    assert!(check.found.contains("a recovery has replaced this cluster"), "{check:#?}");
+}
