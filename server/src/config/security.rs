@@ -68,14 +68,6 @@ impl ListenerSecurity {
         self.cert_file.is_none() && self.key_file.is_none() && !self.auto_tls
     }
 
-    /// Whether a setting restricts who may connect.
-    fn authenticates(&self) -> bool {
-        self.client_cert_auth
-            || self.trusted_ca_file.is_some()
-            || !self.allowed_cns.is_empty()
-            || !self.allowed_hostnames.is_empty()
-    }
-
     /// etcd's checks for a listener that uses TLS.
     fn check(&self) -> Result<(), ConfigError> {
         let shown = |path: &Option<PathBuf>| {
@@ -166,7 +158,7 @@ impl Security {
     /// Checks that every TLS URL has a certificate and a key (`etcd:server/embed/etcd.go`).
     ///
     /// # Errors
-    /// The messages are etcd's, where it has the same check.
+    /// The messages are etcd's.
     pub(super) fn check_urls(
         &self,
         peer: &[ListenUrl],
@@ -183,16 +175,6 @@ impl Security {
                  --peer-key-file.",
                 url.address
             ));
-        }
-        // etcd ignores these settings, and lets anyone in.
-        let is_self_signed = peer.iter().any(ListenUrl::is_tls) && self.peer.cert_file.is_none();
-        if is_self_signed && self.peer.authenticates() {
-            return invalid(
-                "--peer-auto-tls cannot authenticate members, so anyone could connect to the peer port despite \
-                 --peer-client-cert-auth, --peer-trusted-ca-file or --peer-cert-allowed-*. Set --peer-cert-file and \
-                 --peer-key-file, or remove those settings to accept an open peer port."
-                    .to_owned(),
-            );
         }
         let mut secure = client.iter().chain(http).filter(|url| url.is_tls());
         if let Some(url) = secure.find(|_| self.client.is_empty()) {

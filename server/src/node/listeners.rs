@@ -121,8 +121,13 @@ fn tls_reloader(
         ([], hosts) => Allowed::Hosts(hosts.to_vec()),
         (names, _) => Allowed::CommonNames(names.to_vec()),
     };
-    // Members cannot verify each other's self-signed certificates.
+    // Members cannot verify each other's self-signed certificates. etcd ignores these flags silently.
     let is_unverified = name == "peer" && is_self_signed;
+    if is_unverified && (listener.client_cert_auth || listener.trusted_ca_file.is_some()) {
+        tracing::warn!(
+            "--peer-auto-tls: members cannot verify each other, so --peer-client-cert-auth and --peer-trusted-ca-file have no effect; use certificates signed by a CA"
+        );
+    }
     let options = TlsOptions {
         listener: name,
         pair,

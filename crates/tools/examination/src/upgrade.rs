@@ -104,14 +104,6 @@ const GENERATED: [&str; 2] =
 
 const JWT_OPTIONS: [&str; 4] = ["sign-method", "pub-key", "priv-key", "ttl"];
 
-/// etcd ignores these with self-signed peer certificates.
-const PEER_AUTHENTICATION: [&str; 4] = [
-    "peer-client-cert-auth",
-    "peer-trusted-ca-file",
-    "peer-cert-allowed-cn",
-    "peer-cert-allowed-hostname",
-];
-
 enum Change<'a> {
     /// The name is gone, and nothing replaces it.
     Removed,
@@ -168,22 +160,6 @@ fn required_change(target: Target, setting: &Setting) -> Option<Change<'_>> {
     })
 }
 
-/// Whether `setting` asks for an authentication of peers that their self-signed certificates rule out.
-fn is_futile_authentication(setting: &Setting, settings: &[Setting]) -> bool {
-    let named = |name: &str| settings.iter().find(|setting| setting.name == name);
-    let is_tls = |urls: &Setting| urls.value.contains("s://");
-    let is_set = if setting.name == "peer-client-cert-auth" {
-        setting.is_on()
-    } else {
-        !setting.value.is_empty()
-    };
-    PEER_AUTHENTICATION.contains(&setting.name.as_str())
-        && is_set
-        && named("peer-auto-tls").is_some_and(Setting::is_on)
-        && named("peer-cert-file").is_none_or(|file| file.value.is_empty())
-        && named("listen-peer-urls").is_some_and(is_tls)
-}
-
 /// The settings that a release rejects or ignores.
 pub struct Review {
     pub rejected: Vec<String>,
@@ -199,12 +175,9 @@ pub fn review(target: Target, installation: &Installation, settings: &[Setting])
     let mut edits: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for setting in settings {
         let is_generated = is_embedded && GENERATED.contains(&setting.name.as_str());
-        let change = if target == Target::Quorate && is_futile_authentication(setting, settings) {
-            Some(Change::Invalid)
-        } else {
-            required_change(target, setting)
+        let Some(change) = required_change(target, setting).filter(|_| !is_generated) else {
+            continue;
         };
-        let Some(change) = change.filter(|_| !is_generated) else { continue };
         let (form, name) = (setting.form, setting.spelling());
         // An invalid value or an unknown flag stops the server. An unknown variable or key is only
         // ignored, which matters only if another setting replaces it.

@@ -126,21 +126,3 @@ fn a_config_key_that_3_7_ignores_is_a_warning() {
     );
     site.check("quorate").expect(0, &[]);
 }
-
-/// etcd starts, and lets anyone connect to its peer port.
-#[test]
-fn peer_authentication_without_certificates_stops_quorate() {
-    let mut site =
-        Site::plan(V3_6_18, 1, &["--peer-auto-tls=true", "--peer-client-cert-auth=true"]);
-    let member = &mut site.members[0];
-    let (plain, secure) = (member.peer_url.clone(), member.peer_url.replace("http:", "https:"));
-    member.settings.iter_mut().for_each(|setting| *setting = setting.replace(&plain, &secure));
-    member.peer_url = secure;
-    site.restart_together(&etcd(V3_6_18));
-    let report = site.check("quorate").expect(2, &["flags"]);
-    assert_eq!(report.last("evidence"), "rejected: --peer-client-cert-auth");
-    site.members[0].fails_on(programs::server(), "--peer-auto-tls cannot authenticate members");
-    site.follow(report.last("advice"));
-    site.check("quorate").expect(0, &[]);
-    site.restart_together(programs::server());
-}
