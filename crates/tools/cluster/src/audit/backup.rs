@@ -85,7 +85,7 @@ impl BackupSource {
             Self::Agent(command) => {
                 let mut command = command.clone();
                 command.extend(cluster.map(|id| format!("--cluster-id={id}")));
-                Ok((run_check(self.label(), &command).await?, None))
+                Ok((run_check(self.label(), &command, COMMAND_TIMEOUT).await?, None))
             }
         }
     }
@@ -287,13 +287,24 @@ pub fn background_command(program: impl AsRef<OsStr>, arguments: &[String]) -> C
 }
 
 /// Runs the agent's `check`, and reads its report.
-async fn run_check(source: String, command: &[String]) -> Result<BackupStatus, String> {
+async fn run_check(
+    source: String,
+    command: &[String],
+    timeout: Duration,
+) -> Result<BackupStatus, String> {
     let Some((program, arguments)) = command.split_first() else { return Err("no command".into()) };
     let mut command = background_command(program, arguments);
-    let output = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
-    let output = output.map_err(|_| format!("{program} timed out"))?;
-    let output = output.map_err(|error| format!("{program}: {error}"))?;
     let no_backup = BackupStatus { source, ..BackupStatus::default() };
+    // `check` keeps retrying a store that is down for longer than this, and then fails.
+    let Ok(output) = tokio::time::timeout(timeout, command.output()).await else {
+        let problem = format!("the store could not be read within {} s", timeout.as_secs());
+        return Ok(BackupStatus {
+            is_agent_healthy: Some(false),
+            problem: Some(problem),
+            ..no_backup
+        });
+    };
+    let output = output.map_err(|error| format!("{program}: {error}"))?;
     if output.status.code() == Some(EXIT_NO_BACKUP) {
         return Ok(no_backup);
     }
@@ -326,6 +337,15 @@ mod tests {
 
     fn words(line: &str) -> Vec<String> {
         line.split(' ').map(str::to_owned).collect()
+    }
+
+    #[cfg(unix)]
+    #[tokio::test]
+    async fn a_check_that_hangs_is_a_problem() {
+        let command = words("sleep 60");
+        let status = run_check(String::new(), &command, Duration::from_millis(50)).await.unwrap();
+        assert_eq!(status.is_agent_healthy, Some(false));
+        assert!(status.problem.unwrap().contains("could not be read"));
     }
 
     /// The check command targets the backup's store, and omits the flags that it does not accept.
