@@ -13,7 +13,7 @@ use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::resolve::{self, Materialized, Purpose, Request, materialize_best};
 use quorate_backup::restore::data_dir::{Restoration, Target, default_bump};
 use quorate_backup::snapshot::{file_error, inspect};
-use quorate_backup::store::{SnapshotStore, require_all};
+use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::durable::create_private_file;
 use quorate_etcd_files::bbolt;
 use quorate_etcd_files::datadir::{FreePages, Verified};
@@ -129,7 +129,7 @@ pub async fn require_no_predecessor(
     if let Some((object, reason)) = damaged.find(|(object, _)| is_of_unknown_cluster(object)) {
         return Err(unknown(format!("{object}: {reason}")));
     }
-    require_all(store.as_ref()).await.map_err(unreadable)
+    catalogue.require_all_stores(store.as_ref()).await.map_err(unreadable)
 }
 
 fn peer_urls(backup: &Manifest) -> impl Iterator<Item = &String> {

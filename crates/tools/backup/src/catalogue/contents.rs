@@ -57,6 +57,8 @@ pub struct Catalogue {
     pub(super) leases: BTreeMap<String, Timestamp>,
     /// When each cluster's lease was last written, whatever it says.
     pub(super) leases_written_at: BTreeMap<String, Timestamp>,
+    /// The index of one of several stores that failed while this was read.
+    pub(super) omitted_store: Option<usize>,
     pub(super) read_at: Timestamp,
 }
 

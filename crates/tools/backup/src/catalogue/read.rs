@@ -23,7 +23,7 @@ use crate::format::lease::{Holder, lease_object};
 use crate::format::manifest::{MANIFEST_SIZE_MAX, Manifest};
 use crate::format::pin::Pin;
 use crate::format::timeline_name::{cluster_of, number};
-use crate::store::{SnapshotStore, StoredObject, repeat_if_damaged, unreadable_directory};
+use crate::store::{Replica, SnapshotStore, StoredObject, repeat_if_damaged, unreadable_directory};
 
 const CONCURRENT_READS: usize = 8;
 /// The largest checkpoint or lease that is read, in bytes.
@@ -52,6 +52,7 @@ impl Catalogue {
 
     /// Dates in the store are compared with `now`.
     pub async fn read_as_of(store: &dyn SnapshotStore, now: Timestamp) -> Result<Self> {
+        let n_omissions = Vec::from_iter(store.replicas().iter().map(Replica::n_omissions));
         let objects = store.list().await?;
         let sizes: Sizes<'_> =
             objects.iter().map(|object| (object.name.as_str(), object.size)).collect();
@@ -103,7 +104,23 @@ impl Catalogue {
                 .extend(checkpoint.map(|checkpoint| (timeline, checkpoint)));
         }
         Box::pin(catalogue.read_succession(store, &objects)).await;
+        let mut replicas = store.replicas().iter().zip(n_omissions);
+        catalogue.omitted_store = replicas.position(|(replica, n)| replica.n_omissions() != n);
         Ok(catalogue)
+    }
+
+    /// Fails if one of several stores was left out, because it may have data that the others lack. It does not help
+    /// that the store responds by now.
+    pub async fn require_all_stores(&self, store: &dyn SnapshotStore) -> Result<()> {
+        let Some(replica) = self.omitted_store.and_then(|index| store.replicas().get(index)) else {
+            return Ok(());
+        };
+        // The store's own error says more, unless it takes a timeout to get it.
+        if !replica.is_unavailable() {
+            replica.store.list().await?;
+        }
+        let what = "it could not be read, and may have newer data than the other stores";
+        Err(BackupError::store_outage(replica.store.describe(), what))
     }
 
     /// Reads what tells which of several clusters is current. That includes the notes of pruned timelines, which may
@@ -362,4 +379,27 @@ async fn read_manifest(store: &dyn SnapshotStore, name: &str) -> Result<Manifest
         return Err(BackupError::damaged(format!("manifest {name} belongs to {}", manifest.id)));
     }
     Ok(manifest)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::store::{DirectoryStore, MultiStore};
+
+    #[tokio::test]
+    async fn a_store_that_was_left_out_counts_although_it_is_back() {
+        let directory = tempfile::tempdir().unwrap();
+        let [near, far] = ["near", "far"].map(|name| directory.path().join(name));
+        let replicas =
+            [&near, &far].map(|root| Replica::new(Arc::new(DirectoryStore::new(root)), None));
+        let both = MultiStore::new(Vec::from(replicas), 1);
+        std::fs::write(&far, "not a directory").unwrap();
+        let partial = Catalogue::read(&both).await.unwrap();
+        std::fs::remove_file(&far).unwrap();
+        let error = partial.require_all_stores(&both).await.unwrap_err().to_string();
+        assert!(error.contains("may have newer data"), "{error}");
+        Catalogue::read(&both).await.unwrap().require_all_stores(&both).await.unwrap();
+    }
 }

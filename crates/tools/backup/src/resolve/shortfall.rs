@@ -13,7 +13,6 @@ use super::resolver::{Plan, Target};
 use crate::catalogue::Catalogue;
 use crate::error::BackupError;
 use crate::format::import_facts::is_imported;
-use crate::store::require_all;
 
 /// The highest revision that the timeline is known to have reached, whether or not it can be restored.
 pub(super) fn known_revision(catalogue: &Catalogue, timeline: &str) -> i64 {
@@ -60,7 +59,7 @@ impl Attempts<'_> {
             Some(what) => BackupError::damaged(what),
             // A failing store has its own alert, and must not fail the drill of the others.
             None if purpose == Purpose::Drill => return None,
-            None => require_all(self.request.store).await.err()?,
+            None => self.catalogue.require_all_stores(self.request.store).await.err()?,
         };
         let advice = match &cause {
             BackupError::Integrity { .. } => None,

@@ -30,6 +30,15 @@ impl Replica {
             tokio::spawn(probe_until_available(Arc::clone(&self.store), flag));
         }
     }
+
+    /// Grows whenever a joint result may lack what only this store has.
+    pub(crate) fn n_omissions(&self) -> u64 {
+        self.omissions.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn note_omission(&self) {
+        self.omissions.fetch_add(1, Ordering::Relaxed);
+    }
 }
 
 /// The underlying stores, with unavailable ones last. Empty for a single store.
@@ -37,19 +46,6 @@ pub fn healthy_first(store: &dyn SnapshotStore) -> Vec<&Replica> {
     let mut replicas = Vec::from_iter(store.replicas());
     replicas.sort_by_key(|replica| replica.is_unavailable());
     replicas
-}
-
-/// Fails unless each of several stores can be read. Their joint listing leaves out one that cannot, although it may
-/// have data that the others lack.
-pub async fn require_all(store: &dyn SnapshotStore) -> Result<()> {
-    for replica in store.replicas() {
-        if replica.is_unavailable() {
-            let what = "it does not respond, and may have newer data than the other stores";
-            return Err(BackupError::store_outage(replica.store.describe(), what));
-        }
-        replica.store.list().await?;
-    }
-    Ok(())
 }
 
 /// Clears the `unavailable` flag when the store responds. Also ends once the store is no longer in use, as after a

@@ -15,9 +15,7 @@ mod shared_pins;
 mod snapshot_store;
 mod spec;
 
-pub use availability::{
-    RESPONSE_TIMEOUT, healthy_first, mark_unresponsive, require_all, while_responsive,
-};
+pub use availability::{RESPONSE_TIMEOUT, healthy_first, mark_unresponsive, while_responsive};
 pub use directory::{DirectoryStore, unreadable_directory};
 pub use download::{Cache, Checksum, repeat_if_damaged};
 pub use generations::VERSIONS_MAX;

@@ -41,12 +41,14 @@ impl MultiStore {
         let (mut responses, mut last_error) = (Vec::new(), None);
         for replica @ Replica { store, .. } in healthy_first(self) {
             if !responses.is_empty() && replica.is_unavailable() {
+                replica.note_omission();
                 continue;
             }
             match request(store.as_ref()).await {
                 Ok(response) => responses.push(response),
                 Err(error) => {
                     tracing::warn!(store = %store.describe(), %error, "cannot list the store");
+                    replica.note_omission();
                     note_failure(replica, &error);
                     last_error = Some(error);
                 }
@@ -62,6 +64,7 @@ impl MultiStore {
 pub(super) fn note_failure(replica: &Replica, error: &BackupError) {
     // A missing or damaged object does not make the store unhealthy.
     if matches!(error, BackupError::Store { retryable: true, .. }) {
+        replica.note_omission();
         replica.mark_unavailable();
     }
 }

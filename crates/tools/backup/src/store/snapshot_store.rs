@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -63,11 +63,13 @@ pub struct Replica {
     pub keep: Option<RetentionPolicy>,
     /// Shared by all clones. `availability` sets and clears it.
     pub(super) unavailable: Arc<AtomicBool>,
+    /// How many requests have gone on without this store. Shared by all clones.
+    pub(super) omissions: Arc<AtomicU64>,
 }
 
 impl Replica {
     pub fn new(store: Arc<dyn SnapshotStore>, keep: Option<RetentionPolicy>) -> Self {
-        Self { store, keep, unavailable: Arc::default() }
+        Self { store, keep, unavailable: Arc::default(), omissions: Arc::default() }
     }
 
     /// The effective retention policy of this store.
