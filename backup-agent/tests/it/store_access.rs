@@ -30,12 +30,15 @@ async fn files_keep_their_owner_and_unreadable_ones_are_skipped() {
         chown(root, Some(NOBODY), Some(NOBODY)).expect("an owner");
     }
     let store = Agent::with_directory(root);
-    let as_owner = |arguments: &[&str]| {
+    let try_as_owner = |arguments: &[&str]| {
         let mut command = store.command(arguments);
         if is_root {
             command.uid(NOBODY).gid(NOBODY);
         }
-        let output = command.env_remove("TMPDIR").output().expect("the agent starts");
+        command.env_remove("TMPDIR").output().expect("the agent starts")
+    };
+    let as_owner = |arguments: &[&str]| {
+        let output = try_as_owner(arguments);
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).expect("text")
     };
@@ -64,8 +67,23 @@ async fn files_keep_their_owner_and_unreadable_ones_are_skipped() {
     let listed = as_owner(&["list"]);
     assert_eq!(listed.matches("unreadable").count(), 2, "{listed}");
     assert!(listed.contains("abc123") && !listed.contains("lost+found"), "{listed}");
-    as_owner(&["restore", "latest", "--data-dir", text(&root.join("restored"))]);
-    for path in &closed {
+    let restored = as_owner(&[
+        "restore",
+        "latest",
+        "--output=json",
+        "--data-dir",
+        text(&root.join("restored")),
+    ]);
+
+    // The restored cluster's backups would be the newer ones.
+    let restored: Value = serde_json::from_str(&restored).expect("JSON");
+    let successor = root.join(restored["cluster_id"].as_str().expect("an ID"));
+    fs::create_dir(&successor).expect("created");
+    fs::set_permissions(&successor, PermissionsExt::from_mode(0o000)).expect("closed");
+    let refused = try_as_owner(&["fetch", "latest", text(&root.join("latest.db"))]);
+    let error = String::from_utf8_lossy(&refused.stderr);
+    assert!(refused.status.code() == Some(3) && error.contains("may have newer data"), "{error}");
+    for path in closed.iter().chain([&successor]) {
         fs::set_permissions(path, PermissionsExt::from_mode(0o700)).expect("opened");
     }
 }

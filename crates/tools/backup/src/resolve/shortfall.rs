@@ -13,6 +13,7 @@ use super::resolver::{Plan, Target};
 use crate::catalogue::Catalogue;
 use crate::error::BackupError;
 use crate::format::import_facts::is_imported;
+use crate::format::timeline_name::cluster_of;
 
 /// The highest revision that the timeline is known to have reached, whether or not it can be restored.
 pub(super) fn known_revision(catalogue: &Catalogue, timeline: &str) -> i64 {
@@ -83,11 +84,27 @@ impl Attempts<'_> {
             let cause = self.describe_gap(timeline, revision);
             return Some(format!("cannot restore the newest revision, {known}: {cause}"));
         }
+        if let Some((object, reason)) = self.unreadable_successor(timeline) {
+            return Some(format!(
+                "a cluster that was restored from this one may have newer data in {object}, which is {reason}"
+            ));
+        }
         let newer = backup_with_newer_users(self.listed, &plan.base, revision)?;
         Some(format!(
             "backup {} is not usable, and only it has the newest users and roles",
             newer.id
         ))
+    }
+
+    /// The directory of a cluster that `latest` would have followed, and why it cannot be read.
+    fn unreadable_successor(&self, timeline: &str) -> Option<&(String, String)> {
+        if self.request.scope.is_some() {
+            return None;
+        }
+        let successors = &self.listed.notes(timeline).successors;
+        self.listed.damaged.iter().find(|(object, _)| {
+            !object.contains('/') && successors.iter().any(|id| id == cluster_of(object))
+        })
     }
 
     /// Changes that nobody recorded do not count: no state that has them was ever stored.
