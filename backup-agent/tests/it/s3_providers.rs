@@ -106,6 +106,20 @@ async fn a_truncated_version_listing_is_continued_or_fails() {
     assert_eq!(needs_both_markers.await.list().await.expect("listed").len(), 2);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_busy_store_may_still_have_locked_backups() {
+    let provider = Provider::start().await;
+    let busy = provider.open(|request, _| {
+        if request.contains("?object-lock") {
+            // The SDK would spend many seconds on retrying a 503.
+            Some(rejection(520, "Unknown"))
+        } else {
+            versions(request, TRUNCATED)
+        }
+    });
+    assert_fails(busy.await.list().await, "list versions");
+}
+
 fn denied(request: &str) -> String {
     if request.starts_with("HEAD") { response(403, "") } else { rejection(403, "AccessDenied") }
 }

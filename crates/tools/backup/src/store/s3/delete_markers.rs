@@ -79,7 +79,8 @@ impl S3Store {
                 .object_lock_configuration
                 .is_some_and(|lock| lock.object_lock_enabled.is_some()),
             Err(error) if error.code() == Some("AccessDenied") => true,
-            Err(error) if error.as_service_error().is_some() => false,
+            // A busy store has not said no, and the listing of versions will show.
+            Err(error) if error.as_service_error().is_some() => !is_declined(&error),
             Err(error) => return Err(self.error(Action::List, &error)),
         };
         self.hidden.cache().may_have_locks = Some(may_have_locks);
