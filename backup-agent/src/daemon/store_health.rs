@@ -8,6 +8,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use jiff::SignedDuration;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::{ObjectKind, object_kind};
@@ -192,14 +193,15 @@ impl Daemon {
     }
 
     async fn assess(&self, catalogue: &Catalogue) -> Result<Health> {
-        let limits =
-            Limits { ignore_recording: self.options.delta_every.is_none(), ..Limits::default() };
-        // The status has this agent's own failures, which change between reads.
-        let own = AgentState {
-            is_running: true,
-            cadence: self.options.cadence(),
-            ..AgentState::default()
+        let cadence = self.options.cadence();
+        let limits = Limits {
+            // In a time zone without a name, only the watchdog knows when a backup is late.
+            max_age: cadence.is_none().then_some(SignedDuration::MAX),
+            ignore_recording: self.options.delta_every.is_none(),
+            ..Limits::default()
         };
+        // The status has this agent's own failures, which change between reads.
+        let own = AgentState { is_running: true, cadence, ..AgentState::default() };
         let scope = self.timeline.as_deref().map(cluster_of);
         let assessed = Health::assess(&self.store, catalogue, scope, limits, Some(&own));
         let mut health = Box::pin(assessed).await?;
