@@ -206,6 +206,10 @@ async fn a_backup_without_the_v2_keys_fails_everywhere_until_that_is_accepted() 
     store.run(&["prune", "--keep-last", "1"]).await.ok();
     assert_shows(&store.run(&["status"]).await.ok().stdout, &["without v2 keys"]);
     assert_shows(&drill.run(&["drill"]).await.ok().stdout, &["without the cluster's v2 keys"]);
+    let dir = tempfile::tempdir().expect("a directory");
+    let restored =
+        store.run(&["restore", "latest", "--data-dir", text(&dir.path().join("new"))]).await;
+    assert_shows(&restored.ok().stderr, &["had v2 keys"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,7 @@
 //! ```text
 //! notify      webhooks, hooks and the heartbeat
 //! health      the verdict on a store, for `status`, `check` and the daemon
-//! restore     writes a data directory; a drill boots it on loopback and compares
+//! restore     writes a data directory; a drill boots it privately and compares
 //! retention   prunes backups and merges deltas
 //! backup      takes a backup or imports a snapshot file
 //! timeline    decides which history a backup or delta belongs to

@@ -212,6 +212,11 @@ pub async fn materialize_best(
         let loss = Box::pin(key_loss::objection(request, &attempts.catalogue, &state)).await;
         objection = loss.or(objection);
     }
+    if will_serve && state.base.v2_keys.are_omitted {
+        let text =
+            "the cluster had v2 keys, which this backup lacks: write them again after the restore";
+        state.warnings.push(text.into());
+    }
     state.skipped = attempts.skipped;
     Ok((state, objection))
 }
