@@ -210,7 +210,9 @@ pub fn log_tail(path: &Path) -> String {
 /// `directory` is `path`, opened.
 fn client_url(path: &Path, directory: &File) -> String {
     let socket = path.join(CLIENT_SOCKET);
-    match socket.to_str().filter(|socket| socket.len() <= SOCKET_PATH_MAX) {
+    // A comma separates endpoints.
+    match socket.to_str().filter(|socket| socket.len() <= SOCKET_PATH_MAX && !socket.contains(','))
+    {
         Some(socket) => format!("unix://{socket}"),
         None => format!("unix:///proc/self/fd/{}/{CLIENT_SOCKET}", directory.as_raw_fd()),
     }
@@ -231,4 +233,15 @@ pub(super) fn find_program(program: &Path) -> Result<PathBuf> {
 /// The server has another working directory than this process.
 fn absolute(path: &Path) -> Result<PathBuf> {
     std::path::absolute(path).map_err(BackupError::io("find", path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_with_a_comma_gives_one_endpoint() {
+        let directory = File::open("/").unwrap();
+        assert!(!client_url(Path::new("/mnt/a,b"), &directory).contains(','));
+    }
 }
