@@ -6,11 +6,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use jiff::Timestamp;
 use quorate_advice::{Call, Hint, Place};
 use quorate_backup::catalogue::lease_watch::{LeaseWatch, Life};
+use quorate_backup::catalogue::replaced::identifies_host;
 use quorate_backup::catalogue::takeover::{Takeover, TakeoverState};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::notify::{Event, Kind};
@@ -31,6 +33,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Bounds a chain of recoveries, which a restore with an old token can close into a cycle.
 const SUCCESSORS_MAX: usize = 16;
+/// If the successor shows no life for so long, the operator has returned to the old cluster.
+const ALONE_MAX: Duration = Duration::from_secs(26 * 3600);
+/// In a longer pause between two checks, the cluster may have been down.
+const CHECK_GAP_MAX: Duration = Duration::from_secs(60);
 
 pub(super) struct Fence {
     pub(super) connections: watch::Receiver<Arc<Connections>>,
@@ -51,18 +57,35 @@ struct Member {
 #[derive(Debug, PartialEq, Eq)]
 enum Evidence {
     Replaced,
-    /// It has been whole throughout.
+    /// It has been whole throughout, or still has the address that the successor claims.
     Untouched,
     Unclear,
 }
 
+/// How long clusters have served while their successors showed no life. The key is a cluster's ID and its record's time.
+#[derive(Default)]
+struct TimeAlone(BTreeMap<(u64, Timestamp), (Instant, Duration)>);
+
+impl TimeAlone {
+    /// Notes one check, and returns the time since the successor last showed life.
+    fn note(&mut self, key: (u64, Timestamp), is_alone: bool, now: Instant) -> Duration {
+        let (checked_at, total) = self.0.entry(key).or_insert((now, Duration::ZERO));
+        let gap = now.duration_since(*checked_at).min(CHECK_GAP_MAX);
+        *total = if is_alone { *total + gap } else { Duration::ZERO };
+        *checked_at = now;
+        *total
+    }
+}
+
 impl Fence {
     pub(super) async fn run(self, every: Duration) {
+        let mut time_alone = TimeAlone::default();
         loop {
             let connections = Arc::clone(&self.connections.borrow());
             for member in one_member_per_cluster(&connections.client).await {
+                let check = self.check(&*connections.store, &member, &mut time_alone);
                 // The health verdict reports a store or a cluster that fails.
-                if let Err(error) = Box::pin(self.check(&*connections.store, &member)).await {
+                if let Err(error) = Box::pin(check).await {
                     tracing::debug!(%error, "cannot check whether the cluster has been replaced");
                 }
             }
@@ -70,7 +93,12 @@ impl Fence {
         }
     }
 
-    async fn check(&self, store: &dyn SnapshotStore, member: &Member) -> Result<()> {
+    async fn check(
+        &self,
+        store: &dyn SnapshotStore,
+        member: &Member,
+        time_alone: &mut TimeAlone,
+    ) -> Result<()> {
         let id = format!("{:x}", member.cluster_id);
         let Some(record) = Takeover::read(store, &id).await? else { return Ok(()) };
         match (record.state, member.is_fenced) {
@@ -85,24 +113,25 @@ impl Fence {
         if cluster.cluster_id.known().map(|own| own.0) != Some(member.cluster_id) {
             return Ok(());
         }
-        match (evidence(&cluster, &record), successor) {
-            // Otherwise a later failure or restart of its members would look like evidence.
-            (Evidence::Untouched, _) => {
-                let successor = &record.successor_id;
-                tracing::info!(
-                    successor,
-                    "a recovery has not replaced this cluster, which stayed whole"
-                );
-                Takeover { state: TakeoverState::Disproved, ..record }.write(store, &id).await
-            }
-            // The recovery may have been undone meanwhile.
-            (Evidence::Replaced, Some(successor))
-                if Takeover::read(store, &id).await?.as_ref() == Some(&record) =>
-            {
-                self.stop_writes(member, &successor).await
-            }
-            _ => Ok(()),
+        // The recovery may have been undone or repeated meanwhile.
+        if Takeover::read(store, &id).await?.as_ref() != Some(&record) {
+            return Ok(());
         }
+        let key = (member.cluster_id, record.at);
+        let alone_for = time_alone.note(key, successor.is_none(), Instant::now());
+        let reason = match (evidence(&cluster, &record), successor) {
+            (Evidence::Replaced, Some(successor)) => {
+                return self.stop_writes(member, &successor).await;
+            }
+            // Otherwise a later failure or restart of its members would look like evidence.
+            (Evidence::Untouched, _) => "it has stayed whole",
+            // Otherwise a forgotten host would stop production when it boots.
+            _ if alone_for >= ALONE_MAX => "it has outlasted its successor",
+            _ => return Ok(()),
+        };
+        let successor = record.successor_id.as_str();
+        tracing::info!(successor, "a recovery has not replaced this cluster, because {reason}");
+        Takeover { state: TakeoverState::Disproved, ..record }.write(store, &id).await
     }
 
     /// The ID of a cluster that descends from the record's recovery, and has a quorum now.
@@ -116,7 +145,7 @@ impl Fence {
         let mut record = record.clone();
         for _ in 0..SUCCESSORS_MAX {
             let id = &record.successor_id;
-            if *id == own_id || record.state == TakeoverState::Undone {
+            if *id == own_id || record.state != TakeoverState::Confirmed {
                 break;
             }
             let config = member.client.config();
@@ -138,8 +167,13 @@ impl Fence {
         if maintenance.alarm_list().await.map_err(failed)?.alarms.contains(&Alarm::REPLACED) {
             return Ok(());
         }
+        // While the store was read, the member may have joined the successor, whose writes must never stop.
+        let status = maintenance.status().await.map_err(failed)?;
+        if status.header.is_none_or(|header| header.cluster_id != member.cluster_id) {
+            return Ok(());
+        }
         let response = maintenance.alarm_raise(Alarm::REPLACED).await.map_err(failed)?;
-        // The member may have joined the successor since it was asked.
+        // A load balancer may send two requests to different clusters.
         if response.header.is_some_and(|header| header.cluster_id != member.cluster_id) {
             return lift(member).await;
         }
@@ -201,12 +235,21 @@ fn evidence(cluster: &ClusterSnapshot, record: &Takeover) -> Evidence {
                 | MemberState::Unreachable { has_peer_contact: true, .. }
         )
     };
+    // Two members cannot serve at one address, so the successor is a clone in another network.
+    let claimed = record.successor_endpoints.first().filter(|url| identifies_host(url, None));
+    let keeps_address = |member: &MemberSnapshot| {
+        matches!(member.state, MemberState::Healthy)
+            && claimed.is_some_and(|url| member.client_urls.contains(url))
+            && !is_succeeded(member)
+    };
     let ran_then = |voter: &MemberSnapshot| voter.started.known().map(|at| *at < record.at);
 
     let n_voters = cluster.voters().count();
     let n_ran = cluster.voters().filter(|voter| ran_then(voter) == Some(true)).count();
     let n_restarted = cluster.voters().filter(|voter| ran_then(voter) == Some(false)).count();
-    if taken.iter().any(|member| is_gone(member)) {
+    if taken.iter().any(|member| keeps_address(member)) {
+        Evidence::Untouched
+    } else if taken.iter().any(|member| is_gone(member)) {
         Evidence::Replaced
     } else if is_majority(n_ran, n_voters) && taken.iter().all(|member| is_present(member)) {
         Evidence::Untouched
@@ -219,7 +262,7 @@ fn evidence(cluster: &ClusterSnapshot, record: &Takeover) -> Evidence {
 
 #[cfg(test)]
 mod tests {
-    use jiff::{SignedDuration, Timestamp};
+    use jiff::SignedDuration;
     use quorate_cluster::model::{Value, samples};
 
     use super::*;
@@ -232,9 +275,16 @@ mod tests {
         Unreachable,
     }
 
+    const FIRST_URL: &str = "http://10.0.0.1:2379";
+
     fn judge(members: [Since; 3], taken: &[usize]) -> Evidence {
+        judge_with_successor(members, taken, "http://10.0.0.9:2379")
+    }
+
+    fn judge_with_successor(members: [Since; 3], taken: &[usize], url: &str) -> Evidence {
         let at = Timestamp::now();
         let mut cluster = samples::healthy();
+        cluster.members[0].client_urls = vec![FIRST_URL.to_owned()];
         for (member, since) in cluster.members.iter_mut().zip(members) {
             member.started = match since {
                 Since::Ran => Value::Known(at - SignedDuration::from_hours(1)),
@@ -251,7 +301,7 @@ mod tests {
         }
         let record = Takeover {
             successor_id: "7".into(),
-            successor_endpoints: Vec::new(),
+            successor_endpoints: vec![url.to_owned()],
             taken_members: taken.iter().map(|at| cluster.members[*at].id.to_string()).collect(),
             at,
             state: TakeoverState::Confirmed,
@@ -272,5 +322,27 @@ mod tests {
 
         assert_eq!(judge([Unreachable, Ran, Ran], &[0]), Evidence::Unclear);
         assert_eq!(judge([Unreachable, Unreachable, Restarted], &[]), Evidence::Unclear);
+    }
+
+    #[test]
+    fn a_member_that_serves_at_the_successors_address_shows_a_clone() {
+        use Since::{Lost, Restarted};
+        assert_eq!(judge_with_successor([Restarted; 3], &[0], FIRST_URL), Evidence::Untouched);
+        let returned = [Lost, Restarted, Restarted];
+        assert_eq!(judge_with_successor(returned, &[0], FIRST_URL), Evidence::Replaced);
+    }
+
+    #[test]
+    fn only_checks_without_a_live_successor_count_as_time_alone() {
+        let start = Instant::now();
+        let key = (7, Timestamp::now());
+        let mut time_alone = TimeAlone::default();
+        let mut note = |is_alone, seconds| {
+            time_alone.note(key, is_alone, start + Duration::from_secs(seconds)).as_secs()
+        };
+        assert_eq!([note(true, 0), note(true, 5), note(true, 10)], [0, 5, 10]);
+        // The cluster was down for a week.
+        assert_eq!(note(true, 604_800), 70);
+        assert_eq!([note(false, 604_805), note(true, 604_810)], [0, 5]);
     }
 }

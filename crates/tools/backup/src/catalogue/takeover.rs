@@ -28,7 +28,7 @@ pub struct Takeover {
 #[serde(rename_all = "snake_case")]
 pub enum TakeoverState {
     Confirmed,
-    /// An agent has seen that the old cluster was whole throughout, so the recovery may have been a rehearsal.
+    /// An agent has seen that the old cluster stayed whole, as in a rehearsal, or has outlasted its successor.
     Disproved,
     Undone,
 }
