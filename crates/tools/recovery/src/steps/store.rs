@@ -226,7 +226,21 @@ async fn record_succession(workspace: &Workspace, store: &dyn SnapshotStore) -> 
     };
     // A restore with the original's token has the original's ID.
     for old_id in replaced.clusters.iter().filter(|old_id| **old_id != new_id) {
-        takeover.write(store, old_id).await?;
+        // A resumed run must not revive a cancelled record. And an earlier recovery's record leads here through its
+        // successor, and has to outlast an undo of this one.
+        let is_kept =
+            Takeover::read(store, old_id).await?.is_some_and(|record| match record.state {
+                TakeoverState::Confirmed => replaced.clusters.contains(&record.successor_id),
+                TakeoverState::Disproved => record.at == takeover.at,
+                TakeoverState::Undone => false,
+            });
+        if !is_kept {
+            takeover.write(store, old_id).await?;
+        }
+    }
+    // That ID may have been replaced before. Its record would now stop the new cluster.
+    if let Some(record) = Takeover::read(store, &new_id).await? {
+        Takeover { state: TakeoverState::Undone, ..record }.write(store, &new_id).await?;
     }
 
     let cluster_id = workspace.old_cluster_id();
