@@ -73,12 +73,14 @@ impl Succession {
         }
         let clusters = concerned_clusters(workspace, catalogue);
         let mut silent = clusters.clone();
-        silent.retain(|id| request.rollback.is_none() && !controlled.contains(&id.as_str()));
+        // A rollback stops its own cluster, but not one that has replaced it.
+        let rolled_back = request.rollback.as_ref().map(|rollback| &rollback.cluster_id);
+        silent.retain(|id| rolled_back != Some(id) && !controlled.contains(&id.as_str()));
         let mut is_down = !clusters.is_empty();
         for id in &silent {
             let life = require_no_life(workspace, store, id).await?;
             // The last is the current one.
-            if clusters.last() == Some(id) {
+            if rolled_back.is_none() && clusters.last() == Some(id) {
                 is_down = is_known_down(catalogue, id, &life);
             }
         }
