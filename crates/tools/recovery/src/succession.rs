@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{RecoveryError, Result};
 use crate::preflight::responds;
 use crate::text::list;
-use crate::{Inventory, Workspace};
+use crate::{Inventory, Mode, Workspace};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -168,11 +168,13 @@ async fn members_here(
         || backups.iter().any(|backup| backup.taken_on == Some(host_name()));
     let counts = |url: &&String| is_own_host || identifies_host(url, backups.first().copied());
     let stored = backups.iter().flat_map(|backup| &backup.members);
+    // A manual recovery takes its addresses from the source by default, also on a spare host.
+    let is_manual = matches!(workspace.request.mode(), Mode::Manual);
     let mut found = BTreeSet::new();
     for member in old_members(workspace).iter().chain(stored) {
         let mut urls = member.peer_urls.iter().chain(&member.client_urls).filter(counts);
         let is_here = if has_address_of(workspace, member) {
-            urls.next().is_some()
+            urls.any(|url| !is_manual || is_local(url))
         } else {
             urls.any(|url| is_local(url)) && !responds(member).await
         };

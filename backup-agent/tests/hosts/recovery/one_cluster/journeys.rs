@@ -54,7 +54,7 @@ fn a_cluster_at_an_address_in_the_settings_is_found() -> Result<()> {
     Ok(())
 }
 
-/// The spare host reaches the store, but not the cluster.
+/// At first, the spare host reaches the store, but not the cluster.
 fn rehearse(protection: Protection) -> Result<()> {
     let mut site = Site::start(etcd(Version::V3_5_37), protection)?;
     let spare = site.lab.add_replacement()?;
@@ -65,6 +65,8 @@ fn rehearse(protection: Protection) -> Result<()> {
     if protection == Protection::Agents {
         site.recover(spare, &flags)?.expect(7, "add --rehearsal")?;
         flags += " --rehearsal";
+        // With the flag, it may reach the cluster too.
+        site.heal()?;
     }
     site.recover(spare, &flags)?.expect(0, "rehearsal")?;
     assert_eq!(site.lab.missing_keys(spare, &site.keys)?, NONE);
@@ -89,6 +91,22 @@ fn a_rehearsal_beside_agents_leaves_the_store_alone() -> Result<()> {
 #[ignore = "long"]
 fn a_rehearsal_beside_cron_leaves_the_store_alone() -> Result<()> {
     rehearse(Protection::Cron)
+}
+
+/// Without `--initial-cluster`, the new members get the addresses of the live ones.
+#[test]
+#[ignore = "long"]
+fn a_manual_rehearsal_leaves_the_store_alone() -> Result<()> {
+    let mut site = Site::start(etcd(Version::V3_5_37), Protection::Cron)?;
+    let spare = site.lab.add_replacement()?;
+    site.cut(spare, &[0, 1, 2])?;
+    let before = site.objects()?;
+    let flags =
+        "--from-backup latest --data-dir /root/new --work-dir /root/work --start-hook false";
+    site.recover(spare, flags)?.expect(8, "leave the store alone")?;
+    site.host(spare).run("test -d /root/new/member")?;
+    ensure!(site.objects()? == before, "the rehearsal has changed the store");
+    Ok(())
 }
 
 /// Recovers the first host, boots the others, and waits until their agents have stopped their writes.
