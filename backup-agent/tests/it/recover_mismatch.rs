@@ -119,6 +119,7 @@ async fn each_state_is_offered(version: &'static str) {
         let refused = agent.run(&["recover", "--yes"]).await.fails(7).stderr;
         assert!(refused.contains("--with-wal") && refused.contains("--without-wal"), "{refused}");
         assert!(!member.path("new").exists());
+        agent.run(&["recover", "--yes", "--dry-run"]).await.fails(7);
     }
     assert_eq!(member.recover(&alone, "--without-wal").await.1, member.at_snapshot);
     assert_eq!(member.recover(&alone, "--with-wal").await.1, member.at_end);

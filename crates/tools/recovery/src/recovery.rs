@@ -70,8 +70,8 @@ impl Recovery {
         Choice { compared, examined, objection, .. }: Choice,
         earlier: Option<Journal>,
     ) -> Result<Self> {
-        // `--yes` confirms a plan, and does not choose between sources.
-        if let Some(objection) = objection.filter(|_| options.yes && !options.dry_run) {
+        // `--yes` confirms a plan, and does not choose between sources. Its dry run refuses too.
+        if let Some(objection) = objection.filter(|_| options.yes) {
             return Err(objection);
         }
         Ok(Self { workspace, sources: compared, examined, earlier })
