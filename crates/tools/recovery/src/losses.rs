@@ -48,6 +48,9 @@ pub fn known_losses(workspace: &Workspace) -> Vec<String> {
                 format!("from revision {next} on: all writes after {until} ({age})")
             });
             lines.extend(backup.manifest.import_warning());
+            if backup.manifest.v2_keys.are_omitted {
+                lines.push("all keys of the v2 API, which a backup of etcd lacks".to_owned());
+            }
         }
         Inventory::Survivor(survivor) => {
             let (lost, n_tail) = (survivor.lost.iter(), survivor.n_tail());

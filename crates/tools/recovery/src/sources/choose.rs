@@ -21,14 +21,14 @@ use quorate_backup::system::spool::Spool;
 use quorate_cluster::model::MemberId;
 
 use super::examine::{Examined, Survivor};
-use super::history::History;
+use super::history::{History, use_the_store};
 use super::ranking::{Comparison, Unreadable};
 use super::source::{Origin, Source, Trust, in_store, recorded_at, stored_revision};
 use super::wal::{BaseSearch, Wal};
 use super::{latest, mismatch};
 use crate::Tail;
 use crate::error::{RecoveryError, Result};
-use crate::inventory::{BackupFacts, Inventory, RecordedFacts};
+use crate::inventory::{BackupFacts, Inventory, RecordedFacts, ServerKind};
 use crate::options::{Options, absolute};
 
 /// The possible sources on the hosts, as opposed to those in the store.
@@ -161,22 +161,29 @@ async fn compare(
     Ok(Comparison::of(sources, unreadable.clone()))
 }
 
-/// Warns of the survivors that are not used. Returns the objection of one that the chosen backup contradicts.
+/// Warns of the survivors that are not used. Returns the objection of one that the chosen backup contradicts, or
+/// whose v2 keys it lacks.
 fn describe_unused(
     survivors: Vec<Survivor>,
     is_survivor_chosen: bool,
     warnings: &mut Vec<String>,
 ) -> Option<RecoveryError> {
     let mut objection = None;
-    for (name, other) in survivors.into_iter().filter_map(|each| Some(each.name).zip(each.examined))
-    {
+    for Survivor { name, facts, examined, .. } in survivors {
+        let Some(other) = examined else { continue };
         warnings.extend(other.exported.damage.iter().map(|damage| format!("{name}: {damage}")));
         let advice = format!("To use {name} anyway, add --no-store.");
         warnings.extend(other.objection.iter().map(|found| format!("{found}. {advice}")));
         if !is_survivor_chosen {
-            let n_keys = Some(other.exported.n_v2_keys).filter(|n_keys| *n_keys > 0);
-            warnings.extend(n_keys.map(|n| format!("only {name} has the {n} keys of the v2 API")));
             objection = objection.or(other.objection);
+            let n_keys = other.exported.n_v2_keys;
+            // Quorate's backups contain them.
+            if n_keys > 0 && facts.server == ServerKind::Etcd {
+                let what = format!("only {name} has the {n_keys} keys of the v2 API");
+                let refusal = format!("{what}, but the store has better v3 data");
+                objection = objection.or(Some(RecoveryError::refused(refusal, use_the_store())));
+                warnings.push(what);
+            }
         }
     }
     objection
