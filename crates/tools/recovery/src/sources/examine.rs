@@ -15,7 +15,7 @@ use quorate_backup::system::spool::Spool;
 use quorate_backup::timeline::timeline_of_survivor;
 use quorate_cluster::model::MemberId;
 
-use super::history::History;
+use super::history::{History, unusable_store};
 use super::source::{Origin, Source, Trust, stored_revision};
 use crate::error::{RecoveryError, Result};
 use crate::host::{Host, Operation, check_scratch_space};
@@ -153,6 +153,9 @@ impl Survivor {
         if can_fill && !examined.exported.missing.is_empty() {
             match self.export_filled(tail, history, timeline, scratch).await {
                 Ok(filled) => examined = Examined { is_filled: true, ..filled },
+                Err(error @ RecoveryError::Backup(BackupError::Store { .. })) => {
+                    return Err(unusable_store(error));
+                }
                 Err(error) => {
                     tracing::warn!(%error, "cannot fill in the damaged data from the store")
                 }
