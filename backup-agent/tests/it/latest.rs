@@ -285,6 +285,11 @@ async fn a_failed_or_garbled_download_never_gives_an_older_backup() {
     }));
     let error = stage.restore(&["latest", "--store-timeout", "2"]).await.fails(6).stderr;
     assert!(error.contains("Unheard") && !error.contains("anyway"), "{error}");
+    // The notes name the clusters that were restored from this one, which may have newer backups.
+    proxy.set(ProxyFault::Rewrite(|request, _| {
+        request.contains("/notes.json").then(|| response(408, ""))
+    }));
+    stage.restore(&["latest", "--store-timeout", "2"]).await.fails(6);
     proxy.set(ProxyFault::None);
     let listed = stage.store.run(&["list", "--output=json"]).await.ok().json();
     assert_eq!(listed["damaged"], Value::Array(vec![]));

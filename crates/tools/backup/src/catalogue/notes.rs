@@ -73,10 +73,15 @@ pub fn notes_object(timeline: &str) -> String {
 
 impl Notes {
     /// Call only if the store's listing contains the notes object.
-    pub async fn read(store: &dyn SnapshotStore, timeline: &str) -> Self {
-        let read = store.get_bytes(&notes_object(timeline), SIZE_MAX).await;
-        let notes = read.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        notes.unwrap_or_default()
+    ///
+    /// # Errors
+    /// The store fails. Empty notes would hide a successor or a failed drill.
+    pub async fn read(store: &dyn SnapshotStore, timeline: &str) -> Result<Self> {
+        match store.get_bytes(&notes_object(timeline), SIZE_MAX).await {
+            Ok(bytes) => Ok(serde_json::from_slice(&bytes).unwrap_or_default()),
+            Err(error) if error.is_unreadable_object() => Ok(Self::default()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Records a cluster that was restored from this one's backups.

@@ -87,7 +87,7 @@ impl Catalogue {
         catalogue.backups.sort_by(|a, b| (a.started_at, &a.id).cmp(&(b.started_at, &b.id)));
         for (name, timeline) in &mut catalogue.timelines {
             timeline.deltas.sort();
-            timeline.read_state(store, name, &sizes).await;
+            timeline.read_state(store, name, &sizes).await?;
             if sizes.contains_key(quarantine_object(name).as_str()) {
                 catalogue.quarantine.extend(read_quarantine(store, name).await);
             }
@@ -103,7 +103,7 @@ impl Catalogue {
                 .orphaned_checkpoints
                 .extend(checkpoint.map(|checkpoint| (timeline, checkpoint)));
         }
-        Box::pin(catalogue.read_succession(store, &objects)).await;
+        Box::pin(catalogue.read_succession(store, &objects)).await?;
         let mut replicas = store.replicas().iter().zip(n_omissions);
         catalogue.omitted_store = replicas.position(|(replica, n)| replica.n_omissions() != n);
         Ok(catalogue)
@@ -125,7 +125,11 @@ impl Catalogue {
 
     /// Reads what tells which of several clusters is current. That includes the notes of pruned timelines, which may
     /// link two clusters that remain, or show that a survivor's cluster has been replaced.
-    async fn read_succession(&mut self, store: &dyn SnapshotStore, objects: &[StoredObject]) {
+    async fn read_succession(
+        &mut self,
+        store: &dyn SnapshotStore,
+        objects: &[StoredObject],
+    ) -> Result<()> {
         let has_several = self.current_timelines().len() > 1;
         for object in objects {
             let Some((directory, _)) = object.name.split_once('/') else { continue };
@@ -133,7 +137,7 @@ impl Catalogue {
                 let Notes { successors, replaced_by, is_copy, .. } =
                     match self.timelines.get(directory) {
                         Some(timeline) => timeline.notes.clone(),
-                        None => Notes::read(store, directory).await,
+                        None => Notes::read(store, directory).await?,
                     };
                 let source = cluster_of(directory);
                 self.copies.extend(is_copy.then(|| source.to_owned()));
@@ -150,6 +154,7 @@ impl Catalogue {
                 }
             }
         }
+        Ok(())
     }
 
     /// The timelines that have no backups or deltas left, but hold their cluster's newest checkpoint.
@@ -250,10 +255,12 @@ impl Catalogue {
 
     /// Reads a timeline's notes from the store again, so that an update does not start from a stale copy.
     pub async fn fresh_notes(&self, store: &dyn SnapshotStore, timeline: &str) -> Notes {
-        match store.stat(&notes_object(timeline)).await {
-            Ok(Some(_)) => Notes::read(store, timeline).await,
-            _ => self.notes(timeline).clone(),
+        if let Ok(Some(_)) = store.stat(&notes_object(timeline)).await
+            && let Ok(notes) = Notes::read(store, timeline).await
+        {
+            return notes;
         }
+        self.notes(timeline).clone()
     }
 
     /// Records that the cluster `new_id` was restored from `timeline`. An imported file is no cluster, and has no successor.
@@ -296,14 +303,20 @@ impl Catalogue {
 
 impl Timeline {
     /// Reads the notes and the checkpoint. Call after the listing, so that the checkpoint is at least as new as the listed deltas.
-    async fn read_state(&mut self, store: &dyn SnapshotStore, name: &str, sizes: &Sizes<'_>) {
+    async fn read_state(
+        &mut self,
+        store: &dyn SnapshotStore,
+        name: &str,
+        sizes: &Sizes<'_>,
+    ) -> Result<()> {
         if sizes.contains_key(notes_object(name).as_str()) {
-            self.notes = Notes::read(store, name).await;
+            self.notes = Notes::read(store, name).await?;
         }
         let checkpoint = checkpoint_object(name);
         if sizes.contains_key(checkpoint.as_str()) {
             self.checkpoint = newest_checkpoint(store, &checkpoint).await;
         }
+        Ok(())
     }
 }
 
