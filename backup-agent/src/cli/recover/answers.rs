@@ -8,6 +8,7 @@ pub fn flags_of(options: &Options) -> Vec<String> {
         ("--roll-back", options.is_rollback()),
         ("--with-wal", options.with_wal),
         ("--without-wal", options.without_wal),
+        ("--without-other-hosts", options.hosts.skips_hosts),
         ("--no-store", options.ignores_store()),
     ];
     let switches =

@@ -29,6 +29,9 @@ pub struct RecoverCommand {
     /// user's config, keys and agent. On a terminal, ssh and the other host's sudo may prompt
     #[arg(long, value_delimiter = ',', value_name = "[USER@]HOST", conflicts_with_all = MANUAL, help_heading = "In place")]
     ssh: Vec<Destination>,
+    /// Continue without the data of hosts that are up, and that --ssh does not name
+    #[arg(long, conflicts_with_all = MANUAL, help_heading = "In place")]
+    without_other_hosts: bool,
     /// Config file for ssh, for ports, keys and jump hosts [default: ~/.ssh/config and /etc/ssh/ssh_config]
     #[arg(long, value_name = "FILE", help_heading = "In place")]
     ssh_config: Option<PathBuf>,
@@ -195,6 +198,7 @@ impl RecoverCommand {
                 ssh: self.ssh.clone(),
                 ssh_config: self.ssh_config.clone(),
                 leave_out: self.leave_out.clone(),
+                skips_hosts: self.without_other_hosts,
                 ..HostOptions::default()
             },
             manual: self.manual_options(),

@@ -159,6 +159,8 @@ fn stopped_hosts_are_preferred_to_an_older_backup() -> Result<()> {
     lab.hosts[0].run(&format!("rm -r {DATA}"))?;
     let plan = run(&lab.hosts[0], "recover --dry-run")?;
     ensure!(plan.contains("node2 and node3 may have newer data") && !plan.contains("not respond"));
+    fails(&lab.hosts[0], "recover --yes", 7, "node2 and node3 may have newer data")?;
+    run(&lab.hosts[0], "recover --yes --dry-run --without-other-hosts")?;
     let script = "sudo quorate recover --dry-run --from-backup latest --ssh node2";
     let plan = as_operator(&lab.hosts[0], script, &[SUDO], 0)?;
     ensure!(plan.contains("up to 4 writes after that state, kept on node2 in /var/lib/etcd/"));

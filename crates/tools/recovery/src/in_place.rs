@@ -4,12 +4,14 @@ use std::path::PathBuf;
 
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_cluster::membership::is_majority;
+use quorate_host::host_of;
 use quorate_installation::LocalClient;
 use serde::{Deserialize, Serialize};
 
 use super::host::{ControlPlane, Destination};
 use super::inventory::count_voters;
 use super::member::MemberSetup;
+use super::text::list;
 use super::{Inventory, MemberTarget};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -160,6 +162,17 @@ impl InPlace {
     /// The old members whose hosts are up, and were not examined.
     pub fn stopped(&self) -> Vec<&MemberFacts> {
         self.old_members.iter().filter(|old| self.evidence.stopped.contains(&old.id)).collect()
+    }
+
+    /// The names of [those members](Self::stopped), and the value of `--ssh` that examines them. A rollback needs no newer data.
+    pub fn unexamined(&self) -> Option<(String, String)> {
+        let stopped = self.stopped();
+        if stopped.is_empty() || self.may_serve() {
+            return None;
+        }
+        let names = list(&Vec::from_iter(stopped.iter().map(|old| old.name.as_str())));
+        let hosts = stopped.iter().filter_map(|old| Some(host_of(old.peer_urls.first()?)));
+        Some((names, Vec::from_iter(hosts).join(",")))
     }
 
     /// Whether these old members are a majority of the old voters.

@@ -4,10 +4,9 @@
 use jiff::{SignedDuration, Timestamp};
 use quorate_backup::format::import_facts::DateSource;
 use quorate_cluster::text::ago;
-use quorate_host::host_of;
 
 use super::in_place::SetAside;
-use super::text::{list, time};
+use super::text::time;
 use super::{Inventory, Workspace};
 
 /// An operator reaches a terminal within this time, so an older log may have ended before the outage.
@@ -75,13 +74,8 @@ pub fn known_losses(workspace: &Workspace) -> Vec<String> {
 
 /// Names the hosts that are up, and whose data nobody has looked at.
 pub fn unexamined(workspace: &Workspace) -> Option<String> {
-    let in_place = workspace.request.in_place.as_ref().filter(|it| !it.may_serve())?;
-    let stopped = in_place.stopped();
-    let names = list(&Vec::from_iter(stopped.iter().map(|old| old.name.as_str())));
-    let hosts = stopped.iter().filter_map(|old| Some(host_of(old.peer_urls.first()?)));
-    let hosts = Vec::from_iter(hosts).join(",");
-    (!stopped.is_empty())
-        .then(|| format!("unknown: {names} may have newer data. Add --ssh {hosts} to compare it"))
+    let (names, hosts) = workspace.request.in_place.as_ref()?.unexamined()?;
+    Some(format!("unknown: {names} may have newer data. Add --ssh {hosts} to compare it"))
 }
 
 /// Describes the writes that may have reached only the other voters. The survivor's data cannot

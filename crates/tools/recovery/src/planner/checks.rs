@@ -14,7 +14,7 @@ use crate::error::{Question, RecoveryError, Result};
 use crate::host::{Destination, Hosts, check_data_space, check_scratch_space, check_start};
 use crate::preflight::{check_certificates, check_storage, separate_cluster};
 use crate::text::list;
-use crate::{Access, InPlace, Workspace};
+use crate::{Access, InPlace, Options, Workspace};
 
 /// Fails unless the recovery can stop every member of the cluster that it replaces.
 pub fn reject_uncontrolled(survey: &Survey, named: &[Destination]) -> Result<()> {
@@ -89,7 +89,7 @@ pub fn reject_guess(planner: &Planner<'_>, in_place: &InPlace) -> Result<()> {
     let (options, unresolved) = (planner.options, in_place.unresolved());
     let names: Vec<_> = unresolved.iter().map(|old| old.name.as_str()).collect();
     let is_guess = in_place.evidence.leaderless.is_empty() && in_place.is_majority(unresolved);
-    if !is_guess || !options.yes || options.dry_run {
+    if !is_guess || !options.yes {
         return Ok(());
     }
     Err(RecoveryError::refused(
@@ -99,6 +99,21 @@ pub fn reject_guess(planner: &Planner<'_>, in_place: &InPlace) -> Result<()> {
         ),
         "Start this host's member, so that it can be asked. If you have verified that the others are \
          off, add --others-are-off.",
+    ))
+}
+
+/// A member that is merely stopped may have acknowledged writes that no other source has. On a terminal, the wizard
+/// has offered to look. A source that the operator has named is wanted whatever the other hosts have.
+pub fn reject_unexamined(options: &Options, in_place: &InPlace) -> Result<()> {
+    let is_chosen = options.hosts.skips_hosts || options.names_backup();
+    let Some((names, hosts)) = in_place.unexamined().filter(|_| options.yes && !is_chosen) else {
+        return Ok(());
+    };
+    Err(RecoveryError::refused(
+        format!("{names} may have newer data, on hosts that are up"),
+        format!(
+            "To compare it, add --ssh {hosts}. If that data is lost, add --without-other-hosts."
+        ),
     ))
 }
 

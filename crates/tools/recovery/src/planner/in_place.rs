@@ -11,7 +11,7 @@ use quorate_survey::Survey;
 
 use super::checks::{
     check_hosts, check_quota, check_starts, reject_accidental_cluster, reject_guess,
-    reject_separate, reject_uncontrolled,
+    reject_separate, reject_uncontrolled, reject_unexamined,
 };
 use super::context::Planner;
 use super::hosts::{
@@ -215,6 +215,7 @@ async fn check(
         check_lost((&access, connections, &planner.prober), in_place, is_fenced, Some(&members))
             .await?;
     reject_guess(planner, in_place)?;
+    reject_unexamined(planner.options, in_place)?;
     let is_source =
         |data: &WithData<'_>| Some(data.member.setup.name()) == in_place.source_member.as_deref();
     if let Some(Data::Readable(_, users)) =
