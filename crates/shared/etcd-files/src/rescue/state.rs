@@ -25,6 +25,15 @@ pub(super) struct Live {
 
 pub(super) type KeyIndex = BTreeMap<Bytes, Live>;
 
+fn malformed_row(database: &Database, bucket: &str, key: &[u8]) -> Error {
+    Error::DamagedRow {
+        path: database.path().to_owned(),
+        bucket: bucket.to_owned(),
+        key: key.to_vec(),
+        what: "it cannot be decoded",
+    }
+}
+
 /// Adds the next row of bucket `key`. Returns `None` if it is malformed.
 pub(super) fn index_row(index: &mut KeyIndex, row: RevisionKey, value: &[u8]) -> Option<()> {
     let PairMetadata { key, create_revision, version, lease } = PairMetadata::of(value)?;
@@ -90,10 +99,7 @@ impl<'a> State<'a> {
     fn load_keys(&mut self, revision: i64) -> Result<()> {
         for row in self.keys.rows()? {
             let (key, value) = row?;
-            let malformed = || {
-                let what = format!("row {key:?} of bucket key is not a key-value pair");
-                Error::unsupported(self.database.path(), what)
-            };
+            let malformed = || malformed_row(self.database, bucket::KEY, &key);
             let row = RevisionKey::decode(&key).ok_or_else(malformed)?;
             if row.revision.main > revision {
                 break;
@@ -104,34 +110,34 @@ impl<'a> State<'a> {
     }
 
     fn load_other_buckets(&mut self) -> Result<()> {
-        let path = self.database.path();
-        let malformed =
-            |name: &str| Error::unsupported(path, format!("unreadable row in bucket {name}"));
+        let database = self.database;
+        let malformed = |name: &str, key: &[u8]| malformed_row(database, name, key);
         for (key, value) in self.rows(bucket::LEASE)? {
-            let id = decode_lease_key(&key).ok_or_else(|| malformed(bucket::LEASE))?;
-            let lease = leasepb::Lease::decode(value).map_err(|_| malformed(bucket::LEASE))?;
+            let id = decode_lease_key(&key).ok_or_else(|| malformed(bucket::LEASE, &key))?;
+            let lease =
+                leasepb::Lease::decode(value).map_err(|_| malformed(bucket::LEASE, &key))?;
             self.leases.insert(id, lease);
         }
         for (key, _) in self.rows(bucket::ALARM)? {
-            let alarm =
-                etcdserverpb::AlarmMember::decode(key).map_err(|_| malformed(bucket::ALARM))?;
+            let alarm = etcdserverpb::AlarmMember::decode(&key[..])
+                .map_err(|_| malformed(bucket::ALARM, &key))?;
             self.alarms.insert((alarm.alarm, alarm.member_id));
         }
         for (key, value) in self.rows(bucket::V2)? {
-            self.v2.restore(&key, &value).map_err(|_| malformed(bucket::V2))?;
+            self.v2.restore(&key, &value).map_err(|_| malformed(bucket::V2, &key))?;
         }
         let enabled = self.row(bucket::AUTH, meta::AUTH_ENABLED)?;
         self.auth.is_enabled = enabled.is_some_and(|value| value[..] == [1]);
         let revision = self.row(bucket::AUTH, meta::AUTH_REVISION)?;
         self.auth.revision = revision.and_then(|v| meta::decode_number(&v)).unwrap_or(0);
         for (name, value) in self.rows(bucket::AUTH_USERS)? {
-            if !self.auth.add_user(name, value) {
-                return Err(malformed(bucket::AUTH_USERS));
+            if !self.auth.add_user(name.clone(), value) {
+                return Err(malformed(bucket::AUTH_USERS, &name));
             }
         }
         for (name, value) in self.rows(bucket::AUTH_ROLES)? {
-            if !self.auth.add_role(name, value) {
-                return Err(malformed(bucket::AUTH_ROLES));
+            if !self.auth.add_role(name.clone(), value) {
+                return Err(malformed(bucket::AUTH_ROLES, &name));
             }
         }
         Ok(())
