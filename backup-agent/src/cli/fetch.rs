@@ -94,26 +94,29 @@ impl FetchCommand {
             revision: state.content.revision,
             timeline: selector(&state.base.cluster_id),
             as_of: state.as_of,
+            may_be_outdated: state.may_be_outdated,
             warnings: state.render_warnings(place),
         };
         match output {
             Output::Json => print::json(&fetched),
-            Output::Table => {
-                println!(
-                    "backup {} saved to {}: {}, revision {} of timeline {}, as of {}",
-                    fetched.id,
-                    self.file.display(),
-                    print::bytes(fetched.size_bytes),
-                    fetched.revision,
-                    fetched.timeline,
-                    print::time(fetched.as_of)
-                );
-                let bump = default_bump(Some(&catalogue), 0, fetched.revision);
-                println!(
-                    "If you restore it with etcdutl, add --bump-revision {bump} --mark-compacted, so that watches and caches resync."
-                );
-            }
+            Output::Table => print_fetched(&fetched, &catalogue),
         }
         Ok(())
     }
+}
+
+fn print_fetched(fetched: &Fetched, catalogue: &Catalogue) {
+    println!(
+        "backup {} saved to {}: {}, revision {} of timeline {}, as of {}",
+        fetched.id,
+        fetched.file.display(),
+        print::bytes(fetched.size_bytes),
+        fetched.revision,
+        fetched.timeline,
+        print::time(fetched.as_of)
+    );
+    let bump = default_bump(Some(catalogue), 0, fetched.revision);
+    println!(
+        "If you restore it with etcdutl, add --bump-revision {bump} --mark-compacted, so that watches and caches resync."
+    );
 }

@@ -184,6 +184,15 @@ impl PreparedRestore {
                     fail(wanted, &found, Verdict::Blocks);
                 }
             }
+            if let Source::Store { as_of, may_be_outdated: true, .. } = restore.from.source
+                && restore.revision == restore.from.revision
+                && self.impact.writes.keys().any(|write| *write != Write::Create)
+            {
+                let found = format!(
+                    "this could revert earlier changes too. To go back to the last recorded state, use :open --time {as_of}"
+                );
+                fail("the requested time was recorded", &found, Verdict::Blocks);
+            }
             for warning in &restore.from.warnings {
                 fail("the source is complete", warning, Verdict::Warns);
             }

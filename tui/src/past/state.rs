@@ -56,6 +56,8 @@ pub enum Source {
         timeline: String,
         /// When the agent saw this state.
         as_of: Timestamp,
+        /// The requested time was not recorded.
+        may_be_outdated: bool,
     },
     File(PathBuf),
     /// Exported keys, and the cluster that the file names.

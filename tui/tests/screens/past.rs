@@ -82,7 +82,8 @@ fn impact() -> Impact {
 
 fn state(query_id: u64, agent: Agent, timeline: &str) -> PastState {
     let (backup, timeline) = ("20260314T030007Z-1200000-5be2a913".to_owned(), timeline.to_owned());
-    let source = Source::Store { agent, backup, timeline, as_of: minutes_ago(10) };
+    let source =
+        Source::Store { agent, backup, timeline, as_of: minutes_ago(10), may_be_outdated: false };
     PastState { query_id, source, revision: 1_204_000, warnings: Vec::new() }
 }
 
@@ -294,6 +295,22 @@ fn a_restore_has_the_usual_guards() {
     let full =
         Session::new(samples::nospace(), 80, 24).press(OPEN).press(":write\n:restore-keys /app/\n");
     assert!(full.text().contains("BLOCKED: alarm NOSPACE"), "{}", full.text());
+}
+
+#[test]
+fn a_time_that_was_not_recorded_only_creates_keys() {
+    let plan = |action: Action| {
+        let mut state = state(99, Agent::of_profile(&[]), &format!("{OWN}.2"));
+        if let Source::Store { may_be_outdated, .. } = &mut state.source {
+            *may_be_outdated = true;
+        }
+        let session = replying(live((120, 40)), PastReply::Opened(state.into()), OPEN);
+        let writes = KeySample::by_kind([(action, &b"/app/a"[..])].into_iter());
+        let planned = PastReply::Planned(Box::new(Impact { writes, ..impact() }));
+        replying(session, planned, ":write\n:restore-keys /app/ --delete-extra\n").text()
+    };
+    assert!(!plan(Action::Create).contains("BLOCKED"));
+    assert!(plan(Action::Delete).contains("BLOCKED: this could revert earlier changes too"));
 }
 
 /// Cancelling a query, a plan or a state makes the worker release it.

@@ -342,17 +342,7 @@ impl SourceFlags {
         let unbroken = catalogue.unbroken_timelines(timeline);
         let previous_timeline =
             related.take_while(|name| !unbroken.contains(name)).last().map(selector);
-        let current = catalogue.current_timeline(cluster_of(timeline)).unwrap_or(timeline);
-        // Timelines share a series if they were split only because continuity could not be verified. If this timeline
-        // is in the current one's series, other revisions may lie in any of them, so the scope is the whole cluster,
-        // unless keys were lost or the operator has named this timeline.
-        let series_has_several_timelines = catalogue.series(current) != current;
-        let spans_timelines = series_has_several_timelines
-            && catalogue.series(current) == catalogue.series(timeline)
-            && catalogue.key_loss(current).is_none()
-            && point.cluster_id != Some(selector(timeline));
-        let scope =
-            if spans_timelines { cluster_of(timeline).to_owned() } else { selector(timeline) };
+        let scope = scope_of(&catalogue, timeline, point);
         let facts = Facts {
             revision: viewed.view.revision(),
             timeline: Some(selector(&viewed.base.cluster_id)),
@@ -456,6 +446,21 @@ fn earlier_window(catalogue: &Catalogue, base: &Manifest, since: Timestamp) -> O
         cluster_id: Some(selector(&window.cluster_id)),
         ..Point::default()
     })
+}
+
+/// The `--cluster-id` that selects other revisions of the source's history.
+///
+/// Timelines share a series if they were split only because continuity could not be verified. If this timeline is in the
+/// current one's series, other revisions may lie in any of them, so the scope is the whole cluster, unless keys were lost
+/// or the operator has named this timeline.
+fn scope_of(catalogue: &Catalogue, timeline: &str, point: &Point) -> String {
+    let current = catalogue.current_timeline(cluster_of(timeline)).unwrap_or(timeline);
+    let series_has_several_timelines = catalogue.series(current) != current;
+    let spans_timelines = series_has_several_timelines
+        && catalogue.series(current) == catalogue.series(timeline)
+        && catalogue.key_loss(current).is_none()
+        && point.cluster_id != Some(selector(timeline));
+    if spans_timelines { cluster_of(timeline).to_owned() } else { selector(timeline) }
 }
 
 fn older_backup(catalogue: &Catalogue, base: &Manifest) -> Option<BackupId> {

@@ -179,6 +179,9 @@ pub struct Fetched {
     pub revision: i64,
     pub timeline: String,
     pub as_of: Timestamp,
+    /// The requested time was not recorded, so the state may lack changes from before it.
+    #[serde(default)]
+    pub may_be_outdated: bool,
     pub warnings: Vec<String>,
 }
 

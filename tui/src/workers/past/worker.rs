@@ -222,8 +222,9 @@ impl Task {
             Err(error) => return agent_failure(error),
         };
         let index = Index::open(&file, scratch, &self.reporter).await?;
-        let Fetched { id: backup, timeline, as_of, warnings, .. } = fetched;
-        Ok(self.register_index(index, Source::Store { agent, backup, timeline, as_of }, &warnings))
+        let Fetched { id: backup, timeline, as_of, may_be_outdated, warnings, .. } = fetched;
+        let source = Source::Store { agent, backup, timeline, as_of, may_be_outdated };
+        Ok(self.register_index(index, source, &warnings))
     }
 
     fn register_index(&self, index: Index, source: Source, warnings: &[String]) -> PastReply {

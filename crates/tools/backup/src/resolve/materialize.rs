@@ -62,6 +62,8 @@ pub struct Materialized {
     pub size_bytes: u64,
     /// When the agent saw this state.
     pub as_of: Timestamp,
+    /// The store cannot show that this was still the newest state at the requested time.
+    pub may_be_outdated: bool,
     /// Why the state may differ from what the operator expects.
     pub warnings: Vec<Hint>,
     /// The errors of the objects that the restore had to do without.
@@ -93,6 +95,7 @@ impl From<ExternalSnapshot> for Materialized {
             content,
             size_bytes: manifest.snapshot.size_bytes,
             as_of: manifest.started_at,
+            may_be_outdated: false,
             warnings: Vec::from_iter(manifest.import_warning().map(Into::into)),
             skipped: Vec::new(),
             base: manifest,
@@ -263,12 +266,16 @@ async fn execute(
         content = write_rows(rows, base.clone(), &file, purpose).await?;
     }
     let mut warnings = Vec::from_iter(recording_gap(catalogue, plan, &replay));
+    let may_be_outdated = !warnings.is_empty();
     warnings.extend(leases.warning().map(Hint::from));
     warnings
         .extend(auth_warning(catalogue, plan, auth_revision, replay.revision()).map(Hint::from));
     let size_bytes = file.metadata().map_err(BackupError::io("read", &file))?.len();
-    let (as_of, skipped) = (replay.as_of(), Vec::new());
-    Ok((Materialized { base, file, content, size_bytes, as_of, warnings, skipped }, replay))
+    let as_of = replay.as_of();
+    let skipped = Vec::new();
+    let state =
+        Materialized { base, file, content, size_bytes, as_of, may_be_outdated, warnings, skipped };
+    Ok((state, replay))
 }
 
 pub(super) async fn fetch_base(

@@ -146,9 +146,7 @@ async fn read(
         progress.add(name.size);
     }
     let view = changes.finish(base_view, replay.revision());
-    let loss = catalogue.key_loss(&base.cluster_id).filter(|loss| {
-        *request.target == Target::LatestRecorded && !loss.pinned.contains(&base.id)
-    });
+    let loss = loss_before(attempts, base);
     let gap = recording_gap(catalogue, plan, &replay);
     let before_loss = loss.as_ref().and_then(|loss| loss.pinned.last().cloned());
     let viewed = Viewed {
@@ -163,6 +161,13 @@ async fn read(
         warnings: loss.iter().map(describe_loss).chain(gap).collect(),
     };
     Ok((viewed, replay))
+}
+
+/// The key loss that `latest` already has, if it is built on `base`.
+fn loss_before(attempts: &Attempts<'_>, base: &Manifest) -> Option<KeyLoss> {
+    let loss = attempts.catalogue.key_loss(&base.cluster_id)?;
+    let is_latest = *attempts.request.target == Target::LatestRecorded;
+    (is_latest && !loss.pinned.contains(&base.id)).then_some(loss)
 }
 
 impl Listing<'_> {
