@@ -23,7 +23,7 @@ use super::print;
 
 #[derive(Args, Debug)]
 pub struct CopyCommand {
-    /// Backup ID, or `latest` for the newest backup and its deltas [default: all backups]
+    /// Backup ID, or `latest` with its deltas [default: all backups]
     #[arg(value_name = "ID")]
     id: Option<BackupSelector>,
     #[command(flatten)]

@@ -33,13 +33,12 @@ const LONG_HELP_ONLY: [&str; 11] = [
 ];
 
 /// The only flags in `recover -h`. On a terminal, it asks for what else it needs.
-pub const RECOVER_SHORT_HELP: [&str; 12] = [
+pub const RECOVER_SHORT_HELP: [&str; 11] = [
     "dry-run",
     "yes",
     "roll-back",
     "undo",
     "ssh",
-    "in-place",
     "member",
     "from-backup",
     "from-file",

@@ -60,7 +60,9 @@ pub struct RunSettings {
     /// Time zone of the schedule: an IANA name, UTC or local
     #[arg(long, env = "QUORATE_BACKUP_TIME_ZONE", default_value = "UTC")]
     time_zone: String,
-    /// Store a delta of all changes at this interval (100ms to 24h), or "off". Enables point-in-time restore
+    /// Store a delta of all changes at this interval, or "off". Enables point-in-time restore
+    ///
+    /// The interval is from 100ms to 24h
     #[arg(long, env = "QUORATE_BACKUP_DELTA_EVERY", value_name = "DURATION", value_parser = DeltaInterval::parse)]
     delta_every: Option<DeltaInterval>,
     /// Delay each backup by up to this long. The delay is constant for a host and store, and shorter than the time between backups
