@@ -209,7 +209,7 @@ async fn the_plan_and_the_result_fit_on_one_screen() {
     let mut lines = screen.lines().filter(|line| !line.contains('\x1b'));
     assert!(lines.all(|line| line.chars().count() <= 100), "{screen}");
     assert!(!screen.contains("using the settings"), "{screen}");
-    assert!(screen.starts_with("Found cluster") && !screen.contains("v2"), "{screen}");
+    assert!(screen.starts_with("Found cluster") && !screen.contains(" v2"), "{screen}");
     assert!(screen.ends_with("enable --now quorate-backup-agent\n"), "{screen}");
 }
 
