@@ -4,22 +4,16 @@
 //! recreated with the same flags repeats them all. So the entries up to the database's index must
 //! also account for its newest revisions, which `overlap` checks.
 //!
-//! An intact member may have no write in both files, as after a restore or a snapshot from the
+//! An intact member may have no write in both files, as after a snapshot from the
 //! leader. Its own database therefore needs no shared write, if it stands where the log expects it.
 
 use std::collections::BTreeSet;
 
 use prost::Message;
-use quorate_proto::etcdserverpb::InternalRaftRequest;
-use quorate_proto::etcdserverpb::compare::{CompareResult, TargetUnion};
-use quorate_proto::etcdserverpb::request_op::Request;
-use quorate_proto::mvccpb::KeyValue;
 use quorate_proto::raftpb::{ConfChange, EntryType};
 
-use super::apply::apply;
-use super::describe::{KeyRange, affected_keys, quote, request_of, writes};
+use super::describe::{may_write, request_of};
 use super::overlap::{self, Scope};
-use super::rebuild::rows_after;
 use super::state::{KeyIndex, State};
 use crate::bbolt::Database;
 use crate::datadir::{FIRST_TERM, Survivor, TailPolicy};
@@ -287,97 +281,24 @@ impl Proof<'_> {
             return Err(self.lacks_shared_write());
         }
         if self.is_at_restore() {
-            check_not_applied(self.pair)?;
-            check_compared_revisions(self.pair, self.state()?)?;
+            check_no_pending_write(self.pair)?;
         }
         Ok(())
     }
 }
 
-/// Every restore with the same flags has the same position, also that of a later snapshot of this
-/// very log. Such a database has the value of an entry that seems to be pending.
-fn check_not_applied(pair: &Survivor) -> Result<()> {
-    let mut newest = None;
-    for row in rows_after(pair.database(), 0)? {
-        let stored = KeyValue::decode(row?.1).unwrap_or_default();
-        if stored.version > 0 {
-            newest = Some(stored);
-        }
-    }
-    let Some(newest) = newest else { return Ok(()) };
-    let mut repeated_at = None;
-    let mut is_repeatable = true;
+/// All restores with the same flags have the same position, whatever their keys, and nothing in the log tells them
+/// apart. A server saves its database within a second of a write, so its own is hardly ever still there.
+fn check_no_pending_write(pair: &Survivor) -> Result<()> {
     for entry in pair.pending(TailPolicy::KeepTail) {
-        let entry = entry?;
-        let Some(request) = request_of(&entry) else { continue };
-        let is_cause = |write: &Request| matches!(write, Request::RequestPut(put) if overlap::may_store(put, &newest));
-        if writes(&request).iter().any(is_cause) {
-            repeated_at = Some(entry.index());
-        }
-        is_repeatable &= is_unconditional(&request);
-    }
-    // A client may have written the same value again. That is harmless if a second replay gives the same keys.
-    let Some(index) = repeated_at.filter(|_| !is_repeatable) else { return Ok(()) };
-    Err(Error::Refused(format!(
-        "the database already has the put of {} in entry {index}, as if it was restored from a \
-         later snapshot",
-        quote(&newest.key)
-    )))
-}
-
-/// Clients compare revisions that they have read. If the log began with another snapshot than this
-/// database's, it names revisions that the keys never had, or no longer have.
-fn check_compared_revisions(pair: &Survivor, mut state: State<'_>) -> Result<()> {
-    let compacted = state.compact_revision;
-    let mut failed = BTreeSet::new();
-    let mut written = BTreeSet::new();
-    let mut has_match = false;
-    for entry in pair.pending(TailPolicy::KeepTail) {
-        let entry = entry?;
-        for (revision, key) in request_of(&entry).iter().flat_map(compared_revisions) {
-            if state.live.get(&key[..]).is_some_and(|live| live.modified.main == revision) {
-                has_match = true;
-            } else {
-                failed.insert((revision, key));
-            }
-        }
-        apply(&mut state, &entry)?;
-        for KeyRange { key, .. } in affected_keys(&entry) {
-            written.extend(state.live.get(&key).map(|live| (live.modified.main, key.to_vec())));
+        if request_of(&entry?).is_some_and(|request| may_write(&request)) {
+            return Err(Error::Refused(
+                "the database is unchanged since a restore, so nothing shows that the WAL's writes were made to it"
+                    .to_owned(),
+            ));
         }
     }
-    // A client may lose a race, but then the key had that revision before.
-    if has_match && let Some((oldest, _)) = failed.first() {
-        for row in rows_after(pair.database(), oldest - 1)? {
-            let stored = KeyValue::decode(row?.1).unwrap_or_default();
-            failed.remove(&(stored.mod_revision, stored.key.to_vec()));
-        }
-        failed.retain(|compared| compared.0 > compacted && !written.contains(compared));
-    }
-    let Some((revision, key)) = failed.first() else { return Ok(()) };
-    Err(other_history(format!("the database does not have {} at revision {revision}", quote(key))))
-}
-
-/// The modification revisions that a transaction expects existing keys to have.
-fn compared_revisions(request: &InternalRaftRequest) -> Vec<(i64, Vec<u8>)> {
-    let compares = request.txn.iter().flat_map(|txn| &txn.compare);
-    let expected = compares.filter_map(|compare| {
-        let Some(TargetUnion::ModRevision(revision @ 1..)) = compare.target_union else {
-            return None;
-        };
-        let is_equality = compare.result() == CompareResult::Equal && compare.range_end.is_empty();
-        is_equality.then(|| (revision, compare.key.to_vec()))
-    });
-    expected.collect()
-}
-
-/// Whether what a request writes is independent of the state that it is applied to.
-fn is_unconditional(request: &InternalRaftRequest) -> bool {
-    let is_plain = |write: &Request| match write {
-        Request::RequestPut(put) => overlap::is_plain(put),
-        _ => true,
-    };
-    request.txn.is_none() && request.lease_revoke.is_none() && writes(request).iter().all(is_plain)
+    Ok(())
 }
 
 fn meta_row(database: &Database, key: &[u8]) -> Result<Option<bytes::Bytes>> {

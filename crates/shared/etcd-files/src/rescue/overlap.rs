@@ -97,14 +97,14 @@ pub(super) fn pending_causes(pair: &Survivor, n_max: usize) -> Result<Vec<u64>> 
     Ok(indexes)
 }
 
-pub(super) fn may_store(put: &PutRequest, pair: &KeyValue) -> bool {
+fn may_store(put: &PutRequest, pair: &KeyValue) -> bool {
     put.key == pair.key
         && (put.ignore_value || put.value == pair.value)
         && (put.ignore_lease || put.lease == pair.lease)
 }
 
 /// Whether only a permission or an alarm can make a put fail.
-pub(super) fn is_plain(put: &PutRequest) -> bool {
+fn is_plain(put: &PutRequest) -> bool {
     put.lease == 0 && !put.ignore_value && !put.ignore_lease
 }
 
