@@ -122,7 +122,7 @@ pub async fn require_no_life(
     let mut hint = "It is only cut off from this host, and a recovery would make a second cluster. Repair the \
                     network, or stop its members and run this command again."
         .to_owned();
-    if workspace.request.in_pods.is_none() {
+    if workspace.request.in_pods.is_none() && why_no_spare(workspace).is_none() {
         hint += " To rehearse a recovery on a spare host, add --rehearsal.";
     }
     let what = format!("cluster {id:.8} is not lost: its backup agent on {agent} reaches a quorum");
@@ -189,6 +189,16 @@ fn has_address_of(workspace: &Workspace, old: &MemberFacts) -> bool {
     workspace.request.final_members().any(|new| new.shares_peer_url(&old.peer_urls))
 }
 
+/// A member that is cut off from its cluster looks exactly like a clone of it.
+fn why_no_spare(workspace: &Workspace) -> Option<&'static str> {
+    let host = &workspace.request.in_place.as_ref()?.hosts[0];
+    if host.log_end.is_some() {
+        return Some("that would replace its member, which has data");
+    }
+    host.has_backup_service
+        .then_some("its backup service would store the result beside the live cluster's backups")
+}
+
 /// A rehearsal must reach neither the live cluster's clients, nor its store through an agent.
 async fn check_rehearsal(workspace: &Workspace) -> Result<()> {
     let request = &workspace.request;
@@ -198,10 +208,10 @@ async fn check_rehearsal(workspace: &Workspace) -> Result<()> {
             "Install a second release with a separate backup.store, and restore into that.",
         ));
     }
-    if request.in_place.iter().any(|in_place| in_place.hosts[0].has_backup_service) {
+    if let Some(reason) = why_no_spare(workspace) {
         return Err(RecoveryError::refused(
-            "this host's backup service would store the rehearsal beside the live cluster's backups",
-            "Disable the unit quorate-backup-agent on this host, or rehearse on a host without it.",
+            format!("cannot rehearse on this host: {reason}"),
+            "Rehearse on a spare host, which has no data and no backup service.",
         ));
     }
     let (replaced, others): (Vec<_>, Vec<_>) =

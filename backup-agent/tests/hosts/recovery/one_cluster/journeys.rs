@@ -18,6 +18,8 @@ fn recover_refuses_until_the_majority_is_really_off() -> Result<()> {
     for flags in ["", "--others-are-off --without-later-writes"] {
         site.recover(0, flags)?.expect(7, "is not lost: its backup agent on node2")?;
     }
+    site.host(0).run("systemctl disable --now quorate-backup-agent")?;
+    site.recover(0, "--rehearsal")?.expect(7, "would replace its member")?;
     site.host(0).run("systemctl is-active etcd; ! ls /var/lib/etcd/*before*")?;
 
     power_off(&mut site.lab, &[1, 2])?;
