@@ -104,7 +104,7 @@ async fn a_key_loss_is_reported_until_it_is_unpinned() {
     assert!(latest.stdout.contains("Create 23 keys"), "{}", latest.stdout);
     let backup = format!("--from-backup {}", good["last_backup_id"].as_str().expect("an id"));
     let partial = Agent::shell(&restore.replace(&revision, &backup)).await.ok();
-    assert!(partial.stdout.contains(&revision), "{}", partial.stdout);
+    assert!(partial.stdout.contains("Create 20 keys"), "{}", partial.stdout);
 
     let restarted = Observed::start(&agent, &YEARLY);
     let status = restarted.until(|status| status["key_loss"].is_string()).await;

@@ -78,7 +78,7 @@ async fn a_newer_backup_does_not_displace_the_v2_keys_unasked() {
     store.run(&backup).await.ok();
     cluster.kill(0);
     shell(dir.path(), &format!("cp -r {} behind", text(&cluster.members[0].data_dir)));
-    cluster.restart(0).await;
+    cluster.restart_with(0, &["--enable-v2"]).await;
     put_many(&client(&url).await, "late", 30, 10).await;
     store.run(&backup).await.ok();
     cluster.kill(0);

@@ -58,6 +58,11 @@ impl Cluster {
         self.restart_all(&[index]).await;
     }
 
+    pub async fn restart_with(&mut self, index: usize, extra: &[&str]) {
+        self.spawn(index, extra);
+        self.wait_ready().await;
+    }
+
     /// Restarts several members together, because they may need each other for quorum.
     pub async fn restart_all(&mut self, indexes: &[usize]) {
         for index in indexes {
