@@ -123,6 +123,15 @@ fn by_recipients<'a>(backups: &[&'a Manifest]) -> Vec<(String, Vec<&'a BackupId>
 }
 
 fn print_listing(backups: &[&Manifest], timelines: &[Timeline<Origin>], catalogue: &Catalogue) {
+    let content = |backup: &Manifest| {
+        if catalogue.quarantine_reason(&backup.id).is_some() {
+            "damaged"
+        } else if catalogue.archive_class(&backup.snapshot.object).is_some() {
+            "archived"
+        } else {
+            verdict(backup)
+        }
+    };
     let row = |backup: &&Manifest| {
         [
             backup.id.to_string(),
@@ -132,10 +141,7 @@ fn print_listing(backups: &[&Manifest], timelines: &[Timeline<Origin>], catalogu
             backup.snapshot.total_keys.to_string(),
             print::bytes(backup.snapshot.size_bytes),
             backup.source.server_version.clone(),
-            catalogue
-                .archive_class(&backup.snapshot.object)
-                .map_or(verdict(backup), |_| "archived")
-                .to_owned(),
+            content(backup).to_owned(),
         ]
     };
     let rows: Vec<_> = backups.iter().map(row).collect();

@@ -8,6 +8,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_advice::Place;
 use quorate_backup::error::BackupError;
+use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::health::Cadence;
 use quorate_backup::policy::{Jitter, RetentionPolicy, Schedule};
@@ -90,6 +91,10 @@ pub(super) struct StoreWatch {
     pub(super) n_empty: usize,
     /// How many stores did not confirm that they have `newest`.
     pub(super) n_lacking: usize,
+    /// The size of the stores' lists of damaged backups. It changes when a command marks one.
+    pub(super) marks_bytes: u64,
+    /// The newest backup, if it was marked damaged.
+    pub(super) damaged: Option<BackupId>,
     pub(super) failing_since: Option<Instant>,
     /// Since when a store has been failing while enough others were not.
     pub(super) degraded_since: Option<Instant>,

@@ -1,6 +1,7 @@
 //! Keeps the health verdict in the active agent's status current, and replaces backups that have disappeared.
 //!
-//! Reading the whole store is costly. Between reads, the agent only asks each store whether it has the newest backup.
+//! Reading the whole store is costly. Between reads, the agent only asks each store whether it has the newest backup,
+//! and whether a backup was marked damaged.
 //!
 //! The verdict is the result of `Health::assess`, which `status` and `check` report too. A key loss is the disappearance
 //! of most keys; its alert lasts while the backups from before it are pinned (exempt from retention).
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 use quorate_backup::catalogue::Catalogue;
+use quorate_backup::catalogue::quarantine::quarantine_object;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::{ObjectKind, object_kind};
 use quorate_backup::format::manifest::Manifest;
@@ -78,16 +80,27 @@ impl Daemon {
         watch.read_at.is_none_or(|at| at.elapsed() >= pause) || watch.activity != self.activity()
     }
 
-    /// Whether the newest backup has left a store, or has returned to one.
+    /// Whether the newest backup has left a store, or has returned to one, or may have been marked damaged.
     async fn has_newest_changed(&mut self) -> bool {
         let Some(newest) = &self.store_watch.newest else { return false };
+        let marks = quarantine_object(&newest.cluster_id);
         let mut n_lacking = 0;
+        let mut marks_bytes = 0;
         for replica in replicas(&self.store) {
             let store = replica.store.as_ref();
             let found = while_responsive(store, store.stat(&newest.snapshot.object)).await;
             n_lacking += usize::from(!matches!(found, Ok(Some(_))));
+            if found.is_ok()
+                && let Ok(Some(object)) = while_responsive(store, store.stat(&marks)).await
+            {
+                marks_bytes += object.size;
+            }
         }
-        std::mem::replace(&mut self.store_watch.n_lacking, n_lacking) != n_lacking
+        let watch = &mut self.store_watch;
+        let has_changed = watch.n_lacking != n_lacking || watch.marks_bytes != marks_bytes;
+        watch.n_lacking = n_lacking;
+        watch.marks_bytes = marks_bytes;
+        has_changed
     }
 
     /// Runs before each backup, because once the new one is stored, the loss of the previous one would look like pruning.
@@ -209,8 +222,8 @@ impl Daemon {
         Ok(health)
     }
 
-    /// Alerts and requests a new backup if the newest one has disappeared, or a store has become empty. Reacts only to
-    /// a change since the last read, so that a store that never lists a backup cannot cause a loop.
+    /// Alerts and requests a new backup if the newest one has disappeared or is damaged, or a store has become empty.
+    /// Reacts only to a change since the last read, so that a store that never lists a backup cannot cause a loop.
     fn replace_lost_backups(&mut self, catalogue: &Catalogue, health: Option<&Health>) {
         let stores = health.map_or(&[][..], |health| health.stores.as_slice());
         let (watch, taken_at) = (&mut self.store_watch, health.and_then(|health| health.taken_at));
@@ -236,6 +249,11 @@ impl Daemon {
         let lost =
             previous.filter(|old| (is_refilled || taken_at < watch.taken_at) && is_gone(old));
         (watch.taken_at, watch.n_empty) = (taken_at, empty.len());
+        // Another process may have taken it since the last read, so that `previous` is still valid.
+        let damaged = health.and_then(|health| catalogue.damaged_newest(&health.newest.cluster_id));
+        let damaged = damaged.map(|backup| backup.id.clone());
+        let is_newly_damaged = damaged != watch.damaged;
+        watch.damaged.clone_from(&damaged);
         let message = match lost {
             Some(Manifest { id, .. }) => {
                 self.status.update(|status| {
@@ -252,7 +270,10 @@ impl Daemon {
             None if has_more_empty => {
                 format!("{} no longer has a current backup", empty.join(", "))
             }
-            None => return,
+            None => match damaged {
+                Some(id) if is_newly_damaged => format!("the newest backup, {id}, is damaged"),
+                _ => return,
+            },
         };
         tracing::error!("{message}; taking a new backup");
         watch.n_lacking = 0;

@@ -97,6 +97,28 @@ async fn an_emptied_bucket_is_unhealthy_until_it_has_a_new_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_newest_backup_is_replaced_although_the_agent_never_saw_it_intact() {
+    let cluster = Cluster::start(QUORATE, 1).await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let store = Agent::with_directory(dir.path());
+    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let running = start(&agent, &EAGER).await;
+    let backup = agent.run(&["backup", "now", "--output=json"]).await.ok().json();
+    let id = backup["id"].as_str().expect("an ID");
+    let path = dir.path().join(backup["snapshot"]["object"].as_str().expect("an object"));
+    let mut bytes = std::fs::read(&path).expect("readable");
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    std::fs::write(path, bytes).expect("written");
+    store.run(&["verify", id]).await.fails(3);
+
+    let listed = store.run(&["list"]).await.ok().stdout;
+    let row = listed.lines().find(|line| line.starts_with(id)).expect("a row");
+    assert!(row.trim_end().ends_with("damaged"), "{listed}");
+    running.until(|status| status["n_stored"] == 1 && status["healthy"] == true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_loss_is_reported_if_a_backup_precedes_the_probe_but_pruning_is_not() {
     let cluster = Cluster::start(QUORATE, 1).await;
     let (dir, inbox) = (tempfile::tempdir().expect("a directory"), Inbox::start().await);

@@ -135,6 +135,12 @@ impl Catalogue {
         self.newest_among(self.valid_backups(Some(timeline)))
     }
 
+    /// The backup that would be the timeline's newest, if it were not marked damaged.
+    pub fn damaged_newest(&self, timeline: &str) -> Option<&Manifest> {
+        let undisputed = self.of_timeline(Some(timeline)).filter(|backup| backup.is_valid_backup());
+        self.newest_among(undisputed).filter(|backup| self.quarantine.contains_key(&backup.id))
+    }
+
     /// Picks the newest backup. Within a timeline revisions only increase, while clocks can be wrong, so revisions are
     /// compared before dates.
     pub fn newest_among<'a>(
