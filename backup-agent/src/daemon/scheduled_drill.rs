@@ -15,6 +15,7 @@ use quorate_backup::notify::{Event, Kind};
 use quorate_backup::policy::{Due, Jitter, Schedule, next_due};
 use quorate_backup::resolve::{Request, Target};
 use quorate_backup::restore::drill::Drill;
+use quorate_backup::restore::loopback_server::in_one_line;
 use quorate_backup::system::spool::Spool;
 
 use super::reload::Connections;
@@ -63,8 +64,7 @@ impl Daemon {
                 since: catalogue
                     .drill_failure(timeline)
                     .map_or_else(Timestamp::now, |(_, first)| first.since),
-                // The server's log follows the first line.
-                error: error.to_string().lines().next().unwrap_or_default().to_owned(),
+                error: in_one_line(&error.to_string()),
             });
             if notes.drill_fails == previous {
                 Ok(())

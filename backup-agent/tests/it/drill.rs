@@ -182,7 +182,8 @@ async fn a_failed_drill_is_reported_everywhere_until_one_passes_or_drills_are_tu
                 .until(|status| status["problem"].to_string().contains("restore drill failed"))
                 .await;
             running.assert_metrics(&["drill_failing 1"]).await;
-            assert!(store.run(&["check"]).await.fails(9).stderr.contains("drill failed"));
+            let checked = store.run(&["check"]).await.fails(9).stderr;
+            assert!(checked.contains("drill failed") && checked.contains("logged"), "{checked}");
             let shown = store.run(&["status"]).await.fails(9).stdout;
             assert!(
                 shown.starts_with("FAILING") && shown.contains("Last drill      failed"),

@@ -77,7 +77,10 @@ impl AgentState {
     pub(super) fn failure(&self, newest: &Manifest) -> Option<BackupError> {
         let problem = self.problem.as_ref().filter(|_| !self.precedes(newest))?;
         let what = format!("the agent on {} reports: {problem}", self.name);
-        Some(BackupError::TooOld { what, hint: "Fix that. The agent's log has details.".into() })
+        Some(BackupError::TooOld {
+            what,
+            hint: "The agent's log has the cause and the next step.".into(),
+        })
     }
 
     /// `None` while it runs.

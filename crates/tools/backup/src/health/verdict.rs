@@ -334,9 +334,9 @@ fn recording_too_old(
 fn failed_drill(Failure { error, .. }: &Failure) -> BackupError {
     let what = format!("the last restore drill failed: {}", error.trim_end_matches(['.', ':']));
     // With this process's store flags, the command would not use the agent's other settings.
-    let hint = Hint::from("Fix that, then run ")
+    let hint = Hint::from("To see the whole error, run ")
         .code(Call::agent(["drill"]).elsewhere())
-        .then(" with the agent's settings (on its host, with sudo).");
+        .then(" with the agent's settings (on its host, with sudo). A drill that passes clears this failure.");
     BackupError::TooOld { what, hint }
 }
 

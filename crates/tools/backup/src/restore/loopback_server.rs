@@ -34,6 +34,10 @@ const LOG_FILE: &str = "server.log";
 const SOCKET_PATH_MAX: usize = 103;
 /// Lines of the server's log shown with an error.
 const LOG_LINES: usize = 8;
+/// Separates an error from the server's log.
+const LOG_HEADING: &str = "; its log ends with:\n";
+/// How much of a log line a one-line error quotes.
+const QUOTE_CHARS_MAX: usize = 300;
 
 #[derive(Clone, Debug)]
 pub struct LoopbackOptions {
@@ -170,7 +174,7 @@ impl LoopbackServer {
     fn failed(&self, what: &str) -> BackupError {
         let log = log_tail(&self.options.directory.join(LOG_FILE));
         let log = if log.is_empty() { "nothing" } else { &log };
-        BackupError::Server { what: format!("the server {what}; its log ends with:\n{log}") }
+        BackupError::Server { what: format!("the server {what}{LOG_HEADING}{log}") }
     }
 }
 
@@ -200,11 +204,26 @@ pub fn log_tail(path: &Path) -> String {
     let text = String::from_utf8_lossy(&bytes);
     let lines: Vec<_> = text.lines().collect();
     let first = lines.len().saturating_sub(LOG_LINES);
-    // A Go panic prints its cause first, followed by a long stack trace.
-    let marks = ["\"level\":\"fatal\"", "\"level\":\"panic\"", "panic: ", "fatal error: "];
-    let is_reason = |line: &&&str| marks.iter().any(|mark| line.contains(mark));
-    let reason = lines[..first].iter().rfind(is_reason).copied();
+    let reason = lines[..first].iter().copied().rfind(|line| is_reason(line));
     reason.into_iter().chain(lines[first..].iter().copied()).collect::<Vec<_>>().join("\n")
+}
+
+/// A Go panic prints its cause first, followed by a long stack trace.
+fn is_reason(line: &str) -> bool {
+    let marks = ["\"level\":\"fatal\"", "\"level\":\"panic\"", "panic: ", "fatal error: "];
+    marks.iter().any(|mark| line.contains(mark))
+}
+
+/// Shortens an error to one line. Of a server's log, it keeps the line that most likely names the cause.
+pub fn in_one_line(error: &str) -> String {
+    let (what, log) = error.split_once(LOG_HEADING).unwrap_or((error, ""));
+    let what = what.lines().next().unwrap_or_default();
+    let last = log.lines().rfind(|line| !line.trim().is_empty());
+    let Some(line) = log.lines().find(|line| is_reason(line)).or(last) else {
+        return what.to_owned();
+    };
+    let quote: String = line.chars().filter(|c| !c.is_control()).take(QUOTE_CHARS_MAX).collect();
+    format!("{what}; it logged {quote}")
 }
 
 /// `directory` is `path`, opened.
@@ -238,6 +257,14 @@ fn absolute(path: &Path) -> Result<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_one_line_error_keeps_the_cause() {
+        let shorten = |log: &str| in_one_line(&format!("it stopped{LOG_HEADING}{log}"));
+        assert_eq!(shorten("starting\nboom\n"), "it stopped; it logged boom");
+        assert_eq!(shorten("panic: boom\nmain.go:1"), "it stopped; it logged panic: boom");
+        assert_eq!(in_one_line("no space\nleft"), "no space");
+    }
 
     #[test]
     fn a_directory_with_a_comma_gives_one_endpoint() {
