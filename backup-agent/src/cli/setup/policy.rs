@@ -219,7 +219,11 @@ pub(super) fn describe(
         expression => format!("{expression} ({})", zone(settings)),
     };
     let drills = match &options.drill {
-        Some(drill) => format!("{}, with {}", in_words(&drill.schedule), drill.binary.display()),
+        Some(drill) => format!(
+            "{}, with {}; each waits for the next backup",
+            in_words(&drill.schedule),
+            drill.binary.display()
+        ),
         None => "off (to test restores, pass --drill-schedule @weekly)".to_owned(),
     };
     let next = options.schedule.next_delayed(Timestamp::now(), options.jitter)?;
