@@ -194,7 +194,10 @@ async fn a_backup_without_the_v2_keys_fails_everywhere_until_that_is_accepted() 
     put_v2_key(&cluster).await;
     let running = Observed::start(&inbox.attach(agent.clone()), &EAGER);
     assert_all_fail(&cluster, &store, &running, "v2 keys", 10).await;
-    assert_shows(&inbox.wait_for("check_failed").await["hint"].to_string(), &["--ignore-v2-keys"]);
+    assert_shows(
+        &inbox.wait_for("check_failed").await["hint"].to_string(),
+        &["--ignore-v2-keys", "--backup-dir"],
+    );
     assert_shows(&agent.run(&["backup", "now"]).await.fails(10).stdout, &["content   incomplete"]);
     store.run(&["verify", "latest"]).await.fails(10);
     assert_shows(&drill.run(&["drill"]).await.fails(10).stdout, &["without the cluster's v2 keys"]);
