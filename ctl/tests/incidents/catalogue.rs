@@ -168,7 +168,7 @@ catalogue! {
     #[ignore = "long"]
     backup_agent_stopped: host::stale_backup,
         finds "backup" "the last backup that it knows of is 3" on [],
-        fix ByHand("Fix what the agent reports", host::start_backup_agent),
+        fix ByHand("Follow the hint", host::start_backup_agent),
         only on Etcd37 because "the rule reads the agent's status file";
 
     // Certificates and access

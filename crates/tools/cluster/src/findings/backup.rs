@@ -69,12 +69,12 @@ pub(super) fn backup(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         _ if cluster.reachability().quorum != Reach::Working => {
             "Backups resume once the cluster serves again."
         }
-        Some(_) => "Fix what the agent reports.",
+        Some(_) => "Follow the hint in the agent's status.",
         None => "Check that the agent runs, and its --schedule.",
     };
     let finding = Finding::new(Rule::Backup, Severity::Warning, title)
         .evidence(format!("last valid backup according to {source}: {when}{problem}"))
-        .advice(format!("A restore loses the writes since the last backup or delta. {next}"))
+        .advice(next)
         .steps(cluster, show_cause(cluster), [Step::ExplainBackups]);
     Verdict::Checked(vec![finding])
 }

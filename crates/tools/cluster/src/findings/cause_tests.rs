@@ -74,10 +74,7 @@ fn a_backup_that_an_outage_has_stopped_needs_no_other_schedule() {
             Some(false);
     });
     let backup = report.findings.iter().find(|it| it.rule.name() == "backup").unwrap();
-    assert!(
-        backup.advice.ends_with("Backups resume once the cluster serves again."),
-        "{backup:#?}"
-    );
+    assert!(backup.advice == "Backups resume once the cluster serves again.", "{backup:#?}");
 }
 
 #[test]
