@@ -122,6 +122,9 @@ async fn latest_has_the_recorded_writes_and_ends_old_watches() {
     }
     stage.store.run(&["get", "/b/00029", "--from-backup", "latest"]).await.ok();
     stage.store.run(&["get", "/b/00029", "--from-backup", id(&backup)]).await.fails(4);
+    let unchanged = ["restore-keys", "/b/", "--from-backup", "latest", "--dry-run"];
+    let refusal = stage.agent().run(&unchanged).await.fails(7).stderr;
+    assert!(refusal.contains("are the same") && !refusal.contains("deletions"), "{refusal}");
 
     let first = stage.restore(&["latest"]).await.ok().json();
     assert_eq!(

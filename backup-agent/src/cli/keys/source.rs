@@ -420,9 +420,9 @@ impl Source {
         let is_latest = *from_backup == Some(BackupSelector::Latest) && revision.is_none();
         let Some(id) = self.before_changes.as_ref().filter(|_| is_latest) else { return Ok(()) };
         Err(BackupError::refused(
-            "there is nothing to restore: `latest` includes the recent deletions and changes",
+            "there is nothing to restore: the selected keys are the same in `latest` and in the cluster",
             format!(
-                "For the backup before them, use --from-backup {id}. `history` shows the revision right before each."
+                "`latest` includes every recorded change. For an earlier state, use --from-backup {id}. `history` shows the revision right before each change."
             ),
         ))
     }
