@@ -129,6 +129,35 @@ async fn a_value_needs_evidence_that_the_api_server_reads_it() {
     let both = config(&format!("{kms}, {{identity: {{}}}}"));
     stage.plan(&format!("-n shop --from-file {file} --encryption-config {both}")).await.ok();
 
+    // Without a live Secret, another resource or the API server's own file shows that a file is outdated.
+    stage.etcdctl("del /registry/secrets/shop/live");
+    let outdated = format!("{sealed} --encryption-config {both}");
+    stage.plan(&outdated).await.ok();
+    stage.etcdctl("put /registry/configmaps/shop/live k8s:enc:kms:v2:newer:data");
+    stage.refuses(&outdated, "/registry/configmaps/shop/live").await;
+    stage.etcdctl("del /registry/configmaps/shop/live");
+    let root = stage.directory.path();
+    std::fs::create_dir_all(root.join("etc/kubernetes/manifests")).expect("a directory");
+    let current = "{kind: EncryptionConfiguration, resources: []}";
+    let current = stage.write("etc/kubernetes/enc.yaml", current);
+    let endpoint = stage.cluster.endpoints();
+    let agent = Agent::default().with("--endpoints", &endpoint);
+    let agent = agent.with_variable("QUORATE_HOST_ROOT", text(root));
+    let line = format!("restore-keys --dry-run {outdated}");
+    for (servers, code) in [(endpoint.as_str(), 7), ("https://other.invalid:2379", 0)] {
+        let servers = format!("--etcd-servers={servers}");
+        let pod = json!({"spec": {
+            "containers": [{
+                "command": ["kube-apiserver", servers, "--encryption-provider-config=/enc/enc.yaml"],
+                "volumeMounts": [{"name": "enc", "mountPath": "/enc"}],
+            }],
+            "volumes": [{"name": "enc", "hostPath": {"path": "/etc/kubernetes"}}],
+        }});
+        stage.write("etc/kubernetes/manifests/kube-apiserver.yaml", &pod.to_string());
+        let errors = agent.run(&Vec::from_iter(line.split_whitespace())).await.fails(code).stderr;
+        assert_eq!(errors.contains(&current), code == 7, "{errors}");
+    }
+
     // After a recovery, etcd has another ID, but Kubernetes is the same.
     for (uid, code) in [("a", 0), ("b", 7)] {
         let other = Stage::kubernetes(uid).await;

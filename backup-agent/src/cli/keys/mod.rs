@@ -3,6 +3,7 @@
 //!
 //! `argument` and `namespace` select keys, `source` opens the state to read, and `display` and `value` format the output.
 
+mod api_server;
 mod argument;
 mod controllers;
 mod diff;

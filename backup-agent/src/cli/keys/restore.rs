@@ -17,6 +17,7 @@ use quorate_keyspace::restore::{
 use quorate_keyspace::{ChangeKind, Selection};
 use serde_json::{Value, json};
 
+use super::api_server;
 use super::argument::KeyArgument;
 use super::controllers::{self, Restart};
 use super::display::{self, count_keys};
@@ -44,6 +45,7 @@ const NEW_RESTORE: [&str; 9] = [
 ];
 
 #[derive(Args, Debug)]
+#[command(mut_arg("encryption_config", |config| config.help("The EncryptionConfiguration that the Kubernetes API server uses NOW, never an older one")))]
 #[command(mut_arg("live", |live| live.help("The live cluster's history, at --revision. It reaches back to the last compaction")))]
 pub struct RestoreKeysCommand {
     #[command(flatten)]
@@ -168,6 +170,9 @@ impl RestoreKeysCommand {
             controllers_restarted: self.controllers_restarted,
             watch: self.watch_seconds.map(|seconds| Duration::from_secs(seconds.into())),
         };
+        if self.source.encryption_config.is_some() {
+            api_server::require_current(&safeguards.encryption, &client.current_endpoint())?;
+        }
         if let Some(path) = &self.resume {
             return Box::pin(self.resume(path, &client, &safeguards, output, place)).await;
         }

@@ -15,12 +15,14 @@ use super::{Item, Registry, decode};
 use crate::restore::review::{Finding, Review, name_keys};
 use crate::{Progress, Result, Selection, View};
 
-const PASS_CONFIG: &str =
-    "Pass the API server's current --encryption-provider-config file as --encryption-config.";
-const ADD_KEY: &str = "Add the old key or provider to the API server's file, restart every API server, and try again. Or use `export --namespace` with the old file, which lets the API server encrypt the objects again.";
+const PASS_CONFIG: &str = "Pass the API server's CURRENT --encryption-provider-config file as --encryption-config. With an older file, this could write objects that the API server cannot read.";
+const ADD_KEY: &str = "Add the old key or provider to the API server's file, restart every API server, and try again. Or use `export --namespace` with the old file, which lets the API server encrypt the objects again. Never pass the old file to `restore-keys`.";
 
 /// The resources whose contents the other checks need.
 const EXAMINED: [&str; 3] = ["namespaces/", "persistentvolumeclaims/", "services/specs/"];
+
+/// The resources that are most often encrypted, and so can show that a configuration is outdated.
+const WITNESSES: [&str; 3] = ["secrets/", "configmaps/", "namespaces/"];
 
 /// `foreign_source` is the source, unless it is known to be the target's own etcd cluster.
 pub async fn check(
@@ -99,10 +101,10 @@ async fn compare_with_live(
     let sample = live_sample(registry, directory, header).await?;
     if items[0].fits_config.is_some() {
         // An outdated file, such as the one for `export`, has the old key too.
-        let unreadable = sample.filter(|kv| {
-            registry.encryption.can_read(Resource::stored_in(directory), &kv.key, &kv.value)
-                == Some(false)
-        });
+        let unreadable = match sample {
+            None if header.is_some() => unreadable_witness(registry, header).await?,
+            sample => sample.filter(|kv| is_unreadable(registry, directory, kv)),
+        };
         return Ok(unreadable.map(|kv| {
             let key = kv.key.escape_ascii();
             let what = format!("the encryption configuration is not the API server's current one: it cannot read {key}");
@@ -126,6 +128,26 @@ async fn compare_with_live(
         ),
         PASS_CONFIG,
     )))
+}
+
+fn is_unreadable(registry: &Registry, directory: &str, kv: &KeyValue) -> bool {
+    registry.encryption.can_read(Resource::stored_in(directory), &kv.key, &kv.value) == Some(false)
+}
+
+/// An encrypted live object that the operator's configuration cannot read.
+async fn unreadable_witness(
+    registry: &Registry,
+    header: Option<&Encrypted>,
+) -> Result<Option<KeyValue>> {
+    for directory in WITNESSES {
+        if let Some(kv) = live_sample(registry, directory, header).await?
+            && Encrypted::of(&kv.value).is_some()
+            && is_unreadable(registry, directory, &kv)
+        {
+            return Ok(Some(kv));
+        }
+    }
+    Ok(None)
 }
 
 /// A live object in `directory` that has this header, or else any other.
