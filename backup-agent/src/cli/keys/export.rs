@@ -143,7 +143,7 @@ impl ExportCommand {
                 "the export would be incomplete, so nothing was exported:\n  {}",
                 lines.join("\n  ")
             ),
-            "Fix the causes above, or add --allow-incomplete to export the rest. `restore-keys --namespace` writes the stored bytes without decoding them.",
+            "For encrypted objects, pass the file from the time of this state as --encryption-config: after a key rotation, the OLD one. With kms, use `restore-keys --namespace` instead. To export only the rest, add --allow-incomplete.",
         ))
     }
 }

@@ -133,6 +133,7 @@ async fn check_encryption(plane: &ControlPlane, config: &str) {
     let masked = plane.run(&format!("get secret/db --namespace shop {config}")).await.ok().stdout;
     assert!(masked.contains("password: '***'") && !masked.contains("hunter2"), "{masked}");
     let refused = plane.run("export --namespace shop --reveal").await.fails(7);
+    assert!(refused.stderr.contains("OLD"), "{}", refused.stderr);
     assert!(
         refused.stderr.contains("/registry/secrets/shop/db is encrypted with aescbc"),
         "{}",
