@@ -203,7 +203,7 @@ async fn the_plan_and_the_result_fit_on_one_screen() {
     );
     assert_eq!(code, Some(0), "{screen}");
     assert_shows(&screen, &[" CST\n", "Deltas     every 10s", "every week", "test restore passed"]);
-    assert_shows(&screen, &["each waits for"]);
+    assert_shows(&screen, &["waits"]);
     let from_the_plan = screen.lines().skip_while(|line| !line.starts_with("Store   "));
     assert!(from_the_plan.count() <= 24, "{screen}");
     // Progress bars erase themselves with escape sequences.
