@@ -108,7 +108,7 @@ fn the_old_majority_is_reported_on_both_sides_until_it_has_rejoined() -> Result<
     ensure!(report.contains(&format!("CRITICAL {ALARM}")), "{report}");
     ensure!(report.matches(ALARM).count() == 1, "{report}");
     ensure!(report.contains("the cluster shown is the current one"), "{report}");
-    ensure!(report.contains("sudo quorate recover"), "{report}");
+    ensure!(report.contains("quorate rejoin") && report.contains("recover --undo"), "{report}");
     lab.hosts[1..].iter().try_for_each(start_agent)?;
     for host in &lab.hosts[1..] {
         wait_for("the old cluster's writes to stop", || {

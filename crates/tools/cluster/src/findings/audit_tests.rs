@@ -462,9 +462,38 @@ fn the_agents_report_of_two_clusters_is_one_critical_finding_on_either_side() {
         let [finding] = &report.findings[..] else { panic!("{report:#?}") };
         assert_eq!(finding.severity, super::Severity::Critical);
         assert!(format!("{finding:?}").contains(evidence), "{finding:?}");
-        assert!(finding.next_step().unwrap().commands[0].contains(" recover"), "{finding:?}");
+        assert!(finding.next_step().unwrap().commands[0].contains(" rejoin"), "{finding:?}");
     }
     assert!(with("7", "8").findings.is_empty());
+}
+
+#[test]
+fn both_sides_of_a_recovery_are_one_finding_over_ssh() {
+    use crate::model::{ClusterId, OtherHost};
+
+    let mut current = samples::healthy();
+    current.cluster_id = Value::Known(ClusterId(7));
+    current.audit.former_members = vec!["http://192.0.2.1:2379".into()];
+    let two = crate::agent_json::TwoClusters {
+        old_id: samples::healthy().cluster_id.last().unwrap().to_string(),
+        current_id: "7".into(),
+        current_endpoint: Some("http://192.0.2.9:2379".into()),
+    };
+    for (reported, evidence) in
+        [(Some(two), "the cluster shown is the old one"), (None, "cluster 7 is the current one")]
+    {
+        let view = Some(Box::new(current.clone()));
+        let report = report(|s| {
+            s.audit.backup.as_mut().unwrap().result.as_mut().unwrap().two_clusters = reported;
+            s.audit.other_hosts = vec![OtherHost { name: Some("new".into()), view, failure: None }];
+        });
+        let [finding] = &report.findings[..] else { panic!("{report:#?}") };
+        assert!(finding.evidence.starts_with(evidence), "{finding:#?}");
+        let [forward, back] = &finding.remedies[..] else { panic!("{finding:#?}") };
+        assert!(forward.commands[0].contains(" rejoin"), "{finding:#?}");
+        assert!(back.commands[0].contains(" recover --undo"), "{finding:#?}");
+        assert!(forward.title.hosts.is_none() && back.title.hosts.is_none(), "{finding:#?}");
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use quorate_advice::Hosts;
 
+use super::two_clusters::{self, is_about_replacement};
 use super::{Finding, Nature, NotChecked, Report, Rule, Severity, Thresholds, Topic, evaluate};
 use crate::audit::GapKind;
 use crate::model::{ClusterSnapshot, OtherHost, Reach};
@@ -32,6 +33,14 @@ pub(super) fn add(report: &mut Report, cluster: &ClusterSnapshot, thresholds: &T
         let is_of_host =
             |it: &Finding| OF_A_HOST.contains(&it.rule) || it.topic == Some(Topic::Separation);
         for finding in there.findings.into_iter().filter(is_of_host) {
+            let finding = if !is_about_replacement(&finding) {
+                finding
+            } else if report.findings.iter().any(is_about_replacement) {
+                continue;
+            } else {
+                two_clusters::finding(view, name_beside(view, cluster).as_deref())
+                    .unwrap_or(finding)
+            };
             let finding = in_cluster(finding, view, cluster);
             let is_repeated =
                 |known: &Finding| known.rule != Rule::LocalMember && known.title == finding.title;
@@ -55,6 +64,12 @@ pub(super) fn add(report: &mut Report, cluster: &ClusterSnapshot, thresholds: &T
     };
     passed.retain(|it| !OF_A_HOST.contains(&it.rule) || !is_open(it.rule));
     not_applicable.retain(|it| !OF_A_HOST.contains(&it.rule) || !is_open(it.rule));
+}
+
+/// The name of the cluster in `view`, unless that is the one shown.
+fn name_beside(view: &ClusterSnapshot, shown: &ClusterSnapshot) -> Option<String> {
+    let id = view.cluster_id.last()?;
+    (shown.cluster_id.last() != Some(id)).then(|| format!("cluster {id}"))
 }
 
 /// A finding that only points to another host follows what that host shows, which takes on its severity.

@@ -236,7 +236,7 @@ pub(super) fn one_cluster(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict
         let topic = is_stranger.then_some(Topic::Stranger);
         Some(Finding { topic, ..finding.evidence(evidence).advice(advice) })
     });
-    Verdict::Checked(two_clusters::finding(snapshot).into_iter().chain(findings).collect())
+    Verdict::Checked(two_clusters::finding(snapshot, None).into_iter().chain(findings).collect())
 }
 
 pub(super) fn displaced_by<'a>(

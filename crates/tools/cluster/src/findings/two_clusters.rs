@@ -36,43 +36,50 @@ pub(super) fn is_successor(cluster: &ClusterSnapshot, id: ClusterId) -> bool {
         || reported.or(cluster.audit.successor_id.as_ref()) == Some(&id.to_string())
 }
 
+/// Whether the finding is this module's. A report has only one, however many hosts show the problem.
+pub(super) fn is_about_replacement(finding: &Finding) -> bool {
+    finding.rule == Rule::OneCluster && finding.topic == Some(Topic::Separation)
+}
+
+/// Adds the way forward and the way back. Their titles begin with their hosts, which are not the one that was examined.
+fn with_choice(finding: Finding, cluster: &ClusterSnapshot, current_url: Option<&str>) -> Finding {
+    let forward = "on each old host, one at a time, join the current cluster";
+    let back =
+        Title::when("the recovery was a mistake", "on the host that ran it, discard its writes");
+    Finding { topic: Some(Topic::Separation), ..finding }
+        .steps(cluster, forward, [step::rejoin(cluster, None, current_url)])
+        .steps(cluster, back, [step::recover(cluster, None, &["--undo"])])
+}
+
 /// Explains the alarm with which an agent has stopped the old cluster's writes.
-fn stopped(cluster: &ClusterSnapshot) -> Finding {
+fn stopped(cluster: &ClusterSnapshot, name: &str) -> Finding {
     let mut others = cluster.unmatched_endpoints.iter();
     let at_members_address = others.find(|other| displaced_by(cluster, other).is_some());
     let reported = reported_by_agent(cluster).and_then(|two| two.current_endpoint.as_deref());
     let url = reported.or(at_members_address.map(|other| other.endpoint.as_str()));
     let place = url.map(|url| format!(" The current cluster is at {url}.")).unwrap_or_default();
-    let title = "a recovery has replaced this cluster, so its backup agent has stopped its writes";
-    let undo = step::recover(cluster, None, &["--undo"]);
+    let title =
+        format!("a recovery has replaced {name}, so its backup agent has stopped its writes");
     let disarm = Etcdctl::of(cluster).step(&["alarm", "disarm"]);
-    let regret = "the recovery was a mistake";
     let finding = Finding::new(Rule::OneCluster, Severity::Critical, title)
         .about(at_members_address.and_then(|other| displaced_by(cluster, other)).map(|it| it.id))
         .subject("old cluster")
         .evidence("the CORRUPT alarm does that, and no data is damaged; reads return old data")
-        .advice(format!("Point the clients to the current cluster.{}", printable(place.as_bytes())))
-        .steps(
-            cluster,
-            "join the current cluster on each old host, one at a time",
-            [step::rejoin(cluster, None, url)],
-        )
-        .steps(cluster, Title::when(regret, "discard its writes on the host that ran it"), [undo])
-        .steps(
-            cluster,
-            Title::when(
-                "the recovered cluster is stopped for good, and the alarm stays",
-                "disarm it",
-            ),
-            [disarm],
-        );
-    Finding { topic: Some(Topic::Separation), ..finding }
+        .advice(format!(
+            "Point the clients to the current cluster.{}",
+            printable(place.as_bytes())
+        ));
+    let last_resort =
+        Title::when("the recovered cluster is stopped for good, and the alarm stays", "disarm it");
+    with_choice(finding, cluster, url).steps(cluster, last_resort, [disarm])
 }
 
-pub(super) fn finding(cluster: &ClusterSnapshot) -> Option<Finding> {
+/// `name` stands for the cluster in the text, if the report shows another one.
+pub(super) fn finding(cluster: &ClusterSnapshot, name: Option<&str>) -> Option<Finding> {
     if cluster.is_replaced() {
-        return Some(stopped(cluster));
+        return Some(stopped(cluster, name.unwrap_or("this cluster")));
     }
+    let name = name.unwrap_or("the cluster shown");
     let own_id = cluster.cluster_id.last()?.to_string();
     let reported = reported_by_agent(cluster);
     let others = cluster.unmatched_endpoints.iter().filter(|it| is_other_side(cluster, it));
@@ -89,35 +96,30 @@ pub(super) fn finding(cluster: &ClusterSnapshot) -> Option<Finding> {
         let url = other_urls.clone().chain(known).find(|url| !is_loopback(url));
         let place =
             url.or(other_urls.clone().next()).map(|url| format!(" at {url}")).unwrap_or_default();
-        (format!("the cluster shown is the old one; the current one is {id}{place}"), url)
+        (format!("{name} is the old one; the current one is {id}{place}"), url)
     } else if !former_members.is_empty() {
         let urls = former_members.join(", ");
         (
-            format!("the cluster shown is the current one; the old one serves at {urls}"),
+            format!("{name} is the current one; the old one serves at {urls}"),
             public_endpoint(cluster),
         )
     } else {
         let id = &reported?.old_id;
-        (
-            format!("the cluster shown is the current one; the old one is {id}"),
-            public_endpoint(cluster),
-        )
+        (format!("{name} is the current one; the old one is {id}"), public_endpoint(cluster))
     };
     // The record of a recovery does not show that the old cluster serves. While the new one starts, the old one's last
     // responses can still make it the cluster shown.
     let is_only_recorded = reported.is_none() && successor_id.is_some();
     let title = if is_only_recorded && cluster.reachability().quorum != Reach::Working {
-        "a recovery has replaced the cluster shown"
+        format!("a recovery has replaced {name}")
     } else {
-        "two clusters are running: the old one is back after a recovery"
+        "two clusters are running: the old one is back after a recovery".to_owned()
     };
     let displaced = others.iter().filter_map(|other| displaced_by(cluster, other));
     let finding = Finding::new(Rule::OneCluster, Severity::Critical, title)
         .about(displaced.map(|member| member.id))
         .subject("old cluster")
         .evidence(printable(evidence.as_bytes()))
-        .advice("Writes to the old cluster will be lost. Keep clients away from it, and move its hosts to the current one.")
-        .steps(cluster, "move the old hosts, from a host of either cluster", [step::recover(cluster, None, &[])])
-        .steps(cluster, "or join on each old host, one at a time", [step::rejoin(cluster, None, current_url)]);
-    Some(Finding { topic: Some(Topic::Separation), ..finding })
+        .advice("Writes to the old cluster will be lost. Keep clients away from it, and move its hosts to the current one.");
+    Some(with_choice(finding, cluster, current_url))
 }
