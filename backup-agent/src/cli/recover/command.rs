@@ -214,6 +214,9 @@ fn undo_text(plan: &Plan) -> String {
     print::wrap(
         "",
         match plan.summary.is_rollback {
+            _ if plan.summary.is_rehearsal => {
+                "This ends the rehearsal, and brings back this host's old data and settings."
+            }
             true => {
                 "This undoes the rollback, and brings back the old data and settings. Clients lose any writes since the rollback."
             }

@@ -22,6 +22,7 @@ pub struct Summary {
     /// The old cluster's ID, which the operator types to confirm.
     pub cluster_id: String,
     pub is_rollback: bool,
+    pub is_rehearsal: bool,
     pub verdict: String,
     pub source: String,
     pub losses: Vec<String>,
@@ -92,6 +93,7 @@ impl Summary {
         Ok(Self {
             cluster_id: id.to_owned(),
             is_rollback: request.rollback.is_some(),
+            is_rehearsal: request.succession == Succession::Rehearsal,
             verdict,
             source: source(workspace, compared),
             losses: losses(workspace),

@@ -3,6 +3,8 @@
 //! The request's `is_fenced` is the flag `--others-are-off`: the operator confirms that the members
 //! which this recovery does not control are stopped.
 
+use std::path::PathBuf;
+
 use quorate_backup::system::progress::print_line;
 
 use super::host::{Action, data, undone_path};
@@ -10,12 +12,14 @@ use super::preflight::responds;
 use super::steps::{StepId, record_rollback, reject_running, steps_of, undo};
 use super::survivor::read_live;
 use super::workspace::{JOURNAL, Workspace};
-use super::{InPlace, Journal, MemberTarget, Mode, Phase, Progress, Recovery};
+use super::{InPlace, Journal, MemberTarget, Mode, Phase, Progress, Recovery, Succession};
 use crate::error::{RecoveryError, Result};
 
-const UNDONE: &str = "The recovery is rolled back. The old cluster is as it was, so it probably has \
-    no quorum or does not start: run `doctor`, or recover it again. Restart the clients that have used the \
-    recovered cluster.";
+const UNDONE: &str = "The recovery is rolled back. The old cluster is as it was: run `doctor` to see \
+    whether it still needs a recovery. Restart the clients that have used the recovered cluster.";
+
+const REHEARSAL_UNDONE: &str =
+    "The rehearsal is rolled back. The live cluster and its store were not changed.";
 
 const ROLLBACK_UNDONE: &str = "The rollback is undone, and the members are starting with their old data. \
     Check them with `doctor`, and restart any clients that have used the cluster meanwhile.";
@@ -56,7 +60,9 @@ impl Recovery {
             journal.note(&StepId::Rollback, Progress::Begun, "")?;
         }
         let done = undo(steps_of(workspace), &mut journal).await?;
+        let is_rehearsal = workspace.request.succession == Succession::Rehearsal;
         let verdict = match workspace.request.rollback {
+            _ if is_rehearsal => REHEARSAL_UNDONE,
             _ if was_undone => "The recovery has been rolled back already.",
             Some(_) if journal.record(&StepId::Stop).is_none() => {
                 "The last rollback had stopped no member, so the cluster is unchanged."
@@ -71,6 +77,9 @@ impl Recovery {
             record_rollback(workspace, store).await.map_err(store_not_updated)?;
         }
         lines.extend(undone_writes(&journal).map(|note| format!("Note: {note}")));
+        if let Some(path) = undone_data(&journal).filter(|_| is_rehearsal) {
+            lines.push(format!("Remove {}, which has its copy of the keys.", path.display()));
+        }
         Ok(Undone { done, closing: lines })
     }
 }
@@ -86,17 +95,23 @@ fn store_not_updated(error: RecoveryError) -> RecoveryError {
 }
 
 /// After a rollback, a note that says where to find the writes that the recovered cluster had
-/// accepted.
+/// accepted. A rehearsal has had no clients, so its writes are no loss.
 pub fn undone_writes(journal: &Journal) -> Option<String> {
-    let in_place = journal.request().in_place.as_ref()?;
-    let path = undone_path(&in_place.id, in_place.first());
-    (journal.phase() == Phase::RolledBack && path.exists()).then(|| {
+    let path = undone_data(journal)?;
+    (journal.request().succession != Succession::Rehearsal).then(|| {
         format!(
             "any writes to the rolled-back cluster are only in {}. `restore-keys --from-data-dir` can \
              copy keys from there.",
             path.display()
         )
     })
+}
+
+/// Where an undo has kept the recovered data, if it is still there.
+fn undone_data(journal: &Journal) -> Option<PathBuf> {
+    let in_place = journal.request().in_place.as_ref()?;
+    let path = undone_path(&in_place.id, in_place.first());
+    (journal.phase() == Phase::RolledBack && path.exists()).then_some(path)
 }
 
 /// Checks that each member's old data, which the recovery set aside, is still there.

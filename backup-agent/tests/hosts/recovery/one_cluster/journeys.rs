@@ -78,8 +78,16 @@ fn rehearse(protection: Protection) -> Result<()> {
     site.check_writes_continue(&[0])?;
     site.quorate(1, "backup check")?.expect(0, "")?;
     let before = site.objects()?;
-    site.recover(spare, "--undo")?.expect(0, "rolled back")?;
+    if protection == Protection::Agents {
+        site.recover(spare, "")?.expect(0, "It is a rehearsal")?;
+    }
+    let undone = site.recover(spare, "--undo")?.expect(0, "rolled back")?;
     ensure!(site.objects()? == before, "the undo has changed the store");
+    if protection == Protection::Agents {
+        ensure!(undone.contains("ends the rehearsal") && !undone.contains("doctor"), "{undone}");
+        let next = site.recover(spare, &format!("{flags} --dry-run"))?.expect(0, "Data loss")?;
+        ensure!(!next.contains("rolled-back cluster"), "{next}");
+    }
     Ok(())
 }
 

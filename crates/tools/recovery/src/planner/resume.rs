@@ -14,7 +14,9 @@ use crate::options::{Goal, Options, absolute};
 use crate::steps::check_old_members;
 use crate::survivor::read_live;
 use crate::write_test::alarm;
-use crate::{InPlace, Journal, MemberTarget, Phase, RecoverRequest, Recovery, Workspace};
+use crate::{
+    InPlace, Journal, MemberTarget, Phase, RecoverRequest, Recovery, Succession, Workspace,
+};
 
 pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Task> {
     let options = planner.options;
@@ -24,14 +26,14 @@ pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<
     journal.lock()?;
     let (mut request, began) = (journal.request().clone(), journal.started_at());
     reject_unasked(options, &journal)?;
+    // The wizard would take the live cluster for an obsolete one, and offer to move its hosts.
+    let is_guided = options.is_guided && request.succession != Succession::Rehearsal;
     match journal.phase() {
         _ if options.is_undo() => {
             request.is_fenced = options.others_are_off;
             leave_out(planner, &mut request, true)?;
         }
-        Phase::Finished
-            if !options.names_backup() && !options.is_rollback() && !options.is_guided =>
-        {
+        Phase::Finished if !options.names_backup() && !options.is_rollback() && !is_guided => {
             request.is_fenced = options.others_are_off;
             let Some(text) = report_finished(&workspace(planner, request, None)?).await? else {
                 return start_over(Some(journal)).await;
@@ -160,6 +162,9 @@ async fn report_finished(workspace: &Workspace) -> Result<Option<String>> {
     let found = workspace.first_view().await;
     if !found.has_quorum() || found.cluster_id != request.cluster_id().ok() {
         return Ok(None);
+    }
+    if request.succession == Succession::Rehearsal {
+        return Ok(Some("It is a rehearsal. To end it, run `recover --undo`.".to_owned()));
     }
     let old = check_old_members(workspace, hosts_of(request)).await?;
     if let Some(error) = alarm(&workspace.first_client().await?).await.and_then(|it| it.error()) {
