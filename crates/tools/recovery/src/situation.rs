@@ -205,7 +205,15 @@ impl Situation {
                     "two clusters are running: {:.8} at {} is current, and an obsolete one runs on {rivals}",
                     cluster.cluster_id, cluster.url
                 ),
-                Hint::from("Run ").code(rejoin).then(format!(" on {rivals}, one after the other.")),
+                Hint::from("Run ")
+                    .code(rejoin)
+                    .then(format!(
+                        " on {rivals}, one after the other; --dry-run shows its plan. Or run "
+                    ))
+                    .code(Call::agent(["recover"]).as_root())
+                    .then(
+                        " on a terminal, without --yes or --dry-run, which offers to rejoin them.",
+                    ),
             );
         }
         let mut hosts = self.survey.hosts.iter();

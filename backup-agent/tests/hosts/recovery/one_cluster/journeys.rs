@@ -144,6 +144,13 @@ fn with_stopped_majority(server: PathBuf) -> Result<Site> {
 fn rejoin_after_the_alarm(server: PathBuf) -> Result<()> {
     let site = with_stopped_majority(server)?;
     let url = site.host(0).client_url();
+    // A script never rejoins, so its dry run refuses as it does.
+    for (host, code) in [(0, 8), (1, 7)] {
+        for flags in ["", "--dry-run", "--yes", "--yes --dry-run"] {
+            let ended = site.quorate(host, &format!("recover {flags}"))?;
+            ended.expect(code, &format!("rejoin --endpoints {url}"))?;
+        }
+    }
     for host in [1, 2] {
         site.quorate(host, &format!("rejoin --yes {WAIT} --endpoints {url}"))?.expect(0, "")?;
     }
