@@ -288,9 +288,11 @@ impl<'a> Wizard<'a> {
             Box::pin(self.offer_files_to_blank_host(backup)).await;
         }
         if backup.is_none() && self.options.file().is_none() {
-            say(
-                "This host has no etcd member. If one of the cluster's hosts is up, run this command there.",
-            );
+            say(if self.options.is_rehearsal {
+                "This host has no etcd member."
+            } else {
+                "This host has no etcd member. If one of the cluster's hosts is up, run this command there."
+            });
             let mut menu = Menu::new();
             menu.add("Name the backup store… (--store)", WithoutMember::Store);
             menu.add("Show what to install, for a snapshot file", WithoutMember::Explain);
@@ -302,7 +304,9 @@ impl<'a> Wizard<'a> {
                 eprintln!("{}", hosts_text(survey));
             }
             eprintln!("{}", install_text(backup, &self.options.place));
-            let better = better_hosts(&survey.hosts).inspect(|advice| say(advice));
+            let better = better_hosts(&survey.hosts)
+                .filter(|_| !self.options.is_rehearsal)
+                .inspect(|advice| say(advice));
             let mut menu = Menu::new();
             let quit =
                 if better.is_some() { "Quit, to run it there" } else { "Quit, to install it" };

@@ -111,6 +111,9 @@ fn a_manual_rehearsal_leaves_the_store_alone() -> Result<()> {
     let spare = site.lab.add_replacement()?;
     site.cut(spare, &[0, 1, 2])?;
     let before = site.objects()?;
+    let ended = site.recover(spare, "--rehearsal --data-dir /root/new --work-dir /root/work")?;
+    let refusal = ended.expect(2, "Pass --from-backup latest")?;
+    ensure!(!refusal.contains("--data-dir"), "{refusal}");
     let flags =
         "--from-backup latest --data-dir /root/new --work-dir /root/work --start-hook false";
     site.recover(spare, flags)?.expect(8, "leave the store alone")?;

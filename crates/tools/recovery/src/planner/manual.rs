@@ -205,7 +205,10 @@ fn directories(planner: &Planner<'_>) -> Result<Vec<Directory>> {
     match own {
         Some(own) if !planner.operator.is_present() => Ok(vec![own]),
         own => {
-            let hint = "Pass --data-dir, and --from-data-dir, --from-backup or --from-file.";
+            let mut hint = "Pass --from-backup latest, --from-data-dir or --from-file.".to_owned();
+            if options.manual.data_dir.is_none() {
+                hint += " Name the new directory with --data-dir.";
+            }
             let error = RecoveryError::configuration("no recovery source was specified", hint);
             Err(error.asking(Question::Survivors(own)))
         }

@@ -20,7 +20,7 @@ use crate::workspace::{JOURNAL, WORK_DIR};
 use crate::{Journal, Phase, RecoverRequest, SourceRequest};
 
 const MANUAL_WORK_DIR: &str = "quorate-recovery";
-const OR_MANUALLY: &str = " To only write a data directory, add --data-dir DIR.";
+const OR_MANUALLY: &str = " To only write a data directory, add --data-dir DIR and a source, such as --from-backup latest.";
 
 /// Plans the recovery. Changes nothing.
 pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Task> {
@@ -116,19 +116,39 @@ async fn is_installed(options: &Options, operator: &dyn Operator) -> Result<bool
             .notify("Found no member to recover in place. You will start the members yourself.");
         return Ok(false);
     }
-    let no_member = |tip: Tip| {
-        RecoveryError::refused("this host has no etcd member", Hint::from(tip).then(OR_MANUALLY))
-    };
     if !options.is_guided {
-        return Err(no_member(Tip::RunWhereDataIs));
+        return Err(no_member(options.is_rehearsal, Tip::RunWhereDataIs));
     }
     let planner = Planner::new(options, operator, work_dir(options, true));
     let surveyed = Box::pin(survey_backups(&planner)).await;
     let question = Question::Source { cluster_id: None, has_survivor: false };
     let (survey, backup) = surveyed.map_err(|error| error.asking(question))?;
     let is_another_up = survey.hosts.iter().any(|host| host.is_up() && !host.is_here);
-    let error = no_member(if is_another_up { Tip::RunWhereDataIs } else { Tip::InstallMember });
+    let tip = if is_another_up { Tip::RunWhereDataIs } else { Tip::InstallMember };
+    let error = no_member(options.is_rehearsal, tip);
     let question =
         Question::NotInstalled { survey: Box::new(survey), backup: backup.map(Box::new) };
     Err(error.asking(question))
+}
+
+/// A rehearsal belongs on this host, whatever the cluster's hosts have.
+fn no_member(is_rehearsal: bool, tip: Tip) -> RecoveryError {
+    let tip = if is_rehearsal { Tip::InstallMember } else { tip };
+    RecoveryError::refused("this host has no etcd member", Hint::from(tip).then(OR_MANUALLY))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_advice::Place;
+
+    use super::*;
+
+    #[test]
+    fn a_rehearsal_is_not_sent_to_a_host_of_the_cluster() {
+        for is_rehearsal in [false, true] {
+            let hint = no_member(is_rehearsal, Tip::RunWhereDataIs).hint().unwrap();
+            let hint = hint.render(&Place::default());
+            assert_eq!(hint.contains("a host of the cluster"), !is_rehearsal, "{hint}");
+        }
+    }
 }
