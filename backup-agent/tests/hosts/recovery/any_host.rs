@@ -159,7 +159,9 @@ fn stopped_hosts_are_preferred_to_an_older_backup() -> Result<()> {
     lab.hosts[0].run(&format!("rm -r {DATA}"))?;
     let plan = run(&lab.hosts[0], "recover --dry-run")?;
     ensure!(plan.contains("node2 and node3 may have newer data") && !plan.contains("not respond"));
+    ensure!(Vec::from_iter(plan.split_whitespace()).join(" ").contains("may be enough"), "{plan}");
     fails(&lab.hosts[0], "recover --yes", 7, "node2 and node3 may have newer data")?;
+    fails(&lab.hosts[0], "recover --yes", 7, "Starting etcd there may be enough")?;
     run(&lab.hosts[0], "recover --yes --dry-run --without-other-hosts")?;
     let script = "sudo quorate recover --dry-run --from-backup latest --ssh node2";
     let plan = as_operator(&lab.hosts[0], script, &[SUDO], 0)?;

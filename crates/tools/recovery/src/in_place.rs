@@ -175,6 +175,20 @@ impl InPlace {
         Some((names, Vec::from_iter(hosts).join(",")))
     }
 
+    /// Whether the [stopped](Self::stopped) members would make a quorum with the examined survivors, if they have their data.
+    pub fn may_only_need_start(&self) -> bool {
+        let is_survivor = |old: &&MemberFacts| {
+            // A WAL that is joined to a backup has no database to start with.
+            let mut members = self.members().skip(usize::from(self.inventory.joined().is_some()));
+            members.any(|(host, member)| {
+                host.log_end.is_some() && MemberTarget::of(member).shares_peer_url(&old.peer_urls)
+            })
+        };
+        let stopped = self.stopped();
+        let survivors = self.old_members.iter().filter(is_survivor);
+        !stopped.is_empty() && self.is_majority(survivors.chain(stopped))
+    }
+
     /// Whether these old members are a majority of the old voters.
     pub fn is_majority<'a>(&self, members: impl IntoIterator<Item = &'a MemberFacts>) -> bool {
         is_majority(count_voters(members), count_voters(&self.old_members))

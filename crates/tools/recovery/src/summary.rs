@@ -134,6 +134,9 @@ fn verdict(cluster: &str, hosts: &InPlace) -> (String, Option<String>) {
         let hosts = if stopped.len() == 1 { "its host is" } else { "their hosts are" };
         verdict += &format!(" etcd is stopped on {}, but {hosts} up.", names(&stopped));
     }
+    if hosts.may_only_need_start() {
+        verdict += " Starting etcd there may be enough, without a recovery.";
+    }
     if !unresolved.is_empty() {
         let reason = if unresolved.len() == 1 { "its name does" } else { "their names do" };
         verdict += &format!(

@@ -109,10 +109,15 @@ pub fn reject_unexamined(options: &Options, in_place: &InPlace) -> Result<()> {
     let Some((names, hosts)) = in_place.unexamined().filter(|_| options.yes && !is_chosen) else {
         return Ok(());
     };
+    let start = if in_place.may_only_need_start() {
+        "Starting etcd there may be enough, without a recovery. "
+    } else {
+        ""
+    };
     Err(RecoveryError::refused(
         format!("{names} may have newer data, on hosts that are up"),
         format!(
-            "To compare it, add --ssh {hosts}. If that data is lost, add --without-other-hosts."
+            "{start}To compare the data, add --ssh {hosts}. If that data is lost, add --without-other-hosts."
         ),
     ))
 }
