@@ -80,7 +80,7 @@ fn backups_continue_after_each_rotation_and_without_the_home_directory() -> Resu
     let _revoked = lab.start_s3_with_key("sixth")?;
     lab.write_keys(0, 1)?;
     let count = format!(
-        "journalctl -u quorate-backup-agent --since @{} | grep -c 'cannot store changes'",
+        "journalctl -u quorate-backup-agent --since @{} | grep -cE 'cannot (store changes|write the checkpoint)'",
         since.trim()
     );
     wait_for("the error", || host.run(&count))?;

@@ -92,7 +92,7 @@ impl Generator {
         }
     }
 
-    /// A restored database that its member has never saved cannot be told from any other.
+    /// A restored database that has none of the log's writes cannot be told from any other.
     async fn save(&self, client: &Client) {
         if self.version == QUORATE {
             client.maintenance().defragment().await.expect("defragmented");

@@ -8,15 +8,19 @@
 //! leader. Its own database therefore needs no shared write, if it stands where the log expects it.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use prost::Message;
+use quorate_proto::etcdserverpb::Compare;
+use quorate_proto::etcdserverpb::compare::TargetUnion;
+use quorate_proto::etcdserverpb::request_op::Request;
 use quorate_proto::raftpb::{ConfChange, EntryType};
 
-use super::describe::{may_write, request_of};
+use super::describe::{may_write, request_of, writes};
 use super::overlap::{self, Scope};
 use super::state::{KeyIndex, State};
 use crate::bbolt::Database;
-use crate::datadir::{FIRST_TERM, Survivor, TailPolicy};
+use crate::datadir::{FIRST_TERM, Survivor};
 use crate::error::{Error, Result};
 use crate::rows::{bucket, member_key, meta, parse_member_key};
 use crate::snapfile::current_revision;
@@ -25,7 +29,10 @@ use crate::snapfile::current_revision;
 pub const OTHER_HISTORY: &str = "the WAL belongs to another history";
 
 /// How many of its own database's revisions are matched with a member's log. Every recovery waits for this.
-const OWN_REVISIONS: i64 = 1000;
+const OWN_REVISIONS: RangeInclusive<u64> = 4..=1000;
+
+/// With large values, only about this many bytes of them are matched.
+const OWN_BYTES: u64 = 4 << 20;
 
 /// How many later entries are tried as a database's real position. Each try reads all of its keys.
 const OTHER_INDEXES_MAX: usize = 8;
@@ -172,6 +179,15 @@ fn is_superseded(pair: &Survivor) -> Result<bool> {
     Ok(is_quorate && is_later && index > log.hard_state.commit())
 }
 
+fn own_revisions(pair: &Survivor) -> i64 {
+    let (fewest, most) = OWN_REVISIONS.into_inner();
+    let index = pair.consistent_index();
+    let entries = (index.saturating_sub(most)..=index).filter_map(|at| pair.replay().entry_ref(at));
+    let lengths = Vec::from_iter(entries.map(|entry| u64::from(entry.position.length)));
+    let n_revisions = (OWN_BYTES * lengths.len() as u64).checked_div(lengths.iter().sum());
+    n_revisions.unwrap_or(most).clamp(fewest, most).cast_signed()
+}
+
 struct Proof<'a> {
     pair: &'a Survivor,
     joined: Joined,
@@ -190,7 +206,7 @@ impl Proof<'_> {
         let scope = Scope {
             name: joined.name(),
             from,
-            n_revisions: if joined == Joined::Own { OWN_REVISIONS } else { i64::MAX },
+            n_revisions: if joined == Joined::Own { own_revisions(pair) } else { i64::MAX },
             is_whole,
             may_index_lag: self.schema != Schema::Later && self.term()?.is_none(),
         };
@@ -280,25 +296,31 @@ impl Proof<'_> {
         if saved_at > self.pair.consistent_index() {
             return Err(self.lacks_shared_write());
         }
-        if self.is_at_restore() {
-            check_no_pending_write(self.pair)?;
+        // All clusters that are restored with the same flags pass through the same positions, whatever their keys.
+        if self.pair.replay().restore_record().is_some() && self.has_unexplained_write()? {
+            return Err(self.lacks_shared_write());
         }
         Ok(())
     }
-}
 
-/// All restores with the same flags have the same position, whatever their keys, and nothing in the log tells them
-/// apart. A server saves its database within a second of a write, so its own is hardly ever still there.
-fn check_no_pending_write(pair: &Survivor) -> Result<()> {
-    for entry in pair.pending(TailPolicy::KeepTail) {
-        if request_of(&entry?).is_some_and(|request| may_write(&request)) {
-            return Err(Error::Refused(
-                "the database is unchanged since a restore, so nothing shows that the WAL's writes were made to it"
-                    .to_owned(),
-            ));
+    /// Whether an entry is yet to write, or has updated a revision that the database would still show. A client whose
+    /// update fails reads the key and tries again, so a database of this log would have one of them.
+    fn has_unexplained_write(&self) -> Result<bool> {
+        let index = self.pair.consistent_index();
+        let compacted = State::load_up_to(self.pair.database(), 0)?.compact_revision;
+        let is_update = |compare: &Compare| matches!(compare.target_union, Some(TargetUnion::ModRevision(seen)) if seen > compacted.max(0));
+        for entry in self.pair.range(self.from, self.pair.replay().last_index()) {
+            let entry = entry?;
+            let Some(request) = request_of(&entry).filter(may_write) else { continue };
+            let has_put =
+                writes(&request).iter().any(|write| matches!(write, Request::RequestPut(_)));
+            let mut compares = request.txn.iter().flat_map(|txn| &txn.compare);
+            if entry.index() > index || (has_put && compares.any(is_update)) {
+                return Ok(true);
+            }
         }
+        Ok(false)
     }
-    Ok(())
 }
 
 fn meta_row(database: &Database, key: &[u8]) -> Result<Option<bytes::Bytes>> {
