@@ -62,6 +62,8 @@ mod alarm_tests;
 #[cfg(test)]
 mod audit_tests;
 #[cfg(test)]
+mod backup_tests;
+#[cfg(test)]
 mod cause_tests;
 #[cfg(test)]
 mod noise_tests;
