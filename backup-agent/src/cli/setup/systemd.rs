@@ -190,8 +190,7 @@ fn problem(pid: &str) -> Option<String> {
         return Some("it has not written its status file".to_owned());
     };
     let is_elected = matches!(status.role, Role::Active | Role::Standby);
-    // An earlier release has no `ready`.
-    if is_elected && (status.ready || status.healthy) && status.last_success_at.is_some() {
+    if is_elected && status.ready && status.last_success_at.is_some() {
         return None;
     }
     let reason = status.problem.or(status.lease_error).or(status.last_error);

@@ -156,9 +156,9 @@ impl Error {
             Error::Unsupported { .. } => Some(
                 "Check that the path is right and that the file was written by etcd 3.4 or newer.",
             ),
-            Error::Mismatch { .. } => Some(
-                "One of the two was replaced. `quorate recover` offers each as a state of its own.",
-            ),
+            Error::Mismatch { .. } => {
+                Some("One of the two was replaced. `quorate recover` offers the state of each.")
+            }
             Error::NoSegments { .. } => Some("Check that the path is the member/wal directory."),
             Error::Poisoned { .. } => {
                 Some("Find the first error in the log, fix its cause and restart.")
