@@ -92,7 +92,7 @@ impl Generator {
         }
     }
 
-    /// A restored database that has none of the log's writes cannot be told from any other.
+    /// A restored database that has none of the log's writes looks like any other.
     async fn save(&self, client: &Client) {
         if self.version == QUORATE {
             client.maintenance().defragment().await.expect("defragmented");
@@ -130,7 +130,7 @@ impl Generator {
         self.restored.push(Copy { dir, keys });
     }
 
-    /// Goes on from the restored snapshot of a crash, or from nothing.
+    /// Continues from the restored snapshot of a crash, or from nothing.
     async fn begin_history(&mut self, restored: Option<usize>) {
         let data_dir = &self.cluster.members[0].data_dir;
         fs::remove_dir_all(data_dir).expect("wiped");

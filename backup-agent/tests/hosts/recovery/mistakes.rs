@@ -61,22 +61,22 @@ fn a_store_that_was_typed_at_the_prompt_is_used_on_resume() -> Result<()> {
     let mut lab = start(Layout::Systemd)?;
     let keys = replicated_keys(&lab, 3)?;
     run(&lab.hosts[0], &format!("backup now {STORE}"))?;
-    power_off(&mut lab, &[0, 1, 2])?;
-    let fourth = lab.add_replacement()?;
+    power_off(&mut lab, &[1, 2])?;
+    lab.wipe(0)?;
 
     // The first run fails when it starts the member.
-    let host = &lab.hosts[fourth];
+    let host = &lab.hosts[0];
     let drop_in = "/etc/systemd/system/etcd.service.d/broken.conf";
     host.run(&format!(
         "printf '[Service]\\nExecStartPre=/bin/false\\n' | install -D -m 644 /dev/stdin {drop_in}"
     ))?;
     let answers = [(MENU, "A backup store"), ("Backup store", "/mnt/shared")];
     let shown = dialogue(host, 80, &format!("! {AGENT} recover --wait 5"), &answers, 0)?.screen;
-    ensure!(shown.contains("stopped node4"), "{shown}");
+    ensure!(shown.contains("stopped node1"), "{shown}");
 
     host.run(&format!("rm {drop_in}; systemctl daemon-reload; systemctl reset-failed"))?;
     ensure!(run(host, &format!("recover --yes {WAIT}"))?.contains("took a new backup"));
-    assert_eq!(lab.missing_keys(fourth, &keys)?, NONE);
+    assert_eq!(lab.missing_keys(0, &keys)?, NONE);
     Ok(())
 }
 
@@ -105,8 +105,8 @@ fn a_partitioned_leader_does_not_replace_acknowledged_writes() -> Result<()> {
             .find_map(|host| lab.etcdctl(host, &["move-leader", first.unwrap_or_default()]).ok());
         moved.map(drop).ok_or_else(|| anyhow::anyhow!("no member leads"))
     })?;
-    lab.hosts[1]
-        .run(&format!("systemd-run {AGENT} run --schedule @yearly --delta-every 1s {STORE}"))?;
+    let agent = format!("{AGENT} run --schedule @yearly --delta-every 1s {STORE}");
+    lab.hosts[1].run(&format!("systemd-run --unit=agent {agent}"))?;
     wait_until_stored(&lab, &keys)?;
     lab.hosts[0].set_link(false)?;
     lab.hosts[0].run("for n in $(seq 6); do quoratectl --local --command-timeout 3s put unacknowledged $n & done; wait")?;
@@ -114,17 +114,18 @@ fn a_partitioned_leader_does_not_replace_acknowledged_writes() -> Result<()> {
     wait_until_stored(&lab, &keys)?;
 
     let recover = format!("recover --yes {WAIT} {STORE}");
-    ensure!(
-        run(&lab.hosts[0], &format!("{recover} --dry-run"))?
-            .contains("Make sure that node2 and node3 cannot run")
-    );
+    fails(&lab.hosts[0], &recover, 7, "reaches a quorum")?;
+    // Without the agent's lease, only the stored writes show that the majority runs.
+    lab.hosts[1].run("systemctl stop agent")?;
+    let plan = run(&lab.hosts[0], &format!("recover --dry-run {STORE}"))?;
+    ensure!(plan.contains("Make sure that node2 and node3 cannot run"));
     fails(&lab.hosts[0], &recover, 7, "contradicts writes that the cluster acknowledged")?;
     lab.hosts[0].run("systemctl is-active etcd")?;
     // The majority keeps writing, and only the store shows it.
     let restore = format!("{recover} --in-place --from-backup latest");
     ensure!(kill_at(&lab.hosts[0], &restore, "] stop ", Duration::ZERO)?);
     keys.extend(lab.write_keys(1, 10)?);
-    wait_until_stored(&lab, &keys)?;
+    run(&lab.hosts[1], &format!("backup now {STORE}"))?;
     fails(&lab.hosts[0], &restore, 7, "the old cluster may still be running")?;
 
     power_off(&mut lab, &[1, 2])?;

@@ -9,7 +9,7 @@ use serde_json::Value;
 use testbed::Version;
 use testbed::hosts::{Host, Lab, Layout, Plan};
 
-use super::operator::{AGENT, NONE, WAIT, etcd, replicated_keys, run, start};
+use super::operator::{AGENT, NONE, WAIT, etcd, fails, replicated_keys, run, start};
 
 const STATE: &str = "/var/lib/quorate-recovery";
 const DATA: &str = "/var/lib/etcd/default";
@@ -135,7 +135,9 @@ fn a_rollback_is_undone() -> Result<()> {
     let lab = empty_hosts(1)?;
     let host = &lab.hosts[0];
     unpack(host, ROLLBACK)?;
-    run(host, &format!("recover --undo --yes {WAIT}"))?;
+    // The store that the rollback used is not saved.
+    fails(host, "recover --undo --yes", 7, "add --no-store")?;
+    run(host, &format!("recover --undo --yes --no-store {WAIT}"))?;
     lab.wait_for_voters(&[0])?;
     let keys = [saved_keys(), vec![MISTAKE.to_owned()]].concat();
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);

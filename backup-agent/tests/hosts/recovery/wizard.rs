@@ -138,23 +138,18 @@ fn every_source(server: PathBuf) -> Result<()> {
 
     let (before, moment, after) = record_a_moment(&lab)?;
     lose_the_data(host)?;
-    let shown = wizard(
+    wizard(
         host,
         &[(MENU, "An earlier"), (MENU, "A point in time"), ("Time", "soon"), ("Time", &moment)],
         0,
     )?;
-    // The time since the last delta may be all downtime.
-    ensure!(shown.contains("writes loses any later writes"));
     assert_eq!(lab.missing_keys(0, &[keys.clone(), before, after.clone()].concat())?, after);
 
     lose_the_data(host)?;
-    dialogue(
-        host,
-        80,
-        &format!("TERM=dumb {AGENT} recover"),
-        &[("A number", "9"), ("A number", "")],
-        0,
-    )?;
+    let answers = [("A number", "9"), ("A number", "")];
+    let shown = dialogue(host, 80, &format!("TERM=dumb {AGENT} recover"), &answers, 0)?.screen;
+    // Only this menu stays on the screen. The time since the newest state may be all downtime.
+    ensure!(shown.contains("loses any later writes"), "{shown}");
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
     host.check_quiet()
 }

@@ -114,7 +114,7 @@ fn the_old_majority_is_reported_on_both_sides_until_it_has_rejoined() -> Result<
         wait_for("the old cluster's writes to stop", || {
             let report = check_alarm(host, &url)?;
             ensure!(report.contains("has stopped its writes") && report.contains(&url), "{report}");
-            ensure!(report.matches("CRITICAL").count() == 1, "{report}");
+            ensure!(report.contains("1 critical problem,"), "{report}");
             Ok(())
         })?;
     }
