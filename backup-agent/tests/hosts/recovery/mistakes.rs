@@ -129,7 +129,7 @@ fn a_partitioned_leader_does_not_replace_acknowledged_writes() -> Result<()> {
     fails(&lab.hosts[0], &restore, 7, "the old cluster may still be running")?;
 
     power_off(&mut lab, &[1, 2])?;
-    run(&lab.hosts[0], "recover --undo --yes")?;
+    run(&lab.hosts[0], &format!("recover --undo --yes {STORE}"))?;
     lab.hosts[0].set_link(true)?;
     run(&lab.hosts[0], &restore)?;
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
