@@ -291,10 +291,7 @@ async fn a_store_that_is_emptied_during_a_backup_is_reported() {
     let proxy = FaultyS3Proxy::start(&s3.url).await;
     proxy.set(ProxyFault::Rewrite(empty_after_upload));
     let agent = inbox.attach(Agent::with_s3_at(&proxy.url, "p"));
-    // The default spool directory can hold another test's failure marker, which would cause a recovery message.
-    let spool = tempfile::tempdir().expect("a directory");
-    let agent =
-        agent.with("--endpoints", &cluster.endpoints()).with("--spool-dir", text(spool.path()));
+    let agent = agent.with("--endpoints", &cluster.endpoints());
     let flags = ["--schedule", "@every 1s", "--keep-last", "1", "--overdue-after", "1h"];
     let running = Observed::start(&agent, &flags);
     running.until(|status| status["n_stored"].as_u64() >= Some(3)).await;

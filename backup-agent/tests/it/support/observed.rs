@@ -105,6 +105,8 @@ impl Drop for Observed {
 pub struct Inbox {
     posts: Arc<Mutex<Vec<Value>>>,
     pub url_file: tempfile::NamedTempFile,
+    /// An agent remembers a failure in its temporary directory, and tests have the same addresses and stores.
+    temp_dir: tempfile::TempDir,
 }
 
 impl Inbox {
@@ -123,11 +125,13 @@ impl Inbox {
         let routes =
             axum::Router::new().route(&format!("/{}", Self::SECRET), axum::routing::post(receive));
         tokio::spawn(async move { axum::serve(listener, routes).await });
-        Self { posts, url_file }
+        Self { posts, url_file, temp_dir: tempfile::tempdir().expect("a directory") }
     }
 
     pub fn attach(&self, agent: Agent) -> Agent {
-        agent.with("--notify-url-file", text(self.url_file.path()))
+        agent
+            .with("--notify-url-file", text(self.url_file.path()))
+            .with_variable("TMPDIR", text(self.temp_dir.path()))
     }
 
     pub fn events(&self) -> Vec<String> {
