@@ -26,6 +26,7 @@ use crate::support::{Cluster, Hook, QUORATE, client, free_ports, get_all};
 struct Copy {
     dir: PathBuf,
     keys: Keys,
+    history: u32,
 }
 
 /// One member that lives through several histories. All of those that begin alike have the same IDs.
@@ -35,6 +36,7 @@ struct Generator {
     dir: tempfile::TempDir,
     rng: StdRng,
     n_values: u32,
+    history: u32,
     crashed: Vec<Copy>,
     restored: Vec<Copy>,
 }
@@ -47,6 +49,7 @@ impl Generator {
             dir: tempfile::tempdir().expect("a temporary directory"),
             rng: StdRng::seed_from_u64(seed),
             n_values: 0,
+            history: 0,
             crashed: Vec::new(),
             restored: Vec::new(),
         }
@@ -101,7 +104,6 @@ impl Generator {
         }
     }
 
-    /// Writes, crashes, and keeps both the files and their restored snapshot.
     async fn live_and_crash(&mut self) {
         let client = client(&self.cluster.endpoints()).await;
         for _ in 0..2 {
@@ -117,21 +119,27 @@ impl Generator {
             self.update(&client, "last").await;
             self.defragment(&client).await;
         }
-        let keys = get_all(&client).await.0;
+        self.crash(&client).await;
+    }
+
+    /// Keeps both the files and their restored snapshot.
+    async fn crash(&mut self, client: &Client) {
+        let keys = get_all(client).await.0;
         self.cluster.kill(0);
         let number = self.crashed.len();
         let dir = self.dir.path().join(format!("crashed-{number}"));
         copy(&self.cluster.members[0].data_dir, &dir);
         let file = dir.with_extension("db");
         export(&dir, None, &file).expect("an export");
-        self.crashed.push(Copy { dir, keys: keys.clone() });
+        self.crashed.push(Copy { dir, keys: keys.clone(), history: self.history });
         let dir = self.dir.path().join(format!("restored-{number}"));
         restore(&file, &dir, &self.cluster.members[0].peer_url);
-        self.restored.push(Copy { dir, keys });
+        self.restored.push(Copy { dir, keys, history: self.history });
     }
 
     /// Continues from the restored snapshot of a crash, or from nothing.
     async fn begin_history(&mut self, restored: Option<usize>) {
+        self.history += 1;
         let data_dir = &self.cluster.members[0].data_dir;
         fs::remove_dir_all(data_dir).expect("wiped");
         restored.iter().for_each(|number| copy(&self.restored[*number].dir, data_dir));
@@ -184,7 +192,8 @@ impl Generator {
         assert!(is_joined || database.dir != log.dir, "{case}: {:?}", salvaged.findings);
         let expected = if is_joined { log.keys.clone() } else { self.keys_of_database(database) };
         // etcd 3.5.1 can save writes without their index, which hides that a database is ahead of the log.
-        let is_ahead = self.version == ETCD_3_5 && is_joined && keys_in(&file) == database.keys;
+        let may_be_ahead = self.version == ETCD_3_5 && database.history == log.history;
+        let is_ahead = may_be_ahead && is_joined && keys_in(&file) == database.keys;
         let expected = if is_ahead { database.keys.clone() } else { expected };
         assert_eq!(keys_in(&file), expected, "{case}");
         if is_refused {
@@ -312,4 +321,91 @@ async fn a_snapshot_from_the_leader_is_the_members_own_database() {
             assert!(salvaged.findings.missing.is_empty(), "{version}: {salvaged:?}");
         }
     }
+}
+
+/// What a cluster does after its restore. Each of these writes fails on the other cluster's database.
+#[derive(Clone, Copy, Debug)]
+enum Writes {
+    Updates,
+    Creations,
+    Deletions,
+}
+
+/// Two clusters are restored with the same flags, make three writes and compact at the same revision.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_that_hides_the_logs_writes_is_not_joined() {
+    let mut generator = Generator::new("3.7.4", 1).await;
+    let first = client(&generator.cluster.endpoints()).await;
+    for key in ["old0", "old1", "old2"] {
+        generator.update(&first, key).await;
+    }
+    generator.crash(&first).await;
+    for writes in [Writes::Updates, Writes::Creations, Writes::Deletions] {
+        for is_foreign in [false, true] {
+            generator.begin_history(Some(0)).await;
+            let writer = client(&generator.cluster.endpoints()).await;
+            for number in 0..3 {
+                let key = match writes {
+                    Writes::Updates => "old0".to_owned(),
+                    Writes::Creations => format!("new{number}"),
+                    Writes::Deletions => format!("old{number}"),
+                };
+                if matches!(writes, Writes::Deletions) && !is_foreign {
+                    compare_and_swap(&writer, &key, None).await;
+                } else {
+                    generator.update(&writer, &key).await;
+                }
+            }
+            let revision = get_all(&writer).await.1;
+            let compaction = pb::CompactionRequest { revision, physical: true };
+            writer.kv().compact(compaction).await.expect("compacted");
+            generator.save(&writer).await;
+            generator.crash(&writer).await;
+        }
+        let [.., own, foreign] = &generator.crashed[..] else { panic!("two crashes") };
+        assert!(generator.check(own, own), "{writes:?}");
+        assert!(!generator.check(foreign, own), "{writes:?}");
+    }
+}
+
+/// Only the newest revisions are compared at first, and here they are all deletions.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_member_is_joined_after_many_deletions() {
+    let mut generator = Generator::new("3.7.4", 1).await;
+    generator.live_and_crash().await;
+    generator.begin_history(Some(0)).await;
+    let writer = client(&generator.cluster.endpoints()).await;
+    generator.update(&writer, "leader").await;
+    generator.update(&writer, "leader").await;
+    // With values of this size, about 12 revisions are compared.
+    let value = bytes::Bytes::from(vec![b'x'; 1 << 20]);
+    let put = pb::PutRequest { key: "large".into(), value, ..Default::default() };
+    for _ in 0..40 {
+        writer.kv().put(put.clone()).await.expect("a put");
+    }
+    let keys = Vec::from_iter((0..40).map(|number| format!("gone{number}")));
+    let small = |key: &String| pb::PutRequest { key: key.clone().into(), ..Default::default() };
+    for key in &keys {
+        writer.kv().put(small(key)).await.expect("a put");
+    }
+    generator.save(&writer).await;
+    for key in &keys {
+        let delete = pb::DeleteRangeRequest { key: key.clone().into(), ..Default::default() };
+        writer.kv().delete(delete).await.expect("a deletion");
+    }
+    generator.crash(&writer).await;
+    assert!(generator.check(&generator.crashed[1], &generator.crashed[1]));
+}
+
+/// Until a restored member has saved a write, its database looks like that of any other restore.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_unsaved_first_writes_after_a_restore_are_reported_as_lost() {
+    let mut generator = Generator::new("3.7.4", 1).await;
+    generator.live_and_crash().await;
+    generator.begin_history(Some(0)).await;
+    let writer = client(&generator.cluster.endpoints()).await;
+    generator.update(&writer, "leader").await;
+    generator.save(&writer).await;
+    generator.crash(&writer).await;
+    assert!(!generator.check(&generator.restored[0], &generator.crashed[1]));
 }

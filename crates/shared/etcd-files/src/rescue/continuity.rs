@@ -11,13 +11,10 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use prost::Message;
-use quorate_proto::etcdserverpb::Compare;
-use quorate_proto::etcdserverpb::compare::TargetUnion;
-use quorate_proto::etcdserverpb::request_op::Request;
 use quorate_proto::raftpb::{ConfChange, EntryType};
 
-use super::describe::{may_write, request_of, writes};
-use super::overlap::{self, Scope};
+use super::describe::{may_write, request_of};
+use super::overlap::{self, Evidence, Scope};
 use super::state::{KeyIndex, State};
 use crate::bbolt::Database;
 use crate::datadir::{FIRST_TERM, Survivor};
@@ -200,17 +197,10 @@ struct Proof<'a> {
 impl Proof<'_> {
     /// Returns whether the database and the log share a write.
     fn run(&self) -> Result<bool> {
-        let Self { pair, joined, from, .. } = *self;
-        let is_whole = pair.has_whole_history() && from == 1;
-        let is_within_log = pair.consistent_index() <= pair.replay().last_index();
-        let scope = Scope {
-            name: joined.name(),
-            from,
-            n_revisions: if joined == Joined::Own { own_revisions(pair) } else { i64::MAX },
-            is_whole,
-            may_index_lag: self.schema != Schema::Later && self.term()?.is_none(),
-        };
-        let has_shared_write = is_within_log && overlap::compare(pair, self.state()?, scope)?;
+        let Self { pair, joined, .. } = *self;
+        let is_whole = self.is_whole();
+        let evidence = self.evidence()?;
+        let has_shared_write = evidence == Evidence::SharedWrite;
         self.check_members(has_shared_write)?;
         self.check_term(has_shared_write)?;
         match joined {
@@ -220,9 +210,46 @@ impl Proof<'_> {
             _ if is_whole && current_revision(pair.database())? == 1 => {}
             Joined::Snapshot { is_id_unique: false } => return Err(self.lacks_shared_write()),
             Joined::Own | Joined::Outline if is_whole => {}
-            Joined::Own | Joined::Outline => self.check_expected()?,
+            Joined::Own | Joined::Outline => self.check_expected(evidence)?,
         }
         Ok(has_shared_write)
+    }
+
+    fn is_whole(&self) -> bool {
+        self.pair.has_whole_history() && self.from == 1
+    }
+
+    fn is_ahead_of_log(&self) -> bool {
+        self.pair.consistent_index() > self.pair.replay().last_index()
+    }
+
+    fn is_restored(&self) -> bool {
+        self.pair.replay().restore_record().is_some()
+    }
+
+    fn evidence(&self) -> Result<Evidence> {
+        if self.is_ahead_of_log() {
+            return Ok(Evidence::None);
+        }
+        if self.joined == Joined::Own {
+            let evidence = self.compare(own_revisions(self.pair))?;
+            // After a restore, an older shared write is worth a search of the whole log.
+            if evidence == Evidence::SharedWrite || !self.is_restored() {
+                return Ok(evidence);
+            }
+        }
+        self.compare(i64::MAX)
+    }
+
+    fn compare(&self, n_revisions: i64) -> Result<Evidence> {
+        let scope = Scope {
+            name: self.joined.name(),
+            from: self.from,
+            n_revisions,
+            is_whole: self.is_whole(),
+            may_index_lag: self.schema != Schema::Later && self.term()?.is_none(),
+        };
+        overlap::compare(self.pair, self.state()?, scope)
     }
 
     fn state(&self) -> Result<State<'_>> {
@@ -290,32 +317,25 @@ impl Proof<'_> {
     }
 
     /// Without a shared write, the database must be the one that the member last saved.
-    fn check_expected(&self) -> Result<()> {
+    fn check_expected(&self, evidence: Evidence) -> Result<()> {
         // A server saves its database before it records a Raft snapshot.
         let saved_at = self.pair.replay().last_snapshot().map_or(0, |record| record.index());
         if saved_at > self.pair.consistent_index() {
             return Err(self.lacks_shared_write());
         }
         // All clusters that are restored with the same flags pass through the same positions, whatever their keys.
-        if self.pair.replay().restore_record().is_some() && self.has_unexplained_write()? {
+        if self.is_restored() && (evidence == Evidence::MissingWrite || self.has_unseen_write()?) {
             return Err(self.lacks_shared_write());
         }
         Ok(())
     }
 
-    /// Whether an entry is yet to write, or has updated a revision that the database would still show. A client whose
-    /// update fails reads the key and tries again, so a database of this log would have one of them.
-    fn has_unexplained_write(&self) -> Result<bool> {
-        let index = self.pair.consistent_index();
-        let compacted = State::load_up_to(self.pair.database(), 0)?.compact_revision;
-        let is_update = |compare: &Compare| matches!(compare.target_union, Some(TargetUnion::ModRevision(seen)) if seen > compacted.max(0));
-        for entry in self.pair.range(self.from, self.pair.replay().last_index()) {
-            let entry = entry?;
-            let Some(request) = request_of(&entry).filter(may_write) else { continue };
-            let has_put =
-                writes(&request).iter().any(|write| matches!(write, Request::RequestPut(_)));
-            let mut compares = request.txn.iter().flat_map(|txn| &txn.compare);
-            if entry.index() > index || (has_put && compares.any(is_update)) {
+    /// Whether an entry that was not compared with the database may write.
+    fn has_unseen_write(&self) -> Result<bool> {
+        let first =
+            if self.is_ahead_of_log() { self.from } else { self.pair.consistent_index() + 1 };
+        for entry in self.pair.range(first, self.pair.replay().last_index()) {
+            if request_of(&entry?).is_some_and(|request| may_write(&request)) {
                 return Ok(true);
             }
         }

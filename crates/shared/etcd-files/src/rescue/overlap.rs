@@ -42,9 +42,19 @@ pub(super) struct Scope {
     pub(super) may_index_lag: bool,
 }
 
-/// Fails if the entries contradict `state`, the pair's database. Otherwise returns whether one of
-/// them has put a value of its newest revisions.
-pub(super) fn compare(pair: &Survivor, state: State<'_>, scope: Scope) -> Result<bool> {
+/// What entries show about a database that they do not contradict.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Evidence {
+    /// One of them has put a value of its newest revisions.
+    SharedWrite,
+    /// It shares no write, and lacks the effect of a transaction. Either the transaction failed and
+    /// nobody tried again, or the database is from another history.
+    MissingWrite,
+    None,
+}
+
+/// Fails if the entries contradict `state`, the pair's database.
+pub(super) fn compare(pair: &Survivor, state: State<'_>, scope: Scope) -> Result<Evidence> {
     let end = pair.consistent_index() + 1;
     let mut overlap = Overlap::new(state, scope, end)?;
     if scope.may_index_lag {
@@ -72,12 +82,13 @@ pub(super) fn compare(pair: &Survivor, state: State<'_>, scope: Scope) -> Result
         let changed = std::mem::take(&mut overlap.changed);
         overlap.check_no_writes(pair, rules_from..index, &changed)?;
     }
-    match overlap.unmatched.filter(|_| scope.is_whole) {
-        None => Ok(overlap.has_shared_value),
-        Some(RevisionRows { revision, .. }) => {
-            Err(other_history(format!("it has no entry for {}'s revision {revision}", scope.name)))
-        }
+    if scope.is_whole
+        && let Some(RevisionRows { revision, .. }) = overlap.unmatched
+    {
+        let name = scope.name;
+        return Err(other_history(format!("it has no entry for {name}'s revision {revision}")));
     }
+    Ok(overlap.evidence)
 }
 
 /// The indexes of the first `n_max` pending entries that may have written the database's last revision.
@@ -215,9 +226,10 @@ struct Overlap<'a> {
     /// The leases that were granted within the walk, and the index of each grant.
     grants: BTreeSet<(i64, u64)>,
     lacks_last_revision: bool,
-    has_shared_value: bool,
+    evidence: Evidence,
     later_puts: HashSet<Bytes>,
     later_deletes: Vec<DeleteRangeRequest>,
+    later_revokes: HashSet<i64>,
 }
 
 impl<'a> Overlap<'a> {
@@ -237,9 +249,10 @@ impl<'a> Overlap<'a> {
             rules_from: scope.from,
             grants: BTreeSet::new(),
             lacks_last_revision: false,
-            has_shared_value: false,
+            evidence: Evidence::None,
             later_puts: HashSet::new(),
             later_deletes: Vec::new(),
+            later_revokes: HashSet::new(),
         };
         overlap.unmatched = overlap.newest_rows(overlap.state.revision)?;
         overlap.lacks_last_revision =
@@ -275,7 +288,9 @@ impl<'a> Overlap<'a> {
         let mut existing = request.compaction.map(|compaction| compaction.revision);
         if let Some(rows) = self.unmatched.take_if(|rows| rows.may_result_from(request)) {
             existing = Some(rows.revision);
-            self.has_shared_value |= rows.pairs.iter().any(|pair| pair.version > 0);
+            if rows.pairs.iter().any(|pair| pair.version > 0) {
+                self.evidence = Evidence::SharedWrite;
+            }
             rows.pairs.iter().for_each(|pair| self.changed.add(pair));
             self.unmatched = self.newest_rows(rows.revision - 1)?;
             self.oldest = Some((index, rows));
@@ -295,6 +310,13 @@ impl<'a> Overlap<'a> {
         if index >= self.rules_from {
             self.check_last_put(request)?;
         }
+        if self.evidence == Evidence::None
+            && request.txn.is_some()
+            && !writes(request).iter().all(|write| self.is_gone(write))
+        {
+            self.evidence = Evidence::MissingWrite;
+        }
+        self.later_revokes.extend(request.lease_revoke.map(|revoke| revoke.id));
         for write in writes(request) {
             match write {
                 // A copy, because the key shares its buffer with the whole entry.
@@ -304,6 +326,26 @@ impl<'a> Overlap<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Whether the write's keys are absent from the database, as they would be if it had succeeded.
+    fn is_gone(&self, write: &Request) -> bool {
+        match write {
+            Request::RequestPut(put) => {
+                let is_removed = self.later_puts.contains(&put.key)
+                    || self.later_revokes.contains(&put.lease)
+                    || self.is_deleted_later(&put.key);
+                is_removed && !self.state.live.contains_key(&put.key)
+            }
+            Request::RequestDeleteRange(delete) => {
+                self.state.range(&delete.key, &delete.range_end).is_empty()
+            }
+            _ => true,
+        }
+    }
+
+    fn is_deleted_later(&self, key: &[u8]) -> bool {
+        self.later_deletes.iter().rev().any(|delete| deletes(delete, key))
     }
 
     /// If a key's last write is a put that cannot fail, the database has its value. Unlike the
@@ -318,11 +360,12 @@ impl<'a> Overlap<'a> {
         }
         let is_consistent = match self.state.live.get(&put.key) {
             Some(live) => self.state.pair(live)?.value == put.value,
-            None => self.later_deletes.iter().rev().any(|delete| deletes(delete, &put.key)),
+            None => self.is_deleted_later(&put.key),
         };
-        let name = self.scope.name;
-        let differs = || other_history(format!("{name} lacks its put of {}", quote(&put.key)));
-        is_consistent.then_some(()).ok_or_else(differs)
+        if is_consistent {
+            return Ok(());
+        }
+        Err(other_history(format!("{} lacks its put of {}", self.scope.name, quote(&put.key))))
     }
 
     /// Fails if one of these entries, which match no revision, would have changed a key. `changed`
