@@ -1,12 +1,10 @@
 //! Recognises `history`, `restore-keys` and the commands under `backup`, and runs them.
 
-use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
 use quorate_advice::text::printable;
 use quorate_advice::{Call, POD_COMMANDS, Place, Tool};
-use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 use super::session::Agent;
 use crate::arguments::Arguments;
@@ -82,7 +80,8 @@ impl<'a> AgentCommand<'a> {
             eprintln!("{}", self.file_hint());
         }
         if self.name == "export" {
-            protect_output().map_err(|error| {
+            // The agent in its pod sees only a pipe.
+            quorate_files::protect_stdout().map_err(|error| {
                 Error::new(format!("cannot make the output file private: {error}"))
                     .hint("run `umask 077` and redirect to a new file, or use a pipe")
             })?;
@@ -153,17 +152,6 @@ impl<'a> AgentCommand<'a> {
     fn file_hint(&self) -> String {
         format!("To save a snapshot as a local file named {0}, use `backup ./{0}`.", self.name)
     }
-}
-
-/// A shell creates the file of `export > FILE` readable by everyone, and the agent in its pod sees only a pipe.
-fn protect_output() -> io::Result<()> {
-    let mode = fstat(io::stdout())?.st_mode;
-    // Only the owner may change the mode, and under `sudo -u` that is another account.
-    let is_shared = Mode::from_raw_mode(mode).intersects(Mode::RWXG | Mode::RWXO);
-    if is_shared && FileType::from_raw_mode(mode) == FileType::RegularFile {
-        fchmod(io::stdout(), Mode::RUSR | Mode::WUSR)?;
-    }
-    Ok(())
 }
 
 /// An agent that cannot open its store exits, so its log has the cause.

@@ -1,7 +1,6 @@
 //! `export`: the objects of a Kubernetes namespace, as manifests for `kubectl apply`.
 
 use std::collections::BTreeMap;
-use std::io;
 
 use clap::Args;
 use quorate_advice::Place;
@@ -10,7 +9,6 @@ use quorate_cluster::text::printable;
 use quorate_keyspace::{Namespace, Selection};
 use quorate_kubernetes::Object;
 use quorate_kubernetes::export::{Export, Manifest};
-use rustix::fs::{FileType, Mode, fchmod, fstat};
 use serde_json::json;
 
 use super::namespace::{NamespaceFlags, partly_deleted};
@@ -61,7 +59,7 @@ impl ExportCommand {
             problems.push(format!("{name} has fields that this version does not know: {fields}"));
         }
         self.require_complete(&problems)?;
-        protect_output().map_err(|error| {
+        quorate_files::protect_stdout().map_err(|error| {
             BackupError::refused(
                 format!("cannot make the output file private: {error}"),
                 "Run `umask 077` and redirect to a new file, or use a pipe.",
@@ -146,17 +144,6 @@ impl ExportCommand {
             "For encrypted objects, pass the file from the time of this state as --encryption-config: after a key rotation, the OLD one. With kms, use `restore-keys --namespace` instead. To export only the rest, add --allow-incomplete.",
         ))
     }
-}
-
-/// A shell creates the file of `export > FILE` readable by everyone.
-fn protect_output() -> io::Result<()> {
-    let mode = fstat(io::stdout())?.st_mode;
-    // Only the owner may change the mode, and under `sudo -u` that is another account.
-    let is_shared = Mode::from_raw_mode(mode).intersects(Mode::RWXG | Mode::RWXO);
-    if is_shared && FileType::from_raw_mode(mode) == FileType::RegularFile {
-        fchmod(io::stdout(), Mode::RUSR | Mode::WUSR)?;
-    }
-    Ok(())
 }
 
 fn name(object: &Object) -> String {

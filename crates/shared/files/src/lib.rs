@@ -37,6 +37,12 @@ pub fn protect(file: &File) -> io::Result<()> {
     system::protect(file)
 }
 
+/// Restricts stdout to its owner if it is a regular file, which a shell's `> FILE` usually creates readable by everyone. Fails if
+/// that file is shared and another user owns it.
+pub fn protect_stdout() -> io::Result<()> {
+    system::protect_stdout()
+}
+
 /// Gives a file or a tree the owner and group of `original`, so that a server can open what root has written for it. Follows
 /// no symbolic link. Does nothing if this user may not give files away.
 pub fn keep_owner(path: &Path, original: &fs::Metadata) -> io::Result<()> {

@@ -8,7 +8,7 @@ use std::os::unix::fs::{
 };
 use std::path::Path;
 
-use rustix::fs::{SeekFrom, seek};
+use rustix::fs::{FileType, Mode, SeekFrom, fchmod, fstat, seek};
 use rustix::io::Errno;
 
 use crate::OwnerOnly;
@@ -27,6 +27,16 @@ impl OwnerOnly for DirBuilder {
 
 pub fn protect(file: &File) -> io::Result<()> {
     file.set_permissions(Permissions::from_mode(0o600))
+}
+
+pub fn protect_stdout() -> io::Result<()> {
+    let mode = fstat(io::stdout())?.st_mode;
+    // Only the owner may change the mode, and under `sudo -u` that is another account.
+    let is_shared = Mode::from_raw_mode(mode).intersects(Mode::RWXG | Mode::RWXO);
+    if is_shared && FileType::from_raw_mode(mode) == FileType::RegularFile {
+        fchmod(io::stdout(), Mode::RUSR | Mode::WUSR)?;
+    }
+    Ok(())
 }
 
 pub fn set_owner(path: &Path, original: &Metadata) -> io::Result<()> {

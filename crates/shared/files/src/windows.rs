@@ -24,6 +24,10 @@ pub fn protect(_file: &File) -> io::Result<()> {
     Ok(())
 }
 
+pub fn protect_stdout() -> io::Result<()> {
+    Ok(())
+}
+
 pub fn read_exact_at(file: &File, mut buffer: &mut [u8], mut offset: u64) -> io::Result<()> {
     while !buffer.is_empty() {
         let n_read = file.seek_read(buffer, offset)?;
