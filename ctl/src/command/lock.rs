@@ -15,7 +15,7 @@ use std::process::{Command, Stdio};
 /// Holds a lock until interrupted, or while COMMAND runs
 ///
 /// COMMAND receives ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment. Its exit code is passed
-/// through.
+/// through. If the lock was lost meanwhile, success becomes exit code 1, except under the name etcdctl.
 #[derive(clap::Args, Debug)]
 pub struct Args {
     /// Lock name, and optionally a command to run while holding the lock
@@ -58,8 +58,14 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         }
     };
     let released = candidate.leave().await;
-    // The command's own failure comes first. Its success is none if another client may have had the lock meanwhile.
-    outcome.and(if is_lost { Err(expired()) } else { released })
+    if !is_lost {
+        return outcome.and(released);
+    }
+    // etcdctl returns the command's exit code, even if another client may have held the lock meanwhile.
+    if crate::has_etcds_name(session.program) {
+        return outcome;
+    }
+    outcome.and(Err(expired()))
 }
 
 /// Prints the lock's key and waits for a signal.

@@ -36,13 +36,14 @@ pub struct Args {
 pub const NO_VALUE: &str = "put command needs 1 argument and input from stdin or 2 arguments";
 
 pub async fn run(args: Args, session: &Session) -> Outcome {
-    let response = session.client.kv().put(request(args, read_all)?).await?;
+    let response = session.client.kv().put(request(args, session.program, read_all)?).await?;
     session.printer.print(&Output::Put(response))
 }
 
 /// Builds the request, also for `txn`. Calls `read_value` if the value was omitted.
 pub fn request(
     args: Args,
+    program: &str,
     read_value: impl FnOnce() -> Outcome<Vec<u8>>,
 ) -> Outcome<pb::PutRequest> {
     let mut pair = args.pair.into_iter();
@@ -50,11 +51,17 @@ pub fn request(
         return Err(Failure::bad_args(NO_VALUE));
     };
     let value = pair.next();
-    // etcdctl drops extra arguments, and so stores only the start of the value.
-    if pair.next().is_some() {
-        return Err(Failure::bad_args(
-            "put takes one value, so nothing was stored. Put quotes around a value with spaces",
-        ));
+    let extra: Vec<String> = pair.map(|word| word.to_string_lossy().into_owned()).collect();
+    if !extra.is_empty() {
+        if !crate::has_etcds_name(program) {
+            return Err(Failure::bad_args(
+                "put takes one value, so nothing was stored. Put quotes around a value with spaces",
+            ));
+        }
+        // etcdctl drops extra arguments silently, and so stores only the start of the value.
+        let text = "extra arguments were ignored: only the first one after the key is stored. \
+                    Put single quotes around a value with spaces or quotes, such as JSON";
+        log("warn", text, &[("not-stored", &extra.join(" "))]);
     }
     let lease = lease_id(&args.lease, "lease ID")?;
     if args.ignore_value && value.is_some() {

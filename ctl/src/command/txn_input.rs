@@ -110,7 +110,7 @@ pub fn parse_request(line: &str, program: &'static str) -> Outcome<pb::RequestOp
     })?;
     let request = match command {
         Command::Get(args) => Request::RequestRange(super::get::request(args)?),
-        Command::Put(args) => Request::RequestPut(super::put::request(args, no_value)?),
+        Command::Put(args) => Request::RequestPut(super::put::request(args, program, no_value)?),
         Command::Del(args) => Request::RequestDeleteRange(super::del::request(args)?),
         _ => return Err(invalid(format!("invalid txn request: {line}"))),
     };

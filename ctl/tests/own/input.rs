@@ -100,6 +100,25 @@ fn unintended_values_are_caught() {
     assert_eq!(unknown.status.code(), Some(2));
 }
 
+#[test]
+fn as_etcdctl_put_stores_the_first_value_and_reports_the_rest() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(&dir.path().join("cluster"), 1);
+    let url = cluster.client_urls()[0].clone();
+    let link = dir.path().join("etcdctl");
+    std::os::unix::fs::symlink(programs::ctl(), &link).unwrap();
+    let txn = dir.path().join("txn");
+    std::fs::write(&txn, "\nput b one two\n\n\n").unwrap();
+    for (key, line) in [("a", "put a one two"), ("b", "txn")] {
+        let mut etcdctl = Command::new(&link);
+        etcdctl.args(["--endpoints", &url]).args(line.split(' '));
+        let put = etcdctl.stdin(std::fs::File::open(&txn).unwrap()).output().unwrap();
+        assert!(put.status.success(), "{}", output_of(&put));
+        assert!(output_of(&put).contains("not-stored\":\"two"), "{}", output_of(&put));
+        assert_eq!(ctl_ok(&["--endpoints", &url, "get", key, "--print-value-only"]), "one\n");
+    }
+}
+
 /// A piped password may or may not end with a newline, and an empty pipe cannot lock a user out.
 #[test]
 fn piped_passwords() {

@@ -148,16 +148,19 @@ fn lock_exits_when_its_lease_is_revoked() {
 
 /// The warning is immediate, and the exit code of a command that fails is preserved.
 #[test]
-fn losing_the_lock_during_a_command_is_a_failure() {
-    assert_eq!(exit_code_after_losing_the_lock(5), Some(5));
-    assert_eq!(exit_code_after_losing_the_lock(0), Some(1));
+fn losing_the_lock_during_a_command_is_a_failure_except_as_etcdctl() {
+    let dir = tempfile::tempdir().unwrap();
+    let [_, as_etcdctl] = programs(dir.path());
+    assert_eq!(exit_code_after_losing_the_lock(programs::ctl(), 5), Some(5));
+    assert_eq!(exit_code_after_losing_the_lock(programs::ctl(), 0), Some(1));
+    assert_eq!(exit_code_after_losing_the_lock(&as_etcdctl, 5), Some(5));
+    assert_eq!(exit_code_after_losing_the_lock(&as_etcdctl, 0), Some(0));
 }
 
-fn exit_code_after_losing_the_lock(command_code: i32) -> Option<i32> {
+fn exit_code_after_losing_the_lock(program: &Path, command_code: i32) -> Option<i32> {
     let dir = tempfile::tempdir().unwrap();
     let cluster = start(&dir.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
-    let [_, ours] = programs(dir.path());
     // The command runs for as long as the log exists.
     let log = dir.path().join("stderr");
     let errors = std::fs::File::create(&log).unwrap();
@@ -166,7 +169,7 @@ fn exit_code_after_losing_the_lock(command_code: i32) -> Option<i32> {
         log.display()
     );
     let args = ["lock", "W", "--ttl", "9", "--", "sh", "-c", script.as_str()];
-    let mut child = command(&ours, url, &args).stderr(errors).spawn().unwrap();
+    let mut child = command(program, url, &args).stderr(errors).spawn().unwrap();
     let (key, _reader) = first_line(&mut child);
     ctl_ok(&["--endpoints", url, "lease", "revoke", key.strip_prefix("W/").unwrap()]);
     block_until("the warning", POLLING, || {
