@@ -129,22 +129,49 @@ async fn a_value_needs_evidence_that_the_api_server_reads_it() {
     let both = config(&format!("{kms}, {{identity: {{}}}}"));
     stage.plan(&format!("-n shop --from-file {file} --encryption-config {both}")).await.ok();
 
-    // Without a live Secret, another resource or the API server's own file shows that a file is outdated.
+    // Without a live Secret, another resource shows that a file is outdated.
     stage.etcdctl("del /registry/secrets/shop/live");
     let outdated = format!("{sealed} --encryption-config {both}");
     stage.plan(&outdated).await.ok();
     stage.etcdctl("put /registry/configmaps/shop/live k8s:enc:kms:v2:newer:data");
     stage.refuses(&outdated, "/registry/configmaps/shop/live").await;
-    stage.etcdctl("del /registry/configmaps/shop/live");
+
+    // After a recovery, etcd has another ID, but Kubernetes is the same.
+    for (uid, code) in [("a", 0), ("b", 7)] {
+        let other = Stage::kubernetes(uid).await;
+        other.etcdctl(live);
+        other.plan(&sealed).await.fails(code);
+    }
+}
+
+/// The live Secret has the same header, so only the file shows that the API server lacks the provider.
+#[tokio::test]
+async fn the_file_of_this_hosts_api_server_decides() {
+    let stage = Stage::kubernetes("a").await;
+    for name in ["db", "live"] {
+        stage.etcdctl(&format!("put /registry/secrets/shop/{name} k8s:enc:kms:v2:vault:data"));
+    }
+    let file = stage.export("keys", "/registry/");
+    stage.etcdctl("del /registry/secrets/shop/db");
+    let entry = "{resources: [secrets], providers: [{kms: {apiVersion: v2, name: vault}}]}";
+    let outdated = format!("{{kind: EncryptionConfiguration, resources: [{entry}]}}");
+    let outdated = stage.write("outdated.yaml", &outdated);
     let root = stage.directory.path();
     std::fs::create_dir_all(root.join("etc/kubernetes/manifests")).expect("a directory");
     let current = "{kind: EncryptionConfiguration, resources: []}";
     let current = stage.write("etc/kubernetes/enc.yaml", current);
     let endpoint = stage.cluster.endpoints();
+    let (_, port) = endpoint.rsplit_once(':').expect("a port");
     let agent = Agent::default().with("--endpoints", &endpoint);
     let agent = agent.with_variable("QUORATE_HOST_ROOT", text(root));
-    let line = format!("restore-keys --dry-run {outdated}");
-    for (servers, code) in [(endpoint.as_str(), 7), ("https://other.invalid:2379", 0)] {
+    let without_flag = format!("restore-keys --dry-run -n shop --from-file {file}");
+    let with_flag = format!("{without_flag} --encryption-config {outdated}");
+    for (servers, code) in [
+        (endpoint.clone(), 7),
+        (format!("http://localhost:{port}"), 7),
+        ("http://localhost:1".to_owned(), 0),
+        (format!("http://other.invalid:{port}"), 0),
+    ] {
         let servers = format!("--etcd-servers={servers}");
         let pod = json!({"spec": {
             "containers": [{
@@ -154,15 +181,10 @@ async fn a_value_needs_evidence_that_the_api_server_reads_it() {
             "volumes": [{"name": "enc", "hostPath": {"path": "/etc/kubernetes"}}],
         }});
         stage.write("etc/kubernetes/manifests/kube-apiserver.yaml", &pod.to_string());
-        let errors = agent.run(&Vec::from_iter(line.split_whitespace())).await.fails(code).stderr;
-        assert_eq!(errors.contains(&current), code == 7, "{errors}");
-    }
-
-    // After a recovery, etcd has another ID, but Kubernetes is the same.
-    for (uid, code) in [("a", 0), ("b", 7)] {
-        let other = Stage::kubernetes(uid).await;
-        other.etcdctl(live);
-        other.plan(&sealed).await.fails(code);
+        for (line, cause) in [(&with_flag, &*current), (&without_flag, "lacks that key")] {
+            let errors = agent.run(&Vec::from_iter(line.split(' '))).await.fails(code).stderr;
+            assert_eq!(errors.contains(cause), code == 7, "{errors}");
+        }
     }
 }
 

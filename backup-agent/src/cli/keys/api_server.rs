@@ -1,33 +1,26 @@
-//! Compares `--encryption-config` with the file of the API server on this host. Without a live encrypted object, nothing
-//! else shows that the operator's file is outdated.
+//! Chooses the encryption configuration that a restore is checked against. The live objects do not always show that the
+//! operator's file is outdated, or that a key was replaced under the same name. The API server's own file does.
 
 use quorate_backup::error::{BackupError, Result};
-use quorate_installation::{FileRole, client_files, cluster_files};
+use quorate_client::Client;
+use quorate_installation::api_server_encryption_file;
 use quorate_kubernetes::EncryptionConfig;
 
-/// Passes if this host has no API server that uses `endpoint`, or if its file cannot be read.
-pub fn require_current(given: &EncryptionConfig, endpoint: &str) -> Result<()> {
-    let mut servers = client_files();
-    servers.retain(|client| client.name == "kube-apiserver");
-    // With several, it is unknown which file belongs to which.
-    let [server] = servers.as_slice() else { return Ok(()) };
-    if !server.endpoints.iter().any(|url| address(url) == address(endpoint)) {
-        return Ok(());
-    }
-    let mut files = cluster_files(&[]).into_iter();
-    let Some(file) = files.find(|file| file.role == FileRole::Encryption) else { return Ok(()) };
-    match EncryptionConfig::load(Some(file.path.as_path())) {
-        Ok(current) if current != *given => Err(BackupError::refused(
+use super::source::SourceFlags;
+
+/// The file of this host's API server, if it uses the cluster and is readable. Otherwise `--encryption-config`.
+pub fn encryption(flags: &SourceFlags, client: &Client) -> Result<EncryptionConfig> {
+    let given = flags.encryption()?;
+    let Some(path) = api_server_encryption_file(&client.endpoints()) else { return Ok(given) };
+    let Ok(current) = EncryptionConfig::load(Some(path.as_path())) else { return Ok(given) };
+    if flags.encryption_config.is_some() && current != given {
+        return Err(BackupError::refused(
             "--encryption-config differs from the file of the API server on this host",
             format!(
                 "Pass --encryption-config {}. An older file is only for `export`.",
-                file.path.display()
+                path.display()
             ),
-        )),
-        _ => Ok(()),
+        ));
     }
-}
-
-fn address(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/')
+    Ok(current)
 }

@@ -166,13 +166,10 @@ impl RestoreKeysCommand {
     async fn restore(&self, output: Output, place: &Place) -> Result<()> {
         let client = self.source.cluster.connect().await?;
         let safeguards = Safeguards {
-            encryption: self.source.encryption()?,
+            encryption: api_server::encryption(&self.source, &client)?,
             controllers_restarted: self.controllers_restarted,
             watch: self.watch_seconds.map(|seconds| Duration::from_secs(seconds.into())),
         };
-        if self.source.encryption_config.is_some() {
-            api_server::require_current(&safeguards.encryption, &client.current_endpoint())?;
-        }
         if let Some(path) = &self.resume {
             return Box::pin(self.resume(path, &client, &safeguards, output, place)).await;
         }

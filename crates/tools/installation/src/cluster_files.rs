@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_host::{MemberUrl, is_local, is_loopback};
 use serde_yaml_ng::Value;
 
-use crate::clients::{api_server_args, api_server_manifest, local_clients_in};
+use crate::clients::{api_server_args, api_server_manifest, client_files, local_clients_in};
 use crate::detection::host_root;
 use crate::host::Host;
 use crate::installation::{Control, Installation, Kind, Product};
@@ -89,6 +90,25 @@ pub fn kubeadm_files(api_server: &Value) -> Vec<PathBuf> {
     paths.sort();
     paths.dedup();
     paths
+}
+
+/// The encryption configuration of the kube-apiserver on this host, if it uses the etcd cluster at `endpoints`.
+pub fn api_server_encryption_file(endpoints: &[String]) -> Option<PathBuf> {
+    let mut servers = client_files();
+    servers.retain(|client| client.name == "kube-apiserver");
+    // With several, it is unknown which file belongs to which.
+    let [server] = servers.as_slice() else { return None };
+    let file = cluster_files(&[]).into_iter().find(|file| file.role == FileRole::Encryption)?;
+    let is_shared = |url: &String| endpoints.iter().any(|endpoint| is_same_member(url, endpoint));
+    server.endpoints.iter().any(is_shared).then_some(file.path)
+}
+
+/// kubeadm's API server connects through loopback, while other clients may use the member's advertised URL.
+fn is_same_member(api_server_url: &str, endpoint: &str) -> bool {
+    let used = MemberUrl::new(api_server_url);
+    let other = MemberUrl::new(endpoint);
+    used.address == other.address
+        || (used.port == other.port && is_loopback(api_server_url) && is_local(endpoint))
 }
 
 fn member_files(member: &Installation) -> Vec<ClusterFile> {

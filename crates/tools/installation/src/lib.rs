@@ -44,7 +44,10 @@ pub use attempt::{
 };
 pub use boot::{BootObstacle, boot_obstacle, mounted_by_hand};
 pub use clients::{ClientFiles, LocalClient, client_files, local_clients, local_clients_in};
-pub use cluster_files::{ClusterFile, FileRole, cluster_files, cluster_files_in, kubeadm_files};
+pub use cluster_files::{
+    ClusterFile, FileRole, api_server_encryption_file, cluster_files, cluster_files_in,
+    kubeadm_files,
+};
 pub use detection::{
     DetectError, Detection, Problem, ProblemKind, detect, detect_in, detect_with_ephemeral,
     host_root,

@@ -8,8 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use quorate_client::{Client, Config};
 use quorate_cluster::agent_json::Fetched;
 use quorate_cluster::model::ClusterId;
+use quorate_installation::api_server_encryption_file;
 use quorate_keyspace::restore::{Journal, Safeguards};
 use quorate_keyspace::{LiveView, Progress, View};
+use quorate_kubernetes::EncryptionConfig;
 use tokio::sync::mpsc;
 
 use super::PlannedWrites;
@@ -239,9 +241,15 @@ impl Task {
         &self,
         restore: &Restore,
         undo_file: PathBuf,
-        safeguards: Safeguards,
+        mut safeguards: Safeguards,
     ) -> Result<(PlannedWrites, Impact), String> {
         let (client, progress) = (self.connect().await?, self.reporter.scan("reading keys"));
+        // The dashboard may have been given an older file, to display an earlier state.
+        if let Some(path) = api_server_encryption_file(&client.endpoints())
+            && let Ok(current) = EncryptionConfig::load(Some(path.as_path()))
+        {
+            safeguards.encryption = current;
+        }
         let steps = match restore {
             Restore::Keys(restore) => {
                 let source = self.resources.index(restore.from.query_id)?.view();
