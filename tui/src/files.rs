@@ -4,7 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
-use quorate_files::{OwnerOnly, create_private};
+use quorate_files::{OwnerOnly, create_private, private_temp_dir};
 use tempfile::TempDir;
 
 use crate::style::printable;
@@ -19,14 +19,6 @@ pub fn write_new(path: &Path, content: &[u8]) -> String {
     }
 }
 
-/// Creates a temporary directory that only its owner can enter. It is deleted when the result is dropped.
-pub fn private_directory(prefix: &str, parent: &Path) -> io::Result<TempDir> {
-    let mut builder = tempfile::Builder::new();
-    #[cfg(unix)]
-    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
-    builder.prefix(prefix).tempdir_in(parent)
-}
-
 /// A temporary file for the editor, in memory if possible. It is deleted on drop.
 pub struct FileToEdit {
     path: PathBuf,
@@ -38,7 +30,7 @@ impl FileToEdit {
     pub fn create(content: &[u8]) -> io::Result<Self> {
         let parent = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
         let parent = parent.filter(|dir| dir.is_dir()).unwrap_or_else(std::env::temp_dir);
-        let directory = private_directory("quorate-edit-", &parent)?;
+        let directory = private_temp_dir("quorate-edit-", &parent)?;
         // The extension selects the editor's syntax highlighting.
         let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(content).is_ok();
         let path = directory.path().join(if is_json { "value.json" } else { "value.txt" });

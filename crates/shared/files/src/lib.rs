@@ -12,6 +12,8 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
+use tempfile::TempDir;
+
 #[cfg(unix)]
 use unix as system;
 #[cfg(windows)]
@@ -30,6 +32,14 @@ pub fn create_private(path: &Path) -> io::Result<File> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => File::options().read(true).write(true).create_new(true).owner_only().open(path),
     }
+}
+
+/// Creates a temporary directory that only its owner can enter. It is deleted when the result is dropped.
+pub fn private_temp_dir(prefix: &str, parent: &Path) -> io::Result<TempDir> {
+    let mut builder = tempfile::Builder::new();
+    #[cfg(unix)]
+    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+    builder.prefix(prefix).tempdir_in(parent)
 }
 
 /// Restricts an existing file to its owner. Fails if another user owns it.

@@ -273,10 +273,8 @@ impl StoppedMember {
     }
 
     pub(super) fn temp_dir(&self) -> Result<tempfile::TempDir, StoppedError> {
-        let mut builder = tempfile::Builder::new();
-        #[cfg(unix)]
-        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
-        builder.prefix("quorate-export-").tempdir_in(&self.scratch).map_err(StoppedError::Room)
+        quorate_files::private_temp_dir("quorate-export-", &self.scratch)
+            .map_err(StoppedError::Room)
     }
 
     /// Opens the state in `path` without writing to it. `copy` is an unused path, to which a sled state is copied.

@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
+use quorate_files::private_temp_dir;
 use tempfile::TempDir;
-
-use crate::files::private_directory;
 
 /// A temporary directory that is removed on drop. Callers drop it right after opening the file in it, which stays
 /// readable through the open handle. From then on, even a killed dashboard leaves no unencrypted data behind.
@@ -12,7 +11,7 @@ pub struct Scratch(TempDir);
 
 impl Scratch {
     pub fn new() -> Result<Self, String> {
-        private_directory("quorate-tui-", &std::env::temp_dir()).map(Self).map_err(|error| {
+        private_temp_dir("quorate-tui-", &std::env::temp_dir()).map(Self).map_err(|error| {
             format!("cannot create a temporary directory: {error}. Set TMPDIR to a writable one.")
         })
     }

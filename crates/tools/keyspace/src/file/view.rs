@@ -194,8 +194,5 @@ impl FileView {
 
 /// `scratch` may be shared with other accounts.
 fn private_directory(scratch: &Path) -> Result<TempDir> {
-    let mut builder = tempfile::Builder::new();
-    #[cfg(unix)]
-    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
-    builder.prefix("quorate-keys-").tempdir_in(scratch).map_err(Error::Scratch)
+    quorate_files::private_temp_dir("quorate-keys-", scratch).map_err(Error::Scratch)
 }
