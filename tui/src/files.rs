@@ -22,7 +22,7 @@ pub fn write_new(path: &Path, content: &[u8]) -> String {
 /// A temporary file for the editor, in memory if possible. It is deleted on drop.
 pub struct FileToEdit {
     path: PathBuf,
-    /// Editors put swap files and backups beside the file, or replace it, with permissions of their own choice.
+    /// Editors put swap files and backups beside the file, or replace it, with any permissions.
     _directory: TempDir,
 }
 

@@ -40,7 +40,7 @@ impl Restart {
         let requested = self.plugin.replace_leader(&self.leader.holder, INTERIM_LEADER).await;
         let progress = Progress::work("waiting for a new leader of kube-controller-manager");
         let deadline = Instant::now() + LEADER_WAIT;
-        // The request also fails if the leader has changed by itself.
+        // The request also fails if the leader has already changed.
         while !self.leader.has_successor(client, &safeguards.encryption).await? {
             if let Err(cause) = &requested {
                 let what = format!(

@@ -74,7 +74,10 @@ impl Search<'_> {
         let is_gone =
             !candidates.iter().any(is_deletion) && live.entries(self.selection).await?.is_empty();
         let needs_backups = candidates.is_empty() || is_gone;
-        match store_error.or(recorded.shortfall.filter(|_| candidates.is_empty())) {
+        if candidates.is_empty() {
+            store_error = store_error.or(recorded.shortfall);
+        }
+        match store_error {
             Some(error) if needs_backups => return Err(error),
             // The cluster's history may soon be compacted, so its changes are offered.
             Some(error) => eprintln!(

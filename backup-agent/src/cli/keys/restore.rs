@@ -223,7 +223,7 @@ impl RestoreKeysCommand {
         }
     }
 
-    /// A pod's files go with it, so a command in a pod keeps its undo file on the operator's computer.
+    /// A pod's files are deleted with it, so a command in a pod keeps its undo file on the operator's computer.
     async fn save(&self, plan: &Plan) -> Result<Journal> {
         let name = undo_file_name(Timestamp::now());
         let progress = display::progress("saving the undo file");
@@ -231,7 +231,7 @@ impl RestoreKeysCommand {
             let path = self.undo_file.as_ref().unwrap_or(&name);
             return Ok(Journal::create(path, plan, &progress).await?);
         };
-        // The spool is removed on return, and the open file then goes with this process.
+        // The spool is removed on return, and the open file then lasts until this process exits.
         let spool = self.source.spool()?;
         let mut journal = Journal::create(&spool.path().join(&name), plan, &progress).await?;
         let copy = plugin.create_undo_file(name).await.map_err(|cause| {
@@ -421,13 +421,16 @@ impl RestoreKeysCommand {
 /// An older state than the requested one must not replace or delete what was written in between.
 fn reject_outdated_time(plan: &Plan, source: &Source) -> Result<()> {
     let is_destructive = plan.steps.iter().any(|step| step.action() != Action::Create);
-    match source.facts.as_of.filter(|_| source.may_be_outdated && is_destructive) {
-        Some(as_of) => Err(BackupError::refused(
+    if source.may_be_outdated
+        && is_destructive
+        && let Some(as_of) = source.facts.as_of
+    {
+        return Err(BackupError::refused(
             "the state at that time was not recorded, so this could revert earlier changes too",
             format!("To go back to the last recorded state before it, use --time {as_of}"),
-        )),
-        None => Ok(()),
+        ));
     }
+    Ok(())
 }
 
 /// Like a backup ID, the name has a random part, because two restores can start at the same time.

@@ -103,9 +103,12 @@ impl Query<'_> {
     /// The revision after which the changes are listed from the window that starts with `base`.
     fn start_in(&self, catalogue: &Catalogue, base: &Manifest) -> i64 {
         // Leave revisions that two windows share to the earlier window, whose deltas also have their times.
-        let overlap_end = earlier_window(catalogue, base, self.reach).and_then(|end| end.revision);
-        let is_too_old = self.since.is_some_and(|since| base.captured_at() <= since);
-        overlap_end.max(is_too_old.then_some(base.snapshot.revision)).unwrap_or(0)
+        let earlier = earlier_window(catalogue, base, self.reach);
+        let overlap_end = earlier.and_then(|end| end.revision).unwrap_or(0);
+        if self.since.is_some_and(|since| base.captured_at() <= since) {
+            return overlap_end.max(base.snapshot.revision);
+        }
+        overlap_end
     }
 }
 
@@ -127,9 +130,9 @@ pub struct Source {
     pub cluster_id: Option<u64>,
     /// The revision and the time of the backup that the state is built on.
     pub base: Option<(i64, Timestamp)>,
-    /// The answer to a [`Query`].
+    /// The result of a [`Query`].
     pub history: History,
-    /// Why that answer lacks the newest recorded changes.
+    /// Why `history` lacks the newest recorded changes.
     pub shortfall: Option<BackupError>,
     /// The changes shortly before the requested time may not have been recorded.
     pub may_be_outdated: bool,
@@ -414,11 +417,13 @@ impl Source {
         }
     }
 
-    /// For a restore that has nothing to write. `latest` usually has the very mistake that was to be undone.
+    /// For a restore that has nothing to write. `latest` usually already includes the mistake that is to be undone.
     pub fn reject_latest_after_changes(&self) -> Result<()> {
         let Point { from_backup, revision, .. } = &self.opened;
-        let is_latest = *from_backup == Some(BackupSelector::Latest) && revision.is_none();
-        let Some(id) = self.before_changes.as_ref().filter(|_| is_latest) else { return Ok(()) };
+        if *from_backup != Some(BackupSelector::Latest) || revision.is_some() {
+            return Ok(());
+        }
+        let Some(id) = &self.before_changes else { return Ok(()) };
         Err(BackupError::refused(
             "there is nothing to restore: the selected keys are the same in `latest` and in the cluster",
             format!(

@@ -130,8 +130,9 @@ impl Entry {
             let is_in_group = resource.group.is_none_or(|own| own == group);
             match (plural, group) {
                 ("*", "*") => Some(Closeness::All),
-                ("*", _) => is_in_group.then_some(Closeness::Group),
-                _ => (is_in_group && plural == resource.plural).then_some(Closeness::Name),
+                ("*", _) if is_in_group => Some(Closeness::Group),
+                _ if is_in_group && plural == resource.plural => Some(Closeness::Name),
+                _ => None,
             }
         };
         self.resources.iter().filter_map(closeness).max()

@@ -142,7 +142,7 @@ pub(super) async fn look_up(
     }
 }
 
-/// The metrics have no room for text.
+/// Reads the problem and the warning from `/health`, because metrics cannot carry text.
 async fn add_reasons(status: &mut BackupStatus, url: &str) {
     let base = url.trim_end_matches('/').trim_end_matches("/metrics");
     let Ok(page) = http_get(&Config::default(), base, "/health", METRICS_TIMEOUT).await else {

@@ -1,4 +1,4 @@
-//! Relays the verdict of the backup agent or of its `check`, and has no limits of its own.
+//! Reports the verdict of the backup agent or of its `check`, without separate thresholds.
 
 use jiff::SignedDuration;
 use quorate_advice::{Step, Title};

@@ -69,7 +69,10 @@ pub(super) fn add(report: &mut Report, cluster: &ClusterSnapshot, thresholds: &T
 /// The name of the cluster in `view`, unless that is the one shown.
 fn name_beside(view: &ClusterSnapshot, shown: &ClusterSnapshot) -> Option<String> {
     let id = view.cluster_id.last()?;
-    (shown.cluster_id.last() != Some(id)).then(|| format!("cluster {id}"))
+    if shown.cluster_id.last() == Some(id) {
+        return None;
+    }
+    Some(format!("cluster {id}"))
 }
 
 /// A finding that only points to another host follows what that host shows, which takes on its severity.

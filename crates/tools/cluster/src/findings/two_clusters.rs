@@ -41,7 +41,7 @@ pub(super) fn is_about_replacement(finding: &Finding) -> bool {
     finding.rule == Rule::OneCluster && finding.topic == Some(Topic::Separation)
 }
 
-/// Adds the way forward and the way back. Their titles begin with their hosts, which are not the one that was examined.
+/// Adds the steps to rejoin and to roll back. Each title names where to run it, which is not the examined host.
 fn with_choice(finding: Finding, cluster: &ClusterSnapshot, current_url: Option<&str>) -> Finding {
     let forward = "on each old host, one at a time, join the current cluster";
     let back =

@@ -22,7 +22,7 @@ pub(super) fn save_snapshot(
     let label = target.label();
     // Without a leader, the lag is relative to the members that respond.
     let has_leader = cluster.leader.known().is_some_and(Option::is_some);
-    let lag = source.and_then(|member| member.lag.known().copied()).filter(|_| has_leader);
+    let lag = if has_leader { source.and_then(|member| member.lag.known().copied()) } else { None };
     let is_current = lag.is_some_and(|lag| lag < 1_000);
     let lag_text = match lag {
         Some(lag) => format!("source is {lag} entries behind the leader"),

@@ -61,7 +61,9 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
         serving(cluster),
         Check::new("an alarm is active", found, !alarms.is_empty(), Verdict::Blocks),
     ];
-    checks.extend(not_replaced(cluster, &alarms));
+    if alarms.iter().any(Alarm::is_replaced) {
+        checks.push(blocked_as_replaced(cluster));
+    }
     if alarms.iter().any(|alarm| alarm.kind == AlarmKind::Nospace) {
         checks.extend([below_quota(cluster), no_blocking_learner(cluster)]);
         checks.extend(returning_members(cluster));
@@ -96,14 +98,12 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
 }
 
 /// The voters of a replaced cluster agree, so comparing their data would not stop the plan.
-fn not_replaced(cluster: &ClusterSnapshot, alarms: &[Alarm]) -> Option<Check> {
-    alarms.iter().any(Alarm::is_replaced).then(|| {
-        let doctor = cluster.place().doctor();
-        let found = format!(
-            "a recovery has replaced this cluster, so two clusters could accept writes: follow the steps of `{doctor}`"
-        );
-        Check::new("no recovery has replaced this cluster", found, false, Verdict::Blocks)
-    })
+fn blocked_as_replaced(cluster: &ClusterSnapshot) -> Check {
+    let doctor = cluster.place().doctor();
+    let found = format!(
+        "a recovery has replaced this cluster, so two clusters could accept writes: follow the steps of `{doctor}`"
+    );
+    Check::new("no recovery has replaced this cluster", found, false, Verdict::Blocks)
 }
 
 /// The learners that may hold wrong data. One that has never started has no data.

@@ -26,7 +26,7 @@ pub(super) const CONCURRENT_READS: usize = 16;
 /// The most that one call appends to a [`Mirror`].
 const MIRROR_CHUNK_BYTES: u64 = 256 << 10;
 
-/// A copy of an undo file on another host, for a process whose own disk does not last.
+/// A copy of an undo file on another host, for a process whose own disk is ephemeral.
 pub trait Mirror: std::fmt::Debug + Send + Sync {
     /// Where the operator finds the copy.
     fn path(&self) -> &Path;
@@ -47,7 +47,7 @@ pub struct Journal {
     /// See `Plan::is_paired`.
     is_paired: bool,
     steps: Vec<StepState>,
-    /// With the number of bytes that it has.
+    /// The mirror, and the number of bytes that have been copied to it.
     mirror: Option<(Box<dyn Mirror>, u64)>,
 }
 

@@ -101,7 +101,7 @@ pub enum SkipReason {
     OtherName,
     /// It has a value, and the source is a key file without values.
     NoValue,
-    /// A Kubernetes controller made it for an owner that has been created anew, and would delete it at once.
+    /// A Kubernetes controller generated it for an owner that has since been recreated, and would delete it at once.
     Obsolete,
 }
 
@@ -117,7 +117,7 @@ impl SkipReason {
             Self::OtherOwner => "that a running client now holds with its own lease",
             Self::Conflict => "that another client has changed meanwhile",
             Self::NoValue => "whose value the file lacks (export it without --keys-only)",
-            Self::Obsolete => "that Kubernetes no longer needs, because the owner was created anew",
+            Self::Obsolete => "that Kubernetes no longer needs, because the owner was recreated",
             Self::NameTaken => "whose new name is taken",
             Self::OtherName => "whose other name in the rename cannot be reverted",
             Self::Namespace => {

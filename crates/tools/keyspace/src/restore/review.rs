@@ -109,7 +109,7 @@ impl Plan {
             Values::View(source) => Some(&**source),
             Values::Journal(..) => None,
         };
-        let foreign_source = source.filter(|_| !self.is_same_cluster);
+        let foreign_source = if self.is_same_cluster { None } else { source };
         let mut ranks = HashMap::new();
         let mut obsolete = HashSet::new();
         for mut registry in Registry::find(Writes::Planned(self), &self.target, encryption).await? {
@@ -163,7 +163,10 @@ impl Journal {
 impl Review {
     /// If a restart of the controller manager is the only blocker, removes that, and returns it with the leader.
     pub fn take_restart(&mut self) -> Option<(Leader, Finding)> {
-        let leader = self.leader_to_restart.take().filter(|_| self.blockers.len() == 1)?;
+        let leader = self.leader_to_restart.take()?;
+        if self.blockers.len() != 1 {
+            return None;
+        }
         Some((leader, self.blockers.pop()?))
     }
 

@@ -22,7 +22,7 @@ use crate::restore::review::{Finding, Review, name_keys};
 /// The maximum length of an owner chain. A limit is needed because owner references can form a cycle.
 const OWNER_DEPTH_MAX: usize = 8;
 
-/// A controller cannot make these again from their owner, because they hold data.
+/// A controller cannot regenerate these from their owner, because they hold data.
 const KINDS_WITH_DATA: [&str; 2] = ["Secret", "PersistentVolumeClaim"];
 
 /// Pairs of step index and rank. If lower ranks are written first, controllers do not delete or
@@ -56,7 +56,7 @@ fn owner_uids(registry: &Registry) -> HashSet<&str> {
     registry.items.iter().flat_map(|item| &item.owners).map(|owner| &*owner.uid).collect()
 }
 
-/// The steps that would create generated objects for an owner that has been created anew, as by a GitOps tool.
+/// The steps that would create generated objects for an owner that has been recreated, for example by a GitOps tool.
 pub async fn obsolete_steps(registry: &Registry) -> Result<HashSet<usize>> {
     let written = registry.items.iter().map(|item| (&*item.uid, item)).collect();
     let mut live_owners = LiveOwners::default();

@@ -81,13 +81,14 @@ pub fn report_undecrypted(key: &[u8], header: Option<&Encrypted>, review: &mut R
 fn rejected_by_config(items: &[&Item]) -> Option<Finding> {
     let rejected =
         Vec::from_iter(items.iter().copied().filter(|item| item.fits_config == Some(false)));
-    let what = || {
-        let values = describe(&rejected);
-        format!(
-            "the API server could not read {values}: its encryption configuration lacks that key or provider"
-        )
-    };
-    (!rejected.is_empty()).then(|| Finding::new(what(), ADD_KEY))
+    if rejected.is_empty() {
+        return None;
+    }
+    let values = describe(&rejected);
+    let what = format!(
+        "the API server could not read {values}: its encryption configuration lacks that key or provider"
+    );
+    Some(Finding::new(what, ADD_KEY))
 }
 
 /// `items` are of one resource, and have the same header.

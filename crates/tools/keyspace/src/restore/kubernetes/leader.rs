@@ -76,10 +76,8 @@ async fn restart_blocker(
             "Then add --controllers-restarted, because there is no readable leader lease that would show the restart.",
         ),
         Some(leader) => {
-            let (before, live) = (
-                revision_before_leader(registry, leader).await?,
-                View::Live(registry.live.clone()),
-            );
+            let before = revision_before_leader(registry, leader).await?;
+            let live = View::Live(registry.live.clone());
             let next_step = match before {
                 Some(before) => match live
                     .deleted_after(&Selection::Keys(keys), before, &Progress::default())
@@ -117,7 +115,9 @@ async fn leader_at(registry: &Registry, revision: i64) -> Result<Option<String>>
 /// revision has been compacted or has no readable lease. Revisions are compared instead of the
 /// lease's times, because the clocks of the hosts may differ.
 async fn revision_before_leader(registry: &Registry, leader: &str) -> Result<Option<i64>> {
-    let (mut before, mut during, mut is_readable) = (0, registry.live.revision, false);
+    let mut before = 0;
+    let mut during = registry.live.revision;
+    let mut is_readable = false;
     while before + 1 < during {
         let middle = before + (during - before) / 2;
         match leader_at(registry, middle).await {

@@ -56,10 +56,10 @@ impl LiveOwners {
         owner: &Owner,
     ) -> Result<OwnerState> {
         if let Some(restored) = written.get(&*owner.uid) {
-            return Ok(match self.is_recreated(registry, restored).await? {
-                true => OwnerState::Recreated(restored.key.clone()),
-                false => OwnerState::IntactOrUnknown,
-            });
+            if self.is_recreated(registry, restored).await? {
+                return Ok(OwnerState::Recreated(restored.key.clone()));
+            }
+            return Ok(OwnerState::IntactOrUnknown);
         }
         Ok(match self.find(registry, item, owner).await? {
             // An owner that is newer than the reference to it comes from an earlier restore.
@@ -100,8 +100,8 @@ impl LiveOwners {
         if !self.is_readable.contains_key(&directory) {
             let is_opaque = |item: &Item| item.is_opaque() && registry.is_in(item, &directory);
             let mut is_readable = !registry.items.iter().any(is_opaque);
-            let (selection, progress) =
-                (Selection::Prefix(registry.key(&directory)), Progress::default());
+            let selection = Selection::Prefix(registry.key(&directory));
+            let progress = Progress::default();
             let scan = registry.live.scan(&selection, &progress, |kv| {
                 match decode(&kv.key, &kv.value, &registry.encryption) {
                     Some(object) => {

@@ -66,9 +66,12 @@ impl fmt::Display for LostClaim {
 impl LostClaim {
     /// Names each of `claims` on a line. `None` if there are none.
     pub(crate) fn finding(heading: &str, claims: &[Self]) -> Option<Finding> {
+        if claims.is_empty() {
+            return None;
+        }
         let lines = String::from_iter(claims.iter().map(|claim| format!("\n  {claim}")));
         let hint = "Their data is not in etcd. Create each volume again from a storage snapshot, under the same name. To start with an empty volume instead, delete the claim and create it again.";
-        (!claims.is_empty()).then(|| Finding::new(format!("{heading}:{lines}"), hint))
+        Some(Finding::new(format!("{heading}:{lines}"), hint))
     }
 }
 
