@@ -102,9 +102,15 @@ async fn a_key_loss_is_reported_until_it_is_unpinned() {
     assert!(Agent::shell(&restore).await.ok().stdout.contains("Create 23 keys"));
     let latest = Agent::shell(&restore.replace(&revision, "--from-backup latest")).await.ok();
     assert!(latest.stdout.contains("Create 23 keys"), "{}", latest.stdout);
-    let backup = format!("--from-backup {}", good["last_backup_id"].as_str().expect("an id"));
-    let partial = Agent::shell(&restore.replace(&revision, &backup)).await.ok();
-    assert!(partial.stdout.contains("Create 20 keys"), "{}", partial.stdout);
+    assert!(latest.stdout.contains(&format!("from revision {last} ")), "{}", latest.stdout);
+    // An ID is that backup alone. The plan names its revision, and the newer deltas need no warning.
+    let id = good["last_backup_id"].as_str().expect("an id");
+    let alone = Agent::shell(&restore.replace(&revision, &format!("--from-backup {id}"))).await;
+    let alone = alone.ok();
+    assert!(alone.stdout.starts_with("Restore from revision 21 "), "{}", alone.stdout);
+    assert!(alone.stdout.contains("Create 20 keys"), "{}", alone.stdout);
+    assert!(!alone.stdout.contains("late/"), "{}", alone.stdout);
+    assert_eq!(alone.stderr, "");
 
     let restarted = Observed::start(&agent, &YEARLY);
     let status = restarted.until(|status| status["key_loss"].is_string()).await;
@@ -115,7 +121,6 @@ async fn a_key_loss_is_reported_until_it_is_unpinned() {
     let cluster_id = timeline.as_str().and_then(|name| name.strip_suffix(".2")).expect("a name");
     let old = store_only.run(&["check", "--cluster-id", &format!("{cluster_id}.1")]).await.fails(3);
     assert!(old.stderr.contains("the newest backup has 0"), "{}", old.stderr);
-    let id = good["last_backup_id"].as_str().expect("an id");
     std::fs::remove_file(store.path().join(format!("{cluster_id}/{id}.key-loss.pin")))
         .expect("a pin");
     restarted.until_healthy("active").await;
