@@ -79,7 +79,7 @@ impl HealthFlags {
         let status = service::status(&service)?;
         let is_running = service::on_host(&format!("/proc/{}", status.pid)).exists();
         let fails = !status.ready && !status.starting && !status.is_problem_in_store;
-        (is_ours && is_running && fails).then_some(status)
+        if is_ours && is_running && fails { Some(status) } else { None }
     }
 
     /// The active agent as its lease shows it, and with what only this host knows.

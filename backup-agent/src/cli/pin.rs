@@ -56,11 +56,11 @@ impl PinCommand {
                 let what = format!("backup {} was pruned before it could be pinned", backup.id);
                 return Err(BackupError::NotFound { what });
             }
-            let revision = Some(catalogue.recorded_until(&backup)).filter(|revision| {
-                *requested == BackupSelector::Latest && *revision > backup.snapshot.revision
-            });
-            if let Some(revision) = revision {
-                Pin::Deltas(revision).set(store.as_ref(), &backup).await?;
+            let recorded = catalogue.recorded_until(&backup);
+            let mut revision = None;
+            if *requested == BackupSelector::Latest && recorded > backup.snapshot.revision {
+                Pin::Deltas(recorded).set(store.as_ref(), &backup).await?;
+                revision = Some(recorded);
             }
             let was_pinned = catalogue.pins(&backup.id).next().is_some();
             changes.push(Change { id: backup.id, was_pinned, is_pinned: true, revision });

@@ -115,7 +115,7 @@ fn read_line(stream: &UnixStream) -> io::Result<String> {
     BufReader::new(stream).read_line(&mut line).map(|_| line)
 }
 
-/// The way to the plugin, which has the operator's files and access to the Kubernetes API.
+/// The connection to the plugin, which has the operator's files and access to the Kubernetes API.
 #[derive(Clone, Debug)]
 pub struct Plugin(PathBuf);
 

@@ -324,7 +324,8 @@ impl RestoreCommand {
         state: &Materialized,
         target: &Target,
     ) -> Result<u64> {
-        let (base, revision) = (&state.base, state.content.revision);
+        let base = &state.base;
+        let revision = state.content.revision;
         let Some(others) = Unfinished::find(catalogue, &target.initial_cluster) else {
             return Ok(next_bump(catalogue, base, revision));
         };
@@ -338,7 +339,9 @@ impl RestoreCommand {
         if is_repeated || self.state.is_exact() {
             return Ok(next_bump(catalogue, base, revision));
         }
-        let (at, name, own) = (print::time(*at), &target.name, &base.id);
+        let at = print::time(*at);
+        let name = &target.name;
+        let own = &base.id;
         Err(BackupError::refused(
             format!(
                 "{member} was restored from another state at {at}, so {name} could not join it"

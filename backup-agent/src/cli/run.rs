@@ -138,7 +138,10 @@ struct DeltaInterval(Option<Duration>);
 
 impl DeltaInterval {
     fn parse(text: &str) -> Result<Self, String> {
-        (!is_off(text)).then(|| parse_at_least(DELTA_INTERVAL_MIN, text)).transpose().map(Self)
+        if is_off(text) {
+            return Ok(Self(None));
+        }
+        Ok(Self(Some(parse_at_least(DELTA_INTERVAL_MIN, text)?)))
     }
 }
 

@@ -85,7 +85,8 @@ impl VerifyCommand {
 
     async fn verify_backup(&self, spool: &Spool) -> Result<Materialized> {
         let store = required_store(&self.store).await?;
-        let (store, keys) = (store.as_ref(), &self.store.keys()?);
+        let store = store.as_ref();
+        let keys = &self.store.keys()?;
         let catalogue = Catalogue::read_expecting_backups(store).await?;
         let target = &Target::from(self.id.clone().unwrap_or(BackupSelector::Latest));
         let scope = self.cluster_id.as_deref();

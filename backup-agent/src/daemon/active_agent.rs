@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::lease::Lease;
 use super::state::SharedPolicy;
-use super::status_file::DefragStatus;
+use super::status_file::{DefragStatus, Report};
 
 /// The last holder of the lease.
 #[derive(Debug, Serialize)]
@@ -52,18 +52,22 @@ impl ActiveAgent {
         Ok(store.observe(object).await?.as_ref().and_then(Lease::decode).map(|lease| {
             let slack = ABSENCE_MAX.as_secs().unsigned_abs();
             let running = !lease.is_released && age <= lease.duration_seconds.saturating_add(slack);
-            let is_current = running && !lease.report.is_starting();
-            let report = lease.report;
-            let problem = report.problem.filter(|_| is_current);
-            let defrag = report.defrag.filter(|_| running);
+            let report = if running {
+                lease.report
+            } else {
+                // A stopped agent's schedule still says when a backup is late.
+                Report { cadence: lease.report.cadence, ..Report::default() }
+            };
+            let problem = if report.is_starting() { None } else { report.problem };
+            let defrag = report.defrag;
             let state = AgentState {
                 name: lease.holder.clone(),
                 is_running: running,
                 seen_at: stored.modified,
                 // The reader's own view of the store is newer.
-                problem: problem.clone().filter(|_| !report.is_problem_in_store),
+                problem: if report.is_problem_in_store { None } else { problem.clone() },
                 warning: defrag.as_ref().and_then(DefragStatus::warning),
-                two_clusters: report.two_clusters.filter(|_| running),
+                two_clusters: report.two_clusters,
                 cadence: report.cadence,
             };
             Self {
@@ -71,7 +75,7 @@ impl ActiveAgent {
                 policy: lease.policy,
                 running,
                 seen_at: stored.modified,
-                next_backup_at: report.next_run_at.filter(|_| running),
+                next_backup_at: report.next_run_at,
                 problem,
                 defrag,
                 state,

@@ -58,7 +58,7 @@ async fn metrics(
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
 }
 
-/// A kubelet's probe is told only whether the agent does its work. If a failed drill made the pods unready, it would
+/// A kubelet's probe gets the agent's readiness, not its health. If a failed drill made the pods unready, it would
 /// block every rollout, including the one with the fix.
 async fn health(
     State(status): State<watch::Receiver<Status>>,
@@ -68,7 +68,7 @@ async fn health(
     let caller = headers.get(header::USER_AGENT).map(HeaderValue::as_bytes);
     let is_probe = caller.is_some_and(|name| name.starts_with(KUBELET_PROBE));
     let is_tolerated = is_probe && status.ready && !is_stuck(&status);
-    let reason = problem(&status).filter(|_| !is_tolerated);
+    let reason = if is_tolerated { None } else { problem(&status) };
     let (is_healthy, reason) = (reason.is_none(), reason.unwrap_or_default());
     // Uses etcd's response format, so that the same probe works for both.
     let mut body = serde_json::json!({ "health": is_healthy.to_string(), "reason": reason });
@@ -81,8 +81,10 @@ async fn health(
 
 /// The reason why the agent is unhealthy, if any.
 fn problem(status: &Status) -> Option<&str> {
-    let stuck = "the agent is stuck: its status has not been updated for a minute";
-    status.problem.as_deref().or(is_stuck(status).then_some(stuck))
+    if status.problem.is_none() && is_stuck(status) {
+        return Some("the agent is stuck: its status has not been updated for a minute");
+    }
+    status.problem.as_deref()
 }
 
 /// The watchdog refreshes the status every few seconds.

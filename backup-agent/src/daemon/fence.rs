@@ -207,9 +207,12 @@ async fn one_member_per_cluster(client: &Client) -> Vec<Member> {
     let ask = async |endpoint: String| {
         let client = client.at(&endpoint).ok()?;
         let status = timeout(REQUEST_TIMEOUT, client.maintenance().status()).await.ok()?.ok()?;
+        if status.leader == 0 {
+            return None;
+        }
         let cluster_id = status.header?.cluster_id;
         let is_fenced = Alarm::is_replaced_in(&status.errors);
-        (status.leader != 0).then_some(Member { client, endpoint, cluster_id, is_fenced })
+        Some(Member { client, endpoint, cluster_id, is_fenced })
     };
     let members = join_all(client.endpoints().into_iter().map(ask)).await.into_iter().flatten();
     let by_cluster = BTreeMap::from_iter(members.map(|member| (member.cluster_id, member)));

@@ -251,8 +251,8 @@ impl Status {
     /// Joins the verdict on the store to the agent's own failure, as `check` does with the failure in the lease.
     fn update_health(&mut self) {
         let is_stopped = self.state == DaemonState::Stopped;
-        let two_clusters = self.two_clusters.as_ref().filter(|_| !is_stopped);
-        let own = self.own_problem().filter(|_| two_clusters.is_none());
+        let two_clusters = if is_stopped { None } else { self.two_clusters.as_ref() };
+        let own = if two_clusters.is_some() { None } else { self.own_problem() };
         let found_by_agent = two_clusters.map(ToString::to_string);
         let found_by_agent =
             found_by_agent.or_else(|| self.key_loss.clone().or(self.store_shortfall.clone()));
@@ -266,8 +266,10 @@ impl Status {
         // A store may keep rejecting only this agent.
         let is_in_store =
             own.is_none() && in_store.is_some() && self.lasting_problem != Some(Cause::Unreadable);
-        let problem = own.map(str::to_owned).or(in_store);
-        let problem = problem.or(self.is_reading_store.then(|| STARTING.to_owned()));
+        let mut problem = own.map(str::to_owned).or(in_store);
+        if problem.is_none() && self.is_reading_store {
+            problem = Some(STARTING.to_owned());
+        }
         // The store may have rejected the note about a failed drill.
         self.problem = problem.or(self.last_drill_error.clone());
         self.is_problem_in_store = is_in_store;
@@ -287,7 +289,8 @@ impl Status {
             _ if self.is_failing() => Some(self.last_error.as_deref().unwrap_or_default()),
             _ => None,
         };
-        let recording = self.recording_error.as_deref().filter(|_| self.is_recording_overdue);
+        let recording =
+            if self.is_recording_overdue { self.recording_error.as_deref() } else { None };
         by_state.or(self.overdue.as_deref()).or(recording)
     }
 

@@ -209,7 +209,7 @@ impl Daemon {
         let cadence = self.options.cadence();
         let limits = Limits {
             // In a time zone without a name, only the watchdog knows when a backup is late.
-            max_age: cadence.is_none().then_some(SignedDuration::MAX),
+            max_age: if cadence.is_none() { Some(SignedDuration::MAX) } else { None },
             ignore_recording: self.options.delta_every.is_none(),
             ..Limits::default()
         };
@@ -310,7 +310,9 @@ impl Daemon {
         let lasting = serious.find(|(cause, _)| {
             !is_tolerated || matches!(cause, Cause::NoBackup | Cause::PruningFails)
         });
-        if let Some((cause, error)) = lasting.filter(|_| status.ready) {
+        if status.ready
+            && let Some((cause, error)) = lasting
+        {
             tracing::error!("{error}");
             // `replace_lost_backups` has notified about that one.
             if *cause != Cause::NoBackup {

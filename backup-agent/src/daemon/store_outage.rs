@@ -27,7 +27,7 @@ pub(super) async fn run(connections: watch::Receiver<Arc<Connections>>, status: 
         let outage = if is_suspect { probe(&store).await } else { None };
         let pause = if is_suspect && outage.is_none() { PAUSE } else { TICK };
         status.update_if_changed(|status| {
-            status.store_outage = outage.filter(|_| status.lease_error.is_some());
+            status.store_outage = if status.lease_error.is_some() { outage } else { None };
         });
         tokio::time::sleep(pause).await;
     }
@@ -43,6 +43,8 @@ async fn probe(all: &Arc<dyn SnapshotStore>) -> Option<String> {
     let errors = join_all(probes).await.into_iter().filter_map(Result::err);
     // Some stores deny the request for an object that does not exist.
     let outages = Vec::from_iter(errors.filter(|error| error.is_retryable()));
-    let is_too_few = replicas.len() - outages.len() < all.n_needed();
-    outages.first().filter(|_| is_too_few).map(ToString::to_string)
+    if replicas.len() - outages.len() >= all.n_needed() {
+        return None;
+    }
+    outages.first().map(ToString::to_string)
 }

@@ -208,10 +208,12 @@ fn mirror_active_agent(status: &mut Status, decision: &Decision, place: &Place) 
     let reported = holder
         .zip(report.problem.as_ref())
         .map(|(lease, problem)| format!("the active agent {} reports: {problem}", lease.holder));
-    // Until there is news from the active agent, its last verdict stands.
-    let tolerated = reported.clone().filter(|_| report.is_ready());
     let store_problems = match holder {
-        Some(_) => Vec::from_iter(tolerated.map(|text| (Cause::Agent, text))),
+        Some(_) if report.is_ready() => {
+            Vec::from_iter(reported.clone().map(|text| (Cause::Agent, text)))
+        }
+        Some(_) => Vec::new(),
+        // Until there is news from the active agent, its last verdict stands.
         None => std::mem::take(&mut status.store_problems),
     };
     let problem = match (&decision.error, holder) {
@@ -219,12 +221,17 @@ fn mirror_active_agent(status: &mut Status, decision: &Decision, place: &Place) 
         // If the outage lasts, this agent starts to work without the lease, and judges the store itself.
         (Some(_), _) if status.ready => None,
         (Some(error), _) => Some(format!("cannot read or write the lease: {error}")),
-        (None, Some(_)) if decision.is_renewed => match reported.filter(|_| !report.is_ready()) {
-            Some(problem) => Some(problem),
-            None if decision.reach == Reachability::Quorum => None,
-            None if status.ready && report.is_defragmenting() => None,
-            None => Some("this standby cannot reach a quorum of the cluster".to_owned()),
-        },
+        (None, Some(_)) if decision.is_renewed => {
+            if !report.is_ready() {
+                reported
+            } else if decision.reach == Reachability::Quorum
+                || (status.ready && report.is_defragmenting())
+            {
+                None
+            } else {
+                Some("this standby cannot reach a quorum of the cluster".to_owned())
+            }
+        }
         // After an outage, the agents compete for the lease again. That is no failure.
         (None, _) if status.ready => None,
         (None, _) => Some("waiting for the active agent to renew its lease".to_owned()),

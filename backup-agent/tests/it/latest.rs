@@ -1,4 +1,4 @@
-//! A command that succeeds has the newest state in the store. Whatever is less needs the operator's word.
+//! A command that succeeds has the newest state in the store. An older state needs the operator's confirmation.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -110,7 +110,8 @@ async fn latest_has_the_recorded_writes_and_ends_old_watches() {
     let last = stage.record("/b", 30).await;
     let seen = put_many(&stage.member, "/lost", 5, 10).await;
 
-    let (file, binary) = (stage.path("latest.db"), server_binary(ETCD));
+    let file = stage.path("latest.db");
+    let binary = server_binary(ETCD);
     let commands: [&[&str]; 3] = [
         &["fetch", "latest", text(&file)],
         &["verify", "latest"],
@@ -333,7 +334,7 @@ async fn an_older_backup_is_used_silently_only_for_the_same_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lost_deltas_newer_users_and_an_unreadable_store_are_not_passed_over() {
+async fn lost_deltas_newer_users_and_an_unreadable_store_are_not_ignored() {
     let stage = Stage::with_directory().await;
     stage.back_up().await;
     stage.member.auth().user_add("anna", Some("a word for tests")).await.expect("a user");

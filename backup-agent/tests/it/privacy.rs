@@ -77,7 +77,8 @@ impl Stage {
     async fn new(version: &str) -> Self {
         let cluster = Cluster::start(version, 1).await;
         put(&client(&cluster.endpoints()).await, "secret", "planted").await;
-        let (s3, dir) = (StrictS3::start().await, tempfile::tempdir().expect("a directory"));
+        let s3 = StrictS3::start().await;
+        let dir = tempfile::tempdir().expect("a directory");
         let spool = dir.path().join("spool".repeat(20));
         let agent = Agent::with_s3_at(&s3.url, "p").with("--endpoints", &cluster.endpoints());
         let agent = agent.with("--spool-dir", text(&spool));
@@ -129,7 +130,10 @@ fn sockets(process: &Path, table: &str, inode: usize, address: usize) -> BTreeSe
         let is_own = own.contains(&format!("socket:[{}]", columns.get(inode)?).into());
         // The state of a TCP socket, or the flags of a Unix socket.
         let is_listening = matches!(columns[3], "0A" | "00010000");
-        columns.get(address).filter(|_| is_own && is_listening).map(ToString::to_string)
+        if !is_own || !is_listening {
+            return None;
+        }
+        columns.get(address).map(ToString::to_string)
     };
     rows.lines().filter_map(address_of).collect()
 }
@@ -207,7 +211,8 @@ async fn every_file_with_keys_is_private() {
     recorder.exit_code().await;
     cluster.kill(0);
 
-    let (revision, survivor) = (revision.to_string(), text(&cluster.members[0].data_dir));
+    let revision = revision.to_string();
+    let survivor = text(&cluster.members[0].data_dir);
     let commands: [&[&str]; 5] = [
         &["fetch", "--revision", "2", &path("full.db")],
         &["fetch", "--revision", &revision, &path("replayed.db")],

@@ -107,7 +107,8 @@ async fn a_cluster_that_is_down_is_reported() {
 /// Users of gardener's etcd-backup-restore turn deltas off like this.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delta_interval_of_zero_turns_recording_off() {
-    let (cluster, s3) = (Cluster::start("3.7.4", 1).await, StrictS3::start().await);
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let s3 = StrictS3::start().await;
     let agent = Agent::with_s3_at(&s3.url, "p").with("--endpoints", &cluster.endpoints());
     let running = Observed::start(&agent, &["--delta-every", "0s"]);
     running.until_healthy("active").await;

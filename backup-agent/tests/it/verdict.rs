@@ -71,7 +71,8 @@ async fn assert_all_fail(
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_failing_drill_fails_everywhere_but_leaves_the_agents_ready() {
-    let (cluster, s3) = (Cluster::start("3.7.4", 1).await, StrictS3::start().await);
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let s3 = StrictS3::start().await;
     let store = Agent::with_s3_at(&s3.url, "p");
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let agent = agent.with("--drill-schedule", "@yearly").with("--server-binary", "/bin/false");
@@ -93,8 +94,10 @@ async fn a_failing_drill_fails_everywhere_but_leaves_the_agents_ready() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_store_that_is_down_shows_at_once_but_notifies_nobody() {
-    let (cluster, s3) = (Cluster::start("3.7.4", 1).await, StrictS3::start().await);
-    let (proxy, inbox) = (FaultyS3Proxy::start(&s3.url).await, Inbox::start().await);
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let s3 = StrictS3::start().await;
+    let proxy = FaultyS3Proxy::start(&s3.url).await;
+    let inbox = Inbox::start().await;
     let store = Agent::with_s3_at(&proxy.url, "p");
     let agent = inbox.attach(store.clone()).with("--endpoints", &cluster.endpoints());
     let running = Observed::start(&agent, &YEARLY);
@@ -112,7 +115,8 @@ async fn a_store_that_is_down_shows_at_once_but_notifies_nobody() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_backup_fails_the_check() {
-    let (mut cluster, s3) = (Cluster::start("3.7.4", 1).await, StrictS3::start().await);
+    let mut cluster = Cluster::start("3.7.4", 1).await;
+    let s3 = StrictS3::start().await;
     let store = Agent::with_s3_at(&s3.url, "p");
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let running = Observed::start(&agent, &["--schedule=@every 2s", "--lease-duration=6s"]);
@@ -130,7 +134,8 @@ async fn a_failed_backup_fails_the_check() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_stopped_agent_fails_the_check_until_cron_has_taken_over() {
-    let (cluster, s3) = (Cluster::start("3.7.4", 1).await, StrictS3::start().await);
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let s3 = StrictS3::start().await;
     let store = Agent::with_s3_at(&s3.url, "p");
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let max_age = async || {
@@ -157,7 +162,8 @@ async fn a_stopped_agent_fails_the_check_until_cron_has_taken_over() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_is_stale_once_its_successor_is_late() {
-    let (cluster, dir) = (Cluster::start("3.7.4", 1).await, tempfile::tempdir().expect("a store"));
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let dir = tempfile::tempdir().expect("a store");
     let store = Agent::with_directory(dir.path());
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let flags =
@@ -187,7 +193,8 @@ async fn put_v2_key(cluster: &Cluster) {
 #[ignore = "long"]
 async fn a_backup_without_the_v2_keys_fails_everywhere_until_that_is_accepted() {
     let cluster = Cluster::start_with("3.4.23", 1, &["--enable-v2"]).await;
-    let (s3, inbox) = (StrictS3::start().await, Inbox::start().await);
+    let s3 = StrictS3::start().await;
+    let inbox = Inbox::start().await;
     let store = Agent::with_s3_at(&s3.url, "p");
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let drill = store.clone().with("--server-binary", text(&server_binary("3.4.23")));

@@ -99,10 +99,11 @@ impl RecoverCommand {
         };
         let is_undo =
             wizard.options.is_undo() && (wizard.options.abandon || !recovery.undoes_rollback());
-        show(&match is_undo {
-            true => undo_text(&plan),
-            false => self.plan_text(&plan, sources.as_ref(), &wizard.answers()),
-        });
+        if is_undo {
+            show(&undo_text(&plan));
+        } else {
+            show(&self.plan_text(&plan, sources.as_ref(), &wizard.answers()));
+        }
         let mut printed =
             Printed { sources: sources.as_ref(), plan: &plan, done: None, report: None };
         let mut outcome;
@@ -211,19 +212,13 @@ async fn explain_interruption(is_finished: Arc<AtomicBool>) {
 }
 
 fn undo_text(plan: &Plan) -> String {
-    print::wrap(
-        "",
-        match plan.summary.is_rollback {
-            _ if plan.summary.is_rehearsal => {
-                "This ends the rehearsal, and brings back this host's old data and settings."
-            }
-            true => {
-                "This undoes the rollback, and brings back the old data and settings. Clients lose any writes since the rollback."
-            }
-            false => {
-                "This rolls back the recovery, and brings back the old data and settings. Clients \
-            lose every write since the recovery, and the cluster is again as damaged or as lost as it was."
-            }
-        },
-    )
+    let text = if plan.summary.is_rehearsal {
+        "This ends the rehearsal, and brings back this host's old data and settings."
+    } else if plan.summary.is_rollback {
+        "This undoes the rollback, and brings back the old data and settings. Clients lose any writes since the rollback."
+    } else {
+        "This rolls back the recovery, and brings back the old data and settings. Clients \
+         lose every write since the recovery, and the cluster is again as damaged or as lost as it was."
+    };
+    print::wrap("", text)
 }

@@ -304,9 +304,10 @@ impl<'a> Wizard<'a> {
                 eprintln!("{}", hosts_text(survey));
             }
             eprintln!("{}", install_text(backup, &self.options.place));
-            let better = better_hosts(&survey.hosts)
-                .filter(|_| !self.options.is_rehearsal)
-                .inspect(|advice| say(advice));
+            let better = if self.options.is_rehearsal { None } else { better_hosts(&survey.hosts) };
+            if let Some(advice) = &better {
+                say(advice);
+            }
             let mut menu = Menu::new();
             let quit =
                 if better.is_some() { "Quit, to run it there" } else { "Quit, to install it" };

@@ -206,9 +206,9 @@ pub(super) fn describe(
         "" => "keep all backups".to_owned(),
         rules => format!("keep {rules}, and delete the store's other backups"),
     };
-    let deltas = match settings.get("delta-every").filter(|_| options.delta_every.is_some()) {
-        Some(interval) => format!("every {interval}"),
-        None => "off (for point-in-time recovery, pass --delta-every 10s)".to_owned(),
+    let deltas = match settings.get("delta-every") {
+        Some(interval) if options.delta_every.is_some() => format!("every {interval}"),
+        _ => "off (for point-in-time recovery, pass --delta-every 10s)".to_owned(),
     };
     let in_words = |schedule: &Schedule| match schedule.expression() {
         "0 * * * *" | "@hourly" => "every hour".to_owned(),

@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// The releases that can serve the v2 API.
 const RELEASES: [&str; 4] = ["3.2.", "3.3.", "3.4.", "3.5."];
 
-/// Whether the cluster serves v2 keys that its snapshots lack. `None` if no member has told.
+/// Whether the cluster serves v2 keys that its snapshots lack. `None` if no member has responded.
 pub async fn are_served(config: &Config, survey: &Survey) -> Option<bool> {
     // Each member has its own `--enable-v2`.
     let answers = join_all(survey.states.iter().map(|state| serves(config, state))).await;

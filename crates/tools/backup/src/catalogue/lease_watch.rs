@@ -74,7 +74,7 @@ impl LeaseWatch {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (seen, is_renewal) = match all.remove(cluster) {
             Some(last) if last.bytes == bytes => (Seen { looked_at: asked_at, ..last }, false),
-            last => Seen::after(last, (bytes, holder), modified),
+            last => Seen::after(last, bytes, holder, modified),
         };
         let life = if is_renewal && seen.n_renewals >= RENEWALS_NEEDED {
             Some(Life::Serving { agent: seen.holder.name.clone() })
@@ -98,7 +98,7 @@ impl LeaseWatch {
 
 impl Seen {
     /// Also returns whether the lease reports a newer read with a quorum than `last` did.
-    fn after(last: Option<Self>, (bytes, holder): (Bytes, Holder), at: Timestamp) -> (Self, bool) {
+    fn after(last: Option<Self>, bytes: Bytes, holder: Holder, at: Timestamp) -> (Self, bool) {
         let now = Instant::now();
         let last = last.filter(|last| now - last.looked_at <= PAUSE_MAX);
         let is_renewal = holder.has_quorum()
@@ -140,7 +140,10 @@ impl Seen {
             unchanged_for >= duration / 2 + SLACK
                 && self.age + unchanged_for >= duration * 7 / 6 + SLACK
         };
-        has_waited.then_some(if self.holder.is_released { Life::Unknown } else { Life::Silent })
+        if !has_waited {
+            return None;
+        }
+        Some(if self.holder.is_released { Life::Unknown } else { Life::Silent })
     }
 }
 

@@ -75,7 +75,10 @@ impl AgentState {
 
     /// What it reports, unless a backup has succeeded since, as after it was killed.
     pub(super) fn failure(&self, newest: &Manifest) -> Option<BackupError> {
-        let problem = self.problem.as_ref().filter(|_| !self.precedes(newest))?;
+        if self.precedes(newest) {
+            return None;
+        }
+        let problem = self.problem.as_ref()?;
         let what = format!("the agent on {} reports: {problem}", self.name);
         Some(BackupError::TooOld {
             what,
@@ -85,8 +88,11 @@ impl AgentState {
 
     /// `None` while it runs.
     pub(super) fn absence(&self, now: Timestamp) -> Option<(SignedDuration, BackupError)> {
+        if self.is_running {
+            return None;
+        }
         let what = format!("the agent on {} stopped at {:.0}", self.name, self.seen_at);
         let error = BackupError::TooOld { what, hint: Hint::from(CHECK_AGENT) };
-        (!self.is_running).then(|| (now.duration_since(self.seen_at), error))
+        Some((now.duration_since(self.seen_at), error))
     }
 }

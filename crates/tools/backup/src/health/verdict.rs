@@ -174,7 +174,7 @@ impl Health {
         let is_about_data = |(cause, _): &(Cause, _)| {
             !matches!(cause, Cause::DrillFails | Cause::LacksV2Keys | Cause::Agent)
         };
-        let recorded = self.recorded.filter(|_| !self.problems.iter().any(is_about_data));
+        let recorded = if self.problems.iter().any(is_about_data) { None } else { self.recorded };
         let recorded = recorded.map(|confirmed| confirmed.revision);
         let offer = Offer::of(catalogue, &self.newest.cluster_id, keys, recorded);
         if offer.restorable.is_none() && offer.lacks_key {

@@ -102,10 +102,11 @@ pub(super) fn auth_warning(
         Some(after) => after > before,
         None => before > INITIAL_AUTH_REVISION,
     };
-    (may_differ || backup_with_newer_users(catalogue, base, revision).is_some()).then(|| {
-        format!(
-            "users and roles are restored as of the full backup of {:.0}: repeat any later change, such as a deleted user or a new password",
-            base.captured_at()
-        )
-    })
+    if !may_differ && backup_with_newer_users(catalogue, base, revision).is_none() {
+        return None;
+    }
+    Some(format!(
+        "users and roles are restored as of the full backup of {:.0}: repeat any later change, such as a deleted user or a new password",
+        base.captured_at()
+    ))
 }

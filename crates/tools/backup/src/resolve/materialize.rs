@@ -371,10 +371,11 @@ async fn write_rows(
 /// Warns if no agent was recording until the target time.
 pub(super) fn recording_gap(catalogue: &Catalogue, plan: &Plan, replay: &Replay) -> Option<Hint> {
     let Stop::Time(time) = plan.stop else { return None };
-    may_be_outdated(catalogue, plan, replay, time).then(|| {
-        let from = replay.as_of();
-        Hint::from(format!(
-            "the state is from {from}; changes between then and {time} are missing, if there were any, because they were not recorded in time"
-        ))
-    })
+    if !may_be_outdated(catalogue, plan, replay, time) {
+        return None;
+    }
+    let from = replay.as_of();
+    Some(Hint::from(format!(
+        "the state is from {from}; changes between then and {time} are missing, if there were any, because they were not recorded in time"
+    )))
 }

@@ -1,6 +1,6 @@
 //! Decides whether a state that could be built is older than the one that was asked for.
 //!
-//! The resolver plans around unusable objects. That needs no word if the state stays the same. Otherwise only the
+//! The resolver plans around unusable objects. That needs no warning if the state stays the same. Otherwise only the
 //! operator can accept the loss.
 
 use jiff::Timestamp;
@@ -42,7 +42,8 @@ impl Attempts<'_> {
         replay: &Replay,
         purpose: Purpose,
     ) -> Option<BackupError> {
-        let (revision, as_of) = (replay.revision(), replay.as_of());
+        let revision = replay.revision();
+        let as_of = replay.as_of();
         let (missing, remedy) = match *self.request.target {
             Target::LatestRecorded if is_imported(&plan.base.cluster_id) => {
                 (self.missing_from_latest(plan, revision), format!("name backup {}", plan.base.id))
@@ -109,7 +110,8 @@ impl Attempts<'_> {
 
     /// Changes that nobody recorded do not count: no state that has them was ever stored.
     fn missing_by(&self, time: Timestamp, plan: &Plan, revision: i64) -> Option<String> {
-        let (listed, timeline) = (self.listed, &plan.base.cluster_id);
+        let listed = self.listed;
+        let timeline = &plan.base.cluster_id;
         let mut backups = listed.manifests(timeline).filter(|backup| backup.is_valid_backup());
         let lacks_backup = backups
             .any(|backup| backup.snapshot.revision > revision && backup.captured_at() <= time);
@@ -121,10 +123,11 @@ impl Attempts<'_> {
                 let is_next = delta.after <= revision && self.excluded.contains(&delta.object);
                 delta.last > revision && (is_next || delta.until <= time)
             });
-        (lacks_backup || lacks_manifest || lacks_delta).then(|| {
-            let cause = self.describe_gap(timeline, revision);
-            format!("cannot restore the state at {time}: {cause}")
-        })
+        if !(lacks_backup || lacks_manifest || lacks_delta) {
+            return None;
+        }
+        let cause = self.describe_gap(timeline, revision);
+        Some(format!("cannot restore the state at {time}: {cause}"))
     }
 
     fn describe_gap(&self, timeline: &str, revision: i64) -> String {

@@ -148,7 +148,10 @@ async fn read(
     let view = changes.finish(base_view, replay.revision());
     let loss = loss_before(attempts, base);
     let gap = recording_gap(catalogue, plan, &replay);
-    let before_loss = loss.as_ref().and_then(|loss| loss.pinned.last().cloned());
+    let mut before_changes = loss.as_ref().and_then(|loss| loss.pinned.last().cloned());
+    if before_changes.is_none() && has_changes {
+        before_changes = Some(base.id.clone());
+    }
     let viewed = Viewed {
         view: view.map_err(BackupError::from)?,
         base: base.clone(),
@@ -157,7 +160,7 @@ async fn read(
         history: reader.map(|(reader, _)| reader.finish()).unwrap_or_default(),
         shortfall: None,
         may_be_outdated: gap.is_some(),
-        before_changes: before_loss.or_else(|| has_changes.then(|| base.id.clone())),
+        before_changes,
         warnings: loss.iter().map(describe_loss).chain(gap).collect(),
     };
     Ok((viewed, replay))
@@ -167,7 +170,7 @@ async fn read(
 fn loss_before(attempts: &Attempts<'_>, base: &Manifest) -> Option<KeyLoss> {
     let loss = attempts.catalogue.key_loss(&base.cluster_id)?;
     let is_latest = *attempts.request.target == Target::LatestRecorded;
-    (is_latest && !loss.pinned.contains(&base.id)).then_some(loss)
+    if is_latest && !loss.pinned.contains(&base.id) { Some(loss) } else { None }
 }
 
 impl Listing<'_> {

@@ -134,7 +134,8 @@ impl Restoration {
             let job = Job::WriteDataDir { data_dir: self.options.data_dir.root() };
             job.require_space(Sizes { database, ..Sizes::default() }, path)?;
         }
-        let (path, token) = (path.to_owned(), target.token.clone());
+        let path = path.to_owned();
+        let token = target.token.clone();
         let bump_revision = target.bump_revision;
         blocking(move || {
             let _progress = Progress::work("writing the data directory");

@@ -34,7 +34,10 @@ impl<'a> Unfinished<'a> {
         let same = own.into_iter().filter(|restored| restored.token == last.token);
         let members = BTreeSet::from_iter(same.map(|restored| restored.member.as_str()));
         let is_recent = catalogue.read_at().duration_since(last.at) < PAUSE_MAX;
-        (is_recent && members.len() < initial_cluster.len()).then_some(Self { last, members })
+        if !is_recent || members.len() >= initial_cluster.len() {
+            return None;
+        }
+        Some(Self { last, members })
     }
 
     pub fn has_state(&self, base: &Manifest, revision: i64) -> bool {

@@ -1,4 +1,4 @@
-//! A temporary single-node server that only this account can reach. It has no TLS and often no login, so it listens on
+//! A temporary single-node server that only this account can reach. It has no TLS and often no authentication, so it listens on
 //! Unix sockets in a private directory, and on no port.
 //!
 //! [`LoopbackServer::stop`] sends SIGTERM. Dropping the value, or the death of this process, sends SIGKILL.

@@ -160,9 +160,10 @@ fn retention_candidates(all: &Series<'_>, timeline: &str) -> Vec<RetentionCandid
     let is_later =
         |other: &str| catalogue.series(other) == series && number(other) > number(timeline);
     let is_retired = all.retired.contains_key(cluster_of(timeline));
-    let latest = match is_retired || catalogue.timelines().any(is_later) {
-        true => None,
-        false => resolve(catalogue, Some(&selector(timeline)), &Target::LatestRecorded).ok(),
+    let latest = if is_retired || catalogue.timelines().any(is_later) {
+        None
+    } else {
+        resolve(catalogue, Some(&selector(timeline)), &Target::LatestRecorded).ok()
     };
     let candidate = |backup: &Manifest| RetentionCandidate {
         id: backup.id.to_string(),

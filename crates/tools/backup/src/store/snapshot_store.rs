@@ -63,7 +63,7 @@ pub struct Replica {
     pub keep: Option<RetentionPolicy>,
     /// Shared by all clones. `availability` sets and clears it.
     pub(super) unavailable: Arc<AtomicBool>,
-    /// How many requests have gone on without this store. Shared by all clones.
+    /// How many requests have skipped this store. Shared by all clones.
     pub(super) omissions: Arc<AtomicU64>,
 }
 

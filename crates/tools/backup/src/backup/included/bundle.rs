@@ -106,7 +106,8 @@ pub async fn fetch<'a>(
         return Err(BackupError::NotFound { what });
     };
     let packed = target.with_file_name(PACKED_ARCHIVE);
-    let (stored, file) = (&included.stored, packed.as_path());
+    let stored = &included.stored;
+    let file = packed.as_path();
     first_intact(store, |store| repeat_if_damaged(move |_| download(store, backup, stored, file)))
         .await?;
     let (target, stored, keys) = (target.to_owned(), included.stored.clone(), keys.clone());

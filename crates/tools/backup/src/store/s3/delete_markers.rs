@@ -79,7 +79,7 @@ impl S3Store {
                 .object_lock_configuration
                 .is_some_and(|lock| lock.object_lock_enabled.is_some()),
             Err(error) if error.code() == Some("AccessDenied") => true,
-            // A busy store has not said no, and the listing of versions will show.
+            // A busy store may still have Object Lock, so its versions must be listed.
             Err(error) if error.as_service_error().is_some() => !is_declined(&error),
             Err(error) => return Err(self.error(Action::List, &error)),
         };

@@ -30,7 +30,7 @@ const TOO_MANY_REQUESTS: u16 = 429;
 /// The status for a request that the store does not support.
 const NOT_IMPLEMENTED: u16 = 501;
 
-/// The statuses that a repeated request would get again. Any other may pass, unless its error code says otherwise.
+/// The statuses that a repeated request would get again. Any other may be transient, unless its error code says otherwise.
 const PERMANENT_STATUSES: [u16; 10] = [301, 401, 403, 404, 405, 411, 412, 413, 416, 501];
 /// The codes of that kind among those that come with status 400 or 409, and have no [`StoreCause`].
 const PERMANENT_CODES: [&str; 14] = [
@@ -258,7 +258,7 @@ impl S3Store {
     }
 }
 
-/// Whether the response says that the store is overloaded, failing or out of patience.
+/// Whether the response says that the store is overloaded or failing, or has timed out.
 fn is_busy(status: u16, code: Option<&str>) -> bool {
     (status >= 500 && status != NOT_IMPLEMENTED)
         || [REQUEST_TIMEOUT, TOO_MANY_REQUESTS].contains(&status)
@@ -272,7 +272,7 @@ pub(super) fn is_declined<E: ProvideErrorMetadata>(error: &SdkError<E>) -> bool 
     !is_busy(service.raw().status().as_u16(), service.err().code())
 }
 
-/// Makes the SDK repeat a request after HTTP 408 or 429. By itself, it does so only for some error codes in the body.
+/// Makes the SDK repeat a request after HTTP 408 or 429. By default, it does so only for some error codes in the body.
 #[derive(Debug)]
 pub(super) struct RetryWhenBusy;
 
