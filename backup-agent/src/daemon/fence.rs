@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use jiff::Timestamp;
 use quorate_advice::{Call, Hint, Place};
+use quorate_backup::backup::linearizable_read;
 use quorate_backup::catalogue::lease_watch::{LeaseWatch, Life};
 use quorate_backup::catalogue::replaced::identifies_host;
-use quorate_backup::catalogue::takeover::{Takeover, TakeoverState};
+use quorate_backup::catalogue::takeover::{LogPosition, Takeover, TakeoverState};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::notify::{Event, Kind};
 use quorate_backup::store::SnapshotStore;
@@ -113,6 +114,12 @@ impl Fence {
         if cluster.cluster_id.known().map(|own| own.0) != Some(member.cluster_id) {
             return Ok(());
         }
+        let has_reused_id = match record.last_position {
+            Some(position) => is_behind(member, position).await.map_err(|error| {
+                BackupError::request(format!("cannot read the cluster's revision: {error}"), &error)
+            })?,
+            None => false,
+        };
         // The recovery may have been undone or repeated meanwhile.
         if Takeover::read(store, &id).await?.as_ref() != Some(&record) {
             return Ok(());
@@ -120,6 +127,8 @@ impl Fence {
         let key = (member.cluster_id, record.at);
         let alone_for = time_alone.note(key, successor.is_none(), Instant::now());
         let reason = match (evidence(&cluster, &record), successor) {
+            // The record is cancelled at once, because the new cluster will pass the old one's position.
+            _ if has_reused_id => "it has only the ID of the replaced one, and not its log",
             (Evidence::Replaced, Some(successor)) => {
                 return self.stop_writes(member, &successor).await;
             }
@@ -188,6 +197,19 @@ impl Fence {
         self.notifications.send(Event::of_error(Kind::TwoClusters, &error));
         Ok(())
     }
+}
+
+/// Whether the cluster has not reached `position`. Every majority of a cluster has all its committed entries, so this
+/// proves that `position` belongs to another cluster.
+async fn is_behind(member: &Member, position: LogPosition) -> Result<bool, ClientError> {
+    // After this read, the member has caught up with its cluster.
+    let read = linearizable_read(&member.client).await?;
+    let status = member.client.with_timeout(Some(REQUEST_TIMEOUT)).maintenance().status().await?;
+    // A load balancer may send two requests to different members, or to different clusters.
+    let is_same_member = status.header.is_some_and(|header| header.member_id == read.member_id);
+    let has_shorter_log = is_same_member && status.raft_index < position.raft_index;
+    let has_lower_revision = read.revision < position.revision;
+    Ok(read.cluster_id == member.cluster_id && (has_lower_revision || has_shorter_log))
 }
 
 async fn lift(member: &Member) -> Result<()> {
@@ -307,6 +329,7 @@ mod tests {
             successor_endpoints: vec![url.to_owned()],
             taken_members: taken.iter().map(|at| cluster.members[*at].id.to_string()).collect(),
             at,
+            last_position: None,
             state: TakeoverState::Confirmed,
         };
         evidence(&cluster, &record)

@@ -54,6 +54,7 @@ mod released_files;
 mod released_journals;
 mod restore;
 mod restore_keys;
+mod reused_id;
 mod rollbacks;
 mod rotation;
 mod s3_connections;

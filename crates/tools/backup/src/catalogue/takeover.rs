@@ -6,6 +6,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::Catalogue;
 use super::read::read_copies;
 use crate::error::Result;
 use crate::store::SnapshotStore;
@@ -20,7 +21,30 @@ pub struct Takeover {
     pub taken_members: Vec<String>,
     /// When the recovery found that the old cluster was down.
     pub at: Timestamp,
+    /// How far the old cluster had come. The record keeps it, because the old cluster's backups expire.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_position: Option<LogPosition>,
     pub state: TakeoverState,
+}
+
+/// A committed position in a cluster's Raft log.
+///
+/// A cluster that is created or restored with the same flags gets the same ID, but starts a new log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogPosition {
+    pub revision: i64,
+    pub raft_index: u64,
+}
+
+impl LogPosition {
+    /// Ignores backups without a quorum, because a survivor's export may have entries that were never committed.
+    pub fn of_last_backup(catalogue: &Catalogue, cluster_id: &str) -> Option<Self> {
+        let timeline = catalogue.current_timeline(cluster_id)?;
+        let backups = catalogue.valid_backups(Some(timeline)).filter(|backup| backup.has_quorum());
+        let backup = catalogue.newest_among(backups)?;
+        let raft_index = backup.lineage.as_ref()?.raft_index?;
+        Some(Self { revision: backup.snapshot.revision, raft_index })
+    }
 }
 
 /// A record only moves to a later state.
@@ -28,7 +52,8 @@ pub struct Takeover {
 #[serde(rename_all = "snake_case")]
 pub enum TakeoverState {
     Confirmed,
-    /// An agent has seen that the old cluster stayed whole, as in a rehearsal, or has outlasted its successor.
+    /// An agent has seen that the old cluster stayed whole, as in a rehearsal, that it has outlasted its successor, or that
+    /// another cluster has its ID.
     Disproved,
     Undone,
 }
