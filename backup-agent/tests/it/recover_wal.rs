@@ -9,7 +9,10 @@ use quorate_client::proto::etcdserverpb as pb;
 use serde_json::{Value, json};
 
 use crate::damaged_survivor::{ETCD_3_4, ETCD_3_5, export, restore};
-use crate::support::{Agent, Cluster, Hook, QUORATE, client, get_all, put_many, text};
+use crate::support::{
+    Agent, Cluster, FaultyS3Proxy, Hook, ProxyFault, QUORATE, S3Server, client, get_all, put_many,
+    text,
+};
 
 const ETCD: &str = "3.7.4";
 
@@ -65,16 +68,24 @@ impl Member {
 
     /// The pages with the keys stay readable.
     fn lose_bucket_list(&mut self) {
+        self.lose_pages_with(b"authRoles");
+    }
+
+    fn lose_pages_with(&mut self, content: &[u8]) {
         self.cluster.kill(0);
         let path = self.data_dir().join("member/snap/db");
         let mut bytes = fs::read(&path).expect("a database");
-        let lists_buckets = |page: &&mut [u8]| page.windows(9).any(|name| name == b"authRoles");
-        bytes.chunks_mut(4096).filter(lists_buckets).for_each(|page| page.fill(0));
+        let has_content = |page: &&mut [u8]| page.windows(content.len()).any(|it| it == content);
+        bytes.chunks_mut(4096).filter(has_content).for_each(|page| page.fill(0));
         fs::write(&path, bytes).expect("written");
     }
 
     fn recovery(&self) -> Agent {
-        Agent::with_directory(&self.path("store"))
+        self.recovery_with(Agent::with_directory(&self.path("store")))
+    }
+
+    fn recovery_with(&self, store: Agent) -> Agent {
+        store
             .with("--from-data-dir", text(self.data_dir()))
             .with("--data-dir", text(&self.path("new")))
             .with("--work-dir", text(&self.path("work")))
@@ -233,4 +244,40 @@ async fn compacted_revisions_are_not_listed_as_lost() {
     let alone = export(member.data_dir(), None, &member.path("alone.db")).expect("an export");
     let ranges = alone.findings.missing.iter().filter(|line| line.starts_with("revision"));
     assert_eq!(ranges.count(), 1, "{:#?}", alone.findings.missing);
+}
+
+/// With a WAL, the backup is also the base of a replay. Without one, it only fills in the damaged rows.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_error_does_not_pass_for_rows_that_no_backup_has() {
+    let mut member = Member::start(ETCD).await;
+    let s3 = S3Server::start().await;
+    let proxy = FaultyS3Proxy::start(&s3.url).await;
+    let store = Agent::with_s3_at(&proxy.url, "prod");
+    let writer = member.client().await;
+    put_many(&writer, "stored", 40, 300).await;
+    store.run(&["backup", "now", "--endpoints", &member.cluster.endpoints()]).await.ok();
+    put_many(&writer, "later", 1, 10).await;
+    writer.maintenance().defragment().await.expect("defragmented");
+    member.lose_pages_with(b"first/");
+
+    let recovery = member.recovery_with(store);
+    let lacks_rows = async |arguments: &[&str]| {
+        let plan = recovery.run(arguments).await.ok().stdout;
+        plan.contains("keys changed there")
+    };
+    for has_wal in [true, false] {
+        if !has_wal {
+            fs::remove_dir_all(member.data_dir().join("member/wal")).expect("removed");
+        }
+        proxy.set(ProxyFault::None);
+        assert!(!lacks_rows(&["recover", "--dry-run"]).await);
+
+        proxy.set(ProxyFault::RefuseSnapshotReads);
+        for flag in ["--dry-run", "--yes"] {
+            let refused = recovery.run(&["recover", flag]).await.fails(7).stderr;
+            assert!(refused.contains("cannot use the backup store"), "{refused}");
+        }
+        assert!(!member.path("new").exists());
+        assert!(lacks_rows(&["recover", "--dry-run", "--no-store"]).await);
+    }
 }

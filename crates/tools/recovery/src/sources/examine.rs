@@ -15,7 +15,7 @@ use quorate_backup::system::spool::Spool;
 use quorate_backup::timeline::timeline_of_survivor;
 use quorate_cluster::model::MemberId;
 
-use super::history::{History, unusable_store};
+use super::history::{History, classify_download_error, unusable_store};
 use super::source::{Origin, Source, Trust, stored_revision};
 use crate::error::{RecoveryError, Result};
 use crate::host::{Host, Operation, check_scratch_space};
@@ -185,8 +185,19 @@ impl Survivor {
         let (target, directory) = (&Target::LatestRecorded, spool.path());
         let request = Request { store, keys, scope: Some(&scope), target, directory };
         // Even an older state can fill in what the survivor has lost.
-        let (state, _) = materialize_best(&request, catalogue, Purpose::Read).await?;
-        self.export(tail, Some(state.file), scratch).await
+        let classify = |error| classify_download_error(&request, error);
+        let (state, _) =
+            materialize_best(&request, catalogue, Purpose::Read).await.map_err(classify)?;
+        let mut skipped = state.skipped.into_iter().map(classify);
+        let store_error = skipped.find(|error| matches!(error, BackupError::Store { .. }));
+        let filled = self.export(tail, Some(state.file), scratch).await?;
+        // The objects that could not be read may have the rows that are still missing.
+        if let Some(error) = store_error
+            && !filled.exported.missing.is_empty()
+        {
+            return Err(error.into());
+        }
+        Ok(filled)
     }
 
     async fn export(

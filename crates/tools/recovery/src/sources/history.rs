@@ -6,12 +6,14 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use quorate_advice::Hint;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
+use quorate_backup::resolve::Request;
 use quorate_backup::snapshot::{SnapshotContent, SnapshotHistory, file_error};
 use quorate_backup::store::SnapshotStore;
 use quorate_backup::timeline::Evidence;
@@ -34,6 +36,17 @@ pub fn unusable_store(error: impl Display) -> RecoveryError {
         "It may have newer data than the survivors, so fix it if you can. To recover without it, \
          add --no-store.",
     )
+}
+
+/// A directory store fails with file errors. Returns those as store errors, so that callers can tell them from damage,
+/// and from errors in the request's scratch directory or in a member's files.
+pub(super) fn classify_download_error(request: &Request<'_>, error: BackupError) -> BackupError {
+    let BackupError::Io { path, source, .. } = &error else { return error };
+    if path.starts_with(request.directory) || source.kind() == ErrorKind::NotFound {
+        return error;
+    }
+    let store = request.store.describe();
+    BackupError::Store { store, what: error.to_string(), retryable: false, cause: None }
 }
 
 #[derive(Clone, Copy)]
@@ -142,5 +155,32 @@ impl History<'_> {
             ),
             use_the_store(),
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_backup::resolve::Target;
+    use quorate_backup::store::DirectoryStore;
+
+    use super::*;
+
+    #[test]
+    fn an_unreadable_file_in_a_directory_store_is_a_store_error() {
+        let store = DirectoryStore::new(Path::new("/store"));
+        let request = Request {
+            store: &store,
+            keys: &Keys::default(),
+            scope: None,
+            target: &Target::LatestRecorded,
+            directory: Path::new("/scratch"),
+        };
+        let is_store_error = |path: &str, kind: ErrorKind| {
+            let error = BackupError::io("open", Path::new(path))(kind.into());
+            matches!(classify_download_error(&request, error), BackupError::Store { .. })
+        };
+        assert!(is_store_error("/store/snapshot.db", ErrorKind::PermissionDenied));
+        assert!(!is_store_error("/store/snapshot.db", ErrorKind::NotFound));
+        assert!(!is_store_error("/scratch/base.db", ErrorKind::StorageFull));
     }
 }

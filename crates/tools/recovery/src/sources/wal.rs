@@ -21,7 +21,7 @@ use quorate_etcd_files::rescue::{MemberLog, OTHER_HISTORY, write_empty_database}
 
 use super::choose::Candidates;
 use super::examine::{EXPORT, Examined, Survivor, open_spool};
-use super::history::{History, unusable_store, use_the_store};
+use super::history::{History, classify_download_error, unusable_store, use_the_store};
 use super::source::{Source, Trust};
 use crate::error::{RecoveryError, Result};
 use crate::host::Host;
@@ -303,7 +303,8 @@ async fn fetch(
     let backup = find_backup(catalogue, None, &BackupSelector::Id(id.clone()))?;
     let (scope, target) = (selector(&backup.cluster_id), &Target::Backup(backup.id.clone()));
     let request = Request { store, keys, scope: Some(&scope), target, directory };
-    Ok(materialize(&request, catalogue, Purpose::Read).await?.file)
+    let state = materialize(&request, catalogue, Purpose::Read).await;
+    Ok(state.map_err(|error| classify_download_error(&request, error))?.file)
 }
 
 fn backup_base(backup: &Manifest) -> Base {
