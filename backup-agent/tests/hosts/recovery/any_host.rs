@@ -255,6 +255,9 @@ fn old_hosts_are_led_to_a_cluster_at_a_new_address() -> Result<()> {
     bring_back(&mut lab, 2)?;
     lab.wait_for_voters(&[0, 1, 2])?;
     lab.etcdctl(1, &["del", &keys[0]])?;
+    // The successor has no agent, and no address of the old cluster.
+    let rollback = format!("recover --yes {WAIT} {STORE} --roll-back --from-backup latest");
+    fails(&lab.hosts[0], &rollback, 7, "a recovery has replaced it")?;
     let script = format!("sudo quorate recover {WAIT} {STORE}");
     // The members join. Their backups are left to the operator, because `setup` does not take over a directory of root's.
     let shown = as_operator(&lab.hosts[0], &script, &[SUDO], 0)?;

@@ -119,13 +119,18 @@ pub async fn require_no_life(
     };
     let Life::Serving { agent } = &life else { return Ok(life) };
     let agent = quorate_cluster::text::printable(agent.as_bytes());
+    let what = format!("cluster {id:.8} is not lost: its backup agent on {agent} reaches a quorum");
+    if workspace.request.rollback.is_some() {
+        let hint = "A recovery has made it the current cluster. Roll back on one of its hosts, or stop its members \
+                    and run this command again.";
+        return Err(RecoveryError::refused(what, hint));
+    }
     let mut hint = "It is only cut off from this host, and a recovery would make a second cluster. Repair the \
                     network, or stop its members and run this command again."
         .to_owned();
     if workspace.request.in_pods.is_none() && why_no_spare(workspace).is_none() {
         hint += " To rehearse a recovery on a spare host, add --rehearsal.";
     }
-    let what = format!("cluster {id:.8} is not lost: its backup agent on {agent} reaches a quorum");
     Err(RecoveryError::refused(what, hint))
 }
 

@@ -144,6 +144,23 @@ fn with_stopped_majority(server: PathBuf) -> Result<Site> {
     Ok(site)
 }
 
+#[test]
+#[ignore = "long"]
+fn the_old_cluster_is_not_rolled_back_while_its_successor_serves() -> Result<()> {
+    let site = with_stopped_majority(etcd(Version::V3_6_18))?;
+    let rollback = "--roll-back --from-backup latest --ssh node3";
+    site.recover(1, rollback)?.expect(7, "a recovery has replaced it")?;
+
+    // Now only the successor's lease shows that it serves.
+    site.cut(0, &[1, 2])?;
+    let refusal = site.recover(1, rollback)?.expect(7, "its backup agent on node1")?;
+    ensure!(refusal.contains("Roll back on one of its hosts"), "{refusal}");
+    for host in [1, 2] {
+        site.host(host).run("systemctl is-active etcd && ! ls /var/lib/etcd/*before*")?;
+    }
+    site.check_writes_continue(&[0])
+}
+
 fn rejoin_after_the_alarm(server: PathBuf) -> Result<()> {
     let site = with_stopped_majority(server)?;
     let url = site.host(0).client_url();

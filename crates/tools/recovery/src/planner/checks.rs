@@ -3,6 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use quorate_advice::{Call, Hint};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::policy::quota::QUOTA_DEFAULT;
 use quorate_backup::system::durable::existing_ancestor;
@@ -13,6 +14,7 @@ use super::hosts::{SurveyedHost, WithData};
 use crate::error::{Question, RecoveryError, Result};
 use crate::host::{Destination, Hosts, check_data_space, check_scratch_space, check_start};
 use crate::preflight::{check_certificates, check_storage, separate_cluster};
+use crate::rollback::Rollback;
 use crate::text::list;
 use crate::{Access, InPlace, Options, Workspace};
 
@@ -47,6 +49,27 @@ pub fn reject_separate(survey: &Survey, source_revision: i64) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Fails if a recovery has replaced the cluster that is rolled back, and the successor serves on a host that the rollback
+/// does not control. The result would take its place in the store, while its clients keep writing to it.
+pub fn reject_serving_successor(survey: &Survey, rollback: &Rollback) -> Result<()> {
+    let old = &rollback.cluster_id;
+    let others = survey.hosts.iter().filter(|host| !host.is_examined());
+    let mut clusters = others.filter_map(Host::serving);
+    let Some(successor) = clusters.find(|new| survey.is_replaced(old, &new.cluster_id)) else {
+        return Ok(());
+    };
+    let rejoin = Call::agent(["rejoin", "--endpoints", &successor.url]).as_root();
+    Err(RecoveryError::refused(
+        format!(
+            "cannot roll back cluster {old:.8}: a recovery has replaced it with cluster {:.8}, which serves at {}",
+            successor.cluster_id, successor.url
+        ),
+        Hint::from("Roll back on one of that cluster's hosts. To move this host into it, run ")
+            .code(rejoin)
+            .then("."),
+    ))
 }
 
 /// Fails if the examination of a host shows that its member would not start.

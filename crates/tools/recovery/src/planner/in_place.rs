@@ -11,7 +11,7 @@ use quorate_survey::Survey;
 
 use super::checks::{
     check_hosts, check_quota, check_starts, reject_accidental_cluster, reject_guess,
-    reject_separate, reject_uncontrolled, reject_unexamined,
+    reject_separate, reject_serving_successor, reject_uncontrolled, reject_unexamined,
 };
 use super::context::Planner;
 use super::hosts::{
@@ -154,6 +154,9 @@ async fn plan_recovery(
     let id = new_id();
     let state_dir = planner.work_dir.parent().unwrap_or(&planner.work_dir);
     let rollback = Rollback::plan(options, present, state_dir, &id)?;
+    if let Some(rollback) = rollback.as_ref().filter(|rollback| !rollback.is_undo) {
+        reject_serving_successor(survey, rollback)?;
+    }
     let found = (candidates(&connections, surveyed, &survivors), &survivors[..]);
     let (OpenStore { store, catalogue }, choice) =
         Box::pin(find_source(planner, found, store, earlier.as_ref(), rollback.as_ref())).await?;
