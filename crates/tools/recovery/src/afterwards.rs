@@ -165,14 +165,15 @@ fn schedule_backups(workspace: &Workspace, plan: &InPlace) -> Vec<String> {
     step.collect()
 }
 
-/// Only the operator knows whether the new cluster belongs in a store that the recovery has left alone.
+/// Only the operator knows whether the new cluster belongs in a store that the recovery has left alone. An existing job
+/// comes first: it has the store's encryption settings, and `setup` rejects a directory that another account has filled.
 fn back_up_unless_rehearsal(workspace: &Workspace) -> Option<String> {
-    matches!(workspace.request.succession, Succession::Unproved { .. }).then(|| {
-        let setup = setup_command().line(&workspace.place);
-        format!(
-            "The new cluster has no backup. Unless this is a rehearsal, schedule backups:\n{setup}"
-        )
-    })
+    let Succession::Unproved { .. } = workspace.request.succession else { return None };
+    let setup = setup_command().line(&workspace.place);
+    Some(format!(
+        "The new cluster has no backup. Unless this is a rehearsal, point your backup job at it, and run that \
+         job now. If you have none, schedule backups:\n{setup}"
+    ))
 }
 
 /// The dry run that lists the keys in an old data directory that the cluster lacks.

@@ -103,6 +103,34 @@ fn a_rehearsal_beside_cron_leaves_the_store_alone() -> Result<()> {
     rehearse(Protection::Cron)
 }
 
+/// `recover` cannot tell this from a rehearsal, so the new cluster's first backup has to find its source.
+#[test]
+#[ignore = "long"]
+fn cron_continues_after_a_recovery_at_a_new_address() -> Result<()> {
+    let mut site = Site::start(etcd(Version::V3_6_18), Protection::Cron)?;
+    power_off(&mut site.lab, &[0, 1, 2])?;
+    let new = site.lab.add_replacement()?;
+    let before = site.objects()?;
+    let printed = site.recover(new, FROM_BACKUP)?.expect(0, "leave the store alone")?;
+    ensure!(printed.contains("point your backup job at it"), "{printed}");
+    ensure!(site.objects()? == before, "the recovery has changed the store");
+    assert_eq!(site.lab.missing_keys(new, &site.keys)?, NONE);
+
+    let later = site.lab.write_keys(new, 1)?;
+    let printed = site.quorate(new, "backup now")?.expect(0, "stored")?;
+    ensure!(!printed.contains("was not restored from them"), "{printed}");
+    site.quorate(new, "backup check")?.expect(0, "")?;
+    site.quorate(new, "backup status")?.expect(0, "OK s3://backups/prod")?;
+    site.quorate(new, "backup keys /")?.expect(0, &later[0])?;
+
+    // No record says that the old cluster is gone, so its last backup is kept beside the new cluster's.
+    site.quorate(new, "backup now")?.expect(0, "")?;
+    let plan = site.quorate(new, "backup prune --keep-last 1 --dry-run")?.expect(0, "")?;
+    ensure!(plan.matches("within --keep-last").count() == 2, "{plan}");
+    ensure!(plan.matches("no rule keeps it").count() == 1, "{plan}");
+    Ok(())
+}
+
 /// Without `--initial-cluster`, the new members get the addresses of the live ones.
 #[test]
 #[ignore = "long"]
