@@ -4,7 +4,10 @@ use std::path::Path;
 
 use quorate_client::proto::etcdserverpb::DeleteRangeRequest;
 
-use crate::support::{Agent, Cluster, Hook, Running, S3Server, client, get_all, put_many, text};
+use crate::support::{
+    Agent, Cluster, FaultyS3Proxy, Hook, ProxyFault, Running, S3Server, client, get_all, put_many,
+    text,
+};
 
 const ETCD: &str = "3.5.1";
 
@@ -48,6 +51,27 @@ async fn a_store_that_fails_is_not_skipped_unasked() {
         .with("--from-data-dir", text(&cluster.members[0].data_dir));
     assert!(agent.run(&["recover", "--yes"]).await.fails(7).stderr.contains("--no-store"));
     agent.run(&["recover", "--dry-run", "--no-store"]).await.ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_real_run_tests_whether_the_store_accepts_writes() {
+    let mut cluster = Cluster::start(ETCD, 1).await;
+    let writer = client(&cluster.endpoints()).await;
+    put_many(&writer, "key", 3, 10).await;
+    get_all(&writer).await;
+    cluster.kill(0);
+    let s3 = S3Server::start().await;
+    let proxy = FaultyS3Proxy::start(&s3.url).await;
+    proxy.set(ProxyFault::Refuse("PUT", 403, "AccessDenied"));
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let agent = manual(Agent::with_s3_at(&proxy.url, "prod"), work.path(), &Hook::new(ETCD))
+        .with("--from-data-dir", text(&cluster.members[0].data_dir));
+
+    agent.run(&["recover", "--yes", "--dry-run"]).await.ok();
+    assert_eq!(proxy.n_refused(), 0);
+    let refused = agent.run(&["recover", "--yes"]).await.fails(7).stderr;
+    assert!(refused.contains("cannot use the backup store"), "{refused}");
+    assert!(!work.path().join("new").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
