@@ -113,6 +113,14 @@ impl HostPlan {
     }
 }
 
+/// Old members whose hosts are up, and whose data was not examined.
+pub struct Unexamined {
+    /// Their names, as a list for a message.
+    pub names: String,
+    /// The value of `--ssh` that examines them.
+    pub hosts: String,
+}
+
 impl InPlace {
     /// In the order of the request's members.
     pub fn members(&self) -> impl Iterator<Item = (&HostPlan, &MemberSetup)> {
@@ -164,15 +172,15 @@ impl InPlace {
         self.old_members.iter().filter(|old| self.evidence.stopped.contains(&old.id)).collect()
     }
 
-    /// The names of [those members](Self::stopped), and the value of `--ssh` that examines them. A rollback needs no newer data.
-    pub fn unexamined(&self) -> Option<(String, String)> {
+    /// The [stopped](Self::stopped) members that may have newer data. `None` for a rollback, which does not need it.
+    pub fn unexamined(&self) -> Option<Unexamined> {
         let stopped = self.stopped();
         if stopped.is_empty() || self.may_serve() {
             return None;
         }
         let names = list(&Vec::from_iter(stopped.iter().map(|old| old.name.as_str())));
         let hosts = stopped.iter().filter_map(|old| Some(host_of(old.peer_urls.first()?)));
-        Some((names, Vec::from_iter(hosts).join(",")))
+        Some(Unexamined { names, hosts: Vec::from_iter(hosts).join(",") })
     }
 
     /// Whether the [stopped](Self::stopped) members would make a quorum with the examined survivors, if they have their data.

@@ -5,7 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_backup::format::import_facts::DateSource;
 use quorate_cluster::text::ago;
 
-use super::in_place::SetAside;
+use super::in_place::{SetAside, Unexamined};
 use super::text::time;
 use super::{Inventory, Workspace};
 
@@ -74,7 +74,7 @@ pub fn known_losses(workspace: &Workspace) -> Vec<String> {
 
 /// Names the hosts that are up, and whose data nobody has looked at.
 pub fn unexamined(workspace: &Workspace) -> Option<String> {
-    let (names, hosts) = workspace.request.in_place.as_ref()?.unexamined()?;
+    let Unexamined { names, hosts } = workspace.request.in_place.as_ref()?.unexamined()?;
     Some(format!("unknown: {names} may have newer data. Add --ssh {hosts} to compare it"))
 }
 

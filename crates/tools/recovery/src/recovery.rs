@@ -71,7 +71,9 @@ impl Recovery {
         earlier: Option<Journal>,
     ) -> Result<Self> {
         // `--yes` confirms a plan, and does not choose between sources. Its dry run refuses too.
-        if let Some(objection) = objection.filter(|_| options.yes) {
+        if options.yes
+            && let Some(objection) = objection
+        {
             return Err(objection);
         }
         Ok(Self { workspace, sources: compared, examined, earlier })

@@ -63,7 +63,8 @@ impl Succession {
     ) -> Result<Self> {
         let request = &workspace.request;
         if request.succession == Self::Rehearsal {
-            return check_rehearsal(workspace).await.map(|()| Self::Rehearsal);
+            check_rehearsal(workspace).await?;
+            return Ok(Self::Rehearsal);
         }
         let Some((store, catalogue)) = workspace.store.as_deref().zip(catalogue) else {
             return Ok(Self::default());
@@ -200,8 +201,10 @@ fn why_no_spare(workspace: &Workspace) -> Option<&'static str> {
     if host.log_end.is_some() {
         return Some("that would replace its member, which has data");
     }
-    host.has_backup_service
-        .then_some("its backup service would store the result beside the live cluster's backups")
+    if host.has_backup_service {
+        return Some("its backup service would store the result beside the live cluster's backups");
+    }
+    None
 }
 
 /// A rehearsal must reach neither the live cluster's clients, nor its store through an agent.

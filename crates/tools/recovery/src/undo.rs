@@ -73,11 +73,11 @@ impl Recovery {
         let mut lines = vec![verdict.to_owned()];
         let has_restored = journal.record(&StepId::Restore).is_some();
         journal.note_rolled_back()?;
-        if let Some(store) = workspace.store_to_write().filter(|_| has_restored) {
+        if has_restored && let Some(store) = workspace.store_to_write() {
             record_rollback(workspace, store).await.map_err(store_not_updated)?;
         }
         lines.extend(undone_writes(&journal).map(|note| format!("Note: {note}")));
-        if let Some(path) = undone_data(&journal).filter(|_| is_rehearsal) {
+        if is_rehearsal && let Some(path) = undone_data(&journal) {
             lines.push(format!("Remove {}, which has its copy of the keys.", path.display()));
         }
         Ok(Undone { done, closing: lines })
@@ -97,21 +97,23 @@ fn store_not_updated(error: RecoveryError) -> RecoveryError {
 /// After a rollback, a note that says where to find the writes that the recovered cluster had
 /// accepted. A rehearsal has had no clients, so its writes are no loss.
 pub fn undone_writes(journal: &Journal) -> Option<String> {
-    let path = undone_data(journal)?;
-    (journal.request().succession != Succession::Rehearsal).then(|| {
-        format!(
-            "any writes to the rolled-back cluster are only in {}. `restore-keys --from-data-dir` can \
-             copy keys from there.",
-            path.display()
-        )
-    })
+    if journal.request().succession == Succession::Rehearsal {
+        return None;
+    }
+    Some(format!(
+        "any writes to the rolled-back cluster are only in {}. `restore-keys --from-data-dir` can \
+         copy keys from there.",
+        undone_data(journal)?.display()
+    ))
 }
 
 /// Where an undo has kept the recovered data, if it is still there.
 fn undone_data(journal: &Journal) -> Option<PathBuf> {
+    if journal.phase() != Phase::RolledBack {
+        return None;
+    }
     let in_place = journal.request().in_place.as_ref()?;
-    let path = undone_path(&in_place.id, in_place.first());
-    (journal.phase() == Phase::RolledBack && path.exists()).then_some(path)
+    Some(undone_path(&in_place.id, in_place.first())).filter(|path| path.exists())
 }
 
 /// Checks that each member's old data, which the recovery set aside, is still there.

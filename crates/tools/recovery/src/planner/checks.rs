@@ -13,6 +13,7 @@ use super::context::Planner;
 use super::hosts::{SurveyedHost, WithData};
 use crate::error::{Question, RecoveryError, Result};
 use crate::host::{Destination, Hosts, check_data_space, check_scratch_space, check_start};
+use crate::in_place::Unexamined;
 use crate::preflight::{check_certificates, check_storage, separate_cluster};
 use crate::rollback::Rollback;
 use crate::text::list;
@@ -129,9 +130,10 @@ pub fn reject_guess(planner: &Planner<'_>, in_place: &InPlace) -> Result<()> {
 /// has offered to look. A source that the operator has named is wanted whatever the other hosts have.
 pub fn reject_unexamined(options: &Options, in_place: &InPlace) -> Result<()> {
     let is_chosen = options.hosts.skips_hosts || options.names_backup();
-    let Some((names, hosts)) = in_place.unexamined().filter(|_| options.yes && !is_chosen) else {
+    if !options.yes || is_chosen {
         return Ok(());
-    };
+    }
+    let Some(Unexamined { names, hosts }) = in_place.unexamined() else { return Ok(()) };
     let start = if in_place.may_only_need_start() {
         "Starting etcd there may be enough, without a recovery. "
     } else {

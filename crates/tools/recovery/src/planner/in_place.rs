@@ -373,10 +373,12 @@ fn host_warnings(surveyed: &[SurveyedHost], choice: &Choice) -> Vec<String> {
 fn startable_majority(survivors: &[WithData<'_>], choice: &Choice) -> Option<String> {
     let n_voters = count_voters(survivors.iter().take(1).flat_map(|data| &data.facts.members));
     let is_intact = choice.examined.iter().all(|examined| examined.exported.damage.is_empty());
-    (is_intact && n_voters > 1 && is_majority(survivors.len(), n_voters)).then(|| {
-        "a majority still has its data. If you can start and connect it, no recovery is needed."
-            .into()
-    })
+    if !is_intact || n_voters <= 1 || !is_majority(survivors.len(), n_voters) {
+        return None;
+    }
+    let warning =
+        "a majority still has its data. If you can start and connect it, no recovery is needed.";
+    Some(warning.to_owned())
 }
 
 /// Under `docker exec`, the member looks as if it was started by hand. But its container usually ends with it, and so would the recovery.

@@ -162,7 +162,9 @@ async fn plan(
     let mut request = new_request(options, &choice, target, (catalogue.as_ref(), own_revision))?;
     let original = cluster_of(inventory.cluster_id());
     let is_shared = catalogue.as_ref().is_some_and(|all| !all.timelines_of(original).is_empty());
-    request.warnings.extend((is_copy && is_shared).then(|| SHARED_STORE.to_owned()));
+    if is_copy && is_shared {
+        request.warnings.push(SHARED_STORE.to_owned());
+    }
     (request.quota_bytes, request.rollback) = (pod.quota_bytes(), rollback);
     request.in_pods = Some(Box::new(InPods {
         id,

@@ -97,7 +97,9 @@ pub async fn choose(
     let mut survivors = candidates.survivors;
     let mut source = select(options, &compared, pick)?.clone();
     let mut objection = None;
-    if let Some(history) = history.filter(|_| source.is_stored()) {
+    if source.is_stored()
+        && let Some(history) = history
+    {
         match (options.backup(), options.revision) {
             (Some(selected), Some(revision)) => {
                 source =
@@ -113,9 +115,9 @@ pub async fn choose(
     if matches!(source.trust, Trust::Contradicted | Trust::Damaged) {
         warnings.push(format!("the data of {source} is {}, so it may be wrong", source.trust));
     }
-    let is_named = options.with_wal || options.without_wal;
-    objection =
-        mismatch::objection(&source, &survivors, &compared).filter(|_| !is_named).or(objection);
+    if !options.with_wal && !options.without_wal {
+        objection = mismatch::objection(&source, &survivors, &compared).or(objection);
+    }
 
     let chosen = survivors.extract_if(.., |survivor| survivor.source(&corrupt) == source).next();
     let contradiction = describe_unused(survivors, chosen.is_some(), &mut warnings);

@@ -44,13 +44,14 @@ pub(super) async fn check(
     reject_key_loss(&request, catalogue).await?;
     let known = catalogue.tip(&newest.cluster_id);
     let revision = newest.revision;
-    Ok((known > revision).then(|| {
-        RecoveryError::refused(
-            format!(
-                "cannot restore the newest revision, {known}: the store's data after revision \
-                 {revision} is damaged or missing"
-            ),
-            format!("To use the older state anyway, add --revision {revision}."),
-        )
-    }))
+    if known <= revision {
+        return Ok(None);
+    }
+    Ok(Some(RecoveryError::refused(
+        format!(
+            "cannot restore the newest revision, {known}: the store's data after revision \
+             {revision} is damaged or missing"
+        ),
+        format!("To use the older state anyway, add --revision {revision}."),
+    )))
 }

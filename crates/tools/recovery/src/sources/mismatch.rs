@@ -1,5 +1,5 @@
 //! A member whose WAL does not continue its database has two states: the database alone, and what
-//! the WAL gives on a backup or by itself. Nothing shows which file was replaced, so only the
+//! the WAL gives alone or on a backup. Nothing shows which file was replaced, so only the
 //! operator can choose.
 
 use super::examine::Survivor;
@@ -9,7 +9,7 @@ use crate::error::RecoveryError;
 use crate::host::Host;
 
 /// The error for a script that has not said which state it wants. `None` if `chosen` is another
-/// member's data, which is proven by itself.
+/// member's data, whose WAL continues its database.
 pub(super) fn objection(
     chosen: &Source,
     survivors: &[Survivor],
@@ -37,15 +37,16 @@ pub(super) fn objection(
 /// What a recovery from the survivor `chosen` leaves behind on such members.
 pub(super) fn losses(chosen: &Source, compared: &Comparison) -> Vec<String> {
     let databases = compared.sources.iter().filter(|source| source.trust == Trust::Mismatched);
-    let loss = |database: &Source| {
+    let mut losses = Vec::new();
+    for database in databases {
         let name = &database.member;
         if database.is_replaced_in(chosen) {
-            return Some(format!("what only the database of {name} has ({})", size(database)));
+            losses.push(format!("what only the database of {name} has ({})", size(database)));
+        } else if database.log_end > chosen.log_end {
+            losses.push(format!("the later writes in the WAL of {name}"));
         }
-        (database.log_end > chosen.log_end)
-            .then(|| format!("the later writes in the WAL of {name}"))
-    };
-    databases.filter_map(loss).collect()
+    }
+    losses
 }
 
 fn size(source: &Source) -> String {

@@ -141,7 +141,10 @@ impl Comparison {
 /// A member that was started without its data begins a new WAL, and the real database may have been copied back since.
 fn fuller_database<'a>(wal: &Source, sources: &'a [Source]) -> Option<&'a Source> {
     let database = sources.iter().find(|database| database.is_replaced_in(wal))?;
-    (wal.is_wal_alone() && has_lost_most_keys(database.n_keys?, wal.n_keys?)).then_some(database)
+    if wal.is_wal_alone() && has_lost_most_keys(database.n_keys?, wal.n_keys?) {
+        return Some(database);
+    }
+    None
 }
 
 fn revisions(n: i64) -> String {

@@ -170,8 +170,8 @@ impl BaseSearch<'_> {
         if let Some(objection) = &examined.objection {
             return Err(unusable(&data_dir, objection));
         }
-        // A database that is intact by itself remains a choice.
-        if let Some(own) = found.survivors.iter().position(is_own).filter(|_| !is_mismatched) {
+        // A mismatched database is intact, and remains a choice.
+        if !is_mismatched && let Some(own) = found.survivors.iter().position(is_own) {
             let salvaged = found.survivors.remove(own).examined;
             salvaged.into_iter().for_each(|own| examined.exported.damage = own.exported.damage);
         } else if !is_mismatched
