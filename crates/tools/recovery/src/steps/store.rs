@@ -10,7 +10,7 @@
 use quorate_advice::{Hint, Tool};
 use quorate_backup::backup::{BackupOptions, Provenance, ReadBack, disputed, store_snapshot, take};
 use quorate_backup::catalogue::Catalogue;
-use quorate_backup::catalogue::takeover::{Takeover, TakeoverState};
+use quorate_backup::catalogue::takeover::{LogPosition, Takeover, TakeoverState};
 use quorate_backup::error::BackupError;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::Source;
@@ -222,8 +222,10 @@ async fn record_succession(workspace: &Workspace, store: &dyn SnapshotStore) -> 
         successor_endpoints: endpoints.collect(),
         taken_members: replaced.taken_members.clone(),
         at: replaced.at,
+        last_position: None,
         state: TakeoverState::Confirmed,
     };
+    let catalogue = Catalogue::read(store).await?;
     // A restore with the original's token has the original's ID.
     for old_id in replaced.clusters.iter().filter(|old_id| **old_id != new_id) {
         // A resumed run must not revive a cancelled record. And an earlier recovery's record leads here through its
@@ -235,7 +237,8 @@ async fn record_succession(workspace: &Workspace, store: &dyn SnapshotStore) -> 
                 TakeoverState::Undone => false,
             });
         if !is_kept {
-            takeover.write(store, old_id).await?;
+            let last_position = LogPosition::of_last_backup(&catalogue, old_id);
+            Takeover { last_position, ..takeover.clone() }.write(store, old_id).await?;
         }
     }
     // That ID may have been replaced before. Its record would now stop the new cluster.
@@ -247,7 +250,6 @@ async fn record_succession(workspace: &Workspace, store: &dyn SnapshotStore) -> 
     if is_imported(cluster_id) || request.is_copy() {
         return Ok(());
     }
-    let catalogue = Catalogue::read(store).await?;
     // A rollback replaces the running cluster, wherever its source is from.
     let matched = match request.rollback {
         Some(_) => None,
