@@ -65,7 +65,7 @@ impl StateFlags {
         place: &Place,
     ) -> Result<Materialized> {
         let (scope, target) = (self.cluster_id.as_deref(), &self.target());
-        let request = Request { store, keys, scope, target, directory };
+        let request = Request { store, keys, scope, target, directory, may_mark: true };
         let (mut state, objection) =
             Box::pin(materialize_best(&request, catalogue, purpose)).await?;
         if let Some(objection) = objection {

@@ -57,7 +57,7 @@ pub async fn found(pod: &Pod, data: InitialData, place: &Place) -> Result<String
         }
         InitialData::Backup { store, keys, cluster_id, target } => {
             let (store, scope) = (store.as_ref(), cluster_id.as_deref());
-            let request = Request { store, keys, scope, target, directory };
+            let request = Request { store, keys, scope, target, directory, may_mark: true };
             let catalogue = Catalogue::read(store).await?;
             resolve::resolve(&catalogue, scope, target)
                 .map_err(|refusal| for_chart(refusal.into(), &catalogue, pod))?;

@@ -106,3 +106,28 @@ async fn a_key_loss_in_the_deltas_is_not_recovered_unasked() {
     agent.run(&["recover", "--yes", "--revision", &revision.to_string()]).await.ok();
     assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0, before);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_real_recovery_marks_a_damaged_backup() {
+    let mut cluster = Cluster::start(ETCD, 1).await;
+    put_many(&client(&cluster.endpoints()).await, "key", 3, 10).await;
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let root = work.path().join("store");
+    let store = Agent::with_directory(&root);
+    let take = ["backup", "now", "--output", "json", "--endpoints", &cluster.endpoints()];
+    let backup = store.run(&take).await.ok().json();
+    cluster.kill(0);
+    let object = root.join(backup["snapshot"]["object"].as_str().expect("a name"));
+    let mut bytes = std::fs::read(&object).expect("read");
+    bytes[100] ^= 1;
+    std::fs::write(&object, bytes).expect("written");
+    let list = root.join(backup["cluster_id"].as_str().expect("an ID")).join("damaged.json");
+
+    let agent = manual(store, work.path(), &Hook::new(ETCD)).with("--from-backup", "latest");
+    let failed = agent.run(&["recover", "--yes", "--rehearsal"]).await.fails(3).stderr;
+    assert!(failed.contains("older backup"), "{failed}");
+    assert!(!list.exists());
+    std::fs::remove_dir_all(work.path().join("work")).ok();
+    agent.run(&["recover", "--yes"]).await.fails(3);
+    assert!(list.exists());
+}

@@ -281,3 +281,33 @@ async fn a_store_error_does_not_pass_for_rows_that_no_backup_has() {
         assert!(lacks_rows(&["recover", "--dry-run", "--no-store"]).await);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_only_an_encrypted_backup_has_are_not_dropped_unasked() {
+    use age::secrecy::ExposeSecret;
+    let mut member = Member::start(ETCD).await;
+    let identity = age::pq::Identity::generate();
+    let key = member.path("key.txt");
+    fs::write(&key, identity.to_string().expose_secret()).expect("written");
+    let store = Agent::with_directory(&member.path("encrypted"));
+    let writer = member.client().await;
+    put_many(&writer, "stored", 40, 300).await;
+    let take = store.clone().with("--encrypt-to", &identity.to_public().to_string());
+    take.run(&["backup", "now", "--endpoints", &member.cluster.endpoints()]).await.ok();
+    put_many(&writer, "later", 1, 10).await;
+    writer.maintenance().defragment().await.expect("defragmented");
+    member.lose_pages_with(b"first/");
+
+    let recovery = member.recovery_with(store);
+    for has_wal in [true, false] {
+        if !has_wal {
+            fs::remove_dir_all(member.data_dir().join("member/wal")).expect("removed");
+        }
+        let refused = recovery.run(&["recover", "--yes"]).await.fails(7).stderr;
+        assert!(refused.contains("--identity-file") && refused.contains("--no-store"), "{refused}");
+        assert!(!member.path("new").exists());
+        let with_key = ["recover", "--yes", "--dry-run", "--identity-file", text(&key)];
+        let plan = recovery.run(&with_key).await.ok().stdout;
+        assert!(!plan.contains("keys changed there"), "{plan}");
+    }
+}

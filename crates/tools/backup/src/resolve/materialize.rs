@@ -40,6 +40,8 @@ pub struct Request<'a> {
     pub target: &'a Target,
     /// A private directory for the result.
     pub directory: &'a Path,
+    /// Whether damage is recorded in the store. A plan and a rehearsal leave the store unchanged.
+    pub may_mark: bool,
 }
 
 /// What the file is needed for.
@@ -233,10 +235,7 @@ async fn execute(
     let Attempts { request, catalogue, scratch_dir, .. } = attempts;
     Job::Download.require_space(plan.sizes(), scratch_dir)?;
     let (base, file) = (&plan.base, scratch_dir.join("base.db"));
-    let read = fetch_base(attempts, plan, &file, purpose);
-    let read = quarantine_if_damaged(request.store, catalogue, base, read.await).await;
-    let mut content =
-        read.map_err(|error| classify_failure(&base.snapshot.object, error, scratch_dir))?;
+    let mut content = fetch_base(attempts, plan, &file, purpose).await?;
     let (mut replay, auth_revision) = {
         let history = SnapshotHistory::open(&file, &content)?;
         (Replay::new(plan, &history)?, history.auth_revision()?)
@@ -279,6 +278,20 @@ async fn execute(
 }
 
 pub(super) async fn fetch_base(
+    attempts: &Attempts<'_>,
+    plan: &Plan,
+    file: &Path,
+    purpose: Purpose,
+) -> Result<SnapshotContent, Failure> {
+    let Attempts { request, catalogue, scratch_dir, .. } = attempts;
+    let mut read = download_base(attempts, plan, file, purpose).await;
+    if request.may_mark {
+        read = quarantine_if_damaged(request.store, catalogue, &plan.base, read).await;
+    }
+    read.map_err(|error| classify_failure(&plan.base.snapshot.object, error, scratch_dir))
+}
+
+async fn download_base(
     Attempts { request, catalogue, .. }: &Attempts<'_>,
     plan: &Plan,
     file: &Path,
@@ -337,7 +350,7 @@ pub fn replay_object(
 /// Returns the parts of a delta object, and quarantines it if it is damaged.
 pub(super) async fn download_delta(request: &Request<'_>, name: &DeltaName) -> Result<Vec<Bytes>> {
     let parts = read_parts(request.store, name).await;
-    if matches!(parts, Err(BackupError::Integrity { .. })) {
+    if request.may_mark && matches!(parts, Err(BackupError::Integrity { .. })) {
         quarantine_delta(request.store, name).await;
     }
     parts

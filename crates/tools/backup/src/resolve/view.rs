@@ -18,7 +18,6 @@ use super::replay::Replay;
 use super::resolver::{Plan, Target, extend_back};
 use crate::catalogue::Catalogue;
 use crate::catalogue::pins::KeyLoss;
-use crate::catalogue::quarantine::quarantine_if_damaged;
 use crate::error::{BackupError, Result};
 use crate::format::backup_id::BackupId;
 use crate::format::delta::Delta;
@@ -101,9 +100,7 @@ async fn read(
 ) -> Result<(Viewed, Replay), Failure> {
     let Attempts { request, catalogue, scratch_dir, .. } = attempts;
     let (base, file) = (&plan.base, scratch_dir.join("base.db"));
-    let fetched = fetch_base(attempts, plan, &file, Purpose::Read).await;
-    let fetched = quarantine_if_damaged(request.store, catalogue, base, fetched).await;
-    fetched.map_err(|error| classify_failure(&base.snapshot.object, error, scratch_dir))?;
+    fetch_base(attempts, plan, &file, Purpose::Read).await?;
     let (revision_of_base, compacted) = (base.snapshot.revision, base.snapshot.compact_revision);
     let mut replay = Replay::new(plan, &SnapshotHistory::at(&file, revision_of_base, compacted)?)?;
     let mut changes = ChangeWriter::new(scratch_dir).map_err(BackupError::from)?;

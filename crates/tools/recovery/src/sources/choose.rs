@@ -133,6 +133,8 @@ pub async fn choose(
     };
     if let Some(examined) = &mut examined {
         examined.exported.missing.extend(mismatch::losses(&source, &compared));
+        warnings.extend(examined.fill_error.iter().map(ToString::to_string));
+        objection = objection.or(examined.fill_error.take());
     }
     Ok(Choice { source, inventory, examined, compared: Some(compared), warnings, objection })
 }

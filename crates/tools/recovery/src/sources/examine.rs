@@ -45,6 +45,8 @@ pub struct Examined {
     pub timeline: Option<(String, bool)>,
     /// Why the comparison with the store failed.
     pub objection: Option<RecoveryError>,
+    /// Why an intact backup could not be used to fill in the missing rows.
+    pub(super) fill_error: Option<RecoveryError>,
     /// Rows from the store were used in place of damaged ones.
     pub(super) is_filled: bool,
 }
@@ -65,7 +67,7 @@ impl Examined {
             None => inspect(&spool.path().join(EXPORT)).await?,
         };
         let inspected = Inspected { content, compared: None, timeline: None };
-        Ok(Self { spool, exported, inspected, timeline: None, objection: None, is_filled: false })
+        Ok(Self { spool, exported, inspected, timeline: None, objection: None, fill_error: None, is_filled: false })
     }
 
     pub fn file(&self) -> PathBuf {
@@ -156,9 +158,10 @@ impl Survivor {
                 Err(error @ RecoveryError::Backup(BackupError::Store { .. })) => {
                     return Err(unusable_store(error));
                 }
-                Err(error) => {
+                Err(error @ RecoveryError::Backup(BackupError::Integrity { .. } | BackupError::NotFound { .. })) => {
                     tracing::warn!(%error, "cannot fill in the damaged data from the store")
                 }
+                Err(error) => examined.fill_error = Some(cannot_fill(&error)),
             }
         }
         if is_matched && examined.exported.missing.is_empty() {
@@ -183,7 +186,7 @@ impl Survivor {
     ) -> Result<Examined> {
         let (spool, scope) = (Spool::open(scratch)?, selector(timeline));
         let (target, directory) = (&Target::LatestRecorded, spool.path());
-        let request = Request { store, keys, scope: Some(&scope), target, directory };
+        let request = Request { store, keys, scope: Some(&scope), target, directory, may_mark: false };
         // Even an older state can fill in what the survivor has lost.
         let classify = |error| classify_download_error(&request, error);
         let (state, _) =
@@ -217,6 +220,14 @@ impl Survivor {
         exported.content = exported.content.filter(|_| matches!(self.host, Host::Local));
         Examined::inspect(spool, exported).await
     }
+}
+
+fn cannot_fill(error: &RecoveryError) -> RecoveryError {
+    let fix = error.hint().unwrap_or_else(|| "Fix that, and run this command again.".into());
+    RecoveryError::refused(
+        format!("cannot fill in the damaged data from the store: {error}"),
+        fix.then(" To accept the loss, add --no-store."),
+    )
 }
 
 /// Falls back to the system's directory, because a dry run may be made in a read-only one.

@@ -302,7 +302,7 @@ async fn fetch(
     let History { store, catalogue, keys } = history.ok_or_else(RecoveryError::no_store)?;
     let backup = find_backup(catalogue, None, &BackupSelector::Id(id.clone()))?;
     let (scope, target) = (selector(&backup.cluster_id), &Target::Backup(backup.id.clone()));
-    let request = Request { store, keys, scope: Some(&scope), target, directory };
+    let request = Request { store, keys, scope: Some(&scope), target, directory, may_mark: false };
     let state = materialize(&request, catalogue, Purpose::Read).await;
     Ok(state.map_err(|error| classify_download_error(&request, error))?.file)
 }

@@ -61,10 +61,10 @@ async fn fetch(workspace: &Workspace, backup: &BackupFacts) -> Result<String> {
         keys: &workspace.keys,
         scope: Some(&selector(&base.cluster_id)),
         target: &by_revision.unwrap_or_else(|| Target::Backup(base.id.clone())),
-        directory: spool.path(),
-    };
+        directory: spool.path(), may_mark: workspace.store_to_write().is_some() };
     let state =
-        materialize(&request, &catalogue, Purpose::SnapshotFile).await.map_err(suggest_another)?;
+        materialize(&request, &catalogue, Purpose::SnapshotFile).await;
+    let state = state.map_err(|error| suggest_another(error, &request))?;
     if backup.recorded.is_none() {
         compare(&state.content, &base.snapshot)?;
     } else if state.content.revision != backup.revision() {
@@ -80,10 +80,15 @@ async fn fetch(workspace: &Workspace, backup: &BackupFacts) -> Result<String> {
 }
 
 /// An older backup is never substituted, because the operator confirmed the data loss for this one.
-fn suggest_another(error: BackupError) -> BackupError {
+fn suggest_another(error: BackupError, request: &Request<'_>) -> BackupError {
     let BackupError::Integrity { what, .. } = error else { return error };
-    let hint = "Nothing has been changed. Run this command again with --from-backup latest, which \
-                skips backups that are marked as damaged, or with the ID of another backup.";
+    let hint = if request.may_mark {
+        "Nothing has been changed. Run this command again with --from-backup latest, which skips \
+         backups that are marked as damaged, or with the ID of another backup."
+    } else {
+        "Nothing has been changed. Run this command again with --from-backup and the ID of an \
+         older backup."
+    };
     BackupError::Integrity { what, hint: hint.into() }
 }
 
