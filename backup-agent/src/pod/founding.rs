@@ -86,14 +86,19 @@ pub async fn found(pod: &Pod, data: InitialData, place: &Place) -> Result<String
 async fn restore(request: &Request<'_>, catalogue: &Catalogue) -> Result<Materialized> {
     let (state, objection) = materialize_best(request, catalogue, Purpose::DataDir).await?;
     let Some(objection) = objection else { return Ok(state) };
-    Err(RecoveryError::refused(
-        objection.to_string(),
-        format!(
-            "Set restore.backup to the ID of the backup to start from, with `helm upgrade`, and \
-             delete the release's pods. The newest usable one is {}, with {} keys.",
-            state.base.id, state.base.snapshot.total_keys
+    let newest = format!("{}, with {} keys", state.base.id, state.base.snapshot.total_keys);
+    let hint = match objection {
+        // A key loss. The message names the backup before it, and the newest one may be empty.
+        BackupError::Refused { .. } => format!(
+            "To start from before the loss, set restore.backup to that backup's ID with \
+             `helm upgrade`, and delete the release's pods. The newest backup is {newest}."
         ),
-    ))
+        _ => format!(
+            "Set restore.backup to the ID of the backup to start from, with `helm upgrade`, and \
+             delete the release's pods. The newest usable one is {newest}."
+        ),
+    };
+    Err(RecoveryError::refused(objection.to_string(), hint))
 }
 
 /// Fails unless `store` shows that no cluster has had this pod's address. If one has, the release has lost its
