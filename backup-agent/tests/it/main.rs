@@ -32,6 +32,7 @@ mod object_lock;
 mod offer;
 mod operator_errors;
 mod planted_faults;
+mod pods;
 mod point_in_time;
 mod point_in_time_after_failure;
 mod point_in_time_edge_cases;

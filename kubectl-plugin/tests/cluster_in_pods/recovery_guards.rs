@@ -94,6 +94,7 @@ fn refusals(mut trial: Trial<'_>) -> Result<()> {
     recover(&trial, "--yes", REFUSED, "--leave-out db-2")?;
     recover(&trial, "--dry-run --leave-out db-2", 0, "Recover from   backup")?;
     recover(&trial, "--leave-out db-2", REFUSED, "no terminal")?;
+    recover(&trial, "--yes --leave-out db-2 --with-wal", REFUSED, "has no WAL")?;
     recover(&trial, "--yes --leave-out db-2 --no-store", REFUSED, "--from-file")?;
     recover(&trial, "--yes --leave-out db-2 --from-file values.json", 3, "intact snapshot")?;
     trial.release.check_never_started(0)?;

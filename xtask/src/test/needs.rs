@@ -77,6 +77,7 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ("backup-agent/it", &["monitoring::"], &[Need::Prometheus, Need::Client(Client::Grafana)]),
     ("backup-agent/it", &["monitoring::files::the_chart"], &[Need::Hosts]),
     ("backup-agent/it", &["planted_faults::a_power_loss"], &[STRACE]),
+    ("backup-agent/it", &["pods::"], &[Need::Root]),
     ("backup-agent/it", &["standard_tools::"], &[AGE, ZSTD]),
     ("cluster/lib", &["audit::certificates::tests::only_the_newest"], &[OPENSSL]),
     ("cli/demo_bare", &["an_empty_root"], &[Need::Root]),
