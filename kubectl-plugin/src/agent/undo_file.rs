@@ -1,4 +1,4 @@
-//! Keeps the undo file of a `restore-keys` that runs in a pod on this computer, where it outlasts the pod.
+//! Saves the undo file on this computer when `restore-keys` runs in a pod, so that the file outlasts the pod.
 //!
 //! The agent sends the plan before its first write, and its progress before each further one.
 
@@ -25,10 +25,11 @@ impl UndoFile {
 
     /// Returns the file's full path. The pod only proposes a name: it cannot choose a directory, or replace a file.
     pub fn create(&mut self, proposed: &str) -> Result<String> {
-        let name = Path::new(proposed).file_name().filter(|_| proposed.ends_with(".undo"));
-        let path = self.typed.as_deref().or(name.map(Path::new));
-        let path =
-            path.ok_or_else(|| Error::new(format!("{proposed:?} does not name an undo file")))?;
+        let path = match (&self.typed, Path::new(proposed).file_name()) {
+            (Some(typed), _) => typed.as_path(),
+            (None, Some(name)) if proposed.ends_with(".undo") => Path::new(name),
+            _ => return Err(Error::new(format!("{proposed:?} does not name an undo file"))),
+        };
         let create = || {
             let path = std::path::absolute(path)?;
             let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
