@@ -71,7 +71,14 @@ impl DrillCommand {
         let (store, keys) = (store.as_ref(), &self.store.keys()?);
         let catalogue = Catalogue::read_expecting_backups(store).await?;
         let target = &self.id.clone().map_or(Target::LatestRecorded, Target::from);
-        let request = Request { store, keys, scope: self.cluster_id.as_deref(), target, directory, may_mark: true };
+        let request = Request {
+            store,
+            keys,
+            scope: self.cluster_id.as_deref(),
+            target,
+            directory,
+            may_mark: true,
+        };
         // A drill must also work while the cluster is lost, so it neither looks for one nor needs its TLS files.
         let connected =
             if self.cluster.is_configured() { Some(self.cluster.connect().await) } else { None };

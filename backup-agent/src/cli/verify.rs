@@ -94,7 +94,8 @@ impl VerifyCommand {
         if let Err(error) = check_stored(store, &base.snapshot).await {
             return quarantine_if_damaged(store, &catalogue, &base, Err(error)).await;
         }
-        let request = Request { store, keys, scope, target, directory: spool.path(), may_mark: true };
+        let request =
+            Request { store, keys, scope, target, directory: spool.path(), may_mark: true };
         let mut state = Box::pin(materialize(&request, &catalogue, Purpose::Drill)).await?;
         // A restore would do without a damaged object, but finding one is the purpose here.
         if !state.skipped.is_empty() {

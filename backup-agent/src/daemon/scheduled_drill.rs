@@ -121,7 +121,14 @@ async fn drill_if_due(
         place,
     };
     let (scope, target) = (selector(&manifest.cluster_id), &target(&catalogue, manifest, keys));
-    let request = Request { store, keys, scope: Some(&scope), target, directory: spool.path(), may_mark: true };
+    let request = Request {
+        store,
+        keys,
+        scope: Some(&scope),
+        target,
+        directory: spool.path(),
+        may_mark: true,
+    };
     let report = drill.run(&request, &catalogue).await?;
     report.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     tracing::info!(id = %report.id, revision = report.revision, seconds = report.seconds, not_compared = report.not_compared, lacks_v2_keys = report.lacks_v2_keys, "restore drill passed");

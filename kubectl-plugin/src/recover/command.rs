@@ -133,6 +133,9 @@ async fn recover(kubectl: &Kubectl, release: &str, flags: Flags) -> Result<(), F
     eprintln!("Reading the volumes of {release}.");
     let mut findings = findings(kubectl, release, &flags.leave_out).await?;
     findings["cluster_id"] = flags.cluster_id.clone().into();
+    findings["with_wal"] = flags.with_wal.into();
+    findings["has_named_source"] =
+        (flags.from_backup.is_some() || flags.from_file.is_some() || flags.time.is_some()).into();
     let has_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
     findings["may_roll_back"] =
         (flags.roll_back || flags.undo || (has_terminal && !flags.yes)).into();

@@ -328,7 +328,9 @@ impl SourceFlags {
             keys: &self.store.keys()?,
             scope: point.cluster_id.as_deref(),
             target: &point.target(&catalogue, reach.until)?,
-            directory: spool.path(), may_mark: true };
+            directory: spool.path(),
+            may_mark: true,
+        };
         let mut viewed = match reach.query {
             Some(query) => {
                 let options =

@@ -91,7 +91,8 @@ async fn earlier_state(
     if options.time().is_some() {
         check_key(&base, history)?;
         let spool = Spool::open(planner.scratch_dir())?;
-        let request = Request { store, keys, scope, target, directory: spool.path(), may_mark: false };
+        let request =
+            Request { store, keys, scope, target, directory: spool.path(), may_mark: false };
         base = replayed.insert(materialize(&request, catalogue, Purpose::Read).await?).base.clone();
     }
     let selected = options.backup().cloned();

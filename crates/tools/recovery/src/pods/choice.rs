@@ -9,7 +9,7 @@ use super::not_lost;
 use super::survey::{PodSurvey, is_wanted};
 use super::unfinished::Unfinished;
 use crate::error::{RecoveryError, Result};
-use crate::sources::{Comparison, Source};
+use crate::sources::{Comparison, Source, Trust};
 use crate::text::list;
 
 /// What `kubectl quorate` has found, and the flags that affect the choice.
@@ -25,6 +25,11 @@ pub struct Findings {
     /// The command may lead to a rollback, so a quorum is no reason to stop.
     #[serde(default)]
     may_roll_back: bool,
+    #[serde(default)]
+    with_wal: bool,
+    /// The operator has chosen a backup, a time or a file.
+    #[serde(default)]
+    has_named_source: bool,
 }
 
 impl Findings {
@@ -57,13 +62,37 @@ impl Findings {
             sources.partition(|source| is_wanted(&source.cluster_id, scope));
         reject_mixed(&wanted)?;
         let ranked = Comparison::of(wanted, Vec::new()).sources;
-        // If no pod has the cluster's data, `ranked.first()` is `None`. That selects a pod without data rather than one
+        let source = self.best_source(&ranked)?;
+        // If no pod has the cluster's data, `source` is `None`. That selects a pod without data rather than one
         // with another cluster's. The recovery then needs a backup or a snapshot file.
-        let is_best = |survey: &&PodSurvey| survey.source.as_ref() == ranked.first();
+        let is_best = |survey: &&PodSurvey| survey.source.as_ref() == source;
         let best = self.surveys.iter().rev().filter(is_best);
         let chosen = best.max_by_key(|survey| survey.wal_end).unwrap_or(first);
         self.reject_scaled_away(chosen)?;
         Ok((chosen.pod.clone(), self.warnings(chosen, &ranked, &foreign)))
+    }
+
+    /// The chosen pod sees only its own volume. So its plan could neither offer another pod's newer WAL, nor report it as lost.
+    fn best_source<'a>(&self, ranked: &'a [Source]) -> Result<Option<&'a Source>> {
+        let Some(best) = ranked.first() else { return Ok(None) };
+        let mismatched = ranked.iter().rev().filter(|source| source.trust == Trust::Mismatched);
+        let Some(newest) = mismatched.max_by_key(|source| source.log_end) else {
+            return Ok(Some(best));
+        };
+        if newest.log_end <= best.log_end || self.has_named_source {
+            return Ok(Some(best));
+        }
+        if self.with_wal || best.trust == Trust::Mismatched {
+            return Ok(Some(newest));
+        }
+        let pod = &newest.member;
+        Err(RecoveryError::refused(
+            format!("{pod} has the newest WAL, but it does not continue that pod's database"),
+            format!(
+                "To use that WAL, add --with-wal. To use the older data of {}, add --leave-out {pod}.",
+                best.member
+            ),
+        ))
     }
 
     fn reject_unsurveyed(&self) -> Result<()> {
@@ -153,7 +182,7 @@ mod tests {
     use quorate_advice::Place;
 
     use super::*;
-    use crate::sources::{Origin, Trust};
+    use crate::sources::Origin;
 
     fn empty(pod: &str) -> PodSurvey {
         PodSurvey { pod: pod.into(), recorded: Some("c1".into()), ..PodSurvey::default() }
@@ -202,6 +231,26 @@ mod tests {
             found([empty("a"), wal("b", (3, 8)), wal("c", (2, 9))]).choose().unwrap().0,
             "b"
         );
+    }
+
+    #[test]
+    fn a_newer_wal_with_another_database_is_not_skipped_unasked() {
+        let mismatched = |pod, log_end| {
+            let mut survey = with_data(pod, "c1", log_end);
+            survey.source.as_mut().unwrap().trust = Trust::Mismatched;
+            survey
+        };
+        let mut findings = found([mismatched("a", (2, 12)), mismatched("b", (2, 900))]);
+        assert_eq!(findings.choose().unwrap().0, "b");
+
+        findings.surveys.push(with_data("c", "c1", (2, 500)));
+        let hint = findings.choose().unwrap_err().hint().unwrap().render(&Place::default());
+        assert!(hint.contains("--with-wal") && hint.ends_with("--leave-out b."), "{hint}");
+        findings.with_wal = true;
+        assert_eq!(findings.choose().unwrap().0, "b");
+
+        let findings = found([mismatched("a", (2, 900)), with_data("b", "c1", (2, 900))]);
+        assert_eq!(findings.choose().unwrap().0, "b");
     }
 
     #[test]

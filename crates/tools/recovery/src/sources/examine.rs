@@ -67,7 +67,15 @@ impl Examined {
             None => inspect(&spool.path().join(EXPORT)).await?,
         };
         let inspected = Inspected { content, compared: None, timeline: None };
-        Ok(Self { spool, exported, inspected, timeline: None, objection: None, fill_error: None, is_filled: false })
+        Ok(Self {
+            spool,
+            exported,
+            inspected,
+            timeline: None,
+            objection: None,
+            fill_error: None,
+            is_filled: false,
+        })
     }
 
     pub fn file(&self) -> PathBuf {
@@ -158,7 +166,11 @@ impl Survivor {
                 Err(error @ RecoveryError::Backup(BackupError::Store { .. })) => {
                     return Err(unusable_store(error));
                 }
-                Err(error @ RecoveryError::Backup(BackupError::Integrity { .. } | BackupError::NotFound { .. })) => {
+                Err(
+                    error @ RecoveryError::Backup(
+                        BackupError::Integrity { .. } | BackupError::NotFound { .. },
+                    ),
+                ) => {
                     tracing::warn!(%error, "cannot fill in the damaged data from the store")
                 }
                 Err(error) => examined.fill_error = Some(cannot_fill(&error)),
@@ -186,7 +198,8 @@ impl Survivor {
     ) -> Result<Examined> {
         let (spool, scope) = (Spool::open(scratch)?, selector(timeline));
         let (target, directory) = (&Target::LatestRecorded, spool.path());
-        let request = Request { store, keys, scope: Some(&scope), target, directory, may_mark: false };
+        let request =
+            Request { store, keys, scope: Some(&scope), target, directory, may_mark: false };
         // Even an older state can fill in what the survivor has lost.
         let classify = |error| classify_download_error(&request, error);
         let (state, _) =

@@ -173,7 +173,9 @@ mod tests {
             keys: &Keys::default(),
             scope: None,
             target: &Target::LatestRecorded,
-            directory: Path::new("/scratch"), may_mark: false };
+            directory: Path::new("/scratch"),
+            may_mark: false,
+        };
         let is_store_error = |path: &str, kind: ErrorKind| {
             let error = BackupError::io("open", Path::new(path))(kind.into());
             matches!(classify_download_error(&request, error), BackupError::Store { .. })

@@ -40,7 +40,8 @@ pub(super) async fn check(
     }
     let scope = selector(&newest.cluster_id);
     let target = &Target::LatestRecorded;
-    let request = Request { store, keys, scope: Some(&scope), target, directory: scratch, may_mark: false };
+    let request =
+        Request { store, keys, scope: Some(&scope), target, directory: scratch, may_mark: false };
     reject_key_loss(&request, catalogue).await?;
     let known = catalogue.tip(&newest.cluster_id);
     let revision = newest.revision;

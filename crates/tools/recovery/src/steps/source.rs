@@ -61,9 +61,10 @@ async fn fetch(workspace: &Workspace, backup: &BackupFacts) -> Result<String> {
         keys: &workspace.keys,
         scope: Some(&selector(&base.cluster_id)),
         target: &by_revision.unwrap_or_else(|| Target::Backup(base.id.clone())),
-        directory: spool.path(), may_mark: workspace.store_to_write().is_some() };
-    let state =
-        materialize(&request, &catalogue, Purpose::SnapshotFile).await;
+        directory: spool.path(),
+        may_mark: workspace.store_to_write().is_some(),
+    };
+    let state = materialize(&request, &catalogue, Purpose::SnapshotFile).await;
     let state = state.map_err(|error| suggest_another(error, &request))?;
     if backup.recorded.is_none() {
         compare(&state.content, &base.snapshot)?;
