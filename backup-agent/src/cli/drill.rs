@@ -115,7 +115,7 @@ fn show(report: &DrillReport, kind: &str, binary: &Path, output: Output) {
 
 fn print_report(report: &DrillReport, kind: &str, binary: &Path) {
     let DrillReport { id, revision, seconds, .. } = report;
-    let deltas = if *revision > report.backup_revision { " and its deltas" } else { "" };
+    let deltas = print::and_deltas(*revision, report.backup_revision);
     let omitted = if report.lacks_v2_keys { ", without the cluster's v2 keys" } else { "" };
     println!("drill of {kind} {id}{deltas} passed{omitted}");
     println!("  state     revision {revision}, as of {}", print::time(report.as_of));

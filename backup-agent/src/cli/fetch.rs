@@ -99,16 +99,17 @@ impl FetchCommand {
         };
         match output {
             Output::Json => print::json(&fetched),
-            Output::Table => print_fetched(&fetched, &catalogue),
+            Output::Table => print_fetched(&fetched, state.base.snapshot.revision, &catalogue),
         }
         Ok(())
     }
 }
 
-fn print_fetched(fetched: &Fetched, catalogue: &Catalogue) {
+fn print_fetched(fetched: &Fetched, backup_revision: i64, catalogue: &Catalogue) {
     println!(
-        "backup {} saved to {}: {}, revision {} of timeline {}, as of {}",
+        "backup {}{} saved to {}: {}, revision {} of timeline {}, as of {}",
         fetched.id,
+        print::and_deltas(fetched.revision, backup_revision),
         fetched.file.display(),
         print::bytes(fetched.size_bytes),
         fetched.revision,

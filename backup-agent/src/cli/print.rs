@@ -109,6 +109,11 @@ pub fn summarize_paths(paths: &[PathBuf]) -> String {
     Vec::from_iter(named.iter().map(|path| path.to_string_lossy())).join(" and ")
 }
 
+/// What follows a backup's ID if the state at `revision` is newer than that backup.
+pub fn and_deltas(revision: i64, backup_revision: i64) -> &'static str {
+    if revision > backup_revision { " and its deltas" } else { "" }
+}
+
 /// A time to the second, in UTC.
 pub fn time(at: Timestamp) -> String {
     at.to_zoned(TimeZone::UTC).strftime("%Y-%m-%d %H:%M:%SZ").to_string()

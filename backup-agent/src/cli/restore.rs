@@ -403,7 +403,8 @@ fn print_restored(
         true => ("file", String::new()),
         false => ("backup", format!(" of timeline {}", restored.timeline)),
     };
-    println!("{kind} {} restored into {}", restored.backup, target.data_dir.display());
+    let deltas = print::and_deltas(state.content.revision, manifest.snapshot.revision);
+    println!("{kind} {}{deltas} restored into {}", restored.backup, target.data_dir.display());
     let (revision, as_of) = (state.content.revision, print::time(state.as_of));
     println!("  state     revision {revision}{timeline}, as of {as_of}");
     println!("  cluster   {} (new)", restored.member.cluster_id);

@@ -380,3 +380,52 @@ async fn a_member_without_quorum_is_backed_up_only_on_request() {
     let forced = ["backup", "now", "--pin", "--without-quorum", "--output=json"];
     assert_eq!(agent.run(&forced).await.ok().json()["snapshot"]["total_keys"], 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_result_says_whether_it_has_deltas() {
+    let stage = Stage::with_directory().await;
+    put_many(&stage.member, "a", 2, 10).await;
+    let backup = stage.back_up().await;
+    stage.record("b", 3).await;
+    for (number, (source, has_deltas)) in
+        [("latest", true), (id(&backup), false)].iter().enumerate()
+    {
+        let file = stage.path(&format!("{number}.db"));
+        let data_dir = stage.path(&format!("{number}.etcd"));
+        for command in [
+            &["fetch", source, text(&file)][..],
+            &["restore", source, "--data-dir", text(&data_dir)],
+        ] {
+            let printed = stage.store.run(command).await.ok().stdout;
+            assert_eq!(printed.contains("and its deltas"), *has_deltas, "{printed}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_advice_for_a_recorded_mistake_keeps_the_writes_before_it() {
+    let stage = Stage::with_directory().await;
+    put_many(&stage.member, "kept", 20, 10).await;
+    put_many(&stage.member, "k/a", 2, 10).await;
+    stage.back_up().await;
+    let last = stage.record("k/b", 3).await;
+    let before = get_all(&stage.member).await.0;
+    let recorder = Running::recorder(&stage.agent(), "200ms");
+    let range_end = quorate_client::prefix_end(b"k/");
+    let delete = pb::DeleteRangeRequest { key: "k/".into(), range_end, ..Default::default() };
+    stage.member.kv().delete(delete).await.expect("deleted");
+    stage.store.wait_recorded(last + 1).await;
+    drop(recorder);
+
+    let undo = ["restore-keys", "k/", "--from-backup", "latest", "--yes"];
+    let hint = stage.agent().run(&undo).await.fails(7).stderr;
+    assert!(hint.contains("history") && !hint.contains("--from-backup"), "{hint}");
+    let history = stage.agent().run(&["history", "k/"]).await.ok().stdout;
+    let (_, rest) = history.split_once("--revision ").expect(&history);
+    let revision = rest.split_whitespace().next().expect("a revision");
+    let undo_file = stage.path("undo");
+    let undo =
+        ["restore-keys", "k/", "--revision", revision, "--yes", "--undo-file", text(&undo_file)];
+    stage.agent().run(&undo).await.ok();
+    assert!(get_all(&stage.member).await.0.keys().eq(before.keys()));
+}

@@ -131,3 +131,41 @@ async fn only_a_real_recovery_marks_a_damaged_backup() {
     agent.run(&["recover", "--yes"]).await.fails(3);
     assert!(list.exists());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rehearsal_is_not_backed_up_beside_its_source() {
+    let mut cluster = Cluster::start(ETCD, 1).await;
+    put_many(&client(&cluster.endpoints()).await, "key", 3, 10).await;
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&work.path().join("store"));
+    let take = ["backup", "now", "--endpoints", &cluster.endpoints()];
+    store.run(&take).await.ok();
+    cluster.kill(0);
+    let hook = Hook::new(ETCD);
+    let agent = manual(store.clone(), work.path(), &hook).with("--from-backup", "latest");
+    agent.run(&["recover", "--yes", "--rehearsal"]).await.ok();
+
+    let refused = store.run(&take).await.fails(7).stderr;
+    assert!(refused.contains("is a rehearsal"), "{refused}");
+    store.run(&["check"]).await.ok();
+    let empty = Agent::with_directory(&work.path().join("empty"));
+    for _ in 0..2 {
+        empty.run(&take).await.ok();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_needs_the_private_key_too() {
+    let mut cluster = Cluster::start(ETCD, 1).await;
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&work.path().join("store"));
+    let recipient = age::pq::Identity::generate().to_public().to_string();
+    let take = store.clone().with("--encrypt-to", &recipient);
+    take.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
+    cluster.kill(0);
+    let agent = manual(store, work.path(), &Hook::new(ETCD)).with("--from-backup", "latest");
+    for flag in ["--dry-run", "--yes"] {
+        let refused = agent.run(&["recover", flag]).await.fails(7).stderr;
+        assert!(refused.contains("--identity-file"), "{refused}");
+    }
+}

@@ -428,7 +428,8 @@ impl Source {
         Err(BackupError::refused(
             "there is nothing to restore: the selected keys are the same in `latest` and in the cluster",
             format!(
-                "`latest` includes every recorded change. For an earlier state, use --from-backup {id}. `history` shows the revision right before each change."
+                "`latest` includes every recorded change. To undo one, run `history` with the same keys, and then the command that it prints. \
+                 Backup {id} is older than those changes, and also lacks any good writes among them."
             ),
         ))
     }

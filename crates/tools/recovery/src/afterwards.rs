@@ -25,8 +25,7 @@ const REJOIN_LOST_HOSTS: &str =
 /// `rejoin` does not work on a member that is started by hand.
 const KEEP_LOST_STOPPED: &str = "If the lost hosts return, do not start their members with the old data. Add them as new members.";
 
-const END_REHEARSAL: &str =
-    "Check the data, and then undo the rehearsal. Do not back it up to the live cluster's store.";
+const END_REHEARSAL: &str = "Check the data, and then undo the rehearsal.";
 
 const SAVE_FLAGS: &str = "Save each member's new flags, above all --data-dir, in whatever starts it. \
     Use --initial-cluster-state=existing, so that it cannot found a new cluster without its data.";

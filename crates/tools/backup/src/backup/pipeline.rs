@@ -27,6 +27,7 @@ use crate::format::manifest::{Manifest, Verdict};
 use crate::format::packing::{Compression, Packing};
 use crate::format::pin::Pin;
 use crate::format::timeline_name::selector;
+use crate::restore::rehearsal::reject_in_shared_store;
 use crate::snapshot::{SnapshotContent, SnapshotHistory, blocking, inspect_with_state, outline};
 use crate::store::{Replica, SnapshotStore};
 use crate::system::file_hash::hash_file;
@@ -97,6 +98,9 @@ async fn run(
     let (catalogue, installation) =
         tokio::join!(Catalogue::read(store), local_member::describe(&survey));
     let catalogue = catalogue?;
+    if let Some(state) = survey.states.first() {
+        reject_in_shared_store(&catalogue, &state.cluster_id.to_string(), &survey.members)?;
+    }
     let v2_keys =
         v2_keys::describe(client.config(), &survey, &catalogue, options.ignores_v2_keys).await;
     let context = Context {

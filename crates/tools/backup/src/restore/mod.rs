@@ -5,4 +5,5 @@ pub mod drill;
 pub mod earlier;
 mod live_comparison;
 pub mod loopback_server;
+pub mod rehearsal;
 pub mod tether;

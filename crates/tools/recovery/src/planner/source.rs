@@ -57,9 +57,7 @@ pub async fn select(
         _ => Box::pin(choose(options, found, (history, planner.scratch_dir()), 0)).await,
     };
     let choice = choice.map_err(|error| error.asking(question))?;
-    if let (Inventory::Backup(backup), Some(history)) = (&choice.inventory, history)
-        && options.is_guided
-    {
+    if let (Inventory::Backup(backup), Some(history)) = (&choice.inventory, history) {
         check_key(&backup.manifest, history)?;
     }
     Ok(choice)

@@ -8,6 +8,7 @@ use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::timeline_name::is_of;
 use quorate_backup::policy::quota::{QUOTA_DEFAULT, quota_for};
 use quorate_backup::restore::data_dir::{default_bump, token_for};
+use quorate_backup::restore::rehearsal;
 use quorate_etcd_files::datadir::{DataDir, resolve};
 
 use crate::error::{RecoveryError, Result};
@@ -39,13 +40,17 @@ pub fn new_request(
         Inventory::Backup(backup) => backup.manifest.quota_bytes.filter(|old| *old > QUOTA_DEFAULT),
         Inventory::Survivor(_) => None,
     };
-    let random_token = || token_for(&format!("{:016x}", rand::random::<u64>()));
+    let random_token = if options.is_rehearsal {
+        rehearsal::random_token()
+    } else {
+        token_for(&format!("{:016x}", rand::random::<u64>()))
+    };
     Ok(RecoverRequest {
         source: source_request(options, choice)?,
         members,
         dropped: Vec::new(),
         data_dir,
-        token: options.target.token.clone().unwrap_or_else(random_token),
+        token: options.target.token.clone().unwrap_or(random_token),
         bump_revision: Some(options.target.bump_revision.unwrap_or(bump)).filter(|bump| *bump > 0),
         quota_bytes: options
             .target

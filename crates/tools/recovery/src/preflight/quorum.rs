@@ -208,7 +208,7 @@ pub fn not_lost(name: &str) -> RecoveryError {
         format!("the cluster is not lost: {name} has a quorum"),
         Hint::from("To replace a failed member or to add a host, run ").code(Call::agent(["rejoin"]).elsewhere()).then(
             " on that host. To bring back some keys, use `restore-keys`. To return the whole cluster to an earlier state, add \
-             --roll-back with --time, --from-backup or --from-file."),
+             --roll-back with --time, --from-backup or --from-file. To practise on a spare host, add --rehearsal there."),
     )
 }
 
