@@ -169,3 +169,24 @@ async fn a_dry_run_needs_the_private_key_too() {
         assert!(refused.contains("--identity-file"), "{refused}");
     }
 }
+
+/// The recovery's test write is the only transaction in the new WAL, and has no effect on the database.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovered_cluster_without_writes_can_be_recovered_again() {
+    let mut cluster = Cluster::start(ETCD, 1).await;
+    put_many(&client(&cluster.endpoints()).await, "key", 3, 10).await;
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&work.path().join("store"));
+    store.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
+    cluster.kill(0);
+    let hook = Hook::new(ETCD);
+    let first = manual(store, work.path(), &hook).with("--from-backup", "latest");
+    first.run(&["recover", "--yes"]).await.ok();
+    hook.kill_all();
+
+    let again = tempfile::tempdir().expect("a temporary directory");
+    let second = manual(Agent::default(), again.path(), &hook)
+        .with("--from-data-dir", text(&work.path().join("new")));
+    let plan = second.run(&["recover", "--yes", "--dry-run"]).await.ok().stdout;
+    assert!(plan.contains("Data loss      none"), "{plan}");
+}

@@ -3,7 +3,8 @@
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_proto::etcdserverpb::{InternalRaftRequest, TxnRequest, request_op::Request};
+use quorate_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use quorate_proto::etcdserverpb::{Compare, InternalRaftRequest, TxnRequest, request_op::Request};
 use quorate_proto::raftpb;
 
 use crate::request::v2_request;
@@ -43,7 +44,7 @@ pub fn may_write(request: &InternalRaftRequest) -> bool {
     request.lease_revoke.is_some() || !writes(request).is_empty()
 }
 
-/// The puts and deletes of a request, including both branches of a transaction.
+/// The puts and deletes of a request, including each branch of a transaction that can run.
 pub(super) fn writes(request: &InternalRaftRequest) -> Vec<Request> {
     let mut found = Vec::from_iter(request.put.clone().map(Request::RequestPut));
     found.extend(request.delete_range.clone().map(Request::RequestDeleteRange));
@@ -51,8 +52,16 @@ pub(super) fn writes(request: &InternalRaftRequest) -> Vec<Request> {
     found
 }
 
+/// No version is negative. A recovery ends with a test write under this condition.
+fn is_never_true(compare: &Compare) -> bool {
+    compare.target() == CompareTarget::Version
+        && compare.result() == CompareResult::Less
+        && compare.target_union == Some(TargetUnion::Version(0))
+}
+
 fn collect_writes(txn: &TxnRequest, found: &mut Vec<Request>) {
-    for operation in txn.success.iter().chain(&txn.failure) {
+    let success = if txn.compare.iter().any(is_never_true) { &[] } else { &txn.success[..] };
+    for operation in success.iter().chain(&txn.failure) {
         match &operation.request {
             Some(Request::RequestTxn(inner)) => collect_writes(inner, found),
             Some(Request::RequestRange(_)) | None => {}

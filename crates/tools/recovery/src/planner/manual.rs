@@ -12,6 +12,7 @@ use quorate_installation::Installation;
 
 use super::context::Planner;
 use super::members::members;
+use super::source::check_key_of;
 use super::store::settle_succession;
 use super::target::{is_same_source, new_request, reject_inside};
 use crate::error::{Question, RecoveryError, Result};
@@ -78,6 +79,10 @@ async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recover
     let pick = options.manual.picked.unwrap_or(0);
     let choice =
         Box::pin(choose(options, candidates, (history, planner.scratch_dir()), pick)).await?;
+    // A person may still pick another source.
+    if !operator.is_present() {
+        check_key_of(&choice, history)?;
+    }
     let members = members(options, &choice.inventory, None)?;
     let data_dir = new_data_dir(options, &directories)?;
     choice.reject_empty()?;

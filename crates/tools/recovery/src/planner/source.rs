@@ -57,10 +57,16 @@ pub async fn select(
         _ => Box::pin(choose(options, found, (history, planner.scratch_dir()), 0)).await,
     };
     let choice = choice.map_err(|error| error.asking(question))?;
-    if let (Inventory::Backup(backup), Some(history)) = (&choice.inventory, history) {
-        check_key(&backup.manifest, history)?;
-    }
+    check_key_of(&choice, history)?;
     Ok(choice)
+}
+
+/// Fails if the chosen source is a backup that cannot be decrypted.
+pub(super) fn check_key_of(choice: &Choice, history: Option<History<'_>>) -> Result<()> {
+    match (&choice.inventory, history) {
+        (Inventory::Backup(backup), Some(history)) => check_key(&backup.manifest, history),
+        _ => Ok(()),
+    }
 }
 
 /// `own` is the ID of the members' cluster.
