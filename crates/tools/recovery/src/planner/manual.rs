@@ -80,7 +80,7 @@ async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recover
     let choice =
         Box::pin(choose(options, candidates, (history, planner.scratch_dir()), pick)).await?;
     // A person may still pick another source.
-    if !operator.is_present() {
+    if options.dry_run || !operator.is_present() {
         check_key_of(&choice, history)?;
     }
     let members = members(options, &choice.inventory, None)?;
