@@ -175,7 +175,7 @@ fn the_backup_manual_works() {
          backup_disks\n\
          cat > /etc/systemd/system/quorate-backup-agent.service <<'UNIT'\n{}UNIT\n\
          cat > /etc/default/quorate-backup-agent <<'SETTINGS'\n{}SETTINGS\n\
-         put_keys\n{first}\n{config}\n{several}\n{encryption}\n{schedule}\n{prune}\n{check}\n{drill}\nslip\n{restore}\n\
+         put_keys\n{first}\n{config}\n{several}\n{encryption}\n{schedule}\n{prune}\n{check}\n{drill}\n{restore}\nslip\n\
          echo BEFORE THE SLIP\n{point_in_time}\necho AFTER IT\n\
          {undo}\nquorate ctl get some20\n\
          kill $(cat /tmp/agent.pid)\nput_keys\nsleep 1\nfor n in 1 2 3; do kill_member m$n; done\n\
