@@ -79,7 +79,8 @@ impl Findings {
         let Some(newest) = mismatched.max_by_key(|source| source.log_end) else {
             return Ok(Some(best));
         };
-        if newest.log_end <= best.log_end || self.has_named_source {
+        let needs_no_wal = self.has_named_source && !self.with_wal;
+        if newest.log_end <= best.log_end || needs_no_wal {
             return Ok(Some(best));
         }
         if self.with_wal || best.trust == Trust::Mismatched {
@@ -248,6 +249,10 @@ mod tests {
         assert!(hint.contains("--with-wal") && hint.ends_with("--leave-out b."), "{hint}");
         findings.with_wal = true;
         assert_eq!(findings.choose().unwrap().0, "b");
+        findings.has_named_source = true;
+        assert_eq!(findings.choose().unwrap().0, "b");
+        findings.with_wal = false;
+        assert_eq!(findings.choose().unwrap().0, "c");
 
         let findings = found([mismatched("a", (2, 900)), with_data("b", "c1", (2, 900))]);
         assert_eq!(findings.choose().unwrap().0, "b");
