@@ -2,7 +2,7 @@
 //! scripts.
 
 use indicatif::{ProgressBar, ProgressState, ProgressStyle};
-use quorate_cluster::text::{bytes, short_duration};
+use quorate_advice::text::{bytes, short_duration};
 use quorate_keyspace::Unit;
 use std::fmt::Write;
 use std::path::Path;

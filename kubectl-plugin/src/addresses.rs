@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use quorate_host::is_loopback;
+use quorate_net::is_loopback;
 use url::Url;
 
 use crate::pod::Pod;

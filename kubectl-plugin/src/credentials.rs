@@ -1,6 +1,6 @@
 //! Finds the CA, a client certificate and the root password, and keeps them in memory.
 
-use quorate_host::{Role, TrustedCas, certificates, check_certificate};
+use quorate_net::{Role, TrustedCas, certificates, check_certificate};
 
 use crate::addresses::Member;
 use crate::arguments::Arguments;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use jiff::Timestamp;
-use quorate_examination::pod::{DataVolume, DownPod, InitialState, Joining, Run, Trouble};
+use quorate_host::examination::pod::{DataVolume, DownPod, InitialState, Joining, Run, Trouble};
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
 

@@ -183,7 +183,7 @@ impl Relay {
             return tunnel.connect().await.inspect_err(|_| self.unknown_address.notify_one());
         }
         if self.tool_args.iter().any(|word| word.contains(&format!("{host}:{port}"))) {
-            let stream = quorate_host::connect(host, port, Duration::MAX).await;
+            let stream = quorate_net::connect(host, port, Duration::MAX).await;
             return stream.map_err(|error| Failure::Absent(error.to_string()));
         }
         self.unknown_address.notify_one();

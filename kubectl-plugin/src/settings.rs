@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use quorate_installation::syntax::{flag_name, parse_flags};
+use quorate_host::installation::syntax::{flag_name, parse_flags};
 use regex::{Captures, Regex};
 use serde_json::Value;
 

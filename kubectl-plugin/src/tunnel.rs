@@ -71,7 +71,7 @@ impl Tunnel {
 }
 
 async fn connect(port: u16) -> std::io::Result<TcpStream> {
-    quorate_host::connect_any(&[(Ipv4Addr::LOCALHOST, port).into()], None, Duration::MAX).await
+    quorate_net::connect_any(&[(Ipv4Addr::LOCALHOST, port).into()], None, Duration::MAX).await
 }
 
 struct Forwarder {

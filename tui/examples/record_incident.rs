@@ -15,7 +15,7 @@ use anyhow::{Context, Result};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, WatchOptions, prefix_end};
 use quorate_cluster::audit::{AuditOptions, Auditor, BackupSource};
-use quorate_cluster::model::CollectorOptions;
+use quorate_observe::CollectorOptions;
 use testbed::{Cluster, Plan, Process, Version, reference};
 use tokio::time::sleep;
 

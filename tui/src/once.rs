@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_cluster::findings::{Report, Severity};
-use quorate_cluster::model::ClusterSnapshot;
+use quorate_observe::ClusterSnapshot;
 use ratatui::buffer::{Buffer, CellWidth};
 use ratatui::layout::Rect;
 use serde::Serialize;

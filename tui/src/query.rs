@@ -8,7 +8,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_client::EtcdError;
 use quorate_client::proto::mvccpb;
-use quorate_examination::MemberLog;
+use quorate_host::examination::MemberLog;
 use quorate_keyspace::usage::Usage;
 use serde::{Deserialize, Serialize};
 

@@ -12,7 +12,7 @@ use futures::StreamExt;
 use jiff::civil::Time;
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
-use quorate_cluster::model::{ClusterSnapshot, Played, Replay, ReplayError};
+use quorate_observe::{ClusterSnapshot, Played, Replay, ReplayError};
 use tokio::sync::mpsc;
 
 use crate::app::{App, Effect, Message, Playing, World, update};

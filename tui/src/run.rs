@@ -15,8 +15,8 @@ use futures::StreamExt;
 use jiff::Timestamp;
 use quorate_client::{Client, Credentials};
 use quorate_cluster::audit::{AuditOptions, Auditor};
-use quorate_cluster::model::{CollectorOptions, Recorder};
 use quorate_cluster::timeline::Timeline;
+use quorate_observe::{CollectorOptions, Recorder};
 use tokio::sync::mpsc;
 
 use crate::actions::{Audit, Draft, Interrupted};

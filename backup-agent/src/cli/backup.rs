@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use quorate_advice::Place;
+use quorate_advice::text::printable;
 use quorate_backup::backup::{
     BackupOptions, disputed, included, take, take_with_quorum, v2_keys, within_deadline,
 };
@@ -15,7 +16,6 @@ use quorate_backup::format::timeline_name::selector;
 use quorate_backup::health::{failing_stores, store_summaries};
 use quorate_backup::notify::{Event, Kind, no_quorum};
 use quorate_backup::policy::SECONDS_MAX;
-use quorate_cluster::text::printable;
 
 use super::flags::{BackupFlags, ClusterFlags, Output, StoreFlags};
 use super::notify::NotifyFlags;

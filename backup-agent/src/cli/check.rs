@@ -13,7 +13,7 @@ use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::health::{AgentState, Health, Limits, Offer, StoreSummary};
 use quorate_backup::resolve::select_timeline;
 use quorate_backup::store::StoreList;
-use quorate_cluster::agent_json::{self, Checked, StatusSummary};
+use quorate_observe::agent_json::{self, Checked, StatusSummary};
 use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};

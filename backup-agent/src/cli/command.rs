@@ -9,7 +9,7 @@ use quorate_advice::{Call, Executable, Flags, Hint, Invocation, Place, Program};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::restore::tether::{self, Tethered};
 use quorate_backup::store::DETAILS;
-use quorate_cluster::agent_json::{Rejected, Rejection};
+use quorate_observe::agent_json::{Rejected, Rejection};
 
 use super::backup::BackupCommand;
 use super::check::CheckCommand;

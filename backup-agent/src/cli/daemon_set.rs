@@ -1,8 +1,8 @@
 //! Translates the settings of the agent's pod on this node, so that a command on the node can use them.
 
 use quorate_backup::store::StoreList;
-use quorate_installation::syntax::parse_flags;
-use quorate_installation::{AgentPod, ServiceSettings};
+use quorate_host::installation::syntax::parse_flags;
+use quorate_host::installation::{AgentPod, ServiceSettings};
 
 use super::variables::variable;
 

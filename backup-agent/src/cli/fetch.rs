@@ -13,7 +13,7 @@ use quorate_backup::resolve::Purpose;
 use quorate_backup::restore::data_dir::default_bump;
 use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::spool::Spool;
-use quorate_cluster::agent_json::Fetched;
+use quorate_observe::agent_json::Fetched;
 use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};

@@ -12,7 +12,7 @@ use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::origin::Origin;
 use quorate_backup::format::timeline_name::in_scope;
 use quorate_backup::health::store_summaries;
-use quorate_cluster::agent_json::{DamagedObject, Listing, Timeline};
+use quorate_observe::agent_json::{DamagedObject, Listing, Timeline};
 use serde::Serialize;
 
 use super::backup::verdict;

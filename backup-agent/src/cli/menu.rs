@@ -3,7 +3,7 @@
 use std::io::stderr;
 
 use inquire::Select;
-use quorate_cluster::text::printable;
+use quorate_advice::text::printable;
 
 use super::prompt::{ask_or_leave, await_operator};
 

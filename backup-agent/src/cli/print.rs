@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use quorate_advice::Place;
+pub use quorate_advice::text::bytes;
+use quorate_advice::text::is_printable;
 use quorate_backup::error::other_stores_hint;
-pub use quorate_cluster::text::bytes;
-use quorate_cluster::text::is_printable;
 use serde::Serialize;
 
 const WIDTH_MAX: usize = 100;

@@ -21,7 +21,7 @@ use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::durable::free_bytes;
 use quorate_backup::system::space::{Job, Sizes};
 use quorate_backup::system::spool::Spool;
-use quorate_host::MemberUrl;
+use quorate_net::MemberUrl;
 use serde::Serialize;
 
 use super::flags::{OptionalStoreFlags, Output};

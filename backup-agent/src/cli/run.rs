@@ -14,7 +14,7 @@ use quorate_backup::policy::{Jitter, RetentionPolicy, SECONDS_MAX, Schedule, par
 use quorate_backup::restore::drill::default_server;
 use quorate_backup::system::secret::systemd_credentials;
 use quorate_cluster::plan::MinGain;
-use quorate_host::ServiceManager;
+use quorate_net::ServiceManager;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 

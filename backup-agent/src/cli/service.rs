@@ -15,11 +15,11 @@ use quorate_advice::RUN_AS;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::secret::is_blank;
 use quorate_cluster::connection::{EtcdctlVariables, includes};
-use quorate_input::{split_list, tidy};
-use quorate_installation::syntax::{parse_environment_file, parse_flags, parse_unit};
-use quorate_installation::{
+use quorate_host::installation::syntax::{parse_environment_file, parse_flags, parse_unit};
+use quorate_host::installation::{
     AgentPod, Problem, ServiceSettings, host_root, read_service, read_trusted,
 };
+use quorate_input::{split_list, tidy};
 
 use super::cluster_flags::DEFAULT_ENDPOINT;
 use super::recover::RecoverCommand;

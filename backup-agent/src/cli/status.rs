@@ -4,14 +4,14 @@
 use clap::Args;
 use jiff::Timestamp;
 use quorate_advice::Place;
+use quorate_advice::text::{ago, short_duration};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::notes::{Failure, PassedDrill};
 use quorate_backup::error::Result;
 use quorate_backup::format::encryption::{Keys, describe_recipients};
 use quorate_backup::format::timeline_name::selector;
 use quorate_backup::health::{NeededKey, Offer, StoreSummary};
-use quorate_cluster::agent_json::TwoClusters;
-use quorate_cluster::text::{ago, short_duration};
+use quorate_observe::agent_json::TwoClusters;
 use serde::Serialize;
 
 use super::check::{Assessment, HealthFlags};

@@ -7,7 +7,7 @@ use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::origin::Origin;
 use quorate_backup::format::timeline_name::{cluster_of, number, selector};
 use quorate_backup::resolve::{Window, windows};
-use quorate_cluster::agent_json::Timeline;
+use quorate_observe::agent_json::Timeline;
 
 use super::print;
 

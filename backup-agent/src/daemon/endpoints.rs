@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use prometheus::{Encoder, Gauge, Opts, Registry, TextEncoder};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::timeline_name::number;
-use quorate_host::{BoundSocket, SocketOptions};
+use quorate_net::{BoundSocket, SocketOptions};
 use tokio::sync::watch;
 
 use super::status_file::{DaemonState, DefragOutcome, Status};

@@ -20,7 +20,7 @@ use quorate_backup::notify::{Event, Kind};
 use quorate_backup::store::SnapshotStore;
 use quorate_client::{Client, ClientError, Config};
 use quorate_cluster::membership::is_majority;
-use quorate_cluster::model::{
+use quorate_observe::{
     Alarm, ClusterSnapshot, Collector, MemberSnapshot, MemberState, UnmatchedState,
 };
 use tokio::sync::watch;
@@ -288,7 +288,7 @@ fn evidence(cluster: &ClusterSnapshot, record: &Takeover) -> Evidence {
 #[cfg(test)]
 mod tests {
     use jiff::SignedDuration;
-    use quorate_cluster::model::{Value, samples};
+    use quorate_observe::{Value, samples};
 
     use super::*;
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use quorate_advice::text::bytes;
 use quorate_backup::notify::{Event, Kind};
 use quorate_client::EtcdError;
-use quorate_cluster::model::{ClusterSnapshot, Collector, MemberState};
 use quorate_cluster::plan::{Obstacle, Plan, PlanError, StepOutput, defragment_unattended};
-use quorate_cluster::text::bytes;
+use quorate_observe::{ClusterSnapshot, Collector, MemberState};
 use tokio_util::sync::CancellationToken;
 
 use super::election::Decision;

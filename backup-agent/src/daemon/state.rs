@@ -14,7 +14,7 @@ use quorate_backup::health::Cadence;
 use quorate_backup::policy::{Jitter, RetentionPolicy, Schedule};
 use quorate_backup::store::{PinsAcrossStores, SnapshotStore};
 use quorate_cluster::plan::MinGain;
-use quorate_host::ServiceManager;
+use quorate_net::ServiceManager;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;

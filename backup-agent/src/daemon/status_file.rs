@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use jiff::Timestamp;
 use quorate_backup::health::{Cadence, Cause};
 use quorate_backup::system::durable::write_atomic;
-use quorate_cluster::agent_json::TwoClusters;
+use quorate_observe::agent_json::TwoClusters;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -388,7 +388,7 @@ impl StatusFile {
 
 #[cfg(test)]
 mod tests {
-    use quorate_cluster::agent_json::StatusSummary;
+    use quorate_observe::agent_json::StatusSummary;
 
     use super::*;
 

@@ -11,7 +11,7 @@ use quorate_backup::catalogue::lease_watch::LeaseWatch;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::health::Cause;
 use quorate_backup::notify::{Event, Kind};
-use quorate_host::ServiceManager;
+use quorate_net::ServiceManager;
 use tokio::signal::unix::Signal;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

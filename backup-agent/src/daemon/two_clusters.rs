@@ -11,8 +11,8 @@ use quorate_backup::catalogue::replaced::{Replaced, replaced_clusters};
 use quorate_backup::health::two_clusters_error;
 use quorate_backup::notify::{Event, Kind};
 use quorate_client::Config;
-use quorate_cluster::agent_json::TwoClusters;
-use quorate_cluster::model::{MemberPorts, MemberView};
+use quorate_observe::agent_json::TwoClusters;
+use quorate_observe::{MemberPorts, MemberView};
 use tokio::time::Instant;
 
 use super::probe::Reachability;

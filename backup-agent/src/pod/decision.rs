@@ -7,7 +7,7 @@
 //! The record is the state that the pods of a Helm release share, in the ConfigMap
 //! `RELEASE-cluster`.
 
-use quorate_cluster::model::ClusterId;
+use quorate_observe::ClusterId;
 use quorate_recovery::chart::{Bootstrap, Foreign, Volume};
 
 use super::situation::Situation;
@@ -83,7 +83,7 @@ pub fn decide(situation: &Situation) -> Decision {
 
 #[cfg(test)]
 mod tests {
-    use quorate_cluster::model::MemberId;
+    use quorate_observe::MemberId;
     use quorate_proto::etcdserverpb::Member;
 
     use super::Decision::{Found, Join, Start, Wait};

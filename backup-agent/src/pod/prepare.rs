@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use quorate_advice::Place;
 use quorate_backup::system::durable::write_atomic;
 use quorate_cluster::membership::{Attempt, MembershipError};
-use quorate_cluster::model::MemberId;
+use quorate_observe::MemberId;
 use quorate_recovery::chart::{Foreign, Kubernetes, Pod, Record, VOLUME, Volume};
 use quorate_recovery::error::Result;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_cluster::findings::minor_and_patch;
-use quorate_cluster::model::{ClusterSnapshot, Collector, MemberSnapshot};
+use quorate_observe::{ClusterSnapshot, Collector, MemberSnapshot};
 use quorate_recovery::chart::{Kubernetes, Release};
 use quorate_recovery::error::{RecoveryError, Result};
 
@@ -154,7 +154,7 @@ fn minor_of_tag(tag: &str) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_cluster::model::{Value, samples};
+    use quorate_observe::{Value, samples};
 
     use super::Obstacle::{Down, NoTolerance, Rolling};
     use super::*;

@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_cluster::membership::Membership;
-use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot};
 use quorate_cluster::plan::{Plan, member_remove, move_leader};
+use quorate_observe::{ClusterSnapshot, MemberSnapshot};
 use quorate_recovery::chart::{Kubernetes, Release, Scale, Shrinking};
 use quorate_recovery::error::{RecoveryError, Result};
 

@@ -8,7 +8,7 @@ use futures::stream::FuturesUnordered;
 use jiff::Timestamp;
 use quorate_client::{Client, ClientError, EtcdError, Obstacle};
 use quorate_cluster::membership::Membership;
-use quorate_cluster::model::ClusterId;
+use quorate_observe::ClusterId;
 use quorate_proto::etcdserverpb::Member;
 use quorate_recovery::chart::{Foreign, Kubernetes, Pod, Record, Release, Volume};
 use quorate_recovery::error::Result;

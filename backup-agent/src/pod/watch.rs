@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_advice::Place;
 use quorate_client::{Client, ClientError, Credentials, EtcdError};
-use quorate_cluster::model::MemberId;
+use quorate_observe::MemberId;
 use quorate_recovery::chart::{Kubernetes, Pod, Record, Volume};
 use quorate_recovery::error::Result;
 

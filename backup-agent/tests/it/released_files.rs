@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_installation::syntax::{parse_environment_file, parse_unit};
+use quorate_host::installation::syntax::{parse_environment_file, parse_unit};
 use serde_json::Value;
 use tempfile::TempDir;
 use testbed::{output, programs, repository};

@@ -148,7 +148,7 @@ pub async fn keys(client: &Client, prefix: &'static str, revision: i64) -> Resul
 }
 
 fn free_urls(n_urls: usize, random: u16) -> io::Result<Vec<String>> {
-    let ip = quorate_host::loopback_address();
+    let ip = quorate_net::loopback_address();
     let first = PORTS.start + random % (PORTS.end - PORTS.start);
     let mut urls = Vec::new();
     for port in (first..PORTS.end).chain(PORTS.start..first) {

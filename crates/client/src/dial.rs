@@ -12,7 +12,7 @@ use crate::preface::{self, Opened};
 use crate::relay::{self, Duplex};
 use crate::tls::Reloader;
 use hyper_util::rt::TokioIo;
-use quorate_host::{SocketOptions, connect_any_with, describe_handshake_error, lookup_host_within};
+use quorate_net::{SocketOptions, connect_any_with, describe_handshake_error, lookup_host_within};
 use rustls::pki_types::ServerName;
 use std::io;
 use std::net::SocketAddr;
@@ -50,7 +50,7 @@ impl DialError {
 /// Finds a dial failure among the sources of `error`. A rejected client certificate counts too: the
 /// server reports it after the handshake, but before reading any request.
 pub(crate) fn dial_cause(error: &(dyn std::error::Error + 'static)) -> Option<DialError> {
-    for error in quorate_host::causes(error) {
+    for error in quorate_net::causes(error) {
         if let Some(dial) = error.downcast_ref::<DialError>() {
             return Some(dial.clone());
         }

@@ -191,7 +191,7 @@ fn lookup_suffix(last: Option<&ClientError>) -> String {
         Some(ClientError::Server { status, .. }) => status.message(),
         _ => "",
     };
-    if quorate_host::is_lookup_failure(cause) { format!(": {cause}") } else { String::new() }
+    if quorate_net::is_lookup_failure(cause) { format!(": {cause}") } else { String::new() }
 }
 
 /// The cause of a broken connection, which tonic reports as a status with code Unknown.

@@ -15,7 +15,7 @@ use http::header::{
 };
 use http::response::Parts;
 use http_body_util::{BodyExt, Full, Limited};
-use quorate_host::{BoxError, HttpClient, HttpConnection, find_cause, http_client};
+use quorate_net::{BoxError, HttpClient, HttpConnection, find_cause, http_client};
 use std::borrow::Cow;
 use std::io::Read;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Tracks the name lookup of a dialer, so that slow DNS is neither taken for a hung member nor hidden behind a timeout.
 
 use crate::error::ClientError;
-use quorate_host::{LOOKUP_TIMEOUT, lookup_host_within, lookup_timed_out};
+use quorate_net::{LOOKUP_TIMEOUT, lookup_host_within, lookup_timed_out};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;

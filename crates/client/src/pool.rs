@@ -91,7 +91,7 @@ impl Pool {
         let mut lookups = FuturesUnordered::new();
         for endpoint in endpoints.filter(|endpoint| endpoint.host() != slow.host()) {
             let Some((host, port)) = endpoint.name_to_resolve() else { return };
-            lookups.push(quorate_host::lookup_host(host, port));
+            lookups.push(quorate_net::lookup_host(host, port));
         }
         while let Some(found) = lookups.next().await {
             if found.is_ok() {

@@ -16,7 +16,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-pub use quorate_host::Duplex;
+pub use quorate_net::Duplex;
 
 /// The environment variable with the path of the relay's socket.
 pub const VARIABLE: &str = "QUORATE_RELAY";
@@ -39,7 +39,7 @@ pub async fn connect_within(host: &str, port: u16, limit: Duration) -> io::Resul
         let connecting = unix::connect(socket.as_ref(), host, port);
         return Ok(Box::new(tokio::time::timeout(limit, connecting).await??));
     }
-    Ok(Box::new(quorate_host::connect(host, port, limit).await?))
+    Ok(Box::new(quorate_net::connect(host, port, limit).await?))
 }
 
 /// Whether connections go through a relay, which then looks up the names.

@@ -3,7 +3,7 @@
 use crate::config::Tls;
 use crate::error::{ClientError, Result};
 use crate::relay;
-use quorate_host::{CertificateInfo, ServerTrust, TrustedCas, key_pair};
+use quorate_net::{CertificateInfo, ServerTrust, TrustedCas, key_pair};
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use std::path::Path;
@@ -85,7 +85,7 @@ fn client_config(tls: &Tls, alpn: &[u8]) -> Result<Arc<ClientConfig>> {
 /// All certificates of a PEM file.
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let text = relay::read(path).map_err(|error| error.to_string());
-    let list = text.and_then(|text| quorate_host::certificates(&text));
+    let list = text.and_then(|text| quorate_net::certificates(&text));
     list.map_err(|cause| unreadable("certificate", path, &cause))
 }
 

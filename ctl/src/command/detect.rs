@@ -5,8 +5,8 @@ use crate::print::{Format, Printer};
 use crate::terminal::print_line;
 use quorate_advice::Supervisor;
 use quorate_advice::shell::quote;
-use quorate_examination::supervisor_of;
-use quorate_installation::{
+use quorate_host::examination::supervisor_of;
+use quorate_host::installation::{
     Control, Detection, HELD_BY_RECOVERY, Installation, Server, host_root, is_held_by_recovery,
 };
 
@@ -19,7 +19,7 @@ use quorate_installation::{
 pub struct Args {}
 
 pub fn run(printer: &Printer) -> Outcome {
-    let detection = quorate_installation::detect();
+    let detection = quorate_host::installation::detect();
     match printer.format {
         Format::Simple | Format::Table => print_text(&detection),
         Format::Json => print_line(
@@ -93,7 +93,7 @@ fn control_commands(member: &Installation) -> (String, String) {
     }
     let kill = || member.pid.map(|pid| format!("kill {pid}")).unwrap_or_default();
     let mut stop = supervisor.stop_command().unwrap_or_else(kill);
-    if member.kind == quorate_installation::Kind::Rke2
+    if member.kind == quorate_host::installation::Kind::Rke2
         && matches!(member.control, Control::Embedded { .. })
     {
         stop += "   # etcd's container keeps running";

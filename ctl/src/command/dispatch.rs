@@ -15,7 +15,7 @@ use futures::future::join_all;
 use quorate_advice::Call;
 use quorate_client::try_connect;
 use quorate_cluster::findings::doctor_command;
-use quorate_cluster::model::diagnose_rejection;
+use quorate_observe::diagnose_rejection;
 use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::time::Duration;

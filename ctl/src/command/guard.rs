@@ -7,8 +7,8 @@ use crate::failure::{Failure, Outcome, exit};
 use crate::print::Output;
 use crate::terminal::{print_error, print_line};
 use quorate_cluster::audit::compare_voters;
-use quorate_cluster::model::{ClusterSnapshot, Collector, UnmatchedState};
 use quorate_cluster::plan::{ConfirmedPlan, Plan, PlanError, Verdict};
+use quorate_observe::{ClusterSnapshot, Collector, UnmatchedState};
 use std::sync::Arc;
 
 #[derive(clap::Args, Clone, Copy, Debug, Default)]

@@ -8,9 +8,9 @@ use crate::go::quote;
 use crate::print::{Format, Output};
 use crate::terminal::{print_line, print_text};
 use quorate_client::proto::etcdserverpb as pb;
-use quorate_cluster::model::{ClusterSnapshot, MemberId};
 use quorate_cluster::plan::{self, Operation, StepOutput};
-use quorate_host::MemberUrl;
+use quorate_net::MemberUrl;
+use quorate_observe::{ClusterSnapshot, MemberId};
 use std::ffi::OsString;
 
 /// Adds, changes, removes and lists the members of the cluster

@@ -5,8 +5,8 @@ use super::key::text;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::Output;
-use quorate_cluster::model::MemberId;
 use quorate_cluster::plan::{self, StepOutput};
+use quorate_observe::MemberId;
 use std::ffi::OsString;
 
 /// Transfers leadership to another member. The current leader must be in --endpoints
@@ -45,7 +45,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
 /// Finds the leader among all members, even if it is not in `--endpoints`.
 async fn guarded(guard: Guard, to: u64, session: &Session) -> Outcome {
     let mut from = 0;
-    let plan = |cluster: &quorate_cluster::model::ClusterSnapshot| {
+    let plan = |cluster: &quorate_observe::ClusterSnapshot| {
         from = cluster.leader_member().map_or(0, |leader| leader.id.0);
         plan::move_leader(cluster, MemberId(to))
     };

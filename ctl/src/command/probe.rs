@@ -9,8 +9,8 @@ use crate::cli::Global;
 use crate::connect::Session;
 use crate::failure::Outcome;
 use quorate_client::EtcdError;
-use quorate_host::MemberUrl;
-use quorate_installation::Installation;
+use quorate_host::installation::Installation;
+use quorate_net::MemberUrl;
 use std::net::SocketAddr;
 
 /// Checks the health of the member in this container
@@ -19,7 +19,7 @@ pub struct Args {}
 
 pub async fn run(mut flags: Global, program: &'static str) -> Outcome {
     if !flags.has_endpoints && !flags.local {
-        let found = quorate_installation::detect();
+        let found = quorate_host::installation::detect();
         match &found.installations[..] {
             [member] => use_settings_of(member, &mut flags),
             _ => found
@@ -55,7 +55,7 @@ fn best_listener(urls: &str) -> Option<String> {
     let is_wildcard = url.host.is_empty() || url.ip().is_some_and(|ip| ip.is_unspecified());
     Some(match url.http_parts() {
         Some((scheme, _, port)) if is_wildcard => {
-            format!("{scheme}://{}", SocketAddr::new(quorate_host::loopback_address(), port))
+            format!("{scheme}://{}", SocketAddr::new(quorate_net::loopback_address(), port))
         }
         _ => best.to_owned(),
     })

@@ -7,8 +7,8 @@ use crate::failure::{Failure, Outcome};
 use crate::print::Output;
 use crate::terminal::{print_error, print_line};
 use quorate_advice::Place;
-use quorate_cluster::model::{ClusterSnapshot, MemberId, MemberSnapshot};
 use quorate_cluster::plan::{self, Action, Operation, Progress, Runner, Step};
+use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot};
 use tokio::sync::{mpsc, watch};
 
 /// Capacity of the queue of progress reports.

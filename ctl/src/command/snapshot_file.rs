@@ -259,7 +259,7 @@ fn run_restore(args: RestoreArgs, context: &OfflineContext) -> Outcome {
         .map_err(files_failure)?
         .members;
     let peer_urls = parse_urls(&args.initial_advertise_peer_urls).map_err(files_failure)?;
-    let peer_urls = quorate_host::urls_as_listed(&peer_urls, initial_cluster.get(&name))
+    let peer_urls = quorate_net::urls_as_listed(&peer_urls, initial_cluster.get(&name))
         .map_err(|error| Failure::new(exit::ERROR, error.to_string()))?;
     let options = RestoreOptions {
         data_dir: DataDir::new(&data_dir, args.wal_dir.as_deref().map(Path::new)),

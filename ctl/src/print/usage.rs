@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate_cluster::text::{self, printable};
+use quorate_advice::text::{self, printable};
 use quorate_keyspace::usage::{Breakdown, Node, Size, Usage};
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! TLS configuration for the v2 commands.
 
 use super::error::{Failure, Outcome};
-use quorate_host::{ServerTrust, TrustedCas, key_pair};
+use quorate_net::{ServerTrust, TrustedCas, key_pair};
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ fn configure(files: &Files) -> Outcome<Arc<ClientConfig>> {
 /// All certificates of a PEM file.
 fn certificates(path: &str) -> Outcome<Vec<CertificateDer<'static>>> {
     let text = std::fs::read(path).map_err(|error| unusable(path, &error))?;
-    quorate_host::certificates(&text).map_err(|cause| unusable(path, &cause))
+    quorate_net::certificates(&text).map_err(|cause| unusable(path, &cause))
 }
 
 fn unusable(path: &str, cause: &dyn std::fmt::Display) -> Failure {

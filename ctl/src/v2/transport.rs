@@ -7,7 +7,7 @@ use crate::go::io_text;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::{Request, Response, body::Incoming};
-use quorate_host::{
+use quorate_net::{
     Duplex, HttpClient, HttpConnection, connect_any, describe_handshake_error, find_cause,
     http_client, lookup_host_within,
 };

@@ -7,7 +7,7 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
 use quorate_cluster::audit::{AuditOptions, Auditor, Comparison};
 use quorate_cluster::findings::{Thresholds, evaluate};
-use quorate_cluster::model::{ClusterSnapshot, Collector, CollectorOptions};
+use quorate_observe::{ClusterSnapshot, Collector, CollectorOptions};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::process::Command;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::{ExitCode, Stdio};
 
 use quorate_advice::{Tool, WORKLOAD_VARIABLE};
-use quorate_installation::{SetupAnswers, SetupRequest, kubeadm_files};
+use quorate_host::installation::{SetupAnswers, SetupRequest, kubeadm_files};
 
 use super::manifests::{Manifests, NAME};
 use super::trial::{self, Traces};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use quorate_installation::SetupAnswers;
+use quorate_host::installation::SetupAnswers;
 use serde_json::{Value, json};
 
 use crate::credentials::tls_paths;

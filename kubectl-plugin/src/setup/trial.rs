@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use quorate_advice::Tool;
 use quorate_advice::text::printable;
-use quorate_installation::SetupAnswers;
+use quorate_host::installation::SetupAnswers;
 use serde_json::{Value, json};
 
 use super::manifests::{Manifests, NAME};

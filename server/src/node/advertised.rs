@@ -27,7 +27,7 @@ fn effective(advertised: &[ListenUrl], default: &str, listening: &[ListenUrl]) -
     let urls = Vec::from_iter(advertised.iter().map(ToString::to_string));
     if urls == [default]
         && let Some(("0.0.0.0", port)) = listening.first().and_then(ListenUrl::host_and_port)
-        && let (Some(ip), Ok(port)) = (quorate_host::default_route_address(), port.parse())
+        && let (Some(ip), Ok(port)) = (quorate_net::default_route_address(), port.parse())
     {
         tracing::info!(host = %ip, "detected default host for advertise");
         return vec![format!("http://{}", SocketAddr::new(ip, port))];

@@ -11,7 +11,7 @@ use crate::tls::TlsDialer;
 use quorate_etcd_files::datadir::{self, InitialCluster, InitialUrls};
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::wal;
-use quorate_host::Dns;
+use quorate_net::Dns;
 use std::fs::{File, TryLockError};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
@@ -220,7 +220,7 @@ async fn plan_bootstrap(
         // SRV discovery has already matched the records against the advertised URLs.
         (Some(Discovery::Srv { .. }), Some(listed)) => listed,
         (_, listed) => {
-            let compare = move || quorate_host::urls_as_listed(&advertised, listed.as_ref());
+            let compare = move || quorate_net::urls_as_listed(&advertised, listed.as_ref());
             let step = "cannot match --initial-advertise-peer-urls with --initial-cluster";
             tokio::task::spawn_blocking(compare).await.context(step)?.context(step)?
         }

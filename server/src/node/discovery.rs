@@ -8,7 +8,7 @@ use crate::config::DiscoveryService;
 use crate::tls::{DiscoveryDialer, Pair};
 use hyper_util::rt::TokioIo;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
-use quorate_host::{MemberUrl, ServerTrust, TrustedCas};
+use quorate_net::{MemberUrl, ServerTrust, TrustedCas};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::kv_client::KvClient;

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls, url_to_dial};
 use quorate_etcd_files::rows::Member;
-use quorate_host::{HttpClient, HttpConnection, MemberUrl, http_client, same_urls};
+use quorate_net::{HttpClient, HttpConnection, MemberUrl, http_client, same_urls};
 use std::error::Error as _;
 use std::time::Duration;
 

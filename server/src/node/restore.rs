@@ -23,7 +23,7 @@ pub fn restore(args: &RestoreArgs) -> Result<()> {
         InitialCluster::parse(&args.initial_cluster).context("--initial-cluster")?;
     let peer_urls =
         datadir::parse_urls(&args.peer_urls).context("--initial-advertise-peer-urls")?;
-    let peer_urls = quorate_host::urls_as_listed(&peer_urls, initial_cluster.get(&args.name))
+    let peer_urls = quorate_net::urls_as_listed(&peer_urls, initial_cluster.get(&args.name))
         .context("cannot match --initial-advertise-peer-urls with --initial-cluster")?;
     let options = RestoreOptions {
         data_dir: DataDir::new(&root, args.wal_dir.as_deref().map(Path::new)),

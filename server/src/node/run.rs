@@ -224,7 +224,7 @@ impl Server {
             }
             StopReason::Fatal(fault) => (Some(fault), None),
         };
-        quorate_host::ServiceManager::from_env().stopping();
+        quorate_net::ServiceManager::from_env().stopping();
         tracing::info!(name = self.member.config.name, "closing etcd server");
         self.closing.send_replace(true);
         if fault.is_none() {

@@ -5,7 +5,7 @@
 
 use super::error::{Context as _, Result, refuse};
 use quorate_etcd_files::datadir::InitialUrls;
-use quorate_host::{Dns, MemberUrl, Target};
+use quorate_net::{Dns, MemberUrl, Target};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 

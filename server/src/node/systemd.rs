@@ -1,6 +1,6 @@
 //! Sends readiness and watchdog notifications to systemd when the member runs as a `Type=notify` unit.
 
-use quorate_host::ServiceManager;
+use quorate_net::ServiceManager;
 
 pub(super) fn notify_ready() {
     let manager = ServiceManager::from_env();

@@ -2,8 +2,8 @@
 
 use quorate_advice::Call;
 use quorate_cluster::findings::rejoin_command;
-use quorate_cluster::model::MemberId;
 use quorate_cluster::plan::{Operation, Plan, plan, remove_before_rejoin};
+use quorate_observe::MemberId;
 
 use crate::app::World;
 use crate::past::{PreparedRestore, Restore};

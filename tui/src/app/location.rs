@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use quorate_cluster::findings;
-use quorate_cluster::model::{Measure, MemberId};
+use quorate_observe::{Measure, MemberId};
 
 use crate::past::Origin;
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use crossterm::event::KeyEvent;
 use jiff::Timestamp;
-use quorate_cluster::model::ClusterSnapshot;
 use quorate_cluster::plan::{AuditRecord, Plan, Progress};
+use quorate_observe::ClusterSnapshot;
 
 use super::{Location, Overlay};
 use crate::actions::{Draft, Intent};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
-use quorate_cluster::model::ClusterSnapshot;
 use quorate_cluster::plan::{Plan, Progress};
+use quorate_observe::ClusterSnapshot;
 
 use super::navigation::{close_overlays, go, leave, set_past, switch_tab};
 use super::{App, Effect, Location, Message, Mode, Request, World};

@@ -1,7 +1,7 @@
 //! The cluster status in the header: a symbol, a label and the remaining fault tolerance.
 
 use quorate_cluster::findings::{ClusterState, Finding, Severity};
-use quorate_cluster::model::ClusterSnapshot;
+use quorate_observe::ClusterSnapshot;
 use ratatui::style::Style;
 
 use super::World;

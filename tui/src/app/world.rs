@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_cluster::findings::{Report, evaluate};
-use quorate_cluster::model::{ClusterSnapshot, HostMember, MemberId, MemberSnapshot, Role};
 use quorate_cluster::timeline::Timeline;
-use quorate_examination::BackupService;
+use quorate_host::examination::BackupService;
+use quorate_observe::{ClusterSnapshot, HostMember, MemberId, MemberSnapshot, Role};
 use ratatui::layout::Position;
 
 use super::{Effect, Request, Settings};

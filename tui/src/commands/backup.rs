@@ -2,8 +2,8 @@
 
 use quorate_advice::Call;
 use quorate_cluster::audit::GapKind;
-use quorate_cluster::model::Access;
-use quorate_examination::BackupService;
+use quorate_host::examination::BackupService;
+use quorate_observe::Access;
 
 use super::recover::with_sudo;
 use crate::app::World;

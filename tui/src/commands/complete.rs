@@ -1,7 +1,7 @@
 //! Completes the names and arguments of palette commands.
 
 use quorate_client::prefix_end;
-use quorate_cluster::model::Measure;
+use quorate_observe::Measure;
 
 use super::shell::{quoted_key, split};
 use super::table::{Argument, COMMANDS, FILE_COMMANDS};

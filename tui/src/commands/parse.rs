@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use quorate_cluster::model::{AlarmKind, Measure, MemberId};
 use quorate_cluster::plan::Operation;
 use quorate_keyspace::restore::Transfer;
+use quorate_observe::{AlarmKind, Measure, MemberId};
 
 use super::shell::{quoted, split};
 use super::table::{COMMANDS, FILE_COMMANDS};

@@ -3,8 +3,8 @@
 
 use quorate_advice::{Host, Step, Wizard};
 use quorate_cluster::findings::Remedy;
-use quorate_cluster::model::HostMember;
-use quorate_installation::configured_user_recovery_dir;
+use quorate_host::installation::configured_user_recovery_dir;
+use quorate_observe::HostMember;
 
 use crate::app::{Effect, Mode, Request, World};
 use crate::keymap::Action;

@@ -13,8 +13,8 @@ use quorate_advice::{Invocation, Place};
 use quorate_client::{Client, Config, Credentials, EtcdError};
 use quorate_cluster::audit::{AuditOptions, HostScope};
 use quorate_cluster::connection::{Target, discover};
-use quorate_cluster::model::CollectorOptions;
 use quorate_kubernetes::EncryptionConfig;
+use quorate_observe::CollectorOptions;
 use tokio::sync::OnceCell;
 
 use super::error::{LaunchError, Result};

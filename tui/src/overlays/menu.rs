@@ -1,8 +1,8 @@
 //! The menu of actions for the selected row. Unavailable actions stay listed, with the reason.
 
 use crossterm::event::KeyEvent;
-use quorate_cluster::model::MemberId;
 use quorate_cluster::plan::{Confirmation, KeyScope, Operation, Plan, Verdict, plan, write_checks};
+use quorate_observe::MemberId;
 use ratatui::buffer::Buffer;
 use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;

@@ -2,7 +2,7 @@
 
 use crossterm::event::KeyEvent;
 use jiff::Timestamp;
-use quorate_cluster::agent_json::Window;
+use quorate_observe::agent_json::Window;
 use ratatui::buffer::Buffer;
 use ratatui::text::{Line, Span};
 

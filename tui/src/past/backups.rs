@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 
 use jiff::Timestamp;
-use quorate_cluster::agent_json::{Listing, StoreSummary, Timeline};
+use quorate_observe::agent_json::{Listing, StoreSummary, Timeline};
 use serde::Deserialize;
 
 use crate::style::{count, printable, several};

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use quorate_cluster::model::ClusterId;
 use quorate_cluster::plan::REGISTRY;
 use quorate_keyspace::Selection;
 use quorate_keyspace::restore::{Action, LeasePolicy, Review, SkipReason};
+use quorate_observe::ClusterId;
 
 use super::{KeyTransfer, PastState};
 use crate::style::{count, printable, several};

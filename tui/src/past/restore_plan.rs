@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use quorate_advice::Tool;
-use quorate_cluster::model::ClusterSnapshot;
 use quorate_cluster::plan::{Action, Check, Confirmation, Plan, Step, Verdict, write_checks};
 use quorate_keyspace::restore::{Action as Write, LeasePolicy};
+use quorate_observe::ClusterSnapshot;
 
 use super::{AGENT, Impact, KeyRestore, KeySample, Restore, Source, pastable};
 use crate::app::World;

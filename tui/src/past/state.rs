@@ -5,8 +5,8 @@
 use std::path::PathBuf;
 
 use jiff::Timestamp;
-use quorate_cluster::agent_json::cluster_of;
-use quorate_cluster::model::ClusterId;
+use quorate_observe::ClusterId;
+use quorate_observe::agent_json::cluster_of;
 
 use super::Agent;
 use crate::app::Location;

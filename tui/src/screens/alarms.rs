@@ -6,7 +6,7 @@ use ratatui::text::Line;
 
 use quorate_cluster::findings::Finding;
 use quorate_cluster::findings::Rule;
-use quorate_cluster::model::{Alarm, Value};
+use quorate_observe::{Alarm, Value};
 
 use super::members::member_menu;
 use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};

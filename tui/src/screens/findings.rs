@@ -7,8 +7,8 @@ use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
 
 use quorate_cluster::findings::{Finding, Remedy, Rule};
-use quorate_cluster::model::Measure;
 use quorate_cluster::plan::script;
+use quorate_observe::Measure;
 
 use super::charts::{MeasureChart, filled_span};
 use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_advice::{Call, Tool};
-use quorate_cluster::model::MemberId;
-use quorate_examination::{Level, LogEntry, MemberLog};
+use quorate_host::examination::{Level, LogEntry, MemberLog};
+use quorate_observe::MemberId;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};

@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use quorate_cluster::model::{Measure, MemberId};
+use quorate_observe::{Measure, MemberId};
 
 use super::charts::{MeasureChart, filled_span};
 use super::member_details::{Details, Field};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_cluster::model::{
+use quorate_observe::{
     Address, Contact, Measure, MemberSnapshot, MemberState, Origin, PeerContact, PeerReport, Value,
 };
 use ratatui::style::Style;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_cluster::model::Measure;
+use quorate_observe::Measure;
 
 use super::{Unit, bytes, count, milliseconds, rate};
 

@@ -11,7 +11,7 @@ mod symbols;
 mod text;
 mod theme;
 
-pub use quorate_cluster::text::{bytes, is_printable, milliseconds, printable, short_age};
+pub use quorate_advice::text::{bytes, is_printable, milliseconds, printable, short_age};
 
 pub use appearance::Appearance;
 pub use draw::{Align, Area, highlighted, joined, prefix_name, printable_path, progress_bar};

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_examination::LogReader;
+use quorate_host::examination::LogReader;
 
 use super::tasks::Replier;
 use crate::query::Reply;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::mvccpb;
 use quorate_client::{Client, Config, prefix_end};
-use quorate_cluster::model::Recorder;
 use quorate_keyspace::Pacer;
+use quorate_observe::Recorder;
 use serde_json::json;
 use tokio::sync::mpsc;
 

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use jiff::Timestamp;
 use quorate_client::{Client, Config, Credentials};
-use quorate_cluster::model::Recorder;
 use quorate_cluster::plan::{self, AuditRecord, Outcome, Plan, Progress, StepRecord, shell_word};
+use quorate_observe::Recorder;
 use tokio::sync::{mpsc, watch};
 
 use super::past::{self, PlannedWrites};
@@ -324,7 +324,7 @@ fn command_without_value(step: &plan::Step) -> String {
 mod tests {
     use std::time::Duration;
 
-    use quorate_cluster::model::{Collector, CollectorOptions, samples};
+    use quorate_observe::{Collector, CollectorOptions, samples};
 
     use super::*;
     use crate::app::Settings;

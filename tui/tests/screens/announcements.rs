@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_cluster::model::{
+use quorate_observe::{
     ClusterId, ClusterSnapshot, UnmatchedEndpoint, UnmatchedState, Value, samples,
 };
 use quorate_tui::app::{Effect, Message};

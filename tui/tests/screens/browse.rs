@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use crossterm::event::KeyCode;
-use quorate_cluster::model::{Value, samples};
+use quorate_observe::{Value, samples};
 use quorate_tui::app::{Effect, Message, update};
 use quorate_tui::query::{Entry, Found, KeyRow, KeyValue, Query, Reply};
 use quorate_tui::workers::branch_of;

@@ -1,8 +1,8 @@
 //! Editing a value in the editor, and a line in a text field.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use quorate_cluster::model::samples;
 use quorate_cluster::plan::Action;
+use quorate_observe::samples;
 use quorate_tui::app::{Effect, Message};
 use quorate_tui::value::{as_edited, as_stored, syntax_warning};
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use quorate_cluster::model::{ClusterSnapshot, samples};
 use quorate_cluster::plan::Progress;
+use quorate_observe::{ClusterSnapshot, samples};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use ratatui::buffer::Buffer;

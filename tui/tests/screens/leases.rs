@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_cluster::model::samples;
+use quorate_observe::samples;
 use quorate_tui::app::{Effect, Message};
 use quorate_tui::query::Query;
 

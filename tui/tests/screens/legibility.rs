@@ -1,6 +1,6 @@
 //! The selected row, the contrast of the default theme, and keys on a small terminal.
 
-use quorate_cluster::model::samples;
+use quorate_observe::samples;
 use quorate_tui::app::{Effect, Message};
 use quorate_tui::query::{Change, Reply, WatchUpdate};
 use quorate_tui::style::ThemeName;

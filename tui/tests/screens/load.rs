@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossterm::event::KeyCode;
-use quorate_cluster::model::{
+use quorate_observe::{
     ClusterSnapshot, MethodLoad, SlowRequest, Source, Top, Usage, Value, samples,
 };
 use quorate_tui::app::{Effect, Location, Message, update};

@@ -1,7 +1,7 @@
 //! The log of this host's member.
 
-use quorate_cluster::model::{ClusterSnapshot, HostMember, Sighting, samples};
-use quorate_examination::{Examined, Level, LogEntry, MemberLog};
+use quorate_host::examination::{Examined, Level, LogEntry, MemberLog};
+use quorate_observe::{ClusterSnapshot, HostMember, Sighting, samples};
 use quorate_tui::app::{Effect, Message};
 use quorate_tui::query::Reply;
 

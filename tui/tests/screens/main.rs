@@ -34,7 +34,7 @@ mod wide_characters;
 use std::collections::BTreeMap;
 
 use quorate_advice::{Place, Program};
-use quorate_cluster::model::{ClusterSnapshot, Value, samples};
+use quorate_observe::{ClusterSnapshot, Value, samples};
 use quorate_tui::app::Message;
 use quorate_tui::file_config::Profile;
 use quorate_tui::profile_picker;

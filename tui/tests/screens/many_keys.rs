@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use quorate_cluster::model::samples;
+use quorate_observe::samples;
 use quorate_tui::app::{Effect, Message, update};
 use quorate_tui::query::{Entry, Found, KeyRow, KeyValue, Query, Reply};
 

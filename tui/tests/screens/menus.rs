@@ -1,9 +1,9 @@
 //! Menus offer what fits the situation, and lead to a command that works.
 
 use quorate_cluster::audit::{Dated, Gap, GapKind};
-use quorate_cluster::model::{ClusterSnapshot, samples};
 use quorate_cluster::plan::Progress;
-use quorate_examination::BackupService;
+use quorate_host::examination::BackupService;
+use quorate_observe::{ClusterSnapshot, samples};
 use quorate_tui::app::{App, Effect, Message, Settings, World};
 
 use super::session::Session;

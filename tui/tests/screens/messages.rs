@@ -1,6 +1,6 @@
 //! Checks that long messages and keys that are not text stay readable, and that secrets stay hidden.
 
-use quorate_cluster::model::samples;
+use quorate_observe::samples;
 use quorate_tui::actions::Draft;
 use quorate_tui::app::{Location, Message};
 use quorate_tui::query::KeyValue;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_cluster::model::{ClusterSnapshot, MemberState, Quorum, Value, samples};
+use quorate_observe::{ClusterSnapshot, MemberState, Quorum, Value, samples};
 use quorate_tui::app::{Location, Message};
 
 use super::golden_file::{GoldenFile, draw, rows};

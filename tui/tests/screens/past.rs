@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::model::{ClusterId, samples};
 use quorate_cluster::plan::Progress;
 use quorate_keyspace::Unit;
 use quorate_keyspace::restore::{Action, SkipReason};
+use quorate_observe::{ClusterId, samples};
 use quorate_tui::app::{App, Effect, Location, Message, Settings, World};
 use quorate_tui::past::{
     Activity, Agent, Backups, Comparison, DifferenceKind, Impact, KeyDifference, KeyRestore,

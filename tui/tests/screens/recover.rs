@@ -1,6 +1,6 @@
 //! When the dashboard starts the recovery wizard, and with which command.
 
-use quorate_cluster::model::{ClusterSnapshot, samples};
+use quorate_observe::{ClusterSnapshot, samples};
 use quorate_tui::app::Effect;
 
 use super::session::Session;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_cluster::model::{ClusterSnapshot, Fault, MemberState, Refusal, Role, Value, samples};
+use quorate_observe::{ClusterSnapshot, Fault, MemberState, Refusal, Role, Value, samples};
 use quorate_tui::{export, once};
 
 use super::session::Session;

@@ -1,7 +1,7 @@
 //! Every screen and dialog, each reached by the key presses and external events that lead to it.
 
-use quorate_cluster::model::samples;
 use quorate_cluster::plan::Progress;
+use quorate_observe::samples;
 use quorate_tui::actions::LoggedState::{Begun, Done};
 use quorate_tui::actions::{Entry, Head, Interrupted};
 use quorate_tui::app::{Message, Playing};

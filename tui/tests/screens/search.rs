@@ -1,6 +1,6 @@
 //! Searching keys and values, and completing keys.
 
-use quorate_cluster::model::samples;
+use quorate_observe::samples;
 use quorate_tui::app::Effect;
 use quorate_tui::commands::PartialKey;
 use quorate_tui::past::Origin;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use quorate_cluster::model::{ClusterSnapshot, MemberId, Quorum, Value, samples};
 use quorate_cluster::plan::Progress;
 use quorate_keyspace::usage::{Breakdown, LargeKey, Node, Part, Size, Usage, VersionedKey};
+use quorate_observe::{ClusterSnapshot, MemberId, Quorum, Value, samples};
 use quorate_tui::app::{App, Effect, Message, Settings, World, update};
 use quorate_tui::past::PastReply;
 use quorate_tui::query::{

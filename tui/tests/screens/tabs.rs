@@ -1,6 +1,6 @@
 //! The tab bar and the breadcrumb.
 
-use quorate_cluster::model::samples;
+use quorate_observe::samples;
 use quorate_tui::app::{Location, Message};
 
 use super::legibility::highlighted;

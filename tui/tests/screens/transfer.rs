@@ -1,9 +1,9 @@
 //! What `e` exports, which keys the actions of the key tree apply to, and how their dialogs look.
 
-use quorate_cluster::model::samples;
 use quorate_cluster::plan::Progress;
 use quorate_keyspace::Unit;
 use quorate_keyspace::restore::{Action, Transfer};
+use quorate_observe::samples;
 use quorate_tui::app::Effect;
 use quorate_tui::past::{
     Activity, Impact, KeySample, KeySelection, NOTHING_WRITTEN, PastQuery, PastReply, Restore,

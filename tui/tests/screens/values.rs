@@ -1,6 +1,6 @@
 //! The colours of values, and that no key press or frame formats a large one.
 
-use quorate_cluster::model::samples;
+use quorate_observe::samples;
 use quorate_tui::app::{Effect, Message};
 use quorate_tui::query::Reply;
 use ratatui::style::Color;

@@ -1,6 +1,6 @@
 //! Chinese names and keys: on the screens, in `--once`, without UTF-8, in input fields and in exports.
 
-use quorate_cluster::model::{ClusterSnapshot, samples};
+use quorate_observe::{ClusterSnapshot, samples};
 use quorate_tui::once;
 use quorate_tui::style::ThemeName;
 use unicode_width::UnicodeWidthStr;

@@ -14,7 +14,7 @@ struct Restarted(PathBuf);
 
 impl Drop for Restarted {
     fn drop(&mut self) {
-        let members = quorate_installation::detect().installations;
+        let members = quorate_host::installation::detect().installations;
         let own = members.iter().filter(|member| member.data_dir.starts_with(&self.0));
         for pid in own.filter_map(|member| Pid::from_raw(member.pid?.cast_signed())) {
             kill_process(pid, Signal::KILL).ok();

@@ -102,7 +102,7 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ("ctl/own", &["down::"], &[Need::Hosts]),
     ("ctl/own", &["pages::", "upgrade::data::quorate_needs_to_rename"], &[Need::Root]),
     ("ctl/own", &["upgrade::set_ups::"], &[Need::Hosts]),
-    ("installation/layouts", &["trust::a_group_may_write"], &[Need::Root]),
+    ("host/layouts", &["trust::a_group_may_write"], &[Need::Root]),
     ("kubectl-plugin/cluster_in_pods", &[""], &[Need::Hosts, Need::S3Server, TMUX]),
     ("kubernetes/go_types", &[""], &[Need::Client(Client::KubernetesTypes)]),
     ("server/clients", &["go_3_5"], &[Need::Client(Client::Go35)]),

@@ -3,7 +3,7 @@
 
 use quorate_backup::error::{BackupError, Result};
 use quorate_client::Client;
-use quorate_installation::api_server_encryption_file;
+use quorate_host::installation::api_server_encryption_file;
 use quorate_kubernetes::EncryptionConfig;
 
 use super::source::SourceFlags;

@@ -4,9 +4,9 @@ use std::ffi::OsString;
 
 use bytes::Bytes;
 use clap::Args;
+use quorate_advice::text::{is_printable, printable};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::file_hash::hex;
-use quorate_cluster::text::{is_printable, printable};
 use quorate_keyspace::Selection;
 
 use super::namespace::NamespaceFlags;

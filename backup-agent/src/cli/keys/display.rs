@@ -4,8 +4,8 @@ use std::sync::{Mutex, PoisonError};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use quorate_advice::text::printable;
 use quorate_backup::system::progress::Progress;
-use quorate_cluster::text::printable;
 use quorate_keyspace::{Entry, Unit};
 use serde_json::{Value, json};
 

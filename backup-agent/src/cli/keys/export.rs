@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use quorate_advice::Place;
+use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
-use quorate_cluster::text::printable;
 use quorate_keyspace::{Namespace, Selection};
 use quorate_kubernetes::Object;
 use quorate_kubernetes::export::{Export, Manifest};

@@ -7,9 +7,9 @@ use std::ops::RangeInclusive;
 
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
+use quorate_advice::text::printable;
 use quorate_advice::{Call, Place};
 use quorate_backup::error::{BackupError, Result};
-use quorate_cluster::text::printable;
 use quorate_keyspace::history::{Event, Newest};
 use quorate_keyspace::{ChangeKind, Namespace, Selection};
 use serde_json::{Value, json};

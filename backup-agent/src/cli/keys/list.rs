@@ -6,8 +6,8 @@ use std::path::Path;
 
 use clap::Args;
 use quorate_advice::Place;
+use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
-use quorate_cluster::text::printable;
 use quorate_keyspace::{Entry, Namespace, Selection};
 use quorate_kubernetes::Encrypted;
 use serde_json::json;

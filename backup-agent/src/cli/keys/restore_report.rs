@@ -5,8 +5,8 @@ use std::path::Path;
 
 use bytes::Bytes;
 use quorate_advice::Place;
+use quorate_advice::text::printable;
 use quorate_cluster::plan::shell_word;
-use quorate_cluster::text::printable;
 use quorate_keyspace::restore::{Action, Finding, Journal, Outcome, Plan, SkipReason};
 use serde_json::{Value, json};
 

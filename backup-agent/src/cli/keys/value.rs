@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use clap::Args;
-use quorate_cluster::text::{is_printable, printable};
+use quorate_advice::text::{is_printable, printable};
 use quorate_kubernetes::{
     Encrypted, EncryptionConfig, Object, SECRETS_PREFIX, Undecrypted, is_secret,
 };

@@ -7,7 +7,7 @@ use quorate_advice::text::is_printable;
 use quorate_advice::{Call, Hint, Place};
 use quorate_backup::system::progress::{Progress, print_line};
 use quorate_client::Credentials;
-use quorate_host::is_loopback;
+use quorate_net::is_loopback;
 use quorate_recovery::Operator;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::host::{

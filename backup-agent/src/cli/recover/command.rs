@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use quorate_advice::{Call, Place};
 use quorate_backup::error::BackupError;
 use quorate_backup::system::progress::print_line;
-use quorate_installation::{configured_user_recovery_dir, user_recovery_dir};
+use quorate_host::installation::{configured_user_recovery_dir, user_recovery_dir};
 use quorate_recovery::chart::Pod;
 use quorate_recovery::error::{Question, RecoveryError, Result};
 use quorate_recovery::pods::{discard_upload, with_chart_hint};

@@ -9,7 +9,7 @@ use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::resolve::select_timeline;
-use quorate_installation::{ClusterFile, FileRole, cluster_files, detect};
+use quorate_host::installation::{ClusterFile, FileRole, cluster_files, detect};
 use quorate_recovery::error::Result;
 use quorate_recovery::{Operator, backups};
 

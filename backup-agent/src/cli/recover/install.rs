@@ -6,7 +6,7 @@ use quorate_advice::{Call, Place, Step, Supervisor};
 use quorate_backup::format::installation_facts::{GENERAL, InstallationFacts, TLS_FILES};
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::policy::quota::QUOTA_DEFAULT;
-use quorate_installation::{Kind, Server};
+use quorate_host::installation::{Kind, Server};
 
 use super::included::{encryption_advice, is_encryption_config};
 use crate::cli::print::wrap_at;

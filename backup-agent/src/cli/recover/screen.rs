@@ -1,8 +1,8 @@
 //! Lays out a plan and its outcome for a terminal of 24 lines.
 
 use jiff::Timestamp;
+use quorate_advice::text::ago;
 use quorate_cluster::plan::shell_word;
-use quorate_cluster::text::ago;
 use quorate_recovery::{Comparison, Source};
 
 use crate::cli::print::{table_text, wrap};

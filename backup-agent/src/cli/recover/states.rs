@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use jiff::Timestamp;
 use quorate_advice::Place;
+use quorate_advice::text::{ago, short_age};
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::format::import_facts::DateSource;
 use quorate_backup::format::timeline_name::{cluster_of, selector};
 use quorate_backup::resolve::windows;
-use quorate_cluster::text::{ago, short_age};
 use quorate_recovery::{Comparison, Options, Origin, Source, StoreChoice, Trust, Wanted, backups};
 
 use crate::cli::menu::Menu;

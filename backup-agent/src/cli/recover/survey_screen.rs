@@ -1,6 +1,6 @@
 //! Shows a survey: the verdict, and a line for each host and for the backups.
 
-use quorate_cluster::text::printable;
+use quorate_advice::text::printable;
 use quorate_recovery::decision::{Better, Decision};
 use quorate_recovery::situation::Situation;
 use quorate_survey::{Data, Host, ListedBy, Log, Presence, Serving, Survey};

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use quorate_advice::text::printable;
 use quorate_advice::{Flag, Place};
 use quorate_backup::catalogue::lease_watch::LeaseWatch;
 use quorate_backup::error::BackupError;
@@ -16,7 +17,6 @@ use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::store::S3Options;
 use quorate_backup::system::progress;
 use quorate_client::{Config, Credentials};
-use quorate_cluster::text::printable;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::host::{Destination, Host, Hosts};
 use quorate_recovery::{Access, Operator, Store};

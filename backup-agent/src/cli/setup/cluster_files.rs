@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use quorate_backup::error::Result;
+use quorate_host::installation::{cluster_files, detect};
 use quorate_input::split_list;
-use quorate_installation::{cluster_files, detect};
 
 use super::dialogue::{Dialogue, ask_yes_or_no};
 use super::{old_systemd, sandbox};
@@ -79,7 +79,7 @@ fn on_this_host(member: Option<&str>) -> (Vec<PathBuf>, Vec<PathBuf>) {
     let paths = cluster_files(&members).into_iter().map(|file| file.path);
     // The service cannot read into a container, nor see the host's temporary files.
     let is_lasting = |path: &PathBuf| {
-        let inside = path.strip_prefix(quorate_installation::host_root()).unwrap_or(path);
+        let inside = path.strip_prefix(quorate_host::installation::host_root()).unwrap_or(path);
         !["proc", "tmp", "var/tmp"].iter().any(|directory| inside.starts_with(directory))
     };
     paths.filter(|path| path.is_file()).partition(is_lasting)

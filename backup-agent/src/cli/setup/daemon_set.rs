@@ -8,8 +8,8 @@ use quorate_backup::backup::included;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::store::StoreList;
 use quorate_backup::system::secret::read_text;
-use quorate_installation::syntax::parse_environment_file;
-use quorate_installation::{SetupAnswers, SetupRequest};
+use quorate_host::installation::syntax::parse_environment_file;
+use quorate_host::installation::{SetupAnswers, SetupRequest};
 
 use super::dialogue::Dialogue;
 use super::notify::{HEARTBEAT_URL, NOTIFY_URL};

@@ -2,7 +2,7 @@
 //! settings, because the checks of `setup` have relied on them.
 
 use quorate_backup::error::Result;
-use quorate_installation::ServiceSettings;
+use quorate_host::installation::ServiceSettings;
 
 use crate::cli::service::{adopt_environment, own_variables};
 

@@ -11,8 +11,8 @@ use quorate_advice::Executable;
 use quorate_backup::backup::local_member::{LocalMember, saved_file};
 use quorate_backup::error::Result;
 use quorate_backup::system::secret::{is_blank, read_text};
-use quorate_installation::syntax::{set_environment_variable, unit_word};
-use quorate_installation::{ServiceSettings, host_root, read_service};
+use quorate_host::installation::syntax::{set_environment_variable, unit_word};
+use quorate_host::installation::{ServiceSettings, host_root, read_service};
 
 use super::changes::Changes;
 use super::dialogue::Dialogue;

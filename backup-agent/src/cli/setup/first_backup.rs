@@ -12,7 +12,7 @@ use quorate_advice::{Executable, Tool};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::config_file::{remove, set_mode};
 use quorate_backup::system::durable::write_atomic;
-use quorate_host::ServiceManager;
+use quorate_net::ServiceManager;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

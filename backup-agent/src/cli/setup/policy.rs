@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::policy::Schedule;
 use quorate_backup::restore::drill::SERVERS;
 use quorate_backup::system::host_name;
-use quorate_cluster::text::printable;
-use quorate_installation::{detect, is_same_file};
+use quorate_host::installation::{detect, is_same_file};
 
 use super::dialogue::Dialogue;
 use super::settings::Settings;

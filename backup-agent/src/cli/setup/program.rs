@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_advice::{Executable, Tool};
 use quorate_backup::error::{BackupError, Result};
-use quorate_installation::syntax::unit_word;
+use quorate_host::installation::syntax::unit_word;
 
 use super::changes::Changes;
 use super::{sandbox, systemd};

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use clap::{Args, Command};
 use quorate_backup::error::{BackupError, Result};
-use quorate_installation::ServiceSettings;
-use quorate_installation::syntax::parse_environment_file;
+use quorate_host::installation::ServiceSettings;
+use quorate_host::installation::syntax::parse_environment_file;
 
 use crate::cli::run::RunSettings;
 use crate::cli::service::{self, SETTINGS_FILE, UNIT, on_host};

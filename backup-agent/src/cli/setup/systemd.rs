@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::{ObjectKind, object_kind};
 use quorate_backup::system::program;
-use quorate_installation::host_root;
+use quorate_host::installation::host_root;
 
 use crate::cli::service::{self, UNIT, on_host};
 use crate::daemon::{Role, Status};

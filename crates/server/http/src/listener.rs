@@ -1,6 +1,6 @@
 //! Binds and accepts on TCP and Unix sockets. Connections are served in `serve`.
 
-use quorate_host::{BoundSocket, SocketOptions};
+use quorate_net::{BoundSocket, SocketOptions};
 use quorate_tls::{Acceptor, Admitted, Peek, Socket};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -93,7 +93,7 @@ impl Listener {
 
 /// The address that clients find under `localhost`. Like Go, this prefers IPv4.
 fn localhost() -> IpAddr {
-    let found = quorate_host::lookup_host_blocking("localhost", 0).into_iter().flatten();
+    let found = quorate_net::lookup_host_blocking("localhost", 0).into_iter().flatten();
     found.map(|found| found.ip()).min_by_key(IpAddr::is_ipv6).unwrap_or(Ipv4Addr::LOCALHOST.into())
 }
 

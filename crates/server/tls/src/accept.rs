@@ -7,7 +7,7 @@ use super::peer_address::AddressCheck;
 use super::reload::TlsReloader;
 use super::verify::RejectionReason;
 use parking_lot::Mutex;
-use quorate_host::{CertificateInfo, Duplex, describe_handshake_error};
+use quorate_net::{CertificateInfo, Duplex, describe_handshake_error};
 use rustix::net::RecvFlags;
 use rustix::process::{Resource, getrlimit};
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use super::accept::Socket;
 use super::reload::TlsReloader;
-use quorate_host::{LOOKUP_TIMEOUT, connect_any, describe_handshake_error, lookup_host_within};
+use quorate_net::{LOOKUP_TIMEOUT, connect_any, describe_handshake_error, lookup_host_within};
 use rustls::pki_types::ServerName;
 use std::net::IpAddr;
 use std::sync::Arc;

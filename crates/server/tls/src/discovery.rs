@@ -4,7 +4,7 @@ use super::accept::Socket;
 use super::error::TlsError;
 use super::material::{Files, read_files};
 use super::options::Pair;
-use quorate_host::{
+use quorate_net::{
     LOOKUP_TIMEOUT, MemberUrl, ServerTrust, SocketOptions, connect_any_with,
     describe_handshake_error, lookup_host_within,
 };

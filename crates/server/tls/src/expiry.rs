@@ -1,6 +1,6 @@
 //! When a listener's certificates stop being valid, because they expire or a CA that they depend on does.
 
-use quorate_host::{CertificateInfo, TrustedCas};
+use quorate_net::{CertificateInfo, TrustedCas};
 use rustls::pki_types::CertificateDer;
 
 /// Unix times in seconds.

@@ -9,7 +9,7 @@ use super::expiry::Expiry;
 use super::options::{Pair, TlsOptions};
 use super::suites;
 use super::verify::{ClientVerifier, RejectionReason, Rules, ServerVerifier};
-use quorate_host::{KeyError, Revoked, ServerTrust, TrustedCas, key_pair};
+use quorate_net::{KeyError, Revoked, ServerTrust, TrustedCas, key_pair};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
@@ -60,7 +60,7 @@ impl Files<'_> {
         what: &'static str,
         path: &Path,
     ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-        let list = quorate_host::certificates(self.bytes(what, path)?);
+        let list = quorate_net::certificates(self.bytes(what, path)?);
         list.map_err(|cause| TlsError::file(what, path, cause))
     }
 

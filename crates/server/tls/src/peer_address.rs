@@ -3,7 +3,7 @@
 
 use futures::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
-use quorate_host::{CertificateInfo, lookup_address, lookup_host};
+use quorate_net::{CertificateInfo, lookup_address, lookup_host};
 use std::collections::VecDeque;
 use std::io;
 use std::net::IpAddr;

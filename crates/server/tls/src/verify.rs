@@ -1,8 +1,8 @@
-//! Certificate verifiers. `quorate_host` verifies the chain, and this module adds etcd's rules: allowed names and revocation.
+//! Certificate verifiers. `quorate_net` verifies the chain, and this module adds etcd's rules: allowed names and revocation.
 
 use super::options::Allowed;
 use parking_lot::Mutex;
-use quorate_host::{
+use quorate_net::{
     CertificateInfo, Revoked, Role, ServerTrust, TrustedCas, signature_schemes,
     verify_handshake_signature,
 };

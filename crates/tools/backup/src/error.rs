@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use quorate_advice::{Call, Hint, Tip, shell};
 use quorate_client::{ClientError, EtcdError, Obstacle};
-use quorate_host::is_lookup_failure;
-use quorate_model::Refusal;
+use quorate_net::is_lookup_failure;
+use quorate_observe::Refusal;
 use rustix::io::Errno;
 
 pub use crate::store::cause::{StoreCause, StoreFault};

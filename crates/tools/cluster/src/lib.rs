@@ -7,11 +7,11 @@
 //! ```
 //!
 //! Typical use:
-//! 1. [`model::Collector::start`] polls every member. `snapshots()` yields a [`model::ClusterSnapshot`] per round.
+//! 1. [`quorate_observe::Collector::start`] polls every member. `snapshots()` yields a [`quorate_observe::ClusterSnapshot`] per round.
 //!    For a diagnosis, [`audit::Auditor::start`] runs a collector together with the slow checks.
 //! 2. Feed each snapshot, live or replayed, into a [`timeline::Timeline`]. It keeps the [`findings::Report`] with the
 //!    start time of each finding, the [resolved](timeline::Timeline::resolved) findings, the events and the time series.
-//! 3. [`model::MemberState`] is the only source of truth for liveness. Nothing may call a member dead or propose its
+//! 3. [`quorate_observe::MemberState`] is the only source of truth for liveness. Nothing may call a member dead or propose its
 //!    removal on any other basis. The addresses tried and the peers' reports are the supporting evidence.
 //! 4. Every change that an operator requests is a [`plan::Operation`]. Menus, typed commands and [`findings::Remedy::act`] all go through
 //!    [`plan::plan`]. The resulting [`plan::Plan`] lists the checks, steps, impact, rollback and required
@@ -21,17 +21,14 @@
 //!    [`plan::Runner::read_only`].
 //! 6. Recovery changes members without a plan, through [`membership::Membership`], which sends the same requests.
 //!
-//! `model::samples` (feature `samples`) has snapshots for tests. This crate has no terminal code and prints nothing.
+//! `quorate_observe::samples` (feature `samples`) has snapshots for tests. This crate has no terminal code and prints nothing.
 
 // Proving that the futures of the audit are `Send` needs more than the default.
 #![recursion_limit = "256"]
 
-pub use quorate_model::agent_json;
 pub mod audit;
 pub mod connection;
 pub mod findings;
 pub mod membership;
-pub use quorate_model as model;
 pub mod plan;
-pub use quorate_advice::text;
 pub mod timeline;

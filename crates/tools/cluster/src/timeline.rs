@@ -14,14 +14,14 @@ use std::collections::{BTreeMap, VecDeque};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::findings::{Finding, Location, Memory, Report, Rule, Severity, Thresholds, evaluate};
-use crate::model::{
-    Alarm, ClusterSnapshot, Measure, MemberId, MemberSnapshot, MemberState, Series, Value,
-};
 use crate::plan::AuditRecord;
-use crate::text::short_duration;
 pub use events::{EVENTS_MAX, Event, EventSeverity, Source};
 use events::{Events, Problem};
 use labels::record_state_change;
+use quorate_advice::text::short_duration;
+use quorate_observe::{
+    Alarm, ClusterSnapshot, Measure, MemberId, MemberSnapshot, MemberState, Series, Value,
+};
 
 /// How many resolved findings are kept.
 const RESOLVED_MAX: usize = 50;

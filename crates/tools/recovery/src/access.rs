@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorate_client::{Client, ClientError, Config, Credentials, Tls};
 use quorate_cluster::connection::with_detected_tls;
-use quorate_cluster::model::{MemberPorts, MemberView};
-use quorate_installation::Installation;
+use quorate_host::installation::Installation;
+use quorate_observe::{MemberPorts, MemberView};
 use quorate_survey::{Prober, Reply};
 
 use crate::error::{RecoveryError, Result};

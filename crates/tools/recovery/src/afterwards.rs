@@ -5,8 +5,8 @@ use std::path::Path;
 
 use quorate_advice::{Call, Hint, Place, Step};
 use quorate_backup::format::manifest::MemberFacts;
-use quorate_host::{MemberUrl, is_local};
-use quorate_installation::{Control, LocalClient};
+use quorate_host::installation::{Control, LocalClient};
+use quorate_net::{MemberUrl, is_local};
 
 use super::edit::{Reconfiguration, has_service};
 use super::host::{OLD_INFIX, kept_path};

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_cluster::membership::is_majority;
-use quorate_host::host_of;
-use quorate_installation::LocalClient;
+use quorate_host::installation::LocalClient;
+use quorate_net::host_of;
 use serde::{Deserialize, Serialize};
 
 use super::host::{ControlPlane, Destination};

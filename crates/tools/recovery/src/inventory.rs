@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use jiff::Timestamp;
 use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::manifest::{Manifest, MemberFacts};
-use quorate_cluster::model::MemberId;
-pub use quorate_cluster::model::count_voters;
+use quorate_observe::MemberId;
+pub use quorate_observe::count_voters;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

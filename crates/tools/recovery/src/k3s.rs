@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
 use quorate_advice::Reset;
-use quorate_host::{MemberUrl, is_loopback};
-use quorate_installation::{Control, Installation, Product, ProductSettings, host_root};
+use quorate_host::installation::{Control, Installation, Product, ProductSettings, host_root};
+use quorate_net::{MemberUrl, is_loopback};
 
 /// The product's reset procedure as unnumbered steps of one or two lines. Empty for other
 /// installations. Runs on the host itself.

@@ -2,8 +2,8 @@
 //! notice.
 
 use jiff::{SignedDuration, Timestamp};
+use quorate_advice::text::ago;
 use quorate_backup::format::import_facts::DateSource;
-use quorate_cluster::text::ago;
 
 use super::in_place::{SetAside, Unexamined};
 use super::text::time;

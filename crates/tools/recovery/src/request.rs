@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::snapshot::file_error;
-use quorate_cluster::model::ClusterId;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
+use quorate_observe::ClusterId;
 use serde::{Deserialize, Serialize};
 
 use super::{Exported, InPlace, InPods, Inventory, MemberTarget, ServerKind, Succession, Tail};

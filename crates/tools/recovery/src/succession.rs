@@ -17,7 +17,7 @@ use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::host_name;
 use quorate_backup::system::progress::Progress;
-use quorate_host::is_local;
+use quorate_net::is_local;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{RecoveryError, Result};
@@ -119,7 +119,7 @@ pub async fn require_no_life(
         }
     };
     let Life::Serving { agent } = &life else { return Ok(life) };
-    let agent = quorate_cluster::text::printable(agent.as_bytes());
+    let agent = quorate_advice::text::printable(agent.as_bytes());
     let what = format!("cluster {id:.8} is not lost: its backup agent on {agent} reaches a quorum");
     if workspace.request.rollback.is_some() {
         let hint = "A recovery has made it the current cluster. Roll back on one of its hosts, or stop its members \

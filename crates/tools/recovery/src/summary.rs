@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::MemberFacts;
-use quorate_host::{host_of, is_loopback};
+use quorate_net::{host_of, is_loopback};
 
 use super::host::{MemberData, kept_path};
 use super::losses::{known_losses, possible_loss, staleness, unexamined};

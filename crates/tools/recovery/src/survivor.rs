@@ -9,7 +9,6 @@ use quorate_backup::error::BackupError;
 use quorate_backup::snapshot::{SnapshotContent, file_error, member_facts, stored_alarms};
 use quorate_backup::system::progress::Progress;
 use quorate_backup::system::spool::Spool;
-use quorate_cluster::model::{ClusterId, MemberId};
 use quorate_etcd_files::bbolt::Database;
 use quorate_etcd_files::datadir::{DataDir, Survivor, TailPolicy};
 use quorate_etcd_files::rescue::{
@@ -17,6 +16,7 @@ use quorate_etcd_files::rescue::{
 };
 use quorate_etcd_files::snapfile;
 use quorate_etcd_files::wal::LogCache;
+use quorate_observe::{ClusterId, MemberId};
 use quorate_proto::etcdserverpb::AlarmType;
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_storage::{SalvagedMember, StoppedError, StoppedMember};

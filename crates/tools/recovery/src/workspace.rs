@@ -15,7 +15,7 @@ use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_backup::timeline::timeline_of_survivor;
 use quorate_client::Client;
-use quorate_cluster::model::MemberView;
+use quorate_observe::MemberView;
 use quorate_survey::Prober;
 
 use super::edit::Reconfiguration;

@@ -9,7 +9,7 @@ use quorate_client::proto::etcdserverpb::compare::{CompareResult, CompareTarget,
 use quorate_client::proto::etcdserverpb::request_op::Request;
 use quorate_client::proto::etcdserverpb::{Compare, PutRequest, RequestOp, TxnRequest};
 use quorate_client::{Client, ClientError};
-use quorate_host::{MemberUrl, is_loopback, is_wildcard};
+use quorate_net::{MemberUrl, is_loopback, is_wildcard};
 
 use crate::Workspace;
 use crate::access::accepts_connections;

@@ -1,7 +1,7 @@
 //! Where a member is expected, and who says so.
 
-use quorate_host::{host_of, is_loopback, is_wildcard, lookup_host_blocking};
-use quorate_model::client_addresses;
+use quorate_net::{host_of, is_loopback, is_wildcard, lookup_host_blocking};
+use quorate_observe::client_addresses;
 
 use crate::ssh::Destination;
 

@@ -11,8 +11,8 @@ use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use quorate_client::Config;
-use quorate_host::{MemberUrl, connect_any, lookup_host_within};
-use quorate_model::{MemberPorts, MemberView};
+use quorate_net::{MemberUrl, connect_any, lookup_host_within};
+use quorate_observe::{MemberPorts, MemberView};
 use tokio::task::JoinHandle;
 
 use crate::address::Address;

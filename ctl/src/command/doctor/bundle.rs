@@ -12,7 +12,7 @@ use futures::future::join_all;
 use quorate_client::{Config, http_get};
 use quorate_cluster::audit::{HostScope, archived_logs};
 use quorate_cluster::findings::Thresholds;
-use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot, Value};
+use quorate_observe::{ClusterSnapshot, MemberSnapshot, Value};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use crate::cli::Global;
 use quorate_cluster::connection::{are_one_cluster, includes};
-use quorate_installation::{
+use quorate_host::installation::{
     Installation, detect_with_ephemeral, foreign_listener, port_holder, untrusted_listener,
 };
 use std::path::PathBuf;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate_advice::text::printable;
 use quorate_advice::{Place, STATE_DIR, Tool};
 use quorate_cluster::audit::{Gap, combine_views};
-use quorate_cluster::model::{ClusterSnapshot, OtherHost};
-use quorate_cluster::text::printable;
-use quorate_host::{is_local, is_on_every_host};
+use quorate_net::{is_local, is_on_every_host};
+use quorate_observe::{ClusterSnapshot, OtherHost};
 use quorate_survey::ssh::{
     Destination, Person, Process, Release, Remote, Remotes, SshError, SshOptions,
 };
@@ -74,7 +74,7 @@ pub(super) async fn examine(
                 seen.extend(peer_urls(view));
                 up.extend(
                     peer_urls(view)
-                        .map(|url| quorate_host::host_of(&url).to_owned())
+                        .map(|url| quorate_net::host_of(&url).to_owned())
                         .chain(visit.address),
                 );
                 listed.extend(addresses(view));
@@ -147,7 +147,7 @@ fn unseen(addresses: Vec<Address>, seen: &mut BTreeSet<String>) -> Vec<Visit> {
     let mut visits = Vec::new();
     for address in addresses {
         let is_known = |url: &String| {
-            seen.iter().any(|known| quorate_host::host_of(known) == quorate_host::host_of(url))
+            seen.iter().any(|known| quorate_net::host_of(known) == quorate_net::host_of(url))
                 || is_on_every_host(url)
                 || is_local(url)
         };

@@ -1,7 +1,7 @@
 //! What `doctor --ssh` and the `doctor` that it runs on another host say to each other: one line of JSON each.
 
 use quorate_advice::Program;
-use quorate_cluster::model::ClusterSnapshot;
+use quorate_observe::ClusterSnapshot;
 use serde::{Deserialize, Serialize};
 
 /// The arguments of the other side, and those with which it prints its [`protocol`].

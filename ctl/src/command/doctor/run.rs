@@ -12,7 +12,7 @@ use quorate_cluster::audit::{
     Method, examine_host_alone,
 };
 use quorate_cluster::findings::{Report, Thresholds, evaluate};
-use quorate_cluster::model::{ClusterSnapshot, Collector, CollectorOptions, ONCE_INTERVAL};
+use quorate_observe::{ClusterSnapshot, Collector, CollectorOptions, ONCE_INTERVAL};
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -2,13 +2,13 @@
 //! each reason why checks could not run. `-v` adds the details and every check.
 
 use super::run::Diagnosis;
+use quorate_advice::text::{bytes, is_printable};
 use quorate_advice::{Call, Management, Via};
 use quorate_cluster::findings::{
     Finding, Nature, Remedy, Report, Rule, Severity, has_unexamined_hosts,
 };
-use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot};
 use quorate_cluster::plan::{runs_quorate, script};
-use quorate_cluster::text::{bytes, is_printable};
+use quorate_observe::{ClusterSnapshot, MemberSnapshot};
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use unicode_width::UnicodeWidthStr;

@@ -2,7 +2,7 @@
 //!
 //! A timeline is one unbroken history of a cluster. A drill is a test restore of a backup.
 
-use quorate_cluster::agent_json::{Timeline, Window, cluster_of};
+use quorate_observe::agent_json::{Timeline, Window, cluster_of};
 
 use crate::app::World;
 use crate::past::{Backup, Backups, backups_of};

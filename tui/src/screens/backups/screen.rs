@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use quorate_cluster::agent_json::{Timeline, cluster_of};
+use quorate_observe::agent_json::{Timeline, cluster_of};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};

@@ -7,7 +7,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use quorate_cluster::model::{Measure, MemberId, MemberSnapshot};
+use quorate_observe::{Measure, MemberId, MemberSnapshot};
 
 use crate::app::World;
 use crate::screens::members::{percentile_window, rated};

@@ -7,7 +7,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::Span;
 
-use quorate_cluster::model::{Measure, MemberSnapshot};
+use quorate_observe::{Measure, MemberSnapshot};
 
 use super::{MeasureChart, filled_span};
 use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};

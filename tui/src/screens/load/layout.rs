@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use quorate_cluster::model::Measure;
+use quorate_observe::Measure;
 
 use super::pane::Pane;
 use super::scope::Scope;

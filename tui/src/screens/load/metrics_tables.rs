@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_cluster::findings::Rule;
 use quorate_cluster::findings::Severity;
-use quorate_cluster::model::{MemberLoad, MemberSnapshot, MethodLoad};
+use quorate_observe::{MemberLoad, MemberSnapshot, MethodLoad};
 
 use super::cells::{Format, Reading, row};
 use super::pane::Table;

@@ -2,7 +2,7 @@
 
 use quorate_cluster::findings::Rule;
 use quorate_cluster::findings::Severity;
-use quorate_cluster::model::{MemberId, MemberLoad, MemberSnapshot, Top};
+use quorate_observe::{MemberId, MemberLoad, MemberSnapshot, Top};
 
 use crate::app::World;
 

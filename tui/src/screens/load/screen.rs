@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_cluster::model::MemberId;
+use quorate_observe::MemberId;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 

@@ -2,7 +2,7 @@
 
 use quorate_cluster::findings::Rule;
 use quorate_cluster::findings::Severity;
-use quorate_cluster::model::LeaseLoad;
+use quorate_observe::LeaseLoad;
 use ratatui::text::{Line, Span};
 
 use super::cells::{Format, Reading};

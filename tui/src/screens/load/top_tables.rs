@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_cluster::findings::Rule;
 use quorate_cluster::findings::Severity;
-use quorate_cluster::model::{Top, Usage};
+use quorate_observe::{Top, Usage};
 
 use super::cells::{Format, row};
 use super::metrics_tables::latency;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ratatui::style::Style;
 
-use quorate_cluster::model::{Contact, MemberSnapshot, MemberState, Role, Value};
+use quorate_observe::{Contact, MemberSnapshot, MemberState, Role, Value};
 
 use super::columns::{Column, STATE_WIDTH};
 use super::rating::{mark, severity};
@@ -164,13 +164,13 @@ fn alarms(member: &MemberSnapshot, look: &Appearance) -> (String, Style) {
 mod tests {
     use super::*;
     use crate::style::{Colours, ThemeName};
-    use quorate_cluster::model::AlarmKind;
+    use quorate_observe::AlarmKind;
 
     /// An unresponsive member's alarm is marked as stale like any other value, and keeps its colour.
     #[test]
     fn an_old_alarm_is_marked() {
         let look = Appearance::new(ThemeName::Dark, Colours::Many, true);
-        let mut member = quorate_cluster::model::samples::healthy().members.remove(0);
+        let mut member = quorate_observe::samples::healthy().members.remove(0);
         member.alarms = Value::Known(vec![AlarmKind::Nospace]);
         let (now, style) = alarms(&member, &look);
         member.alarms =

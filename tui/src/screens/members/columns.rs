@@ -1,7 +1,7 @@
 //! The column layout of the member table. It depends only on names and the terminal width, not on rapidly changing
 //! values, so the table does not jitter.
 
-use quorate_cluster::model::{Measure, MemberSnapshot};
+use quorate_observe::{Measure, MemberSnapshot};
 use unicode_width::UnicodeWidthStr;
 
 use crate::style::{Align, Symbols, count};
@@ -207,7 +207,7 @@ pub fn place(members: &[MemberSnapshot], width: usize, symbols: &Symbols) -> Vec
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_cluster::model::samples;
+    use quorate_observe::samples;
 
     /// The essential columns fit in 80 characters and all fit in 200, and none overflows.
     #[test]

@@ -1,7 +1,7 @@
 //! A member's database size against its quota, as a percentage and a bar: in use, allocated but free, unallocated.
 
 use quorate_cluster::findings::Severity;
-use quorate_cluster::model::MemberSnapshot;
+use quorate_observe::MemberSnapshot;
 
 use super::cells::{quota_share, value_text};
 use crate::app::World;

@@ -8,8 +8,8 @@ use unicode_width::UnicodeWidthStr;
 
 use quorate_cluster::findings::Rule;
 use quorate_cluster::findings::Severity;
-use quorate_cluster::model::{ClusterSnapshot, MemberId, MemberSnapshot, Value};
-use quorate_examination::BackupService;
+use quorate_host::examination::BackupService;
+use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot, Value};
 
 use super::cells::value_text;
 use super::rating::mark;

@@ -1,8 +1,8 @@
 //! The actions for a member. Those that a finding advises come first, and their plans decide which are available.
 
 use quorate_cluster::findings::Severity;
-use quorate_cluster::model::{AlarmKind, MemberId, MemberSnapshot, Role};
 use quorate_cluster::plan::Operation;
+use quorate_observe::{AlarmKind, MemberId, MemberSnapshot, Role};
 
 use super::cells::state_label;
 use crate::actions::Intent;

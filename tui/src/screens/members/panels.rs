@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
 
-use quorate_cluster::model::{Measure, MemberSnapshot};
+use quorate_observe::{Measure, MemberSnapshot};
 
 use super::cells::{problem, state_label, state_style, value_text};
 use super::gauge;

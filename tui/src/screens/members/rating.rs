@@ -5,7 +5,7 @@ use ratatui::style::Style;
 use ratatui::text::Span;
 
 use quorate_cluster::findings::{Finding, Rule, Severity};
-use quorate_cluster::model::{Measure, MemberSnapshot, MemberState};
+use quorate_observe::{Measure, MemberSnapshot, MemberState};
 
 use crate::app::World;
 use crate::style::{measure_text, short_age};

@@ -3,7 +3,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
-use quorate_cluster::model::{MemberId, MemberSnapshot};
+use quorate_observe::{MemberId, MemberSnapshot};
 
 use super::cells;
 use super::columns::Column;

@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
 
-use quorate_cluster::model::{MemberSnapshot, UnmatchedEndpoint, UnmatchedState};
+use quorate_observe::{MemberSnapshot, UnmatchedEndpoint, UnmatchedState};
 
 use super::cells::{problem, state_label, text, value_text};
 use super::columns::{Column, LEFT, Placed, place};

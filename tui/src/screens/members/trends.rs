@@ -6,7 +6,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::Span;
 
-use quorate_cluster::model::{ClusterSnapshot, Measure};
+use quorate_observe::{ClusterSnapshot, Measure};
 
 use crate::app::World;
 use crate::screens::charts::{MeasureChart, filled_span};

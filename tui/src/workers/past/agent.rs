@@ -3,8 +3,8 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use quorate_cluster::agent_json::{Fetched, Rejected, Rejection};
 use quorate_cluster::audit::background_command;
+use quorate_observe::agent_json::{Fetched, Rejected, Rejection};
 use serde::de::DeserializeOwned;
 
 use crate::past::{Agent, Backups};

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, prefix_end};
-use quorate_cluster::model::ClusterId;
 use quorate_cluster::plan::REGISTRY;
 use quorate_keyspace::restore::{self, Journal, Options, Outcome, Plan, Safeguards, Transfer};
 use quorate_keyspace::{Error, Progress, View};
+use quorate_observe::ClusterId;
 use tokio::sync::watch;
 
 use super::leftovers::{Left, Leftovers};

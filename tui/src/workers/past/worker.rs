@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_client::{Client, Config};
-use quorate_cluster::agent_json::Fetched;
-use quorate_cluster::model::ClusterId;
-use quorate_installation::api_server_encryption_file;
+use quorate_host::installation::api_server_encryption_file;
 use quorate_keyspace::restore::{Journal, Safeguards};
 use quorate_keyspace::{LiveView, Progress, View};
 use quorate_kubernetes::EncryptionConfig;
+use quorate_observe::ClusterId;
+use quorate_observe::agent_json::Fetched;
 use tokio::sync::mpsc;
 
 use super::PlannedWrites;

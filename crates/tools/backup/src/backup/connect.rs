@@ -2,7 +2,7 @@
 //! connection or request.
 
 use quorate_client::{Client, KvClient, MaintenanceClient, MemberClient, MemberError};
-use quorate_model::{MemberId, Route, connect_member};
+use quorate_observe::{MemberId, Route, connect_member};
 
 use super::position::READ_TIMEOUT;
 use super::survey::{MemberState, Survey};

@@ -6,8 +6,8 @@
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
-use quorate_host::is_loopback;
-use quorate_installation::{Detection, Installation, Problem, Server, detect, host_root};
+use quorate_host::installation::{Detection, Installation, Problem, Server, detect, host_root};
+use quorate_net::is_loopback;
 use serde::{Deserialize, Serialize};
 
 use super::survey::{MemberState, Survey};

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use futures::future::join_all;
 use quorate_advice::{Call, Hint};
 use quorate_client::Client;
-use quorate_installation::Server;
-use quorate_model::{
+use quorate_host::installation::Server;
+use quorate_observe::{
     Address, AlarmKind, ClusterSnapshot, Collector, Contact, Failure, MemberSnapshot, Refusal,
     Role, UnmatchedEndpoint, UnmatchedState, runs_quorate,
 };

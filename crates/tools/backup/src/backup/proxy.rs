@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate_client::proto::etcdserverpb::StatusResponse;
 use quorate_client::{Client, MaintenanceClient};
-use quorate_installation::Server;
-use quorate_model::ClusterId;
+use quorate_host::installation::Server;
+use quorate_observe::ClusterId;
 
 use super::survey::{MemberState, STATUS_TIMEOUT};
 

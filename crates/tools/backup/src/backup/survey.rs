@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use quorate_installation::Server;
-use quorate_model::{ClusterId, MemberId};
+use quorate_host::installation::Server;
+use quorate_observe::{ClusterId, MemberId};
 
 use crate::format::manifest::MemberFacts;
 

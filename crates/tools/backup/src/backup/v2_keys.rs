@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate_advice::{Call, Hint};
 use quorate_client::{Config, http_get};
-use quorate_installation::Server;
+use quorate_host::installation::Server;
 
 use super::survey::{MemberState, Survey};
 use crate::catalogue::Catalogue;

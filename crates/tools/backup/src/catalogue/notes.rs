@@ -2,7 +2,7 @@
 //! timeline has one small object. A missing or damaged one is treated as empty.
 
 use jiff::Timestamp;
-pub use quorate_model::agent_json::PassedDrill;
+pub use quorate_observe::agent_json::PassedDrill;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Result;

@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
-use quorate_host::{host_of, is_on_every_host};
-use quorate_installation::Kind;
-use quorate_model::agent_json::TwoClusters;
-use quorate_model::{client_addresses, is_loopback};
+use quorate_host::installation::Kind;
+use quorate_net::{host_of, is_on_every_host};
+use quorate_observe::agent_json::TwoClusters;
+use quorate_observe::{client_addresses, is_loopback};
 
 use super::Catalogue;
 use super::lease_watch::Life;

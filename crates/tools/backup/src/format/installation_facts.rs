@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use quorate_installation::{Installation, Kind, Server};
+use quorate_host::installation::{Installation, Kind, Server};
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// The settings that belong to one host.

@@ -4,7 +4,7 @@
 //! object, so a modified or truncated manifest is rejected. A newer format version is rejected too.
 
 use jiff::Timestamp;
-use quorate_model::MemberId;
+use quorate_observe::MemberId;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -238,7 +238,7 @@ pub struct MemberFacts {
     pub is_learner: bool,
 }
 
-impl quorate_model::Listed for MemberFacts {
+impl quorate_observe::Listed for MemberFacts {
     fn is_learner(&self) -> bool {
         self.is_learner
     }

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_advice::Hint;
-use quorate_model::agent_json::TwoClusters;
+use quorate_observe::agent_json::TwoClusters;
 use serde::{Deserialize, Serialize};
 
 use crate::catalogue::Catalogue;

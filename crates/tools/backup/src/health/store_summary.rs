@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-pub use quorate_model::agent_json::StoreSummary;
+pub use quorate_observe::agent_json::StoreSummary;
 
 use crate::catalogue::Catalogue;
 use crate::error::BackupError;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_advice::{Call, Hint};
-use quorate_model::agent_json::TwoClusters;
+use quorate_observe::agent_json::TwoClusters;
 
 use super::agent::{ABSENCE_MAX, AgentState, CHECK_AGENT};
 use super::offer::Offer;

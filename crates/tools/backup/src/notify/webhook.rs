@@ -6,7 +6,7 @@ use std::time::Duration;
 use aws_sdk_s3::primitives::{ByteStream, SdkBody};
 use hyper::{Request, Response, Uri, header};
 use quorate_advice::text::printable;
-use quorate_host::TrustedCas;
+use quorate_net::TrustedCas;
 use rustls::CertificateError;
 use serde_json::{Map, Value};
 use tokio::time::{Instant, timeout_at};

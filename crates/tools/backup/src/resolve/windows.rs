@@ -1,6 +1,6 @@
 //! Restore windows: the ranges of revisions that a timeline can restore.
 
-pub use quorate_model::agent_json::Window;
+pub use quorate_observe::agent_json::Window;
 
 use crate::catalogue::Catalogue;
 use crate::format::manifest::Manifest;

@@ -11,7 +11,7 @@ use quorate_etcd_files::datadir::{
 };
 use quorate_etcd_files::rows::{bucket, meta};
 use quorate_etcd_files::snapfile::SnapshotFile;
-use quorate_model::{ClusterId, MemberId};
+use quorate_observe::{ClusterId, MemberId};
 use serde::Serialize;
 
 use crate::catalogue::Catalogue;
@@ -173,7 +173,7 @@ pub async fn hash_kv(data_dir: &Path) -> Result<u32> {
 async fn listed_peer_urls(target: &Target) -> Result<Vec<String>> {
     let (advertised, listed) =
         (target.peer_urls.clone(), target.initial_cluster.get(&target.name).cloned());
-    let compare_urls = move || quorate_host::urls_as_listed(&advertised, listed.as_ref());
+    let compare_urls = move || quorate_net::urls_as_listed(&advertised, listed.as_ref());
     let compared = tokio::task::spawn_blocking(compare_urls).await;
     let mut peer_urls = compared.map_err(|_| BackupError::Cancelled)?.map_err(|error| {
         let hint = "Use the same URLs in --initial-advertise-peer-urls and --initial-cluster.";

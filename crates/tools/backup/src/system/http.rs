@@ -15,7 +15,7 @@ use hyper_util::client::legacy::Error as RequestError;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
-use quorate_host::{
+use quorate_net::{
     BoxError, Duplex, HttpClient, HttpConnection, ServerTrust, TrustedCas, connect_any,
     describe_handshake_error, find_cause, http_client, lookup_host_within,
 };
@@ -191,7 +191,7 @@ fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> 
 
 /// The innermost error's message. The outer errors say only that a request has failed.
 pub fn root_cause(error: &(dyn Error + 'static)) -> String {
-    let cause = quorate_host::causes(error).last().unwrap_or(error);
+    let cause = quorate_net::causes(error).last().unwrap_or(error);
     match find_cause::<ProxyError>(error) {
         Some(proxy) => format!("{proxy}: {cause}"),
         None => cause.to_string(),

@@ -2,7 +2,7 @@
 
 use hyper::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
-use quorate_host::{MemberUrl, is_loopback};
+use quorate_net::{MemberUrl, is_loopback};
 
 /// The entries of `NO_PROXY`.
 #[derive(Clone, Debug, Default)]

@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_client::{Client, Config, EtcdError, Obstacle, Patience, Tls, diagnose};
-use quorate_host::MemberUrl;
+use quorate_net::MemberUrl;
 use quorate_proto::etcdserverpb as pb;
 
 use super::{AnonymousAccess, Gap};
-use crate::model::handshake::handshake;
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, is_loopback, is_same, own_request};
-use crate::text::printable;
+use quorate_advice::text::printable;
+use quorate_observe::handshake::handshake;
+use quorate_observe::{
+    ClusterSnapshot, MemberId, MemberSnapshot, is_loopback, is_same, own_request,
+};
 
 /// Tries an anonymous read at every URL of each responding member. One URL that serves it makes the member open.
 pub(super) async fn probe(

@@ -8,13 +8,13 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use quorate_advice::{Place, Program, QUORATE, Step, Tool};
 use quorate_client::{Config, http_get};
-use quorate_installation::AgentPod;
+use quorate_host::installation::AgentPod;
 use tokio::process::Command;
 
 use super::{BackupStatus, Gap, GapKind};
-use crate::agent_json::{Checked, StatusSummary, cluster_of};
-use crate::model::{ClusterId, without_user};
-use crate::text::printable;
+use quorate_advice::text::printable;
+use quorate_observe::agent_json::{Checked, StatusSummary, cluster_of};
+use quorate_observe::{ClusterId, without_user};
 
 /// Generous, because the store may be remote.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);

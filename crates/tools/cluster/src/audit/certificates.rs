@@ -9,17 +9,17 @@ use std::time::Duration;
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use quorate_client::{Config, Tls};
-use quorate_host::{CertificateInfo, MemberUrl, TrustedCas};
+use quorate_net::{CertificateInfo, MemberUrl, TrustedCas};
 use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::{Certificate, CertificateRole as Role, Certificates, Dated, Gap, GapKind, saved};
 use crate::findings::{Thresholds, names};
-use crate::model::handshake::{Handshake, handshake, read_pem};
-use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState, is_loopback, is_same};
 use crate::plan::Target;
-use crate::text::printable;
+use quorate_advice::text::printable;
+use quorate_observe::handshake::{Handshake, handshake, read_pem};
+use quorate_observe::{ClusterSnapshot, MemberSnapshot, MemberState, is_loopback, is_same};
 
 /// A certificate that expires this soon is likely to be replaced while this program runs.
 const URGENT_EXPIRY: SignedDuration = SignedDuration::from_hours(24);
@@ -217,7 +217,7 @@ async fn cached_or_read(
 async fn read_chain(path: &Path, role: Role) -> Result<Vec<Parsed>, Gap> {
     let source = path.display().to_string();
     let pem = read_pem(path).await.map_err(|error| error.to_string());
-    pem.and_then(|pem| quorate_host::certificates(&pem))
+    pem.and_then(|pem| quorate_net::certificates(&pem))
         .and_then(|chain| describe_chain(&chain, role, &source, None))
         .map_err(|cause| Gap::new(format!("cannot read {source}: {cause}"), "Fix the file."))
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Dated;
 use super::saved::{load, save};
-use crate::model::{
+use quorate_observe::{
     ClusterSnapshot, LEADER_CHANGE_WINDOW, LeaderChanges, MemberId, MemberSnapshot,
 };
 
@@ -76,7 +76,7 @@ fn age(at: Timestamp, cluster: &ClusterSnapshot) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Value, samples};
+    use quorate_observe::{Value, samples};
 
     /// Each run is its minute, the term, and the members' counter. Returns the count after each.
     fn counts<const N: usize>(runs: [(u64, u64, Option<u64>); N]) -> [u32; N] {

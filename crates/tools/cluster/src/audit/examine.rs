@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::Auditor;
 use crate::findings::{Thresholds, needs_longer_observation};
-use crate::model::ClusterSnapshot;
+use quorate_observe::ClusterSnapshot;
 
 /// Time for the peers' reports on an unresponsive member, and for a stall to reach its threshold.
 const DIAGNOSIS_TIME: Duration = Duration::from_secs(7);

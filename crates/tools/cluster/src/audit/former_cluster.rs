@@ -3,9 +3,9 @@
 
 use futures::future::join_all;
 use quorate_client::Config;
-use quorate_installation::FormerCluster;
+use quorate_host::installation::FormerCluster;
 
-use crate::model::{ClusterSnapshot, MemberPorts, MemberView};
+use quorate_observe::{ClusterSnapshot, MemberPorts, MemberView};
 
 /// The ID of the cluster that has replaced `cluster`.
 pub(super) fn successor_id(cluster: &ClusterSnapshot) -> Option<String> {

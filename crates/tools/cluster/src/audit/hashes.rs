@@ -23,9 +23,9 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::{Comparison, Gap, MemberHash};
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, own_request};
 use crate::plan::{Target, runs_quorate};
-use crate::text::short_duration;
+use quorate_advice::text::short_duration;
+use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot, own_request};
 
 /// The default time limit for one member. It is well below the shortest common lease TTL, which is 10 s.
 pub const HASH_TIMEOUT: Duration = Duration::from_secs(3);

@@ -7,19 +7,19 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use quorate_advice::Place;
 use quorate_client::Config;
-use quorate_examination::{
+use quorate_host::examination::{
     BackupService, Recovery, State, Symptom, Weight, archived_log, examine, examine_serving,
     identity,
 };
-use quorate_host::{MemberUrl, is_loopback};
-use quorate_installation::{FormerCluster, Installation, detect_with_ephemeral};
+use quorate_host::installation::{FormerCluster, Installation, detect_with_ephemeral};
+use quorate_net::{MemberUrl, is_loopback};
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::connection::includes;
 use crate::findings::minor_and_patch;
-use crate::model::{
+use quorate_observe::{
     Audit, ClusterId, ClusterSnapshot, HostMember, HostReport, MemberId, MemberSnapshot,
     MemberState, Port, Reach, Sighting, ask_peer, ask_stranger, probe_port,
 };

@@ -8,7 +8,7 @@ use quorate_client::proto::etcdserverpb::LeaseTimeToLiveResponse;
 use quorate_client::{Client, ClientError};
 
 use super::{Gap, LeaseCount};
-use crate::model::{ClusterSnapshot, MemberState, own_request};
+use quorate_observe::{ClusterSnapshot, MemberState, own_request};
 
 const SAMPLE_SIZE: usize = 40;
 

@@ -10,9 +10,9 @@ use super::hashes::{HASH_TIMEOUT, confirm_on_followers, responding_voters};
 use super::stored_hashes::{self, Compaction};
 use super::{Comparison, Gap, compare_hashes};
 use crate::findings::{Rule, Severity, Thresholds, evaluate};
-use crate::model::ClusterSnapshot;
 use crate::plan::runs_quorate;
-use crate::text::bytes;
+use quorate_advice::text::bytes;
+use quorate_observe::ClusterSnapshot;
 
 /// A database of this size is hashed within a fraction of a second if it is in the page cache.
 const QUICK_HASH_BYTES: u64 = 64 << 20;
@@ -153,7 +153,7 @@ fn reason_not_to_scan(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Value, samples};
+    use quorate_observe::{Value, samples};
 
     #[test]
     fn the_method_for_a_large_database_depends_on_the_server() {

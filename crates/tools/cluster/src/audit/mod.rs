@@ -22,10 +22,6 @@ mod schedule;
 mod stored_hashes;
 mod voters;
 
-pub use crate::model::{
-    AnonymousAccess, Audit, BackupStatus, Certificate, CertificateRole, Certificates, Comparison,
-    Dated, Gap, GapKind, LeaseCount, MemberHash, MemberRevision,
-};
 pub use backup::{BackupSource, agent_for, background_command};
 pub use certificates::ca_expiry;
 pub(crate) use hashes::hash_data;
@@ -35,6 +31,10 @@ pub use leases::is_overdue;
 pub use method::Method;
 pub use monitoring::examine_for_monitoring;
 pub use other_hosts::combine_views;
+pub use quorate_observe::{
+    AnonymousAccess, Audit, BackupStatus, Certificate, CertificateRole, Certificates, Comparison,
+    Dated, Gap, GapKind, LeaseCount, MemberHash, MemberRevision,
+};
 pub(crate) use revisions::simultaneous_revisions;
 pub use schedule::{AuditOptions, Auditor, Hashing};
 pub use stored_hashes::Compaction;

@@ -14,8 +14,8 @@ use super::{
     AuditOptions, Auditor, Comparison, Dated, Gap, HASH_TIMEOUT, Hashing, Method, elections,
 };
 use crate::findings::Thresholds;
-use crate::model::{ClusterSnapshot, Collector, CollectorOptions, MemberSnapshot};
 use crate::plan::runs_quorate;
+use quorate_observe::{ClusterSnapshot, Collector, CollectorOptions, MemberSnapshot};
 
 fn run_doctor(cluster: &ClusterSnapshot) -> String {
     format!("Run `{}`.", cluster.place().doctor())

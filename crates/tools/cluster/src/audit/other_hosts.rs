@@ -1,8 +1,8 @@
 //! Combines the views that `doctor --ssh` has collected on the members' hosts into one snapshot.
 
-use quorate_host::host_of;
+use quorate_net::host_of;
 
-use crate::model::{ClusterId, ClusterSnapshot, HostMember, OtherHost, Reach};
+use quorate_observe::{ClusterId, ClusterSnapshot, HostMember, OtherHost, Reach};
 
 /// The result is the view that shows most of the cluster, with the others in its audit. `addresses` are those of the hosts
 /// that have accepted a login.

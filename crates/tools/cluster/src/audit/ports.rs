@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_installation::{Installation, detect_with_ephemeral, host_root, is_held_by_recovery};
+use quorate_host::installation::{
+    Installation, detect_with_ephemeral, host_root, is_held_by_recovery,
+};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::connection::{describe_local, members_of, with_stored_peers};
-use crate::model::{Audit, ClusterSnapshot, CollectorOptions, Ports};
+use quorate_observe::{Audit, ClusterSnapshot, CollectorOptions, Ports};
 
 /// The interval between probes while the same question stays open.
 const PAUSE: Duration = Duration::from_secs(10);

@@ -12,9 +12,9 @@ use tokio::time::timeout;
 
 use super::hashes::{distance_allowance, responding_voters, unconfirmed};
 use super::{Gap, MemberRevision};
-use crate::model::{ClusterSnapshot, MemberId, own_request};
 use crate::plan::Target;
-use crate::text::short_duration;
+use quorate_advice::text::short_duration;
+use quorate_observe::{ClusterSnapshot, MemberId, own_request};
 
 /// Returns each voter's revision, and the gaps that explain why a responding voter has none.
 pub(super) async fn compare(

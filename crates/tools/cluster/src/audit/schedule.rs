@@ -16,7 +16,7 @@ use super::{
     certificates, former_cluster, hashes, host, leases, ports, revisions,
 };
 use crate::findings::Thresholds;
-use crate::model::{
+use quorate_observe::{
     ClusterSnapshot, Collector, CollectorOptions, MemberId, MemberSnapshot, MemberState, Scope,
 };
 
@@ -293,7 +293,7 @@ fn presence(cluster: &ClusterSnapshot) -> Vec<Presence> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::samples;
+    use quorate_observe::samples;
 
     #[test]
     fn only_a_mismatch_outlives_a_weaker_result() {

@@ -12,8 +12,8 @@ use quorate_client::Client;
 
 use super::hashes::{Source, fetch_hashes, responding_voters};
 use super::{Comparison, Gap, HASH_TIMEOUT, MemberHash};
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot};
-use crate::text::ago;
+use quorate_advice::text::ago;
+use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot};
 
 /// The first release that stores hashes.
 const FIRST_RELEASE: [u32; 3] = [3, 5, 5];
@@ -139,7 +139,7 @@ fn stored_compaction(member: &MemberSnapshot) -> Result<(i64, Timestamp), &str> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Value, samples};
+    use quorate_observe::{Value, samples};
 
     #[test]
     fn a_hash_must_be_close_to_the_current_revision() {

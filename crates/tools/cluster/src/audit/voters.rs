@@ -6,7 +6,7 @@ use super::method::can_choose;
 use super::schedule::dated;
 use super::{HASH_TIMEOUT, Method, revisions};
 use crate::findings::Thresholds;
-use crate::model::{ClusterSnapshot, Collector, MemberState};
+use quorate_observe::{ClusterSnapshot, Collector, MemberState};
 
 /// The collector's latest snapshot, with the voters' revisions and hashes in its audit, compared as `doctor` does.
 pub async fn compare_voters(client: &Client, collector: &Collector) -> ClusterSnapshot {

@@ -3,7 +3,7 @@
 //!
 //! Source: `etcd:client/pkg/srv/srv.go` (`GetClient`), `etcd:etcdctl/ctlv3/command/global.go`.
 
-use quorate_host::{Dns, Target};
+use quorate_net::{Dns, Target};
 
 /// Scheme and service of the records.
 const SERVICES: [(&str, &str); 2] = [("https", "etcd-client-ssl"), ("http", "etcd-client")];

@@ -1,11 +1,11 @@
 //! Relates the members that are installed on this host to a cluster, and to each other.
 
 use quorate_etcd_files::datadir::TailPolicy;
-use quorate_examination::settings::initial_cluster;
-use quorate_installation::Installation;
+use quorate_host::examination::settings::initial_cluster;
+use quorate_host::installation::Installation;
 use quorate_storage::StoppedMember;
 
-use crate::model::{ClusterId, ClusterSnapshot, LocalMember, is_same};
+use quorate_observe::{ClusterId, ClusterSnapshot, LocalMember, is_same};
 
 /// The installations that a polled address leads to, and their peers on this host.
 pub(crate) fn members_of(cluster: &ClusterSnapshot, all: Vec<Installation>) -> Vec<Installation> {
@@ -78,7 +78,7 @@ pub(crate) fn describe_local(member: &Installation) -> LocalMember {
 pub(crate) fn with_stored_peers(member: &Installation) -> LocalMember {
     let mut local = describe_local(member);
     // The database lists them even if the WAL is unreadable. The WAL has the newest changes.
-    let listed = quorate_examination::stored_members(member);
+    let listed = quorate_host::examination::stored_members(member);
     local.known_peer_urls.extend(listed.into_iter().flat_map(|peer| peer.peer_urls));
     let data = StoppedMember::new(&member.data_dir, member.wal_dir.as_deref(), None);
     if let Ok(outline) = data.ignoring_lock().salvage_outline() {

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use quorate_advice::{Call, Hint};
 use quorate_client::{Client, Config, Obstacle, Patience, Tls, diagnose};
-use quorate_host::host_of;
-use quorate_installation::{
+use quorate_host::installation::{
     DetectError, Detection, HELD_BY_RECOVERY, Installation, ProblemKind, UntrustedListener, detect,
     foreign_listener, host_root, is_held_by_recovery, untrusted_listener,
 };
+use quorate_net::host_of;
 
 use crate::connection::etcdctl::EtcdctlVariables;
 use crate::connection::local::are_one_cluster;
-use crate::model::is_same;
+use quorate_observe::is_same;
 
 /// The default endpoint is on loopback, where a response takes milliseconds.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

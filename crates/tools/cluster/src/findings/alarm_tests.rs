@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::tests::{add_learner, finding, found};
 use super::*;
-use crate::model::samples::{self, IDS};
-use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Fault, MemberId, MemberState, Value};
 use crate::plan::{self, Operation};
+use quorate_observe::samples::{self, IDS};
+use quorate_observe::{Alarm, AlarmKind, ClusterSnapshot, Fault, MemberId, MemberState, Value};
 
 const DISARM: &str = "alarm disarm --guarded";
 const REMOVE_4: &str = "member remove 4 --guarded";

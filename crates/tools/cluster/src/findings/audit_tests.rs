@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::tests::{add_learner, finding, found, report};
 use super::*;
 use crate::audit::{Certificate, CertificateRole as Role, Comparison, Gap};
-use crate::model::samples::{self, IDS};
-use crate::model::{ClusterSnapshot, Fault, MemberState, Progress, Totals, Value};
 use crate::plan::Operation;
+use quorate_observe::samples::{self, IDS};
+use quorate_observe::{ClusterSnapshot, Fault, MemberState, Progress, Totals, Value};
 
 fn comparison(cluster: &mut ClusterSnapshot) -> &mut Comparison {
     &mut cluster.audit.data.as_mut().unwrap().result
@@ -333,12 +333,12 @@ fn a_rule_does_not_pass_beside_a_finding_that_contradicts_it() {
 fn two_dead_voters_of_five_can_be_removed() {
     let dead = finding("member-up", |s| {
         for n in 4..=5 {
-            let (id, name) = (crate::model::MemberId(n), format!("n{n}"));
-            let mut member = crate::model::MemberSnapshot { id, name, ..samples::member(1) };
+            let (id, name) = (quorate_observe::MemberId(n), format!("n{n}"));
+            let mut member = quorate_observe::MemberSnapshot { id, name, ..samples::member(1) };
             samples::mark_dead(&mut member, Duration::from_secs(60));
             s.members.push(member);
         }
-        s.quorum = Value::Known(crate::model::Quorum { voters: 5, up: 3 });
+        s.quorum = Value::Known(quorate_observe::Quorum { voters: 5, up: 3 });
     });
     assert!(dead.remedies[1].commands.concat().contains(" member remove "), "{dead:?}");
 }

@@ -2,14 +2,14 @@
 
 use jiff::SignedDuration;
 use quorate_advice::{Step, Title};
-use quorate_examination::{BACKUP_UNIT, BackupService};
+use quorate_host::examination::{BACKUP_UNIT, BackupService};
 
 use super::coverage::not_audited;
 use super::two_clusters::reported_by_agent;
 use super::{Finding, Rule, Severity, Thresholds, Verdict};
 use crate::audit::{BackupStatus, Gap, GapKind};
-use crate::model::{ClusterSnapshot, Reach};
-use crate::text::short_duration;
+use quorate_advice::text::short_duration;
+use quorate_observe::{ClusterSnapshot, Reach};
 
 /// A backup time that is further in the future than this means that a clock is wrong.
 const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_mins(5);

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_examination::BackupService;
+use quorate_host::examination::BackupService;
 
 use super::tests::{found, report};
 use crate::audit::BackupStatus;
-use crate::model::{ClusterId, OtherHost, Value, samples};
+use quorate_observe::{ClusterId, OtherHost, Value, samples};
 
 #[test]
 fn age_of_the_last_backup() {
@@ -45,7 +45,7 @@ fn an_unhealthy_agent_may_not_know_the_newest_backup() {
 fn the_agents_report_of_two_clusters_is_one_critical_finding_on_either_side() {
     let own_id = samples::healthy().cluster_id.last().unwrap().to_string();
     let with = |old_id: &str, current_id: &str| {
-        let two = crate::agent_json::TwoClusters {
+        let two = quorate_observe::agent_json::TwoClusters {
             old_id: old_id.into(),
             current_id: current_id.into(),
             current_endpoint: Some("http://192.0.2.9:2379".into()),
@@ -71,7 +71,7 @@ fn both_sides_of_a_recovery_are_one_finding_over_ssh() {
     let mut current = samples::healthy();
     current.cluster_id = Value::Known(ClusterId(7));
     current.audit.former_members = vec!["http://192.0.2.1:2379".into()];
-    let two = crate::agent_json::TwoClusters {
+    let two = quorate_observe::agent_json::TwoClusters {
         old_id: samples::healthy().cluster_id.last().unwrap().to_string(),
         current_id: "7".into(),
         current_endpoint: Some("http://192.0.2.9:2379".into()),

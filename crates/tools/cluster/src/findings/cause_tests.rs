@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::tests::{finding, found, report};
 use super::*;
-use crate::model::{
+use quorate_observe::{
     ClusterId, ClusterSnapshot, HostMember, HostReport, Issuer, MemberState, PeerIdentity, Port,
     Progress, STALL_AFTER, Value, samples,
 };
@@ -162,7 +162,7 @@ fn the_recovery_command_names_the_operators_files_only_on_their_host() {
     assert_eq!(commands(&[]), [format!("{recover} {user}")]);
 
     let mut survivor = HostMember { is_meant: true, ..HostMember::default() };
-    survivor.examined.state = quorate_examination::State::Running;
+    survivor.examined.state = quorate_host::examination::State::Running;
     assert_eq!(commands(&[survivor]), [format!("{recover} '--cacert=/a b/ca.pem' {user}")]);
 }
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_advice::Step;
-use quorate_examination::tls;
+use quorate_host::examination::tls;
 
 use super::coverage::{names, not_audited};
 use super::{Finding, Nature, Rule, Severity, Thresholds, Topic, Verdict};
 use crate::audit::{Certificate, CertificateRole as Role};
-use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState};
-use crate::text::ago;
+use quorate_advice::text::ago;
+use quorate_observe::{ClusterSnapshot, MemberSnapshot, MemberState};
 
 /// What is wrong with a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

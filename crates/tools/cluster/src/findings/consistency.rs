@@ -14,12 +14,12 @@ use super::coverage::{names, not_audited};
 use super::learners::{WHY_REMOVE_LEARNERS, remove_first, remove_learner};
 use super::{Finding, Remedy, Rule, Severity, Thresholds, Verdict};
 use crate::audit::{Comparison, Dated, Gap, GapKind};
-use crate::model::{
-    AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, count_voters, is_majority,
-};
 use crate::plan::Target;
 use crate::plan::command::Etcdctl;
-use crate::text::ago;
+use quorate_advice::text::ago;
+use quorate_observe::{
+    AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, count_voters, is_majority,
+};
 
 /// Members that disagree, grouped by what they report. The group with the most voters is first.
 struct Split<'a> {

@@ -10,8 +10,8 @@ use quorate_advice::{Place, Title};
 use super::consistency::{are_hashes_stored, consistency};
 use super::learners::{WHY_REMOVE_LEARNERS, remove_first};
 use super::{Agreement, Finding, Remedy, Thresholds, Verdict};
-use crate::model::{Alarm, ClusterSnapshot};
 use crate::plan::{Operation, started_learners};
+use quorate_observe::{Alarm, ClusterSnapshot};
 
 /// The maximum age of a comparison that counts. An older one, as in a dashboard that has been open for a while, may
 /// precede the alarm.

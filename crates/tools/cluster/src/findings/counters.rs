@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use super::coverage::names;
 use super::{Finding, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown};
-use crate::model::{ClusterSnapshot, Measure, MemberSnapshot};
 use crate::plan::Operation;
-use crate::text::{ago, short_duration};
+use quorate_advice::text::{ago, short_duration};
+use quorate_observe::{ClusterSnapshot, Measure, MemberSnapshot};
 
 /// Below this many revisions, a cluster that has not compacted may simply be new or idle.
 const HISTORY_MIN: i64 = 10_000;

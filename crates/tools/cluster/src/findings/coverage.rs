@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::rules::Input;
 use crate::audit::{Gap, GapKind};
-use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState, Value};
+use quorate_observe::{ClusterSnapshot, MemberSnapshot, MemberState, Value};
 
 pub(super) const PASS_METRICS_URLS: &str =
     "Pass --metrics-urls with each member's --listen-metrics-urls or --listen-client-http-urls.";

@@ -2,7 +2,7 @@
 
 use super::coverage::{PASS_METRICS_URLS, names, not_audited};
 use super::{Finding, Rule, Severity, Thresholds, Verdict};
-use crate::model::{ClusterSnapshot, MemberSnapshot, is_loopback};
+use quorate_observe::{ClusterSnapshot, MemberSnapshot, is_loopback};
 
 /// No member serves a client that has neither a password nor a certificate.
 pub(super) fn anonymous_access(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {

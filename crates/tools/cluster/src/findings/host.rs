@@ -1,7 +1,7 @@
 //! Rules about a member's host: clock skew and open files.
 
 use super::{Finding, Rule, Severity, Thresholds, Verdict, all_unknown};
-use crate::model::{ClusterSnapshot, Measure, MemberSnapshot};
+use quorate_observe::{ClusterSnapshot, Measure, MemberSnapshot};
 
 /// The members' clocks agree with the local clock.
 pub(super) fn clock(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {

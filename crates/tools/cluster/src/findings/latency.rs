@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::coverage::{failed_reads, names};
 use super::{Finding, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown};
 use crate::audit::{Gap, GapKind};
-use crate::model::{ClusterSnapshot, Measure, MemberSnapshot, MemberState, Totals, Value};
 use crate::plan::Operation;
+use quorate_observe::{ClusterSnapshot, Measure, MemberSnapshot, MemberState, Totals, Value};
 
 /// A latency must be observed for this long before it causes a warning.
 const WARNING_WINDOW_MIN: Duration = Duration::from_secs(5);

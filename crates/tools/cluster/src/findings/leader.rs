@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::recovery::peer_port;
 use super::{Finding, Rule, Severity, Thresholds, Verdict};
 use crate::audit::Gap;
-use crate::model::{
+use quorate_advice::text::short_duration;
+use quorate_observe::{
     ClusterSnapshot, Fault, LEADER_CHANGE_WINDOW, Measure, MemberSnapshot, MemberState,
 };
-use crate::text::short_duration;
 
 /// The responding members have a leader.
 pub(super) fn has_leader(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {

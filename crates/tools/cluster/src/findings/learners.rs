@@ -4,9 +4,9 @@ use super::consistency::with_data_caution;
 use super::coverage::names;
 use super::members::check_each_member;
 use super::{Finding, Remedy, Rule, Severity, Thresholds, Verdict};
-use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState};
 use crate::plan::{Operation, advised_step, doubt_about_learner, ready_share};
-use crate::text::short_duration;
+use quorate_advice::text::short_duration;
+use quorate_observe::{ClusterSnapshot, MemberSnapshot, MemberState};
 
 /// Reports learners, which are meant to be promoted. The promote plan decides whether that is safe.
 pub(super) fn learner(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {

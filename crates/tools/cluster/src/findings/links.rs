@@ -5,9 +5,9 @@ use quorate_advice::Title;
 use super::coverage::names;
 use super::recovery::peer_port;
 use super::{Finding, Remedy, Rule, Severity};
-use crate::model::{ClusterSnapshot, MemberSnapshot, Port, Reach, Reachability};
 use crate::plan::{Etcdctl, Operation};
-use crate::text::printable;
+use quorate_advice::text::printable;
+use quorate_observe::{ClusterSnapshot, MemberSnapshot, Port, Reach, Reachability};
 
 /// Reports a member that runs, but not at its peer URL. Replacing it would register the same URL again.
 pub(super) fn stale_peer_url(

@@ -1,7 +1,7 @@
 //! Rules about individual members: liveness, access, first start, lag and member list agreement.
 
 use quorate_advice::{Condition, Supervisor, Title};
-use quorate_host::is_on_every_host;
+use quorate_net::is_on_every_host;
 
 use super::certificates::has_lapsed_peer_certificate;
 use super::consistency::with_data_caution;
@@ -11,12 +11,12 @@ use super::pod::Pod;
 use super::quorum::public_endpoint;
 use super::step;
 use super::{Finding, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown};
-use crate::model::{
+use crate::plan::{Etcdctl, Feature, Operation, advised_step};
+use quorate_advice::text::printable;
+use quorate_observe::{
     ClusterSnapshot, Contact, Measure, MemberSnapshot, MemberState, Misdirected, Origin,
     PeerContact, Reach, Reachability, UnmatchedState, is_same,
 };
-use crate::plan::{Etcdctl, Feature, Operation, advised_step};
-use crate::text::printable;
 
 const NO_LIST: &str = "member list unknown";
 

@@ -7,8 +7,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::rules::Role;
 use super::{ClusterState, Finding, FindingId, Nature, Report, Rule, Severity};
-use crate::model::{ClusterSnapshot, Measure, MemberId, MemberSnapshot, MemberState};
-use crate::text::{ago, short_duration};
+use quorate_advice::text::{ago, short_duration};
+use quorate_observe::{ClusterSnapshot, Measure, MemberId, MemberSnapshot, MemberState};
 
 /// A fault keeps returning if it has begun `REPEATS` times in this time.
 const WINDOW: SignedDuration = SignedDuration::from_mins(10);
@@ -209,7 +209,7 @@ impl Fault {
 mod tests {
     use super::*;
     use crate::findings::{Thresholds, evaluate};
-    use crate::model::{Value, samples};
+    use quorate_observe::{Value, samples};
 
     /// The state and the first title in each second.
     fn watch(

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::coverage::{FIX_FINDINGS, failed_reads, names};
 use super::{Finding, Rule, Severity, Thresholds, Verdict};
 use crate::audit::Gap;
-use crate::model::{ClusterSnapshot, Measure, MemberSnapshot};
+use quorate_observe::{ClusterSnapshot, Measure, MemberSnapshot};
 
 /// Estimates each follower's round trip to the leader from linearizable reads, and reports those that exceed the
 /// heartbeat interval.

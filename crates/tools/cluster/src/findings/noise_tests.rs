@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::tests::{found, report};
 use super::*;
 use crate::audit::{Gap, GapKind};
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, MethodLoad, Value, samples};
+use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot, MethodLoad, Value, samples};
 
 const SLOW: Duration = Duration::from_millis(700);
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::rules::{Disk, Role};
 use super::{ClusterState, Finding, Report, Rule, Severity};
-use crate::model::{ClusterSnapshot, Reach};
+use quorate_observe::{ClusterSnapshot, Reach};
 
 /// Identifies a finding for as long as it lasts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

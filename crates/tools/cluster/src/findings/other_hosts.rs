@@ -5,7 +5,7 @@ use quorate_advice::Hosts;
 use super::two_clusters::{self, is_about_replacement};
 use super::{Finding, Nature, NotChecked, Report, Rule, Severity, Thresholds, Topic, evaluate};
 use crate::audit::GapKind;
-use crate::model::{ClusterSnapshot, OtherHost, Reach};
+use quorate_observe::{ClusterSnapshot, OtherHost, Reach};
 
 /// The rules that read a host. All others see the same cluster from everywhere.
 const OF_A_HOST: [Rule; 2] = [Rule::LocalMember, Rule::Backup];

@@ -2,7 +2,7 @@
 //! restart does not help.
 
 use super::{Finding, Rule, Severity, two_clusters};
-use crate::model::{ClusterId, ClusterSnapshot, Issuer, PeerIdentity};
+use quorate_observe::{ClusterId, ClusterSnapshot, Issuer, PeerIdentity};
 
 /// Reports the server at these peer URLs if it has another cluster ID or another CA than the other members.
 pub(super) fn outsider(

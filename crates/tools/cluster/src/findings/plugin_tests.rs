@@ -3,8 +3,8 @@
 use quorate_advice::{Via, Workload};
 
 use super::{Finding, Thresholds, evaluate};
-use crate::model::{ClusterSnapshot, samples};
 use crate::plan::{Operation, shrink_a_learner};
+use quorate_observe::{ClusterSnapshot, samples};
 
 fn of_a_chart(mut cluster: ClusterSnapshot) -> ClusterSnapshot {
     cluster.access.place.via = Via::Plugin(Workload::new(Vec::new(), "db", "sts", "a", true));

@@ -1,10 +1,10 @@
 //! Advice for a member of the Helm chart that is down. Its pod rejoins automatically, so no member is replaced by hand.
 
 use quorate_advice::{PodAction, Step, Title};
-use quorate_host::host_of;
+use quorate_net::host_of;
 
 use super::Finding;
-use crate::model::{ClusterSnapshot, MemberSnapshot};
+use quorate_observe::{ClusterSnapshot, MemberSnapshot};
 
 pub(super) struct Pod<'a> {
     cluster: &'a ClusterSnapshot,

@@ -8,7 +8,7 @@ use super::recovery::{advise_checks, advise_recovery, may_serve_unseen, peer_por
 use super::{Finding, Rule, Severity, Thresholds, Topic, Verdict};
 use super::{step, two_clusters};
 use crate::audit::Gap;
-use crate::model::{
+use quorate_observe::{
     ClusterSnapshot, Evidence, MemberSnapshot, Quorum, Reach, Reachability, Tolerance,
     UnmatchedEndpoint, UnmatchedState, is_loopback, is_same,
 };

@@ -1,12 +1,12 @@
 //! Rule about the endpoints. If none works, it also reports what the other ports show about the cluster.
 
-use quorate_host::is_lookup_failure;
+use quorate_net::is_lookup_failure;
 
 use super::local::explains_endpoint;
 use super::outsiders::outsider;
 use super::recovery::{advise_checks, advise_recovery};
 use super::{Finding, Rule, Severity, Thresholds, Verdict};
-use crate::model::{
+use quorate_observe::{
     Address, ClusterSnapshot, Failure, HostReport, MemberSnapshot, Reach, Refusal,
     UnmatchedEndpoint, UnmatchedState, is_loopback, is_same,
 };

@@ -2,12 +2,12 @@
 //! its condition. Beside a majority that serves, it would create a second cluster, so it is not named if a leader is seen.
 
 use quorate_advice::Title;
-use quorate_examination::State;
-use quorate_host::MemberUrl;
+use quorate_host::examination::State;
+use quorate_net::MemberUrl;
 
 use super::step;
 use super::{Finding, Remedy};
-use crate::model::{ClusterSnapshot, Fault, MemberState, Reach};
+use quorate_observe::{ClusterSnapshot, Fault, MemberState, Reach};
 
 /// Adds the advice for a cluster in which most voters are known to be down.
 pub(super) fn advise_recovery(cluster: &ClusterSnapshot, finding: Finding) -> Finding {

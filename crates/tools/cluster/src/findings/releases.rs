@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::coverage::names;
 use super::{Finding, Rule, Severity, Thresholds, Verdict, all_unknown};
-use crate::model::{ClusterSnapshot, MemberSnapshot};
 use crate::plan::runs_quorate;
+use quorate_observe::{ClusterSnapshot, MemberSnapshot};
 
 struct Bug {
     /// The minor release of etcd 3, and its first patch release with the fix.

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::step::{self, Examination};
 use super::{Finding, Rule, Severity};
-use crate::model::{ClusterSnapshot, Measure, MemberId};
 use crate::plan::{Operation, advised_step};
-use crate::text::printable;
+use quorate_advice::text::printable;
+use quorate_observe::{ClusterSnapshot, Measure, MemberId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Remedy {

@@ -8,7 +8,7 @@ use super::{
     FindingId, Location, Nature, Remedy, Rule, Thresholds, Topic, coverage, load, other_hosts,
 };
 use crate::audit::{Gap, GapKind};
-use crate::model::{ClusterSnapshot, Measure, MemberId, Reach, Reachability, Value};
+use quorate_observe::{ClusterSnapshot, Measure, MemberId, Reach, Reachability, Value};
 
 /// Ordered most severe first, so `min` is the worst and `< Info` is at least a warning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use super::{
     latency, leader, learners, load, local, members, network, quorum, reachable, releases,
     settings, space, stall, versions,
 };
-use crate::model::{ClusterSnapshot, MemberSnapshot, Value};
+use quorate_observe::{ClusterSnapshot, MemberSnapshot, Value};
 
 type Check = fn(&ClusterSnapshot, &Thresholds) -> Verdict;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::coverage::names;
 use super::{Finding, Rule, Severity, Thresholds, Verdict, all_unknown};
-use crate::model::{ClusterSnapshot, MemberSnapshot};
-use crate::text::printable;
+use quorate_advice::text::printable;
+use quorate_observe::{ClusterSnapshot, MemberSnapshot};
 
 pub(super) fn settings(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if cluster.members.len() == 1 {

@@ -8,13 +8,13 @@ use super::learners::remove_first;
 use super::{
     Finding, Location, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown, corruption,
 };
-use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot, MemberState};
 use crate::plan::{
     Etcdctl, Operation, QUOTA_HEADROOM_LIMIT, alarm_name, blocking_learners, down_members, is_down,
     reclaim_without_down_voters, reclaimable_space, returning_members, runs_quorate,
     shrink_a_learner,
 };
-use crate::text::bytes;
+use quorate_advice::text::bytes;
+use quorate_observe::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot, MemberState};
 
 pub(super) fn alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     let Some(alarms) = snapshot.alarms.known() else {

@@ -2,8 +2,8 @@
 
 use super::{Finding, Remedy, Rule, Severity, Thresholds, Verdict};
 use crate::audit::Gap;
-use crate::model::{ClusterSnapshot, Measure, MemberSnapshot, Role, Value};
 use crate::plan::Operation;
+use quorate_observe::{ClusterSnapshot, Measure, MemberSnapshot, Role, Value};
 
 const CHECK_LARGE_PACKETS: &str = "Check the network between the members for packet loss, and for an MTU below their \
     own, as on a VPN or an overlay: `ping -M do -s 1472 PEER` must work if theirs is 1500.";

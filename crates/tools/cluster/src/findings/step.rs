@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use quorate_advice::{Account, Call, Edit, Host, Place, Start, Step, Supervisor, Via, Wizard};
 use quorate_client::Config;
-use quorate_examination::Examined;
-use quorate_host::{host_of, is_on_every_host};
+use quorate_host::examination::Examined;
+use quorate_net::{host_of, is_on_every_host};
 
 use super::quorum::public_endpoint;
-use crate::model::{Access, ClusterSnapshot, HostMember, MemberId, Reach};
 use crate::plan::Etcdctl;
+use quorate_observe::{Access, ClusterSnapshot, HostMember, MemberId, Reach};
 
 /// The wizards have these connection flags too.
 const TLS_FLAGS: [&str; 3] = ["--cacert=", "--cert=", "--key="];

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use super::rules::RULES;
 use super::*;
-use crate::model::{
+use crate::plan::Operation;
+use quorate_observe::{
     Alarm, AlarmKind, ClusterId, ClusterSnapshot, MemberId, MemberSnapshot, MemberState, Quorum,
     Refusal, UnmatchedEndpoint, UnmatchedState, Value, samples,
 };
-use crate::plan::Operation;
 
 pub(super) fn report(change: impl FnOnce(&mut ClusterSnapshot)) -> Report {
     let mut snapshot = samples::healthy();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::LoadLimits;
-use crate::model::ClusterSnapshot;
+use quorate_observe::ClusterSnapshot;
 
 /// [`Thresholds::default`] follows etcd's own recommendations.
 #[derive(Debug, Clone, PartialEq)]

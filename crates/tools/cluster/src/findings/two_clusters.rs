@@ -6,12 +6,12 @@ use quorate_advice::Title;
 
 use super::quorum::{displaced_by, public_endpoint};
 use super::{Finding, Rule, Severity, Topic, step};
-use crate::agent_json::TwoClusters;
-use crate::model::{
+use crate::plan::Etcdctl;
+use quorate_advice::text::printable;
+use quorate_observe::agent_json::TwoClusters;
+use quorate_observe::{
     ClusterId, ClusterSnapshot, Reach, UnmatchedEndpoint, UnmatchedState, is_loopback,
 };
-use crate::plan::Etcdctl;
-use crate::text::printable;
 
 /// The backup agent's report, if it is about the cluster shown.
 pub(super) fn reported_by_agent(cluster: &ClusterSnapshot) -> Option<&TwoClusters> {

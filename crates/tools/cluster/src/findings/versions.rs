@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Finding, Rule, Severity, Thresholds, Verdict, all_unknown};
-use crate::model::{ClusterSnapshot, MemberSnapshot};
+use quorate_observe::{ClusterSnapshot, MemberSnapshot};
 
 /// All members run one version.
 pub(super) fn versions(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {

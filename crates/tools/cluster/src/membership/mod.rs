@@ -7,7 +7,7 @@ mod promotion;
 mod reconcile;
 mod requests;
 
-pub use crate::model::is_majority;
 pub(crate) use promotion::promote;
+pub use quorate_observe::is_majority;
 pub use reconcile::{Attempt, Membership, MembershipError};
 pub(crate) use requests::{add, is_transient, remove};

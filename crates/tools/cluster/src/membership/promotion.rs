@@ -10,8 +10,8 @@ use quorate_proto::etcdserverpb::MemberPromoteResponse;
 
 use super::Attempt;
 use super::requests::leader_or_voter;
-use crate::model::{ClusterSnapshot, MemberId};
 use crate::plan::{StepError, Target};
+use quorate_observe::{ClusterSnapshot, MemberId};
 
 /// How long the learner may take to apply an entry that proves its replication.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -10,11 +10,11 @@ use quorate_proto::etcdserverpb::Member;
 use super::promotion::promote;
 use super::requests::{add, is_transient, leader_or_voter, remove};
 use crate::audit::compare_voters;
-use crate::model::{
+use crate::plan::StepError;
+use quorate_observe::{
     ClusterSnapshot, Collector, MemberId, MemberSnapshot, MemberState, ONCE_INTERVAL, Refusal,
     UnmatchedState,
 };
-use crate::plan::StepError;
 
 /// How long a member may take to respond to a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);

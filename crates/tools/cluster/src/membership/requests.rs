@@ -5,8 +5,8 @@ use std::time::Duration;
 use quorate_client::{Client, ClientError, ClusterClient, EtcdError, MemberClient};
 use quorate_proto::etcdserverpb::{MemberAddResponse, MemberRemoveResponse};
 
-use crate::model::{ClusterSnapshot, MemberId, MemberState};
 use crate::plan::{StepError, Target};
+use quorate_observe::{ClusterSnapshot, MemberId, MemberState};
 
 pub(crate) async fn add(
     client: &Client,

@@ -2,7 +2,7 @@
 
 use super::{Check, Verdict};
 use crate::findings::{Agreement, names};
-use crate::model::{
+use quorate_observe::{
     AlarmKind, ClusterSnapshot, Fault, MemberId, MemberSnapshot, MemberState, PeerContact, Role,
     has_full_mesh,
 };

@@ -8,7 +8,7 @@ use quorate_advice::{Account, Client, Request, Step};
 use quorate_client::Config;
 
 use super::Target;
-use crate::model::{Access, ClusterSnapshot, MemberId, MemberSnapshot};
+use quorate_observe::{Access, ClusterSnapshot, MemberId, MemberSnapshot};
 
 /// Builds the requests to one cluster.
 pub(crate) struct Etcdctl<'a> {
@@ -220,7 +220,7 @@ mod tests {
     use quorate_advice::{Place, Program};
 
     use super::*;
-    use crate::model::{HostMember, HostReport, samples};
+    use quorate_observe::{HostMember, HostReport, samples};
 
     fn du(endpoint: &str, flags: &[&str], change: fn(&mut HostReport)) -> String {
         let mut cluster = samples::healthy();

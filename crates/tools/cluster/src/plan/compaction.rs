@@ -9,7 +9,7 @@ use quorate_proto::etcdserverpb as pb;
 
 use super::run::RETRY_PAUSE;
 use super::{Runner, StepError, Target, runs_quorate};
-use crate::model::MemberSnapshot;
+use quorate_observe::MemberSnapshot;
 
 /// How long a Quorate member may take after the first member has finished.
 const FINISH_TIMEOUT: Duration = Duration::from_mins(30);

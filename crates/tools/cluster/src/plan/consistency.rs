@@ -13,7 +13,7 @@ use super::execute::{StepError, StepOutput};
 use super::run::{RETRY_PAUSE, Runner};
 use super::target::Target;
 use crate::audit::{hash_data, simultaneous_revisions};
-use crate::model::MemberId;
+use quorate_observe::MemberId;
 
 /// A compaction between two members' responses makes their hashes incomparable, so the comparison is repeated.
 const ATTEMPTS: usize = 4;
@@ -219,13 +219,13 @@ fn names(group: &[&Target]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::samples;
+    use quorate_observe::samples;
 
     /// Compares five voters with these hashes, of which `n1` is the suspect.
     fn verdict(hashes: [u32; 5], leader: u64) -> Result<String, String> {
         let mut cluster = samples::healthy();
         cluster.members = (1..=5)
-            .map(|n| crate::model::MemberSnapshot {
+            .map(|n| quorate_observe::MemberSnapshot {
                 id: MemberId(n),
                 name: format!("n{n}"),
                 ..samples::member(0)

@@ -4,7 +4,7 @@ use super::checks::{all_healthy, no_voter_lagging, none_defragmenting, serving};
 use super::command::Etcdctl;
 use super::members::step_down;
 use super::{Action, Check, Confirmation, MinGain, Plan, Step, Target, Verdict};
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Role, is_same, runs_quorate};
+use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot, Role, is_same, runs_quorate};
 
 /// Defragmenting is not worthwhile if less than this fraction of the file is free.
 const FREE_FRACTION_MIN: f64 = 0.1;
@@ -164,7 +164,7 @@ pub(super) fn effects(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Value, samples};
+    use quorate_observe::{Value, samples};
     use std::time::Duration;
 
     /// Followers come in the order of their names. Only an etcd leader transfers leadership, to a member that is

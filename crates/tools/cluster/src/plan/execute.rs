@@ -6,7 +6,7 @@ use quorate_proto::etcdserverpb as pb;
 use super::operation::KeyScope;
 use super::{Action, Runner, Target, compaction, consistency, files, writable};
 use crate::membership::{self, Attempt};
-use crate::model::AlarmKind;
+use quorate_observe::AlarmKind;
 
 /// The result of a successful step.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ pub enum StepError {
         "{}. Defragmenting writes a copy of the data, so {member} needs up to {} of free disk space. If its disk is full, \
          free space outside the data directory or grow the volume, and try again",
         cause.message(),
-        crate::text::bytes(*needed)
+        quorate_advice::text::bytes(*needed)
     )]
     Defragment { cause: Box<ClientError>, member: String, needed: u64 },
     /// The cluster responded, but the step's condition was not met.

@@ -7,8 +7,8 @@ use super::command::{Etcdctl, go_quote, shell_word};
 use super::members::single_step_plan;
 use super::operation::KeyScope;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
-use crate::model::{AlarmKind, ClusterSnapshot};
-use crate::text::printable;
+use quorate_advice::text::printable;
+use quorate_observe::{AlarmKind, ClusterSnapshot};
 
 /// Kubernetes keeps its state under this prefix, where a wrong value can take down the whole platform.
 pub const REGISTRY: &[u8] = b"/registry/";
@@ -183,7 +183,7 @@ fn several(number: u64, thing: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::samples;
+    use quorate_observe::samples;
 
     #[test]
     fn commands_for_a_binary_prefix_never_match_other_keys() {

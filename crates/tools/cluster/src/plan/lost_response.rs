@@ -5,7 +5,7 @@
 use super::preconditions::added_member;
 use super::run::Runner;
 use super::{Action, execute};
-use crate::model::ClusterSnapshot;
+use quorate_observe::ClusterSnapshot;
 
 /// Whether the step's effect is visible.
 pub(super) async fn has_taken_effect(runner: &Runner, action: &Action) -> bool {

@@ -8,7 +8,7 @@ use super::checks::{
 use super::command::Etcdctl;
 use super::operation::command;
 use super::{Action, Check, Confirmation, Operation, Plan, Step, Target, Verdict};
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum, Role, runs_quorate};
+use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum, Role, runs_quorate};
 
 /// Adds a voter or learner called `name`.
 pub fn add(
@@ -270,8 +270,8 @@ pub(super) fn quorum_effect_at(before: Quorum, after: Quorum, when: &str) -> Str
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::model::{Value, samples};
     use crate::plan::preconditions::blocking_reason;
+    use quorate_observe::{Value, samples};
     use std::time::Duration;
 
     pub(in crate::plan) fn found(plan: &Plan, verdict: Verdict) -> Vec<&str> {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::model::MemberSnapshot;
+use quorate_observe::MemberSnapshot;
 
 /// The free space that a database must have. Both limits must be reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl fmt::Display for MinGain {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Value, samples};
+    use quorate_observe::{Value, samples};
 
     #[test]
     fn both_limits_must_be_reached() {

@@ -37,7 +37,6 @@ mod unattended;
 mod wait;
 mod writable;
 
-pub use crate::model::{AuditRecord, Outcome, StepRecord, runs_quorate};
 pub(crate) use checks::QUOTA_HEADROOM_LIMIT;
 pub(crate) use command::Etcdctl;
 pub use command::{script, shell_word};
@@ -55,6 +54,7 @@ pub use operation::{KeyScope, Operation, plan};
 pub use progress::Progress;
 pub use promote::promote as member_promote;
 pub(crate) use promote::{doubt_about_learner, ready_share};
+pub use quorate_observe::{AuditRecord, Outcome, StepRecord, runs_quorate};
 pub use release::Feature;
 pub use replace::remove_before_rejoin;
 pub use run::{ConfirmedPlan, PlanError, Runner};

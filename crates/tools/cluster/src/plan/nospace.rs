@@ -10,8 +10,10 @@ use super::preconditions::has_started;
 use super::space::{compact_step, disarm_steps};
 use super::{Action, Check, Confirmation, Operation, Plan, Step, Target, Verdict, defragment};
 use crate::findings::names;
-use crate::model::{AlarmKind, ClusterSnapshot, Fault, MemberSnapshot, MemberState, runs_quorate};
-use crate::text::bytes;
+use quorate_advice::text::bytes;
+use quorate_observe::{
+    AlarmKind, ClusterSnapshot, Fault, MemberSnapshot, MemberState, runs_quorate,
+};
 
 /// How to shrink a learner's database, in lower case. A learner rejects defragmentation requests.
 pub(crate) fn shrink_a_learner(place: &Place) -> String {

@@ -10,7 +10,7 @@ use super::{
     Plan, Target, defragment, keys, members, nospace, promote, repair, replace, snapshot_file,
     space,
 };
-use crate::model::{ClusterSnapshot, MemberId};
+use quorate_observe::{ClusterSnapshot, MemberId};
 
 /// An action that an operator can request, with its arguments.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Action, Check, Verdict, checks, members, nospace, promote, space};
-use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, MemberState};
+use quorate_observe::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, MemberState};
 
 /// The checks for one step. Empty for a step that verifies its own condition.
 pub(super) fn step_checks(action: &Action, cluster: &ClusterSnapshot) -> Vec<Check> {

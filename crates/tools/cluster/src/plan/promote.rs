@@ -7,7 +7,7 @@ use super::members::{quorum_effect, single_step_plan};
 use super::nospace::{below_quota, learner_has_room};
 use super::{Action, Check, Plan, Step, Verdict};
 use crate::findings::{Agreement, differs_from_a_voter};
-use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, Quorum};
+use quorate_observe::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, Quorum};
 
 /// The fraction of the leader's log that a learner needs for promotion (`etcd:server/etcdserver/server.go`,
 /// readyPercent).
@@ -137,9 +137,9 @@ pub(crate) fn ready_share(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Progress, Value, samples};
     use crate::plan::members::tests::found;
     use crate::plan::preconditions::blocking_reason;
+    use quorate_observe::{Progress, Value, samples};
     use std::time::Duration;
 
     /// Whether a plan that has added `n3` refuses to promote it.

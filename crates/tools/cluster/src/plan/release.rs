@@ -5,7 +5,7 @@ use quorate_advice::Call;
 
 use super::{Action, Check, Plan, Verdict};
 use crate::findings::minor_and_patch;
-use crate::model::ClusterSnapshot;
+use quorate_observe::ClusterSnapshot;
 
 /// Something that not every release of etcd 3 has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,8 +68,8 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
-    use crate::model::{Value, samples};
     use crate::plan::{Operation, plan};
+    use quorate_observe::{Value, samples};
 
     #[test]
     fn one_old_member_blocks_only_the_plans_that_need_more() {

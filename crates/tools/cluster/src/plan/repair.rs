@@ -5,7 +5,7 @@ use super::members::step_down;
 use super::preconditions::has_started;
 use super::space::{compare_step, hash_pause};
 use super::{Action, Check, Plan, Step, Verdict, replace};
-use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot};
+use quorate_observe::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot};
 
 /// Verifies that the member differs from a majority, replaces it, verifies that all agree, then clears CORRUPT.
 pub(super) fn repair(

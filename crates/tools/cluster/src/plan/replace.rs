@@ -10,7 +10,7 @@ use super::promote::promote;
 use super::start_command::NewMember;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
 use crate::findings::names;
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum};
+use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum};
 
 /// Adds a learner, waits until it has started and caught up, then promotes it.
 pub(super) fn join(cluster: &ClusterSnapshot, name: &str, peer_urls: &[String]) -> Plan {

@@ -14,7 +14,7 @@ use super::preconditions::{blocking_reason, retry_timeout, step_checks};
 use super::progress::Progress;
 use super::{Action, AuditRecord, Outcome, Plan, Step, StepRecord, lost_response, wait};
 use crate::membership::is_transient;
-use crate::model::{ClusterSnapshot, Collector, MemberId};
+use quorate_observe::{ClusterSnapshot, Collector, MemberId};
 
 /// The first step skips the repeated checks if the plan's snapshot is younger than this.
 const PLAN_FRESH_FOR: Duration = Duration::from_secs(2);

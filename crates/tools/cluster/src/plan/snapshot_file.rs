@@ -5,7 +5,7 @@ use std::path::Path;
 use super::command::Etcdctl;
 use super::members::single_step_plan;
 use super::{Action, Check, Plan, Step, Target, Verdict};
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, MemberState, Role};
+use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot, MemberState, Role};
 
 /// Saves a snapshot of `member`, or of a healthy follower if none is given.
 pub(super) fn save_snapshot(

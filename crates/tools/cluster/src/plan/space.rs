@@ -5,7 +5,7 @@ use super::command::Etcdctl;
 use super::members::{remove_command, single_step_plan};
 use super::nospace::{below_quota, no_blocking_learner, returning_members, write_step};
 use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict};
-use crate::model::{
+use quorate_observe::{
     Alarm, AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, MemberState, runs_quorate,
 };
 

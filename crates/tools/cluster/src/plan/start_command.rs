@@ -1,9 +1,9 @@
 //! Builds the command line that starts a new member with the settings of the existing ones.
 
-use quorate_host::{MemberUrl, listen_urls};
+use quorate_net::{MemberUrl, listen_urls};
 
 use super::command::quote;
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, is_same, runs_quorate};
+use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot, is_same, runs_quorate};
 
 const CLIENT_TLS: [&str; 3] = ["cert-file", "key-file", "trusted-ca-file"];
 const PEER_TLS: [&str; 3] = ["peer-cert-file", "peer-key-file", "peer-trusted-ca-file"];
@@ -160,7 +160,7 @@ fn url_parts(url: &str) -> Option<(&str, &str, i32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Value, samples};
+    use quorate_observe::{Value, samples};
 
     fn new_member<'a>(cluster: &'a ClusterSnapshot, peer_urls: &'a [String]) -> NewMember<'a> {
         NewMember { cluster, replaces: None, name: "n4", peer_urls }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::operation::KeyScope;
 use super::{ConfirmedPlan, PlanError, Target};
-use crate::model::{AlarmKind, ClusterId, MemberId};
+use quorate_observe::{AlarmKind, ClusterId, MemberId};
 
 /// A description of a change that has not run yet. The JSON field names are stable.
 #[derive(Debug, Clone, PartialEq, Serialize)]

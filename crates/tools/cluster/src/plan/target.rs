@@ -6,7 +6,7 @@ use quorate_client::{Client, MemberClient};
 use serde::Serialize;
 
 use super::execute::StepError;
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Route, connect_member, is_same};
+use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot, Route, connect_member, is_same};
 
 /// How long one address may take to identify itself.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -119,7 +119,7 @@ fn each_has_an_endpoint(cluster: &ClusterSnapshot) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::samples;
+    use quorate_observe::samples;
 
     fn first_target(cluster: &ClusterSnapshot) -> Target {
         Target::of(cluster, &cluster.members[0])

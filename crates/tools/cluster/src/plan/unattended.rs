@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::checks::one_change_at_a_time;
 use super::{MinGain, Plan, Verdict, defragment};
 use crate::findings::minor_and_patch;
-use crate::model::{ClusterSnapshot, runs_quorate};
+use quorate_observe::{ClusterSnapshot, runs_quorate};
 
 /// Why an unattended defragmentation does not start.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -72,7 +72,7 @@ fn unsafe_release(version: &str) -> Option<Obstacle> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{MemberState, Value, samples};
+    use quorate_observe::{MemberState, Value, samples};
 
     const ANY: MinGain = MinGain { percent: 0, mib: 0 };
 

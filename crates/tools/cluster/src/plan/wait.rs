@@ -12,7 +12,7 @@ use super::promote::{READY_SHARE, ready_share};
 use super::run::{RETRY_PAUSE, Runner};
 use super::{Action, Check, Verdict};
 use crate::membership::{self, Attempt, is_transient};
-use crate::model::{ClusterSnapshot, MemberSnapshot};
+use quorate_observe::{ClusterSnapshot, MemberSnapshot};
 
 /// The reported size lags a defragmentation by a few seconds.
 const SIZE_SETTLE_TIMEOUT: Duration = Duration::from_secs(5);

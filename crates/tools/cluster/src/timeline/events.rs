@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::findings::Location;
 use crate::findings::Rule;
-use crate::model::{Alarm, MemberId};
+use quorate_observe::{Alarm, MemberId};
 
 pub const EVENTS_MAX: usize = 2_000;
 

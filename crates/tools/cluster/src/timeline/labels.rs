@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::{Event, EventSeverity, Events, PreviousMember, Problem, span};
 use crate::findings::Location;
-use crate::model::{MemberSnapshot, MemberState};
+use quorate_observe::{MemberSnapshot, MemberState};
 
 /// Adds the event for a member whose state has changed.
 pub(super) fn record_state_change(

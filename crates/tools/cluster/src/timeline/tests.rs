@@ -1,7 +1,7 @@
 //! The events that sequences of snapshots produce.
 
 use super::*;
-use crate::model::samples;
+use quorate_observe::samples;
 use std::time::Duration;
 
 fn at(second: i64) -> Timestamp {

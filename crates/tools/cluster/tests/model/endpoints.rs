@@ -2,8 +2,8 @@
 
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError, Config, WatchOptions};
-use quorate_cluster::model::Collector;
 use quorate_cluster::plan::{Operation, plan};
+use quorate_observe::Collector;
 use std::time::Duration;
 use testbed::temporary::{Cluster, Setup};
 use testbed::wait::until;

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use quorate_client::{Client, Config, Credentials, Tls};
 use quorate_cluster::findings::{ClusterState, Report, Severity, Thresholds, evaluate};
-use quorate_cluster::model::{ClusterSnapshot, MemberState, PeerContact, Refusal, UnmatchedState};
 use quorate_cluster::plan::{Check, Operation, Verdict, plan};
 use quorate_cluster::timeline::Timeline;
+use quorate_observe::{ClusterSnapshot, MemberState, PeerContact, Refusal, UnmatchedState};
 use testbed::temporary::{Cluster, Setup};
 use testbed::{Leaf, Pki, Plan, Version, free_port, free_url, programs, reference};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, Credentials, WatchOptions, http_get, prefix_end};
 use quorate_cluster::findings::{Finding, Severity, Thresholds, evaluate};
-use quorate_cluster::model::{ClusterSnapshot, Collector, MemberLoad, Played, Replay, Top};
+use quorate_observe::{ClusterSnapshot, Collector, MemberLoad, Played, Replay, Top};
 use testbed::temporary::{Cluster, Setup};
 use testbed::{Version, free_url, reference};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

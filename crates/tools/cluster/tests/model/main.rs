@@ -17,7 +17,7 @@ use quorate_client::proto::authpb;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, Credentials};
 use quorate_cluster::findings::{self, Thresholds};
-use quorate_cluster::model::{
+use quorate_observe::{
     AlarmKind, ClusterSnapshot, Collector, CollectorOptions, Health, MemberSnapshot, Quorum, Role,
     UnmatchedState, Value,
 };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_client::Config;
-use quorate_cluster::model::{MemberPorts, MemberView, Standing};
+use quorate_observe::{MemberPorts, MemberView, Standing};
 use testbed::{Cluster, Version, reference};
 
 /// The kubelet restarts a survivor whose liveness probe fails. etcd 3.5 then serves no client until it has a leader.

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_cluster::model::{ClusterSnapshot, MemberState, Played, Replay, ReplayError};
+use quorate_observe::{ClusterSnapshot, MemberState, Played, Replay, ReplayError};
 use testbed::temporary::Cluster;
 
 use crate::{is_healthy, named, wait_for, watch};
@@ -40,7 +40,7 @@ async fn session_is_replayed() {
         .find(|snapshot| snapshot.at == seen.at)
         .expect("a snapshot with the same time");
     let figures = |snapshot: &ClusterSnapshot| {
-        let of = |m: &quorate_cluster::model::MemberSnapshot| {
+        let of = |m: &quorate_observe::MemberSnapshot| {
             (m.state.clone(), m.commit_index.clone(), m.db_size.clone(), m.fsync_p99.clone())
         };
         (

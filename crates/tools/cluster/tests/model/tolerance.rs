@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_client::{Client, Config};
-use quorate_cluster::model::{ClusterSnapshot, Collector, MemberState};
 use quorate_cluster::plan::{Operation, plan};
+use quorate_observe::{ClusterSnapshot, Collector, MemberState};
 use testbed::free_port;
 use testbed::temporary::{Cluster, Setup};
 

@@ -1,8 +1,8 @@
 //! Follows the advice for an alarm literally, in clusters with a learner or with a voter that is down.
 
 use quorate_cluster::findings::{Finding, Remedy, Thresholds, evaluate};
-use quorate_cluster::model::{MemberId, MemberSnapshot, Role};
 use quorate_cluster::plan::script;
+use quorate_observe::{MemberId, MemberSnapshot, Role};
 use testbed::{free_url, programs};
 
 use super::corrupt::add_learner;

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use prost::Message as _;
 use quorate_cluster::audit::{HASH_TIMEOUT, Method, compare_hashes};
-use quorate_cluster::model::{AlarmKind, MemberId, Value};
+use quorate_observe::{AlarmKind, MemberId, Value};
 use quorate_proto::mvccpb::KeyValue;
 use quorate_storage::{Backend, BackendOptions, Batch, Keyspace};
 use testbed::{free_url, programs};

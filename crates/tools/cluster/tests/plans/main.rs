@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
-use quorate_cluster::model::{ClusterSnapshot, Collector, MemberState};
 use quorate_cluster::plan::{AuditRecord, Operation, PlanError, Progress, Runner, plan};
+use quorate_observe::{ClusterSnapshot, Collector, MemberState};
 use testbed::temporary::{Cluster, Setup};
 use testbed::{Version, programs, reference};
 use tokio::sync::{mpsc, watch};
@@ -52,9 +52,8 @@ async fn client(cluster: &Cluster) -> Client {
 async fn settled(client: &Client) -> Arc<ClusterSnapshot> {
     for _ in 0..60 {
         let snapshot = Collector::poll_once(client.config().clone(), SNAPSHOT_TIMEOUT).await;
-        let is_up = |member: &quorate_cluster::model::MemberSnapshot| {
-            matches!(member.state, MemberState::Healthy)
-        };
+        let is_up =
+            |member: &quorate_observe::MemberSnapshot| matches!(member.state, MemberState::Healthy);
         if !snapshot.members.is_empty() && snapshot.members.iter().all(is_up) {
             return snapshot;
         }

@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use quorate_cluster::findings::{Thresholds, evaluate};
-use quorate_cluster::model::{MemberSnapshot, Role};
 use quorate_cluster::plan::Outcome;
+use quorate_observe::{MemberSnapshot, Role};
 use quorate_proto::etcdserverpb::CompactionRequest;
 use testbed::{free_url, programs, thorough};
 
@@ -181,7 +181,7 @@ async fn full_voter_and_learner(server: &Path) -> (Cluster, Client, Arc<ClusterS
     cluster.join(server, "n2", &peer, &format!("n1={voter},n2={peer}"));
     while put(&client, "same", vec![7; 400_000]).await.is_ok() {}
     // The learner applies the writes later than the voter, and reports its new size only after a commit.
-    let is_full = |member: &quorate_cluster::model::MemberSnapshot| {
+    let is_full = |member: &quorate_observe::MemberSnapshot| {
         member.db_size.known().is_some_and(|&size| size > QUOTA / 10 * 9)
     };
     for _ in 0..100 {
@@ -224,7 +224,7 @@ async fn nospace_with_a_learner_that_fills_up_after_planning() {
     let (_cluster, client, snapshot) = full_voter_and_learner(&server).await;
     let mut lagging = ClusterSnapshot::clone(&snapshot);
     let learner = lagging.members.iter_mut().find(|member| member.is_learner).expect("a learner");
-    learner.db_size = quorate_cluster::model::Value::Known(1 << 20);
+    learner.db_size = quorate_observe::Value::Known(1 << 20);
     let (_, result) = run_on(&client, &lagging, &Operation::RecoverNospace).await;
     let error = result.expect_err("the learner would raise the alarm again").to_string();
     assert!(error.contains("learner n2") && error.contains("member remove"), "{error}");
@@ -329,7 +329,7 @@ async fn leadership() {
         let client = client(&cluster).await;
         let snapshot = settled(&client).await;
         let is_follower =
-            |m: &&quorate_cluster::model::MemberSnapshot| m.role.known() == Some(&Role::Follower);
+            |m: &&quorate_observe::MemberSnapshot| m.role.known() == Some(&Role::Follower);
         let to = snapshot.members.iter().find(is_follower).expect("a follower").id;
         done(&client, &Operation::MoveLeader { to }).await;
         assert_eq!(poll(&client).await.leader.known(), Some(&Some(to)));

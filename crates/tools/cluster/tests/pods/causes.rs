@@ -1,8 +1,8 @@
 //! Which cause each state of a pod has, and which states have none.
 
 use quorate_cluster::findings::{Finding, Severity};
-use quorate_cluster::model::samples;
-use quorate_examination::pod::{Joining, Run, Trouble};
+use quorate_host::examination::pod::{Joining, Run, Trouble};
+use quorate_observe::samples;
 use serde_json::{Value, json};
 
 use crate::fixture::*;

@@ -3,10 +3,12 @@
 use jiff::SignedDuration;
 use quorate_advice::{Via, Workload};
 use quorate_cluster::findings::{Finding, Report, Rule, Thresholds, evaluate};
-use quorate_cluster::model::{
+use quorate_host::examination::pod::{
+    DataVolume, Diagnosis, DownPod, InitialState, Joining, Trouble,
+};
+use quorate_observe::{
     ClusterSnapshot, Failure, Quorum, UnmatchedEndpoint, UnmatchedState, Value as Known, samples,
 };
-use quorate_examination::pod::{DataVolume, Diagnosis, DownPod, InitialState, Joining, Trouble};
 use serde_json::{Value, json};
 
 /// These lines are from the logs of etcd 3.6.18 and 3.4.23, without their stack traces.

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_cluster::findings::{Finding, Severity};
-use quorate_cluster::model::{ClusterSnapshot, samples};
-use quorate_examination::pod::{DataVolume, DownPod, InitialState, Joining};
+use quorate_host::examination::pod::{DataVolume, DownPod, InitialState, Joining};
+use quorate_observe::{ClusterSnapshot, samples};
 
 use crate::fixture::*;
 

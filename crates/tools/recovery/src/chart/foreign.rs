@@ -58,7 +58,7 @@ impl Foreign {
 
     /// Whether the data comes from other pods than this release's, which may still be running.
     pub fn is_copy(&self, release: &Release) -> bool {
-        let domain = |url| quorate_host::host_of(url).split_once('.').map(|(_, domain)| domain);
+        let domain = |url| quorate_net::host_of(url).split_once('.').map(|(_, domain)| domain);
         matches!(self, Self::PeerUrl(url) if domain(url) != Some(&release.domain))
     }
 }

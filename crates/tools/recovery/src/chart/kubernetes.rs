@@ -10,9 +10,9 @@ use aws_sdk_s3::primitives::{ByteStream, SdkBody};
 use axum::http::{Method, Request, StatusCode, header};
 use bytes::Bytes;
 use jiff::Timestamp;
+use quorate_advice::text::printable;
 use quorate_backup::system::http::{Http, read_cas, root_cause};
 use quorate_backup::system::secret::first_line;
-use quorate_cluster::text::printable;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use quorate_advice::Via;
 use quorate_backup::system::config_file::{remove, rename, with_suffix};
 use quorate_backup::system::durable::write_atomic;
-use quorate_cluster::model::{ClusterId, MemberId};
 use quorate_etcd_files::datadir::DataDir;
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::wal;
+use quorate_observe::{ClusterId, MemberId};
 use quorate_proto::etcdserverpb::Member;
 use serde_json::{Map, Value};
 

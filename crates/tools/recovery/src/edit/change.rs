@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use quorate_backup::policy::quota::QUOTA_DEFAULT;
+use quorate_host::installation::SettingSource;
+use quorate_host::installation::syntax::variable_name;
 use quorate_input::split_list;
-use quorate_installation::SettingSource;
-use quorate_installation::syntax::variable_name;
 use serde::{Deserialize, Serialize};
 
 use crate::member::MemberSetup;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use quorate_advice::text::is_printable;
 use quorate_backup::system::config_file;
-use quorate_cluster::text::is_printable;
-use quorate_installation::SettingSource;
+use quorate_host::installation::SettingSource;
 use serde::{Deserialize, Serialize};
 
 use super::change::{Change, QUOTA};

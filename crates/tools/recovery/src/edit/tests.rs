@@ -1,6 +1,6 @@
 //! Edits of each format, compared with the complete expected text.
 
-use quorate_installation::{Control, SettingSource};
+use quorate_host::installation::{Control, SettingSource};
 
 use super::*;
 use crate::member::MemberSetup;

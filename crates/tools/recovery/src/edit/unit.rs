@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_installation::SettingSource;
-use quorate_installation::syntax::set_environment_variable;
+use quorate_host::installation::SettingSource;
+use quorate_host::installation::syntax::set_environment_variable;
 
 use super::change::Change;
 use super::flags;

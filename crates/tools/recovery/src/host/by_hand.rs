@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_advice::shell::quote;
 use quorate_backup::system::progress::print_line;
-use quorate_installation::Server;
+use quorate_host::installation::Server;
 
 use super::supervisor::{Commands, Observed, SETTLE_TIME, Supervisor};
 use crate::error::Result;

@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 
 use quorate_backup::system::program::last_lines;
-use quorate_installation::Compose;
+use quorate_host::installation::Compose;
 
 use super::engine::Engine;
 

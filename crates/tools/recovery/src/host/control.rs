@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_backup::system::config_file;
 use quorate_backup::system::mount_point::is_mount_point;
 use quorate_etcd_files::datadir::resolve;
-use quorate_installation::{Control, Installation};
+use quorate_host::installation::{Control, Installation};
 
 use super::by_hand::ByHand;
 use super::container::Container;

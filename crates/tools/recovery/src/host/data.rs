@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use quorate_backup::system::config_file::{Attributes, create_parent, remove, rename, with_suffix};
 use quorate_backup::system::durable::{create_private_dir, write_atomic};
 use quorate_etcd_files::datadir::DataDir;
-use quorate_installation::Owner;
+use quorate_host::installation::Owner;
 
 use crate::error::{RecoveryError, Result};
 use crate::member::MemberSetup;
@@ -271,7 +271,7 @@ impl StagedRestore {
 
 #[cfg(test)]
 mod tests {
-    use quorate_installation::Control;
+    use quorate_host::installation::Control;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use quorate_installation::Product;
+use quorate_host::installation::Product;
 
 use super::static_pod;
 use super::supervisor::{Commands, Observed, Supervisor};

@@ -10,7 +10,7 @@ use hyper::{Request, StatusCode, header};
 use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::http::root_cause;
 use quorate_backup::system::{config_file, program};
-use quorate_host::{BoxError, HttpClient, HttpConnection, block_on, http_client};
+use quorate_net::{BoxError, HttpClient, HttpConnection, block_on, http_client};
 use serde_json::Value;
 use tokio::net::UnixStream;
 use tokio::time::timeout;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_client::{Config, Tls, http_get};
-use quorate_installation::{Control, Installation};
+use quorate_host::installation::{Control, Installation};
 use serde::{Deserialize, Serialize};
 
 use super::supervisor::Commands;
@@ -84,7 +84,7 @@ impl ControlPlane {
     fn probe(&self) -> Result<Option<String>> {
         let pod = static_pod::read(&self.api_server)?;
         let address = match pod.flag("bind-address").as_deref() {
-            None | Some("0.0.0.0" | "::") => quorate_host::loopback_address().to_string(),
+            None | Some("0.0.0.0" | "::") => quorate_net::loopback_address().to_string(),
             Some(ip) => ip.to_owned(),
         };
         let address = if address.contains(':') { format!("[{address}]") } else { address };

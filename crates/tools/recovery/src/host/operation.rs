@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_backup::error::BackupError;
 use quorate_etcd_files::datadir::DataDir;
-use quorate_examination::{failed_start, obstacle};
+use quorate_host::examination::{failed_start, obstacle};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

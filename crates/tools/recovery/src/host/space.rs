@@ -4,9 +4,9 @@ use std::fmt::Display;
 use std::path::Path;
 
 use quorate_advice::Tip;
+use quorate_advice::text::bytes;
 use quorate_backup::system::durable::free_bytes;
 use quorate_backup::system::space::reserve;
-use quorate_cluster::text::bytes;
 
 use super::MemberSurvey;
 use crate::error::{RecoveryError, Result};

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_advice::{Hint, Step};
-use quorate_examination::Fault;
+use quorate_host::examination::Fault;
 
 use super::{Action, Host, Managed, Operation};
 use crate::error::{RecoveryError, Result};

@@ -7,7 +7,7 @@ use quorate_advice::STATE_DIR;
 use quorate_advice::{Call, Hint};
 use quorate_backup::system::config_file::remove;
 use quorate_backup::system::durable::{create_private_dir, write_atomic};
-use quorate_installation::{Installation, configured_user_recovery_dir, user_recovery_dir};
+use quorate_host::installation::{Installation, configured_user_recovery_dir, user_recovery_dir};
 
 use super::survey::detect_members;
 use crate::error::{RecoveryError, Result};

@@ -7,11 +7,11 @@ use quorate_advice::{Call, Hint};
 use quorate_backup::system::durable::free_bytes;
 use quorate_backup::system::mount_point::is_mount_point;
 use quorate_etcd_files::datadir::DataDir;
-use quorate_examination::tls::Certificates;
-use quorate_examination::{
+use quorate_host::examination::tls::Certificates;
+use quorate_host::examination::{
     BACKUP_UNIT, BackupService, Next, Symptom, examine_with, missing_address, settings,
 };
-use quorate_installation::{
+use quorate_host::installation::{
     Control, Detection, Installation, LocalClient, Problem, ProblemKind, cluster_files,
     local_clients, untrusted_listener,
 };
@@ -75,7 +75,7 @@ impl MemberSurvey {
 
 /// The members on this host, including one that a recovery keeps stopped, and excluding containers that a recovery has replaced.
 pub fn detect_members() -> Detection {
-    let mut detection = quorate_installation::detect();
+    let mut detection = quorate_host::installation::detect();
     let found = &mut detection.installations;
     found.retain(|member| match &member.control {
         Control::Container { name, .. } => !name.contains(OLD_INFIX),

@@ -29,7 +29,7 @@ pub struct UserProcess<'a>(pub &'a MemberSetup);
 impl UserProcess<'_> {
     /// The journal's process ID is not used: after a restart, it may belong to another process.
     fn pid(&self) -> Option<Pid> {
-        let mut found = quorate_installation::detect().installations.into_iter();
+        let mut found = quorate_host::installation::detect().installations.into_iter();
         let own =
             found.find(|it| it.is_user_process() && it.data_dir == self.0.installation.data_dir)?;
         Pid::from_raw(own.pid?.try_into().ok()?)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_installation::Kind;
+use quorate_host::installation::Kind;
 
 use super::container::Container;
 use super::supervisor::{Commands, Observed, SETTLE_TIME, Supervisor};

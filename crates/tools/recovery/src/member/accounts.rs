@@ -11,7 +11,7 @@ use quorate_client::Credentials;
 use quorate_etcd_files::bbolt::Database;
 use quorate_etcd_files::rows::bucket;
 use quorate_etcd_files::snapfile::SnapshotFile;
-use quorate_host::CertificateInfo;
+use quorate_net::CertificateInfo;
 use quorate_proto::authpb;
 use serde::{Deserialize, Serialize};
 

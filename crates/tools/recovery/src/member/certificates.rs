@@ -2,8 +2,8 @@
 
 use quorate_advice::Tip;
 use quorate_client::Tls;
-use quorate_examination::tls::{Certificates, Chain, Files, Unusable, is_needed_to_start};
-use quorate_installation::Kind;
+use quorate_host::examination::tls::{Certificates, Chain, Files, Unusable, is_needed_to_start};
+use quorate_host::installation::Kind;
 use rustls::pki_types::CertificateDer;
 
 use super::MemberSetup;

@@ -1,7 +1,7 @@
 //! A container's complete configuration, from which an equal container can be created: the
 //! engine's own record for Docker, and the original command line for Podman.
 
-use quorate_installation::syntax::{EngineCommand, RunCommand};
+use quorate_host::installation::syntax::{EngineCommand, RunCommand};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -3,11 +3,11 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use quorate_cluster::model::MemberPorts;
-use quorate_host::{
+use quorate_host::installation::Installation;
+use quorate_net::{
     MemberUrl, default_route_address, is_local, is_loopback, is_wildcard, lookup_host_blocking,
 };
-use quorate_installation::Installation;
+use quorate_observe::MemberPorts;
 
 use super::MemberSetup;
 use crate::host::detect_members;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_etcd_files::datadir::DataDir;
-use quorate_host::{is_local, is_loopback};
-use quorate_installation::{Compose, Control, Installation};
+use quorate_host::installation::{Compose, Control, Installation};
+use quorate_net::{is_local, is_loopback};
 use serde::{Deserialize, Serialize};
 
 use super::ContainerSpec;
@@ -144,7 +144,7 @@ impl MemberSetup {
     /// A member with these settings: name, value and source.
     pub fn example(
         control: Control,
-        settings: &[(&str, &str, quorate_installation::SettingSource)],
+        settings: &[(&str, &str, quorate_host::installation::SettingSource)],
     ) -> Self {
         let settings = settings.iter().map(|(name, value, source)| {
             ((*name).to_owned(), serde_json::json!({"value": value, "source": source}))
@@ -171,7 +171,7 @@ impl MemberSetup {
 
 #[cfg(test)]
 mod tests {
-    use quorate_installation::SettingSource;
+    use quorate_host::installation::SettingSource;
     use serde_json::json;
 
     use super::*;

@@ -1,6 +1,6 @@
 //! A member of the new cluster.
 
-use quorate_host::is_loopback;
+use quorate_net::is_loopback;
 use serde::{Deserialize, Serialize};
 
 use super::MemberSetup;

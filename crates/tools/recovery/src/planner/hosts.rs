@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use quorate_advice::{Call, Hint};
 use quorate_backup::format::manifest::MemberFacts;
-use quorate_installation::{Kind, ProblemKind};
+use quorate_host::installation::{Kind, ProblemKind};
 
 use crate::afterwards::add_by_hand;
 use crate::error::{RecoveryError, Result};

@@ -8,7 +8,7 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::import_facts::IMPORTED;
 use quorate_backup::system::mount_point::is_vacant_volume;
 use quorate_etcd_files::datadir::{DataDir, has_only_unfinished, resolve};
-use quorate_installation::Installation;
+use quorate_host::installation::Installation;
 
 use super::context::Planner;
 use super::members::members;

@@ -3,7 +3,7 @@
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::restore::data_dir::parse_initial_cluster;
 use quorate_etcd_files::datadir::InitialUrls;
-use quorate_host::moved_client_url;
+use quorate_net::moved_client_url;
 
 use crate::error::{RecoveryError, Result};
 use crate::{Inventory, MemberTarget, Options, RecoverRequest};

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use quorate_advice::{Hint, Tip};
-use quorate_installation::Control;
+use quorate_host::installation::Control;
 
 use super::context::{Planner, Task};
 use super::{manual, resume};

@@ -3,7 +3,7 @@
 use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::restore::data_dir::BUMP;
 use quorate_etcd_files::datadir::DataDir;
-use quorate_installation::Installation;
+use quorate_host::installation::Installation;
 
 use super::hosts::WithData;
 use crate::decision::is_raised;

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_cluster::connection::EtcdctlVariables;
-use quorate_cluster::model::{ClusterId, MemberView};
+use quorate_observe::{ClusterId, MemberView};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::access::accepts_connections;

@@ -3,7 +3,7 @@
 //!
 //! The record is the shared state of a Helm release's pods, in the ConfigMap `RELEASE-cluster`.
 
-use quorate_cluster::model::ClusterId;
+use quorate_observe::ClusterId;
 use serde::{Deserialize, Serialize};
 
 use super::Sidecar;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorate_advice::{Hint, Tip};
 use quorate_client::{Config, Tls, http_get};
-use quorate_examination::tls::{CLIENT_CA, Chain, PEER, PEER_CA, PEER_CLIENT, SERVER};
-use quorate_host::{Role, TrustedCas, host_of};
+use quorate_host::examination::tls::{CLIENT_CA, Chain, PEER, PEER_CA, PEER_CLIENT, SERVER};
+use quorate_net::{Role, TrustedCas, host_of};
 use quorate_survey::resolves;
 
 use crate::access::Access;

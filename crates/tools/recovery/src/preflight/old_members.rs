@@ -3,7 +3,7 @@
 
 use futures::future::join_all;
 use quorate_backup::format::manifest::MemberFacts;
-use quorate_cluster::model::MemberView;
+use quorate_observe::MemberView;
 use quorate_survey::{ListedBy, Prober, Reply};
 
 use crate::survey::{address_of, locate};

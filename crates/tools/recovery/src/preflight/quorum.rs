@@ -8,8 +8,8 @@ use quorate_advice::{Call, Hint};
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::format::timeline_name::cluster_of;
 use quorate_cluster::membership::is_majority;
-use quorate_cluster::model::{MemberView, Standing};
-use quorate_host::{host_of, is_local};
+use quorate_net::{host_of, is_local};
+use quorate_observe::{MemberView, Standing};
 use quorate_survey::{Prober, Reply};
 use tokio::time::sleep;
 

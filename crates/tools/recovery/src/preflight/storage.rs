@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use quorate_advice::shell::quote;
 use quorate_backup::system::config_file::with_suffix;
 use quorate_backup::system::mount_point::is_mount_point;
-use quorate_examination::{is_ephemeral, mount_of};
+use quorate_host::examination::{is_ephemeral, mount_of};
 
 use crate::error::{RecoveryError, Result};
 use crate::member::MemberSetup;

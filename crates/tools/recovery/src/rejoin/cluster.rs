@@ -6,8 +6,8 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_client::EtcdError;
 use quorate_cluster::membership::{Membership, is_majority};
-use quorate_cluster::model::{ClusterId, MemberState, MemberView, Refusal, Standing};
-use quorate_host::is_wildcard;
+use quorate_net::is_wildcard;
+use quorate_observe::{ClusterId, MemberState, MemberView, Refusal, Standing};
 use quorate_survey::Address;
 
 use crate::access::cannot;

@@ -9,9 +9,9 @@ use quorate_backup::policy::quota::quota_for;
 use quorate_backup::system::durable::create_private_dir;
 use quorate_cluster::audit::compare_voters;
 use quorate_cluster::findings::Agreement;
-use quorate_cluster::model::Collector;
 use quorate_cluster::plan::Feature;
-use quorate_host::is_loopback;
+use quorate_net::is_loopback;
+use quorate_observe::Collector;
 
 use super::cluster::{LiveCluster, find_cluster, known_members, list_as_root, split_members};
 use super::losses::count_lacking;

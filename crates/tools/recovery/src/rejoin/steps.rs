@@ -11,7 +11,7 @@ use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_cluster::membership::Membership;
-use quorate_cluster::model::{ClusterId, MemberId};
+use quorate_observe::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{container_endpoints, describe};

@@ -18,7 +18,7 @@ use quorate_backup::format::import_facts::IMPORTED;
 use quorate_backup::format::timeline_name::{cluster_of, selector};
 use quorate_backup::resolve::find_backup;
 use quorate_backup::system::spool::Spool;
-use quorate_cluster::model::MemberId;
+use quorate_observe::MemberId;
 
 use super::examine::{Examined, Survivor};
 use super::history::{History, use_the_store};

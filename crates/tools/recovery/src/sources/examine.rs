@@ -13,7 +13,7 @@ use quorate_backup::resolve::{Purpose, Request, Target, materialize_best};
 use quorate_backup::snapshot::{SnapshotContent, SnapshotHistory, inspect};
 use quorate_backup::system::spool::Spool;
 use quorate_backup::timeline::timeline_of_survivor;
-use quorate_cluster::model::MemberId;
+use quorate_observe::MemberId;
 
 use super::history::{History, classify_download_error, unusable_store};
 use super::source::{Origin, Source, Trust, stored_revision};

@@ -8,8 +8,8 @@ use std::fmt;
 use std::path::PathBuf;
 
 use jiff::Timestamp;
+use quorate_advice::text::ago;
 use quorate_backup::timeline::has_lost_most_keys;
-use quorate_cluster::text::ago;
 use serde::Serialize;
 
 use super::source::{Origin, Source, Trust};

@@ -14,10 +14,10 @@ use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::{cluster_of, is_of, selector};
 use quorate_backup::resolve::{Purpose, Request, Target, find_backup, materialize};
 use quorate_backup::snapshot::{blocking, file_error};
-use quorate_cluster::model::ClusterId;
 use quorate_etcd_files::Error as FileError;
 use quorate_etcd_files::datadir::DataDir;
 use quorate_etcd_files::rescue::{MemberLog, OTHER_HISTORY, write_empty_database};
+use quorate_observe::ClusterId;
 
 use super::choose::Candidates;
 use super::examine::{EXPORT, Examined, Survivor, open_spool};

@@ -13,8 +13,8 @@ use quorate_backup::system::config_file;
 use quorate_backup::system::progress::print_line;
 use quorate_client::proto::etcdserverpb::StatusResponse;
 use quorate_cluster::membership::is_majority;
-use quorate_cluster::model::{Alarm, client_addresses};
-use quorate_installation::FormerCluster;
+use quorate_host::installation::FormerCluster;
+use quorate_observe::{Alarm, client_addresses};
 
 use super::{Step, StepId};
 use crate::access::cannot;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_backup::error::BackupError;
 use quorate_backup::system::progress::print_line;
-use quorate_host::{host_of, listen_urls};
+use quorate_net::{host_of, listen_urls};
 use tokio::process::Command;
 
 use super::serving::{self, is_running};

@@ -9,7 +9,7 @@ use quorate_backup::system::waiting::Waiting;
 use quorate_client::proto::etcdserverpb::StatusResponse;
 use quorate_client::{Client, EtcdError};
 use quorate_cluster::membership::{Attempt, Membership, MembershipError};
-use quorate_cluster::model::{ClusterId, MemberId};
+use quorate_observe::{ClusterId, MemberId};
 
 use super::serving::{is_running, wait_for};
 use super::{Step, StepId};

@@ -1,8 +1,8 @@
 //! The addresses at which members may be found.
 
 use quorate_backup::format::manifest::MemberFacts;
-use quorate_host::moved_client_url;
-use quorate_installation::FormerCluster;
+use quorate_host::installation::FormerCluster;
+use quorate_net::moved_client_url;
 use quorate_survey::{Address, ListedBy, Prober, Reply};
 
 use crate::host::{MemberSurvey, detect_members};

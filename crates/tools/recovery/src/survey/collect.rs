@@ -6,9 +6,9 @@ use futures::future::{Either, join, join_all, select};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::Manifest;
-use quorate_cluster::model::{MemberPorts, MemberView};
-use quorate_host::{is_local, is_on_every_host};
-use quorate_installation::FormerCluster;
+use quorate_host::installation::FormerCluster;
+use quorate_net::{is_local, is_on_every_host};
+use quorate_observe::{MemberPorts, MemberView};
 use quorate_survey::{
     Address, Data, Host, ListedBy, Log, Presence, Replacement, Reply, Serving, Survey,
 };
@@ -112,7 +112,7 @@ impl Surveyor<'_> {
         let listed = manifest.members.iter().map(|old| address_of(old, ListedBy::Backup));
         let mut others = unknown(known, listed.collect());
         // In a backup of another host, a loopback address is not this host's.
-        others.retain(|address| !address.urls().iter().all(|url| quorate_host::is_loopback(url)));
+        others.retain(|address| !address.urls().iter().all(|url| quorate_net::is_loopback(url)));
         survey.hosts.extend(join_all(others.into_iter().map(|address| self.probe(address))).await);
         Some(manifest)
     }

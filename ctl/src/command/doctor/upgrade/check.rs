@@ -14,7 +14,7 @@ use quorate_cluster::audit::GapKind;
 use quorate_cluster::findings::{
     Finding, NotChecked, Passed, Report, Rule, Severity, names, patch_for_next_minor,
 };
-use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot, MemberState};
+use quorate_observe::{ClusterSnapshot, MemberSnapshot, MemberState};
 use serde::Serialize;
 
 /// The output of `-w json`: the usual fields, with the upgrade rules in place of the others.
@@ -40,7 +40,7 @@ struct Check<'a> {
 /// Returns the exit code. `diagnosis` is the result of the usual rules.
 pub async fn run(target: Target, mut diagnosis: Diagnosis<'_>, session: &Session) -> Outcome<u8> {
     let cluster = diagnosis.cluster;
-    let installations = quorate_installation::detect().installations;
+    let installations = quorate_host::installation::detect().installations;
     let started = cluster.members.iter().filter(|member| member.state != MemberState::NeverStarted);
     let mut check = Check {
         target,
@@ -93,7 +93,7 @@ impl<'a> Check<'a> {
 
     /// Fills `locals`. If a member is on another host or its files are unreadable, records the
     /// rules that need those files as not checked.
-    fn read_files(&mut self, installations: &'a [quorate_installation::Installation]) {
+    fn read_files(&mut self, installations: &'a [quorate_host::installation::Installation]) {
         let (mut remote, mut gaps) = (Vec::new(), Vec::new());
         for member in self.pending.iter().copied() {
             match Local::find(self.target, self.cluster, member, installations) {

@@ -5,9 +5,9 @@ use super::target::{Target, release};
 use quorate_advice::{Call, Place};
 use quorate_client::{Client, EtcdError};
 use quorate_cluster::findings::{Finding, Report, Rule, Severity, names, patch_for_next_minor};
-use quorate_cluster::model::{ClusterSnapshot, MemberId, MemberSnapshot};
 use quorate_cluster::plan::runs_quorate;
 use quorate_etcd_files::rows::Member;
+use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot};
 use std::collections::BTreeSet;
 
 /// The rules whose warnings mean that restarting a member could lose quorum.

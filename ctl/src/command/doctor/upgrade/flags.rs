@@ -3,8 +3,8 @@
 use super::local::Local;
 use super::target::Target;
 use quorate_cluster::findings::{Finding, Rule, Severity};
-use quorate_examination::upgrade::{Review, review};
-use quorate_installation::{Control, Kind};
+use quorate_host::examination::upgrade::{Review, review};
+use quorate_host::installation::{Control, Kind};
 
 /// One finding for a member: the settings that `target` rejects or ignores, and the edits.
 pub(super) fn check(target: Target, local: &Local<'_>) -> Option<Finding> {

@@ -1,11 +1,11 @@
 //! The cluster's members on this host, with their settings and what their data directories hold.
 
 use super::target::Target;
-use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot};
 use quorate_etcd_files::datadir::{DataDir, V2Data};
 use quorate_etcd_files::rows::Member;
-use quorate_examination::settings::{self, Form, Setting};
-use quorate_installation::{Control, Installation};
+use quorate_host::examination::settings::{self, Form, Setting};
+use quorate_host::installation::{Control, Installation};
+use quorate_observe::{ClusterSnapshot, MemberSnapshot};
 
 /// A member whose files could be read.
 pub(super) struct Local<'a> {

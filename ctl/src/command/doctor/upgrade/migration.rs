@@ -1,8 +1,8 @@
 //! Rule about the paths and addresses that keep Quorate from migrating a member in place. `docs/differences.md` lists them.
 
 use super::local::Local;
+use quorate_advice::text::{bytes, printable};
 use quorate_cluster::findings::{Finding, Rule, Severity};
-use quorate_cluster::text::{bytes, printable};
 use quorate_etcd_files::datadir::{parse_url_list, resolve};
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::wal::list_segments;

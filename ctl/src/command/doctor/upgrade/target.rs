@@ -1,9 +1,9 @@
 //! Compares a member's release with the target of an upgrade.
 
 use quorate_cluster::findings::minor_and_patch;
-use quorate_cluster::model::MemberSnapshot;
 use quorate_cluster::plan::runs_quorate;
-pub use quorate_examination::upgrade::Target;
+pub use quorate_host::examination::upgrade::Target;
+use quorate_observe::MemberSnapshot;
 
 pub(super) fn is_run_by(target: Target, member: &MemberSnapshot) -> bool {
     match (target, runs_quorate(member)) {

@@ -2,12 +2,12 @@
 //! with the same functions as the server.
 
 use super::local::Local;
+use quorate_advice::text::printable;
 use quorate_client::Tls;
 use quorate_cluster::findings::{Finding, Rule, Severity};
-use quorate_cluster::text::printable;
-use quorate_examination::tls::{self, CLIENT_CA, Chain, Files, PEER, PEER_CA, PEER_CLIENT};
-use quorate_host::{Role, TrustedCas, describe_certificate_error};
+use quorate_host::examination::tls::{self, CLIENT_CA, Chain, Files, PEER, PEER_CA, PEER_CLIENT};
 use quorate_input::split_list;
+use quorate_net::{Role, TrustedCas, describe_certificate_error};
 use rustls::pki_types::UnixTime;
 
 /// What the rule found on one member.

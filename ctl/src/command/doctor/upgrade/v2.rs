@@ -3,11 +3,11 @@
 
 use super::local::Local;
 use futures::future::join_all;
+use quorate_advice::text::{printable, short_duration};
 use quorate_client::{Config, http_get};
 use quorate_cluster::findings::{Finding, Rule, Severity, names};
-use quorate_cluster::model::MemberSnapshot;
-use quorate_cluster::text::{printable, short_duration};
-use quorate_examination::settings::{Form, Setting, place};
+use quorate_host::examination::settings::{Form, Setting, place};
+use quorate_observe::MemberSnapshot;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-use quorate_installation::{Accounts, Owner};
+use quorate_host::installation::{Accounts, Owner};
 use tar::{Builder, EntryType, Header};
 
 /// The size limit is far more than any configuration needs. It catches a data directory that was included by mistake.

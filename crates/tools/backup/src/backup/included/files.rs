@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Component, Path, PathBuf};
 
-use quorate_installation::{Accounts, Owner};
+use quorate_host::installation::{Accounts, Owner};
 use tar::EntryType;
 
 use super::archive::is_private;

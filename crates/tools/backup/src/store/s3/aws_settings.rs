@@ -77,7 +77,7 @@ impl AwsSettings {
         let all = match loaded {
             Ok(all) => all,
             Err(error) => {
-                let cause = quorate_host::causes(&error).last().map(ToString::to_string);
+                let cause = quorate_net::causes(&error).last().map(ToString::to_string);
                 let words = Vec::from_iter(cause.iter().flat_map(|text| text.split_whitespace()));
                 return with_problem(format!("the AWS profiles are invalid: {}", words.join(" ")));
             }

@@ -12,7 +12,7 @@ use aws_sdk_s3::Client;
 use aws_sdk_s3::config::{
     Builder, RequestChecksumCalculation, ResponseChecksumValidation, SharedHttpClient,
 };
-use quorate_host::MemberUrl;
+use quorate_net::MemberUrl;
 
 use super::aws_settings::{AwsSettings, ca_bundle_variable};
 use super::connector;
@@ -126,7 +126,7 @@ async fn likely_region(options: &S3Options, http: &SharedHttpClient) -> Region {
 }
 
 fn likely_path_style(options: &S3Options) -> bool {
-    let host = options.endpoint.as_deref().map(quorate_host::host_of);
+    let host = options.endpoint.as_deref().map(quorate_net::host_of);
     host.is_some_and(|host| !VIRTUAL_HOST_DOMAINS.iter().any(|domain| host.ends_with(domain)))
 }
 

@@ -11,7 +11,7 @@ use aws_smithy_runtime_api::client::http::{
 use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
 use aws_smithy_runtime_api::client::result::ConnectorError;
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
-use quorate_host::{TrustedCas, find_cause, is_lookup_failure};
+use quorate_net::{TrustedCas, find_cause, is_lookup_failure};
 use rustls::CertificateError;
 
 use super::aws_settings::ca_bundle_variable;

@@ -6,7 +6,7 @@ use aws_sdk_s3::config::interceptors::InterceptorContext;
 use aws_sdk_s3::config::retry::{ClassifyRetry, RetryAction};
 use aws_sdk_s3::error::{DisplayErrorContext, ProvideErrorMetadata, SdkError};
 use quorate_advice::text::printable;
-use quorate_host::find_cause;
+use quorate_net::find_cause;
 
 use super::bucket::S3Store;
 use super::connector;
@@ -160,7 +160,7 @@ impl S3Store {
     where
         E: ProvideErrorMetadata + std::error::Error + 'static,
     {
-        let details = Vec::from_iter(quorate_host::causes(error).map(ToString::to_string));
+        let details = Vec::from_iter(quorate_net::causes(error).map(ToString::to_string));
         tracing::debug!(target: DETAILS, "{action}: {}", details.join(": "));
         let Classified { mut what, cause, retryable } = self.classify(action, error);
         let is_about_keys = cause.is_some_and(|cause| {

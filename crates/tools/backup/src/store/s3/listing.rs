@@ -6,7 +6,7 @@ use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use aws_sdk_s3::operation::list_objects_v2::ListObjectsV2Error;
 use aws_sdk_s3::types::{Object, ObjectStorageClass, OptionalObjectAttributes};
 use quorate_advice::shell;
-use quorate_host::MemberUrl;
+use quorate_net::MemberUrl;
 
 use super::bucket::S3Store;
 use super::errors::{Action, FORBIDDEN};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::findings::{Finding, Location, Remedy};
-use crate::model::{MemberLoad, Source, Top, Usage};
-use crate::text::printable;
+use quorate_advice::text::printable;
+use quorate_observe::{MemberLoad, Source, Top, Usage};
 
 /// The client and the prefix that each account for more than half of some load.
 #[derive(Debug, Default)]

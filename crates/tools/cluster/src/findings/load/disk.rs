@@ -4,7 +4,7 @@
 //! reads all take longer. A new disk would not help.
 
 use crate::findings::{Finding, Report, Rule, Severity, Thresholds};
-use crate::model::ClusterSnapshot;
+use quorate_observe::ClusterSnapshot;
 
 /// The rules that report latency without knowing its cause.
 const LATENCY_RULES: [Rule; 4] = [Rule::Fsync, Rule::Commit, Rule::ReadLatency, Rule::PeerLatency];

@@ -14,9 +14,9 @@ use crate::findings::latency::is_latency_undecided;
 use crate::findings::{
     Finding, Remedy, Rule, Severity, Thresholds, Verdict, all_unknown, minor_and_patch,
 };
-use crate::model::{ClusterSnapshot, LeaseLoad, Measure, MemberLoad, MemberSnapshot};
 use crate::plan::Etcdctl;
-use crate::text::{bytes, printable};
+use quorate_advice::text::{bytes, printable};
+use quorate_observe::{ClusterSnapshot, LeaseLoad, Measure, MemberLoad, MemberSnapshot};
 
 const READ_METHODS: [&str; 3] = ["Range", "RangeStream", "Txn"];
 const WRITE_METHODS: [&str; 3] = ["Put", "Txn", "DeleteRange"];

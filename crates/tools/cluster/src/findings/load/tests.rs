@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::needs_longer_observation;
 use crate::audit::{Dated, LeaseCount};
 use crate::findings::{Finding, Severity, Thresholds, evaluate};
-use crate::model::{
+use quorate_observe::{
     ClusterSnapshot, LeaseLoad, MemberLoad, MethodLoad, Source, Top, Usage, Value, samples,
 };
 

@@ -2,7 +2,7 @@
 
 use jiff::SignedDuration;
 use quorate_advice::{Data, Others, Step, Supervisor, Title, choose};
-use quorate_examination::{
+use quorate_host::examination::{
     Examined, Fault, NO_PEERS, NOT_ACCEPTED, Next, Quote, START_TIMEOUT, State,
 };
 
@@ -11,8 +11,8 @@ use super::peers;
 use crate::findings::recovery::if_gone_for_good;
 use crate::findings::step::{self, has_peers};
 use crate::findings::{Finding, Nature, Severity};
-use crate::model::{ClusterSnapshot, HostMember, MemberState, Reach};
-use crate::text::ago;
+use quorate_advice::text::ago;
+use quorate_observe::{ClusterSnapshot, HostMember, MemberState, Reach};
 
 /// A member that the cluster does not need, and that has not run for this long, is a leftover.
 const LEFTOVER_AGE: SignedDuration = SignedDuration::from_hours(1);

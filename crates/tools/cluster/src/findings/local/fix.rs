@@ -1,13 +1,13 @@
 //! Turns a fault into a finding, with the steps that repair it and then start the member or replace its data.
 
 use quorate_advice::{Choice, Data, Edit, Others, Repair, Step, Title, choose};
-use quorate_examination::{
+use quorate_host::examination::{
     Fault, NO_PEERS, NOT_ACCEPTED, Next, PEER_CERTIFICATE, START_TIMEOUT, State, Weight,
 };
 
 use crate::findings::step::{self, has_peers};
 use crate::findings::{Finding, Rule, Severity, Topic};
-use crate::model::{
+use quorate_observe::{
     ClusterSnapshot, HostMember, MemberId, MemberSnapshot, MemberState, Reach, is_loopback,
 };
 

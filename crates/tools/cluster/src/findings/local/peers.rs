@@ -1,9 +1,9 @@
 //! What the peer ports of the other members show about a member on this host that has no quorum.
 
-use quorate_examination::{Fault, Next};
+use quorate_host::examination::{Fault, Next};
 
 use crate::findings::recovery::peer_port;
-use crate::model::{ClusterSnapshot, HostMember, PeerAnswer, Port};
+use quorate_observe::{ClusterSnapshot, HostMember, PeerAnswer, Port};
 
 /// For example `node2's peer port refuses connections, and node3's does not respond`.
 pub(super) fn describe(local: &HostMember) -> Option<String> {

@@ -1,13 +1,13 @@
 //! The steps that give a pod an empty volume and a new member. They delete its data, so they need all other members.
 
 use quorate_advice::{Condition, PodStep, Step, Title};
-use quorate_examination::pod::{DataVolume, DownPod, InitialState, Joining};
+use quorate_host::examination::pod::{DataVolume, DownPod, InitialState, Joining};
 
 use super::pods::listed;
 use crate::findings::Finding;
-use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState, Reach};
 use crate::plan::{Etcdctl, Operation, advised_step};
-use crate::text::printable;
+use quorate_advice::text::printable;
+use quorate_observe::{ClusterSnapshot, MemberSnapshot, MemberState, Reach};
 
 /// Why the pod's data must not be deleted now. `None` if the cluster can do without it, and accepts a new member.
 pub(super) fn obstacle(cluster: &ClusterSnapshot, pod: &DownPod) -> Option<String> {
@@ -124,7 +124,7 @@ fn replacement(cluster: &ClusterSnapshot, pod: &DownPod) -> Option<Vec<Step>> {
 
 fn add_member(cluster: &ClusterSnapshot, pod: &DownPod) -> Option<Step> {
     // A new pod gets another IP address, so only a URL with the pod's name stays valid.
-    let is_stable = |url: &String| quorate_host::host_of(url).split('.').next() == Some(&pod.name);
+    let is_stable = |url: &String| quorate_net::host_of(url).split('.').next() == Some(&pod.name);
     if pod.peer_urls.is_empty() || !pod.peer_urls.iter().all(is_stable) {
         return None;
     }

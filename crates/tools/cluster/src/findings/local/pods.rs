@@ -1,11 +1,11 @@
 //! Findings about the members' pods that do not serve, for a user of `kubectl quorate`. They read like those about a host.
 
 use quorate_advice::{PodAction, PodStep, Step, Title};
-use quorate_examination::pod::{
+use quorate_host::examination::pod::{
     DataVolume, DownPod, INIT_WAITS, Joining, NO_VOLUME, PROBE, UNSCHEDULABLE,
 };
-use quorate_examination::{Fault, NO_PEERS, NOT_ACCEPTED, Next};
-use quorate_host::host_of;
+use quorate_host::examination::{Fault, NO_PEERS, NOT_ACCEPTED, Next};
+use quorate_net::host_of;
 
 use super::down::{UNKNOWN, cite};
 use super::fix::about_named;
@@ -13,10 +13,10 @@ use super::pod_replacement::{obstacle, replace};
 use crate::connection::includes;
 use crate::findings::recovery::if_gone_for_good;
 use crate::findings::{Finding, Nature, Severity, Verdict};
-use crate::model::{
+use quorate_advice::text::printable;
+use quorate_observe::{
     ClusterSnapshot, Gap, HostMember, MemberSnapshot, MemberState, Reach, Sighting, is_same,
 };
-use crate::text::printable;
 
 /// The faults that may only follow from those of other pods.
 const CONSEQUENCES: [&str; 5] = [PROBE, INIT_WAITS, NO_PEERS, NOT_ACCEPTED, UNKNOWN];

@@ -1,11 +1,11 @@
 //! Collects the findings about this host's members, and reports an unfinished recovery.
 
-use quorate_examination::{Recovery, RecoveryKind, State};
+use quorate_host::examination::{Recovery, RecoveryKind, State};
 
 use super::{down, pods, running};
 use crate::findings::step;
 use crate::findings::{Finding, Nature, Rule, Severity, Thresholds, Verdict};
-use crate::model::{ClusterSnapshot, Gap, Reach};
+use quorate_observe::{ClusterSnapshot, Gap, Reach};
 
 pub(in crate::findings) fn local_members(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(host) = &cluster.audit.host else {

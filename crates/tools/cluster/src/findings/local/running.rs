@@ -1,7 +1,7 @@
 //! Findings about a member on this host whose process runs. Its ports may show nothing wrong.
 
 use quorate_advice::{Call, Condition, Hosts, Step, Title};
-use quorate_examination::{Deleted, Fault, Lockout, RESTARTS, VOLATILE_DATA};
+use quorate_host::examination::{Deleted, Fault, Lockout, RESTARTS, VOLATILE_DATA};
 
 use super::fix::{
     FOREIGN_PEERS, SEPARATE_CLUSTERS, about, advise, describe, lesser, peer_endpoint,
@@ -10,11 +10,11 @@ use super::{down, peers};
 use crate::findings::quorum::public_endpoint;
 use crate::findings::step::{self, has_peers};
 use crate::findings::{Finding, Nature, Remedy, Severity};
-use crate::model::{
+use crate::plan::{Etcdctl, Operation, Target};
+use quorate_advice::text::bytes;
+use quorate_observe::{
     ClusterSnapshot, HostMember, MemberState, Reach, Sighting, is_loopback, is_majority,
 };
-use crate::plan::{Etcdctl, Operation, Target};
-use crate::text::bytes;
 
 /// Where the data of deleted files is saved. Unlike `/tmp`, it outlasts a reboot.
 const RESCUED: &str = "/var/lib/etcd-rescued.db";

@@ -1,10 +1,10 @@
 //! The steps that would do harm in the wrong situation.
 
 use quorate_advice::Supervisor;
-use quorate_examination::{Deleted, Examined, Fault};
+use quorate_host::examination::{Deleted, Examined, Fault};
 
 use crate::findings::{Finding, Severity, Thresholds, evaluate};
-use crate::model::{ClusterSnapshot, HostMember, HostReport, Sighting, Stranger, samples};
+use quorate_observe::{ClusterSnapshot, HostMember, HostReport, Sighting, Stranger, samples};
 
 /// The first finding about `n1`, which runs in a unit on this host.
 fn about_n1(mut cluster: ClusterSnapshot, change: impl Fn(&mut HostMember)) -> Finding {

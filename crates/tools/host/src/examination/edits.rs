@@ -1,0 +1,205 @@
+//! Checks the settings that were edited since a member started. Those that it runs with have been accepted.
+
+use std::path::PathBuf;
+
+use crate::installation::{Installation, NextStart, SettingSource, host_root, is_same_file};
+use quorate_input::{parse_int, split_list};
+use quorate_net::{MemberUrl, is_wildcard};
+
+use crate::examination::fault::Fault;
+use crate::examination::reasons::{
+    ADVERTISE_URL, CONFLICT, INVALID_SETTING, LISTEN_NAME, NO_CERTIFICATE, Next, UNKNOWN_FLAG,
+};
+use crate::examination::settings::{self, place_of};
+
+/// People write these with a unit, which no release accepts.
+const INTEGERS: [&str; 8] = [
+    "election-timeout",
+    "heartbeat-interval",
+    "max-request-bytes",
+    "max-snapshots",
+    "max-txn-ops",
+    "max-wals",
+    "quota-backend-bytes",
+    "snapshot-count",
+];
+/// Each listener, with the setting that advertises it and the prefix of its TLS settings.
+const LISTENERS: [(&str, &str, &str); 2] = [
+    ("listen-client-urls", "advertise-client-urls", ""),
+    ("listen-peer-urls", "initial-advertise-peer-urls", "peer-"),
+];
+const ELECTION_MS_MAX: u64 = 50_000;
+/// The election timeout must be at least this many heartbeats.
+const HEARTBEATS_MIN: u64 = 5;
+/// Far more than any build of a server.
+const PROGRAM_BYTES_MAX: u64 = 512 << 20;
+
+/// The settings that the server would reject.
+pub(crate) fn rejected(running: &Installation, next: &NextStart) -> Vec<Fault> {
+    let member = &next.member;
+    let is_edited = |name: &str| running.value(name) != member.value(name);
+    let mut faults = Vec::from_iter(unknown_flag(running, next));
+    faults.extend(conflict(running, next));
+    faults.extend(
+        INTEGERS
+            .into_iter()
+            .filter(|name| is_edited(name))
+            .filter_map(|name| not_a_number(member, name)),
+    );
+    faults.extend(
+        raft_timeouts(member)
+            .filter(|_| is_edited("election-timeout") || is_edited("heartbeat-interval")),
+    );
+    for (name, _, prefix) in LISTENERS {
+        faults.extend(host_name(member, name).filter(|_| is_edited(name)));
+        let has_new_tls = is_edited(name) || is_edited(&format!("{prefix}cert-file"));
+        faults.extend(no_certificate(member, name, prefix).filter(|_| has_new_tls));
+    }
+    // With a config file, etcd uses its default instead.
+    let needs_url =
+        !member.value("listen-client-urls").is_empty() && member.value("config-file").is_empty();
+    let (listen, advertise, _) = LISTENERS[0];
+    if needs_url
+        && member.value(advertise).is_empty()
+        && (is_edited(listen) || is_edited(advertise))
+    {
+        faults.push(in_settings(Fault::of(&ADVERTISE_URL), member, listen));
+    }
+    faults
+}
+
+/// The edits with which it would start, and then fail its clients or its peers.
+pub(crate) fn consequences(running: &Installation, next: &Installation) -> Vec<Fault> {
+    let closed = LISTENERS
+        .into_iter()
+        .filter_map(|(listen, advertise, _)| closed_url(running, next, listen, advertise));
+    closed.map(|fault| Fault { next: Next::Nothing, ..fault }).collect()
+}
+
+fn in_settings(fault: Fault, member: &Installation, setting: &str) -> Fault {
+    let fix = format!("{} Its settings are in {}.", fault.fix, place_of(member, setting));
+    fault.fix(fix)
+}
+
+/// Only the binary knows its flags, and a container's must not be run on the host. Every release has their names as text.
+fn unknown_flag(running: &Installation, next: &NextStart) -> Option<Fault> {
+    let process = PathBuf::from(format!("{}/proc/{}/exe", host_root().display(), running.pid?));
+    let program = match &next.program {
+        Some(program) => program,
+        None if running.image == next.member.image => &process,
+        None => return None,
+    };
+    let used = settings::running_flags(running.pid?)?;
+    let mut new = next.flags.clone();
+    if is_same_file(program, &process) {
+        new.retain(|name| used.iter().all(|flag| flag.name != *name));
+    }
+    if new.is_empty() || program.metadata().ok()?.len() > PROGRAM_BYTES_MAX {
+        return None;
+    }
+    let bytes = std::fs::read(program).ok()?;
+    let has = |name: &str| memchr::memmem::find(&bytes, name.as_bytes()).is_some();
+    // A wrapper or a compressed binary has none of the names.
+    let name = new.iter().find(|name| has("listen-peer-urls") && !has(name))?;
+    let fault = Fault::of(&UNKNOWN_FLAG).cause(format!("its release has no flag --{name}"));
+    Some(in_settings(fault, &next.member, name))
+}
+
+/// etcd 3.3 accepts these, so one that the member runs with is no obstacle.
+fn conflict(running: &Installation, next: &NextStart) -> Option<Fault> {
+    let environment =
+        std::fs::read(host_root().join(format!("proc/{}/environ", running.pid?))).ok()?;
+    let flags = settings::running_flags(running.pid?)?;
+    let is_new = |flag: &&String| {
+        let variable = format!("{}=", settings::Form::Variable.name(flag));
+        let has_variable =
+            environment.split(|byte| *byte == 0).any(|it| it.starts_with(variable.as_bytes()));
+        !has_variable || flags.iter().all(|used| used.name != **flag)
+    };
+    let flag = next
+        .conflicts
+        .iter()
+        .find(is_new)
+        .filter(|_| next.member.value("config-file").is_empty())?;
+    let cause = format!("both --{flag} and {} are set", settings::Form::Variable.name(flag));
+    Some(in_settings(Fault::of(&CONFLICT).cause(cause), &next.member, flag))
+}
+
+fn not_a_number(member: &Installation, name: &str) -> Option<Fault> {
+    let value = member.value(name);
+    // YAML has more ways to write a number.
+    let is_yaml = matches!(member.settings.get(name)?.source, SettingSource::ConfigFile { .. });
+    if value.is_empty()
+        || parse_int(value).is_ok()
+        || (is_yaml && value.replace('_', "").parse::<f64>().is_ok())
+    {
+        return None;
+    }
+    let fault = Fault::of(&INVALID_SETTING).cause(format!("--{name} is not a whole number"));
+    Some(in_settings(
+        fault.fix("Write only digits, without a suffix such as GB or ms."),
+        member,
+        name,
+    ))
+}
+
+fn raft_timeouts(member: &Installation) -> Option<Fault> {
+    let [heartbeat, election] = settings::raft_timeouts_ms(member)?;
+    let is_valid = (heartbeat.saturating_mul(HEARTBEATS_MIN)..=ELECTION_MS_MAX).contains(&election);
+    let fault = Fault::of(&INVALID_SETTING)
+        .cause(format!(
+            "an election timeout of {election} ms does not suit a heartbeat of {heartbeat} ms"
+        ))
+        .fix(format!(
+            "Make it at least {HEARTBEATS_MIN} heartbeats, and at most {ELECTION_MS_MAX} ms."
+        ));
+    (!is_valid).then(|| in_settings(fault, member, "election-timeout"))
+}
+
+fn host_name(member: &Installation, setting: &str) -> Option<Fault> {
+    let is_name = |url: &&str| {
+        let url = MemberUrl::new(url);
+        !url.is_unix() && url.ip().is_none() && !["", "localhost"].contains(&url.host)
+    };
+    let url = split_list(member.value(setting)).find(is_name)?;
+    Some(in_settings(
+        Fault::of(&LISTEN_NAME).evidence(format!("It would listen at {url}")),
+        member,
+        setting,
+    ))
+}
+
+fn no_certificate(member: &Installation, setting: &str, prefix: &str) -> Option<Fault> {
+    let is_set = |name: &str| !["", "false"].contains(&member.value(&format!("{prefix}{name}")));
+    let is_lacking =
+        member.value(setting).contains("https:") && !is_set("cert-file") && !is_set("auto-tls");
+    is_lacking.then(|| in_settings(Fault::of(&NO_CERTIFICATE), member, setting))
+}
+
+/// A URL that others use now, and would go on using. Peers keep the registered one, whatever the settings advertise.
+fn closed_url(
+    running: &Installation,
+    next: &Installation,
+    listen: &str,
+    advertise: &str,
+) -> Option<Fault> {
+    let serves = |member: &Installation, url: &str| {
+        let wanted = MemberUrl::new(url);
+        split_list(member.value(listen)).any(|own| {
+            let listener = MemberUrl::new(own);
+            (listener.scheme, listener.port) == (wanted.scheme, wanted.port)
+                && (listener.host == wanted.host || is_wildcard(own) || wanted.ip().is_none())
+        })
+    };
+    let is_peer = advertise.contains("peer");
+    let used = if is_peer { &running.peer_urls } else { &running.advertised_client_urls };
+    let is_kept = |url: &String| is_peer || next.advertised_client_urls.contains(url);
+    let url = used.iter().find(|url| is_kept(url) && serves(running, url) && !serves(next, url))?;
+    let fault = Fault::new(listen, format!("after a restart, it would no longer listen at {url}"))
+        .evidence(format!("--{listen} is now {}", next.value(listen)))
+        .fix(format!(
+            "Unless you are moving it, add that URL to --{listen} in {}.",
+            place_of(next, listen)
+        ));
+    Some(Fault { needs_peers: is_peer, ..fault })
+}

@@ -1,0 +1,70 @@
+//! Detects how etcd or Quorate is installed on a host: where it listens, where its data is, and what starts it.
+//!
+//! Detection only reads. It works while the member is stopped, unless a running process is the only evidence.
+//!
+//! Each module in `sources` finds *candidates*: a command line, an environment and mounts, plus the way to start them. `merge`
+//! pairs them with the running processes and drops leftovers. If a stopped candidate's start-up is not understood,
+//! `data_search` finds its data. `describe` turns each remaining one into an [`Installation`].
+//! Every file is read through `host`, which ignores files that an ordinary user could have written.
+//!
+//! `attempt` asks a member's supervisor how its last starts went, and `boot` whether it would start the member after a
+//! reboot. `next_start` has the settings of that start.
+
+mod accounts;
+mod agent_pod;
+mod attempt;
+mod boot;
+mod candidate;
+mod clients;
+mod cluster_files;
+mod credentials;
+mod data_search;
+mod describe;
+mod detection;
+mod endpoints;
+mod former_cluster;
+mod hold;
+mod host;
+mod installed;
+mod launch;
+mod listener;
+mod merge;
+mod next_start;
+mod program;
+mod service_settings;
+mod sources;
+pub mod syntax;
+mod user_recovery;
+
+pub use accounts::Accounts;
+pub use agent_pod::{AgentPod, SetupAnswers, SetupRequest};
+pub use attempt::{
+    Attempt, Ending, LogLine, Restarts, Writer, last_attempt, requested_stops, restarts,
+    unit_journal,
+};
+pub use boot::{BootObstacle, boot_obstacle, mounted_by_hand};
+pub use clients::{ClientFiles, LocalClient, client_files, local_clients, local_clients_in};
+pub use cluster_files::{
+    ClusterFile, FileRole, api_server_encryption_file, cluster_files, cluster_files_in,
+    kubeadm_files,
+};
+pub use detection::{
+    DetectError, Detection, Problem, ProblemKind, detect, detect_in, detect_with_ephemeral,
+    host_root,
+};
+pub use former_cluster::FormerCluster;
+pub use hold::{HELD_BY_RECOVERY, is_held_by_recovery};
+pub use host::is_same_file;
+pub use installed::{
+    ClientTls, Container, Control, Installation, Kind, Mount, Owner, Product, Server, Setting,
+    SettingSource, is_anonymous_volume,
+};
+pub use listener::{
+    PortHolder, UntrustedListener, foreign_holder, foreign_listener, port_holder,
+    untrusted_listener,
+};
+pub use next_start::{NextStart, next_start};
+pub use quorate_advice::Compose;
+pub use service_settings::{ServiceSettings, read_service, read_trusted};
+pub use sources::ProductSettings;
+pub use user_recovery::{configured_user_recovery_dir, user_recovery_dir};
