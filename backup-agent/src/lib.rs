@@ -1,4 +1,4 @@
-//! The commands and long-running roles of `quorate-backup-agent`, on top of `quorate-backup` and `quorate-recovery`.
+//! The commands and long-running roles of the backup agent, on top of `quorate-backup` and `quorate-recovery`.
 //!
 //! ```text
 //! cli      flags, prompts and output, one file per command

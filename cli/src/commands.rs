@@ -23,9 +23,9 @@ Manual: /usr/share/doc/quorate/docs (under /usr/local with the tarball)";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Dashboard,
-    /// All commands of `quoratectl`.
+    /// All commands of `ctl`.
     Ctl,
-    /// The command of the same name in `quoratectl`.
+    /// The command of the same name in `ctl`.
     OfCtl,
     /// The agent's other commands.
     Backup,

@@ -15,9 +15,7 @@ mod tree;
 
 use std::process::ExitCode;
 
-use quorate_advice::Tool;
-
-use route::Route;
+use route::{Route, Tool};
 
 // musl's allocator takes one lock for all threads.
 #[cfg(target_env = "musl")]
@@ -30,7 +28,7 @@ const USAGE_ERROR: u8 = 2;
 fn main() -> ExitCode {
     match Route::of(std::env::args_os()) {
         Ok(Route::Tool(tool, invocation)) => match tool {
-            Tool::Ctl => quoratectl::run(&invocation),
+            Tool::Ctl => quorate_ctl::run(&invocation),
             Tool::Dashboard => quorate_tui::launch::run(&invocation),
             Tool::Agent => quorate_backup_agent::cli::run(&invocation),
             Tool::Plugin => kubectl_quorate::run(&invocation),

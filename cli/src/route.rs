@@ -1,12 +1,19 @@
-//! Decides which tool runs a command line, and gives it the arguments of its released name.
+//! Decides which tool runs a command line.
 
 use std::ffi::{OsStr, OsString};
-use std::path::{Path, PathBuf};
 
-use quorate_advice::{Executable, Invocation, QUORATE, RUN_AS, Tool};
+use quorate_advice::{Alias, Invocation, QUORATE};
 
 use crate::commands::{Kind, kind_of};
 use crate::tree;
+
+#[derive(Clone, Copy, Debug)]
+pub enum Tool {
+    Ctl,
+    Dashboard,
+    Agent,
+    Plugin,
+}
 
 pub enum Route {
     Tool(Tool, Invocation),
@@ -16,8 +23,6 @@ pub enum Route {
 
 #[derive(Debug, thiserror::Error)]
 pub enum RouteError {
-    #[error("{RUN_AS} needs the name of a tool")]
-    UnknownTool,
     #[error("unknown command {0:?}")]
     UnknownCommand(String),
 }
@@ -25,9 +30,6 @@ pub enum RouteError {
 impl RouteError {
     pub fn hint(&self) -> String {
         match self {
-            Self::UnknownTool => {
-                format!("use one of {}", Tool::ALL.map(Tool::released_name).join(", "))
-            }
             Self::UnknownCommand(word) if word == "import" => format!(
                 "to import keys from JSON, run `{QUORATE} restore-keys --all-keys --from-file FILE`. To add a snapshot to the store, run `{QUORATE} backup import`"
             ),
@@ -44,16 +46,20 @@ impl RouteError {
 
 impl Route {
     /// The first word is the name that the program was started by.
-    pub fn of(words: impl Iterator<Item = OsString>) -> Result<Self, RouteError> {
-        let mut words = words.peekable();
-        let mut file = PathBuf::from(words.next().unwrap_or_default());
-        if words.next_if(|word| word == RUN_AS).is_some() {
-            let name = words.next().filter(|name| Tool::of_file(Path::new(name)).is_some());
-            file = name.ok_or(RouteError::UnknownTool)?.into();
-        }
+    pub fn of(mut words: impl Iterator<Item = OsString>) -> Result<Self, RouteError> {
+        let file = words.next().unwrap_or_default();
         let arguments = Vec::from_iter(words);
-        let Some(tool) = Tool::of_file(&file) else { return Self::of_quorate(arguments) };
-        Ok(Self::Tool(tool, Invocation::released(Executable::Combined, tool, &file, arguments)))
+        match Alias::of_file(file) {
+            None => Self::of_quorate(arguments),
+            Some(Alias::BackupAgent) => {
+                Self::of_quorate([vec!["backup".into()], arguments].concat())
+            }
+            Some(Alias::Etcdctl) => Ok(Self::tool(Tool::Ctl, "etcdctl", arguments)),
+            Some(Alias::Etcdutl) => Ok(Self::tool(Tool::Ctl, "etcdutl", arguments)),
+            Some(Alias::KubectlPlugin) => {
+                Ok(Self::tool(Tool::Plugin, "kubectl-quorate", arguments))
+            }
+        }
     }
 
     fn of_quorate(mut arguments: Vec<OsString>) -> Result<Self, RouteError> {
@@ -82,7 +88,7 @@ impl Route {
             }
             // A shell completes the whole program, not one of its commands.
             Kind::Ctl | Kind::Backup if is_completion => Self::Own(rest),
-            Kind::Ctl => Self::tool(Tool::Ctl, quoratectl::IN_QUORATE, [flags, rest].concat()),
+            Kind::Ctl => Self::tool(Tool::Ctl, quorate_ctl::IN_QUORATE, [flags, rest].concat()),
             Kind::OfCtl => Self::tool(Tool::Ctl, QUORATE, with_flags(rest, flags)),
             Kind::Backup => {
                 Self::tool(Tool::Agent, quorate_backup_agent::cli::GROUP, with_flags(rest, flags))
@@ -93,7 +99,7 @@ impl Route {
     }
 
     fn tool(tool: Tool, name: &'static str, arguments: Vec<OsString>) -> Self {
-        Self::Tool(tool, Invocation { executable: Executable::Combined, name, arguments })
+        Self::Tool(tool, Invocation { name, arguments })
     }
 }
 
@@ -149,7 +155,7 @@ mod tests {
 
     fn route(line: &str) -> String {
         match Route::of(line.split(' ').map(OsString::from)) {
-            Ok(Route::Tool(tool, Invocation { name, arguments, .. })) => {
+            Ok(Route::Tool(tool, Invocation { name, arguments })) => {
                 format!("{tool:?} as {name}: {}", arguments.join(OsStr::new(" ")).display())
             }
             Ok(Route::Own(arguments)) => {
@@ -163,9 +169,7 @@ mod tests {
     fn each_line_reaches_its_tool() {
         for (line, expected) in [
             ("/bin/etcdutl version", "Ctl as etcdutl: version"),
-            ("quoratectl --run-as quorate-tui --once", "Dashboard as quorate-tui: --once"),
-            ("quoratectl help get", "Ctl as quoratectl: help get"),
-            ("q --run-as quorate doctor", "--run-as needs the name of a tool"),
+            ("quorate-backup-agent run", "Agent as quorate backup: run"),
             ("q", "Dashboard as quorate: "),
             ("q --profile demo", "Dashboard as quorate: --profile demo"),
             ("q --unknown value", "Dashboard as quorate: --unknown value"),

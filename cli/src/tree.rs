@@ -15,8 +15,8 @@ pub fn whole() -> Command {
         Kind::Dashboard => {
             quorate_tui::launch::quorate_definition("quorate dashboard").version(None)
         }
-        Kind::Ctl => quoratectl::definition(quoratectl::IN_QUORATE),
-        Kind::OfCtl => lifted(&quoratectl::definition(QUORATE), entry.name),
+        Kind::Ctl => quorate_ctl::definition(quorate_ctl::IN_QUORATE),
+        Kind::OfCtl => lifted(&quorate_ctl::definition(QUORATE), entry.name),
         Kind::Backup => without_hidden(&agent),
         Kind::OfAgent => lifted(&agent, entry.name),
         Kind::Own => lifted(&own::Line::command(), entry.name),

@@ -18,7 +18,7 @@ pub struct Session {
     /// How the cluster was chosen, if the flags did not name it.
     pub target: Target,
     pub printer: Printer,
-    /// `quoratectl`, or the name of the symlink that it was invoked through.
+    /// `quorate ctl`, or the name of the symlink that it was invoked through.
     pub program: &'static str,
 }
 

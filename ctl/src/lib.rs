@@ -1,4 +1,4 @@
-//! `quoratectl`: a drop-in replacement for `etcdctl` and `etcdutl`. When invoked through a symlink
+//! `quorate ctl`: a drop-in replacement for `etcdctl` and `etcdutl`. When invoked through a symlink
 //! with one of those names, it behaves like that program.
 //!
 //! - `cli` parses the command line with clap, following Go's flag rules.
@@ -53,7 +53,7 @@ pub fn run(invocation: &Invocation) -> ExitCode {
         cli::parse_utl(program, &arguments).map(|utl| command::run_utl(utl, program))
     } else {
         cli::parse(program, &arguments).map(|mut cli| {
-            cli.global.place = Place::detect(invocation.executable);
+            cli.global.place = Place::detect();
             execute(cli, program, &arguments)
         })
     };

@@ -1,11 +1,9 @@
 //! Splits the command line into kubectl's flags, the choice of a cluster, and the tool's arguments.
 //!
-//! The tool is the program that the plugin runs: `quoratectl` or the dashboard. The target is a
+//! The tool is the command of `quorate` that the plugin runs. The target is a
 //! `KIND/NAME` argument that selects the cluster.
 
 use std::ffi::OsString;
-
-use quorate_advice::Executable;
 
 use crate::discovery::Selection;
 use crate::error::{Error, Result};
@@ -22,8 +20,6 @@ const TOOL_SWITCHES: &str = "--debug --hex --insecure-discovery --insecure-skip-
 
 #[derive(Debug, Default)]
 pub struct Arguments {
-    /// Decides how the tool is started.
-    pub executable: Executable,
     pub kubectl: Kubectl,
     pub selection: Selection,
     /// For the agent that `backup setup` installs, or else for the temporary pod that reads a node's files.
@@ -139,6 +135,16 @@ impl Arguments {
         kept.map(|(_, word)| word.clone()).collect()
     }
 
+    /// The words after `quorate` for the dashboard, `doctor`, or a command of `ctl`.
+    pub fn words(&self) -> Vec<OsString> {
+        let (command, n_replaced) = match self.command() {
+            None => ("dashboard", 0),
+            Some("doctor") => ("doctor", 1),
+            Some(_) => ("ctl", 0),
+        };
+        [vec![command.into()], self.without_operands(n_replaced)].concat()
+    }
+
     /// Whether the user gave the tool this flag.
     pub fn has(&self, flag: &str) -> bool {
         let words = self.tool.iter().filter_map(|word| word.to_str());
@@ -215,6 +221,18 @@ mod tests {
             let parsed = parse(line);
             assert_eq!(parsed.kubectl.arguments(&[]).join(" "), kubectl, "{line}");
             assert_eq!(parsed.tool, Vec::from_iter(tool.split(' ')), "{line}");
+        }
+    }
+
+    #[test]
+    fn each_line_becomes_a_command_of_quorate() {
+        for (line, words) in [
+            ("-n db --once", "dashboard --once"),
+            ("-w json doctor -v", "doctor -w json -v"),
+            ("sts/a -w json get /a", "ctl -w json get /a"),
+            ("ctl get /a", "ctl get /a"),
+        ] {
+            assert_eq!(parse(line).words(), Vec::from_iter(words.split(' ')), "{line}");
         }
     }
 

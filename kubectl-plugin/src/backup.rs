@@ -5,7 +5,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
 
-use quorate_advice::Tool;
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -34,7 +33,8 @@ pub async fn run(session: &Session, arguments: &Arguments, file: &Path) -> Resul
     let work = tempfile::Builder::new().prefix(".quorate-").permissions(private).tempdir_in(dir);
     let work = work.map_err(unwritable)?;
     let (snapshot, flags) = (work.path().join("snapshot"), arguments.without_operands(2));
-    let mut save = session.tool(Tool::Ctl);
+    let mut save = session.quorate();
+    save.arg("ctl");
     if !arguments.has("--endpoints") {
         let endpoint = most_recent(session, arguments).await?;
         eprintln!("Downloading a snapshot from {endpoint}");
@@ -43,7 +43,8 @@ pub async fn run(session: &Session, arguments: &Arguments, file: &Path) -> Resul
     // `save` checks the stream's SHA-256, and `status` reads every key.
     save.args(flags).args(["snapshot", "save"]).arg(&snapshot);
     json(&mut save).await.map_err(|error| error.context("cannot download the snapshot"))?;
-    let status = json(session.tool(Tool::Ctl).args(["snapshot", "status"]).arg(&snapshot)).await;
+    let status =
+        json(session.quorate().arg("ctl").args(["snapshot", "status"]).arg(&snapshot)).await;
     let status = status.map_err(|error| error.context("the snapshot is damaged"))?;
     std::fs::rename(&snapshot, file).map_err(unwritable)?;
     File::open(dir).and_then(|dir| dir.sync_all()).map_err(unwritable)?;
@@ -56,7 +57,8 @@ pub async fn run(session: &Session, arguments: &Arguments, file: &Path) -> Resul
 /// The endpoint of the voter with the highest revision. A partitioned voter would serve old data.
 pub async fn most_recent(session: &Session, arguments: &Arguments) -> Result<String> {
     let flags = arguments.without_operands(usize::MAX);
-    let statuses = json(session.tool(Tool::Ctl).args(flags).args(["endpoint", "status"])).await;
+    let statuses =
+        json(session.quorate().arg("ctl").args(flags).args(["endpoint", "status"])).await;
     let statuses = statuses.map_err(|error| error.context("cannot get any member's status"))?;
     let has_leader = |member: &Value| member["Status"]["leader"].as_u64().is_some_and(|id| id != 0);
     let voters = items(&statuses).filter(|member| member["Status"]["isLearner"] != true);

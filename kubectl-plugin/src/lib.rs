@@ -1,8 +1,8 @@
-//! `kubectl quorate`: runs the dashboard, `quoratectl` and the backup agent's commands against etcd in Kubernetes pods.
+//! `kubectl quorate`: runs the dashboard, `ctl` and the backup commands against etcd in Kubernetes pods.
 //!
 //! ```text
 //! discovery ─► settings ─► addresses, credentials ─► session
-//! quoratectl or quorate-tui ─► relay ─► tunnel (kubectl port-forward) ─► pod
+//! quorate ─► relay ─► tunnel (kubectl port-forward) ─► pod
 //! ```
 //!
 //! The tools dial the members' advertised addresses, and the relay routes each one to its pod.
@@ -33,7 +33,7 @@ mod tests;
 
 use std::process::ExitCode;
 
-use quorate_advice::{Invocation, Tool};
+use quorate_advice::Invocation;
 
 use agent::AgentCommand;
 use arguments::Arguments;
@@ -47,11 +47,10 @@ const UNKNOWN: u8 = 3;
 /// Runs one command line.
 #[tokio::main(flavor = "current_thread")]
 pub async fn run(invocation: &Invocation) -> ExitCode {
-    let mut arguments = match Arguments::parse(invocation.arguments.iter().cloned()) {
+    let arguments = match Arguments::parse(invocation.arguments.iter().cloned()) {
         Ok(arguments) => arguments,
         Err(error) => return fail(&error, 1),
     };
-    arguments.executable = invocation.executable;
     let gives_verdict = arguments.command() == Some("doctor") || arguments.has("--check");
     let outcome = Box::pin(execute(&arguments)).await;
     outcome.unwrap_or_else(|error| fail(&error, if gives_verdict { UNKNOWN } else { 1 }))
@@ -85,26 +84,24 @@ async fn execute(arguments: &Arguments) -> Result<ExitCode> {
             let error = Error::new(format!("`{name}` does not work through kubectl"));
             return Err(error.hint(format!("run `quorate {name}`{place}")));
         }
-        Some(_) => return run_tool(Tool::Ctl, arguments).await,
-        None => return run_tool(Tool::Dashboard, arguments).await,
+        _ => return run_tool(arguments).await,
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn run_tool(name: Tool, arguments: &Arguments) -> Result<ExitCode> {
+async fn run_tool(arguments: &Arguments) -> Result<ExitCode> {
     let mut signals = Signals::catch()?;
     if !arguments.needs_cluster() {
-        let mut tool = process::tool(arguments.executable, name);
-        return signals.run(tool.args(&arguments.tool), None).await;
+        return signals.run(process::quorate().args(arguments.words()), None).await;
     }
     let session = signals.interruptible(connect(arguments)).await?;
-    let mut tool = session.tool(name);
+    let mut tool = session.quorate();
     // `snapshot save` accepts only one endpoint.
     if arguments.command() == Some("snapshot") && !arguments.has("--endpoints") {
         let endpoint = backup::most_recent(&session, arguments);
         tool.env("ETCDCTL_ENDPOINTS", signals.interruptible(endpoint).await?);
     }
-    signals.run(tool.args(&arguments.tool), Some(&session.group)).await
+    signals.run(tool.args(arguments.words()), Some(&session.group)).await
 }
 
 async fn connect(arguments: &Arguments) -> Result<Session> {

@@ -22,7 +22,7 @@ const IMAGE: &str = "docker.io/library/busybox:1.37";
 /// else.
 const SHELL: &[&str] =
     &["sh", "-c", r#"while IFS= read -r l || [ -n "$l" ]; do printf '%s\n' "$l"; done < "$0""#];
-const QUORATECTL: &[&str] = &["quoratectl", "print-pem"];
+const PRINT_PEM: &[&str] = &["quorate", "ctl", "print-pem"];
 
 /// Reads the files that the member's container has at `paths`. Each path and file is paired with
 /// the name of its flag, such as `cacert`. `image` is for the temporary pod.
@@ -37,7 +37,7 @@ pub async fn read(
         Source::Host(path) => Some(path),
         Source::Object(..) | Source::Container => None,
     });
-    let reader = if is_ours(text(&pod.container()["image"])) { QUORATECTL } else { SHELL };
+    let reader = if is_ours(text(&pod.container()["image"])) { PRINT_PEM } else { SHELL };
     let in_member =
         exec(kubectl, &pod.name, text(&pod.container()["name"]), reader, &in_container).await;
     let texts = match (in_member, on_node.collect::<Option<Vec<_>>>()) {
@@ -91,7 +91,7 @@ async fn from_agent(kubectl: &Kubectl, agents: &Value, on_node: &[String]) -> Op
             Some(text(&mounts.find(|any| any["name"] == volume["name"])?["mountPath"]).to_owned())
         });
         let Some(paths) = mounted.collect::<Option<Vec<_>>>() else { continue };
-        if let Ok(texts) = exec(kubectl, name, text(&container["name"]), QUORATECTL, &paths).await {
+        if let Ok(texts) = exec(kubectl, name, text(&container["name"]), PRINT_PEM, &paths).await {
             return Some(texts);
         }
     }
@@ -134,7 +134,7 @@ async fn from_node(
     while Instant::now() < deadline {
         let wait = ["wait", "--for=condition=Ready", "--timeout=3s", &pod];
         if kubectl.output(&wait).await.is_ok() {
-            let reader = if is_ours(image) { QUORATECTL } else { SHELL };
+            let reader = if is_ours(image) { PRINT_PEM } else { SHELL };
             return exec(kubectl, &name, "reader", reader, paths).await;
         }
         tokio::time::sleep(Duration::from_millis(500)).await;

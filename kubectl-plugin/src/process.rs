@@ -1,29 +1,25 @@
-//! Runs a tool (`quoratectl` or the dashboard) as if the user had started it, and leaves no process
-//! behind.
+//! Runs a command of `quorate` as if the user had started it, and leaves no process behind.
 
 use std::io::{self, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Child, ExitCode, ExitStatus, Stdio};
 
-use quorate_advice::{Executable, Tool};
+use quorate_advice::own_command;
 use rustix::process::{Pid, Signal, getpgrp, kill_process};
 use tokio::process::Command;
 use tokio::signal::unix::{self, SignalKind};
 
 use crate::error::{Error, Result};
 
-pub fn tool(executable: Executable, tool: Tool) -> Command {
-    let mut words = executable.child(tool).into_iter();
-    let mut command = Command::new(words.next().unwrap_or_default());
-    command.args(words);
+pub fn quorate() -> Command {
+    let mut command = Command::from(own_command());
     command.kill_on_drop(true);
     command
 }
 
 pub fn cannot_run(tool: &Command, error: &io::Error) -> Error {
     Error::new(format!("cannot run {}: {error}", tool.as_std().get_program().display()))
-        .hint("install quoratectl, quorate-tui and quorate-backup-agent next to kubectl-quorate, or in PATH")
 }
 
 pub struct Signals([unix::Signal; 3]);

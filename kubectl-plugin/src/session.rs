@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_advice::{CHART_VARIABLE, WORKLOAD_VARIABLE};
-use quorate_advice::{Executable, Tool};
 use tempfile::TempDir;
 use tokio::net::UnixListener;
 use tokio::process::Command;
@@ -30,7 +29,6 @@ const IGNORED_FLAGS: &str = "api endpoints discovery-srv local metrics-urls cace
 const TIMEOUT: &str = "5s";
 
 pub struct Session {
-    executable: Executable,
     variables: Vec<(String, OsString)>,
     /// With `--user`, the password may be in the user's own variable.
     keeps_password: bool,
@@ -79,27 +77,30 @@ impl Session {
         let failure = cluster.backup_agent.as_ref().and_then(|agent| agent.failure());
         variables.extend(failure.map(|why| ("QUORATE_KUBECTL_BACKUP_FAILURE".into(), why.into())));
         let keeps_password = arguments.has("--user");
-        let executable = arguments.executable;
-        Ok(Self { executable, variables, keeps_password, group, _socket_dir: dir })
+        Ok(Self { variables, keeps_password, group, _socket_dir: dir })
     }
 
-    pub fn tool(&self, name: Tool) -> Command {
-        let mut tool = process::tool(self.executable, name);
+    /// `quorate`, connected through the tunnels.
+    pub fn quorate(&self) -> Command {
+        let mut tool = process::quorate();
         for flag in IGNORED_FLAGS.split(' ').chain((!self.keeps_password).then_some("password")) {
             tool.env_remove(variable("ETCDCTL", flag)).env_remove(variable("QUORATECTL", flag));
         }
         tool.envs(self.variables.iter().cloned());
-        if name == Tool::Agent {
-            // The agent prefers its own variables, and a server on this computer, to etcdctl's variables.
-            for flag in ["endpoints", "cacert", "cert", "key", "user", "password"] {
-                let own = variable("QUORATE_BACKUP", flag);
-                let found =
-                    self.variables.iter().find(|(name, _)| *name == variable("ETCDCTL", flag));
-                match found {
-                    Some((_, value)) => _ = tool.env(own, value),
-                    None if flag == "password" && self.keeps_password => {}
-                    None => _ = tool.env_remove(own),
-                }
+        tool
+    }
+
+    /// Like [`Session::quorate`], for a command of the agent.
+    pub fn agent(&self) -> Command {
+        let mut tool = self.quorate();
+        // The agent prefers its own variables, and a server on this computer, to etcdctl's variables.
+        for flag in ["endpoints", "cacert", "cert", "key", "user", "password"] {
+            let own = variable("QUORATE_BACKUP", flag);
+            let found = self.variables.iter().find(|(name, _)| *name == variable("ETCDCTL", flag));
+            match found {
+                Some((_, value)) => _ = tool.env(own, value),
+                None if flag == "password" && self.keeps_password => {}
+                None => _ = tool.env_remove(own),
             }
         }
         tool

@@ -14,7 +14,7 @@ pub mod node;
 pub use quorate_raft as raft;
 /// Replicated state other than keys.
 pub use quorate_state::{alarm, auth, clock, cluster, lease, types};
-/// On-disk storage. It is a separate crate so that `quoratectl` can read a stopped member.
+/// On-disk storage. It is a separate crate so that `quorate ctl` can read a stopped member.
 pub use quorate_storage as storage;
 pub mod tasks;
 pub use quorate_tls as tls;

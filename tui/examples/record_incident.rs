@@ -98,8 +98,9 @@ async fn transfer_leadership(clients: &[Client]) -> Result<()> {
 }
 
 fn backup_agent(url: &str, dir: &Path, status: &Path) -> Result<Process> {
-    let program = std::env::current_exe()?.with_file_name("../quorate-backup-agent");
+    let program = std::env::current_exe()?.with_file_name("../quorate");
     let arguments = [
+        "backup".to_owned(),
         "run".to_owned(),
         format!("--endpoints={url}"),
         format!("--store=file://{}/backups", dir.display()),

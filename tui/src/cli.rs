@@ -27,13 +27,13 @@ const TIMEOUT_DEFAULT: &str = "2s";
                   confirm. The other members are discovered from the endpoints you pass. The dashboard stays \
                   responsive while members are down. Press ? for the key bindings.",
     after_help = "Examples:\n  \
-                  sudo quorate-tui                   # on a member's host: find it and its certificates\n  \
-                  quorate-tui --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379\n  \
-                  quorate-tui --endpoints https://db1:2379 --cacert ca.pem --cert me.pem --key me-key.pem\n  \
-                  quorate-tui --open snapshot.db     # browse the keys in a file\n  \
-                  quorate-tui --once                 # print the status as text, for a ticket\n  \
-                  quorate-tui --output json | jq .findings\n  \
-                  quorate-tui --check                # one line and an exit code, for monitoring\n\n\
+                  sudo quorate                   # on a member's host: find it and its certificates\n  \
+                  quorate --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379\n  \
+                  quorate --endpoints https://db1:2379 --cacert ca.pem --cert me.pem --key me-key.pem\n  \
+                  quorate --open snapshot.db     # browse the keys in a file\n  \
+                  quorate --once                 # print the status as text, for a ticket\n  \
+                  quorate --output json | jq .findings\n  \
+                  quorate --check                # one line and an exit code, for monitoring\n\n\
                   Exit codes: 0 success, 1 no endpoint responded or the dashboard failed,\n\
                   2 invalid arguments, 128 + N after signal N.\n\
                   With --check: 0 healthy, 1 warning, 2 critical, 3 unknown.\n\n\
@@ -344,19 +344,19 @@ mod tests {
     /// A password on the command line is rejected. One from the environment is accepted, as etcdctl does.
     #[test]
     fn passwords_never_come_from_arguments() {
-        let typed = flags("quorate-tui --user root:secret");
+        let typed = flags("quorate --user root:secret");
         assert!(matches!(typed.config(None, true), Err(FlagError::PasswordInArguments)));
         let config = typed.config(None, false).unwrap();
         let expected = Credentials::Password { user: "root".into(), password: "secret".into() };
         assert_eq!(config.credentials, Some(expected));
-        let error = flags("quorate-tui --user root").config(None, true).unwrap_err();
+        let error = flags("quorate --user root").config(None, true).unwrap_err();
         assert!(error.to_string().contains("--password-file"));
     }
 
     /// Endpoints are a list, and any TLS file enables TLS.
     #[test]
     fn endpoints_and_tls() {
-        let config = flags("quorate-tui --endpoints a:1,b:2 --cacert ca.pem").config(None, false);
+        let config = flags("quorate --endpoints a:1,b:2 --cacert ca.pem").config(None, false);
         let config = config.unwrap();
         assert_eq!(config.endpoints, ["a:1", "b:2"]);
         assert!(config.tls.is_some());
@@ -364,14 +364,14 @@ mod tests {
 
     #[test]
     fn etcdctls_flags_reach_the_client() {
-        let line = "quorate-tui --dial-timeout=1m30s --command-timeout 20s --keepalive-time=30s \
+        let line = "quorate --dial-timeout=1m30s --command-timeout 20s --keepalive-time=30s \
                     --max-recv-bytes=9 --insecure-transport=false --debug --hex";
         let config = flags(line).config(None, false).unwrap();
         let timeouts =
             [Some(config.dial_timeout), config.request_timeout, Some(config.keepalive_time)];
         assert_eq!(timeouts, [90, 20, 30].map(|seconds| Some(Duration::from_secs(seconds))));
         assert!(config.tls.is_some() && config.receive_limit_bytes == 9);
-        let error = flags("quorate-tui --password=secret").config(None, false).unwrap_err();
+        let error = flags("quorate --password=secret").config(None, false).unwrap_err();
         assert!(matches!(error, FlagError::SecretInArguments));
     }
 

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
@@ -232,7 +232,7 @@ impl<'a> EffectRunner<'a> {
         let message = match external {
             ExternalProgram::Program(program) => {
                 let Some((name, arguments)) = program.split_first() else { return Ok(()) };
-                let mut command = Command::new(name);
+                let mut command = quorate_advice::command_for(name);
                 if connects_as_service(&program, &app.world) {
                     command.env_remove("ETCDCTL_ENDPOINTS");
                 } else if let Some(password) = &self.password {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use quorate_advice::{Call, Executable, Flags, Hint, Invocation, Place, Program};
+use quorate_advice::{Call, Flags, Hint, Invocation, Place};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::restore::tether::{self, Tethered};
 use quorate_backup::store::DETAILS;
@@ -111,7 +111,7 @@ enum Command {
     Verify(VerifyCommand),
     /// Download a backup as a plain snapshot file
     ///
-    /// etcdutl, quoratectl and quorate-server can read the file.
+    /// etcdutl, `quorate ctl` and quorate-server can read the file.
     Fetch(FetchCommand),
     /// Copy missing backups between stores
     Copy(CopyCommand),
@@ -257,12 +257,12 @@ fn no_store(settings: &Settings) -> BackupError {
         print::json(&Rejected { error: Rejection::NoStore });
     }
     let hint = Hint::from("Pass --store. To schedule backups on this host, run ")
-        .code(Call::agent(["setup"]).as_root());
+        .code(Call::new(["backup", "setup"]).as_root());
     BackupError::configuration("no backup store is configured", hint.then("."))
 }
 
 fn released_definition() -> clap::Command {
-    examples::add(CommandLine::command(), &Program::Released)
+    examples::add(CommandLine::command())
 }
 
 fn chosen_command(matches: &ArgMatches) -> Result<Command, clap::Error> {
@@ -306,14 +306,10 @@ pub fn init_logs(line: &CommandLine) {
     }
 }
 
-pub async fn execute(
-    line: CommandLine,
-    place: &Place,
-    executable: Executable,
-) -> Result<(), Failure> {
+pub async fn execute(line: CommandLine, place: &Place) -> Result<(), Failure> {
     let output = line.global.output;
     match line.command {
-        Command::Setup(command) => Box::pin(command.run(output, place, executable)).await?,
+        Command::Setup(command) => Box::pin(command.run(output, place)).await?,
         Command::Backup(command) => command.run(output, place).await?,
         Command::List(command) => command.run(output, place).await?,
         Command::Status(command) => Box::pin(command.run(output, place)).await?,
@@ -325,7 +321,7 @@ pub async fn execute(
         Command::Pin(command) => command.run(output).await?,
         Command::Unpin(command) => command.run(output).await?,
         Command::Prune(command) => command.run(output).await?,
-        Command::Run(command) => Box::pin(command.run(place, executable)).await?,
+        Command::Run(command) => Box::pin(command.run(place)).await?,
         Command::Restore(command) => command.run(output, place).await?,
         Command::Keys(command) => Box::pin(command.run(output, place)).await?,
         Command::Get(command) => Box::pin(command.run(output, place)).await?,

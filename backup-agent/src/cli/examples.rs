@@ -1,42 +1,41 @@
-//! The end of each help page: examples under the name that the operator has typed, and notes.
+//! The end of each help page: examples and notes.
 
 use clap::Command;
-use quorate_advice::{Program, Tool};
 
-/// Arguments of the released name. Each is shown for the command that it starts with.
+/// Each is shown in the help of its command.
 const EXAMPLES: &[&str] = &[
-    "sudo setup",
-    "sudo setup --store /mnt/backups/etcd --keep-daily 90 --yes",
-    "backup now --endpoints http://10.0.0.1:2379 --store s3://backups/etcd",
-    "list --store s3://backups/etcd",
-    "status --store s3://backups/etcd",
-    "check --store s3://backups/etcd",
-    "verify latest --store s3://backups/etcd",
-    "fetch latest snapshot.db --store s3://backups/etcd",
-    "copy --store s3://backups/etcd --store file:///mnt/backups",
-    "import snapshot.db --store s3://backups/etcd",
-    "pin latest --store s3://backups/etcd",
-    "unpin 20261121T085857Z-1234-0123abcd --store s3://backups/etcd",
-    "prune --keep-daily 7 --dry-run --store s3://backups/etcd",
-    "run --schedule @hourly --delta-every 10s --keep-daily 7 --store s3://backups/etcd",
-    "restore latest --data-dir /var/lib/etcd-restored --store s3://backups/etcd",
-    "keys /app/ --time \"10 minutes ago\" --store s3://backups/etcd",
-    "get /app/config --from-file snapshot.db",
-    "history /app/ --deletions --store s3://backups/etcd",
-    "diff /app/ --time \"1 hour ago\" --values --store s3://backups/etcd",
-    "restore-keys /app/ --time \"10 minutes ago\" --dry-run --store s3://backups/etcd",
-    "export --namespace shop --time \"10 minutes ago\" --reveal --store s3://backups/etcd > shop.yaml",
-    "drill --server-binary etcd --store s3://backups/etcd",
-    "sudo recover",
-    "sudo recover --roll-back --time \"1 hour ago\" --ssh cp2,cp3",
-    "sudo rejoin --endpoints https://10.0.0.1:2379",
-    "completion bash",
+    "sudo quorate backup setup",
+    "sudo quorate backup setup --store /mnt/backups/etcd --keep-daily 90 --yes",
+    "quorate backup now --endpoints http://10.0.0.1:2379 --store s3://backups/etcd",
+    "quorate backup list --store s3://backups/etcd",
+    "quorate backup status --store s3://backups/etcd",
+    "quorate backup check --store s3://backups/etcd",
+    "quorate backup verify latest --store s3://backups/etcd",
+    "quorate backup fetch latest snapshot.db --store s3://backups/etcd",
+    "quorate backup copy --store s3://backups/etcd --store file:///mnt/backups",
+    "quorate backup import snapshot.db --store s3://backups/etcd",
+    "quorate backup pin latest --store s3://backups/etcd",
+    "quorate backup unpin 20261121T085857Z-1234-0123abcd --store s3://backups/etcd",
+    "quorate backup prune --keep-daily 7 --dry-run --store s3://backups/etcd",
+    "quorate backup run --schedule @hourly --delta-every 10s --keep-daily 7 --store s3://backups/etcd",
+    "quorate backup restore latest --data-dir /var/lib/etcd-restored --store s3://backups/etcd",
+    "quorate backup keys /app/ --time \"10 minutes ago\" --store s3://backups/etcd",
+    "quorate backup get /app/config --from-file snapshot.db",
+    "quorate history /app/ --deletions --store s3://backups/etcd",
+    "quorate backup diff /app/ --time \"1 hour ago\" --values --store s3://backups/etcd",
+    "quorate restore-keys /app/ --time \"10 minutes ago\" --dry-run --store s3://backups/etcd",
+    "quorate backup export --namespace shop --time \"10 minutes ago\" --reveal --store s3://backups/etcd > shop.yaml",
+    "quorate backup drill --server-binary etcd --store s3://backups/etcd",
+    "sudo quorate recover",
+    "sudo quorate recover --roll-back --time \"1 hour ago\" --ssh cp2,cp3",
+    "sudo quorate rejoin --endpoints https://10.0.0.1:2379",
+    "quorate completion bash",
 ];
 
 const FIRST_EXAMPLES: [&str; 3] = [
-    "sudo setup",
-    "backup now --endpoints http://10.0.0.1:2379 --store file:///mnt/backups",
-    "list --store file:///mnt/backups",
+    "sudo quorate backup setup",
+    "quorate backup now --endpoints http://10.0.0.1:2379 --store file:///mnt/backups",
+    "quorate backup list --store file:///mnt/backups",
 ];
 
 const NOTES: &str = "\
@@ -69,34 +68,26 @@ Secrets are never passed as flags. S3 credentials come from one of:
 Manual: /usr/share/doc/quorate/docs (under /usr/local with the tarball)";
 
 /// Adds the examples to `root` and to its subcommands.
-pub fn add(root: Command, program: &Program) -> Command {
-    let setup = spell("sudo setup", program);
-    root.after_help(format!("To get started, run `{setup}`."))
-        .after_long_help(format!("{}\n\n{NOTES}", section(&FIRST_EXAMPLES, program)))
-        .mut_subcommands(|command| add_below(command, program))
+pub fn add(root: Command) -> Command {
+    root.after_help("To get started, run `sudo quorate backup setup`.")
+        .after_long_help(format!("{}\n\n{NOTES}", section(&FIRST_EXAMPLES)))
+        .mut_subcommands(add_below)
 }
 
-fn add_below(command: Command, program: &Program) -> Command {
-    let name = command.get_name();
-    let is_own =
-        |example: &&str| example.trim_start_matches("sudo ").split(' ').next() == Some(name);
+fn add_below(command: Command) -> Command {
+    let command = command.mut_subcommands(add_below);
+    let is_own = |example: &&str| {
+        let mut words = example.split(' ');
+        words.find(|word| !["sudo", "quorate", "backup"].contains(word)) == Some(command.get_name())
+    };
     let own = Vec::from_iter(EXAMPLES.iter().copied().filter(is_own));
     if own.is_empty() {
         return command;
     }
-    let text = section(&own, program);
-    command.mut_subcommands(|below| below.after_help(&text)).after_help(text)
+    command.after_help(section(&own))
 }
 
-fn section(examples: &[&str], program: &Program) -> String {
+fn section(examples: &[&str]) -> String {
     let heading = if examples.len() == 1 { "Example:" } else { "Examples:" };
-    let lines = examples.iter().map(|example| spell(example, program));
-    lines.fold(heading.to_owned(), |text, line| format!("{text}\n  {line}"))
-}
-
-fn spell(example: &str, program: &Program) -> String {
-    let (sudo, arguments) =
-        example.strip_prefix("sudo ").map_or(("", example), |rest| ("sudo ", rest));
-    let arguments = Vec::from_iter(arguments.split(' '));
-    format!("{sudo}{}", program.words(Tool::Agent, &arguments).join(" "))
+    format!("{heading}\n  {}", examples.join("\n  "))
 }

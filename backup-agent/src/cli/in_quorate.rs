@@ -3,7 +3,7 @@
 //! Both come from one definition that has every command, because a config file may have keys for any of them.
 
 use clap::{Command, CommandFactory};
-use quorate_advice::{Program, QUORATE};
+use quorate_advice::QUORATE;
 
 use super::command::CommandLine;
 use super::examples;
@@ -29,7 +29,7 @@ pub fn quorate_definition() -> Command {
 
 /// `name` is what the operator types before the command.
 pub fn definition(name: &'static str) -> Command {
-    let root = examples::add(CommandLine::command(), &Program::Quorate);
+    let root = examples::add(CommandLine::command());
     let now =
         root.find_subcommand("backup").and_then(|backup| backup.find_subcommand(NOW)).cloned();
     root.name(QUORATE).bin_name(name).subcommands(now)

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use clap::{Args, Command};
-use quorate_advice::{Account, Flag, Flags, Place, QUORATE, Scratch, Tool, WORKLOAD_VARIABLE};
+use quorate_advice::{Account, Alias, Flag, Flags, Place, QUORATE, Scratch, WORKLOAD_VARIABLE};
 use quorate_recovery::chart::Pod;
 
 use super::flags::{ClusterFlags, StoreFlags};
@@ -106,5 +106,5 @@ fn is_service(settings: &Settings) -> bool {
 fn is_run_by_sudo() -> bool {
     let command = std::env::var("SUDO_COMMAND").unwrap_or_default();
     let program = Path::new(command.split(' ').next().unwrap_or_default());
-    program.ends_with(QUORATE) || Tool::of_file(program).is_some()
+    program.ends_with(QUORATE) || Alias::of_file(program).is_some()
 }

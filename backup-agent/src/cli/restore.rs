@@ -139,7 +139,7 @@ impl TargetFlags {
 
     /// The complete restore command for one member. `source` holds the arguments that select the state.
     fn command(&self, target: &Target, name: &str, source: &[String]) -> Call {
-        let mut args = [&["restore".to_owned()], source].concat();
+        let mut args = [&["backup", "restore"].map(str::to_owned), source].concat();
         let mut flag = |flag: &str, value: String| args.extend([flag.to_owned(), value]);
         flag("--name", name.to_owned());
         flag("--data-dir", member_path(&self.data_dir, target, name));
@@ -152,7 +152,7 @@ impl TargetFlags {
         }
         // The default depends on the store, which may have changed by then.
         flag("--bump-revision", target.bump_revision.unwrap_or_default().to_string());
-        let call = Call::agent(args).with_store();
+        let call = Call::new(args).with_store();
         if is_on_this_host(target, name) { call } else { call.elsewhere() }
     }
 }
@@ -424,7 +424,7 @@ fn print_restored(
             restored.member.revision
         );
     }
-    let disarm = Call::ctl(["alarm", "disarm"]).line(place);
+    let disarm = Call::new(["ctl", "alarm", "disarm"]).line(place);
     for alarm in &manifest.alarms {
         println!(
             "The backup contains the alarm {alarm}. The cluster rejects writes until you run `{disarm}`."

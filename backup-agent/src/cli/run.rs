@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use clap::{ArgAction, Args, value_parser};
 use jiff::SignedDuration;
-use quorate_advice::{Executable, Place};
+use quorate_advice::Place;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::policy::{Jitter, RetentionPolicy, SECONDS_MAX, Schedule, parse_duration};
 use quorate_backup::restore::drill::default_server;
@@ -162,19 +162,19 @@ impl DefragFlags {
 }
 
 impl RunCommand {
-    pub async fn run(self, place: &Place, executable: Executable) -> Result<()> {
+    pub async fn run(self, place: &Place) -> Result<()> {
         let mut settings = RunSettings { place: place.clone(), ..self.settings };
         settings.cluster.spool_dir = Some(settings.backup.spool_dir.clone());
-        settings.run(self.runs, executable).await
+        settings.run(self.runs).await
     }
 }
 
 impl RunSettings {
-    async fn run(self, runs_max: Option<u32>, executable: Executable) -> Result<()> {
+    async fn run(self, runs_max: Option<u32>) -> Result<()> {
         // Install this handler first, because by default SIGHUP terminates the process.
         let hangups = signal(SignalKind::hangup()).map_err(signal_error)?;
         let manager = ServiceManager::from_env();
-        take_first_backup_if_requested(&manager, executable).await;
+        take_first_backup_if_requested(&manager).await;
         let options = DaemonOptions { runs_max, ..self.options()? };
         let (status, address) = (StatusFile::new(self.status_file.clone()), self.metrics_address);
         self.cluster.choose_or_keep_default().await?;

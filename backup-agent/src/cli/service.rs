@@ -5,13 +5,12 @@
 //! command names another cluster, nor its S3 keys if it names another S3 endpoint.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Command, FromArgMatches};
-use quorate_advice::RUN_AS;
+use quorate_advice::own_command;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::secret::is_blank;
 use quorate_cluster::connection::{EtcdctlVariables, includes};
@@ -263,27 +262,14 @@ pub fn adopt_environment(service: &BTreeMap<String, String>) -> Result<()> {
     if missing.is_empty() {
         return Ok(());
     }
-    let (mut program, arguments) = as_started()?;
-    Err(exec(program.args(arguments).envs(missing)))
+    // The name that it was started by may select the command.
+    let mut words = std::env::args_os();
+    Err(exec(own_command().arg0(words.next().unwrap_or_default()).args(words).envs(missing)))
 }
 
-/// Replaces this process with one of the commands that `quorate` and the released name spell alike, such as `history`.
-pub fn continue_as(arguments: &[String], variables: &[(String, String)]) -> BackupError {
-    as_started().map_or_else(
-        |error| error,
-        |(mut program, _)| exec(program.args(arguments).envs(variables.iter().cloned())),
-    )
-}
-
-/// This program under the name that it was started by, which selects the tool, and the remaining arguments.
-fn as_started() -> Result<(std::process::Command, impl Iterator<Item = OsString>)> {
-    let mut words = std::env::args_os().peekable();
-    let mut program = std::process::Command::new(own_program()?);
-    program.arg0(words.next().unwrap_or_default());
-    if let Some(flag) = words.next_if(|word| word == RUN_AS) {
-        program.arg(flag).args(words.next());
-    }
-    Ok((program, words))
+/// Replaces this process with another command. `words` are what follows `quorate`.
+pub fn continue_as(words: &[String], variables: &[(String, String)]) -> BackupError {
+    exec(own_command().args(words).envs(variables.iter().cloned()))
 }
 
 fn exec(program: &mut std::process::Command) -> BackupError {
@@ -329,11 +315,6 @@ fn remove_cluster_settings_if_other(
     all.insert(variable("endpoints"), named.join(","));
     *variables = all;
     Ok(true)
-}
-
-/// The path of the running binary.
-pub fn own_program() -> Result<PathBuf> {
-    std::env::current_exe().map_err(BackupError::io("find", Path::new("quorate-backup-agent")))
 }
 
 /// Whether the service's settings apply to the invoked command. They apply to commands that have a store, except for

@@ -246,7 +246,7 @@ fn read_known_settings(path: &Path, command: &Command) -> Result<Vec<Setting>> {
         return Err(BackupError::configuration(
             format!("{path}: \"{unknown}\" is not a known setting{meant}"),
             Hint::default()
-                .code(Call::agent(["run", "--print-config"]))
+                .code(Call::new(["backup", "run", "--print-config"]))
                 .then(" lists all settings."),
         ));
     }

@@ -97,7 +97,8 @@ async fn backfill(all: &dyn SnapshotStore, stored: &Progress, place: &Place) -> 
                     0 => "has no backup to apply the changes to".to_owned(),
                     _ => format!("can restore only revision {revision}"),
                 };
-                let fix = format!("run `{}` with all stores", Call::agent(["copy"]).line(place));
+                let fix =
+                    format!("run `{}` with all stores", Call::new(["backup", "copy"]).line(place));
                 behind.push(format!("{} {problem} ({fix})", store.describe()));
             }
             Err(error) => behind.push(error.to_string()),

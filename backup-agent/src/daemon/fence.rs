@@ -190,7 +190,7 @@ impl Fence {
             "stopped the writes of cluster {:x} with an alarm, because a recovery has replaced it with {successor}",
             member.cluster_id
         );
-        let doctor = Call::ctl(["doctor"]).as_root().elsewhere();
+        let doctor = Call::new(["doctor"]).as_root().elsewhere();
         let hint = Hint::from("For the next step, run ").code(doctor).then(" on its hosts.");
         tracing::error!(hint = hint.render(&self.place), "{what}");
         let error = BackupError::refused(what, hint);

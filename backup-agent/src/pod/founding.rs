@@ -159,7 +159,7 @@ fn for_chart(error: RecoveryError, catalogue: &Catalogue, pod: &Pod) -> Recovery
     let list = Step::InInitContainer {
         namespace: pod.release.namespace.clone(),
         pod: pod.name(),
-        call: Call::agent(["list"]),
+        call: Call::new(["backup", "list"]),
     };
     let hint =
         Hint::from(format!("Set {choice} with `helm upgrade`, and delete the release's pods. "))

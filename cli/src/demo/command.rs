@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use quorate_advice::{Executable, Program, Tool};
+use quorate_advice::Program;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::environment::Environment;
@@ -79,7 +79,7 @@ fn start(arguments: &Arguments) -> Result<()> {
 async fn run_and_clean_up(server: Server, arguments: &Arguments) -> Result<()> {
     // The handlers are installed before there is anything to clean up.
     let interruption = interruption().map_err(DemoError::system("handle signals"))?;
-    let program = Executable::Combined.program();
+    let program = Program::detect();
     let scratch = Scratch::create()?;
     let outcome = tokio::select! {
         // A signal to the whole process group also makes children fail, which is not worth reporting.
@@ -92,7 +92,7 @@ async fn run_and_clean_up(server: Server, arguments: &Arguments) -> Result<()> {
         say("demo: stopped all processes and removed the data");
     }
     if outcome.is_ok() && arguments.headless.is_none() {
-        let command = program.command(Tool::Dashboard, &["--endpoints", "HOST:2379"]);
+        let command = program.command(&["--endpoints", "HOST:2379"]);
         say(format_args!("To watch your own cluster: {command}"));
     }
     outcome

@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use quorate_advice::{Executable, Program, Tool};
+use quorate_advice::{Program, QUORATE, own_path};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -41,8 +41,8 @@ impl Environment {
         let store = dir.join(STORE);
         std::fs::create_dir(&store).map_err(DemoError::file("create", &store))?;
         let tools = Tools { program, dir: dir.to_owned(), endpoints: cluster.endpoints() };
-        let mut command = tools.command(Tool::Agent);
-        command.args(["run", "--schedule", "* * * * *", "--delta-every", "2s"]);
+        let mut command = tools.command();
+        command.args(["backup", "run", "--schedule", "* * * * *", "--delta-every", "2s"]);
         command.envs([tools.status_file()]);
         let mut agent = Process::start("backup-agent", command, dir)?;
         let load = Load::start(&cluster.members);
@@ -72,10 +72,9 @@ pub struct Tools {
 
 impl Tools {
     /// The settings are variables, so that the dashboard passes them on to the commands that it runs.
-    fn command(&self, tool: Tool) -> Command {
-        let words = Executable::Combined.child(tool);
-        let mut command = variables::command(&words[0]);
-        command.args(&words[1..]).current_dir(&self.dir);
+    fn command(&self) -> Command {
+        let mut command = variables::command(own_path());
+        command.arg0(QUORATE).current_dir(&self.dir);
         // A command that has a store does not adopt the settings of the host's backup service.
         command.env("QUORATE_BACKUP_STORE", self.store());
         command.env("QUORATE_BACKUP_ENDPOINTS", &self.endpoints);
@@ -105,19 +104,19 @@ impl Tools {
     }
 
     pub fn dashboard(&self) -> Command {
-        let mut command = self.command(Tool::Dashboard);
+        let mut command = self.command();
         command.arg(self.endpoints_flag()).envs([self.status_file()]);
         command
     }
 
-    /// A command of the agent, as the user would type it.
+    /// A command, as the user would type it.
     pub fn shown(&self, arguments: &[&str]) -> String {
-        self.program.command(Tool::Agent, arguments)
+        self.program.command(arguments)
     }
 
-    /// Runs a command of the agent, and returns its output.
+    /// Runs a command of `quorate`, and returns its output.
     pub async fn run(&self, arguments: &[&str]) -> Result<Vec<u8>> {
-        let mut command = self.command(Tool::Agent);
+        let mut command = self.command();
         command.args(arguments).stdin(Stdio::null()).process_group(0);
         let mut command = tokio::process::Command::from(command);
         let output = tokio::time::timeout(WAIT_MAX, command.kill_on_drop(true).output()).await;

@@ -85,7 +85,7 @@ async fn restore_backup(env: &Environment, backup: &Backup) -> Result<()> {
         credentials: None,
     };
     let data_dir = format!("--data-dir={}", options.data_dir.display());
-    let arguments = ["restore", &backup.id, &data_dir, &env.tools.store_flag()];
+    let arguments = ["backup", "restore", &backup.id, &data_dir, &env.tools.store_flag()];
     env.tools.run(&arguments).await?;
     let failed = |error| DemoError::Restored(Box::new(error));
     let member = LoopbackServer::start(&options).await.map_err(failed)?;

@@ -4,7 +4,6 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use quorate_advice::Tool;
 use quorate_client::Client;
 use quorate_client::proto::etcdserverpb::{AlarmMember, AlarmType, CompactionRequest, PutRequest};
 
@@ -114,13 +113,9 @@ impl Tour {
         let start = Instant::now();
         while !mistake.is_repaired(&env.cluster.client).await? {
             if start.elapsed() > RESTORE_TIMEOUT {
-                // These are names, and with their paths they would not fit.
-                let program = env.tools.program.elsewhere();
-                let [history, restore] =
-                    ["history", "restore-keys"].map(|name| program.command(Tool::Agent, &[name]));
-                self.announce(&format!(
-                    "Fixing it: `{history}` finds the deletion, and `{restore}` undoes it."
-                ))?;
+                self.announce(
+                    "Fixing it: `quorate history` finds the deletion, and `quorate restore-keys` undoes it.",
+                )?;
                 mistake::find_and_restore(&env.tools).await?;
                 tokio::time::sleep(READING_TIME).await;
                 break;

@@ -1,11 +1,9 @@
 //! A name or a command selects its tool, which behaves the same however it was reached.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 
 use clap::{Command, CommandFactory};
-use quorate_advice::{Program, Tool};
 use quorate_backup_agent::cli::CommandLine;
 use quorate_version::RELEASE;
 use testbed::{free_url, programs};
@@ -13,15 +11,13 @@ use testbed::{free_url, programs};
 use crate::run::{run, run_file, run_with};
 
 #[test]
-fn each_released_name_is_its_tool() {
+fn each_file_name_is_its_tool() {
     // A release's programs name another commit than this test's build.
     let own = run("quorate --version").ok();
     assert!(own.starts_with(&format!("quorate {RELEASE} (")), "{own}");
     let full = own.trim_start_matches("quorate ").trim_end();
-    for name in ["quorate", "quorate-tui", "quorate-backup-agent", "kubectl-quorate"] {
-        assert_eq!(run(&format!("{name} --version")).ok(), format!("{name} {full}\n"));
-    }
-    assert!(run("quoratectl --version").ok().starts_with(&format!("quoratectl version: {full}")));
+    assert_eq!(run("kubectl-quorate --version").ok(), format!("kubectl-quorate {full}\n"));
+    assert!(run("quorate ctl --version").ok().starts_with(&format!("quorate ctl version: {full}")));
     let dir = tempfile::tempdir().expect("a directory");
     for name in ["etcdctl", "etcdutl"] {
         let link = dir.path().join(name);
@@ -29,7 +25,10 @@ fn each_released_name_is_its_tool() {
         assert!(run_file(&link, "version", &[]).ok().starts_with(&format!("{name} version: 3.")));
         assert_eq!(run_file(&link, "doctor", &[]).code, Some(1));
     }
-    assert_eq!(run("quorate-backup-agent now").code, Some(2));
+    for words in ["run --print-config", "prepare-service --help", "pod watch --help"] {
+        let saved = run(&format!("quorate-backup-agent {words}"));
+        assert_eq!(saved.ok(), run(&format!("quorate backup {words}")).ok());
+    }
 }
 
 /// The file has no tool beside it, and no `PATH`.
@@ -40,12 +39,9 @@ fn one_renamed_file_is_every_tool() {
     let built = programs::quorate();
     fs::hard_link(built, &file).or_else(|_| fs::copy(built, &file).map(drop)).expect("a copy");
     assert_eq!(run_file(&file, "-h", &[]), run("quorate -h"));
-    for name in Tool::ALL.map(Tool::released_name) {
-        let as_tool = run_file(&file, &format!("--run-as {name} --help"), &[]);
-        assert_eq!(as_tool.ok(), run(&format!("{name} --help")).ok());
-    }
-    let child = run_file(&file, "--run-as kubectl-quorate version", &[]);
-    assert_eq!(child.ok(), run("quoratectl version").ok());
+    let plugin = dir.path().join("kubectl-quorate");
+    fs::rename(&file, &plugin).expect("a new name");
+    assert_eq!(run_file(&plugin, "version", &[]).ok(), run("quorate ctl version").ok());
 }
 
 /// The arguments that select each command below `command`, including the hidden ones.
@@ -59,64 +55,52 @@ fn paths(command: &Command) -> Vec<Vec<&str>> {
     found
 }
 
-/// The long flags that a help page lists.
-fn flags(help: &str) -> BTreeSet<&str> {
-    let entries =
-        help.lines().filter(|line| line.starts_with("  -") || line.starts_with("      --"));
-    entries.filter_map(|line| line.split_whitespace().find(|word| word.starts_with("--"))).collect()
-}
-
 #[test]
-fn every_command_that_advice_can_print_works() {
-    for (tool, definition) in
-        [(Tool::Ctl, quoratectl::definition("quoratectl")), (Tool::Agent, CommandLine::command())]
-    {
+fn every_command_has_its_help() {
+    for (group, definition) in [
+        ("quorate ctl", quorate_ctl::definition("quorate ctl")),
+        ("quorate backup", CommandLine::command()),
+    ] {
         let paths = paths(&definition);
         assert!(paths.len() > 30, "{paths:?}");
         // These two are the group and the script of `quorate` itself.
         for path in paths.iter().filter(|path| !matches!(path[..], ["backup" | "completion"])) {
-            let line = Program::Quorate.command(tool, path);
+            let start = match path[0] {
+                "doctor" | "backup" | "history" | "restore-keys" | "recover" | "rejoin" => {
+                    "quorate"
+                }
+                _ => group,
+            };
+            let line = format!("{start} {}", path.join(" "));
             let help = run(&format!("{line} --help")).ok();
             assert!(help.contains(&format!("Usage: {line}")), "{line}: {help}");
-            let released = run(&format!("{} --help", Program::Released.command(tool, path))).ok();
-            assert!(flags(&released).is_subset(&flags(&help)), "{line}: {help}");
-            for example in help.lines().skip_while(|line| !line.starts_with("Example")) {
-                assert!(!example.contains(tool.released_name()), "{line}: {example}");
-            }
         }
-        let completion = Program::Quorate.command(tool, &["completion", "bash"]);
-        assert_eq!(run(&completion).ok(), run("quorate completion bash").ok());
+        let completion = run(&format!("{group} completion bash"));
+        assert_eq!(completion.ok(), run("quorate completion bash").ok());
     }
-    assert_eq!(
-        flags(&run("quorate dashboard --help").ok()),
-        flags(&run("quorate-tui --help").ok())
-    );
 }
 
 #[test]
-fn exit_codes_and_json_are_those_of_the_released_names() {
+fn each_command_has_its_exit_codes() {
     let store = tempfile::tempdir().expect("a directory");
     let store = format!("--store=file://{}", store.path().display());
     let nobody = format!("--endpoints={}", free_url());
-    for (tool, arguments, code) in [
-        (Tool::Ctl, vec!["version", "-w", "json"], 0),
-        (Tool::Ctl, vec!["get", "--no-such-flag"], 1),
-        (Tool::Ctl, vec!["get", &nobody], 128),
-        (Tool::Ctl, vec!["doctor", "--no-such-flag"], 3),
-        (Tool::Ctl, vec!["doctor", "-w", "table", &nobody], 3),
-        (Tool::Dashboard, vec!["--no-such-flag"], 2),
-        (Tool::Dashboard, vec!["--check", "stray"], 3),
-        (Tool::Agent, vec!["list", "--output=json", &store], 0),
-        (Tool::Agent, vec!["verify", "latest", &store], 4),
-        (Tool::Agent, vec!["backup", "now", "--no-such-flag"], 2),
-        (Tool::Agent, vec!["host-operation", "--protocol"], 0),
-        (Tool::Agent, vec!["run", "--print-config"], 0),
+    for (words, code) in [
+        (vec!["ctl version -w json"], 0),
+        (vec!["ctl get --no-such-flag"], 1),
+        (vec!["ctl get", &nobody], 128),
+        (vec!["doctor --no-such-flag"], 3),
+        (vec!["doctor -w table", &nobody], 3),
+        (vec!["--no-such-flag"], 2),
+        (vec!["--check stray"], 3),
+        (vec!["backup list --output=json", &store], 0),
+        (vec!["backup verify latest", &store], 4),
+        (vec!["backup now --no-such-flag"], 2),
+        (vec!["backup host-operation --protocol"], 0),
+        (vec!["backup run --print-config"], 0),
     ] {
-        let new = run(&Program::Quorate.command(tool, &arguments));
-        let released = run(&Program::Released.command(tool, &arguments));
-        assert_eq!([new.code, released.code], [Some(code); 2], "{new:#?} {released:#?}");
-        assert_eq!(new.stdout, released.stdout);
-        assert!(!new.stderr.contains(&format!("Usage: {}", tool.released_name())), "{new:#?}");
+        let printed = run(&format!("quorate {}", words.join(" ")));
+        assert_eq!(printed.code, Some(code), "{printed:#?}");
     }
 }
 
@@ -167,8 +151,7 @@ fn the_settings_of_the_service_apply_under_every_name() {
     let settings = format!("QUORATE_BACKUP_STORE=file://{}\n", store.display());
     fs::write(root.path().join("etc/default/quorate-backup-agent"), settings).expect("written");
     let host = [("QUORATE_HOST_ROOT", root.path().to_str().expect("text"))];
-    for name in ["quorate backup", "quorate-backup-agent", "quorate --run-as quorate-backup-agent"]
-    {
+    for name in ["quorate backup", "quorate-backup-agent"] {
         let listed = run_with(&format!("{name} list --output=json"), &host).ok();
         assert!(listed.contains("\"backups\""), "{name}: {listed}");
     }

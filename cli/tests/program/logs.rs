@@ -104,7 +104,7 @@ fn a_request_that_times_out_names_doctor() {
         on_terminal(&format!("quorate ctl put a b --endpoints={nobody} --command-timeout=1s"), &[]);
     assert!(
         shown.contains("hint: `")
-            && shown.contains(&format!("--endpoints={nobody} doctor` says why")),
+            && shown.contains(&format!("doctor --endpoints={nobody}` says why")),
         "{shown}"
     );
 }

@@ -7,7 +7,7 @@ use std::ffi::OsString;
 
 /// Prints a completion script for bash, zsh, fish or powershell
 ///
-/// To load it in bash: `source <(quoratectl completion bash)`.
+/// To load it in bash: `source <(quorate completion bash)`.
 #[derive(clap::Args, Debug)]
 pub struct Args {
     /// bash, zsh, fish or powershell

@@ -41,7 +41,7 @@ pub fn run_utl(utl: Utl, program: &'static str) -> Outcome {
     }
 }
 
-/// Runs an `etcdctl` or `quoratectl` command.
+/// Runs an `etcdctl` or `quorate ctl` command.
 pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Outcome {
     let Cli { global, command } = cli;
     let printer = Printer::from_flags(&global, program);
@@ -98,8 +98,8 @@ async fn connect_and_run(
     }
     let Err(mut failure) = outcome else { return Ok(()) };
     if failure.code != exit::BAD_ARGS && session.would_need_local().await {
-        let detect = Call::ctl(["detect"]).as_root().line(session.place());
-        let local = Call::ctl(["--local", "..."]).as_root().line(session.place());
+        let detect = Call::new(["ctl", "detect"]).as_root().line(session.place());
+        let local = Call::new(["ctl", "--local", "..."]).as_root().line(session.place());
         failure.hint = format!(
             "the member on this host does not accept the default endpoint and TLS settings. Run \
              `{local}` to use its own, or `{detect}` to see them"

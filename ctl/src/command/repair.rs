@@ -20,14 +20,14 @@ const PROGRESS_MAX: usize = 64;
 /// Then removes the member, adds it again as a learner, and waits until you have started it with
 /// an empty data directory. Finally promotes it, compares the hashes again and disarms the alarm.
 ///
-/// To resume an interrupted repair, pass the learner that it added: `quoratectl repair ID --name
+/// To resume an interrupted repair, pass the learner that it added: `quorate ctl repair ID --name
 /// NAME --guarded`. A learner cannot be hashed, so one that has already started is replaced again.
 ///
-/// If the member was removed but no learner was added, first run `quoratectl member add NAME
+/// If the member was removed but no learner was added, first run `quorate ctl member add NAME
 /// --learner --peer-urls URL --guarded`. Then resume with the ID that it prints.
 #[derive(clap::Args, Debug)]
-#[command(override_usage = "quoratectl repair <MEMBER> --dry-run    (show the plan)\n       \
-                            quoratectl repair <MEMBER> --guarded    (run it)")]
+#[command(override_usage = "quorate ctl repair <MEMBER> --dry-run    (show the plan)\n       \
+                            quorate ctl repair <MEMBER> --guarded    (run it)")]
 pub struct Args {
     /// Name or hexadecimal ID of the member to replace, as `doctor` names it
     #[arg(value_name = "MEMBER")]

@@ -70,7 +70,7 @@ pub enum Output {
     },
     RoleList(pb::AuthRoleListResponse),
     /// A result that etcdctl prints as plain text in every format. `lines` is that text. `fields`
-    /// is the structured form, available when invoked as `quoratectl`.
+    /// is the structured form, available when invoked as `quorate ctl`.
     Plain {
         lines: Vec<String>,
         fields: Vec<(&'static str, serde_json::Value)>,

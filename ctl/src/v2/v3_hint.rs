@@ -136,28 +136,31 @@ mod tests {
         let words: Vec<OsString> =
             shlex::split(typed).unwrap().into_iter().map(Into::into).collect();
         let at = words.iter().position(|word| COMMANDS.iter().any(|command| command.name == *word));
-        suggest_v3_command("quoratectl", &words, at.unwrap()).unwrap()
+        suggest_v3_command("quorate ctl", &words, at.unwrap()).unwrap()
     }
 
     /// Hints are shell-quoted and keep the global flags, but never contain secrets.
     #[test]
     fn lines_can_be_pasted() {
         for (typed, wanted) in [
-            ("q set foo bar", "\tquoratectl put foo bar\n"),
-            ("q set foo 'it is; $x'", "\tquoratectl put foo 'it is; $x'\n"),
-            ("q --endpoints h:1 set a b", "\tquoratectl --endpoints h:1 put a b\n"),
-            ("q --user root:pw rm a", "\tquoratectl del a\n"),
-            ("q set a b --user root:pw", "\tquoratectl put a b\n"),
-            ("q set a b --endpoints h:1", "\tquoratectl put a b --endpoints h:1\n"),
-            ("q set -- -a -b", "\tquoratectl put -- -a -b\n"),
-            ("q rm -r a", "\tquoratectl del a/ --prefix\n"),
-            ("q set", "\tquoratectl put KEY VALUE\n"),
-            ("q ls", "\tquoratectl get '' --prefix --keys-only\n"),
-            ("q ls a/", "\tquoratectl get a/ --prefix --keys-only\n"),
-            ("q exec-watch -r a -- sh -c 'x y'", "\tquoratectl watch a/ --prefix -- sh -c 'x y'\n"),
+            ("q set foo bar", "\tquorate ctl put foo bar\n"),
+            ("q set foo 'it is; $x'", "\tquorate ctl put foo 'it is; $x'\n"),
+            ("q --endpoints h:1 set a b", "\tquorate ctl --endpoints h:1 put a b\n"),
+            ("q --user root:pw rm a", "\tquorate ctl del a\n"),
+            ("q set a b --user root:pw", "\tquorate ctl put a b\n"),
+            ("q set a b --endpoints h:1", "\tquorate ctl put a b --endpoints h:1\n"),
+            ("q set -- -a -b", "\tquorate ctl put -- -a -b\n"),
+            ("q rm -r a", "\tquorate ctl del a/ --prefix\n"),
+            ("q set", "\tquorate ctl put KEY VALUE\n"),
+            ("q ls", "\tquorate ctl get '' --prefix --keys-only\n"),
+            ("q ls a/", "\tquorate ctl get a/ --prefix --keys-only\n"),
+            (
+                "q exec-watch -r a -- sh -c 'x y'",
+                "\tquorate ctl watch a/ --prefix -- sh -c 'x y'\n",
+            ),
             (
                 "q set a b --ttl 5",
-                "\tquoratectl lease grant 5\n\tquoratectl put a b '--lease=ID'\n",
+                "\tquorate ctl lease grant 5\n\tquorate ctl put a b '--lease=ID'\n",
             ),
         ] {
             let text = lines(typed);

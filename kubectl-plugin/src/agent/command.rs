@@ -4,70 +4,61 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use quorate_advice::text::printable;
-use quorate_advice::{Call, POD_COMMANDS, Place, Tool};
+use quorate_advice::{Needs, Program};
 
 use super::session::Agent;
 use crate::arguments::Arguments;
 use crate::discovery::{self, Cluster, Selection};
 use crate::error::{Error, Result};
 use crate::pod::Pod;
-use crate::process::Signals;
+use crate::process::{self, Signals};
 use crate::session::Session;
 use crate::setup;
 
-/// The commands under `quorate backup` that need the operator's own files or host.
-const LOCAL_COMMANDS: [&str; 5] = ["run", "fetch", "copy", "import", "restore"];
-/// These work without a store, from the cluster's history.
-const TOP_LEVEL: [&str; 2] = ["history", "restore-keys"];
 const CHANGES_DATA: [&str; 5] = ["setup", "restore-keys", "prune", "pin", "unpin"];
 
 pub struct AgentCommand<'a> {
     arguments: &'a Arguments,
     /// As the operator has typed it, without `backup`.
     name: &'a str,
+    needs: Needs,
 }
 
 impl<'a> AgentCommand<'a> {
     /// `None` for another command, and for `backup FILE`.
     pub fn of(arguments: &'a Arguments) -> Option<Self> {
-        let is_subcommand = |name: &&str| {
-            let is_in_pod =
-                POD_COMMANDS.contains(name) && !TOP_LEVEL.contains(name) && *name != "backup";
-            is_in_pod || ["setup", "now"].contains(name) || LOCAL_COMMANDS.contains(name)
+        let command = arguments.command()?;
+        let subcommand = arguments.subcommand().unwrap_or_default();
+        let needs = Needs::of(&[command, subcommand])?;
+        let name = match needs {
+            Needs::Cluster | Needs::Host => return None,
+            Needs::History => command,
+            Needs::Store | Needs::Setup | Needs::LocalFiles => subcommand,
         };
-        let name = match arguments.command()? {
-            "backup" => arguments.subcommand().filter(is_subcommand)?,
-            name => Some(name).filter(|name| TOP_LEVEL.contains(name))?,
-        };
-        Some(Self { arguments, name })
+        Some(Self { arguments, name, needs })
     }
 
-    /// The arguments under the agent's released name, which every image has.
+    /// What follows `quorate`.
     fn words(&self) -> Vec<String> {
-        let n_typed = if TOP_LEVEL.contains(&self.name) { 1 } else { 2 };
-        let mut words = Vec::from_iter((self.name == "now").then(|| "backup".to_owned()));
+        let mut words = Vec::from_iter((self.needs != Needs::History).then(|| "backup".to_owned()));
         words.push(self.name.to_owned());
-        let rest = self.arguments.without_operands(n_typed);
+        let rest = self.arguments.without_operands(words.len());
         words.extend(rest.iter().map(|word| word.to_string_lossy().into_owned()));
         words
     }
 
     pub async fn run(&self) -> Result<ExitCode> {
-        let Arguments { executable, .. } = self.arguments;
         let words = self.words();
         let mut signals = Signals::catch()?;
         if self.arguments.wants_help() {
-            let help =
-                executable.command(Tool::Agent, &Vec::from_iter(words.iter().map(String::as_str)));
-            let code =
-                signals.run(tokio::process::Command::new(&help[0]).args(&help[1..]), None).await;
-            if self.name == "setup" {
+            let code = signals.run(process::quorate().args(&words), None).await;
+            if self.needs == Needs::Setup {
                 println!("\nWith kubectl quorate, --image IMAGE names the agent's image.");
             }
             return code;
         }
-        if LOCAL_COMMANDS.contains(&self.name) {
-            let command = Call::agent([self.name]).line(&Place::shell(executable.program()));
+        if self.needs == Needs::LocalFiles {
+            let command = Program::detect().command(&["backup", self.name]);
             let what =
                 format!("`backup {}` works on local files, so it does not run in a pod", self.name);
             return Err(Error::new(what)
@@ -75,7 +66,7 @@ impl<'a> AgentCommand<'a> {
         }
         let cluster = signals.interruptible(self.select()).await?;
         // Earlier releases took any word after `backup` as the name of a file.
-        let may_mean_file = !TOP_LEVEL.contains(&self.name) && self.arguments.tool.len() == 2;
+        let may_mean_file = self.needs != Needs::History && self.arguments.tool.len() == 2;
         if may_mean_file && (self.name == "now" || Path::new(self.name).is_file()) {
             eprintln!("{}", self.file_hint());
         }
@@ -86,7 +77,7 @@ impl<'a> AgentCommand<'a> {
                     .hint("run `umask 077` and redirect to a new file, or use a pipe")
             })?;
         }
-        if self.name == "setup" {
+        if self.needs == Needs::Setup {
             return signals
                 .interruptible(Box::pin(setup::run(self.arguments, &cluster, &words)))
                 .await;
@@ -95,7 +86,7 @@ impl<'a> AgentCommand<'a> {
     }
 
     async fn run_in(&self, cluster: &Cluster, words: Vec<String>) -> Result<ExitCode> {
-        let needs_store = !TOP_LEVEL.contains(&self.name);
+        let needs_store = self.needs != Needs::History;
         match &cluster.backup_agent {
             _ if self.reads_local_file() => {}
             Some(pod) if pod.is_running() => {
@@ -127,7 +118,7 @@ impl<'a> AgentCommand<'a> {
 
     async fn select(&self) -> Result<Cluster> {
         let Arguments { kubectl, selection, .. } = self.arguments;
-        let is_for_kubernetes = self.name == "setup" || self.arguments.has("--namespace");
+        let is_for_kubernetes = self.needs == Needs::Setup || self.arguments.has("--namespace");
         if is_for_kubernetes
             && let Some(cluster) = discovery::control_plane(kubectl, selection).await
         {
@@ -138,10 +129,10 @@ impl<'a> AgentCommand<'a> {
             && !self.arguments.has("--yes")
             && !self.arguments.has("-y");
         let is_harmless = asks || !CHANGES_DATA.contains(&self.name);
-        let prefers_agent = !TOP_LEVEL.contains(&self.name) && self.name != "setup";
+        let prefers_agent = self.needs == Needs::Store;
         let selection = &Selection { prefers_agent, ..selection.clone() };
         discovery::select(kubectl, selection, is_harmless).await.map_err(|error| match &kubectl.namespace {
-            Some(name) if TOP_LEVEL.contains(&self.name) && !is_for_kubernetes && !error.is_forbidden => error.hint(format!(
+            Some(name) if self.needs == Needs::History && !is_for_kubernetes && !error.is_forbidden => error.hint(format!(
                 "before the command, -n names etcd's namespace. For the objects in {name}, put it after: {} -n {name}",
                 self.name
             )),
@@ -198,10 +189,10 @@ mod tests {
             ("backup ./now", None),
             ("backup history", None),
             ("backup now --pin", Some("backup now --pin")),
-            ("-n db sts/a backup status -v", Some("status -v")),
+            ("-n db sts/a backup status -v", Some("backup status -v")),
             (
                 "--output json backup get -n shop pod/a",
-                Some("get --output json --namespace shop pod/a"),
+                Some("backup get --output json --namespace shop pod/a"),
             ),
             ("restore-keys /a/ --context prod --yes", Some("restore-keys /a/ --yes")),
         ] {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{IsTerminal, stderr, stdin, stdout};
 use std::process::{ExitCode, Stdio};
 
-use quorate_advice::{SESSION_DIR_PREFIX, Tool};
+use quorate_advice::{QUORATE, SESSION_DIR_PREFIX};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
@@ -27,7 +27,7 @@ const UNKNOWN_COMMAND: &str = "unrecognized subcommand";
 /// Keeps a container of our image running, although that has no `sleep`: a session waits for its input. The container needs
 /// `stdin: true`.
 pub fn idle_command() -> Value {
-    json!([Tool::Agent.released_name(), "pod", "session", format!("{SESSION_DIR_PREFIX}idle")])
+    json!([QUORATE, "backup", "pod", "session", format!("{SESSION_DIR_PREFIX}idle")])
 }
 
 pub struct Agent<'a> {
@@ -90,7 +90,7 @@ impl<'a> Agent<'a> {
             }
             return self.run_command(&words).await;
         };
-        let mut wrapped = ["pod", "in-session", &directory].map(str::to_owned).to_vec();
+        let mut wrapped = ["backup", "pod", "in-session", &directory].map(str::to_owned).to_vec();
         wrapped.push(format!("--workload={}", self.cluster.command(&self.arguments.kubectl)));
         wrapped.extend(self.cluster.is_chart().then(|| "--chart".to_owned()));
         if let Place::Pod(pod) = self.place {
@@ -112,10 +112,10 @@ impl<'a> Agent<'a> {
         match self.place {
             Place::Pod(pod) => {
                 let container = format!("--container={}", text(&pod.container()["name"]));
-                let agent = ["--", Tool::Agent.released_name()];
+                let agent = ["--", QUORATE];
                 self.kubectl.command(&[&["exec", &pod.name, &container], flags, &agent].concat())
             }
-            Place::Here(tunnels) => tunnels.tool(Tool::Agent),
+            Place::Here(tunnels) => tunnels.agent(),
         }
     }
 
@@ -144,7 +144,7 @@ impl<'a> Agent<'a> {
         files: &BTreeMap<String, String>,
     ) -> Result<Option<Channel>> {
         let mut command = self.command(&["--stdin"]);
-        command.args(["pod", "session", directory]);
+        command.args(["backup", "pod", "session", directory]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         // It must outlive an interruption, to remove the files once its input is closed.
         let mut process =

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 
 use clap::Parser;
-use quorate_advice::Tool;
 
 use super::sidecar::{self, Failure};
 use super::survey::findings;
@@ -110,8 +109,7 @@ pub async fn run(arguments: &Arguments) -> Result<ExitCode> {
     let flags = Flags::parse_from(arguments.without_operands(1));
     let cluster = discovery::select(&arguments.kubectl, &arguments.selection, false).await?;
     if !cluster.is_chart() {
-        let recover = arguments.executable.program().elsewhere().command(Tool::Agent, &["recover"]);
-        let on_node = format!("run `sudo {recover}` on a control plane node");
+        let on_node = "run `sudo quorate recover` on a control plane node".to_owned();
         return Err(Error::new(format!("{} is not a release of Quorate's chart", cluster.name))
             .hint(match cluster.kind.as_str() {
                 "static" => &on_node,

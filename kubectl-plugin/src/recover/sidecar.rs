@@ -25,12 +25,12 @@ impl From<Error> for Failure {
     }
 }
 
-/// kubectl's arguments, to which the agent's own are appended.
+/// kubectl's arguments, to which those of `quorate` are appended.
 pub fn exec<'a>(pod: &'a str, flags: &[&'a str]) -> Vec<&'a str> {
-    [&["exec", pod, "--container=agent"], flags, &["--", "quorate-backup-agent"]].concat()
+    [&["exec", pod, "--container=agent"], flags, &["--", "quorate"]].concat()
 }
 
-/// Runs `quorate-backup-agent pod ARGUMENTS` in the sidecar, and returns the line that it prints.
+/// Runs `quorate backup pod ARGUMENTS` in the sidecar, and returns the line that it prints.
 pub async fn query(
     kubectl: &Kubectl,
     pod: &str,
@@ -39,7 +39,7 @@ pub async fn query(
 ) -> Result<String, Failure> {
     let mut command = kubectl.command(&exec(pod, input.as_ref().map(|_| "--stdin").as_slice()));
     command.stdin(input.map_or_else(Stdio::null, Stdio::from)).stdout(Stdio::piped());
-    run(command.arg("pod").args(arguments), pod).await
+    run(command.args(["backup", "pod"]).args(arguments), pod).await
 }
 
 /// Runs the command and returns its captured stdout. Forwards the agent's stderr without kubectl's

@@ -91,6 +91,7 @@ async fn survey(kubectl: &Kubectl, pod: &str) -> Result<Value> {
     if kubectl.get(&["pod", pod]).await?["metadata"]["deletionTimestamp"].is_string() {
         return Err(Error::new("the pod is terminating"));
     }
-    let output = kubectl.output(&[&exec(pod, &[])[..], &["pod", "survey"]].concat()).await?;
+    let output =
+        kubectl.output(&[&exec(pod, &[])[..], &["backup", "pod", "survey"]].concat()).await?;
     serde_json::from_slice(&output).map_err(|error| Error::new(format!("invalid reply: {error}")))
 }

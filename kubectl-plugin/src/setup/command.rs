@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::{ExitCode, Stdio};
 
-use quorate_advice::{Tool, WORKLOAD_VARIABLE};
+use quorate_advice::WORKLOAD_VARIABLE;
 use quorate_host::installation::{SetupAnswers, SetupRequest, kubeadm_files};
 
 use super::manifests::{Manifests, NAME};
@@ -19,7 +19,7 @@ use crate::process::{self, cannot_run, exit_code};
 /// As the agent reports a declined plan.
 const CANCELLED: u8 = 130;
 
-/// `words` are the arguments of the agent's `setup`.
+/// `words` are what follows `quorate`.
 pub async fn run(arguments: &Arguments, cluster: &Cluster, words: &[String]) -> Result<ExitCode> {
     if !cluster.is_kubeadm() {
         let hint = no_agent(arguments, cluster).hint;
@@ -100,7 +100,7 @@ async fn ask_questions(
     words: &[String],
     request: &SetupRequest,
 ) -> Result<Result<SetupAnswers, ExitCode>> {
-    let mut agent = process::tool(arguments.executable, Tool::Agent);
+    let mut agent = process::quorate();
     agent.env(SetupRequest::VARIABLE, serde_json::json!(request).to_string());
     agent.env(WORKLOAD_VARIABLE, cluster.command(&arguments.kubectl));
     let child = agent
@@ -112,10 +112,9 @@ async fn ask_questions(
     if !output.status.success() {
         return Ok(Err(exit_code(output.status)));
     }
-    serde_json::from_slice(&output.stdout).map(Ok).map_err(|_| {
-        Error::new("cannot read the answers of quorate-backup-agent")
-            .hint("install all tools from the same release")
-    })
+    serde_json::from_slice(&output.stdout)
+        .map(Ok)
+        .map_err(|_| Error::new("cannot read the answers of `quorate backup setup`"))
 }
 
 fn show_changes(manifests: &Manifests, cluster: &Cluster, is_verbose: bool) -> Result<()> {

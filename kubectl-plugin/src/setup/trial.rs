@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use quorate_advice::Tool;
+use quorate_advice::QUORATE;
 use quorate_advice::text::printable;
 use quorate_host::installation::SetupAnswers;
 use serde_json::{Value, json};
@@ -53,7 +53,7 @@ pub async fn run(
     kubectl.send("create", &pod(&manifests.daemon_set)).await?;
     wait_until_running(kubectl, manifests.image()).await?;
 
-    let mut backup = vec!["backup".to_owned(), "now".to_owned()];
+    let mut backup = vec!["now".to_owned()];
     if !answers.included.is_empty() {
         let paths = Vec::from_iter(answers.included.iter().filter_map(|path| path.to_str()));
         let existing = exec(kubectl, &[&["pod", "existing"], &paths[..]].concat()).await?;
@@ -144,17 +144,10 @@ async fn wait_until_running(kubectl: &Kubectl, image: &str) -> Result<()> {
     }
 }
 
-/// Runs the agent in the pod, and returns its output. A failure has the agent's error and hint.
+/// Runs `quorate backup WORDS` in the pod, and returns its output. A failure has the agent's error and hint.
 async fn exec(kubectl: &Kubectl, words: &[&str]) -> Result<String> {
-    let start = [
-        "exec",
-        TRIAL,
-        "--",
-        Tool::Agent.released_name(),
-        "--log-level=error",
-        "--log-format=text",
-    ];
-    let mut command = kubectl.command(&[&start, words].concat());
+    let mut command = kubectl.command(&["exec", TRIAL, "--", QUORATE, "backup"]);
+    command.args(words).args(["--log-level=error", "--log-format=text"]);
     let output = command.stderr(Stdio::piped()).output().await.map_err(cannot_run)?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());

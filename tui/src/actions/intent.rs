@@ -40,7 +40,7 @@ impl Intent {
                 if let Operation::Replace { member, .. } = operation
                     && rejoin_command(world.newest(), *member).is_some()
                 {
-                    let rejoin = Call::agent(["rejoin"]).elsewhere().line(&world.settings.place);
+                    let rejoin = Call::new(["rejoin"]).elsewhere().line(&world.settings.place);
                     plan.effects.insert(0, format!("You will start the new member by hand. To let `{rejoin}` do that, omit the new name and URL."));
                 }
                 plan

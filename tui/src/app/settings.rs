@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use jiff::tz::TimeZone;
-use quorate_advice::{Executable, Place};
+use quorate_advice::{Place, QUORATE};
 use quorate_cluster::findings::Thresholds;
 use quorate_kubernetes::{EncryptionConfig, SECRETS_PREFIX};
 
@@ -39,7 +39,8 @@ pub struct Settings {
     pub zone: TimeZone,
     /// Where the operator types the commands that the dashboard advises.
     pub place: Place,
-    pub executable: Executable,
+    /// The file that runs `quorate` as a child.
+    pub own_path: PathBuf,
 }
 
 impl Settings {
@@ -59,7 +60,7 @@ impl Settings {
             has_profiles: false,
             zone: TimeZone::UTC,
             place: Place::default(),
-            executable: Executable::default(),
+            own_path: QUORATE.into(),
         }
     }
 

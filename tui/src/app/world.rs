@@ -124,7 +124,7 @@ impl World {
             frozen: None,
             playing: None,
             agent: Agent::of_profile(&settings.backup)
-                .run_by(settings.executable)
+                .run_by(&settings.own_path)
                 .reached_from(&settings.place),
             past: None,
             mode: Mode::ReadOnly,

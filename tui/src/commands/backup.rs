@@ -18,7 +18,7 @@ pub fn program(world: &World) -> Result<Vec<String>, String> {
     let names_store = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let agent = world.agent.command(&SUBCOMMAND);
     if !world.settings.backup.is_empty() {
-        Ok(world.agent.runnable(&backup_of(&world.settings.backup, access)))
+        Ok(backup_of(&world.settings.backup, access))
     } else if world.agent.is_in_pod() && may_have_local_agent(world) {
         Ok(world.agent.runnable(&agent))
     } else if world.settings.place.workload().is_some() {
@@ -39,7 +39,7 @@ pub fn program(world: &World) -> Result<Vec<String>, String> {
 }
 
 pub fn setup_command(world: &World) -> String {
-    Call::agent(["setup"]).as_root().line(&world.settings.place)
+    Call::new(["backup", "setup"]).as_root().line(&world.settings.place)
 }
 
 /// Whether `program` connects as the service does. The operator's endpoints and password would then be the wrong ones.
@@ -110,14 +110,11 @@ mod tests {
         let shown = Access { endpoints, flags, ..Access::default() };
         let check_command = |backup: &str| backup_of(&words(backup), &shown).join(" ");
         assert_eq!(
-            check_command("/bin/quorate-backup-agent backup now --store s3://b/p --cacert=own.pem"),
-            "/bin/quorate-backup-agent backup now --store s3://b/p --cacert=own.pem \
+            check_command("/bin/quorate backup now --store s3://b/p --cacert=own.pem"),
+            "/bin/quorate backup now --store s3://b/p --cacert=own.pem \
              --endpoints=https://a:1,https://b:1 --user=root"
         );
-        for own in [
-            "ssh b quorate-backup-agent backup now",
-            "quorate-backup-agent backup now --endpoints x:1",
-        ] {
+        for own in ["ssh b quorate backup now", "quorate backup now --endpoints x:1"] {
             assert_eq!(check_command(own), own);
         }
     }

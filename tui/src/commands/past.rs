@@ -52,7 +52,8 @@ pub(super) fn open(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Reque
     }
     if world.agent.is_in_pod() {
         let place = &world.settings.place;
-        let [get, restore] = ["get", "restore-keys"].map(|name| Call::agent([name]).line(place));
+        let get = Call::new(["backup", "get"]).line(place);
+        let restore = Call::new(["restore-keys"]).line(place);
         return Err(format!("backups are read in the agent's pod: use {get}, or {restore}"));
     }
     if let Some(wrapper) = world.agent.remote_wrapper() {

@@ -48,7 +48,7 @@ pub(super) fn start(typed: &[String], world: &World) -> Result<Vec<Request>, Str
     }
     let has_store = typed.iter().any(|flag| flag.starts_with("--store"));
     let agent = Agent::of_profile(if has_store { &[] } else { &world.settings.backup });
-    let agent = agent.run_by(world.settings.executable);
+    let agent = agent.run_by(&world.settings.own_path);
     let workload = world.settings.place.workload();
     let is_local =
         workload.is_none() && matches!(agent.remote_wrapper(), None | Some("sudo" | "doas"));

@@ -1,7 +1,7 @@
 //! The dashboard's flags as a command of `quorate`, whose `-h` leaves the details to `--help`.
 
 use clap::{Command, CommandFactory};
-use quorate_advice::{QUORATE, Tool};
+use quorate_advice::QUORATE;
 
 use crate::cli::Flags;
 
@@ -26,7 +26,6 @@ const SHORT_HELP: [&str; 13] = [
 pub fn quorate_definition(name: &'static str) -> Command {
     let command = Flags::command();
     let notes = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-    let notes = notes.replace(Tool::Dashboard.released_name(), QUORATE);
     let example = format!("Example:\n  {name} --endpoints 10.0.0.1:2379");
     let command = command.name(QUORATE).bin_name(name).after_help(example).after_long_help(notes);
     command.mut_args(|flag| {

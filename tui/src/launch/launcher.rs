@@ -9,7 +9,7 @@ use clap::ArgMatches;
 use clap::parser::ValueSource;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use quorate_advice::{Invocation, Place};
+use quorate_advice::{Invocation, Place, own_path};
 use quorate_client::{Client, Config, Credentials, EtcdError};
 use quorate_cluster::audit::{AuditOptions, HostScope};
 use quorate_cluster::connection::{Target, discover};
@@ -47,7 +47,7 @@ pub(super) struct Launcher<'a> {
 
 impl<'a> Launcher<'a> {
     pub(super) fn new(invocation: &'a Invocation, matches: ArgMatches, flags: Flags) -> Self {
-        let place = Place::detect(invocation.executable);
+        let place = Place::detect();
         Self { invocation, matches, flags, place, target: OnceCell::new() }
     }
 
@@ -144,7 +144,7 @@ impl<'a> Launcher<'a> {
             encryption: EncryptionConfig::load(self.flags.encryption_config.as_deref())?,
             zone: TimeZone::system(),
             place: self.place.clone(),
-            executable: self.invocation.executable,
+            own_path: own_path(),
             ..Settings::new(Vec::new())
         };
         let mut world = World::new(settings, appearance(&self.flags, file), Timestamp::now());
@@ -302,7 +302,7 @@ impl<'a> Launcher<'a> {
             has_profiles: !file.profiles.is_empty(),
             zone: TimeZone::system(),
             place: self.place.clone(),
-            executable: self.invocation.executable,
+            own_path: own_path(),
             ..Settings::new(config.endpoints.clone())
         };
         let host = if profile.is_some() || self.has_endpoints() {

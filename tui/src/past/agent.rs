@@ -1,12 +1,9 @@
 //! Builds the backup agent's commands for one store. The dashboard has no store code, and runs the agent instead.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use quorate_advice::{Executable, Place, Program, QUORATE, Tool, Workload};
+use quorate_advice::{Alias, Place, QUORATE, Workload};
 use quorate_cluster::audit::agent_for;
-
-/// In a command, this stands for the agent of this installation, until the command is run or shown.
-pub const AGENT: &str = "quorate-backup-agent";
 
 /// These wrappers run the agent on another host or as another user, where the dashboard cannot read the files that it
 /// writes.
@@ -17,7 +14,8 @@ const REMOTE_WRAPPERS: [&str; 9] =
 pub struct Agent {
     /// A `backup now` command, from which all others are derived.
     backup: Vec<String>,
-    executable: Executable,
+    /// Runs the commands that start with a plain `quorate`.
+    own_path: PathBuf,
     /// Under `kubectl quorate`, the agent runs in a pod of this workload.
     workload: Option<Workload>,
 }
@@ -28,13 +26,13 @@ impl Agent {
     pub fn of_profile(backup: &[String]) -> Self {
         let backup = match agent_for(backup, &[]) {
             Some(_) => backup.to_vec(),
-            None => [AGENT, "backup", "now"].map(str::to_owned).into(),
+            None => [QUORATE, "backup", "now"].map(str::to_owned).into(),
         };
-        Self { backup, executable: Executable::default(), workload: None }
+        Self { backup, own_path: QUORATE.into(), workload: None }
     }
 
-    pub fn run_by(self, executable: Executable) -> Self {
-        Self { executable, ..self }
+    pub fn run_by(self, own_path: &Path) -> Self {
+        Self { own_path: own_path.to_owned(), ..self }
     }
 
     /// The chart's pods name their workload too, but have the agent and no plugin.
@@ -56,17 +54,17 @@ impl Agent {
     /// Makes a command start the agent of the dashboard's own release, and not one on the `PATH`.
     pub fn runnable(&self, command: &[String]) -> Vec<String> {
         let Some(arguments) = own_arguments(command) else { return command.to_vec() };
-        let Some(workload) = &self.workload else {
-            return self.executable.command(Tool::Agent, &arguments);
+        let start = match &self.workload {
+            Some(workload) if self.is_default() => workload.words(),
+            _ => vec![self.own_path.to_string_lossy().into_owned()],
         };
-        let in_quorate = Program::Quorate.words(Tool::Agent, &arguments).into_iter().skip(1);
-        workload.words().into_iter().chain(in_quorate.map(str::to_owned)).collect()
+        start.into_iter().chain(arguments.into_iter().map(str::to_owned)).collect()
     }
 
     /// The same agent with another store, and without the options of the previous one. A pod's keys are not for that store.
     pub fn with_store(&self, store: &str) -> Self {
         let words = ["backup".to_owned(), "now".to_owned(), format!("--store={store}")];
-        Self { backup: [self.program(), &words].concat(), workload: None, ..*self }
+        Self { backup: [self.program(), &words].concat(), workload: None, ..self.clone() }
     }
 
     /// The words before the subcommand: the agent's path, after any wrapper.
@@ -75,7 +73,7 @@ impl Agent {
         &self.backup[..at.unwrap_or(0)]
     }
 
-    /// The agent's command with this subcommand and these arguments.
+    /// The agent's command with these words after `quorate`.
     pub fn command(&self, words: &[&str]) -> Vec<String> {
         agent_for(&self.backup, words).unwrap_or_default()
     }
@@ -96,20 +94,20 @@ impl Agent {
 /// Writes a command for the operator to paste.
 pub fn pastable(command: &[String], place: &Place) -> String {
     match own_arguments(command) {
-        Some(arguments) => place.command(Tool::Agent, &arguments),
+        Some(arguments) => place.command(&arguments),
         None => quorate_advice::shell::join(command),
     }
 }
 
-/// The arguments, if the command starts with [`AGENT`].
+/// The arguments, if the command starts with a plain `quorate`.
 fn own_arguments(command: &[String]) -> Option<Vec<&str>> {
     let (program, arguments) = command.split_first()?;
-    (program == AGENT).then(|| arguments.iter().map(String::as_str).collect())
+    (program == QUORATE).then(|| arguments.iter().map(String::as_str).collect())
 }
 
 /// Whether a word of a command names a program that has the agent.
 pub fn is_agent(word: &str) -> bool {
-    is_program(word, AGENT) || is_program(word, QUORATE)
+    is_program(word, QUORATE) || Alias::of_file(word) == Some(Alias::BackupAgent)
 }
 
 fn is_program(word: &str, name: &str) -> bool {
@@ -126,15 +124,15 @@ mod tests {
 
     #[test]
     fn commands_use_the_profiles_store() {
-        let wrapped = agent("env A=secret /bin/quorate-backup-agent backup now --store s3://b");
-        let list = wrapped.command(&["list"]).join(" ");
-        assert_eq!(list, "env A=secret /bin/quorate-backup-agent list --store s3://b");
-        let other = wrapped.with_store("file:///b").shown_command(&["list"]).join(" ");
-        assert_eq!(other, "/bin/quorate-backup-agent list --store=file:///b");
-        assert_eq!(agent("make backup").command(&["list"]), [AGENT, "list"]);
+        let wrapped = agent("env A=secret /bin/quorate backup now --store s3://b");
+        let list = wrapped.command(&["backup", "list"]).join(" ");
+        assert_eq!(list, "env A=secret /bin/quorate backup list --store s3://b");
+        let other = wrapped.with_store("file:///b").shown_command(&["backup", "list"]).join(" ");
+        assert_eq!(other, "/bin/quorate backup list --store=file:///b");
+        assert_eq!(agent("make backup").command(&["backup", "list"]), [QUORATE, "backup", "list"]);
         let combined = agent("/bin/quorate backup now --store s3://b");
         assert_eq!(
-            combined.command(&["list"]).join(" "),
+            combined.command(&["backup", "list"]).join(" "),
             "/bin/quorate backup list --store s3://b"
         );
         assert_eq!(combined.command(&["recover"]).join(" "), "/bin/quorate recover --store s3://b");

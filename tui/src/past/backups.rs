@@ -1,4 +1,4 @@
-//! The parts of the JSON output of `quorate-backup-agent list` that the backups screen needs, and the alerts derived
+//! The parts of the JSON output of `quorate backup list` that the backups screen needs, and the alerts derived
 //! from them.
 //!
 //! A timeline is one unbroken history of a cluster. Its ID is the cluster ID and a number, such as `ID.1`.

@@ -11,7 +11,7 @@ mod restore_plan;
 mod state;
 mod transfer;
 
-pub use agent::{AGENT, Agent, is_agent, pastable};
+pub use agent::{Agent, is_agent, pastable};
 pub use backups::{Backup, Backups, alerts, backups_of};
 pub use export::{Export, HiddenValues};
 pub use query::{Activity, Comparison, DifferenceKind, KeyDifference, PastQuery, PastReply};

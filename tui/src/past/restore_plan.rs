@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use quorate_advice::Tool;
+use quorate_advice::QUORATE;
 use quorate_cluster::plan::{Action, Check, Confirmation, Plan, Step, Verdict, write_checks};
 use quorate_keyspace::restore::{Action as Write, LeasePolicy};
 use quorate_observe::ClusterSnapshot;
 
-use super::{AGENT, Impact, KeyRestore, KeySample, Restore, Source, pastable};
+use super::{Impact, KeyRestore, KeySample, Restore, Source, pastable};
 use crate::app::World;
 use crate::commands::backup::backup_of;
 use crate::style::{bytes, count, is_printable, printable_path, several};
@@ -235,7 +235,7 @@ pub fn resume_command(undo_file: &Path, cluster: &ClusterSnapshot) -> String {
 }
 
 fn undo_file_command(flag: &str, file: &Path, cluster: &ClusterSnapshot) -> String {
-    let words = [AGENT, "restore-keys", flag, &file.to_string_lossy()];
+    let words = [QUORATE, "restore-keys", flag, &file.to_string_lossy()];
     command_line(&words.map(str::to_owned), cluster)
 }
 
@@ -243,7 +243,7 @@ fn restore_command(restore: &KeyRestore, cluster: &ClusterSnapshot) -> String {
     let Some(key) = restore.selection.only() else {
         return format!(
             "# {} takes one key or prefix at a time",
-            cluster.place().command(Tool::Agent, &["restore-keys"])
+            cluster.place().command(&["restore-keys"])
         );
     };
     let hex: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -272,7 +272,7 @@ fn restore_command(restore: &KeyRestore, cluster: &ClusterSnapshot) -> String {
     words.extend([revision.as_str(), source.as_str()]);
     let command = match &restore.from.source {
         Source::Store { agent, .. } => agent.shown_command(&words),
-        _ => [AGENT].into_iter().chain(words).map(str::to_owned).collect(),
+        _ => [QUORATE].into_iter().chain(words).map(str::to_owned).collect(),
     };
     command_line(&command, cluster)
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_advice::{Call, Tool};
+use quorate_advice::Call;
 use quorate_host::examination::{Level, LogEntry, MemberLog};
 use quorate_observe::MemberId;
 use ratatui::buffer::Buffer;
@@ -44,10 +44,8 @@ pub fn open_log(member: Option<MemberId>, world: &World) -> Vec<Request> {
             Some(_) => "the members run in pods: use kubectl logs",
             None if world.newest().audit.host.is_none() => "still looking for this host's member",
             None => {
-                let dashboard = Call::new(Tool::Dashboard, [""; 0])
-                    .as_root()
-                    .elsewhere()
-                    .line(&world.settings.place);
+                let dashboard =
+                    Call::new([""; 0]).as_root().elsewhere().line(&world.settings.place);
                 &format!("no member was found on this host: run {dashboard} on a member's host")
             }
         };

@@ -63,7 +63,7 @@ impl Session {
         let end = samples::moment();
         let begin = end - Duration::from_secs(rounds + 1);
         let look = Appearance::new(ThemeName::Dark, Colours::Many, true);
-        let backup = ["quorate-backup-agent", "backup", "now", "--store", "s3://backups/prod-eu"];
+        let backup = ["quorate", "backup", "now", "--store", "s3://backups/prod-eu"];
         let settings = Settings {
             name: Some("prod-eu".into()),
             backup: backup.map(str::to_owned).into(),

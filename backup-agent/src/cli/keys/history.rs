@@ -221,7 +221,7 @@ impl HistoryCommand {
         };
         let undo = Undo::all_before(revision, source);
         let restore = self.command(&["restore-keys"], &undo).line(place);
-        let export = self.command(&["export", "--reveal"], &undo).line(place);
+        let export = self.command(&["backup", "export", "--reveal"], &undo).line(place);
         let apply = place.kubectl("apply --server-side -f -");
         let encryption = match self.source_flags.encryption_config {
             Some(_) => "",
@@ -241,7 +241,7 @@ impl HistoryCommand {
         if let Some(path) = &self.source_flags.encryption_config {
             words.extend(["--encryption-config".to_owned(), absolute(path)]);
         }
-        Call::agent(words).with_cluster_and_store()
+        Call::new(words).with_cluster_and_store()
     }
 }
 

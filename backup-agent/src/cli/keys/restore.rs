@@ -187,7 +187,7 @@ impl RestoreKeysCommand {
         let mut review = Box::pin(plan.review(namespace.as_ref(), &safeguards)).await?;
         let restart = Restart::take_from(&mut review);
         if self.source.point.live && !review.blockers.is_empty() {
-            let save = Call::ctl(["snapshot", "save", "FILE"]).line(place);
+            let save = Call::new(["ctl", "snapshot", "save", "FILE"]).line(place);
             tracing::warn!(
                 "the next compaction may remove this revision. Keep it now with `{save}`, and use --from-file FILE instead of --live"
             );
@@ -398,7 +398,7 @@ impl RestoreKeysCommand {
         if self.controllers_restarted && flag == "--resume" {
             words.push("--controllers-restarted");
         }
-        Call::agent(words).with_cluster_and_store()
+        Call::new(words).with_cluster_and_store()
     }
 
     /// Asks for confirmation unless `--yes` is set, and fails if it is not given. For a dry run, prints the closing

@@ -205,7 +205,8 @@ impl<'a> Addition<'a> {
         let _progress = Progress::work(format!("    setting up backups on {name}"));
         self.set_up(&host, plan, backups).await.map_err(|error| {
             self.report(&error);
-            let call = Call::agent(["setup", "--store", &backups.stores]).as_root().elsewhere();
+            let call =
+                Call::new(["backup", "setup", "--store", &backups.stores]).as_root().elsewhere();
             Box::new(Unfinished {
                 destination,
                 task: "the member has joined. Schedule its backups",
@@ -252,7 +253,7 @@ impl<'a> Addition<'a> {
         task: &'static str,
     ) -> Box<Unfinished<'a>> {
         self.report(error);
-        let call = Call::agent(["rejoin", "--endpoints", self.target.endpoint]);
+        let call = Call::new(["rejoin", "--endpoints", self.target.endpoint]);
         Box::new(Unfinished { destination, task, call: call.as_root().elsewhere() })
     }
 

@@ -60,7 +60,8 @@ impl BackupSettings {
 
     /// [`Self::of_this_host`] on another host.
     pub async fn fetch(host: &Host, destination: &Destination) -> Result<Option<Self>> {
-        let arguments = Vec::from(["host-operation", "--backup-settings"].map(str::to_owned));
+        let arguments =
+            Vec::from(["backup", "host-operation", "--backup-settings"].map(str::to_owned));
         let command = OwnCommand { arguments, ..OwnCommand::default() };
         let found: Option<Self> = run(host, destination, command).await?;
         Ok(found.map(|found| Self { origin: Some(destination.host().to_owned()), ..found }))
@@ -76,7 +77,8 @@ impl BackupSettings {
                 files.insert(name, read_text(Path::new(&path))?);
             }
         }
-        let mut arguments = Vec::from(["setup", "--yes", "--output=json"].map(str::to_owned));
+        let mut arguments =
+            Vec::from(["backup", "setup", "--yes", "--output=json"].map(str::to_owned));
         if remove_cluster_files(&mut variables) {
             arguments.push("--include-certificates".to_owned());
         }

@@ -179,8 +179,8 @@ impl RecoverCommand {
     ) -> String {
         let details = if self.verbose { report.to_string() } else { String::new() };
         let work_dir = self.work_dir.iter().map(|path| format!("--work-dir={}", path.display()));
-        let undo = Call::agent(["recover".into(), "--undo".into()].into_iter().chain(work_dir))
-            .with_store();
+        let undo =
+            Call::new(["recover".into(), "--undo".into()].into_iter().chain(work_dir)).with_store();
         let undo = match report.is_in_place {
             _ if self.undo => None,
             true => Some(format!("\nTo undo: {}", as_caller(undo).line(place))),

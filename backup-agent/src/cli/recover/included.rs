@@ -159,8 +159,9 @@ impl Wizard<'_> {
         if paths.is_empty() {
             return;
         }
-        let fetch =
-            Call::agent(["fetch", "--included", "latest", "files.tar"]).as_root().with_store();
+        let fetch = Call::new(["backup", "fetch", "--included", "latest", "files.tar"])
+            .as_root()
+            .with_store();
         let text = format!(
             "this host has other keys in {} than the backup. Unless you have rotated them, the cluster's clients, \
              tokens and encrypted Secrets need the old ones: `{}` saves those.",

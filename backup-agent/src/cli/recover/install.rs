@@ -37,7 +37,7 @@ pub fn install_text(backup: Option<&Manifest>, place: &Place) -> String {
     for (label, row) in rows {
         text.extend(row.map(|row| wrap_at(WIDTH, &format!("{label:11}"), &row)));
     }
-    let again = Call::agent(["recover"]).as_root().with_store();
+    let again = Call::new(["recover"]).as_root().with_store();
     format!("{text}Then run: {}\n", again.line(place))
 }
 
@@ -66,7 +66,7 @@ fn program(backup: Option<&Manifest>, facts: Option<&InstallationFacts>, place: 
             "kubeadm, the kubelet and a container runtime, for {server}{image}. With the kubelet \
              stopped and your kubeadm config, run only these phases of `kubeadm init`: certs all, \
              kubeconfig all, etcd local, control-plane all. The backup has a copy of that config: {}",
-            Call::agent(["get", KUBEADM_CONFIG]).as_root().with_store().line(place)
+            Call::new(["backup", "get", KUBEADM_CONFIG]).as_root().with_store().line(place)
         ),
         Kind::Container => format!(
             "{server} in a container{image}, with its data on a volume. Only create the container."

@@ -1,6 +1,6 @@
 //! The wizard's questions about a cluster that needs no recovery: the operator may want some keys back, or an earlier state.
 
-use quorate_advice::{Host, Repeat, Tool};
+use quorate_advice::{Host, Repeat};
 use quorate_recovery::chart::{Pod, VOLUME};
 use quorate_recovery::error::RecoveryError;
 use quorate_recovery::situation::Growth;
@@ -108,7 +108,7 @@ impl Wizard<'_> {
         let variables = if is_typed { self.terminal.store_variables().await } else { Vec::new() };
         arguments.extend(["--".into(), prefix]);
         let words = Vec::from_iter(arguments.iter().map(String::as_str));
-        eprintln!("Running {}", place.program.command(Tool::Agent, &words));
+        eprintln!("Running {}", place.program.command(&words));
         Err(crate::cli::service::continue_as(&arguments, &variables).into())
     }
 }

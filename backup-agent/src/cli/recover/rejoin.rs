@@ -110,7 +110,7 @@ impl Rejoining {
     }
 
     fn ask_endpoints(&mut self) -> Option<()> {
-        let recover = Call::agent(["recover"]).line(&self.options.place);
+        let recover = Call::new(["recover"]).line(&self.options.place);
         say(&format!("If no member is healthy, leave this empty, and run `{recover}`."));
         let answer = ask_or_leave("Client URL of a healthy member of the cluster to join", None)?;
         self.options.endpoints = quorate_input::split_list(&answer).map(str::to_owned).collect();

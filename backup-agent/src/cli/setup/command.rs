@@ -2,7 +2,7 @@
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use quorate_advice::Step;
-use quorate_advice::{Call, Executable, Place};
+use quorate_advice::{Call, Place};
 use quorate_backup::backup::included;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::spool::Spool;
@@ -76,7 +76,7 @@ impl FromArgMatches for SetupCommand {
 }
 
 impl SetupCommand {
-    pub async fn run(self, output: Output, place: &Place, executable: Executable) -> Result<()> {
+    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
         let flags = &self.flags;
         flags.require_terminal()?;
         if let Some(request) = daemon_set::request()? {
@@ -104,7 +104,7 @@ impl SetupCommand {
         included::check_options(&run.backup.include, &run.store.keys()?)?;
         run.backup.heartbeat()?;
         let access = Access::plan(&mut dialogue, store_dirs, &run.backup.include)?;
-        files::plan(&mut dialogue, &service, &access, executable)?;
+        files::plan(&mut dialogue, &service, &access)?;
         aws::record_profile(&mut dialogue).await?;
         plan::show(&dialogue, &run, notify::describe(&dialogue, webhook.as_ref()))?;
         plan::show_changes(&dialogue.report, &access);
@@ -123,7 +123,6 @@ impl SetupCommand {
                 verifies: can_decrypt(settings),
                 drills: options.drill.is_some(),
                 deadline: options.deadline,
-                executable,
             };
             Box::pin(install(report, &access, first, !flags.no_enable && systemd::is_running()))
                 .await?;
@@ -163,7 +162,7 @@ impl SetupCommand {
 fn show_next_steps(report: &Report, settings: &Settings, place: &Place) {
     report.line(match report.is_service_started {
         true => {
-            let status = Call::agent(["status"]).as_root();
+            let status = Call::new(["backup", "status"]).as_root();
             format!("\nBackups are scheduled. To check them: {}", status.line(place))
         }
         false => {
@@ -180,7 +179,7 @@ fn show_next_steps(report: &Report, settings: &Settings, place: &Place) {
         );
     }
     if !can_decrypt(settings) {
-        let verify = Call::agent(["verify", "latest", "--identity-file", "FILE"]).as_root();
+        let verify = Call::new(["backup", "verify", "latest", "--identity-file", "FILE"]).as_root();
         report.line(format!("To test your private key: {}", verify.line(place)));
     }
 }

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-use quorate_advice::Executable;
 use quorate_backup::backup::local_member::{LocalMember, saved_file};
 use quorate_backup::error::Result;
 use quorate_backup::system::secret::{is_blank, read_text};
@@ -31,7 +30,7 @@ use crate::cli::service::{
 use crate::cli::variables::variable;
 
 const HEADER: &str =
-    "# Written by `quorate-backup-agent setup`, which replaces this file when it runs again.\n";
+    "# Written by `quorate backup setup`, which replaces this file when it runs again.\n";
 
 /// Flags whose files systemd loads from their original place, with the names of the credentials.
 const TLS_FILES: [(&str, &str); 3] =
@@ -57,7 +56,6 @@ pub(super) fn plan(
     dialogue: &mut Dialogue,
     service: &ServiceSettings,
     access: &Access,
-    executable: Executable,
 ) -> Result<()> {
     let Dialogue { settings, report, member, removes_webhook, .. } = dialogue;
     let (changes, is_old) = (&mut report.changes, old_systemd::is_installed());
@@ -83,7 +81,7 @@ pub(super) fn plan(
     if *removes_webhook {
         changes.remove_secret(on_host(NOTIFY_URL_FILE))?;
     }
-    plan_units(changes, service, &loaded, access, executable)?;
+    plan_units(changes, service, &loaded, access)?;
     save_member(changes, member.as_ref())
 }
 
@@ -105,13 +103,12 @@ fn plan_units(
     service: &ServiceSettings,
     loaded: &[LoadedFile],
     access: &Access,
-    executable: Executable,
 ) -> Result<()> {
     let is_old = old_systemd::is_installed();
     let unit_file = |name: &str| on_host("/etc/systemd/system").join(name);
     let has_no_unit = matches!(read_service(&host_root(), UNIT), Ok(None));
     let program = if has_no_unit {
-        program::for_new_unit(executable, changes)?
+        program::for_new_unit(changes)?
     } else {
         program::of_unit(&service.command)
     };

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_advice::{Executable, Tool};
+use quorate_advice::own_command;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::config_file::{remove, set_mode};
 use quorate_backup::system::durable::write_atomic;
@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::systemd;
-use crate::cli::service::{CREDENTIALS_DIR, OLD_CREDENTIALS_DIR, own_program};
+use crate::cli::service::{CREDENTIALS_DIR, OLD_CREDENTIALS_DIR};
 
 const REQUEST_FILE: &str = "/run/quorate-backup-agent.setup";
 const OUTCOME_FILE: &str = "/run/quorate-backup-agent/setup.json";
@@ -31,9 +31,6 @@ pub(super) struct FirstBackup {
     pub drills: bool,
     /// For each step.
     pub deadline: Duration,
-    /// That of the process which takes the backup, so it is not part of the request.
-    #[serde(skip)]
-    pub executable: Executable,
 }
 
 /// The backup's ID.
@@ -87,17 +84,19 @@ impl FirstBackup {
             run_agent(&["backup", "now"], environment, self).await.map_err(Failure::Backup)?;
         let id = manifest["id"].as_str().unwrap_or("latest");
         if self.verifies {
-            run_agent(&["verify", id], environment, self).await.map_err(Failure::Backup)?;
+            run_agent(&["backup", "verify", id], environment, self)
+                .await
+                .map_err(Failure::Backup)?;
         }
         if self.drills {
-            run_agent(&["drill", id], environment, self).await.map_err(Failure::Drill)?;
+            run_agent(&["backup", "drill", id], environment, self).await.map_err(Failure::Drill)?;
         }
         Ok(id.to_owned())
     }
 }
 
 /// The service's side.
-pub async fn take_first_backup_if_requested(manager: &ServiceManager, executable: Executable) {
+pub async fn take_first_backup_if_requested(manager: &ServiceManager) {
     let is_service = std::env::var("CREDENTIALS_DIRECTORY")
         .is_ok_and(|dir| dir == CREDENTIALS_DIR || dir == OLD_CREDENTIALS_DIR);
     let Some(request) = read_json::<FirstBackup>(REQUEST_FILE).filter(|_| is_service) else {
@@ -105,7 +104,7 @@ pub async fn take_first_backup_if_requested(manager: &ServiceManager, executable
     };
     // A backup may take longer than systemd waits for a start. The daemon logs it if systemd cannot be notified.
     _ = manager.ready("taking the first backup");
-    let outcome = FirstBackup { executable, ..request }.take(Environment::Inherited).await;
+    let outcome = request.take(Environment::Inherited).await;
     if let Err(error) = write_json(OUTCOME_FILE, &outcome) {
         tracing::error!(%error, "cannot report the first backup to setup");
     }
@@ -121,13 +120,9 @@ pub async fn take_first_backup_if_requested(manager: &ServiceManager, executable
 async fn run_agent(
     arguments: &[&str],
     environment: Environment,
-    FirstBackup { deadline, executable, .. }: FirstBackup,
+    FirstBackup { deadline, .. }: FirstBackup,
 ) -> Result<serde_json::Value, String> {
-    let mut command =
-        tokio::process::Command::new(own_program().map_err(|error| error.to_string())?);
-    if executable == Executable::Combined {
-        command.args(executable.child(Tool::Agent).into_iter().skip(1));
-    }
+    let mut command = tokio::process::Command::from(own_command());
     command.args(arguments).args(["--output=json", "--log-level=error", "--log-format=text"]);
     if environment == Environment::Cleared {
         command.env_clear();

@@ -3,13 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_advice::{Executable, Tool};
+use quorate_advice::{Alias, own_path};
 use quorate_backup::error::{BackupError, Result};
 use quorate_host::installation::syntax::unit_word;
 
 use super::changes::Changes;
 use super::{sandbox, systemd};
-use crate::cli::service::own_program;
 
 /// What the packaged units have before the command.
 pub(super) const PACKAGED: &str = "/usr/bin/quorate-backup-agent";
@@ -30,30 +29,17 @@ pub(super) fn of_unit(command: &[String]) -> String {
 }
 
 /// For a host where the agent was installed without its package.
-pub(super) fn for_new_unit(executable: Executable, changes: &mut Changes) -> Result<String> {
-    let own = own_program()?;
-    let word = |path: &Path| unit_word(&path.to_string_lossy());
-    if executable == Executable::Separate {
-        if let Some(hidden) = sandbox::hidden_parent(&own)
-            && systemd::is_running()
-        {
-            return Err(BackupError::refused(
-                format!("the service cannot run {}: its sandbox hides {hidden}", own.display()),
-                "Install the quorate-backup-agent package, or copy the binary to /usr/local/bin and run that.",
-            ));
-        }
-        return Ok(word(&own));
-    }
+pub(super) fn for_new_unit(changes: &mut Changes) -> Result<String> {
+    let own = own_path();
     if systemd::is_running() && !sandbox::can_run(&own) {
         install(own, changes)?;
         return Ok(format!("{INSTALLED} {GROUP}"));
     }
-    // With the released name, the unit also works after a downgrade.
-    let link = own.with_file_name(Tool::Agent.released_name());
-    if link.canonicalize().is_ok_and(|target| target == own) {
-        return Ok(word(&link));
+    let program = unit_word(&own.to_string_lossy());
+    if Alias::of_file(&own) == Some(Alias::BackupAgent) {
+        return Ok(program);
     }
-    Ok(format!("{} {GROUP}", word(&own)))
+    Ok(format!("{program} {GROUP}"))
 }
 
 /// Plans the copy. Another program at its place is the operator's, and is never replaced.

@@ -197,7 +197,7 @@ async fn check_buckets(dialogue: &mut Dialogue, n_buckets: usize, may_write: boo
 async fn try_access(store: &dyn SnapshotStore, may_write: bool) -> Result<()> {
     store.list().await?;
     if may_write {
-        let content = Bytes::from_static(b"written by quorate-backup-agent setup\n");
+        let content = Bytes::from_static(b"written by quorate backup setup\n");
         store.put_bytes(PROBE, content).await?;
     }
     Ok(())
@@ -232,7 +232,7 @@ pub fn require_usable_directory(directory: &Path) -> Result<()> {
     sandbox::require_dedicated(
         directory,
         Hint::from("Choose a new subdirectory. ")
-            .code(Call::agent(["copy"]))
+            .code(Call::new(["backup", "copy"]))
             .then(" can move existing backups into it."),
     )
 }

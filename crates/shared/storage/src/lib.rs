@@ -7,7 +7,7 @@
 //! on their way to the disk, [`engine`] defines the engine interface, `value_log` stores the values of the `key`
 //! keyspace, and `generation` and `rewrite` replace one database with another.
 //!
-//! This is a separate crate so that `quoratectl` can read and defragment a stopped member's state without the server.
+//! This is a separate crate so that `quorate ctl` can read and defragment a stopped member's state without the server.
 
 mod append_log;
 mod backend;

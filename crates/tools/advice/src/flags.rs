@@ -1,6 +1,5 @@
 //! The agent's store and cluster flags, which a printed command repeats so that it works in another shell.
 
-use crate::program::Tool;
 use crate::step::{Account, Call, Host};
 
 /// The cluster flags that do not select the cluster.
@@ -73,14 +72,6 @@ impl Flags {
 }
 
 impl Call {
-    pub fn agent(arguments: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self::new(Tool::Agent, arguments)
-    }
-
-    pub fn ctl(arguments: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self::new(Tool::Ctl, arguments)
-    }
-
     pub fn with_store(self) -> Self {
         Self { repeat: Repeat::Store, ..self }
     }

@@ -84,11 +84,11 @@ mod tests {
 
     #[test]
     fn one_hint_is_written_for_each_place() {
-        let hint = Hint::from("Run ").code(Call::agent(["list"]).as_root()).then(". ");
+        let hint = Hint::from("Run ").code(Call::new(["backup", "list"]).as_root()).then(". ");
         let hint = hint.then(Tip::StoreIsNeeded);
         assert_eq!(
             hint.render(&Place::default()),
-            "Run `sudo quorate-backup-agent list`. Pass --store, and omit --no-store."
+            "Run `sudo quorate backup list`. Pass --store, and omit --no-store."
         );
         assert_eq!(
             hint.render(&place(Via::Exec { namespace: "db".into(), pod: "a-0".into() })),

@@ -25,11 +25,11 @@ mod title;
 pub use choose::{Choice, Data, Others, choose};
 pub use flags::{Flag, Flags, Repeat, Scratch};
 pub use hint::Hint;
-pub use in_pod::{POD_COMMANDS, SESSION_DIR_PREFIX};
+pub use in_pod::{Needs, SESSION_DIR_PREFIX};
 pub use invocation::Invocation;
 pub use place::{CHART_VARIABLE, Management, Place, Via, WORKLOAD_VARIABLE, Workload};
 pub use pods::PodStep;
-pub use program::{Executable, Program, QUORATE, RUN_AS, STATE_DIR, Tool};
+pub use program::{Alias, Program, QUORATE, STATE_DIR, command_for, own_command, own_path};
 pub use render::ByHand;
 pub use reset::Reset;
 pub use step::{

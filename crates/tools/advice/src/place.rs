@@ -1,8 +1,8 @@
 //! Where the operator types commands: in a shell on a host, or through kubectl.
 
 use crate::flags::Flags;
-use crate::in_pod::{as_typed, is_in_plugin};
-use crate::program::{Executable, Program, QUORATE, Tool};
+use crate::in_pod::{Needs, as_typed, is_for_agent};
+use crate::program::{Program, QUORATE};
 use crate::shell::{join, quote};
 
 /// `kubectl quorate` sets these two for the tools that it runs, and the chart sets them in its pods.
@@ -59,29 +59,25 @@ impl Place {
     }
 
     /// Finds the place of this process. No other code reads the environment for that.
-    pub fn detect(executable: Executable) -> Self {
+    pub fn detect() -> Self {
         let command = std::env::var(WORKLOAD_VARIABLE).unwrap_or_default();
         let workload = Workload::parse(&command, std::env::var_os(CHART_VARIABLE).is_some());
-        Self { via: workload.map_or(Via::Shell, Via::Plugin), ..Self::shell(executable.program()) }
+        Self { via: workload.map_or(Via::Shell, Via::Plugin), ..Self::shell(Program::detect()) }
     }
 
-    /// The command that runs `tool` against the cluster, with these arguments of its released name.
-    pub fn command(&self, tool: Tool, arguments: &[&str]) -> String {
+    /// The command line for the cluster. `words` are what follows `quorate`.
+    pub fn command(&self, words: &[&str]) -> String {
         match &self.via {
-            Via::Plugin(workload) if tool != Tool::Agent => {
-                let mut words = workload.words();
-                words.extend(arguments.iter().map(|word| (*word).to_owned()));
-                join(&words)
+            Via::Plugin(workload) if is_for_agent(words) => {
+                workload.command(&Vec::from_iter(words.iter().copied().map(as_typed)))
             }
-            Via::Plugin(workload) if is_in_plugin(arguments) => {
-                let mut words = workload.words();
-                let in_quorate = Program::Quorate.words(tool, arguments).into_iter().skip(1);
-                words.extend(in_quorate.map(|word| as_typed(word).to_owned()));
-                join(&words)
+            // The plugin has the commands of `ctl` at its top level.
+            Via::Plugin(workload) if Needs::of(words) == Some(Needs::Cluster) => {
+                workload.command(words.strip_prefix(&["ctl"]).unwrap_or(words))
             }
-            Via::Shell | Via::Plugin(_) => self.program.command(tool, arguments),
+            Via::Shell | Via::Plugin(_) => self.program.command(words),
             Via::Exec { namespace, pod } => {
-                exec(namespace, pod, "agent", &self.program.command(tool, arguments))
+                exec(namespace, pod, "agent", &self.program.command(words))
             }
         }
     }
@@ -95,13 +91,13 @@ impl Place {
 
     /// For a sentence that names `doctor`.
     pub fn doctor(&self) -> String {
-        self.command(Tool::Ctl, &["doctor"])
+        self.command(&["doctor"])
     }
 
     /// For a sentence that names another command of `ctl`. One that works on a data directory must run on its host, and is a
     /// [`Call`](crate::Call).
     pub fn ctl(&self) -> String {
-        self.command(Tool::Ctl, &[])
+        self.command(&["ctl"])
     }
 
     /// Writes [`Place::doctor`] and [`Place::ctl`] for `{doctor}` and `{ctl}`, in a sentence from a table.
@@ -144,6 +140,13 @@ impl Workload {
         words.extend(self.scope());
         words.push(format!("{}/{}", self.kind, self.name));
         words
+    }
+
+    /// The quoted command line of the plugin with these words.
+    pub fn command(&self, words: &[&str]) -> String {
+        let mut line = self.words();
+        line.extend(words.iter().map(|word| (*word).to_owned()));
+        join(&line)
     }
 
     /// Reads [`WORKLOAD_VARIABLE`], which has the quoted [`Workload::words`] because released charts write it that way.

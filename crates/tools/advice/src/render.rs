@@ -1,9 +1,9 @@
 //! Writes a step as shell commands, for the place where the operator types them.
 
 use crate::flags::Repeat;
-use crate::in_pod::is_in_plugin;
+use crate::in_pod::is_for_agent;
 use crate::place::{Management, Place, Via, exec};
-use crate::program::Tool;
+use crate::program::Program;
 use crate::shell::{join, quote, script};
 use crate::step::{
     Account, Call, Client, Edit, Host, PodAction, Repair, Request, Start, Step, Wizard,
@@ -28,15 +28,15 @@ impl Step {
         let has_no_hosts = matches!(management, Some(Management::Chart | Management::Other));
         let command = match self {
             Self::Recover(_) if management == Some(Management::Chart) => {
-                place.command(Tool::Plugin, &["recover"])
+                place.workload().ok_or("")?.command(&["recover"])
             }
             Self::Recover(_) if has_no_hosts => {
                 return Err("If they are gone for good, restore a survivor's data, or else a backup, into new volumes.".into());
             }
             Self::Examine { .. } | Self::Rejoin(_) if has_no_hosts => return Err(ByHand::default()),
             Self::Examine { user } => {
-                let arguments = ["doctor"].into_iter().chain(user.as_deref());
-                Call::ctl(arguments).as_root().elsewhere().line(place)
+                let words = ["doctor"].into_iter().chain(user.as_deref());
+                Call::new(words).as_root().elsewhere().line(place)
             }
             Self::Recover(wizard) => wizard.call("recover").line(place),
             Self::Rejoin(Wizard { product: Some(product), .. }) => {
@@ -47,7 +47,7 @@ impl Step {
             }
             Self::Rejoin(wizard) => wizard.call("rejoin").line(place),
             Self::Request(request) => request.line(place),
-            Self::Tool(call) => call.line(place),
+            Self::Call(call) => call.line(place),
             Self::InInitContainer { namespace, pod, call } => {
                 exec(namespace, pod, "prepare", &call.line(&Place::shell(place.program.clone())))
             }
@@ -68,7 +68,9 @@ impl Step {
                 PodAction::ReadLog => format!("logs {} -c etcd", quote(name)),
                 PodAction::DiscardData => format!("delete pvc/data-{0} pod/{0}", quote(name)),
             }),
-            Self::ExplainBackups => Call::agent(["status"]).as_root().elsewhere().line(place),
+            Self::ExplainBackups => {
+                Call::new(["backup", "status"]).as_root().elsewhere().line(place)
+            }
         };
         Ok(vec![command])
     }
@@ -115,21 +117,21 @@ impl Account {
 impl Call {
     /// The command for a shell on its host. In a pod, it runs through `kubectl exec`, and needs no sudo.
     pub fn line(&self, place: &Place) -> String {
-        let mut arguments = Vec::from_iter(self.arguments.iter().map(String::as_str));
+        let mut words = Vec::from_iter(self.words.iter().map(String::as_str));
         let program = match (self.host, &place.via) {
-            (_, Via::Plugin(_)) if self.tool == Tool::Agent && is_in_plugin(&arguments) => {
+            (_, Via::Plugin(_)) if is_for_agent(&words) => {
                 let repeated = place.flags.arguments(self.repeat, Host::This);
-                arguments.extend(repeated.iter().map(String::as_str));
-                return place.command(self.tool, &arguments);
+                words.extend(repeated.iter().map(String::as_str));
+                return place.command(&words);
             }
-            (Host::This, Via::Exec { .. }) => return place.command(self.tool, &arguments),
-            (Host::This, Via::Shell) => place.program.clone(),
-            // The plugin's user runs it on a node.
-            (Host::Other, _) | (_, Via::Plugin(_)) => place.program.elsewhere(),
+            (Host::This, Via::Exec { .. }) => return place.command(&words),
+            (Host::This, Via::Shell) => &place.program,
+            // This host's path means nothing there. The plugin's user runs it on a node.
+            (Host::Other, _) | (_, Via::Plugin(_)) => &Program::Quorate,
         };
         let repeated = place.flags.arguments(self.repeat, self.host);
-        arguments.extend(repeated.iter().map(String::as_str));
-        let mut command = program.command(self.tool, &arguments);
+        words.extend(repeated.iter().map(String::as_str));
+        let mut command = program.command(&words);
         if let Some((name, value)) = &self.variable {
             command = format!("{name}={} {command}", quote(value));
         }
@@ -149,7 +151,7 @@ impl Wizard {
             arguments.push("--password-file=FILE".to_owned());
         }
         arguments.extend(self.flags.iter().cloned());
-        Call { account: self.account, host: self.host, ..Call::agent(arguments) }
+        Call { account: self.account, host: self.host, ..Call::new(arguments) }
     }
 }
 
@@ -201,10 +203,13 @@ impl Request {
                 _ => arguments.push(flag.as_str()),
             }
         }
-        arguments.extend(self.words.iter().map(String::as_str));
-        let command = match self.client {
-            Client::Etcdctl if plugin.is_none() => format!("etcdctl {}", join(&arguments)),
-            _ => place.command(Tool::Ctl, &arguments),
+        let words = Vec::from_iter(self.words.iter().map(String::as_str));
+        let command = match (self.client, &words[..]) {
+            (Client::Etcdctl, _) if plugin.is_none() => {
+                format!("etcdctl {}", join(&[arguments, words].concat()))
+            }
+            (_, ["doctor", ..]) => place.command(&[words, arguments].concat()),
+            _ => place.command(&[vec!["ctl"], arguments, words].concat()),
         };
         self.account.run(before + &command)
     }
@@ -289,7 +294,6 @@ impl Start {
 mod tests {
     use super::*;
     use crate::place::Workload;
-    use crate::program::Program;
 
     fn plugin(command: &str, is_chart: bool) -> Place {
         let via = Via::Plugin(Workload::parse(command, is_chart).unwrap());
@@ -329,12 +333,15 @@ mod tests {
         let start = "kubectl quorate --context=prod -n k static/etcd";
         let copy = "/dev/shm/quorate-1f/home/ana/keys.yaml";
         for (call, expected) in [
-            (Call::agent(["status"]).as_root().elsewhere(), format!("{start} backup status")),
             (
-                Call::agent(["restore-keys", "--encryption-config", copy]),
+                Call::new(["backup", "status"]).as_root().elsewhere(),
+                format!("{start} backup status"),
+            ),
+            (
+                Call::new(["restore-keys", "--encryption-config", copy]),
                 format!("{start} restore-keys --encryption-config /home/ana/keys.yaml"),
             ),
-            (Call::agent(["rejoin"]).as_root(), "sudo quorate rejoin".to_owned()),
+            (Call::new(["rejoin"]).as_root(), "sudo quorate rejoin".to_owned()),
         ] {
             assert_eq!(call.line(&place), expected);
         }
@@ -348,7 +355,7 @@ mod tests {
         let elsewhere = Wizard { host: Host::Other, ..here.clone() };
         let copied = Place::shell(Program::At("/tmp/quorate".into()));
         let cases = [
-            (&here, Place::default(), Some("sudo quorate-backup-agent recover --cacert=ca.pem")),
+            (&here, Place::default(), Some("sudo quorate recover --cacert=ca.pem")),
             (&here, copied.clone(), Some("sudo /tmp/quorate recover --cacert=ca.pem")),
             (&elsewhere, copied, Some("sudo quorate recover")),
             (

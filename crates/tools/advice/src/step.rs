@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::flags::Repeat;
 use crate::pods::PodStep;
-use crate::program::Tool;
 use crate::supervisor::Supervisor;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +19,7 @@ pub enum Step {
     /// A request to the cluster.
     Request(Request),
     /// Any other command of ours.
-    Tool(Call),
+    Call(Call),
     /// A command in the init container of one of the chart's pods, while the pod waits there.
     InInitContainer {
         namespace: String,
@@ -72,12 +71,11 @@ pub enum Account {
     Root,
 }
 
-/// A command of one of our tools.
+/// A command of `quorate`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
-    pub tool: Tool,
-    /// Unquoted, and as the tool takes them under its released name.
-    pub arguments: Vec<String>,
+    /// What the operator types after `quorate`, unquoted.
+    pub words: Vec<String>,
     pub account: Account,
     pub host: Host,
     pub repeat: Repeat,
@@ -86,11 +84,9 @@ pub struct Call {
 }
 
 impl Call {
-    pub fn new(tool: Tool, arguments: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        let arguments = arguments.into_iter().map(Into::into).collect();
+    pub fn new(words: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
-            tool,
-            arguments,
+            words: words.into_iter().map(Into::into).collect(),
             account: Account::Operator,
             host: Host::This,
             repeat: Repeat::Nothing,
@@ -109,7 +105,7 @@ impl Call {
 
 impl From<Call> for Step {
     fn from(call: Call) -> Self {
-        Self::Tool(call)
+        Self::Call(call)
     }
 }
 

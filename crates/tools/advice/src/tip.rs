@@ -127,7 +127,7 @@ fn recovery(place: &Place) -> String {
             "restore a survivor's data, or else a backup, into new volumes".to_owned()
         }
         Some(Management::StaticPods) | None => {
-            format!("run `{}`", Call::agent(["recover"]).line(place))
+            format!("run `{}`", Call::new(["recover"]).line(place))
         }
     }
 }

@@ -190,7 +190,7 @@ impl BackupError {
             | Self::Refused { hint, .. } => hint.clone(),
             Self::EmptyStore { others } => other_stores_hint(others).unwrap_or_else(|| {
                 Hint::from("Check the store's location, and that its disk is mounted. If the store is new, run ")
-                    .code(Call::agent(["backup", "now"]).with_cluster_and_store())
+                    .code(Call::new(["backup", "now"]).with_cluster_and_store())
                     .then(".")
             }),
             Self::NotFound { .. } => {
@@ -204,7 +204,7 @@ impl BackupError {
             Self::NoQuorum => Tip::RegainQuorum.into(),
             Self::Store { cause, retryable, .. } => store_hint(*cause, *retryable),
             Self::TooFewStores { .. } => Hint::from("Run ")
-                .code(Call::agent(["copy"]))
+                .code(Call::new(["backup", "copy"]))
                 .then(" with all stores. If that fails, or the agent is not running, read the agent's log."),
             Self::Server { .. } => "See the end of the server's log above for the cause.".into(),
             Self::Io { path, .. } if self.is_full() && Spool::parent_of(path).is_some() => {
@@ -329,7 +329,7 @@ impl From<quorate_keyspace::Error> for BackupError {
 }
 
 pub(crate) fn list_backups() -> Call {
-    Call::agent(["list"]).with_store()
+    Call::new(["backup", "list"]).with_store()
 }
 
 fn store_hint(cause: Option<StoreCause>, retryable: bool) -> Hint {
@@ -370,7 +370,7 @@ fn cluster_hint(refusal: Refusal) -> Hint {
         }
         _ => {
             return Hint::from("Check that the members are running. Test --endpoints, the TLS files and the credentials with ")
-                .code(Call::ctl(["endpoint", "status"]))
+                .code(Call::new(["ctl", "endpoint", "status"]))
                 .then(".");
         }
     };

@@ -81,7 +81,7 @@ fn after_in_place(workspace: &Workspace, plan: &InPlace) -> Result<Vec<String>> 
     if let Some(rollback) = &workspace.request.rollback {
         let file = rollback.saved_state.to_string_lossy();
         let restore =
-            Call::agent(["restore-keys", "PREFIX", "--from-file", &file]).as_root().with_access();
+            Call::new(["restore-keys", "PREFIX", "--from-file", &file]).as_root().with_access();
         lines.push(format!("To bring back some of the later writes:\n{}", restore.line(place)));
     }
     // A rollback has saved all of its later writes in one file.
@@ -134,7 +134,7 @@ fn has_backup_service(plan: &InPlace) -> bool {
 }
 
 fn setup_command() -> Call {
-    Call::agent(["setup"]).as_root().with_store()
+    Call::new(["backup", "setup"]).as_root().with_store()
 }
 
 /// A host without the service lacks this host's key and CA files. `setup` asks for what it needs there.
@@ -178,7 +178,7 @@ fn back_up_unless_rehearsal(workspace: &Workspace) -> Option<String> {
 /// The dry run that lists the keys in an old data directory that the cluster lacks.
 pub fn list_old_keys(data_dir: &Path) -> Call {
     let flags = ["--all-keys", "--allow-other-cluster", "--dry-run", "--from-data-dir"];
-    Call::agent([&["restore-keys"], &flags[..], &[&data_dir.to_string_lossy()]].concat()).as_root()
+    Call::new([&["restore-keys"], &flags[..], &[&data_dir.to_string_lossy()]].concat()).as_root()
 }
 
 /// This is left to the operator, because a cluster manager may start a unit that is disabled on purpose.
@@ -214,7 +214,7 @@ fn rejoin_services(first: &MemberSetup, lost: &[&MemberFacts], place: &Place) ->
         let ran_here = has_only_local_peers || hosts.iter().any(|host| own_hosts.contains(host));
         let service = hosts.iter().chain([&old.name]).find(is_sibling).filter(|_| ran_here)?;
         let create = compose.create_command(&container.runtime, service);
-        let rejoin = Call::agent(["rejoin", "--member", &old.name]).as_root().with_access();
+        let rejoin = Call::new(["rejoin", "--member", &old.name]).as_root().with_access();
         Some(format!("\nsudo {create}\n{}", rejoin.line(place)))
     };
     let commands: String = lost.iter().map(commands).collect::<Option<_>>()?;
@@ -262,17 +262,26 @@ fn after_manual(workspace: &Workspace) -> Vec<String> {
 pub fn rejoin_command(member: &MemberSetup) -> Call {
     match member.client_url() {
         Some(url) if !member.is_unexposed => {
-            Call::agent(["rejoin", "--endpoints", url]).as_root().elsewhere()
+            Call::new(["rejoin", "--endpoints", url]).as_root().elsewhere()
         }
-        _ => Call::agent(["rejoin", "--member", "NAME"]).as_root(),
+        _ => Call::new(["rejoin", "--member", "NAME"]).as_root(),
     }
 }
 
 pub fn add_by_hand() -> Hint {
     Hint::from("To add a member that you start by hand, run ")
-        .code(Call::ctl(["member", "add", "NAME", "--peer-urls", "URL", "--learner", "--guarded"]))
+        .code(Call::new([
+            "ctl",
+            "member",
+            "add",
+            "NAME",
+            "--peer-urls",
+            "URL",
+            "--learner",
+            "--guarded",
+        ]))
         .then(", start it with no data, and run ")
-        .code(Call::ctl(["member", "promote", "ID"]))
+        .code(Call::new(["ctl", "member", "promote", "ID"]))
         .then(". With authentication, add --user to both.")
 }
 

@@ -1,5 +1,5 @@
 //! Guided recovery: rebuilds a cluster that has permanently lost quorum, from a survivor's data or from
-//! a backup. This is a library; `quorate-backup-agent` parses the flags and prints.
+//! a backup. This is a library; the crate `quorate-backup-agent` parses the flags and prints.
 //!
 //! ```text
 //! Options ──prepare──► Recovery ──plan──► Plan ──(the operator confirms)──► run ──► Outcome

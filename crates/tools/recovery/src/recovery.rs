@@ -107,7 +107,7 @@ impl Recovery {
         }
         let mut journal = Journal::open(&workspace.directory.join(JOURNAL), &workspace.request)?;
         let result = execute(steps_of(workspace), Some(&mut journal), is_verbose).await;
-        let recover = Call::agent(["recover"]).line(&workspace.place);
+        let recover = Call::new(["recover"]).line(&workspace.place);
         let resume = format!("The recovery is not finished. Run `{recover}` to resume it");
         match (workspace.request.mode(), journal.phase()) {
             (Mode::Manual, _) => {}

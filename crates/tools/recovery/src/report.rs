@@ -107,7 +107,7 @@ impl RecoveryReport {
                     Some(WriteProblem::Failed(_)) => "The data is back.".to_owned(),
                     Some(WriteProblem::Untested(problem)) => format!(
                         "The data is back, but writes may fail: {problem}. Run `{}` next.",
-                        Call::ctl(["doctor"]).line(&workspace.place)
+                        Call::new(["doctor"]).line(&workspace.place)
                     ),
                 }
             }

@@ -164,7 +164,7 @@ impl Situation {
 
     /// What a script gets, and whoever leaves the question.
     pub(crate) fn into_error(self) -> RecoveryError {
-        let recover = || Hint::default().code(Call::agent(["recover"]).as_root());
+        let recover = || Hint::default().code(Call::new(["recover"]).as_root());
         let error = match &self.decision {
             Decision::Examine(hosts) => {
                 let ssh = hosts.iter().filter_map(|index| self.destination(*index));
@@ -189,7 +189,7 @@ impl Situation {
             }
             Decision::Start(_) | Decision::Recover(_) => RecoveryError::refused(
                 "nothing was changed",
-                Hint::default().code(Call::ctl(["doctor"]).as_root()).then(" shows more."),
+                Hint::default().code(Call::new(["doctor"]).as_root()).then(" shows more."),
             ),
         };
         error.asking(Question::Situation(Box::new(self)))
@@ -197,7 +197,7 @@ impl Situation {
 
     fn serves(&self, cluster: &Serving) -> RecoveryError {
         let rivals = self.rivals(cluster);
-        let rejoin = Call::agent(["rejoin", "--endpoints", &cluster.url]).as_root().elsewhere();
+        let rejoin = Call::new(["rejoin", "--endpoints", &cluster.url]).as_root().elsewhere();
         if !rivals.is_empty() {
             let rivals = self.names(&rivals);
             return RecoveryError::refused(
@@ -210,7 +210,7 @@ impl Situation {
                     .then(format!(
                         " on {rivals}, one after the other; --dry-run shows its plan. Or run "
                     ))
-                    .code(Call::agent(["recover"]).as_root())
+                    .code(Call::new(["recover"]).as_root())
                     .then(
                         " on a terminal, without --yes or --dry-run, which offers to rejoin them.",
                     ),
@@ -226,7 +226,7 @@ impl Situation {
             "It is a single-member cluster. If it was started without its data, restore a backup with \
              --from-backup latest. To restore over newer data, add --roll-back. To add a host, run ",
         );
-        error.with_hint(hint.code(Call::agent(["rejoin"]).elsewhere()).then(" on that host."))
+        error.with_hint(hint.code(Call::new(["rejoin"]).elsewhere()).then(" on that host."))
     }
 }
 

@@ -35,7 +35,7 @@ impl WriteProblem {
     pub fn error(&self) -> Option<RecoveryError> {
         let Self::Failed(reason) = self else { return None };
         let hint =
-            Hint::from("Do not recover it again. Run ").code(Call::ctl(["doctor"])).then(".");
+            Hint::from("Do not recover it again. Run ").code(Call::new(["doctor"])).then(".");
         Some(RecoveryError::host(format!("the recovered cluster rejects writes: {reason}"), hint))
     }
 }

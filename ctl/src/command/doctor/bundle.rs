@@ -55,7 +55,7 @@ impl Bundle {
         let mut files = vec![
             ("report.txt".to_owned(), text::render(&diagnosis, text::WIDTH_MAX, true) + "\n"),
             ("report.json".to_owned(), json),
-            ("version.txt".to_owned(), format!("quoratectl {}\n", quorate_version::FULL)),
+            ("version.txt".to_owned(), format!("quorate {}\n", quorate_version::FULL)),
         ];
         let pages =
             join_all(cluster.members.iter().map(|member| fetch_metrics(config, member))).await;

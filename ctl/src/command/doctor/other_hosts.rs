@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_advice::text::printable;
-use quorate_advice::{Place, STATE_DIR, Tool};
+use quorate_advice::{Place, STATE_DIR};
 use quorate_cluster::audit::{Gap, combine_views};
 use quorate_net::{is_local, is_on_every_host};
 use quorate_observe::{ClusterSnapshot, OtherHost};
@@ -47,7 +47,6 @@ pub(super) async fn examine(
     let person = io::stdin().is_terminal().then(|| Arc::new(Keyboard) as Arc<dyn Person>);
     let release = Release {
         version: quorate_version::RELEASE,
-        tool: Tool::Ctl,
         probe: PROBE,
         protocol: protocol(),
         state_dir: STATE_DIR,

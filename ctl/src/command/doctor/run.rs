@@ -74,7 +74,7 @@ pub struct Args {
     election_timeout: Option<u64>,
 }
 
-/// The output of `-w json`: the fields of `quorate-tui --output json`, and the verdict.
+/// The output of `-w json`: the fields of `quorate --output json`, and the verdict.
 #[derive(Serialize)]
 pub(super) struct Diagnosis<'a> {
     /// `healthy`, `warning`, `critical` or `unknown`.

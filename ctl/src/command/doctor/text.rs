@@ -176,7 +176,7 @@ fn no_backup(diagnosis: &Diagnosis<'_>) -> Option<String> {
             diagnosis.cluster.local_members().any(|local| local.is_meant) && place.via == Via::Shell
         }
     };
-    let setup = Call::agent(["setup"]).as_root().line(place);
+    let setup = Call::new(["backup", "setup"]).as_root().line(place);
     Some(if is_here {
         format!("no backup is known here; `{setup}` schedules them")
     } else {

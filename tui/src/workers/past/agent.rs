@@ -21,7 +21,7 @@ pub enum AgentError {
 }
 
 pub async fn list(agent: &Agent) -> Result<Backups, AgentError> {
-    run(agent, &["list", "--output=json"]).await.map_err(|error| match error {
+    run(agent, &["backup", "list", "--output=json"]).await.map_err(|error| match error {
         // All settings of `list` are about the store.
         AgentError::InvalidSettings(text) => AgentError::NoStore(format!(
             "no backup store is configured, or its settings are invalid:\n{text}"
@@ -37,7 +37,7 @@ pub async fn fetch(
     file: &Path,
 ) -> Result<Fetched, AgentError> {
     let path = file.to_string_lossy();
-    let mut words = vec!["fetch", "--output=json"];
+    let mut words = vec!["backup", "fetch", "--output=json"];
     words.extend(arguments.iter().map(String::as_str).chain([&*path]));
     let fetched = run(agent, &words).await;
     // The exit code does not say whether the store or `arguments` are at fault.

@@ -35,7 +35,7 @@ impl Survey {
                     "endpoints belong to different clusters: {first} to {own}, {endpoint} to {other}"
                 ),
                 Hint::from("List the endpoints of one cluster only. After a recovery, this can mean that the old cluster is back and accepts writes: ")
-                    .code(Call::agent(["recover", "--dry-run"]).as_root().elsewhere())
+                    .code(Call::new(["recover", "--dry-run"]).as_root().elsewhere())
                     .then(" on the recovered host checks that."),
             ));
         }

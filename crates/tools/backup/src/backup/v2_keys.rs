@@ -71,9 +71,9 @@ pub fn require_accepted(backup: &Manifest) -> Result<()> {
         return Ok(());
     }
     let hint = Hint::from("A restore would lose them. To save them, run ")
-        .code(Call::ctl(["backup", "--data-dir", "DIR", "--backup-dir", "COPY"]).elsewhere())
+        .code(Call::new(["ctl", "backup", "--data-dir", "DIR", "--backup-dir", "COPY"]).elsewhere())
         .then(" with ETCDCTL_API=2 on a member's host. To accept backups without them, run ")
-        .code(Call::agent(["backup", "now", "--ignore-v2-keys"]).with_cluster_and_store())
+        .code(Call::new(["backup", "now", "--ignore-v2-keys"]).with_cluster_and_store())
         .then(" once.");
     let what = format!(
         "backup {} lacks the cluster's v2 keys, because etcd leaves them out of its snapshots",

@@ -62,12 +62,12 @@ impl KeyLoss {
 
     pub fn hint(&self) -> Hint {
         let ids = self.pinned.iter().map(BackupId::as_str);
-        let unpin = Call::agent(["unpin"].into_iter().chain(ids)).with_store();
+        let unpin = Call::new(["backup", "unpin"].into_iter().chain(ids)).with_store();
         if let Some(id) = &self.replaced_by {
             let newer = format!(
                 "That backup is out of date, because a recovery has since created cluster {id}. To bring back its data, run "
             );
-            let recover = Call::agent(["recover"]).as_root().with_store();
+            let recover = Call::new(["recover"]).as_root().with_store();
             return Hint::from(newer)
                 .code(recover)
                 .then(". If the loss was intended, run ")
@@ -76,7 +76,7 @@ impl KeyLoss {
         }
         let timeline = selector(&self.timeline);
         let in_timeline = |words: &[&str]| {
-            Call::agent([words, &["--cluster-id", &timeline]].concat()).with_cluster_and_store()
+            Call::new([words, &["--cluster-id", &timeline]].concat()).with_cluster_and_store()
         };
         let choice = match self.last_good_revision {
             Some(revision) => {
@@ -88,7 +88,7 @@ impl KeyLoss {
                         &revision.to_string(),
                     ]))
                     .then(". If the members have lost their data, restore the whole cluster with ")
-                    .code(Call::agent(["recover"]).as_root().with_store())
+                    .code(Call::new(["recover"]).as_root().with_store())
             }
             None => {
                 let since = self.last_good_backup_at.to_string();

@@ -242,7 +242,7 @@ pub fn two_clusters_error(two: &TwoClusters) -> BackupError {
     let hint = Hint::from(
         "Writes to the old cluster will be lost. To move its hosts to the current one, run ",
     )
-    .code(Call::agent(["recover"]).as_root().elsewhere())
+    .code(Call::new(["recover"]).as_root().elsewhere())
     .then(" on a host of either cluster.");
     BackupError::refused(two.to_string(), hint)
 }
@@ -295,7 +295,7 @@ fn backup_too_old(
         Some(age) if age <= max_age => return None,
         _ if !newest.has_quorum() => {
             let hint = Hint::from("Run ")
-                .code(Call::ctl(["doctor"]))
+                .code(Call::new(["doctor"]))
                 .then(" to see whether the cluster still lacks a quorum.");
             (format!("{id} is from a member without quorum, and may lack writes"), hint)
         }
@@ -335,7 +335,7 @@ fn failed_drill(Failure { error, .. }: &Failure) -> BackupError {
     let what = format!("the last restore drill failed: {}", error.trim_end_matches(['.', ':']));
     // With this process's store flags, the command would not use the agent's other settings.
     let hint = Hint::from("To see the whole error, run ")
-        .code(Call::agent(["drill"]).elsewhere())
+        .code(Call::new(["backup", "drill"]).elsewhere())
         .then(" with the agent's settings (on its host, with sudo). A drill that passes clears this failure.");
     BackupError::TooOld { what, hint }
 }
@@ -348,7 +348,7 @@ fn drill_too_old(notes: &Notes, max_age: SignedDuration) -> Option<BackupError> 
     };
     let what = format!("last successful restore drill: {last} (limit {max_age:#})");
     let hint = Hint::from("Run ")
-        .code(Call::agent(["drill"]))
+        .code(Call::new(["backup", "drill"]))
         .then(", and schedule it with `run --drill-schedule`.");
     Some(BackupError::TooOld { what, hint })
 }

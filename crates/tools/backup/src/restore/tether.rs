@@ -9,11 +9,11 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_advice::Tool;
+use quorate_advice::QUORATE;
 
 use crate::error::{BackupError, Result};
 
-/// The agent's hidden command that calls [`Tethered::run`].
+/// The hidden command below `quorate backup` that calls [`Tethered::run`].
 pub const COMMAND: &str = "run-tethered";
 
 #[derive(clap::Args, Debug)]
@@ -32,7 +32,7 @@ pub(super) fn command(program: &Path) -> Command {
     }
     // Unlike the binary's path, this link survives an upgrade of the package.
     let mut command = Command::new("/proc/self/exe");
-    command.arg0(Tool::Agent.released_name());
+    command.arg0(QUORATE).arg("backup");
     command.arg(COMMAND).arg(std::process::id().to_string()).arg(program).arg("--");
     command
 }

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use quorate_advice::{Place, Program, QUORATE, Step, Tool};
+use quorate_advice::{Place, Step, command_for};
 use quorate_client::{Config, http_get};
 use quorate_host::installation::AgentPod;
 use tokio::process::Command;
@@ -60,7 +60,7 @@ impl BackupSource {
         match status {
             Some(url) if url.contains("://") => Some(Self::Page(url.to_owned())),
             Some(path) => Some(Self::File(path.into())),
-            None => agent_for(backup, &["check", "--output", "json"]).map(Self::Agent),
+            None => agent_for(backup, &["backup", "check", "--output", "json"]).map(Self::Agent),
         }
     }
 
@@ -193,16 +193,12 @@ fn metrics_page(address: &str) -> Option<BackupSource> {
     Some(BackupSource::Page(format!("http://{address}")))
 }
 
-/// Derives another agent command for the same store from the profile's backup command: `AGENT backup now --store X …`
-/// becomes `AGENT SUBCOMMAND --store X`. Returns `None` if the command is not the agent's.
-pub fn agent_for(backup: &[String], subcommand: &[&str]) -> Option<Vec<String>> {
-    let at = backup.windows(2).position(|words| words == ["backup", "now"])?;
+/// Derives another agent command for the same store from the profile's backup command: `quorate backup now --store X …`
+/// becomes `quorate WORDS --store X`. Returns `None` if the command is not the agent's.
+pub fn agent_for(backup: &[String], words: &[&str]) -> Option<Vec<String>> {
+    let at = backup.windows(2).position(|pair| pair == ["backup", "now"])?;
     let mut command = backup[..at].to_vec();
-    let is_quorate =
-        |word: &String| Path::new(word).file_stem().is_some_and(|stem| stem == QUORATE);
-    let program =
-        if command.last().is_some_and(is_quorate) { Program::Quorate } else { Program::Released };
-    command.extend(program.words(Tool::Agent, subcommand).into_iter().skip(1).map(str::to_owned));
+    command.extend(words.iter().map(|word| (*word).to_owned()));
     let names_store = |flag: &str| {
         let names = ["--store", "--s3-", "--config", "--identity-file"];
         names.iter().any(|name| flag.starts_with(name))
@@ -276,7 +272,7 @@ fn parse_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
 /// Builds a command that does not interfere with the terminal. It has no stdin, and is killed when its future is
 /// dropped.
 pub fn background_command(program: impl AsRef<OsStr>, arguments: &[String]) -> Command {
-    let mut command = Command::new(program);
+    let mut command = Command::from(command_for(program.as_ref()));
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     // A separate process group keeps the terminal's signals away from the agent.
     #[cfg(unix)]

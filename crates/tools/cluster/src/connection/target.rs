@@ -47,7 +47,7 @@ pub enum TargetError {
 impl TargetError {
     /// What to do about it.
     pub fn hint(&self) -> Hint {
-        let detect = Call::ctl(["detect"]);
+        let detect = Call::new(["ctl", "detect"]);
         match self {
             Self::Detect(error @ DetectError::Several(_)) => {
                 Hint::from(error.hint()).then(". ").code(detect).then(" prints the flags for each")

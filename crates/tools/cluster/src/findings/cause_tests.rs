@@ -158,7 +158,7 @@ fn the_recovery_command_names_the_operators_files_only_on_their_host() {
         });
         quorum.remedies.remove(1).commands
     };
-    let (recover, user) = ("sudo quorate-backup-agent recover", "--user=root --password-file=FILE");
+    let (recover, user) = ("sudo quorate recover", "--user=root --password-file=FILE");
     assert_eq!(commands(&[]), [format!("{recover} {user}")]);
 
     let mut survivor = HostMember { is_meant: true, ..HostMember::default() };

@@ -168,7 +168,7 @@ fn bootstrapped_twice(cluster: &ClusterSnapshot) -> Option<Finding> {
         "stop all members, export one member of each side, move every data directory aside, \
                    and restore the right file on all members",
     );
-    let export = Call::ctl(["snapshot", "export", "DATA_DIR", "FILE"]).elsewhere();
+    let export = Call::new(["ctl", "snapshot", "export", "DATA_DIR", "FILE"]).elsewhere();
     let replace = Title::when(
         "nothing is missing",
         "stop the members that do not serve, and run doctor again",
@@ -367,7 +367,7 @@ fn no_majority(cluster: &ClusterSnapshot) -> Finding {
     let mut steps = save_snapshots(cluster, &responding);
     steps.extend(responding.windows(2).map(|pair| {
         let (from, to) = (snapshot_file(pair[0]), snapshot_file(pair[1]));
-        Call::agent(["diff", "--values", "--from-file", &from, "--to-file", &to]).into()
+        Call::new(["backup", "diff", "--values", "--from-file", &from, "--to-file", &to]).into()
     }));
     let compare = Remedy::of(cluster, title, steps);
     if are_hashes_stored(cluster) {

@@ -146,10 +146,10 @@ fn every_fix_is_one_of_our_commands() {
         let findings = evaluate(&cluster, &Thresholds::default()).findings;
         let remedies = findings.iter().flat_map(|finding| &finding.remedies);
         let commands: Vec<_> = remedies.flat_map(|remedy| &remedy.commands).collect();
-        let start = "quoratectl --endpoints=tunnel:2379 --user=ops --metrics-urls=http://n1:2381";
+        let start = "quorate ctl --endpoints=tunnel:2379 --user=ops --metrics-urls=http://n1:2381";
         let is_ours = |command: &&String| {
             (command.starts_with(start) && !command.contains(['|', '$']))
-                || *command == "quoratectl doctor --ssh 10.0.0.1,10.0.0.2,10.0.0.3 --user=ops"
+                || *command == "quorate doctor --ssh 10.0.0.1,10.0.0.2,10.0.0.3 --user=ops"
         };
         assert!(!commands.is_empty() && commands.iter().all(is_ours), "{commands:#?}");
     }

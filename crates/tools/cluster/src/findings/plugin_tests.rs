@@ -21,8 +21,8 @@ fn only_online_commands_use_the_plugin() {
     (cluster.members[1].is_learner, cluster.members[2].is_learner) = (true, true);
     let report = serde_json::to_string(&evaluate(&cluster, &Thresholds::default())).unwrap();
     assert!(report.contains("`kubectl quorate -n db sts/a doctor`"), "{report}");
-    assert!(!report.contains("quoratectl"), "{report}");
-    assert!(shrink_a_learner(cluster.place()).contains("`quoratectl defrag --data-dir"));
+    assert!(!report.contains("quorate ctl"), "{report}");
+    assert!(shrink_a_learner(cluster.place()).contains("`quorate ctl defrag --data-dir"));
 }
 
 #[test]

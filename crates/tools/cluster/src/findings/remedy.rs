@@ -189,7 +189,7 @@ impl Finding {
             (Some(_), Rule::Certificate) => self,
             (Some(local), Rule::Fsync | Rule::Commit) => {
                 let dir = local.examined.data_dir.to_string_lossy();
-                let check = Call::ctl(["check", "disk", &dir]).as_root();
+                let check = Call::new(["ctl", "check", "disk", &dir]).as_root();
                 self.steps(cluster, "measure its disk", [check.into()])
             }
             (Some(local), _) => {

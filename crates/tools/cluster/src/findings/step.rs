@@ -42,7 +42,7 @@ pub(super) fn examine(cluster: &ClusterSnapshot) -> Examination {
         _ if cluster.audit.is_over_ssh => Examination::Done,
         None => Examination::OnEach(Step::Examine { user }),
         Some(_) if is_on_member_host => Examination::OverSsh(
-            Call::ctl(["doctor", "--ssh"].into_iter().chain(user.as_deref())).as_root().into(),
+            Call::new(["doctor", "--ssh"].into_iter().chain(user.as_deref())).as_root().into(),
         ),
         // Each host finds its own TLS files, and the hosts of the other members.
         Some(first) => {
@@ -51,7 +51,7 @@ pub(super) fn examine(cluster: &ClusterSnapshot) -> Examination {
             );
             let hosts = Vec::from_iter(hosts).join(",");
             Examination::OverSsh(
-                Call::ctl(["doctor", "--ssh", &hosts].into_iter().chain(user.as_deref())).into(),
+                Call::new(["doctor", "--ssh", &hosts].into_iter().chain(user.as_deref())).into(),
             )
         }
     }

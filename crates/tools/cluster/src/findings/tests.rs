@@ -392,14 +392,14 @@ fn unreachable_majority_is_not_quorum_loss() {
         step.title.to_string(),
         "if the others or their data are gone for good, recover on the host of n3"
     );
-    assert_eq!(step.commands, ["sudo quorate-backup-agent recover"]);
+    assert_eq!(step.commands, ["sudo quorate recover"]);
     assert_eq!(report.folded_under(quorum).count(), 2);
     let mut silent = cluster.clone();
     silent.members[2].state = silent.members[0].state.clone();
     let without_contact = evaluate(&silent, &Thresholds::default());
     assert_eq!(
         without_contact.findings[0].next_step().unwrap().commands,
-        ["quoratectl doctor --ssh 10.0.0.1,10.0.0.2,10.0.0.3"]
+        ["quorate doctor --ssh 10.0.0.1,10.0.0.2,10.0.0.3"]
     );
     cluster.is_serving = Value::Known(true);
     assert!(!format!("{:?}", evaluate(&cluster, &Thresholds::default())).contains("agent recover"));

@@ -1,4 +1,4 @@
-//! The thresholds below which a member is not worth defragmenting, shared by `quoratectl` and the backup agent.
+//! The thresholds below which a member is not worth defragmenting, shared by `ctl` and the backup agent.
 
 use std::fmt;
 

@@ -17,7 +17,7 @@ use quorate_observe::{
 
 /// How to shrink a learner's database, in lower case. A learner rejects defragmentation requests.
 pub(crate) fn shrink_a_learner(place: &Place) -> String {
-    let defrag = Call::ctl(["defrag", "--data-dir", "DIR"]).elsewhere().line(place);
+    let defrag = Call::new(["ctl", "defrag", "--data-dir", "DIR"]).elsewhere().line(place);
     format!("compact the history, stop the learner, run `{defrag}` on its host, and start it again")
 }
 

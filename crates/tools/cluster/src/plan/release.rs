@@ -45,8 +45,7 @@ impl Plan {
         if let Some((feature, version)) = needed.find_map(|it| Some((it, it.lacking(cluster)?))) {
             let lack = match feature {
                 Feature::Learners => {
-                    let rejoin =
-                        Call::agent(["rejoin"]).as_root().elsewhere().line(cluster.place());
+                    let rejoin = Call::new(["rejoin"]).as_root().elsewhere().line(cluster.place());
                     &format!(
                         "has no learners, and would add a voter at once: run `{rejoin}` on the new member's host instead"
                     )

@@ -1,12 +1,10 @@
 //! What the backup agent does on this host: its service, and a recovery that it has not finished.
 
-use std::path::Path;
-
 use crate::installation::syntax::parse_environment_file;
 use crate::installation::{
     configured_user_recovery_dir, host_root, is_held_by_recovery, user_recovery_dir,
 };
-use quorate_advice::{QUORATE, RUN_AS, Tool};
+use quorate_advice::{Alias, QUORATE};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -128,17 +126,15 @@ fn is_running(subcommands: &[&str]) -> bool {
     })
 }
 
-/// Whether a command line runs the agent, by its released name or as a command of `quorate`.
+/// Whether a command line runs the agent, by its alias or as a command of `quorate`.
 fn is_agent(words: &[&str]) -> bool {
-    let agent = Tool::Agent.released_name();
     match words {
         [] => false,
-        [_, RUN_AS, tool, ..] => *tool == agent,
-        [program, ..] if program.ends_with(agent) => true,
+        [program, ..] if Alias::of_file(program) == Some(Alias::BackupAgent) => true,
         [program, arguments @ ..] => {
             // A download may have its version in its name.
             let name = program.rsplit('/').next().unwrap_or_default();
-            let is_quorate = name.starts_with(QUORATE) && Tool::of_file(Path::new(name)).is_none();
+            let is_quorate = name.starts_with(QUORATE);
             // Any of these words may also be a key, but only after the command.
             let commands = ["backup", "recover", "rejoin", "ctl", "history", "restore-keys"];
             let command = arguments.iter().find(|word| commands.contains(word));
@@ -157,10 +153,8 @@ mod tests {
             ("/usr/bin/quorate-backup-agent run", true),
             ("/usr/local/bin/quorate backup run", true),
             ("./quorate-linux-amd64 --endpoints a:1 rejoin", true),
-            ("/opt/q --run-as quorate-backup-agent recover", true),
-            ("quorate --run-as quoratectl watch backup run", false),
             ("quorate ctl lock backup run", false),
-            ("quoratectl lock backup run", false),
+            ("etcdctl lock backup run", false),
             ("restic backup run", false),
         ] {
             assert_eq!(is_agent(&Vec::from_iter(command.split(' '))), expected, "{command}");

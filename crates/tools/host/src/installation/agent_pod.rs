@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_advice::{CHART_VARIABLE, Tool};
+use quorate_advice::{Alias, CHART_VARIABLE, QUORATE};
 use serde::{Deserialize, Serialize};
 
 use crate::installation::detection::host_root;
@@ -40,8 +40,7 @@ impl AgentPod {
     fn of_process(process: &Path, pods: &[(String, String)]) -> Option<Self> {
         let read = |name: &str| fs::read_to_string(process.join(name)).ok();
         let command = Vec::from_iter(read("cmdline")?.split_terminator('\0').map(str::to_owned));
-        let [program, subcommand, ..] = &command[..] else { return None };
-        if Tool::of_file(Path::new(program)) != Some(Tool::Agent) || subcommand != "run" {
+        if !runs_daemon(&command) {
             return None;
         }
         // An ordinary user can give a cgroup any name.
@@ -58,6 +57,14 @@ impl AgentPod {
             return None;
         }
         Some(Self { name: name.clone(), root: process.join("root"), command, variables })
+    }
+}
+
+fn runs_daemon(command: &[String]) -> bool {
+    match Vec::from_iter(command.iter().map(String::as_str))[..] {
+        [program, "backup", "run", ..] => Path::new(program).ends_with(QUORATE),
+        [program, "run", ..] => Alias::of_file(program) == Some(Alias::BackupAgent),
+        _ => false,
     }
 }
 

@@ -1,4 +1,4 @@
-//! The result of detection. `quoratectl detect -w json` prints these types, so their field names are a public interface.
+//! The result of detection. `quorate ctl detect -w json` prints these types, so their field names are a public interface.
 
 use std::collections::BTreeMap;
 use std::fmt;

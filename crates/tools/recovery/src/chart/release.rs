@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_advice::{Place, Tool, Via, Workload};
+use quorate_advice::{Place, Via, Workload};
 use quorate_client::{Client, Config};
 use quorate_cluster::connection::EtcdctlVariables;
 
@@ -64,12 +64,15 @@ impl Release {
 
     /// Where its operator types commands: on their own computer.
     pub fn place(&self) -> Place {
-        let workload = Workload::new(Vec::new(), &self.namespace, "sts", &self.name, true);
-        Place { via: Via::Plugin(workload), ..Place::default() }
+        Place { via: Via::Plugin(self.workload()), ..Place::default() }
     }
 
     pub fn kubectl_quorate(&self, command: &str) -> String {
-        self.place().command(Tool::Plugin, &[command])
+        self.workload().command(&[command])
+    }
+
+    fn workload(&self) -> Workload {
+        Workload::new(Vec::new(), &self.namespace, "sts", &self.name, true)
     }
 }
 

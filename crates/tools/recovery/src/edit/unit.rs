@@ -12,7 +12,7 @@ use super::lines::append_line;
 use super::reconfiguration::{Draft, Texts};
 use crate::member::MemberSetup;
 
-const DROP_IN_HEADER: &str = "# Written by quorate-backup-agent.\n[Service]\n";
+const DROP_IN_HEADER: &str = "# Written by quorate.\n[Service]\n";
 
 pub fn edit_unit(
     member: &MemberSetup,

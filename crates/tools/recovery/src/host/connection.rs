@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_advice::{STATE_DIR, Tool};
+use quorate_advice::STATE_DIR;
 use quorate_backup::system::progress::print_line;
 use quorate_survey::ssh::{Destination, Release, Remote, Remotes, SshOptions};
 use serde::de::DeserializeOwned;
@@ -34,8 +34,7 @@ impl Hosts {
         let version = quorate_version::RELEASE;
         let release = Release {
             version,
-            tool: Tool::Agent,
-            probe: "host-operation --protocol",
+            probe: "backup host-operation --protocol",
             protocol: protocol(),
             state_dir: STATE_DIR,
         };

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use quorate_advice::Tool;
+use quorate_advice::own_command;
 use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::spool::Spool;
 use serde::{Deserialize, Serialize};
@@ -16,7 +15,7 @@ use crate::error::{RecoveryError, Result};
 /// It may run twice after a lost connection, so the command must be safe to repeat.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct OwnCommand {
-    /// As the agent takes them under its released name. They must have no secrets.
+    /// What follows `quorate`. They must have no secrets.
     pub arguments: Vec<String>,
     pub variables: BTreeMap<String, String>,
     /// Each of these variables is set to the path of a private, temporary file with this text.
@@ -57,11 +56,8 @@ impl CommandError {
 
 impl OwnCommand {
     pub(super) fn run(&self) -> Result<CommandOutput> {
-        let name = Tool::Agent.released_name();
-        let program =
-            std::env::current_exe().map_err(RecoveryError::io("find", Path::new(name)))?;
-        let mut command = Command::new(&program);
-        command.arg0(name).args(&self.arguments).envs(&self.variables).stdin(Stdio::null());
+        let mut command = own_command();
+        command.args(&self.arguments).envs(&self.variables).stdin(Stdio::null());
         // Not `$TMPDIR`: `setup` copies a file that it finds in `/tmp`, and would refer to one elsewhere.
         let spool = Spool::open(Path::new("/tmp"))?;
         for (index, (variable, text)) in self.files.iter().enumerate() {
@@ -71,7 +67,8 @@ impl OwnCommand {
         }
         let error_file = spool.path().join("error.json");
         command.env(ERROR_FILE_VARIABLE, &error_file);
-        let output = command.output().map_err(RecoveryError::io("run", &program))?;
+        let output = command.output();
+        let output = output.map_err(RecoveryError::io("run", Path::new(command.get_program())))?;
         Ok(CommandOutput {
             exit_code: output.status.code(),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),

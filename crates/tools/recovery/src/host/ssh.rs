@@ -57,7 +57,7 @@ async fn exchange(
     operation: &Operation,
     output: Option<&Path>,
 ) -> Result<Result<Reply, SshError>> {
-    let mut process = match remote.start("host-operation").await {
+    let mut process = match remote.start("backup host-operation").await {
         Ok(process) => process,
         Err(error) => return Ok(Err(error)),
     };

@@ -44,7 +44,7 @@ pub fn require_permission(command: &str, member: Option<&str>) -> Result<()> {
     }
     Err(RecoveryError::refused(
         "stopping and reconfiguring this host's member requires root",
-        Hint::from("Run ").code(Call::agent([command]).as_root()).then("."),
+        Hint::from("Run ").code(Call::new([command]).as_root()).then("."),
     ))
 }
 

@@ -101,7 +101,7 @@ pub fn survey(name: Option<&str>) -> Result<Survey> {
         return Err(RecoveryError::refused(
             format!("this host has no member named {name}, only {}", all.join(", ")),
             Hint::from("If its container or unit is gone, create it without starting it, as `docker compose create SERVICE` does. ")
-                .code(Call::ctl(["detect"]))
+                .code(Call::new(["ctl", "detect"]))
                 .then(" shows what is found."),
         ));
     }
@@ -210,7 +210,7 @@ fn reject_obstacles(member: &MemberSetup) -> Result<()> {
                 path.display()
             ),
             Hint::from("Point the member's --data-dir and --wal-dir at ordinary directories. Or work manually: `recover --from-data-dir`, or ")
-                .code(Call::ctl(["member", "add", "--learner"]))
+                .code(Call::new(["ctl", "member", "add", "--learner"]))
                 .then(" in place of `rejoin`."),
         )),
     }

@@ -61,7 +61,7 @@ pub fn reject_serving_successor(survey: &Survey, rollback: &Rollback) -> Result<
     let Some(successor) = clusters.find(|new| survey.is_replaced(old, &new.cluster_id)) else {
         return Ok(());
     };
-    let rejoin = Call::agent(["rejoin", "--endpoints", &successor.url]).as_root();
+    let rejoin = Call::new(["rejoin", "--endpoints", &successor.url]).as_root();
     Err(RecoveryError::refused(
         format!(
             "cannot roll back cluster {old:.8}: a recovery has replaced it with cluster {:.8}, which serves at {}",

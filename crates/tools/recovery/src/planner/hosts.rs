@@ -118,7 +118,7 @@ pub fn member_of<'a>(survey: &'a Survey, label: &str, by_hand: bool) -> Result<&
                     "Install the member there first, with its own name, addresses and certificates. Do not start it. If you have \
                      moved its manifest away, move it back. ",
                 )
-                .code(Call::ctl(["detect"]).elsewhere())
+                .code(Call::new(["ctl", "detect"]).elsewhere())
                 .then(" shows what is found."),
             },
         )

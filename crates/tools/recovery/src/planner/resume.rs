@@ -59,7 +59,7 @@ pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<
                     format!(
                         "the unfinished recovery of {began:.0} has another source or other hosts"
                     ),
-                    Hint::from("Run ").code(Call::agent(["recover"])).then(
+                    Hint::from("Run ").code(Call::new(["recover"])).then(
                         " without them to resume it, and add hosts afterwards with `rejoin`. Or roll it \
                          back with --undo. If its cluster has accepted writes and is lost now, add \
                          --abandon to recover those."),
@@ -170,7 +170,7 @@ async fn report_finished(workspace: &Workspace) -> Result<Option<String>> {
     if let Some(error) = alarm(&workspace.first_client().await?).await.and_then(|it| it.error()) {
         return Err(error);
     }
-    let rejoin = Call::agent(["rejoin"]).elsewhere().line(&workspace.place);
+    let rejoin = Call::new(["rejoin"]).elsewhere().line(&workspace.place);
     Ok(Some(format!(
         "Its cluster has a quorum. Old members: {old}.\nTo add a host, run `{rejoin}` on it."
     )))

@@ -150,7 +150,7 @@ fn reject_running(others: &[OldMember<'_>], in_place: &InPlace) -> Result<()> {
                     member.name
                 ),
                 Hint::from("Run ")
-                    .code(Call::agent(["rejoin"]))
+                    .code(Call::new(["rejoin"]))
                     .then(" on this host, or roll back on one of that cluster's hosts."),
             ),
             _ => not_lost(&member.name),
@@ -206,7 +206,7 @@ fn uncontrolled(members: &[&MemberFacts], in_place: &InPlace) -> RecoveryError {
 pub fn not_lost(name: &str) -> RecoveryError {
     RecoveryError::refused(
         format!("the cluster is not lost: {name} has a quorum"),
-        Hint::from("To replace a failed member or to add a host, run ").code(Call::agent(["rejoin"]).elsewhere()).then(
+        Hint::from("To replace a failed member or to add a host, run ").code(Call::new(["rejoin"]).elsewhere()).then(
             " on that host. To bring back some keys, use `restore-keys`. To return the whole cluster to an earlier state, add \
              --roll-back with --time, --from-backup or --from-file. To practise on a spare host, add --rehearsal there."),
     )
@@ -223,7 +223,7 @@ pub fn separate_cluster(name: &str, revision: i64, source_revision: i64) -> Reco
             true => format!(
                 "{name} has probably lost its data and started an empty cluster. Do not join it. Instead, {recover}."
 ).into(),
-            false => Hint::from("If that cluster is the result of an earlier recovery, run ").code(Call::agent(["rejoin"]))
+            false => Hint::from("If that cluster is the result of an earlier recovery, run ").code(Call::new(["rejoin"]))
 .then(format!(" on this host. If {name} was started without its data, do not join it: {recover}.")),
         },
     )

@@ -62,7 +62,7 @@ pub async fn find_cluster(access: &Access, urls: &[String]) -> Result<LiveCluste
                 "two clusters have a quorum: {} at {} and {} at {}",
                 one.id, one.endpoint, other.id, other.endpoint
             ),
-            Hint::default().code(Call::agent(["recover"]).as_root()).then(
+            Hint::default().code(Call::new(["recover"]).as_root()).then(
                 " shows which is current. Or pass --endpoints with a client URL of the one to join.",
             ),
         ));
@@ -75,7 +75,7 @@ pub async fn find_cluster(access: &Access, urls: &[String]) -> Result<LiveCluste
         RecoveryError::refused(
             format!("found no cluster with a quorum: {reason}"),
             Hint::from("Pass --endpoints with the client URL of a healthy member. If the quorum is lost, run ")
-                .code(Call::agent(["recover"]))
+                .code(Call::new(["recover"]))
                 .then(" first."),
         )
     })
@@ -177,7 +177,7 @@ pub async fn split_members(
                 return Err(RecoveryError::refused(
                     format!("cannot tell whether member {} works: it is {state}", describe(member)),
                     Hint::from("Run ")
-                        .code(Call::ctl(["doctor"]))
+                        .code(Call::new(["doctor"]))
                         .then(", and run this command again when that member is up or down."),
                 ));
             }

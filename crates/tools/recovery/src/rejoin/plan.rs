@@ -88,7 +88,7 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Prepa
         return Err(RecoveryError::refused(
             "there is no unfinished rejoin on this host",
             Hint::from("To take a member out of its cluster, use ")
-                .code(Call::ctl(["member", "remove"]))
+                .code(Call::new(["ctl", "member", "remove"]))
                 .then("."),
         ));
     }
@@ -225,7 +225,7 @@ async fn compare_remaining(
             return Err(RecoveryError::refused(
                 "the other voters hold different data, and this member would copy the leader's, which may be the wrong data",
                 Hint::from("Keep this host's data directory. Run ")
-                    .code(Call::ctl(["doctor"]))
+                    .code(Call::new(["doctor"]))
                     .then(", and follow its consistency finding first."),
             ));
         }
@@ -286,7 +286,7 @@ fn reject_newer_data(survey: &MemberSurvey, cluster: &LiveCluster) -> Result<()>
             cluster.endpoint
         ),
         Hint::from("That cluster may have been started without its data. In that case, run ")
-            .code(Call::agent(["recover"]))
+            .code(Call::new(["recover"]))
             .then(" on this host. If this host's data is obsolete, add --without-later-writes."),
     ))
 }

@@ -132,13 +132,13 @@ impl Rejoin {
         // A member that replays a long log can exceed its quota.
         let alarms = access.connect([&self.endpoint]).await?.maintenance().alarm_list().await;
         if alarms.is_ok_and(|listed| !listed.alarms.is_empty()) {
-            let doctor = Call::ctl(["doctor"]).as_root().line(place);
+            let doctor = Call::new(["doctor"]).as_root().line(place);
             lines.push(format!("Warning: an alarm is active, so writes fail. Run `{doctor}` now."));
         }
         lines.extend(enable_at_boot(&self.member, str::to_owned));
         // The other hosts' agents know only the members that existed at their `setup`.
         if !setup_follows && !has_backup_service() {
-            let setup = Call::agent(["setup"]).as_root().line(place);
+            let setup = Call::new(["backup", "setup"]).as_root().line(place);
             lines.push(format!(
                 "Schedule backups on this host, with the same store as on the others:\n{setup}"
             ));
@@ -177,7 +177,7 @@ impl Rejoin {
         let added = match self.added_member(access).await {
             // This rejoin still keeps the member stopped, so the member cannot have become a voter.
             Err(error) if held_by().as_ref() == Some(&self.id) => {
-                let remove = Call::ctl(["member", "remove"]).line(place);
+                let remove = Call::new(["ctl", "member", "remove"]).line(place);
                 print_line(&format!(
                     "Warning: cannot check whether a learner was added: {error}. If so, remove it with `{remove}`."
                 ));
@@ -189,7 +189,7 @@ impl Rejoin {
             let what = format!("{} is a voter already", self.member.name());
             return Err(RecoveryError::refused(
                 what,
-                Hint::from("Run ").code(Call::agent(["rejoin"])).then(" to finish."),
+                Hint::from("Run ").code(Call::new(["rejoin"])).then(" to finish."),
             ));
         }
         print_line(&self.apply(Action::Revert(self.reconfiguration(&self.remaining)?)).await?);
@@ -228,9 +228,7 @@ impl Rejoin {
             (id, members) if id == self.cluster_id() => Ok(members),
             _ => Err(RecoveryError::refused(
                 format!("{} has left cluster {}", self.endpoint, self.cluster_id()),
-                Hint::from("Run ")
-                    .code(Call::agent(["rejoin"]))
-                    .then(" again, to make a new plan."),
+                Hint::from("Run ").code(Call::new(["rejoin"])).then(" again, to make a new plan."),
             )),
         }
     }

@@ -158,7 +158,7 @@ pub async fn check_old_members(workspace: &Workspace, in_place: &InPlace) -> Res
 pub async fn reject_old_quorum(workspace: &Workspace, in_place: &InPlace) -> Result<()> {
     let (returned, store_check) =
         join(probe_old_members(workspace, in_place), reject_new_writes(workspace)).await;
-    let undo = Call::agent(["recover", "--undo"]);
+    let undo = Call::new(["recover", "--undo"]);
     match returned? {
         (names, true) => Err(RecoveryError::refused(
             format!("the old cluster is back: a majority of it runs on {names}"),

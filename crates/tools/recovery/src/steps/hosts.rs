@@ -197,7 +197,7 @@ async fn wait_for_quorum(workspace: &Workspace) -> Result<()> {
             return Err(RecoveryError::refused(
                 format!("cannot continue with the recovered cluster: {condition}"),
                 Hint::from("If you can start its members, do that and run this command again. Otherwise run ")
-.code(Call::agent(["recover", "--abandon"]))
+.code(Call::new(["recover", "--abandon"]))
 .then(", which recovers from its current data. --undo would discard every write that it has accepted."),
             ));
         }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use futures::future::OptionFuture;
-use quorate_advice::{Place, Tip, Tool};
+use quorate_advice::{Place, Tip};
 use quorate_backup::backup::import::ExternalSnapshot;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
@@ -159,12 +159,12 @@ pub fn export_survivor<'a>(
 /// The manual equivalent of the export.
 fn export_command(place: &Place, data_dir: &Path, tail: Tail) -> String {
     let data_dir = data_dir.to_string_lossy();
-    let mut arguments = vec!["snapshot", "export"];
+    let mut arguments = vec!["ctl", "snapshot", "export"];
     if tail == Tail::CommittedOnly {
         arguments.push("--tail=committed-only");
     }
     arguments.extend([&data_dir, "WORK/snapshot.db"]);
-    place.program.command(Tool::Ctl, &arguments)
+    place.program.command(&arguments)
 }
 
 async fn join_again(

@@ -7,7 +7,7 @@
 //! A timeline is one history of a cluster in the backup store. A cluster that was restored or
 //! recreated under the same ID has several, and their revisions cannot be compared.
 
-use quorate_advice::{Hint, Tool};
+use quorate_advice::Hint;
 use quorate_backup::backup::{BackupOptions, Provenance, ReadBack, disputed, store_snapshot, take};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::takeover::{LogPosition, Takeover, TakeoverState};
@@ -85,7 +85,7 @@ pub fn take_first_backup(workspace: &Workspace) -> Option<Step<'_>> {
             }
         },
     );
-    let step = step.equivalent([workspace.place.program.command(Tool::Agent, &["backup", "now"])]);
+    let step = step.equivalent([workspace.place.program.command(&["backup", "now"])]);
     Some(step.brief("took a new backup").leaves(RETAINED))
 }
 

@@ -3,8 +3,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_advice::Tool;
-
 #[derive(Clone, Default)]
 pub struct SshOptions {
     /// The value of `--ssh-config`.
@@ -17,8 +15,7 @@ pub struct SshOptions {
 #[derive(Clone, Debug)]
 pub struct Release {
     pub version: &'static str,
-    pub tool: Tool,
-    /// The tool's arguments with which it prints `protocol` on a line.
+    /// The arguments with which it prints `protocol` on a line.
     pub probe: &'static str,
     pub protocol: String,
     /// A directory of root's. A host that lacks this release gets a copy below it.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, OnceLock, PoisonError};
 
-use quorate_advice::Program;
+use quorate_advice::QUORATE;
 use tokio::sync::Mutex;
 
 use super::account::Account;
@@ -82,7 +82,7 @@ impl Remote {
         &self.destination
     }
 
-    /// Starts the tool with `arguments`, which a shell reads. This may wait for the operator, so it must have no timeout.
+    /// Starts `quorate` with `arguments`, which a shell reads. This may wait for the operator, so it must have no timeout.
     pub async fn start(&self, arguments: &'static str) -> Result<Process, SshError> {
         let session = self.session().await.map_err(|cause| match cause {
             // Another attempt would repeat the prompts, and could count as another failed login.
@@ -115,13 +115,10 @@ impl Remote {
     }
 
     async fn find_program(&self, login: &Login) -> Result<(Elevation, String), Cause> {
-        let Release { version, state_dir, tool, .. } = self.shared.release;
+        let Release { version, state_dir, .. } = self.shared.release;
         let dir = format!("{state_dir}/release-{version}");
-        // Under this file name, `quorate` and the separate tool take the same arguments.
-        let installed = tool.released_name();
-        let copy = format!("{dir}/{installed}");
-        let in_quorate = Program::Quorate.command(tool, &[]);
-        let programs = [installed, &in_quorate, &copy];
+        let copy = format!("{dir}/{QUORATE}");
+        let programs = [QUORATE, &copy];
         let mut elevation = if login.is_root { Elevation::None } else { Elevation::Sudo };
         // This comes first, because sudo may allow only this program.
         if let Some(program) = self.find_release(login, elevation, &programs).await? {

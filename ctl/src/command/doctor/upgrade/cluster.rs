@@ -65,7 +65,7 @@ pub(super) fn unsupported_path(
 ) -> Option<Finding> {
     if pending.iter().any(|member| runs_quorate(member)) {
         let version = format!("3.{}", target.minor());
-        let restore = Call::ctl(["snapshot", "restore", "--for-etcd", &version]).line(place);
+        let restore = Call::new(["ctl", "snapshot", "restore", "--for-etcd", &version]).line(place);
         let advice = format!("Save a snapshot, and restore it with `{restore}`.");
         let title = format!("{target} cannot read Quorate's data");
         return Some(version_finding(title, pending, advice));

@@ -58,7 +58,7 @@ impl ExternalSnapshot {
 fn reject_quorate_database(path: &Path) -> Result<()> {
     let Some(data_dir) = data_dir_of_database(path) else { return Ok(()) };
     let data_dir = data_dir.display().to_string();
-    let export = Call::ctl(["snapshot", "export", &data_dir, "snapshot.db"]);
+    let export = Call::new(["ctl", "snapshot", "export", &data_dir, "snapshot.db"]);
     Err(BackupError::configuration(
         format!("{data_dir} is a Quorate data directory, whose database is not in member/snap/db"),
         Hint::from("Stop the member, run ").code(export).then(", and use that file."),

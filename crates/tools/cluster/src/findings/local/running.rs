@@ -180,7 +180,7 @@ fn save_and_replace(
     save: Step,
     apply: Option<Step>,
 ) -> Finding {
-    let check = Call::ctl(["snapshot", "status", RESCUED]).as_root().into();
+    let check = Call::new(["ctl", "snapshot", "status", RESCUED]).as_root().into();
     let finding = finding.remedy(Remedy::of(cluster, "save the data", [save, check]));
     let is_deleted = apply.is_none();
     let after_stop = |step| {
@@ -269,7 +269,7 @@ fn separate(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Finding> {
 /// A member that was started empty, with only itself in `--initial-cluster`, looks healthy from the inside.
 fn expected_elsewhere(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Finding> {
     let quote = local.examined.foreign_peers.as_ref()?;
-    let elsewhere = Call::agent(["rejoin"]).elsewhere().line(cluster.place());
+    let elsewhere = Call::new(["rejoin"]).elsewhere().line(cluster.place());
     let rejoin = step::rejoin(cluster, Some(local), None);
     let title = " is a cluster by itself, but another cluster takes it for a member";
     let advice = format!(
