@@ -124,7 +124,7 @@ impl Arguments {
     }
 
     /// The command is operand 0.
-    pub fn operand(&self, index: usize) -> Option<&OsString> {
+    fn operand(&self, index: usize) -> Option<&OsString> {
         self.tool.get(*self.operand_indexes.get(index)?)
     }
 
@@ -175,7 +175,7 @@ impl Arguments {
     pub fn is_read_only(&self) -> bool {
         match self.command() {
             None => !self.has("--write"),
-            Some("doctor" | "du" | "backup" | "snapshot" | "get" | "watch" | "endpoint") => true,
+            Some("doctor" | "du" | "snapshot" | "get" | "watch" | "endpoint") => true,
             Some("member" | "alarm" | "lease") => self.subcommand() == Some("list"),
             Some(_) => false,
         }

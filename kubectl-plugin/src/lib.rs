@@ -11,7 +11,6 @@
 mod addresses;
 mod agent;
 mod arguments;
-mod backup;
 mod credentials;
 mod discovery;
 mod down_pods;
@@ -25,6 +24,7 @@ mod relay;
 mod session;
 mod settings;
 mod setup;
+mod snapshot;
 mod tunnel;
 mod volumes;
 
@@ -73,11 +73,7 @@ async fn execute(arguments: &Arguments) -> Result<ExitCode> {
         None if arguments.has("--version") => {
             println!("kubectl-quorate {}", quorate_version::FULL);
         }
-        Some("backup") => {
-            let file = backup::file(arguments)?;
-            let work = async { backup::run(&connect(arguments).await?, arguments, file).await };
-            Signals::catch()?.interruptible(Box::pin(work)).await?;
-        }
+        Some("backup") => return Err(agent::unknown_command(arguments)),
         Some("recover") => return recover::run(arguments).await,
         Some(name @ ("rejoin" | "demo")) => {
             let place = if name == "demo" { "" } else { " with sudo on the member's node" };
@@ -98,7 +94,7 @@ async fn run_tool(arguments: &Arguments) -> Result<ExitCode> {
     let mut tool = session.quorate();
     // `snapshot save` accepts only one endpoint.
     if arguments.command() == Some("snapshot") && !arguments.has("--endpoints") {
-        let endpoint = backup::most_recent(&session, arguments);
+        let endpoint = snapshot::most_recent(&session, arguments);
         tool.env("ETCDCTL_ENDPOINTS", signals.interruptible(endpoint).await?);
     }
     signals.run(tool.args(arguments.words()), Some(&session.group)).await

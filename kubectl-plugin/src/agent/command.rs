@@ -25,7 +25,7 @@ pub struct AgentCommand<'a> {
 }
 
 impl<'a> AgentCommand<'a> {
-    /// `None` for another command, and for `backup FILE`.
+    /// `None` for another command.
     pub fn of(arguments: &'a Arguments) -> Option<Self> {
         let command = arguments.command()?;
         let subcommand = arguments.subcommand().unwrap_or_default();
@@ -61,15 +61,9 @@ impl<'a> AgentCommand<'a> {
             let command = Program::detect().command(&["backup", self.name]);
             let what =
                 format!("`backup {}` works on local files, so it does not run in a pod", self.name);
-            return Err(Error::new(what)
-                .hint(format!("run `{command}` with --store. {}", self.file_hint())));
+            return Err(Error::new(what).hint(format!("run `{command}` with --store")));
         }
         let cluster = signals.interruptible(self.select()).await?;
-        // Earlier releases took any word after `backup` as the name of a file.
-        let may_mean_file = self.needs != Needs::History && self.arguments.tool.len() == 2;
-        if may_mean_file && (self.name == "now" || Path::new(self.name).is_file()) {
-            eprintln!("{}", self.file_hint());
-        }
         if self.name == "export" {
             // The agent in its pod sees only a pipe.
             quorate_files::protect_stdout().map_err(|error| {
@@ -106,7 +100,7 @@ impl<'a> AgentCommand<'a> {
         Agent::here(self.arguments, cluster, &tunnels).run(words).await
     }
 
-    /// An undo file that is not on this computer may be in the pod, where an older image keeps it.
+    /// An undo file that is not on this computer may be in the pod, where the image of 0.4.0 keeps it.
     fn reads_local_file(&self) -> bool {
         let is_here =
             |flag| self.arguments.value(flag).is_some_and(|file| Path::new(file).is_file());
@@ -139,10 +133,6 @@ impl<'a> AgentCommand<'a> {
             _ => error,
         })
     }
-
-    fn file_hint(&self) -> String {
-        format!("To save a snapshot as a local file named {0}, use `backup ./{0}`.", self.name)
-    }
 }
 
 /// An agent that cannot open its store exits, so its log has the cause.
@@ -161,6 +151,17 @@ async fn not_running(arguments: &Arguments, cluster: &Cluster, pod: &Pod) -> Err
     error.hint(format!("`{describe}` shows why"))
 }
 
+/// For `backup` without one of its commands.
+pub fn unknown_command(arguments: &Arguments) -> Error {
+    let what = match arguments.subcommand() {
+        Some(word) => format!("unknown command {word:?} after `backup`"),
+        None => "`backup` needs a command".to_owned(),
+    };
+    Error::new(what).hint(
+        "`quorate backup -h` lists the commands. To save a snapshot, run `kubectl quorate snapshot save FILE`",
+    )
+}
+
 /// Says how this kind of cluster gets an agent.
 pub fn no_agent(arguments: &Arguments, cluster: &Cluster) -> Error {
     let start = cluster.command(&arguments.kubectl);
@@ -172,7 +173,7 @@ pub fn no_agent(arguments: &Arguments, cluster: &Cluster) -> Error {
         "run `sudo quorate backup setup` on each etcd node".to_owned()
     } else {
         format!(
-            "`{start} backup ./FILE` saves a snapshot. For scheduled backups, run `quorate backup setup` on a host that reaches etcd"
+            "`{start} snapshot save FILE` saves a snapshot. For scheduled backups, run `quorate backup setup` on a host that reaches etcd"
         )
     };
     Error::new(format!("{}/{} has no backup agent in a pod", cluster.kind, cluster.name)).hint(hint)
@@ -183,10 +184,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_after_backup_is_a_file_unless_it_names_a_command() {
+    fn only_the_agents_commands_are_passed_to_it() {
         for (line, expected) in [
             ("backup etcd.db", None),
-            ("backup ./now", None),
+            ("get /a", None),
             ("backup history", None),
             ("backup now --pin", Some("backup now --pin")),
             ("-n db sts/a backup status -v", Some("backup status -v")),

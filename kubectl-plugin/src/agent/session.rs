@@ -21,8 +21,6 @@ use crate::session::Session;
 
 /// The flags whose files are copied into the pod's memory. Both hold keys that are best kept outside the cluster.
 const COPIED_FILES: [&str; 2] = ["--identity-file", "--encryption-config"];
-/// How clap ends for a command that it does not know.
-const UNKNOWN_COMMAND: &str = "unrecognized subcommand";
 
 /// Keeps a container of our image running, although that has no `sleep`: a session waits for its input. The container needs
 /// `stdin: true`.
@@ -78,18 +76,7 @@ impl<'a> Agent<'a> {
                 (directory.display().to_string(), BTreeMap::new())
             }
         };
-        let Some(mut channel) = self.open(&directory, &files).await? else {
-            if !files.is_empty() {
-                let what = "the agent's image is too old to be given a local file";
-                return Err(Error::new(what).hint("update the image to this release"));
-            }
-            if stderr().is_terminal() {
-                eprintln!(
-                    "warning: the agent's image is older than this plugin, so the commands that it prints are for its pod"
-                );
-            }
-            return self.run_command(&words).await;
-        };
+        let mut channel = self.open(&directory, &files).await?;
         let mut wrapped = ["backup", "pod", "in-session", &directory].map(str::to_owned).to_vec();
         wrapped.push(format!("--workload={}", self.cluster.command(&self.arguments.kubectl)));
         wrapped.extend(self.cluster.is_chart().then(|| "--chart".to_owned()));
@@ -137,12 +124,7 @@ impl<'a> Agent<'a> {
         }
     }
 
-    /// `None` if the agent is of a release without sessions.
-    async fn open(
-        &self,
-        directory: &str,
-        files: &BTreeMap<String, String>,
-    ) -> Result<Option<Channel>> {
+    async fn open(&self, directory: &str, files: &BTreeMap<String, String>) -> Result<Channel> {
         let mut command = self.command(&["--stdin"]);
         command.args(["backup", "pod", "session", directory]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -154,14 +136,11 @@ impl<'a> Agent<'a> {
         // If kubectl has failed already, its message says why.
         _ = responses.write_all(format!("{}\n", json!(files)).as_bytes()).await;
         if let Ok(Some(_ready)) = requests.next_line().await {
-            return Ok(Some(Channel { process, responses, requests }));
+            return Ok(Channel { process, responses, requests });
         }
         drop(responses);
         let output = process.wait_with_output().await.map_err(cannot_run)?;
         let errors = String::from_utf8_lossy(&output.stderr);
-        if errors.contains(UNKNOWN_COMMAND) {
-            return Ok(None);
-        }
         Err(Error::new(message(&errors)).context("cannot run the backup agent"))
     }
 }

@@ -67,10 +67,11 @@ fn plain(laptop: &Namespace<'_>) -> Result<()> {
     let fix = report.lines().find(|line| line.contains(" repair ")).context("no fix")?;
     ensure!(fix.trim().starts_with("kubectl quorate -n plain sts/etcd repair "), "{fix}");
     expect(laptop, &fix.replace("--guarded", "--dry-run"), 0, "Nothing was changed")?;
-    expect(laptop, "kubectl quorate backup etcd.db", 0, "verified etcd.db: 1 key at")?;
+    expect(laptop, "kubectl quorate backup stauts", 1, "unknown command \"stauts\"")?;
+    ensure!(!laptop.dir.join("stauts").exists(), "a mistyped command has saved a snapshot");
+    expect(laptop, "kubectl quorate snapshot save etcd.db", 0, "Snapshot saved")?;
     expect(laptop, "kubectl quorate backup get /a/b --from-file etcd.db", 0, "from stdin")?;
-    expect(laptop, "quoratectl snapshot restore etcd.db --data-dir restored", 0, "")?;
-    expect(laptop, "kubectl quorate snapshot save other.db", 0, "Snapshot saved").map(drop)
+    expect(laptop, "quoratectl snapshot restore etcd.db --data-dir restored", 0, "").map(drop)
 }
 
 fn install_plain(laptop: &Namespace<'_>) -> Result<()> {
@@ -215,8 +216,8 @@ fn kubeadm(laptop: &Namespace<'_>) -> Result<()> {
     laptop.apply(&agent.replace(image, Server::Quorate.image()))?;
     let inside = format!("kubectl exec daemonset/{name} -- quoratectl doctor -w json");
     same_diagnosis(laptop, "-n kube-system", || shell(laptop, &inside), "healthy")?;
-    let save = format!("umask 0; {plugin} backup etcd.db");
-    let saved = expect(laptop, &save, 0, "Saved and verified")?;
+    let save = format!("umask 0; {plugin} snapshot save etcd.db");
+    let saved = expect(laptop, &save, 0, "Snapshot saved")?;
     ensure!(!saved.contains("temporary pod"), "the DaemonSet has the files");
     expect(laptop, "ls -l etcd.db", 0, "-rw-------")?;
     expect(laptop, &format!("{plugin} doctor"), 0, "HEALTHY").map(drop)
@@ -259,7 +260,7 @@ fn backups(mut release: Release<'_>) -> Result<()> {
     };
     doctor(&release, "the last backup is")?;
     let laptop = &release.namespace;
-    expect(laptop, "kubectl quorate put /a 1 && kubectl quorate backup now", 0, "./now")?;
+    expect(laptop, "kubectl quorate put /a 1 && kubectl quorate backup now", 0, " stored")?;
     expect(laptop, "kubectl quorate backup drill", 0, "passed")?;
     expect(laptop, "kubectl quorate del /a", 0, "")?;
     let history = expect(laptop, "kubectl quorate history /a --live", 0, "deleted")?;

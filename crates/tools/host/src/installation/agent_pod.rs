@@ -109,6 +109,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_daemon_is_recognised_under_both_names() {
+        for (command, expected) in [
+            ("quorate backup run", true),
+            ("/usr/bin/quorate-backup-agent run --store backup", true),
+            ("quorate backup pod watch", false),
+            ("restic backup run", false),
+        ] {
+            let words = Vec::from_iter(command.split(' ').map(str::to_owned));
+            assert_eq!(runs_daemon(&words), expected, "{command}");
+        }
+    }
+
+    #[test]
     fn only_an_agent_in_kube_system_is_found() {
         let [own, tenant] = ["1a", "2b"].map(|digits| digits.repeat(32));
         for (cgroup, uid, environment, is_found) in [

@@ -1,8 +1,5 @@
-//! `backup FILE`: saves a snapshot from the most up-to-date member, and verifies it.
+//! Chooses the member from which `snapshot save` downloads.
 
-use std::fs::{File, Permissions};
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::process::Stdio;
 
 use serde_json::Value;
@@ -13,46 +10,6 @@ use crate::error::{Error, Result};
 use crate::kubectl::{items, message, text};
 use crate::process::cannot_run;
 use crate::session::Session;
-
-/// The FILE operand, which must be a regular file or not exist yet.
-pub fn file(arguments: &Arguments) -> Result<&Path> {
-    match (arguments.operand(1).map(Path::new), arguments.operand(2)) {
-        (Some(file), None) if !file.exists() || file.is_file() => Ok(file),
-        _ => Err(Error::new("backup needs a command, or the name of one regular file")
-            .hint("for example: kubectl quorate backup status, or kubectl quorate backup etcd.db")),
-    }
-}
-
-/// An existing file is replaced only by a verified snapshot.
-pub async fn run(session: &Session, arguments: &Arguments, file: &Path) -> Result<()> {
-    let unwritable =
-        |error: std::io::Error| Error::new(format!("cannot write {}: {error}", file.display()));
-    let dir = file.parent().filter(|dir| *dir != Path::new("")).unwrap_or(Path::new("."));
-    dir.metadata().map_err(unwritable)?;
-    let private = Permissions::from_mode(0o700);
-    let work = tempfile::Builder::new().prefix(".quorate-").permissions(private).tempdir_in(dir);
-    let work = work.map_err(unwritable)?;
-    let (snapshot, flags) = (work.path().join("snapshot"), arguments.without_operands(2));
-    let mut save = session.quorate();
-    save.arg("ctl");
-    if !arguments.has("--endpoints") {
-        let endpoint = most_recent(session, arguments).await?;
-        eprintln!("Downloading a snapshot from {endpoint}");
-        save.env("ETCDCTL_ENDPOINTS", endpoint);
-    }
-    // `save` checks the stream's SHA-256, and `status` reads every key.
-    save.args(flags).args(["snapshot", "save"]).arg(&snapshot);
-    json(&mut save).await.map_err(|error| error.context("cannot download the snapshot"))?;
-    let status =
-        json(session.quorate().arg("ctl").args(["snapshot", "status"]).arg(&snapshot)).await;
-    let status = status.map_err(|error| error.context("the snapshot is damaged"))?;
-    std::fs::rename(&snapshot, file).map_err(unwritable)?;
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(unwritable)?;
-    let (keys, revision) = (&status["totalKey"], &status["revision"]);
-    let noun = if *keys == 1 { "key" } else { "keys" };
-    println!("Saved and verified {}: {keys} {noun} at revision {revision}", file.display());
-    Ok(())
-}
 
 /// The endpoint of the voter with the highest revision. A partitioned voter would serve old data.
 pub async fn most_recent(session: &Session, arguments: &Arguments) -> Result<String> {
