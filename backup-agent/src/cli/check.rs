@@ -139,7 +139,8 @@ impl HealthFlags {
 
 /// The cluster that the agent beside this process backs up, as in the chart's backup pod.
 fn local_agents_cluster() -> Option<String> {
-    let file = std::fs::read(std::env::var_os("QUORATE_BACKUP_STATUS_FILE")?).ok()?;
+    let file =
+        std::fs::read(quorate_input::environment::var_os("QUORATE_BACKUP_STATUS_FILE")?).ok()?;
     let timeline = serde_json::from_slice::<StatusSummary>(&file).ok()?.timeline?;
     agent_json::cluster_of(&timeline).map(|id| id.to_string())
 }

@@ -10,6 +10,7 @@ use quorate_backup::policy::SECONDS_MAX;
 use quorate_backup::system::secret::{read_password, systemd_credential};
 use quorate_client::{Client, Config, Credentials, Patience, Tls};
 use quorate_cluster::connection::{EtcdctlVariables, Target, TargetError};
+use quorate_input::environment;
 use quorate_input::split_list;
 use tokio::sync::OnceCell;
 
@@ -81,7 +82,7 @@ impl ClusterFlags {
 
     /// `None` unless the endpoints are the service's. Those in a command's own flag mean exactly those hosts.
     pub fn members_file(&self) -> Option<MembersFile> {
-        let adopted = std::env::var(variable("endpoints")).unwrap_or_default();
+        let adopted = environment::var(&variable("endpoints")).unwrap_or_default();
         let is_adopted = split_list(&adopted).eq(self.endpoints.iter());
         let spool_dir = self.spool_dir.clone().or_else(|| is_adopted.then(service::spool_dir))?;
         self.is_configured().then(|| MembersFile::new(&spool_dir, self.endpoints()))
@@ -197,11 +198,11 @@ impl AccessFlags {
         let Some(user) = self.user.clone() else { return Ok(None) };
         let systemd = systemd_credential(SYSTEMD_PASSWORD);
         let password =
-            match (&self.password_file, std::env::var("QUORATE_BACKUP_PASSWORD"), systemd) {
+            match (&self.password_file, environment::var("QUORATE_BACKUP_PASSWORD"), systemd) {
                 (Some(path), _, _) => read_password(path)?,
-                (None, Ok(password), _) => password,
-                (None, Err(_), Some(path)) => read_password(&path)?,
-                (None, Err(_), None) => {
+                (None, Some(password), _) => password,
+                (None, None, Some(path)) => read_password(&path)?,
+                (None, None, None) => {
                     return Err(BackupError::configuration(
                         "no password was given for --user",
                         "Set --password-file, QUORATE_BACKUP_PASSWORD or the systemd credential \

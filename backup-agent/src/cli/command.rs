@@ -211,7 +211,7 @@ pub fn read_command_line(invocation: &Invocation) -> Result<CommandLine> {
         // Bypasses `Settings::parse`, which strips the environment variables that the help must list.
         laid_out.try_get_matches_from(arguments).expect_err("the arguments ask for help").exit()
     };
-    adopt_settings(&command, &settings)?;
+    adopt_settings(&command, &mut settings)?;
     settings.add_config_file(&command)?;
     let matches = match settings.parse(laid_out) {
         Ok(matches) => matches,

@@ -16,6 +16,7 @@ use quorate_backup::store::{
     S3Options, STORE_TIMEOUT, SnapshotStore, StoreList, StoreLocation, StoreSpec, open_store,
 };
 use quorate_backup::system::secret::{first_line, systemd_credential};
+use quorate_input::environment;
 
 pub use super::cluster_flags::{AccessFlags, ClusterFlags};
 use super::saved_access::SavedAccess;
@@ -169,7 +170,8 @@ impl OptionalStoreFlags {
 
     /// Like [`Self::s3_options`], with the address and the keys that the AWS settings or the service supply.
     pub async fn effective_s3_options(&self) -> Result<S3Options> {
-        let (options, aws) = (self.s3.options(), AwsSettings::read().await);
+        let options = self.s3.options();
+        let aws = AwsSettings::read(&options.environment).await;
         let mut buckets = self.buckets().map(|spec| &spec.location);
         let Some(StoreLocation::S3 { bucket, .. }) = buckets.next() else { return Ok(options) };
         let options = SavedAccess::read().apply(bucket, options, &aws)?;
@@ -420,7 +422,7 @@ pub struct BackupFlags {
 impl BackupFlags {
     /// The URL to call after each successful backup, so that a monitor can alert when the calls stop.
     pub fn heartbeat(&self) -> Result<Option<Webhook>> {
-        let variable = std::env::var("QUORATE_BACKUP_HEARTBEAT_URL").ok();
+        let variable = environment::var("QUORATE_BACKUP_HEARTBEAT_URL");
         let url = match (&self.heartbeat_url_file, variable.filter(|url| !url.trim().is_empty())) {
             (Some(path), _) => Some(first_line(path)?),
             (None, Some(url)) => Some(url),

@@ -1,11 +1,11 @@
 //! Finds out how the commands that this run prints must be written: where they are typed, and which flags they repeat.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::path::Path;
 
 use clap::{Args, Command};
 use quorate_advice::{Account, Alias, Flag, Flags, Place, QUORATE, Scratch, WORKLOAD_VARIABLE};
+use quorate_input::environment;
 use quorate_recovery::chart::Pod;
 
 use super::flags::{ClusterFlags, StoreFlags};
@@ -61,10 +61,7 @@ pub fn flags_to_repeat(command: &Command, settings: &Settings) -> Flags {
 fn inherited_variables(settings: &Settings) -> BTreeMap<String, String> {
     // The plugin runs the next command in the same pod.
     if std::env::var_os(WORKLOAD_VARIABLE).is_some() {
-        let text = |(name, value): (OsString, OsString)| {
-            name.into_string().ok().zip(value.into_string().ok())
-        };
-        return std::env::vars_os().filter_map(text).collect();
+        return environment::vars();
     }
     let is_from_variable = |name: &&str| settings.is_given(name) && !settings.is_typed(name);
     if !STORE_FLAGS.iter().any(is_from_variable) {
@@ -83,13 +80,13 @@ fn inherited_variables(settings: &Settings) -> BTreeMap<String, String> {
     // The operator's own variable may name the service's store. This run then lacks the service's endpoints.
     let endpoints = variable("endpoints");
     let lacks_endpoints =
-        variables.contains_key(&endpoints) && std::env::var_os(&endpoints).is_none();
+        variables.contains_key(&endpoints) && environment::var_os(&endpoints).is_none();
     if STORE_FLAGS.iter().all(is_same) && !lacks_endpoints { variables } else { BTreeMap::new() }
 }
 
 /// The operator's own variables are not, because sudo drops them.
 fn is_inherited(name: &str, inherited: &BTreeMap<String, String>, settings: &Settings) -> bool {
-    let own = std::env::var(variable(name)).ok();
+    let own = environment::var(&variable(name));
     !settings.is_typed(name) && own.is_some() && own.as_ref() == inherited.get(&variable(name))
 }
 

@@ -18,6 +18,7 @@ use quorate_host::installation::syntax::{parse_environment_file, parse_flags, pa
 use quorate_host::installation::{
     AgentPod, Problem, ServiceSettings, host_root, read_service, read_trusted,
 };
+use quorate_input::environment::{self, Environment};
 use quorate_input::{split_list, tidy};
 
 use super::cluster_flags::DEFAULT_ENDPOINT;
@@ -191,10 +192,8 @@ pub fn own_variables(service: &ServiceSettings) -> Result<BTreeMap<String, Strin
     Ok(variables)
 }
 
-/// Restarts the process with the service's variables, if they apply. The caller's own variables and flags still win.
-///
-/// The new process has a store or a config file, so it does not restart again.
-pub fn adopt_settings(command: &Command, settings: &Settings) -> Result<()> {
+/// Adopts the service's variables, if they apply. The caller's own variables and flags still win.
+pub fn adopt_settings(command: &Command, settings: &mut Settings) -> Result<()> {
     let store_flags = ["store", "config"];
     if store_flags.iter().any(|flag| settings.is_given(flag) || is_set(&variable(flag)))
         || !uses_settings(command, settings)
@@ -239,37 +238,17 @@ pub fn adopt_settings(command: &Command, settings: &Settings) -> Result<()> {
     if !settings.values("log-level").iter().any(|level| level == "warn" || level == "error") {
         eprintln!("using the settings of {name}{exception}");
     }
-    adopt_environment(&variables)
+    environment::adopt(variables);
+    settings.add_variables(&Environment::current())
 }
 
 fn is_set(name: &str) -> bool {
     std::env::var(name).is_ok_and(|value| !tidy(&value).value.is_empty())
 }
 
-/// Restarts the process with those of the service's variables that are not set, if there are any.
-///
-/// Hooks, and the libraries that use `AWS_PROFILE`, `HTTPS_PROXY`, `SSL_CERT_FILE` or `TZ`, read only the environment,
-/// which a process cannot change safely.
-pub fn adopt_environment(service: &BTreeMap<String, String>) -> Result<()> {
-    // systemd does not pass invalid assignments to the service either.
-    let is_valid = |name: &str, value: &str| {
-        name.starts_with(|first: char| !first.is_ascii_digit())
-            && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
-            && !value.contains('\0')
-    };
-    let missing = service.iter().filter(|(name, value)| is_valid(name, value) && !is_set(name));
-    let missing = Vec::from_iter(missing);
-    if missing.is_empty() {
-        return Ok(());
-    }
-    // The name that it was started by may select the command.
-    let mut words = std::env::args_os();
-    Err(exec(own_command().arg0(words.next().unwrap_or_default()).args(words).envs(missing)))
-}
-
 /// Replaces this process with another command. `words` are what follows `quorate`.
 pub fn continue_as(words: &[String], variables: &[(String, String)]) -> BackupError {
-    exec(own_command().args(words).envs(variables.iter().cloned()))
+    exec(own_command().args(words).envs(environment::adopted()).envs(variables.iter().cloned()))
 }
 
 fn exec(program: &mut std::process::Command) -> BackupError {

@@ -13,6 +13,7 @@ use clap::{Arg, ArgMatches, Command};
 use quorate_advice::{Call, Hint};
 use quorate_backup::error::{BackupError, Result};
 use quorate_input::decode;
+use quorate_input::environment::{self, Environment};
 use toml::{Table, Value};
 
 use super::variables::{self, canonical, similar, variable};
@@ -70,8 +71,12 @@ impl Settings {
         let (subcommand, arguments) =
             (matches.subcommand_name().map(str::to_owned), arguments.to_vec());
         let mut settings = Self { subcommand, resolved, definitions, file: Vec::new(), arguments };
-        settings.add_layer(Source::Variable, variables::values_of)?;
+        settings.add_variables(&Environment::current())?;
         Ok(Some(settings))
+    }
+
+    pub fn add_variables(&mut self, environment: &Environment) -> Result<()> {
+        self.add_layer(Source::Variable, |arg| variables::values_of(arg, environment))
     }
 
     /// Adds the config file, if a layer names one. An empty key does not set its flag.
@@ -192,7 +197,7 @@ impl Settings {
     pub fn require_recipients_if_set(&self) -> Result<()> {
         const FLAG: &str = "encrypt-to";
         let Some((Source::Default, _)) = self.resolved.get(FLAG) else { return Ok(()) };
-        let source = match std::env::var_os(variable(FLAG)) {
+        let source = match environment::var_os(variable(FLAG)) {
             Some(_) => variable(FLAG),
             None if self.is_in_file(FLAG) => format!("{FLAG} in the config file"),
             None => return Ok(()),

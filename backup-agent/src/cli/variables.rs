@@ -8,6 +8,7 @@ use std::ffi::OsString;
 
 use clap::{Arg, ArgAction, Command};
 use quorate_backup::error::{BackupError, Result};
+use quorate_input::environment::{self, Environment};
 use quorate_input::{split_list, tidy};
 
 const PREFIX: &str = "QUORATE_BACKUP_";
@@ -22,9 +23,9 @@ pub fn variable(flag: &str) -> String {
 }
 
 /// The cleaned values of a flag's variable. `NAME=` in an environment file means unset, not an empty value.
-pub fn values_of(arg: &Arg) -> Result<Option<Vec<OsString>>> {
+pub fn values_of(arg: &Arg, environment: &Environment) -> Result<Option<Vec<OsString>>> {
     let (Some(variable), Some(long)) = (arg.get_env(), arg.get_long()) else { return Ok(None) };
-    let raw = match std::env::var_os(variable).map(OsString::into_string) {
+    let raw = match environment.var_os(variable).map(OsString::into_string) {
         Some(Ok(raw)) if !tidy(&raw).value.is_empty() => raw,
         Some(Err(not_text)) => return Ok(Some(vec![not_text])),
         _ => return Ok(None),
@@ -64,13 +65,13 @@ pub fn clean(arg: &Arg, raw: &str) -> String {
 pub fn unknown_variable_warnings(command: &Command) -> Vec<String> {
     let known = flags(command).into_iter().filter_map(|arg| arg.get_env()?.to_str()).chain(SECRETS);
     let known = Vec::from_iter(known.filter_map(|name| name.strip_prefix(PREFIX)));
-    let warning = |(name, value): (OsString, OsString)| {
-        let name = name.to_str()?.strip_prefix(PREFIX)?;
+    let warning = |(name, value): (String, String)| {
+        let name = name.strip_prefix(PREFIX)?;
         let meant = similar(name, &known).map(|name| format!("; did you mean {PREFIX}{name}?"));
         (!value.is_empty() && !known.contains(&name))
             .then(|| format!("{PREFIX}{name} is not a known setting{}", meant.unwrap_or_default()))
     };
-    std::env::vars_os().filter_map(warning).collect()
+    environment::vars().into_iter().filter_map(warning).collect()
 }
 
 /// The flags of a command and of its subcommands.

@@ -3,6 +3,7 @@
 use quorate_backup::error::Result;
 use quorate_backup::store::{AccessKeys, AwsSettings, FoundKeys, KeyOrigin};
 use quorate_backup::system::file_hash::hex;
+use quorate_input::environment::{self, Environment};
 use sha2::{Digest, Sha256};
 
 use super::Settings;
@@ -21,9 +22,9 @@ const PROFILE_FILE: &str = "/etc/quorate/s3-profile";
 pub(super) async fn adopt(dialogue: &mut Dialogue) -> Result<()> {
     let saved = dialogue.saved.parse::<StoreFlags>().and_then(|flags| flags.buckets());
     let is_first = !saved.is_ok_and(|buckets| !buckets.is_empty());
-    let mut aws = AwsSettings::read().await;
+    let mut aws = AwsSettings::read(&Environment::current()).await;
     if !is_first && aws.named_profile.is_none() {
-        aws = AwsSettings::of_variables();
+        aws = AwsSettings::of_variables(&Environment::current());
     }
     let given_file = dialogue.given.get(KEY_ID).map(|file| KeyOrigin::File(file.into()));
     let is_new_store = dialogue.settings.get("store") != dialogue.saved.get("store");
@@ -60,7 +61,8 @@ pub(super) async fn adopt(dialogue: &mut Dialogue) -> Result<()> {
 
 fn adopt_address(Dialogue { settings, given, .. }: &mut Dialogue, aws: &AwsSettings) {
     // The variable is saved as it is, because it also applies in addition to the system's CAs.
-    let of_profile = aws.ca_bundle.as_ref().filter(|_| std::env::var_os("AWS_CA_BUNDLE").is_none());
+    let of_profile =
+        aws.ca_bundle.as_ref().filter(|_| environment::var_os("AWS_CA_BUNDLE").is_none());
     for (flag, value) in [
         (ENDPOINT.flag, aws.endpoint.as_ref().map(|endpoint| endpoint.url.clone())),
         (REGION.flag, aws.region.clone()),
@@ -102,7 +104,7 @@ fn why_unusable(aws: &AwsSettings) -> Option<String> {
 async fn rotated_key() -> Option<FoundKeys> {
     let record = std::fs::read_to_string(on_host(PROFILE_FILE)).ok()?;
     let (name, _) = record.trim().rsplit_once(' ')?;
-    let found = AwsSettings::of_profile(name).await.keys?;
+    let found = AwsSettings::of_profile(&Environment::current(), name).await.keys?;
     let is_new = profile_record(name, &found.keys) != record;
     Some(found).filter(|found| is_new && found.session_token.is_none())
 }
@@ -117,7 +119,7 @@ pub(super) async fn record_profile(dialogue: &mut Dialogue) -> Result<()> {
     let changes = &mut dialogue.report.changes;
     match &dialogue.key_origin {
         Some(KeyOrigin::Profile(name)) if has_key => {
-            let found = AwsSettings::of_profile(name).await.keys;
+            let found = AwsSettings::of_profile(&Environment::current(), name).await.keys;
             found.map_or(Ok(()), |found| {
                 changes.write_secret(file, profile_record(name, &found.keys))
             })

@@ -3,8 +3,9 @@
 
 use quorate_backup::error::Result;
 use quorate_host::installation::ServiceSettings;
+use quorate_input::environment;
 
-use crate::cli::service::{adopt_environment, own_variables};
+use crate::cli::service::own_variables;
 
 const PROXIES: [&str; 6] =
     ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"];
@@ -16,17 +17,18 @@ fn names() -> impl Iterator<Item = &'static str> {
 }
 
 fn value(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|value| !value.trim().is_empty())
+    environment::var(name).filter(|value| !value.trim().is_empty())
 }
 
-/// Restarts the process with the saved variables that the shell does not set in either case. An empty one counts as set,
+/// Adopts the saved variables that the shell does not set in either case. An empty one counts as set,
 /// and so removes the saved one.
 pub(super) fn adopt_saved(service: &ServiceSettings) -> Result<()> {
     let is_in_shell =
         |name: &str| std::env::vars_os().any(|(set, _)| set.eq_ignore_ascii_case(name));
     let mut saved = own_variables(service)?;
     saved.retain(|name, _| names().any(|known| known == name) && !is_in_shell(name));
-    adopt_environment(&saved)
+    environment::adopt(saved);
+    Ok(())
 }
 
 pub(super) fn variables() -> impl Iterator<Item = (&'static str, Option<String>)> {

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
-use jiff::tz::TimeZone;
 use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::policy::Schedule;
 use quorate_backup::restore::drill::SERVERS;
 use quorate_backup::system::host_name;
+use quorate_backup::system::local_time_zone;
 use quorate_host::installation::{detect, is_same_file};
 
 use super::dialogue::Dialogue;
@@ -227,7 +227,7 @@ pub(super) fn describe(
         None => "off (to test restores, pass --drill-schedule @weekly)".to_owned(),
     };
     let next = options.schedule.next_delayed(Timestamp::now(), options.jitter)?;
-    let next = next.to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M %Z");
+    let next = next.to_zoned(local_time_zone()).strftime("%Y-%m-%d %H:%M %Z");
     let schedule = format!("{}, next at {next}", in_words(&options.schedule));
     Ok([("Schedule", schedule), ("Retention", retention), ("Deltas", deltas), ("Drills", drills)])
 }

@@ -2,10 +2,11 @@
 //! after the commas.
 //!
 //! All binaries read files with [`decode`] and settings with [`tidy`], so they accept the same forms. Ambiguous input is an
-//! error. This crate does no I/O.
+//! error. This crate reads only the [`environment`].
 
 mod decode;
 mod duration;
+pub mod environment;
 mod literal;
 mod secret;
 mod tidy;

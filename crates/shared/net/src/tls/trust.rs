@@ -2,10 +2,13 @@
 
 use std::cmp::Reverse;
 use std::iter::once;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use quorate_input::environment::Environment;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, DistinguishedName};
+use rustls_native_certs::{load_certs_from_paths, load_native_certs};
 
 use super::path::{self, Certificate, Path};
 use super::rules::{self, Role};
@@ -30,9 +33,17 @@ impl TrustedCas {
         TrustedCas(Arc::default())
     }
 
+    /// The system's CAs, or those that `SSL_CERT_FILE` and `SSL_CERT_DIR` name in `environment`.
+    pub fn from_system_in(environment: &Environment) -> TrustedCas {
+        if ca_paths(environment) == ca_paths(&Environment::current()) {
+            return TrustedCas::from_system();
+        }
+        TrustedCas::none().with_system(environment)
+    }
+
     /// These CAs, and the system's.
-    pub fn with_system(&self) -> TrustedCas {
-        let mut list = read_system();
+    pub fn with_system(&self, environment: &Environment) -> TrustedCas {
+        let mut list = read_system(environment);
         list.extend(self.list().iter().flat_map(|ca| Certificate::read(&ca.der)));
         TrustedCas(Arc::new(list.into()))
     }
@@ -43,7 +54,7 @@ impl TrustedCas {
     }
 
     fn list(&self) -> &[Certificate] {
-        self.0.get_or_init(read_system)
+        self.0.get_or_init(|| read_system(&Environment::current()))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -127,8 +138,26 @@ impl TrustedCas {
     }
 }
 
-fn read_system() -> Vec<Certificate> {
-    rustls_native_certs::load_native_certs().certs.iter().flat_map(Certificate::read).collect()
+/// The file and the directories that replace the system's CAs.
+fn ca_paths(environment: &Environment) -> (Option<PathBuf>, Vec<PathBuf>) {
+    let directories = environment.var_os("SSL_CERT_DIR").unwrap_or_default();
+    let directories = std::env::split_paths(&directories).filter(|it| !it.as_os_str().is_empty());
+    (environment.var_os("SSL_CERT_FILE").map(PathBuf::from), directories.collect())
+}
+
+fn read_system(environment: &Environment) -> Vec<Certificate> {
+    let (file, directories) = ca_paths(environment);
+    let mut certs = if file.is_none() && directories.is_empty() {
+        load_native_certs().certs
+    } else {
+        load_certs_from_paths(file.as_deref(), None).certs
+    };
+    for directory in &directories {
+        certs.extend(load_certs_from_paths(None, Some(directory)).certs);
+    }
+    certs.sort_unstable_by(|a, b| a[..].cmp(&b[..]));
+    certs.dedup();
+    certs.iter().flat_map(Certificate::read).collect()
 }
 
 fn read_all<'a>(

@@ -4,6 +4,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use quorate_input::environment;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Map, Value};
 use tokio::process::Command;
@@ -21,6 +22,7 @@ pub(super) async fn run(
     let mut shell = Command::new("sh");
     // Standard output is reserved for the agent's own result.
     shell.arg("-c").arg(command).stdin(Stdio::null()).stdout(std::io::stderr());
+    shell.envs(environment::adopted());
     for (name, value) in facts {
         let text = match value {
             Value::Null => String::new(),

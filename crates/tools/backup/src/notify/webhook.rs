@@ -6,6 +6,7 @@ use std::time::Duration;
 use aws_sdk_s3::primitives::{ByteStream, SdkBody};
 use hyper::{Request, Response, Uri, header};
 use quorate_advice::text::printable;
+use quorate_input::environment::Environment;
 use quorate_net::TrustedCas;
 use rustls::CertificateError;
 use serde_json::{Map, Value};
@@ -61,7 +62,7 @@ impl Webhook {
             format: Format::of_host(&host),
             url,
             host,
-            http: Http::new(TrustedCas::from_system())?,
+            http: Http::new(TrustedCas::from_system(), &Environment::current())?,
         })
     }
 

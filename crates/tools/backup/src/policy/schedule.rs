@@ -75,7 +75,7 @@ impl Schedule {
         let prefixed = prefixed.and_then(|rest| rest.split_once(char::is_whitespace));
         let (zone, text) = prefixed.unwrap_or((zone, text));
         let zone = match zone {
-            "local" => TimeZone::system(),
+            "local" => crate::system::local_time_zone(),
             name => TimeZone::get(name).map_err(|error| {
                 BackupError::configuration(
                     format!("time zone \"{name}\" is not known: {error}"),

@@ -14,6 +14,7 @@ use quorate_advice::Tip;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError, Code, Config, Credentials, EtcdError, http_get};
 use quorate_files::OwnerOnly;
+use quorate_input::environment;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
 
@@ -90,7 +91,10 @@ impl LoopbackServer {
             .stdout(log)
             .stderr(error_log);
         command.args(options.quota_bytes.map(|bytes| format!("--quota-backend-bytes={bytes}")));
-        for (name, _) in std::env::vars_os() {
+        let adopted = environment::adopted();
+        command.envs(&adopted);
+        let real = std::env::vars_os().map(|(name, _)| name);
+        for name in real.chain(adopted.into_keys().map(Into::into)) {
             // An environment variable meant for the real member could make this server use the real addresses.
             let name_text = name.to_string_lossy();
             if name_text.starts_with("ETCD_") || name_text.starts_with("QUORATE_") {
@@ -242,7 +246,7 @@ pub(super) fn find_program(program: &Path) -> Result<PathBuf> {
     let found = if program.to_string_lossy().contains('/') {
         Some(program.to_owned()).filter(|file| file.is_file())
     } else {
-        let path = std::env::var_os("PATH").unwrap_or_default();
+        let path = environment::var_os("PATH").unwrap_or_default();
         let mut files = std::env::split_paths(&path).map(|directory| directory.join(program));
         files.find(|file| file.is_file())
     };

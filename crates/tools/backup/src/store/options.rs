@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_input::environment::Environment;
+
 use super::KeyOrigin;
 
 /// Default timeout for a store that does not respond.
@@ -32,6 +34,8 @@ pub struct S3Options {
     /// Whether the variables and the profile of the AWS CLI fill in what is unset. If not, only an instance role can
     /// take the place of keys.
     pub reads_aws_settings: bool,
+    /// The variables of the AWS CLI, the proxy and the CAs.
+    pub environment: Environment,
     /// Says which keys on this host are not used, and why. Errors about credentials repeat it.
     pub unused_keys: Option<String>,
     /// Where the key in `key_files` is from, if those are temporary copies.
@@ -57,6 +61,7 @@ impl Default for S3Options {
             key_files: None,
             typed_keys: None,
             reads_aws_settings: true,
+            environment: Environment::current(),
             unused_keys: None,
             key_origin: None,
             query: String::new(),

@@ -15,6 +15,7 @@ use hyper_util::client::legacy::Error as RequestError;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
+use quorate_input::environment::Environment;
 use quorate_net::{
     BoxError, Duplex, HttpClient, HttpConnection, ServerTrust, TrustedCas, connect_any,
     describe_handshake_error, find_cause, http_client, lookup_host_within,
@@ -43,25 +44,34 @@ pub struct Http {
 
 impl Http {
     /// Honours `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY`.
-    pub fn new(cas: TrustedCas) -> Result<Self> {
-        Self::with_proxies(cas, Matcher::from_env())
+    pub fn new(cas: TrustedCas, environment: &Environment) -> Result<Self> {
+        let variable = |name: &str| {
+            let value = environment.var(name).or_else(|| environment.var(&name.to_lowercase()));
+            value.unwrap_or_default()
+        };
+        let proxies = Matcher::builder()
+            .all(variable("ALL_PROXY"))
+            .http(variable("HTTP_PROXY"))
+            .https(variable("HTTPS_PROXY"))
+            .no(variable("NO_PROXY"));
+        // In a CGI program, a request's header can set HTTP_PROXY.
+        if environment.var_os("REQUEST_METHOD").is_some() {
+            return Self::direct(cas);
+        }
+        Self::with_proxies(cas, proxies.build(), NoProxy::of(environment))
     }
 
     /// For a server inside the cluster, which a proxy for the store cannot reach.
     pub fn direct(cas: TrustedCas) -> Result<Self> {
-        Self::with_proxies(cas, Matcher::builder().build())
+        Self::with_proxies(cas, Matcher::builder().build(), NoProxy::default())
     }
 
-    fn with_proxies(cas: TrustedCas, proxies: Matcher) -> Result<Self> {
+    fn with_proxies(cas: TrustedCas, proxies: Matcher, no_proxy: NoProxy) -> Result<Self> {
         let mut config = ServerTrust::verifying(cas).client_config(None).map_err(|error| {
             BackupError::system(format!("cannot set up TLS: {error}"), "Report this as a bug.")
         })?;
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        let dialer = Arc::new(Dialer {
-            tls: Arc::new(config).into(),
-            proxies,
-            no_proxy: NoProxy::from_env(),
-        });
+        let dialer = Arc::new(Dialer { tls: Arc::new(config).into(), proxies, no_proxy });
         Ok(Self {
             dialer: dialer.clone(),
             client: http_client(move |uri| dialer.clone().dial(uri)),

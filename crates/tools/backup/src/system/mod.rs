@@ -13,6 +13,8 @@ pub mod progress;
 pub mod secret;
 pub mod space;
 pub mod spool;
+mod time_zone;
 pub mod waiting;
 
 pub use host_name::host_name;
+pub use time_zone::local_time_zone;

@@ -2,6 +2,7 @@
 
 use hyper::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
+use quorate_input::environment::Environment;
 use quorate_net::{MemberUrl, is_loopback};
 
 /// The entries of `NO_PROXY`.
@@ -9,8 +10,9 @@ use quorate_net::{MemberUrl, is_loopback};
 pub(super) struct NoProxy(Vec<String>);
 
 impl NoProxy {
-    pub fn from_env() -> Self {
-        let mut values = ["NO_PROXY", "no_proxy"].into_iter().flat_map(std::env::var);
+    pub fn of(environment: &Environment) -> Self {
+        let mut values =
+            ["NO_PROXY", "no_proxy"].into_iter().filter_map(|name| environment.var(name));
         Self::parse(&values.find(|value| !value.trim().is_empty()).unwrap_or_default())
     }
 

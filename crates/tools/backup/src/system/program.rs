@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use quorate_advice::shell::shell_word;
 use quorate_advice::text::is_printable;
+use quorate_input::environment;
 
 use crate::error::{BackupError, Result};
 
@@ -13,7 +14,9 @@ const LINES_SHOWN: usize = 3;
 
 /// Returns the standard output of a program that must succeed.
 pub fn run<S: AsRef<OsStr>>(program: &str, arguments: &[S]) -> Result<String> {
-    let reason = match Command::new(program).args(arguments).stdin(Stdio::null()).output() {
+    let mut command = Command::new(program);
+    command.args(arguments).envs(environment::adopted()).stdin(Stdio::null());
+    let reason = match command.output() {
         Ok(output) if output.status.success() => {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }

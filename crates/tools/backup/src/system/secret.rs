@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_input::environment;
 use quorate_input::{NotText, bare_secret, decode, secret_in_file};
 
 use crate::error::{BackupError, Result};
@@ -46,7 +47,7 @@ fn read_with(
 /// The file of a systemd credential. A blank file counts as absent, because the unit supplies a blank default for
 /// optional credentials.
 pub fn systemd_credential(name: &str) -> Option<PathBuf> {
-    let path = PathBuf::from(std::env::var_os("CREDENTIALS_DIRECTORY")?).join(name);
+    let path = PathBuf::from(environment::var_os("CREDENTIALS_DIRECTORY")?).join(name);
     (!is_blank(&path)).then_some(path)
 }
 
@@ -60,7 +61,7 @@ pub fn is_blank(path: &Path) -> bool {
 
 /// The files of all systemd credentials.
 pub fn systemd_credentials() -> Vec<PathBuf> {
-    let directory = std::env::var_os("CREDENTIALS_DIRECTORY");
+    let directory = environment::var_os("CREDENTIALS_DIRECTORY");
     let entries = directory.and_then(|directory| std::fs::read_dir(directory).ok());
     entries.into_iter().flatten().flatten().map(|entry| entry.path()).collect()
 }

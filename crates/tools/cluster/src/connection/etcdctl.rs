@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use quorate_client::{Config, Credentials, Tls};
-use quorate_input::{secret_in_variable, split_list, split_login, tidy};
+use quorate_input::{environment, secret_in_variable, split_list, split_login, tidy};
 
 /// The value of `ETCDCTL_<NAME>` without stray quotes and whitespace, or `None` if it is unset or empty.
 pub fn etcdctl_variable(name: &str) -> Option<String> {
-    let value = std::env::var(format!("ETCDCTL_{name}")).ok()?;
+    let value = environment::var(&format!("ETCDCTL_{name}"))?;
     Some(tidy(&value).value.to_owned()).filter(|value| !value.is_empty())
 }
 
@@ -56,7 +56,7 @@ impl EtcdctlVariables {
 /// `ETCDCTL_USER` with `ETCDCTL_PASSWORD`, or in the form `name:password`. Spaces and quotes may be part of a password.
 fn credentials() -> Option<Credentials> {
     let [user, password] =
-        ["ETCDCTL_USER", "ETCDCTL_PASSWORD"].map(|name| std::env::var(name).unwrap_or_default());
+        ["ETCDCTL_USER", "ETCDCTL_PASSWORD"].map(|name| environment::var(name).unwrap_or_default());
     let user = Some(secret_in_variable(&user)).filter(|user| !user.is_empty())?;
     let (user, password) = split_login(user, secret_in_variable(&password));
     Some(Credentials::Password { user: user.to_owned(), password: password?.to_owned() })

@@ -4,6 +4,7 @@ use std::process::{Command, Stdio};
 
 use quorate_backup::system::program::last_lines;
 use quorate_host::installation::Compose;
+use quorate_input::environment;
 
 use super::engine::Engine;
 
@@ -11,12 +12,12 @@ use super::engine::Engine;
 pub fn recreate(engine: Engine<'_>, compose: &Compose) -> Result<(), String> {
     let plugin = || {
         let mut command = Command::new(engine.0);
-        command.args(engine.address()).arg("compose");
+        command.envs(environment::adopted()).args(engine.address()).arg("compose");
         command
     };
     let standalone = || {
         let mut command = Command::new(format!("{}-compose", engine.0));
-        command.args(engine.address());
+        command.envs(environment::adopted()).args(engine.address());
         command
     };
     let has_plugin = run(plugin().arg("version")).is_ok();

@@ -8,6 +8,7 @@ use std::process::Stdio;
 use quorate_advice::own_command;
 use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::spool::Spool;
+use quorate_input::environment;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{RecoveryError, Result};
@@ -57,7 +58,11 @@ impl CommandError {
 impl OwnCommand {
     pub(super) fn run(&self) -> Result<CommandOutput> {
         let mut command = own_command();
-        command.args(&self.arguments).envs(&self.variables).stdin(Stdio::null());
+        command
+            .args(&self.arguments)
+            .envs(environment::adopted())
+            .envs(&self.variables)
+            .stdin(Stdio::null());
         // Not `$TMPDIR`: `setup` copies a file that it finds in `/tmp`, and would refer to one elsewhere.
         let spool = Spool::open(Path::new("/tmp"))?;
         for (index, (variable, text)) in self.files.iter().enumerate() {

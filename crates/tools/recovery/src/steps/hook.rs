@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_backup::error::BackupError;
 use quorate_backup::system::progress::print_line;
+use quorate_input::environment;
 use quorate_net::{host_of, listen_urls};
 use tokio::process::Command;
 
@@ -113,6 +114,7 @@ fn hook_command(request: &RecoverRequest, index: usize, hook: &str) -> Command {
     let mut command = Command::new("sh");
     command
         .args(["-c", hook])
+        .envs(environment::adopted())
         .env("QUORATE_RECOVER_NAME", &member.name)
         .env("QUORATE_RECOVER_PEER_URLS", member.peer_urls.join(","))
         .env("QUORATE_RECOVER_CLIENT_URLS", member.endpoint())

@@ -7,6 +7,8 @@ use std::process::Command;
 use std::sync::Arc;
 use std::{env, fs, io};
 
+use quorate_input::environment;
+
 /// How many ancestors of this process are searched for the user's environment.
 const ANCESTORS_MAX: usize = 32;
 /// What the user's `ssh` gets from this process if their own environment is not found. The rest may have root's secrets.
@@ -64,6 +66,7 @@ impl Account {
     /// Start it within [`Self::assume`].
     pub fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
+        command.envs(environment::adopted());
         if let Self::Invoker(user) = self {
             command.env_clear().envs(&user.environment);
         }

@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use aws_config::profile::{Profile, ProfileSet};
 use aws_runtime::env_config::property::PropertiesKey;
 use quorate_advice::text::printable;
+use quorate_input::environment::Environment;
 use quorate_input::{bare_secret, tidy};
 
 use super::credentials::{FoundKeys, KeyOrigin};
+use super::sdk_environment;
 use crate::store::options::AccessKeys;
 
 const DEFAULT_PROFILE: &str = "default";
@@ -52,27 +54,26 @@ impl fmt::Display for Endpoint {
 }
 
 impl AwsSettings {
-    pub async fn read() -> Self {
+    pub async fn read(environment: &Environment) -> Self {
+        let variable = |name| variable(environment, name);
         let named = variable("AWS_PROFILE").or_else(|| variable("AWS_DEFAULT_PROFILE"));
-        let mut settings = Self::of_profile(named.as_deref().unwrap_or(DEFAULT_PROFILE)).await;
+        let mut settings =
+            Self::of_profile(environment, named.as_deref().unwrap_or(DEFAULT_PROFILE)).await;
         settings.named_profile = named;
-        settings.override_with_variables();
+        settings.override_with_variables(environment);
         settings
     }
 
     /// Ignores the profile.
-    pub fn of_variables() -> Self {
+    pub fn of_variables(environment: &Environment) -> Self {
         let mut settings = Self::default();
-        settings.override_with_variables();
+        settings.override_with_variables(environment);
         settings
     }
 
     /// Ignores the variables, except for those that locate the files.
-    pub async fn of_profile(name: &str) -> Self {
-        let (files, variables) = (Default::default(), Default::default());
-        let selected = Some(name.to_owned().into());
-        let loaded =
-            aws_config::profile::load(&files, &variables, &Default::default(), selected).await;
+    pub async fn of_profile(environment: &Environment, name: &str) -> Self {
+        let loaded = sdk_environment::profiles(environment, Some(name)).await;
         let with_problem = |problem| Self { problem: Some(problem), ..Self::default() };
         let all = match loaded {
             Ok(all) => all,
@@ -83,16 +84,16 @@ impl AwsSettings {
             }
         };
         match all.get_profile(name) {
-            Some(profile) => Self::from_profile(profile, &all),
+            Some(profile) => Self::from_profile(environment, profile, &all),
             None if name == DEFAULT_PROFILE => Self::default(),
             None => with_problem(no_such_profile(name, &all)),
         }
     }
 
-    fn from_profile(profile: &Profile, all: &ProfileSet) -> Self {
+    fn from_profile(environment: &Environment, profile: &Profile, all: &ProfileSet) -> Self {
         let get = |name: &str| profile.get(name).and_then(clean);
         let of_service = get("services").and_then(|section| service_endpoint(all, &section));
-        let ignores_endpoints = variable("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS")
+        let ignores_endpoints = variable(environment, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS")
             .or_else(|| get("ignore_configured_endpoint_urls"))
             .is_some_and(|value| value.eq_ignore_ascii_case("true"));
         let url = of_service.or_else(|| get("endpoint_url")).filter(|_| !ignores_endpoints);
@@ -105,14 +106,15 @@ impl AwsSettings {
             endpoint: url.map(|url| Endpoint { url, source }),
             region: get("region"),
             path_style: profile.get("s3").and_then(path_style),
-            ca_bundle: get("ca_bundle").map(|path| expand_home(&path)),
+            ca_bundle: get("ca_bundle").map(|path| expand_home(environment, &path)),
             keys,
             has_indirect_credentials,
             ..Self::default()
         }
     }
 
-    fn override_with_variables(&mut self) {
+    fn override_with_variables(&mut self, environment: &Environment) {
+        let variable = |name: &str| variable(environment, name);
         let ignores_endpoints = variable("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS")
             .is_some_and(|value| value.eq_ignore_ascii_case("true"));
         let endpoint =
@@ -121,10 +123,10 @@ impl AwsSettings {
         self.endpoint = endpoint.filter(|_| !ignores_endpoints).or(self.endpoint.take());
         let region = variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"));
         self.region = region.or(self.region.take());
-        self.ca_bundle = ca_bundle_variable().or(self.ca_bundle.take());
+        self.ca_bundle = ca_bundle_variable(environment).or(self.ca_bundle.take());
 
         let names = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
-        let values = names.map(secret_variable);
+        let values = names.map(|name| secret_variable(environment, name));
         if values[0].is_some() != values[1].is_some() {
             let unset = names[usize::from(values[0].is_some())];
             self.problem.get_or_insert(format!("{unset} is not set"));
@@ -133,16 +135,16 @@ impl AwsSettings {
     }
 }
 
-pub(super) fn ca_bundle_variable() -> Option<PathBuf> {
-    variable("AWS_CA_BUNDLE").map(PathBuf::from)
+pub(super) fn ca_bundle_variable(environment: &Environment) -> Option<PathBuf> {
+    variable(environment, "AWS_CA_BUNDLE").map(PathBuf::from)
 }
 
-fn variable(name: &str) -> Option<String> {
-    clean(&std::env::var(name).ok()?)
+fn variable(environment: &Environment, name: &str) -> Option<String> {
+    clean(&environment.var(name)?)
 }
 
-fn secret_variable(name: &str) -> Option<String> {
-    let value = std::env::var(name).ok()?;
+fn secret_variable(environment: &Environment, name: &str) -> Option<String> {
+    let value = environment.var(name)?;
     Some(bare_secret(&value).trim().to_owned()).filter(|value| !value.is_empty())
 }
 
@@ -172,8 +174,9 @@ fn path_style(nested: &str) -> Option<bool> {
     }
 }
 
-fn expand_home(path: &str) -> PathBuf {
-    let in_home = std::env::home_dir().zip(path.strip_prefix("~/"));
+fn expand_home(environment: &Environment, path: &str) -> PathBuf {
+    let home = environment.added().get("HOME").map(PathBuf::from).or_else(std::env::home_dir);
+    let in_home = home.zip(path.strip_prefix("~/"));
     in_home.map_or_else(|| path.into(), |(home, rest)| home.join(rest))
 }
 

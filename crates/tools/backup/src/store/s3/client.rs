@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use aws_config::Region;
 use aws_config::imds::region::ImdsRegionProvider;
-use aws_config::provider_config::ProviderConfig;
 use aws_config::retry::RetryConfig;
 use aws_config::stalled_stream_protection::StalledStreamProtectionConfig;
 use aws_config::timeout::TimeoutConfig;
-use aws_config::{BehaviorVersion, Region};
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::{
     Builder, RequestChecksumCalculation, ResponseChecksumValidation, SharedHttpClient,
@@ -15,9 +14,9 @@ use aws_sdk_s3::config::{
 use quorate_net::MemberUrl;
 
 use super::aws_settings::{AwsSettings, ca_bundle_variable};
-use super::connector;
 use super::credentials::RoleCredentials;
 use super::errors::{PATH_STYLE_FLAG, REGION_FLAG, RetryWhenBusy, required_setting};
+use super::{connector, sdk_environment};
 use crate::error::{BackupError, Result};
 use crate::store::options::S3Options;
 use crate::store::snapshot_store::RequiredSetting;
@@ -61,14 +60,14 @@ pub(super) async fn connect(bucket: &str, given: &S3Options) -> Result<Connectio
     let aws = given.aws_settings().await;
     let options = given.clone().with_address_of(&aws);
     let server = server_name(given, &aws)?;
-    let bundle = aws.ca_bundle.clone().or_else(ca_bundle_variable);
-    let http = connector::with_bundle(options.ca_file.as_deref(), bundle.as_deref())?;
+    let environment = &given.environment;
+    let bundle = aws.ca_bundle.clone().or_else(|| ca_bundle_variable(environment));
+    let http = connector::with_bundle(environment, options.ca_file.as_deref(), bundle.as_deref())?;
     let region = match &options.region {
         Some(region) => Region::new(region.clone()),
         None => likely_region(&options, &http).await,
     };
-    let loader = aws_config::defaults(BehaviorVersion::latest())
-        .http_client(http.clone())
+    let loader = sdk_environment::loader(environment, &http)
         .region(region.clone())
         .retry_config(RetryConfig::standard().with_max_attempts(ATTEMPTS_MAX))
         .timeout_config(timeouts(options.timeout))
@@ -81,7 +80,7 @@ pub(super) async fn connect(bucket: &str, given: &S3Options) -> Result<Connectio
         }
         None => {
             let aws = options.reads_aws_settings.then_some(aws);
-            let role = RoleCredentials::new(http, region, aws);
+            let role = RoleCredentials::new(environment.clone(), http, region, aws);
             (loader.credentials_provider(role), "the role".to_owned())
         }
     };
@@ -120,8 +119,10 @@ async fn likely_region(options: &S3Options, http: &SharedHttpClient) -> Region {
     if options.endpoint.as_ref().is_some_and(|url| !url.contains(".amazonaws.")) {
         return DEFAULT_REGION;
     }
-    let config = ProviderConfig::without_region().with_http_client(http.clone());
-    let of_instance = ImdsRegionProvider::builder().configure(&config).build();
+    let Ok(client) = sdk_environment::instance_metadata(&options.environment, http).await else {
+        return DEFAULT_REGION;
+    };
+    let of_instance = ImdsRegionProvider::builder().imds_client(client).build();
     of_instance.region().await.unwrap_or(DEFAULT_REGION)
 }
 

@@ -11,6 +11,7 @@ use aws_smithy_runtime_api::client::http::{
 use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
 use aws_smithy_runtime_api::client::result::ConnectorError;
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
+use quorate_input::environment::Environment;
 use quorate_net::{TrustedCas, find_cause, is_lookup_failure};
 use rustls::CertificateError;
 
@@ -19,31 +20,33 @@ use crate::error::{Result, StoreCause};
 use crate::system::http::{Http, ProxyError, certificate_error, lacks_tls, read_cas, root_cause};
 
 pub fn http_client(ca_file: Option<&Path>) -> Result<SharedHttpClient> {
-    with_bundle(ca_file, ca_bundle_variable().as_deref())
+    let environment = Environment::current();
+    with_bundle(&environment, ca_file, ca_bundle_variable(&environment).as_deref())
 }
 
 /// `bundle` is the AWS CLI's file of CAs, which counts only without `ca_file`.
 pub(super) fn with_bundle(
+    environment: &Environment,
     ca_file: Option<&Path>,
     bundle: Option<&Path>,
 ) -> Result<SharedHttpClient> {
-    let cas = ca_file.map_or_else(|| Ok(default_cas(bundle)), read_cas)?;
-    let http = Http::new(cas)?;
+    let cas = ca_file.map_or_else(|| Ok(default_cas(environment, bundle)), read_cas)?;
+    let http = Http::new(cas, environment)?;
     Ok(http_client_fn(move |settings, _| {
         SharedHttpConnector::new(Connector { http: http.clone(), timeout: settings.read_timeout() })
     }))
 }
 
 /// The bundle may be meant for another program or store, so it never takes the system's CAs away.
-fn default_cas(bundle: Option<&Path>) -> TrustedCas {
+fn default_cas(environment: &Environment, bundle: Option<&Path>) -> TrustedCas {
     match bundle.map(read_cas) {
-        Some(Ok(cas)) => return cas.with_system(),
+        Some(Ok(cas)) => return cas.with_system(environment),
         Some(Err(error)) => {
             tracing::warn!(%error, "ignoring AWS_CA_BUNDLE or the profile's ca_bundle")
         }
         None => {}
     }
-    TrustedCas::from_system()
+    TrustedCas::from_system_in(environment)
 }
 
 #[derive(Debug)]

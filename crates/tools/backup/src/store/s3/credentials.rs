@@ -3,16 +3,17 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use aws_config::Region;
 use aws_config::imds::credentials::ImdsCredentialsProvider;
-use aws_config::provider_config::ProviderConfig;
-use aws_config::{BehaviorVersion, Region};
 use aws_credential_types::provider::error::CredentialsError;
 use aws_credential_types::provider::{self, ProvideCredentials, SharedCredentialsProvider, future};
 use aws_sdk_s3::config::{Credentials, SharedHttpClient};
 use aws_sdk_s3::error::DisplayErrorContext;
+use quorate_input::environment::Environment;
 use tokio::sync::Mutex;
 
 use super::aws_settings::AwsSettings;
+use super::sdk_environment::{self, CredentialProcesses};
 use crate::error::{Result, StoreCause};
 use crate::store::options::{AccessKeys, S3Options};
 use crate::system::secret::{first_line, systemd_credential};
@@ -86,7 +87,11 @@ impl S3Options {
 
     /// Empty if these options do not read them.
     pub async fn aws_settings(&self) -> AwsSettings {
-        if self.reads_aws_settings { AwsSettings::read().await } else { AwsSettings::default() }
+        if self.reads_aws_settings {
+            AwsSettings::read(&self.environment).await
+        } else {
+            AwsSettings::default()
+        }
     }
 }
 
@@ -106,48 +111,61 @@ pub(super) struct NoCredentials {
 /// The credentials that the SDK fetches and renews: those of a role, a container or a profile's program.
 #[derive(Debug)]
 pub(super) struct RoleCredentials {
+    environment: Environment,
     http: SharedHttpClient,
     region: Region,
     /// `None` allows only the instance's role.
     aws: Option<AwsSettings>,
     /// Discarded after a failure, because the SDK reports what is wrong with a profile only once.
-    chain: Mutex<Option<SharedCredentialsProvider>>,
+    chain: Mutex<Option<Chain>>,
+}
+
+#[derive(Debug)]
+struct Chain {
+    provider: SharedCredentialsProvider,
+    _processes: CredentialProcesses,
 }
 
 impl RoleCredentials {
-    pub fn new(http: SharedHttpClient, region: Region, aws: Option<AwsSettings>) -> Self {
-        Self { http, region, aws, chain: Mutex::default() }
+    pub fn new(
+        environment: Environment,
+        http: SharedHttpClient,
+        region: Region,
+        aws: Option<AwsSettings>,
+    ) -> Self {
+        Self { environment, http, region, aws, chain: Mutex::default() }
     }
 
     async fn load(&self) -> provider::Result {
         let mut kept = self.chain.lock().await;
         let chain = match kept.take() {
             Some(chain) => chain,
-            None => Box::pin(self.new_chain()).await?,
+            None => Box::pin(self.new_chain()).await.map_err(|error| self.explain(&error))?,
         };
         let credentials =
-            chain.provide_credentials().await.map_err(|error| self.explain(&error))?;
+            chain.provider.provide_credentials().await.map_err(|error| self.explain(&error))?;
         *kept = Some(chain);
         Ok(credentials)
     }
 
-    async fn new_chain(&self) -> Result<SharedCredentialsProvider, CredentialsError> {
+    async fn new_chain(&self) -> Result<Chain, CredentialsError> {
         let Some(aws) = &self.aws else {
-            let config = ProviderConfig::without_region().with_http_client(self.http.clone());
-            let role = ImdsCredentialsProvider::builder().configure(&config).build();
-            return Ok(SharedCredentialsProvider::new(role));
+            let client = sdk_environment::instance_metadata(&self.environment, &self.http).await?;
+            let role = ImdsCredentialsProvider::builder().imds_client(client).build();
+            let provider = SharedCredentialsProvider::new(role);
+            return Ok(Chain { provider, _processes: CredentialProcesses::default() });
         };
-        let mut loader = aws_config::defaults(BehaviorVersion::latest())
-            .http_client(self.http.clone())
+        let processes = CredentialProcesses::new(&self.environment).await;
+        let processes = processes.map_err(CredentialsError::provider_error)?;
+        let mut loader = sdk_environment::loader(&self.environment, &self.http)
+            .profile_files(processes.files.clone())
             .region(self.region.clone());
         if let Some(name) = &aws.named_profile {
             loader = loader.profile_name(name);
         }
-        loader
-            .load()
-            .await
-            .credentials_provider()
-            .ok_or_else(CredentialsError::not_loaded_no_source)
+        let provider = loader.load().await.credentials_provider();
+        let provider = provider.ok_or_else(CredentialsError::not_loaded_no_source)?;
+        Ok(Chain { provider, _processes: processes })
     }
 
     /// The SDK's own message lists every provider of its chain, or blames the last one, which is EC2's metadata service.

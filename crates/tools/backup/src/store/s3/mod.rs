@@ -10,6 +10,7 @@ mod delete_markers;
 mod errors;
 mod listing;
 mod lock;
+mod sdk_environment;
 mod stall;
 mod store;
 mod upload;

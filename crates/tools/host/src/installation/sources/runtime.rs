@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use quorate_input::environment;
 use serde_json::Value;
 
 use crate::installation::host::Host;
@@ -63,6 +64,7 @@ impl Runtime {
 
     fn output(&self, args: &[&str], capture: Capture) -> Result<Output, String> {
         let mut command = Command::new(&self.program);
+        command.envs(environment::adopted());
         command.args(&self.flags).args(args).env_remove("CONTAINER_HOST");
         command.env_remove("CONTAINER_CONNECTION").env_remove("DOCKER_TLS_VERIFY");
         program::run(command, capture).map_err(|why| format!("`{} {}` {why}", self.name, args[0]))
