@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use quorate_advice::Place;
 use quorate_advice::text::printable;
 use quorate_backup::backup::{
     BackupOptions, disputed, included, take, take_with_quorum, v2_keys, within_deadline,
@@ -16,6 +15,7 @@ use quorate_backup::format::timeline_name::selector;
 use quorate_backup::health::{failing_stores, store_summaries};
 use quorate_backup::notify::{Event, Kind, no_quorum};
 use quorate_backup::policy::SECONDS_MAX;
+use quorate_context::Context;
 
 use super::flags::{BackupFlags, ClusterFlags, Output, StoreFlags};
 use super::notify::NotifyFlags;
@@ -54,7 +54,9 @@ pub struct NowCommand {
 }
 
 impl BackupCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         let Self::Now(command) = self;
         let notifier =
             command.notify.notifier(&command.cluster, &command.store, &command.backup, place)?;

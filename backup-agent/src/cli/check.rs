@@ -13,6 +13,7 @@ use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::health::{AgentState, Health, Limits, Offer, StoreSummary};
 use quorate_backup::resolve::select_timeline;
 use quorate_backup::store::StoreList;
+use quorate_context::Context;
 use quorate_observe::agent_json::{self, Checked, StatusSummary};
 use serde::Serialize;
 
@@ -146,7 +147,9 @@ fn local_agents_cluster() -> Option<String> {
 }
 
 impl CheckCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         let assessed = self.flags.assess(place).await;
         let Assessment { catalogue, health, warning, .. } =
             assessed.inspect_err(|error| print_failure(error, output))?;

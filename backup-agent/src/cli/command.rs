@@ -1,6 +1,5 @@
 //! The top-level command line: global flags, subcommands and logging.
 
-use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -9,6 +8,7 @@ use quorate_advice::{Call, Flags, Hint, Invocation, Place};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::restore::tether::{self, Tethered};
 use quorate_backup::store::DETAILS;
+use quorate_context::{Context, Ui};
 use quorate_observe::agent_json::{Rejected, Rejection};
 
 use super::backup::BackupCommand;
@@ -16,7 +16,6 @@ use super::check::CheckCommand;
 use super::completion::{CompletionCommand, GenerateCommand};
 use super::copy::CopyCommand;
 use super::drill::DrillCommand;
-use super::failure::Failure;
 use super::fetch::FetchCommand;
 use super::flags::{LogFormat, Output};
 use super::help::with_layout;
@@ -273,6 +272,10 @@ fn chosen_command(matches: &ArgMatches) -> Result<Command, clap::Error> {
 }
 
 impl CommandLine {
+    pub(super) fn output(&self) -> Output {
+        self.global.output
+    }
+
     /// Completes `detected` with what the command line shows.
     pub(super) fn place(&self, detected: &Place) -> Place {
         let place = Place { flags: self.repeated.clone(), ..detected.clone() };
@@ -285,55 +288,58 @@ impl CommandLine {
 }
 
 /// Initializes logging from the command-line flags. Call once.
-pub fn init_logs(line: &CommandLine) {
+pub fn init_logs(line: &CommandLine, ui: &Ui) {
+    ui.show_library_progress();
     let GlobalFlags { log_format, log_level, verbose, .. } = &line.global;
     let is_daemon = matches!(line.command, Command::Run(_) | Command::Pod(_));
     // These commands print their own progress, which log lines would push off the screen.
     let is_brief = matches!(line.command, Command::Recover(_) | Command::Rejoin(_))
         && *log_format == LogFormat::Text;
-    if std::io::stderr().is_terminal() && !is_daemon && !verbose && !line.asks_for_logs {
-        logs::init_sentences();
+    if ui.is_stderr_terminal() && !is_daemon && !verbose && !line.asks_for_logs {
+        logs::init_sentences(ui);
     } else if *verbose && log_level == logs::DEFAULT_LEVEL {
         let level = if is_brief { "warn" } else { log_level };
-        logs::init_lines(*log_format, &format!("{level},{DETAILS}=debug"));
+        logs::init_lines(ui, *log_format, &format!("{level},{DETAILS}=debug"));
     } else if is_brief && log_level == logs::DEFAULT_LEVEL {
-        logs::init_lines(*log_format, "warn");
+        logs::init_lines(ui, *log_format, "warn");
     } else {
-        logs::init_lines(*log_format, log_level);
+        logs::init_lines(ui, *log_format, log_level);
     }
     for warning in &line.config_warnings {
         tracing::warn!("{warning}");
     }
 }
 
-pub async fn execute(line: CommandLine, place: &Place) -> Result<(), Failure> {
-    let output = line.global.output;
+pub async fn execute(
+    line: CommandLine,
+    context: &Context,
+) -> quorate_context::Result<()> {
     match line.command {
-        Command::Setup(command) => Box::pin(command.run(output, place)).await?,
-        Command::Backup(command) => command.run(output, place).await?,
-        Command::List(command) => command.run(output, place).await?,
-        Command::Status(command) => Box::pin(command.run(output, place)).await?,
-        Command::Check(command) => command.run(output, place).await?,
-        Command::Verify(command) => command.run(output).await?,
-        Command::Fetch(command) => command.run(output, place).await?,
-        Command::Copy(command) => command.run(output).await?,
-        Command::Import(command) => command.run(output).await?,
-        Command::Pin(command) => command.run(output).await?,
-        Command::Unpin(command) => command.run(output).await?,
-        Command::Prune(command) => command.run(output).await?,
-        Command::Run(command) => Box::pin(command.run(place)).await?,
-        Command::Restore(command) => command.run(output, place).await?,
-        Command::Keys(command) => Box::pin(command.run(output, place)).await?,
-        Command::Get(command) => Box::pin(command.run(output, place)).await?,
-        Command::History(command) => Box::pin(command.run(output, place)).await?,
-        Command::Diff(command) => Box::pin(command.run(output, place)).await?,
-        Command::RestoreKeys(command) => Box::pin(command.run(output, place)).await?,
-        Command::Export(command) => Box::pin(command.run(output, place)).await?,
-        Command::Drill(command) => Box::pin(command.run(output, place)).await?,
-        Command::Recover(command) => Box::pin(command.run(output, place)).await?,
-        Command::Rejoin(command) => Box::pin(command.run(output, place)).await?,
-        Command::HostOperation(command) => command.run(place).await?,
-        Command::Pod(command) => Box::pin(command.run(place)).await?,
+        Command::Setup(command) => Box::pin(command.run(context)).await?,
+        Command::Backup(command) => command.run(context).await?,
+        Command::List(command) => command.run(context).await?,
+        Command::Status(command) => Box::pin(command.run(context)).await?,
+        Command::Check(command) => command.run(context).await?,
+        Command::Verify(command) => command.run(context).await?,
+        Command::Fetch(command) => command.run(context).await?,
+        Command::Copy(command) => command.run(context).await?,
+        Command::Import(command) => command.run(context).await?,
+        Command::Pin(command) => command.run(context).await?,
+        Command::Unpin(command) => command.run(context).await?,
+        Command::Prune(command) => command.run(context).await?,
+        Command::Run(command) => Box::pin(command.run(context)).await?,
+        Command::Restore(command) => command.run(context).await?,
+        Command::Keys(command) => Box::pin(command.run(context)).await?,
+        Command::Get(command) => Box::pin(command.run(context)).await?,
+        Command::History(command) => Box::pin(command.run(context)).await?,
+        Command::Diff(command) => Box::pin(command.run(context)).await?,
+        Command::RestoreKeys(command) => Box::pin(command.run(context)).await?,
+        Command::Export(command) => Box::pin(command.run(context)).await?,
+        Command::Drill(command) => Box::pin(command.run(context)).await?,
+        Command::Recover(command) => Box::pin(command.run(context)).await?,
+        Command::Rejoin(command) => Box::pin(command.run(context)).await?,
+        Command::HostOperation(command) => command.run(context).await?,
+        Command::Pod(command) => Box::pin(command.run(context)).await?,
         Command::Completion(command) => command.run(released_definition())?,
         Command::Generate(command) => command.run(released_definition())?,
         Command::PrepareService => prepare_service()?,

@@ -16,6 +16,7 @@ use quorate_backup::format::timeline_name::in_scope;
 use quorate_backup::resolve::find_backup;
 use quorate_backup::store::{SnapshotStore, replicas};
 use quorate_backup::system::spool::Spool;
+use quorate_context::Context;
 use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
@@ -44,7 +45,8 @@ struct CopiedBackup {
 }
 
 impl CopyCommand {
-    pub async fn run(self, output: Output) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
         let replicas = replicas(&self.store.open().await?);
         if replicas.len() < 2 {
             return Err(BackupError::configuration(

@@ -10,6 +10,7 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::resolve::{Request, Target};
 use quorate_backup::restore::drill::{Drill, DrillReport, default_server};
 use quorate_backup::system::spool::Spool;
+use quorate_context::Context;
 
 use super::flags::{ClusterFlags, OptionalStoreFlags, Output};
 use super::print;
@@ -41,7 +42,9 @@ pub struct DrillCommand {
 }
 
 impl DrillCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         // Without a handler, a signal would leave the restored data behind until the next run.
         let stop = stop_on_signal()?;
         let finished = stop.run_until_cancelled(Box::pin(self.drill(output, place))).await;

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use quorate_advice::Place;
 use quorate_backup::backup::included;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::{BackupError, Result};
@@ -13,6 +12,7 @@ use quorate_backup::resolve::Purpose;
 use quorate_backup::restore::data_dir::default_bump;
 use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::spool::Spool;
+use quorate_context::Context;
 use quorate_observe::agent_json::Fetched;
 use serde::Serialize;
 
@@ -44,7 +44,9 @@ struct FetchedFiles<'a> {
 }
 
 impl FetchCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         if self.file.exists() {
             return Err(BackupError::refused(
                 format!("{} exists", self.file.display()),

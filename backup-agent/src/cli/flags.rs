@@ -20,21 +20,13 @@ use quorate_input::environment;
 
 pub use super::cluster_flags::{AccessFlags, ClusterFlags};
 use super::saved_access::SavedAccess;
+pub use quorate_context::Output;
 
 /// Name of the systemd credential that holds the private keys for decryption.
 const SYSTEMD_IDENTITY: &str = "identity";
 
 /// Name of the systemd credential that holds the heartbeat URL.
 const SYSTEMD_HEARTBEAT: &str = "heartbeat-url";
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum Output {
-    /// Human-readable text
-    #[default]
-    Table,
-    /// One JSON document on standard output
-    Json,
-}
 
 /// How log lines are printed (to standard error).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]

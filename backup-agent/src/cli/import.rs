@@ -14,6 +14,7 @@ use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::packing::{Compression, Packing};
 use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::spool::Spool;
+use quorate_context::Context;
 use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
@@ -65,7 +66,8 @@ struct Failed<'a> {
 
 impl ImportCommand {
     /// One bad file does not stop the others. The exit code is that of the first failure.
-    pub async fn run(self, output: Output) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
         if self.taken_at.is_some() && self.files.len() > 1 {
             return Err(BackupError::configuration(
                 format!("--taken-at needs a single file, but {} were given", self.files.len()),

@@ -1,7 +1,6 @@
 //! `list`: prints a store's backups and timelines, and its damaged or unfinished objects.
 
 use clap::Args;
-use quorate_advice::Place;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::pins::KeyLoss;
 use quorate_backup::catalogue::succession::live_clusters;
@@ -12,6 +11,7 @@ use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::origin::Origin;
 use quorate_backup::format::timeline_name::in_scope;
 use quorate_backup::health::store_summaries;
+use quorate_context::Context;
 use quorate_observe::agent_json::{DamagedObject, Listing, Timeline};
 use serde::Serialize;
 
@@ -39,7 +39,9 @@ pub struct ListCommand {
 }
 
 impl ListCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
         let is_selected = |id: &str| in_scope(id, self.cluster_id.as_deref());

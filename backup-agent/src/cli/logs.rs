@@ -1,10 +1,9 @@
 //! Where events go: log lines for a service or a script, and sentences for a person at a terminal.
 
 use std::fmt::{self, Debug};
-use std::io::IsTerminal;
 
 use quorate_advice::text::is_printable;
-use quorate_backup::system::progress::Lines;
+use quorate_context::Ui;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::EnvFilter;
@@ -19,7 +18,7 @@ pub const DEFAULT_LEVEL: &str = "info,aws_config=warn";
 /// Whoever sets one of these wants log lines, also on a terminal.
 pub const FLAGS: [&str; 2] = ["log-level", "log-format"];
 
-pub fn init_lines(format: LogFormat, level: &str) {
+pub fn init_lines(ui: &Ui, format: LogFormat, level: &str) {
     let level = with_libraries(level);
     // The AWS SDK logs a credentials error in its own terms, and then returns it. It also warns on every host outside of EC2.
     let filter = EnvFilter::try_new(format!(
@@ -27,10 +26,11 @@ pub fn init_lines(format: LogFormat, level: &str) {
          aws_config::imds::region=off,{level}"
     ));
     let filter = filter.unwrap_or_else(|_| EnvFilter::new("info"));
+    let stderr = ui.stderr();
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(|| Lines);
+        .with_ansi(ui.is_stderr_terminal())
+        .with_writer(move || stderr.clone());
     match format {
         LogFormat::Text => logs.init(),
         LogFormat::Json => logs.json().init(),
@@ -47,10 +47,11 @@ fn with_libraries(filter: &str) -> String {
 }
 
 /// Prints only the warnings and errors of our own crates. Other libraries return what matters as an error.
-pub fn init_sentences() {
+pub fn init_sentences(ui: &Ui) {
+    let stderr = ui.stderr();
     tracing_subscriber::fmt()
         .with_env_filter("quorate=warn")
-        .with_writer(|| Lines)
+        .with_writer(move || stderr.clone())
         .event_format(Sentences)
         .init();
 }

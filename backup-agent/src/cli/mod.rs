@@ -10,7 +10,6 @@ mod daemon_set;
 mod drill;
 mod entry;
 mod examples;
-mod failure;
 mod fetch;
 mod flags;
 mod help;

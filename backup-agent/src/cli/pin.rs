@@ -6,6 +6,7 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::pin::Pin;
 use quorate_backup::resolve::find_backup;
+use quorate_context::Context;
 use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
@@ -43,7 +44,8 @@ struct Change {
 }
 
 impl PinCommand {
-    pub async fn run(self, output: Output) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
         let store = self.store.open().await?;
         let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
         let find = |requested| find_backup(&catalogue, self.cluster_id.as_deref(), requested);
@@ -73,7 +75,8 @@ impl PinCommand {
 impl UnpinCommand {
     /// Finds the pins in the store's listing, so that it can also unpin a backup that is damaged or
     /// deleted.
-    pub async fn run(self, output: Output) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
         let store = self.store.open().await?;
         let objects = store.list().await?;
         for id in &self.ids {

@@ -1,9 +1,9 @@
 //! `pod`: the commands that the Helm chart and `kubectl quorate` run.
 
 use clap::Subcommand;
-use quorate_advice::Place;
 use quorate_backup::catalogue::BackupSelector;
 use quorate_backup::resolve::Target;
+use quorate_context::Context;
 use quorate_recovery::chart::{Pod, Release};
 use quorate_recovery::error::Result;
 
@@ -60,7 +60,8 @@ pub enum PodCommand {
 }
 
 impl PodCommand {
-    pub async fn run(self, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let place = &context.place;
         match self {
             Self::Prepare { store: flags, from_backup, cluster_id, empty } => {
                 let pod = &Pod::current()?;

@@ -10,6 +10,7 @@ use quorate_backup::format::timeline_name::in_scope;
 use quorate_backup::policy::{Decision, RetentionPolicy};
 use quorate_backup::retention::prune::{Locked, PrunePlan, Pruned, plan_prune, prune};
 use quorate_backup::store::{PinsAcrossStores, Replica, replicas};
+use quorate_context::Context;
 use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
@@ -44,7 +45,8 @@ struct Outcome {
 }
 
 impl PruneCommand {
-    pub async fn run(self, output: Output) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
         let store = self.store.open().await?;
         let replicas = replicas(&store);
         let mut outcomes = Vec::new();

@@ -21,6 +21,7 @@ use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::durable::free_bytes;
 use quorate_backup::system::space::{Job, Sizes};
 use quorate_backup::system::spool::Spool;
+use quorate_context::Context;
 use quorate_net::MemberUrl;
 use serde::Serialize;
 
@@ -190,7 +191,9 @@ fn source_arguments(base: &Manifest, revision: i64) -> Vec<String> {
 }
 
 impl RestoreCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         let target = self.target.target()?;
         match &self.from_file {
             Some(path) => Box::pin(self.restore_file(path, target, output, place)).await,

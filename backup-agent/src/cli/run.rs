@@ -14,6 +14,7 @@ use quorate_backup::policy::{Jitter, RetentionPolicy, SECONDS_MAX, Schedule, par
 use quorate_backup::restore::drill::default_server;
 use quorate_backup::system::secret::systemd_credentials;
 use quorate_cluster::plan::MinGain;
+use quorate_context::Context;
 use quorate_net::ServiceManager;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -162,7 +163,8 @@ impl DefragFlags {
 }
 
 impl RunCommand {
-    pub async fn run(self, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let place = &context.place;
         let mut settings = RunSettings { place: place.clone(), ..self.settings };
         settings.cluster.spool_dir = Some(settings.backup.spool_dir.clone());
         settings.run(self.runs).await

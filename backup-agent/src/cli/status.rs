@@ -11,6 +11,7 @@ use quorate_backup::error::Result;
 use quorate_backup::format::encryption::{Keys, describe_recipients};
 use quorate_backup::format::timeline_name::selector;
 use quorate_backup::health::{NeededKey, Offer, StoreSummary};
+use quorate_context::Context;
 use quorate_observe::agent_json::TwoClusters;
 use serde::Serialize;
 
@@ -78,7 +79,9 @@ struct LastBackup {
 }
 
 impl StatusCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         let mut report = Report { store: self.flags.store.describe(), ..Report::default() };
         let verdict = self.fill(&mut report, place).await;
         report.healthy = verdict.is_ok();

@@ -11,6 +11,7 @@ use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::error::Result;
 use quorate_backup::resolve::{Materialized, Purpose, Request, Target, materialize, resolve};
 use quorate_backup::system::spool::Spool;
+use quorate_context::Context;
 use serde::Serialize;
 
 use super::flags::{OptionalStoreFlags, Output};
@@ -47,7 +48,8 @@ struct Verified<'a> {
 }
 
 impl VerifyCommand {
-    pub async fn run(self, output: Output) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
         let spool = Spool::open(&self.spool_dir)?;
         let (kind, id, state) = match &self.from_file {
             Some(path) => {

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use jiff::Timestamp;
-use quorate_advice::Place;
 use quorate_advice::text::printable;
 use quorate_backup::catalogue::BackupSelector;
 use quorate_backup::error::Result;
+use quorate_context::Context;
 use quorate_keyspace::Entry;
 use quorate_keyspace::diff::{Change, Difference, compare, difference};
 use serde_json::{Value, json};
@@ -112,7 +112,9 @@ impl Side {
 }
 
 impl DiffCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         let (selection, flags) = (self.keys.selection()?, &self.source);
         let from = flags.open(&flags.point, &selection, place).await?;
         let old = from.entries(&selection).await?;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use quorate_advice::Place;
 use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
+use quorate_context::Context;
 use quorate_keyspace::{Namespace, Selection};
 use quorate_kubernetes::Object;
 use quorate_kubernetes::export::{Export, Manifest};
@@ -38,7 +38,9 @@ pub struct ExportCommand {
 }
 
 impl ExportCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         let Some(namespace) = self.namespace.namespace() else { return Ok(()) };
         let selection = Selection::namespace(namespace.clone());
         let source = self.source.open(&self.source.point, &selection, place).await?;

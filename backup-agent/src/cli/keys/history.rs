@@ -10,6 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_advice::text::printable;
 use quorate_advice::{Call, Place};
 use quorate_backup::error::{BackupError, Result};
+use quorate_context::Context;
 use quorate_keyspace::history::{Event, Newest};
 use quorate_keyspace::{ChangeKind, Namespace, Selection};
 use serde_json::{Value, json};
@@ -81,7 +82,9 @@ impl Listing {
 }
 
 impl HistoryCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         let namespace = self.keys.namespace.namespace();
         let (listing, source) = Box::pin(self.read(namespace.as_ref(), place)).await?;
         let notes = notes(&listing, &source);

@@ -8,6 +8,7 @@ use clap::Args;
 use quorate_advice::Place;
 use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
+use quorate_context::Context;
 use quorate_keyspace::{Entry, Namespace, Selection};
 use quorate_kubernetes::Encrypted;
 use serde_json::json;
@@ -29,7 +30,9 @@ pub struct KeysCommand {
 }
 
 impl KeysCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         let selection = self.keys.selection()?;
         let source = self.source.open(&self.source.point, &selection, place).await?;
         let entries = source.entries(&selection).await?;
@@ -72,7 +75,9 @@ pub struct GetCommand {
 }
 
 impl GetCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         let (source, entry) = self.find(place).await?;
         let stored = source.view.value(&entry).await?;
         let mut value = Shown::new(&entry.key, stored, self.value_flags, &source.encryption);

@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use quorate_advice::{Call, Hint, Place};
 use quorate_backup::error::{BackupError, Result};
 use quorate_client::Client;
+use quorate_context::Context;
 use quorate_keyspace::restore::{
     self, Action, Journal, LeasePolicy, Options, Plan, Review, Safeguards,
 };
@@ -112,7 +113,9 @@ struct Work {
 }
 
 impl RestoreKeysCommand {
-    pub async fn run(mut self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(mut self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         let is_new = self.resume.is_none() && self.undo.is_none();
         if is_new {
             // Unlike the parser's error for a missing prefix, this one names --all-keys.

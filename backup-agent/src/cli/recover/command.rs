@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use quorate_advice::{Call, Place};
 use quorate_backup::error::BackupError;
 use quorate_backup::system::progress::print_line;
+use quorate_context::Context;
 use quorate_host::installation::{configured_user_recovery_dir, user_recovery_dir};
 use quorate_recovery::chart::Pod;
 use quorate_recovery::error::{Question, RecoveryError, Result};
@@ -43,10 +44,12 @@ fn as_caller(call: Call) -> Call {
 }
 
 impl RecoverCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         self.check()?;
         let options = &self.options(place.clone());
-        let terminal = &Terminal::new(&self.access, Some(&self.store), self.yes);
+        let terminal = &Terminal::new(&context.ui, &self.access, Some(&self.store), self.yes);
         if options.is_manual() || Pod::from_env()?.is_none() {
             return self.guide(options, terminal, output).await;
         }

@@ -1,7 +1,7 @@
 //! `host-operation`: the hidden command that `recover --ssh` runs on other hosts.
 
 use clap::Args;
-use quorate_advice::Place;
+use quorate_context::Context;
 use quorate_recovery::error::Result;
 use quorate_recovery::host::{protocol, serve};
 
@@ -19,7 +19,8 @@ pub struct HostOperationCommand {
 }
 
 impl HostOperationCommand {
-    pub async fn run(self, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let place = &context.place;
         if self.protocol {
             println!("{}", protocol());
             return Ok(());

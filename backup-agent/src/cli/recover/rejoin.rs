@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use jiff::Timestamp;
 use quorate_advice::{Call, Place};
+use quorate_context::Context;
 use quorate_recovery::error::{Question, RecoveryError, Result};
 use quorate_recovery::rejoin::{Findings, Options, Prepared, Rejoin, prepare};
 use quorate_recovery::{Operator, id_at, section};
@@ -183,14 +184,17 @@ impl Rejoining {
 }
 
 impl RejoinCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         let rejoining = Rejoining {
             options: self.options(place),
             wait_seconds: self.wait,
             is_verbose: self.verbose,
             setup_follows: self.setup_follows,
         };
-        Box::pin(rejoining.run(&Terminal::new(&self.access, None, self.yes), output)).await
+        Box::pin(rejoining.run(&Terminal::new(&context.ui, &self.access, None, self.yes), output))
+            .await
     }
 
     fn options(&self, place: &Place) -> Options {

@@ -15,8 +15,8 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::store::S3Options;
-use quorate_backup::system::progress;
 use quorate_client::{Config, Credentials};
+use quorate_context::Ui;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::host::{Destination, Host, Hosts};
 use quorate_recovery::{Access, Operator, Store};
@@ -41,6 +41,7 @@ pub fn repeat_flag(place: &mut Place, name: &str, value: Option<String>) {
 }
 
 pub struct Terminal<'a> {
+    pub ui: Ui,
     access: &'a AccessFlags,
     /// The store's flags before any answer.
     given_store: Option<&'a OptionalStoreFlags>,
@@ -60,8 +61,14 @@ pub struct Terminal<'a> {
 }
 
 impl<'a> Terminal<'a> {
-    pub fn new(access: &'a AccessFlags, store: Option<&'a OptionalStoreFlags>, yes: bool) -> Self {
+    pub fn new(
+        ui: &Ui,
+        access: &'a AccessFlags,
+        store: Option<&'a OptionalStoreFlags>,
+        yes: bool,
+    ) -> Self {
         Self {
+            ui: ui.clone(),
             access,
             given_store: store,
             store: RefCell::new(store.cloned()),
@@ -229,7 +236,7 @@ impl<'a> Terminal<'a> {
     }
 }
 
-struct Keyboard;
+struct Keyboard(Ui);
 
 impl Person for Keyboard {
     fn ask_secret(&self, question: &str) -> Option<String> {
@@ -237,11 +244,11 @@ impl Person for Keyboard {
     }
 
     fn lend_terminal(&self, work: &mut dyn FnMut()) {
-        await_operator(|| progress::without_bars(work));
+        await_operator(|| self.0.without_bars(work));
     }
 
     fn tell(&self, line: &str) {
-        progress::print_line(line);
+        self.0.note(line);
     }
 }
 
@@ -253,7 +260,7 @@ impl Operator for Terminal<'_> {
 
     fn notify(&self, sentence: &str) {
         if self.notified.borrow_mut().insert(sentence.to_owned()) {
-            progress::print_line(sentence);
+            self.ui.note(sentence);
         }
     }
 
@@ -266,7 +273,8 @@ impl Operator for Terminal<'_> {
     fn hosts(&self, config: Option<PathBuf>) -> Hosts {
         let mut hosts = self.hosts.borrow_mut();
         hosts.take_if(|open| open.ssh_config() != config.as_deref());
-        let person = is_interactive().then(|| Arc::new(Keyboard) as Arc<dyn Person>);
+        let person =
+            is_interactive().then(|| Arc::new(Keyboard(self.ui.clone())) as Arc<dyn Person>);
         hosts.get_or_insert_with(|| Hosts::new(SshOptions { config, person })).clone()
     }
 
@@ -327,7 +335,7 @@ mod tests {
     async fn typed_keys_become_variables_but_never_flags() {
         let given =
             Given::parse_from(["recover", "--store=s3://b/p?keep-last=3", "--s3-region=old"]);
-        let terminal = Terminal::new(&given.access, Some(&given.store), false);
+        let terminal = Terminal::new(&Ui::default(), &given.access, Some(&given.store), false);
         assert!(terminal.store_answers().is_empty());
         terminal.use_store_access(S3Options {
             endpoint: Some("http://s3.test".into()),

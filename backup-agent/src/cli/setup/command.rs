@@ -6,6 +6,7 @@ use quorate_advice::{Call, Place};
 use quorate_backup::backup::included;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::spool::Spool;
+use quorate_context::Context;
 
 use super::dialogue::{Dialogue, ask_yes_or_no};
 use super::first_backup::FirstBackup;
@@ -76,7 +77,9 @@ impl FromArgMatches for SetupCommand {
 }
 
 impl SetupCommand {
-    pub async fn run(self, output: Output, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let output = context.ui.format();
+        let place = &context.place;
         let flags = &self.flags;
         flags.require_terminal()?;
         if let Some(request) = daemon_set::request()? {

@@ -5,6 +5,12 @@ use crate::render::ByHand;
 use crate::step::Step;
 use crate::tip::Tip;
 
+/// A library's error that can end a command.
+pub trait Diagnostic: std::error::Error {
+    fn hint(&self) -> Option<Hint>;
+    fn exit_code(&self) -> u8;
+}
+
 /// It has no `Display`, because its text depends on the [`Place`]. The code that shows it calls [`Hint::render`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hint(Vec<Part>);

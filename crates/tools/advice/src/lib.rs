@@ -13,6 +13,7 @@ mod invocation;
 mod place;
 mod pods;
 mod program;
+pub mod progress;
 mod render;
 mod reset;
 pub mod shell;
@@ -24,7 +25,7 @@ mod title;
 
 pub use choose::{Choice, Data, Others, choose};
 pub use flags::{Flag, Flags, Repeat, Scratch};
-pub use hint::Hint;
+pub use hint::{Diagnostic, Hint};
 pub use in_pod::{Needs, SESSION_DIR_PREFIX};
 pub use invocation::Invocation;
 pub use place::{CHART_VARIABLE, Management, Place, Via, WORKLOAD_VARIABLE, Workload};

@@ -98,6 +98,16 @@ pub enum BackupError {
     Hinted { error: Box<BackupError>, hint: Hint },
 }
 
+impl quorate_advice::Diagnostic for BackupError {
+    fn hint(&self) -> Option<Hint> {
+        Self::hint(self)
+    }
+
+    fn exit_code(&self) -> u8 {
+        Self::exit_code(self)
+    }
+}
+
 impl BackupError {
     pub fn io(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.to_owned();

@@ -92,6 +92,16 @@ impl From<Refusal> for RecoveryError {
     }
 }
 
+impl quorate_advice::Diagnostic for RecoveryError {
+    fn hint(&self) -> Option<Hint> {
+        Self::hint(self)
+    }
+
+    fn exit_code(&self) -> u8 {
+        Self::exit_code(self)
+    }
+}
+
 impl RecoveryError {
     pub fn configuration(what: impl Into<String>, hint: impl Into<Hint>) -> Self {
         Self::Configuration { what: what.into(), hint: hint.into() }

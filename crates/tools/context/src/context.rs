@@ -1,0 +1,12 @@
+//! The value that every command receives.
+
+use quorate_advice::Place;
+
+use crate::ui::Ui;
+
+#[derive(Clone, Debug, Default)]
+pub struct Context {
+    pub ui: Ui,
+    /// Decides how the commands in hints are written.
+    pub place: Place,
+}

@@ -1,0 +1,15 @@
+//! What every command is given. Libraries do not depend on this crate, and do not print.
+//!
+//! ```text
+//! context  the value that a command receives
+//! ui       the terminal: output, warnings, prompts and progress
+//! error    a failure with its hint and exit code
+//! ```
+
+mod context;
+pub mod error;
+pub mod ui;
+
+pub use context::Context;
+pub use error::{Error, Result};
+pub use ui::{Menu, Output, Ui};
