@@ -4,10 +4,10 @@
 use crate::cli::Global;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::Printer;
-use crate::terminal::print_error;
 use quorate_advice::Place;
 use quorate_client::{Client, Config, Credentials, Patience, Tls};
 use quorate_cluster::connection::Target;
+use quorate_context::Ui;
 use std::path::{Path, PathBuf};
 
 /// The context of every online command. The client connects on first use.
@@ -44,6 +44,10 @@ impl Session {
     pub async fn would_need_local(&self) -> bool {
         let used_default = !self.flags.has_endpoints && self.target.member.is_none();
         used_default && Target::would_differ(self.client.config()).await
+    }
+
+    pub fn ui(&self) -> &Ui {
+        &self.flags.ui
     }
 
     pub fn place(&self) -> &Place {
@@ -84,7 +88,7 @@ async fn choose_target(flags: &Global, config: &Config) -> Outcome<Target> {
     })?;
     // With --local, the operator asked for this member, and a script expects no extra output.
     if !flags.local {
-        target.notes.iter().for_each(print_error);
+        target.notes.iter().for_each(|note| flags.ui.note(note));
     }
     Ok(target)
 }
@@ -161,18 +165,18 @@ fn credentials(flags: &Global) -> Outcome<Option<Credentials>> {
     if !flags.auth_jwt_token.is_empty() {
         return Ok(Some(Credentials::Token(flags.auth_jwt_token.clone())));
     }
-    user_password(&flags.user, &flags.password)
+    user_password(&flags.ui, &flags.user, &flags.password)
 }
 
 /// Takes the password from `password`, from `name:password`, or from a prompt.
-pub fn user_password(user: &str, password: &str) -> Outcome<Option<Credentials>> {
+pub fn user_password(ui: &Ui, user: &str, password: &str) -> Outcome<Option<Credentials>> {
     if user.is_empty() {
         return Ok(None);
     }
     let (user, password) = quorate_input::split_login(user, password);
     let password = match password {
         Some(password) => password.to_owned(),
-        None => crate::password::read_from_user("Password: ")?,
+        None => crate::input::ask_password(ui, "Password: ")?,
     };
     // With an empty password, etcd's client skips authentication and sends anonymous requests.
     if password.is_empty() {

@@ -1,8 +1,9 @@
 //! The endpoints from `--discovery-srv` or `--endpoints`.
 
+use quorate_context::Ui;
+
 use crate::cli::Global;
 use crate::failure::{Failure, Outcome, exit};
-use crate::terminal::print_error;
 
 /// Returns the discovered endpoints, or `--endpoints` if there is no domain or it lists none.
 ///
@@ -11,7 +12,9 @@ use crate::terminal::print_error;
 pub async fn endpoints(flags: &Global) -> Outcome<Vec<String>> {
     let discovered = match flags.discovery_srv.as_str() {
         "" => Vec::new(),
-        domain => look_up(domain, &flags.discovery_srv_name, flags.insecure_discovery).await?,
+        domain => {
+            look_up(&flags.ui, domain, &flags.discovery_srv_name, flags.insecure_discovery).await?
+        }
     };
     if !discovered.is_empty() {
         return Ok(discovered);
@@ -24,11 +27,16 @@ pub async fn endpoints(flags: &Global) -> Outcome<Vec<String>> {
 ///
 /// # Errors
 /// Both SRV lookups failed.
-pub async fn look_up(domain: &str, name: &str, allow_insecure: bool) -> Outcome<Vec<String>> {
+pub async fn look_up(
+    ui: &Ui,
+    domain: &str,
+    name: &str,
+    allow_insecure: bool,
+) -> Outcome<Vec<String>> {
     let found = quorate_cluster::connection::discover(domain, name, allow_insecure).await;
     let found = found.map_err(|text| Failure::new(exit::ERROR, text))?;
     for endpoint in &found.ignored {
-        print_error(format!("ignoring discovered insecure endpoint {endpoint:?}"));
+        ui.note(format!("ignoring discovered insecure endpoint {endpoint:?}"));
     }
     Ok(found.endpoints)
 }

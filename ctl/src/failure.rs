@@ -87,6 +87,13 @@ impl From<ClientError> for Failure {
     }
 }
 
+impl From<Failure> for quorate_context::Error {
+    fn from(failure: Failure) -> Self {
+        let hint = (!failure.hint.is_empty()).then(|| failure.hint.into());
+        Self { code: failure.code, message: failure.text, hint }
+    }
+}
+
 /// Formats an error like Go's client: etcd errors as bare text, others with their gRPC code.
 pub fn error_text(error: &ClientError) -> String {
     match error {

@@ -6,8 +6,7 @@
 //! - `print` has one module per output format.
 //! - `offline` reads stopped members through `quorate-etcd-files` and `quorate-storage`.
 //! - `v2` is the separate v2 etcdctl, selected by `ETCDCTL_API=2`.
-//! - `progress`, `go`, `terminal` and `failure` provide progress bars, Go's text formats, standard
-//!   I/O and exit codes.
+//! - `go`, `input`, `log` and `failure` provide Go's text formats, and etcdctl's input, log lines and exit codes.
 //!
 //! Results go to stdout. Errors go to stderr as `Error: …`, with etcdctl's exit codes.
 
@@ -17,11 +16,10 @@ mod connect;
 mod discovery;
 mod failure;
 mod go;
+mod input;
+mod log;
 mod offline;
-mod password;
 mod print;
-mod progress;
-mod terminal;
 mod v2;
 
 pub use cli::definition;
@@ -29,8 +27,8 @@ pub use cli::definition;
 use cli::CliError;
 use failure::{Failure, Outcome, exit};
 use quorate_advice::{Invocation, Place, QUORATE};
+use quorate_context::Ui;
 use std::ffi::OsString;
-use std::io::IsTerminal;
 use std::process::ExitCode;
 
 const PROGRAM: &str = "quoratectl";
@@ -45,44 +43,41 @@ pub const IN_QUORATE: &str = "quorate ctl";
 pub fn run(invocation: &Invocation) -> ExitCode {
     let arguments = invocation.command_line();
     let program = invocation.name;
+    let ui = &Ui::default().as_etcdctl();
+    ui.show_library_progress();
     // Neither etcdutl nor `quorate doctor` has a v2 counterpart.
     if program != UTL && program != QUORATE && v2::is_selected() {
-        return v2::run(program, &arguments);
+        return v2::run(ui, program, &arguments);
     }
     let outcome = if program == UTL {
-        cli::parse_utl(program, &arguments).map(|utl| command::run_utl(utl, program))
+        cli::parse_utl(program, &arguments).map(|utl| command::run_utl(ui, utl, program))
     } else {
         cli::parse(program, &arguments).map(|mut cli| {
             cli.global.place = Place::detect();
+            cli.global.ui = ui.clone();
             execute(cli, program, &arguments)
         })
     };
     match outcome {
-        Ok(Ok(())) => ExitCode::SUCCESS,
+        Ok(Ok(())) => ui.finish(Ok(()), &Place::default()),
         Ok(Err(failure)) => {
             if !failure.cause.is_empty() {
-                report_cause(&failure.cause, is_doctor(program, &arguments));
+                report_cause(ui, &failure.cause, is_doctor(program, &arguments));
             }
-            if !failure.text.is_empty() {
-                terminal::print_error(format!("Error: {}", failure.text));
-            }
-            if !failure.hint.is_empty() {
-                terminal::print_error(format!("hint: {}", failure.hint));
-            }
-            ExitCode::from(failure.code)
+            ui.report(&failure.into(), &Place::default())
         }
         Err(CliError::Help(text)) => {
-            terminal::print_text(text);
+            ui.write(text);
             ExitCode::SUCCESS
         }
         Err(CliError::Notice(text)) => {
-            terminal::print_error(text);
+            ui.note(text);
             ExitCode::SUCCESS
         }
         Err(CliError::Error { text, usage }) => {
-            terminal::print_error(format!("Error: {text}"));
+            ui.error(text);
             if !usage.is_empty() {
-                terminal::print_error(usage);
+                ui.note(usage);
             }
             // `doctor` uses exit code 1 for a cluster with warnings, so its errors need a different code.
             let is_doctor = is_doctor(program, &arguments);
@@ -106,11 +101,11 @@ fn is_doctor(program: &'static str, arguments: &[OsString]) -> bool {
     matches.is_ok_and(|matches| matches.subcommand_name() == Some("doctor"))
 }
 
-fn report_cause(cause: &str, is_doctor: bool) {
-    if is_doctor && std::io::stderr().is_terminal() {
-        terminal::print_error(format!("warning: no member responded: {cause}"));
+fn report_cause(ui: &Ui, cause: &str, is_doctor: bool) {
+    if is_doctor && ui.is_stderr_terminal() {
+        ui.warn(format!("no member responded: {cause}"));
     } else {
-        terminal::log("warn", "no member responded", &[("error", cause)]);
+        log::log(ui, "warn", "no member responded", &[("error", cause)]);
     }
 }
 

@@ -1,14 +1,15 @@
 //! Warnings and errors shared by the commands that read a stopped member's data directory.
 
 use crate::failure::{Failure, exit};
-use crate::terminal::log;
+use crate::log::log;
+use quorate_context::Ui;
 use quorate_storage::{Exported, StoppedError};
 use std::path::Path;
 
-pub fn warn_of_lost_entries(exported: &Exported) {
+pub fn warn_of_lost_entries(ui: &Ui, exported: &Exported) {
     if let Some(lost) = &exported.lost {
         let text = "the write-ahead log has lost entries; using the remaining ones";
-        log("warn", text, &[("error", lost)]);
+        log(ui, "warn", text, &[("error", lost)]);
     }
 }
 

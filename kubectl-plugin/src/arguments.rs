@@ -5,8 +5,9 @@
 
 use std::ffi::OsString;
 
+use quorate_context::{Error, Result, Ui};
+
 use crate::discovery::Selection;
-use crate::error::{Error, Result};
 use crate::kubectl::Kubectl;
 
 /// kubectl's connection flags that take a value.
@@ -31,6 +32,10 @@ pub struct Arguments {
 }
 
 impl Arguments {
+    pub fn ui(&self) -> &Ui {
+        &self.kubectl.ui
+    }
+
     pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Self> {
         let (mut parsed, mut words) = (Self::default(), words.into_iter());
         // Whether the previous argument is a flag of the tool that still needs its value.
@@ -73,7 +78,7 @@ impl Arguments {
         let (name, attached) = split(word);
         let mut value = || {
             let value = attached.map(str::to_owned).or_else(|| rest.next()?.into_string().ok());
-            value.ok_or_else(|| Error::new(format!("{name} needs a value")))
+            value.ok_or_else(|| Error::failed(format!("{name} needs a value")))
         };
         // kubectl and the tool both have `--user`, `--cluster` and `--insecure-skip-tls-verify`.
         // These go to kubectl only before the target and all of the tool's arguments.

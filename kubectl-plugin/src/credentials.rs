@@ -1,10 +1,10 @@
 //! Finds the CA, a client certificate and the root password, and keeps them in memory.
 
+use quorate_context::{Error, Result, Ui};
 use quorate_net::{Role, TrustedCas, certificates, check_certificate};
 
 use crate::addresses::Member;
 use crate::arguments::Arguments;
-use crate::error::{Error, Result};
 use crate::kubectl::{Kubectl, items, text};
 use crate::pod::Pod;
 use crate::pod_files;
@@ -56,7 +56,7 @@ impl Credentials {
             found.flags.push(("insecure-skip-tls-verify", "true".into()));
             return Ok(found);
         }
-        for (flag, file) in search.tls_files().await? {
+        for (flag, file) in search.tls_files(arguments.ui()).await? {
             found.flags.push((flag, file.name.clone()));
             found.files.push(file);
         }
@@ -100,7 +100,7 @@ impl Search<'_> {
 
     /// The TLS files that the user has not passed, by flag. They are read from Secrets and
     /// ConfigMaps if all are stored there, and otherwise with `kubectl exec`.
-    async fn tls_files(&mut self) -> Result<Vec<(&'static str, File)>> {
+    async fn tls_files(&mut self, ui: &Ui) -> Result<Vec<(&'static str, File)>> {
         let mut paths = tls_paths(self.pod, self.settings);
         paths.retain(|(flag, _)| !self.arguments.has(&format!("--{flag}")));
         if !paths.iter().all(|(_, path)| matches!(source(self.pod, path), Source::Object(..))) {
@@ -115,7 +115,7 @@ impl Search<'_> {
         // The guessed pair may not be valid for clients. Secrets need no `kubectl exec`, so search all the candidates.
         let needs_key_pair = paths.iter().any(|(flag, _)| *flag == "cert");
         if needs_key_pair {
-            let pair = self.accepted_key_pair().await.map_err(with_hint)?;
+            let pair = self.accepted_key_pair(ui).await.map_err(with_hint)?;
             files.extend(["cert", "key"].into_iter().zip(pair));
         }
         Ok(files)
@@ -136,7 +136,7 @@ impl Search<'_> {
 
     /// A client certificate and key that the member accepts. Other Secrets are searched too,
     /// because a member's own certificates do not always allow client authentication.
-    async fn accepted_key_pair(&mut self) -> Result<[File; 2]> {
+    async fn accepted_key_pair(&mut self, ui: &Ui) -> Result<[File; 2]> {
         let settings = self.settings;
         let ca = match settings.get("trusted-ca-file") {
             Some(path) => self.read(path).await.ok(),
@@ -165,12 +165,12 @@ impl Search<'_> {
                     && is_accepted(&cert)
                     && !name.starts_with("ca.")
                 {
-                    eprintln!("Using the client certificate {}.", cert.name);
+                    ui.note(format!("Using the client certificate {}.", cert.name));
                     return Ok([cert, key]);
                 }
             }
         }
-        first_pair.unwrap_or_else(|| Err(Error::new("found no client certificate")))
+        first_pair.unwrap_or_else(|| Err(Error::failed("found no client certificate")))
     }
 
     /// Loads the pod's Secrets, followed by the namespace's TLS Secrets if the user may list them.
@@ -188,14 +188,17 @@ impl Search<'_> {
 
     async fn read(&mut self, path: &str) -> Result<File> {
         let Source::Object(object, key) = source(self.pod, path) else {
-            return Err(Error::new(format!("{path} of pod {} is not in a Secret", self.pod.name)));
+            return Err(Error::failed(format!(
+                "{path} of pod {} is not in a Secret",
+                self.pod.name
+            )));
         };
         self.objects.load(self.kubectl, [object.clone()]).await;
         self.file(&object, &key)
     }
 
     fn file(&self, object: &Object, key: &str) -> Result<File> {
-        let missing = Error::new(format!("{} has no key {key}", object.0));
+        let missing = Error::failed(format!("{} has no key {key}", object.0));
         let text = self.objects.text(object, key);
         let text = text.ok_or_else(|| self.objects.failure(object).unwrap_or(missing))?;
         Ok(File { name: format!("{}/{key}", object.0), text })

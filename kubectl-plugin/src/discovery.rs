@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use quorate_advice::{Workload, shell};
+use quorate_context::{Error, Result, Ui};
 
-use crate::error::{Error, Result};
-use crate::kubectl::{Kubectl, items};
+use crate::kubectl::{Kubectl, is_forbidden, items};
 use crate::pod::Pod;
 use crate::settings::Settings;
 use crate::volumes::Objects;
@@ -67,8 +67,8 @@ impl Cluster {
         Workload::new(flags.cloned().collect(), &self.namespace, kind, &self.name, self.is_chart())
     }
 
-    fn announce(&self) {
-        eprintln!("Using {}/{} in namespace {}.", self.kind, self.name, self.namespace);
+    fn announce(&self, ui: &Ui) {
+        ui.note(format!("Using {}/{} in namespace {}.", self.kind, self.name, self.namespace));
     }
 
     /// Whether `KIND/NAME` is the workload or one of its pods.
@@ -120,22 +120,21 @@ pub fn clusters(list: &Value) -> Vec<Cluster> {
 pub async fn select(kubectl: &Kubectl, wanted: &Selection, is_read_only: bool) -> Result<Cluster> {
     let mut found = search(kubectl, wanted, wanted.all_namespaces).await;
     let mut is_elsewhere = false;
-    let is_missing = found.as_ref().map_or_else(|error| error.is_forbidden, Vec::is_empty);
+    let is_missing = found.as_ref().map_or_else(is_forbidden, Vec::is_empty);
     if is_missing && kubectl.namespace.is_none() && !wanted.all_namespaces {
         match search(kubectl, wanted, true).await {
-            Err(error) if error.is_forbidden => {}
+            Err(error) if is_forbidden(&error) => {}
             everywhere => (found, is_elsewhere) = (everywhere, true),
         }
     }
-    let found = found.map_err(|error| match error.is_forbidden {
-        true => error.hint("pass etcd's namespace with -n"),
-        false => error,
+    let found = found.map_err(|error| {
+        if is_forbidden(&error) { error.hint("pass etcd's namespace with -n") } else { error }
     })?;
     match &found[..] {
         [] => Err(not_found(kubectl, wanted, is_elsewhere || wanted.all_namespaces)),
         [only] if !is_elsewhere => Ok(only.clone()),
         [only] if is_read_only => {
-            only.announce();
+            only.announce(&kubectl.ui);
             Ok(only.clone())
         }
         [_] => Err(choices("the only etcd cluster is in another namespace", &found, kubectl)),
@@ -149,7 +148,10 @@ pub async fn control_plane(kubectl: &Kubectl, wanted: &Selection) -> Option<Clus
         return None;
     }
     let found = search(&kubectl.in_namespace("kube-system"), wanted, false).await.ok()?;
-    found.into_iter().find(|cluster| cluster.kind == "static").inspect(Cluster::announce)
+    found
+        .into_iter()
+        .find(|cluster| cluster.kind == "static")
+        .inspect(|cluster| cluster.announce(&kubectl.ui))
 }
 
 async fn search(kubectl: &Kubectl, wanted: &Selection, everywhere: bool) -> Result<Vec<Cluster>> {
@@ -185,7 +187,7 @@ fn not_found(kubectl: &Kubectl, wanted: &Selection, everywhere: bool) -> Error {
         Some(namespace) => format!("namespace {namespace}"),
         None => "the context's namespace".to_owned(),
     };
-    Error::new(format!("found no etcd pods{matching} in {place}")).hint(match filter {
+    Error::failed(format!("found no etcd pods{matching} in {place}")).hint(match filter {
         Some(filter) => format!("omit {filter} to search all pods"),
         None if everywhere => "k3s, Talos and managed control planes run no etcd pod".to_owned(),
         None => "pass etcd's namespace with -n, or search all namespaces with -A".to_owned(),
@@ -198,5 +200,5 @@ fn choices(problem: &str, clusters: &[Cluster], kubectl: &Kubectl) -> Error {
         let ready = cluster.pods.iter().filter(|pod| pod.is_ready()).count();
         format!("\n  {:width$}  # {ready}/{} ready", cluster.command(kubectl), cluster.pods.len())
     });
-    Error::new(problem).hint(format!("start your command with:{}", String::from_iter(rows)))
+    Error::failed(problem).hint(format!("start your command with:{}", String::from_iter(rows)))
 }

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use jiff::Timestamp;
+use quorate_context::Result;
 use quorate_host::examination::pod::{DataVolume, DownPod, InitialState, Joining, Run, Trouble};
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
 use crate::addresses::{Member, members};
 use crate::discovery::{Cluster, clusters};
-use crate::error::Result;
-use crate::kubectl::{Kubectl, items, text};
+use crate::kubectl::{Kubectl, is_forbidden, items, text};
 use crate::pod::{Pod, command_line};
 use crate::settings::Settings;
 use crate::volumes::Objects;
@@ -92,8 +92,8 @@ impl DownPods {
 
 async fn request<T>(permission: &str, call: impl Future<Output = Result<T>>) -> Result<T, String> {
     match timeout(REQUEST_TIMEOUT, Box::pin(call)).await {
-        Ok(Err(error)) if error.is_forbidden => Err(format!("no permission to {permission}")),
-        Ok(result) => result.map_err(|error| error.text),
+        Ok(Err(error)) if is_forbidden(&error) => Err(format!("no permission to {permission}")),
+        Ok(result) => result.map_err(|error| error.message),
         Err(_) => Err("kubectl timed out".to_owned()),
     }
 }

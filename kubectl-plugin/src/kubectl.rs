@@ -1,21 +1,25 @@
 //! Runs the user's `kubectl`, so that every kubeconfig and login method works as it does there.
 
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
+use quorate_context::{Error, Result, Ui};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
-
-use crate::error::{Error, Result};
 
 /// kubectl's stderr is shown after this time, because kubectl may be waiting for the user to log
 /// in.
 const LOGIN_AFTER: Duration = Duration::from_secs(2);
 
+/// Marks a denied request, as `EX_NOPERM` of `sysexits.h` does. The plugin exits with its usual code all the same.
+const FORBIDDEN: u8 = 77;
+
 #[derive(Clone, Debug, Default)]
 pub struct Kubectl {
+    /// Shows the prompts of a credential plugin.
+    pub ui: Ui,
     /// kubectl's connection flags, each as `--name=value`.
     pub flags: Vec<String>,
     /// `None` is the context's namespace.
@@ -24,7 +28,7 @@ pub struct Kubectl {
 
 impl Kubectl {
     pub fn in_namespace(&self, namespace: &str) -> Self {
-        Self { flags: self.flags.clone(), namespace: Some(namespace.to_owned()) }
+        Self { namespace: Some(namespace.to_owned()), ..self.clone() }
     }
 
     /// The process is killed when dropped. It gets no stdin, which belongs to the user's command.
@@ -72,7 +76,7 @@ impl Kubectl {
 
     /// Like [`Kubectl::get`], but a credential plugin can show a prompt and read the terminal.
     pub async fn get_with_login(&self, args: &[&str]) -> Result<Value> {
-        if !std::io::stderr().is_terminal() {
+        if !self.ui.is_stderr_terminal() {
             return self.get(args).await;
         }
         let mut command = self.command(&[&["get", "--output=json"], args].concat());
@@ -87,7 +91,7 @@ impl Kubectl {
         let echo = async {
             tokio::time::sleep(LOGIN_AFTER).await;
             while let Ok(count @ 1..) = pipe.read_buf(&mut stderr).await {
-                drop(std::io::stderr().write_all(&stderr[stderr.len() - count..]));
+                self.ui.write_stderr(&stderr[stderr.len() - count..]);
             }
             std::future::pending().await
         };
@@ -125,7 +129,12 @@ fn stdout(output: Output) -> Result<Vec<u8>> {
     let text = message(&String::from_utf8_lossy(&output.stderr));
     // kubectl reports a denial only as text, and `exec` may omit the status in parentheses.
     let is_forbidden = text.contains("(Forbidden)") || text.contains(" is forbidden: ");
-    Err(Error { is_forbidden, ..Error::new(text) })
+    Err(if is_forbidden { Error::new(FORBIDDEN, text) } else { Error::failed(text) })
+}
+
+/// Whether Kubernetes denied the request.
+pub fn is_forbidden(error: &Error) -> bool {
+    error.code == FORBIDDEN
 }
 
 fn parse(output: &[u8]) -> Result<Value> {
@@ -133,11 +142,11 @@ fn parse(output: &[u8]) -> Result<Value> {
         return Ok(Value::Null);
     }
     serde_json::from_slice(output)
-        .map_err(|error| Error::new(format!("kubectl printed invalid JSON: {error}")))
+        .map_err(|error| Error::failed(format!("kubectl printed invalid JSON: {error}")))
 }
 
 pub fn cannot_run(error: std::io::Error) -> Error {
-    Error::new(format!("cannot run kubectl: {error}")).hint("kubectl must be in PATH")
+    Error::failed(format!("cannot run kubectl: {error}")).hint("kubectl must be in PATH")
 }
 
 /// Extracts the error message from kubectl's stderr, which may start with warnings and log lines:

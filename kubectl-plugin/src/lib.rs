@@ -14,7 +14,6 @@ mod arguments;
 mod credentials;
 mod discovery;
 mod down_pods;
-mod error;
 mod kubectl;
 mod pod;
 mod pod_files;
@@ -33,11 +32,11 @@ mod tests;
 
 use std::process::ExitCode;
 
-use quorate_advice::Invocation;
+use quorate_advice::{Invocation, Place};
+use quorate_context::{Error, Result, Ui};
 
 use agent::AgentCommand;
 use arguments::Arguments;
-use error::{Error, Result};
 use process::Signals;
 use session::Session;
 
@@ -49,19 +48,16 @@ const UNKNOWN: u8 = 3;
 pub async fn run(invocation: &Invocation) -> ExitCode {
     let arguments = match Arguments::parse(invocation.arguments.iter().cloned()) {
         Ok(arguments) => arguments,
-        Err(error) => return fail(&error, 1),
+        Err(error) => return Ui::default().report(&error, &Place::default()),
     };
     let gives_verdict = arguments.command() == Some("doctor") || arguments.has("--check");
+    let ui = arguments.ui();
+    // An early exit would leave tunnels and temporary pods behind.
+    ui.survive_closed_stdout();
     let outcome = Box::pin(execute(&arguments)).await;
-    outcome.unwrap_or_else(|error| fail(&error, if gives_verdict { UNKNOWN } else { 1 }))
-}
-
-fn fail(error: &Error, code: u8) -> ExitCode {
-    eprintln!("error: {error}");
-    if let Some(hint) = &error.hint {
-        eprintln!("hint: {hint}");
-    }
-    ExitCode::from(code)
+    let code = if gives_verdict { UNKNOWN } else { 1 };
+    let outcome = outcome.and_then(|code| ui.check_output().map(|()| code));
+    outcome.unwrap_or_else(|error| ui.report(&error.with_code(code), &Place::default()))
 }
 
 async fn execute(arguments: &Arguments) -> Result<ExitCode> {
@@ -69,15 +65,17 @@ async fn execute(arguments: &Arguments) -> Result<ExitCode> {
         return command.run().await;
     }
     match arguments.command() {
-        None | Some("backup") if arguments.wants_help() => print!("{}", include_str!("help.txt")),
+        None | Some("backup") if arguments.wants_help() => {
+            arguments.ui().write(include_str!("help.txt"))
+        }
         None if arguments.has("--version") => {
-            println!("kubectl-quorate {}", quorate_version::FULL);
+            arguments.ui().print(format!("kubectl-quorate {}", quorate_version::FULL));
         }
         Some("backup") => return Err(agent::unknown_command(arguments)),
         Some("recover") => return recover::run(arguments).await,
         Some(name @ ("rejoin" | "demo")) => {
             let place = if name == "demo" { "" } else { " with sudo on the member's node" };
-            let error = Error::new(format!("`{name}` does not work through kubectl"));
+            let error = Error::failed(format!("`{name}` does not work through kubectl"));
             return Err(error.hint(format!("run `quorate {name}`{place}")));
         }
         _ => return run_tool(arguments).await,

@@ -7,12 +7,12 @@
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
+use quorate_context::{Error, Result};
 use serde_json::{Value, json};
 
 use crate::agent::idle_command;
 use crate::credentials::{File, OWN_FILES};
-use crate::error::{Error, Result};
-use crate::kubectl::{Kubectl, Temporary, items, text};
+use crate::kubectl::{Kubectl, Temporary, is_forbidden, items, text};
 use crate::pod::Pod;
 use crate::volumes::{Source, source};
 
@@ -42,7 +42,7 @@ pub async fn read(
         exec(kubectl, &pod.name, text(&pod.container()["name"]), reader, &in_container).await;
     let texts = match (in_member, on_node.collect::<Option<Vec<_>>>()) {
         // Without the permission to exec, another pod does not help.
-        (Err(error), Some(on_node)) if !error.is_forbidden => {
+        (Err(error), Some(on_node)) if !is_forbidden(&error) => {
             let selector = "--selector=app.kubernetes.io/name=quorate-backup-agent";
             let agents = kubectl.get(&["pods", selector]).await.unwrap_or_default();
             match from_agent(kubectl, &agents, &on_node).await {
@@ -125,7 +125,9 @@ async fn from_node(
     let node = text(&member.json["spec"]["nodeName"]);
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     let name = format!("kubectl-quorate-{:x}", now.subsec_nanos() ^ std::process::id());
-    eprintln!("Reading etcd's client certificate on {node} with a temporary pod ({image}).");
+    kubectl.ui.note(format!(
+        "Reading etcd's client certificate on {node} with a temporary pod ({image})."
+    ));
     let pod = format!("pod/{name}");
     let _temporary = Temporary { kubectl, names: vec![pod.clone()] };
     let spec = json!({"apiVersion": "v1", "spec": reader_spec(member, paths, image)}).to_string();
@@ -144,10 +146,10 @@ async fn from_node(
             let hint = format!(
                 "pass --image with quorate-tools, or an image that has sh and sleep, or {OWN_FILES}"
             );
-            return Err(Error::new(format!("{node} cannot pull or run {image}")).hint(hint));
+            return Err(Error::failed(format!("{node} cannot pull or run {image}")).hint(hint));
         }
     }
-    Err(Error::new(format!("{pod} did not start within a minute; its events say why")))
+    Err(Error::failed(format!("{pod} did not start within a minute; its events say why")))
 }
 
 /// Mounts single files, because their directory also holds the CA's private key.

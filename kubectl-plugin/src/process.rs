@@ -6,11 +6,10 @@ use std::path::Path;
 use std::process::{Child, ExitCode, ExitStatus, Stdio};
 
 use quorate_advice::own_command;
+use quorate_context::{Error, Result};
 use rustix::process::{Pid, Signal, getpgrp, kill_process};
 use tokio::process::Command;
 use tokio::signal::unix::{self, SignalKind};
-
-use crate::error::{Error, Result};
 
 pub fn quorate() -> Command {
     let mut command = Command::from(own_command());
@@ -19,7 +18,7 @@ pub fn quorate() -> Command {
 }
 
 pub fn cannot_run(tool: &Command, error: &io::Error) -> Error {
-    Error::new(format!("cannot run {}: {error}", tool.as_std().get_program().display()))
+    Error::failed(format!("cannot run {}: {error}", tool.as_std().get_program().display()))
 }
 
 pub struct Signals([unix::Signal; 3]);
@@ -27,7 +26,7 @@ pub struct Signals([unix::Signal; 3]);
 impl Signals {
     pub fn catch() -> Result<Self> {
         let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
-        let failed = |error| Error::new(format!("cannot handle signals: {error}"));
+        let failed = |error| Error::failed(format!("cannot handle signals: {error}"));
         let [interrupt, terminate, hangup] = kinds.map(|kind| unix::signal(kind).map_err(failed));
         Ok(Self([interrupt?, terminate?, hangup?]))
     }
@@ -45,7 +44,7 @@ impl Signals {
     pub async fn interruptible<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             biased;
-            _ = self.next() => Err(Error::new("interrupted")),
+            _ = self.next() => Err(Error::failed("interrupted")),
             result = work => result,
         }
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use quorate_context::{Error, Result};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, copy, copy_buf, sink};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio::sync::{Notify, watch};
@@ -17,7 +18,6 @@ use crate::addresses::{Address, Member, members};
 use crate::credentials::File;
 use crate::discovery::{Cluster, clusters};
 use crate::down_pods::DownPods;
-use crate::error::{Error, Result};
 use crate::kubectl::Kubectl;
 use crate::pod::Pod;
 use crate::process::Group;
@@ -92,7 +92,8 @@ impl Relay {
                 _ => {}
             }
         }
-        let expired = (!starting.is_empty()).then(|| Error::new("kubectl port-forward timed out"));
+        let expired =
+            (!starting.is_empty()).then(|| Error::failed("kubectl port-forward timed out"));
         let failure = broken.or(expired).filter(|_| !has_client_tunnel);
         failure.map_or(Ok(()), |error| Err(error.context("cannot open a tunnel to any member")))
     }
@@ -194,7 +195,7 @@ impl Relay {
         if !member.is_forwardable(port) {
             let text = format!("port {port} does not listen on the pod's loopback address");
             let hint = "kubectl port-forward needs 127.0.0.1 or 0.0.0.0 in --listen-client-urls";
-            return Err(Failure::Broken(Error::new(text).hint(hint)));
+            return Err(Failure::Broken(Error::failed(text).hint(hint)));
         }
         Ok(self.pod_tunnel(&member.pod, port))
     }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_advice::{CHART_VARIABLE, WORKLOAD_VARIABLE};
+use quorate_context::{Error, Result};
 use tempfile::TempDir;
 use tokio::net::UnixListener;
 use tokio::process::Command;
@@ -15,7 +16,6 @@ use crate::arguments::Arguments;
 use crate::credentials::{Credentials, OWN_FILES};
 use crate::discovery::{BACKUP_URL_VARIABLE, Cluster};
 use crate::down_pods::DownPods;
-use crate::error::{Error, Result};
 use crate::process::{self, Group};
 use crate::relay::Relay;
 use crate::volumes::Objects;
@@ -43,7 +43,7 @@ impl Session {
         let mut members = members(&cluster.pods, &objects);
         settle_scheme(&mut members, arguments);
         let (dir, socket, listener, group) = listen().map_err(|error| {
-            Error::new(format!("cannot create a socket for the tools: {error}"))
+            Error::failed(format!("cannot create a socket for the tools: {error}"))
                 .hint("set TMPDIR to a writable directory with a short path")
         })?;
         let tool_args = args_if_dialling_outside(arguments);
@@ -114,7 +114,9 @@ fn settle_scheme(members: &mut [Member], arguments: &Arguments) {
     if has_tls {
         unknown.for_each(|member| member.endpoint.is_secure = true);
     } else if let Some(path) = unknown.find_map(|member| member.unread_config.as_ref()) {
-        eprintln!("Assuming plain HTTP: cannot read the config file {path}. For TLS, {OWN_FILES}.");
+        arguments.ui().note(format!(
+            "Assuming plain HTTP: cannot read the config file {path}. For TLS, {OWN_FILES}."
+        ));
     }
 }
 

@@ -2,11 +2,11 @@
 
 use std::process::Stdio;
 
+use quorate_context::{Error, Result};
 use serde_json::Value;
 use tokio::process::Command;
 
 use crate::arguments::Arguments;
-use crate::error::{Error, Result};
 use crate::kubectl::{items, message, text};
 use crate::process::cannot_run;
 use crate::session::Session;
@@ -21,14 +21,13 @@ pub async fn most_recent(session: &Session, arguments: &Arguments) -> Result<Str
     let voters = items(&statuses).filter(|member| member["Status"]["isLearner"] != true);
     let best = voters
         .max_by_key(|member| (member["Status"]["header"]["revision"].as_i64(), has_leader(member)))
-        .ok_or_else(|| Error::new("no voting member responds"))?;
+        .ok_or_else(|| Error::failed("no voting member responds"))?;
     let endpoint = text(&best["Endpoint"]);
     // The members that do not respond may have a quorum, and newer writes.
     if !has_leader(best) {
         let what = "the most recent member has no leader, so its snapshot may lack recent writes";
-        return Err(
-            Error::new(what).hint(format!("to save that state anyway, add --endpoints {endpoint}"))
-        );
+        return Err(Error::failed(what)
+            .hint(format!("to save that state anyway, add --endpoints {endpoint}")));
     }
     Ok(endpoint.to_owned())
 }
@@ -42,11 +41,11 @@ async fn json(tool: &mut Command) -> Result<Value> {
     match serde_json::from_slice::<Value>(&output.stdout) {
         Ok(value) if output.status.success() || value[0].is_object() => Ok(value),
         _ if output.stdout.starts_with(b"Password:") => {
-            Err(Error::new("--user has no password").hint("set ETCDCTL_PASSWORD"))
+            Err(Error::failed("--user has no password").hint("set ETCDCTL_PASSWORD"))
         }
         _ => {
             let cause = message(&String::from_utf8_lossy(&output.stderr));
-            Err(Error::new(cause.trim_start_matches("Error: ")))
+            Err(Error::failed(cause.trim_start_matches("Error: ")))
         }
     }
 }

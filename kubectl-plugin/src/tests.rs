@@ -75,7 +75,7 @@ fn secret(name: &str, key: &str) -> Source {
 fn pods_are_grouped_by_workload() {
     let all = [pods(&yaml(PLAIN)), pods(&yaml(BITNAMI)), vec![kubeadm(1), kubeadm(2)]].concat();
     let flags = vec!["--context=a b".into(), "--token=secret".into()];
-    let kubectl = Kubectl { flags, namespace: None };
+    let kubectl = Kubectl { flags, ..Kubectl::default() };
     let found = clusters(&json!({"items": all}));
     let expected = ["db sts/etcd", "db sts/r-etcd", "kube-system static/etcd"];
     let found = found.iter().map(|cluster| (cluster.command(&kubectl), cluster.pods.len()));

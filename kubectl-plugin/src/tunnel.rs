@@ -7,13 +7,13 @@ use std::net::Ipv4Addr;
 use std::process::Stdio;
 use std::time::Duration;
 
+use quorate_context::Error;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::{ChildStderr, ChildStdout};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::error::Error;
 use crate::kubectl::{Kubectl, cannot_run, message};
 use crate::pod::Pod;
 
@@ -53,7 +53,7 @@ impl Tunnel {
     /// Waits until kubectl has started or failed.
     pub async fn local_port(&mut self) -> Result<u16, Failure> {
         let state = self.0.wait_for(Option::is_some).await.ok().and_then(|state| state.clone());
-        state.unwrap_or_else(|| Err(Failure::Broken(Error::new("the tunnel was closed"))))
+        state.unwrap_or_else(|| Err(Failure::Broken(Error::failed("the tunnel was closed"))))
     }
 
     pub async fn connect(mut self) -> Result<TcpStream, Failure> {
@@ -64,7 +64,7 @@ impl Tunnel {
             };
             // kubectl closes its port just before it exits.
             if !matches!(timeout(RETRY_PAUSE, self.0.changed()).await, Ok(Ok(()))) {
-                return Err(Failure::Broken(Error::new(error.to_string())));
+                return Err(Failure::Broken(Error::failed(error.to_string())));
             }
         }
     }
@@ -182,6 +182,6 @@ async fn cause_of_exit(stderr: ChildStderr) -> Failure {
     }
     match is_refused {
         true => Failure::Refused,
-        false => Failure::Broken(Error::new(message(&last.unwrap_or_default()))),
+        false => Failure::Broken(Error::failed(message(&last.unwrap_or_default()))),
     }
 }

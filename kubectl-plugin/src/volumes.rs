@@ -5,9 +5,9 @@ use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures::future::join_all;
+use quorate_context::{Error, Result};
 use serde_json::Value;
 
-use crate::error::{Error, Result};
 use crate::kubectl::{Kubectl, items, text};
 use crate::pod::Pod;
 

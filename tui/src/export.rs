@@ -2,7 +2,6 @@
 
 use jiff::Timestamp;
 use quorate_cluster::plan::shell_word;
-use unicode_width::UnicodeWidthStr;
 
 use crate::app::{Effect, Request, Screen, World};
 use crate::style::{clip, is_printable};
@@ -107,23 +106,9 @@ pub fn csv(listing: &Listing) -> String {
 
 /// A table of aligned columns.
 pub fn table(listing: &Listing) -> String {
-    let mut widths: Vec<usize> = listing.headings.iter().map(|heading| heading.width()).collect();
-    for row in &listing.rows {
-        for (width, cell) in widths.iter_mut().zip(&row.cells) {
-            *width = (*width).max(cell.text.width());
-        }
-    }
-    let line = |cells: Vec<&str>| {
-        let padded = cells.iter().zip(&widths).map(|(text, width)| {
-            format!("{text}{}", " ".repeat(width.saturating_sub(text.width())))
-        });
-        padded.collect::<Vec<_>>().join("  ").trim_end().to_owned() + "\n"
-    };
-    let mut text = line(listing.headings.iter().map(String::as_str).collect());
-    for row in &listing.rows {
-        text += &line(row.cells.iter().map(|cell| cell.text.as_str()).collect());
-    }
-    text
+    let texts = |cells: &[Cell]| Vec::from_iter(cells.iter().map(|cell| cell.text.clone()));
+    let rows = Vec::from_iter(listing.rows.iter().map(|row| texts(&row.cells)));
+    quorate_context::ui::table(&listing.headings, &rows)
 }
 
 #[cfg(test)]

@@ -15,9 +15,9 @@ use quorate_backup::format::timeline_name::selector;
 use quorate_backup::health::{failing_stores, store_summaries};
 use quorate_backup::notify::{Event, Kind, no_quorum};
 use quorate_backup::policy::SECONDS_MAX;
-use quorate_context::Context;
+use quorate_context::{Context, Output, Ui};
 
-use super::flags::{BackupFlags, ClusterFlags, Output, StoreFlags};
+use super::flags::{BackupFlags, ClusterFlags, StoreFlags};
 use super::notify::NotifyFlags;
 use super::print;
 
@@ -55,13 +55,13 @@ pub struct NowCommand {
 
 impl BackupCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        context.ui.survive_closed_stdout();
         let place = &context.place;
         let Self::Now(command) = self;
         let notifier =
             command.notify.notifier(&command.cluster, &command.store, &command.backup, place)?;
         let mut events = Vec::new();
-        let result = Box::pin(command.back_up(output, &mut events)).await;
+        let result = Box::pin(command.back_up(&context.ui, &mut events)).await;
         events.extend(result.iter().flat_map(Event::findings));
         let failed = |error: &BackupError| Event::of_error(Kind::BackupFailed, error);
         events.push(match &result {
@@ -88,7 +88,7 @@ impl BackupCommand {
 
 impl NowCommand {
     /// Adds what it finds wrong with the stores to `events`.
-    async fn back_up(&self, output: Output, events: &mut Vec<Event>) -> Result<Manifest> {
+    async fn back_up(&self, ui: &Ui, events: &mut Vec<Event>) -> Result<Manifest> {
         let heartbeat = self.backup.heartbeat()?;
         let client = self.cluster.connect().await?;
         let store = self.store.open().await?;
@@ -102,9 +102,9 @@ impl NowCommand {
             }
         };
         let manifest = within_deadline(deadline, backup).await?;
-        match output {
-            Output::Json => print::json(&manifest.for_output()),
-            Output::Table => print_manifest(&manifest, self.pin),
+        match ui.format() {
+            Output::Json => ui.json(&manifest.for_output()),
+            Output::Table => print_manifest(ui, &manifest, self.pin),
         }
         if let Ok(catalogue) = Catalogue::read(store.as_ref()).await {
             let timeline = &manifest.cluster_id;
@@ -138,31 +138,35 @@ fn require_complete(backup: &Manifest) -> Result<()> {
     v2_keys::require_accepted(backup)
 }
 
-fn print_manifest(manifest: &Manifest, is_pinned: bool) {
+fn print_manifest(ui: &Ui, manifest: &Manifest, is_pinned: bool) {
     let Manifest { snapshot, source, proof, .. } = manifest;
-    println!("backup {} stored{}", manifest.id, if is_pinned { " and pinned" } else { "" });
-    println!("  cluster   {}", manifest.cluster_id);
+    ui.print(format!(
+        "backup {} stored{}",
+        manifest.id,
+        if is_pinned { " and pinned" } else { "" }
+    ));
+    ui.print(format!("  cluster   {}", manifest.cluster_id));
     let name = if source.member_id.is_empty() { "gRPC proxy" } else { &source.member_name };
-    println!("  from      {} ({})", source.endpoint, printable(name.as_bytes()));
-    println!("  revision  {}", snapshot.revision);
-    println!("  keys      {}", snapshot.total_keys);
+    ui.print(format!("  from      {} ({})", source.endpoint, printable(name.as_bytes())));
+    ui.print(format!("  revision  {}", snapshot.revision));
+    ui.print(format!("  keys      {}", snapshot.total_keys));
     let stored = snapshot.stored.as_ref().map(|stored| print::bytes(stored.size_bytes));
     let stored = stored.map(|size| format!(", {size} stored")).unwrap_or_default();
-    println!("  size      {}{stored}", print::bytes(snapshot.size_bytes));
-    println!("  sha256    {}", snapshot.sha256);
-    println!("  content   {}", verdict(manifest));
+    ui.print(format!("  size      {}{stored}", print::bytes(snapshot.size_bytes)));
+    ui.print(format!("  sha256    {}", snapshot.sha256));
+    ui.print(format!("  content   {}", verdict(manifest)));
     for answer in &proof.answers {
         let detail = answer.detail.as_deref().unwrap_or("same HashKV");
         match answer.member_id.as_str() {
-            "" => println!("            {}: {detail}", answer.endpoint),
-            id => println!("            {}: {detail} (member ID {id})", answer.endpoint),
+            "" => ui.print(format!("            {}: {detail}", answer.endpoint)),
+            id => ui.print(format!("            {}: {detail} (member ID {id})", answer.endpoint)),
         }
     }
     for answer in manifest.contradicting() {
         let (endpoint, id) = (&answer.endpoint, &answer.member_id);
-        println!(
+        ui.print(format!(
             "corrupt: {endpoint}: its data differs from the majority of members (member ID {id})"
-        );
+        ));
     }
 }
 

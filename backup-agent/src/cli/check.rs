@@ -13,11 +13,11 @@ use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::health::{AgentState, Health, Limits, Offer, StoreSummary};
 use quorate_backup::resolve::select_timeline;
 use quorate_backup::store::StoreList;
-use quorate_context::Context;
+use quorate_context::{Context, Output, Ui};
 use quorate_observe::agent_json::{self, Checked, StatusSummary};
 use serde::Serialize;
 
-use super::flags::{Output, StoreFlags};
+use super::flags::StoreFlags;
 use super::variables::variable;
 use super::{print, service};
 use crate::daemon::{ActiveAgent, Status};
@@ -148,13 +148,13 @@ fn local_agents_cluster() -> Option<String> {
 
 impl CheckCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
         let place = &context.place;
         let assessed = self.flags.assess(place).await;
         let Assessment { catalogue, health, warning, .. } =
-            assessed.inspect_err(|error| print_failure(error, output))?;
+            assessed.inspect_err(|error| print_failure(error, ui))?;
         let Some(taken_at) = health.taken_at else {
-            return health.into_result().inspect_err(|error| print_failure(error, output));
+            return health.into_result().inspect_err(|error| print_failure(error, ui));
         };
         let newest = &health.newest;
         let checked = Checked {
@@ -177,32 +177,32 @@ impl CheckCommand {
             recorded_at: health.recorded.map(|confirmed| confirmed.at),
             key_loss: health.key_loss.as_ref(),
         };
-        match output {
-            Output::Json => print::json(&report),
-            Output::Table => print_report(&report),
+        match ui.format() {
+            Output::Json => ui.json(&report),
+            Output::Table => print_report(ui, &report),
         }
         health.into_result()
     }
 }
 
 /// For `doctor`, which must tell a store that fails from a command that could not run.
-fn print_failure(error: &BackupError, output: Output) {
-    if output == Output::Json && !matches!(error, BackupError::Configuration { .. }) {
-        print::json(&Checked { problem: Some(error.to_string()), ..Checked::default() });
+fn print_failure(error: &BackupError, ui: &Ui) {
+    if ui.is_json() && !matches!(error, BackupError::Configuration { .. }) {
+        ui.json(&Checked { problem: Some(error.to_string()), ..Checked::default() });
     }
 }
 
-fn print_report(report: &Report<'_>) {
+fn print_report(ui: &Ui, report: &Report<'_>) {
     let Checked { id, revision, age_seconds, .. } = &report.checked;
     let [age, limit] =
         [age_seconds.unwrap_or_default(), report.max_age_seconds].map(SignedDuration::from_secs);
-    println!("newest backup {id}, revision {revision}, {age:#} old (limit {limit:#})");
+    ui.print(format!("newest backup {id}, revision {revision}, {age:#} old (limit {limit:#})"));
     if let Some(at) = report.recorded_at {
-        println!("all changes are recorded up to {}", print::time(at));
+        ui.print(format!("all changes are recorded up to {}", print::time(at)));
     }
-    report.stores.iter().for_each(|summary| println!("{summary}"));
-    report.checked.warning.iter().for_each(|warning| println!("warning: {warning}"));
+    report.stores.iter().for_each(|summary| ui.print(summary));
+    report.checked.warning.iter().for_each(|warning| ui.print(format!("warning: {warning}")));
     for id in &report.from_future {
-        println!("dated in the future: {id}; check the clocks of the agents' hosts");
+        ui.print(format!("dated in the future: {id}; check the clocks of the agents' hosts"));
     }
 }

@@ -8,7 +8,7 @@ use quorate_advice::{Call, Flags, Hint, Invocation, Place};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::restore::tether::{self, Tethered};
 use quorate_backup::store::DETAILS;
-use quorate_context::{Context, Ui};
+use quorate_context::{Context, Output, Ui};
 use quorate_observe::agent_json::{Rejected, Rejection};
 
 use super::backup::BackupCommand;
@@ -17,7 +17,7 @@ use super::completion::{CompletionCommand, GenerateCommand};
 use super::copy::CopyCommand;
 use super::drill::DrillCommand;
 use super::fetch::FetchCommand;
-use super::flags::{LogFormat, Output};
+use super::flags::LogFormat;
 use super::help::with_layout;
 use super::import::ImportCommand;
 use super::keys::{
@@ -27,7 +27,6 @@ use super::list::ListCommand;
 use super::pin::{PinCommand, UnpinCommand};
 use super::place::{flags_to_repeat, in_sidecar};
 use super::pod::PodCommand;
-use super::print;
 use super::prune::PruneCommand;
 use super::recover::{HostOperationCommand, RecoverCommand, RejoinCommand};
 use super::restore::RestoreCommand;
@@ -222,7 +221,8 @@ pub fn read_command_line(invocation: &Invocation) -> Result<CommandLine> {
     {
         // This copies the global flags into `run`.
         command.build();
-        print!("{}", settings.to_toml(command.find_subcommand("run").unwrap_or(&command), given));
+        Ui::default()
+            .write(settings.to_toml(command.find_subcommand("run").unwrap_or(&command), given));
         std::process::exit(0);
     }
     let repeated = flags_to_repeat(&command, &settings);
@@ -253,7 +253,7 @@ fn lacks_store(error: &clap::Error) -> bool {
 /// The exit code does not tell this error from other invalid settings, so JSON output names it.
 fn no_store(settings: &Settings) -> BackupError {
     if settings.values("output").iter().any(|format| format == "json") {
-        print::json(&Rejected { error: Rejection::NoStore });
+        Ui::default().json(&Rejected { error: Rejection::NoStore });
     }
     let hint = Hint::from("Pass --store. To schedule backups on this host, run ")
         .code(Call::new(["backup", "setup"]).as_root());
@@ -310,10 +310,7 @@ pub fn init_logs(line: &CommandLine, ui: &Ui) {
     }
 }
 
-pub async fn execute(
-    line: CommandLine,
-    context: &Context,
-) -> quorate_context::Result<()> {
+pub async fn execute(line: CommandLine, context: &Context) -> quorate_context::Result<()> {
     match line.command {
         Command::Setup(command) => Box::pin(command.run(context)).await?,
         Command::Backup(command) => command.run(context).await?,
@@ -340,7 +337,7 @@ pub async fn execute(
         Command::Rejoin(command) => Box::pin(command.run(context)).await?,
         Command::HostOperation(command) => command.run(context).await?,
         Command::Pod(command) => Box::pin(command.run(context)).await?,
-        Command::Completion(command) => command.run(released_definition())?,
+        Command::Completion(command) => command.run(&context.ui, released_definition())?,
         Command::Generate(command) => command.run(released_definition())?,
         Command::PrepareService => prepare_service()?,
         Command::Tethered(command) => command.run()?,

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Command};
 use clap_complete::Shell;
 use quorate_backup::error::{BackupError, Result};
+use quorate_context::Ui;
 
 const NAME: &str = "quorate-backup-agent";
 
@@ -15,8 +16,10 @@ pub struct CompletionCommand {
 }
 
 impl CompletionCommand {
-    pub fn run(self, mut command: Command) -> Result<()> {
-        clap_complete::generate(self.shell, &mut command, NAME, &mut std::io::stdout());
+    pub fn run(self, ui: &Ui, mut command: Command) -> Result<()> {
+        let mut script = Vec::new();
+        clap_complete::generate(self.shell, &mut command, NAME, &mut script);
+        ui.write(script);
         Ok(())
     }
 }

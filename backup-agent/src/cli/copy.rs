@@ -16,10 +16,10 @@ use quorate_backup::format::timeline_name::in_scope;
 use quorate_backup::resolve::find_backup;
 use quorate_backup::store::{SnapshotStore, replicas};
 use quorate_backup::system::spool::Spool;
-use quorate_context::Context;
+use quorate_context::{Context, Output};
 use serde::Serialize;
 
-use super::flags::{Output, StoreFlags};
+use super::flags::StoreFlags;
 use super::print;
 
 #[derive(Args, Debug)]
@@ -46,7 +46,8 @@ struct CopiedBackup {
 
 impl CopyCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
+        ui.survive_closed_stdout();
         let replicas = replicas(&self.store.open().await?);
         if replicas.len() < 2 {
             return Err(BackupError::configuration(
@@ -60,7 +61,7 @@ impl CopyCommand {
         }
         if catalogues.iter().all(|(catalogue, _)| catalogue.is_empty()) {
             for (_, store) in &catalogues {
-                print::other_stores(&store.nearby_stores().await);
+                print::other_stores(ui, &store.nearby_stores().await);
             }
         }
         let spool = Spool::open(&self.spool_dir)?;
@@ -82,8 +83,8 @@ impl CopyCommand {
                     }
                     copy_backup(backup, from.as_ref(), to.as_ref(), spool.path()).await?;
                     let (from, to) = (from.describe(), to.describe());
-                    if output == Output::Table {
-                        println!("{} copied from {from} to {to}", backup.id);
+                    if !ui.is_json() {
+                        ui.print(format!("{} copied from {from} to {to}", backup.id));
                     }
                     copied.push(CopiedBackup { id: backup.id.clone(), from, to });
                 }
@@ -97,13 +98,13 @@ impl CopyCommand {
                 }
             }
         }
-        match output {
-            Output::Json => print::json(&copied),
+        match ui.format() {
+            Output::Json => ui.json(&copied),
             Output::Table if n_deltas > 0 => {
-                println!("{n_deltas} objects with recorded changes copied");
+                ui.print(format!("{n_deltas} objects with recorded changes copied"));
             }
             Output::Table if copied.is_empty() => {
-                println!("nothing to copy: all stores are in sync")
+                ui.print("nothing to copy: all stores are in sync")
             }
             Output::Table => {}
         }

@@ -10,9 +10,9 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::resolve::{Request, Target};
 use quorate_backup::restore::drill::{Drill, DrillReport, default_server};
 use quorate_backup::system::spool::Spool;
-use quorate_context::Context;
+use quorate_context::{Context, Output, Ui};
 
-use super::flags::{ClusterFlags, OptionalStoreFlags, Output};
+use super::flags::{ClusterFlags, OptionalStoreFlags};
 use super::print;
 use super::run::stop_on_signal;
 use super::selection::required_store;
@@ -43,15 +43,15 @@ pub struct DrillCommand {
 
 impl DrillCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        context.ui.survive_closed_stdout();
         let place = &context.place;
         // Without a handler, a signal would leave the restored data behind until the next run.
         let stop = stop_on_signal()?;
-        let finished = stop.run_until_cancelled(Box::pin(self.drill(output, place))).await;
+        let finished = stop.run_until_cancelled(Box::pin(self.drill(&context.ui, place))).await;
         finished.unwrap_or(Err(BackupError::Cancelled))
     }
 
-    async fn drill(&self, output: Output, place: &Place) -> Result<()> {
+    async fn drill(&self, ui: &Ui, place: &Place) -> Result<()> {
         let spool = Spool::open(&self.spool_dir)?;
         let binary = &self.server_binary.clone().unwrap_or_else(default_server);
         let drill = Drill {
@@ -62,14 +62,14 @@ impl DrillCommand {
         };
         match &self.from_file {
             Some(path) => {
-                show(&Box::pin(drill.run_file(path, spool.path())).await?, "file", binary, output);
+                show(&Box::pin(drill.run_file(path, spool.path())).await?, "file", binary, ui);
                 Ok(())
             }
-            None => Box::pin(self.drill_backup(drill, spool.path(), output)).await,
+            None => Box::pin(self.drill_backup(drill, spool.path(), ui)).await,
         }
     }
 
-    async fn drill_backup(&self, drill: Drill<'_>, directory: &Path, output: Output) -> Result<()> {
+    async fn drill_backup(&self, drill: Drill<'_>, directory: &Path, ui: &Ui) -> Result<()> {
         let store = required_store(&self.store).await?;
         let (store, keys) = (store.as_ref(), &self.store.keys()?);
         let catalogue = Catalogue::read_expecting_backups(store).await?;
@@ -92,7 +92,7 @@ impl DrillCommand {
             report.not_compared = Some(error.to_string());
         }
         let recorded = report.record(store, &catalogue).await;
-        show(&report, "backup", binary, output);
+        show(&report, "backup", binary, ui);
         match recorded {
             Ok(_) => {}
             Err(error) if catalogue.drill_failure(&report.timeline).is_some() => {
@@ -108,28 +108,30 @@ impl DrillCommand {
     }
 }
 
-fn show(report: &DrillReport, kind: &str, binary: &Path, output: Output) {
+fn show(report: &DrillReport, kind: &str, binary: &Path, ui: &Ui) {
     report.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    match output {
-        Output::Json => print::json(report),
-        Output::Table => print_report(report, kind, binary),
+    match ui.format() {
+        Output::Json => ui.json(report),
+        Output::Table => print_report(ui, report, kind, binary),
     }
 }
 
-fn print_report(report: &DrillReport, kind: &str, binary: &Path) {
+fn print_report(ui: &Ui, report: &DrillReport, kind: &str, binary: &Path) {
     let DrillReport { id, revision, seconds, .. } = report;
     let deltas = print::and_deltas(*revision, report.backup_revision);
     let omitted = if report.lacks_v2_keys { ", without the cluster's v2 keys" } else { "" };
-    println!("drill of {kind} {id}{deltas} passed{omitted}");
-    println!("  state     revision {revision}, as of {}", print::time(report.as_of));
+    ui.print(format!("drill of {kind} {id}{deltas} passed{omitted}"));
+    ui.print(format!("  state     revision {revision}, as of {}", print::time(report.as_of)));
     let quota = report
         .quota_bytes
         .map_or("the default quota".into(), |bytes| format!("a quota of {}", print::bytes(bytes)));
-    println!("  server    {} {}, with {quota}", binary.display(), report.server_version);
+    ui.print(format!("  server    {} {}, with {quota}", binary.display(), report.server_version));
     match &report.not_compared {
-        None => println!("  data      equal to the live cluster's"),
-        Some(reason) => println!("  data      not compared with the live cluster: {reason}"),
+        None => ui.print("  data      equal to the live cluster's"),
+        Some(reason) => {
+            ui.print(format!("  data      not compared with the live cluster: {reason}"))
+        }
     }
-    println!("  write     {}", if report.has_written { "accepted" } else { "not tested" });
-    println!("  serving   {seconds:.1} s after the download began");
+    ui.print(format!("  write     {}", if report.has_written { "accepted" } else { "not tested" }));
+    ui.print(format!("  serving   {seconds:.1} s after the download began"));
 }

@@ -12,11 +12,11 @@ use quorate_backup::resolve::Purpose;
 use quorate_backup::restore::data_dir::default_bump;
 use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::spool::Spool;
-use quorate_context::Context;
+use quorate_context::{Context, Output, Ui};
 use quorate_observe::agent_json::Fetched;
 use serde::Serialize;
 
-use super::flags::{Output, StoreFlags};
+use super::flags::StoreFlags;
 use super::print;
 use super::selection::StateFlags;
 
@@ -45,7 +45,8 @@ struct FetchedFiles<'a> {
 
 impl FetchCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
+        ui.survive_closed_stdout();
         let place = &context.place;
         if self.file.exists() {
             return Err(BackupError::refused(
@@ -65,20 +66,19 @@ impl FetchCommand {
             let facts = included::fetch(store.as_ref(), &backup, &keys, &archive).await?;
             seal_file(&archive, &self.file)?;
             let (id, file, n_files) = (&backup.id, self.file.as_path(), facts.n_files);
-            match output {
+            match ui.format() {
                 Output::Json => {
-                    print::json(&FetchedFiles { id, file, n_files, missing: &facts.missing });
+                    ui.json(&FetchedFiles { id, file, n_files, missing: &facts.missing });
                 }
-                Output::Table => println!(
-                    "the included files of backup {id} ({n_files}) are in the tar archive {}. It is not encrypted: delete it after use.",
-                    file.display()
-                ),
+                Output::Table => ui.print(format!("the included files of backup {id} ({n_files}) are in the tar archive {}. It is not encrypted: delete it after use.",
+                    file.display())),
             }
             return Ok(());
         }
         let state = self
             .state
             .materialize(
+                ui,
                 store.as_ref(),
                 &catalogue,
                 &keys,
@@ -99,16 +99,16 @@ impl FetchCommand {
             may_be_outdated: state.may_be_outdated,
             warnings: state.render_warnings(place),
         };
-        match output {
-            Output::Json => print::json(&fetched),
-            Output::Table => print_fetched(&fetched, state.base.snapshot.revision, &catalogue),
+        match ui.format() {
+            Output::Json => ui.json(&fetched),
+            Output::Table => print_fetched(ui, &fetched, state.base.snapshot.revision, &catalogue),
         }
         Ok(())
     }
 }
 
-fn print_fetched(fetched: &Fetched, backup_revision: i64, catalogue: &Catalogue) {
-    println!(
+fn print_fetched(ui: &Ui, fetched: &Fetched, backup_revision: i64, catalogue: &Catalogue) {
+    ui.print(format!(
         "backup {}{} saved to {}: {}, revision {} of timeline {}, as of {}",
         fetched.id,
         print::and_deltas(fetched.revision, backup_revision),
@@ -117,9 +117,7 @@ fn print_fetched(fetched: &Fetched, backup_revision: i64, catalogue: &Catalogue)
         fetched.revision,
         fetched.timeline,
         print::time(fetched.as_of)
-    );
+    ));
     let bump = default_bump(Some(catalogue), 0, fetched.revision);
-    println!(
-        "If you restore it with etcdutl, add --bump-revision {bump} --mark-compacted, so that watches and caches resync."
-    );
+    ui.print(format!("If you restore it with etcdutl, add --bump-revision {bump} --mark-compacted, so that watches and caches resync."));
 }

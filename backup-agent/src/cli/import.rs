@@ -14,10 +14,10 @@ use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::packing::{Compression, Packing};
 use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::spool::Spool;
-use quorate_context::Context;
+use quorate_context::{Context, Ui};
 use serde::Serialize;
 
-use super::flags::{Output, StoreFlags};
+use super::flags::StoreFlags;
 use super::print;
 use super::selection::parse_time;
 
@@ -67,7 +67,8 @@ struct Failed<'a> {
 impl ImportCommand {
     /// One bad file does not stop the others. The exit code is that of the first failure.
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
+        ui.survive_closed_stdout();
         if self.taken_at.is_some() && self.files.len() > 1 {
             return Err(BackupError::configuration(
                 format!("--taken-at needs a single file, but {} were given", self.files.len()),
@@ -90,8 +91,8 @@ impl ImportCommand {
         for file in &self.files {
             match Box::pin(self.import(file, store.as_ref(), &mut catalogue, &options)).await {
                 Ok(imported) => {
-                    if output == Output::Table {
-                        print_imported(&imported);
+                    if !ui.is_json() {
+                        print_imported(ui, &imported);
                     }
                     report.imported.push(imported);
                 }
@@ -102,8 +103,8 @@ impl ImportCommand {
                 }
             }
         }
-        if output == Output::Json {
-            print::json(&report);
+        if ui.is_json() {
+            ui.json(&report);
         }
         first_error.map_or(Ok(()), Err)
     }
@@ -162,15 +163,15 @@ impl<'a> Imported<'a> {
     }
 }
 
-fn print_imported(imported: &Imported<'_>) {
+fn print_imported(ui: &Ui, imported: &Imported<'_>) {
     let Imported { file, id, revision, total_keys, .. } = imported;
     match imported.is_new {
-        true => println!("{} imported as backup {id} and pinned", file.display()),
-        false => println!("{} was already imported as backup {id}", file.display()),
+        true => ui.print(format!("{} imported as backup {id} and pinned", file.display())),
+        false => ui.print(format!("{} was already imported as backup {id}", file.display())),
     }
     let source = imported.dated_by.map_or("its manifest", DateSource::describe);
-    println!("  taken     {} (from {source})", print::time(imported.taken_at));
-    println!("  revision  {revision}");
-    println!("  keys      {total_keys}");
-    imported.warnings.iter().for_each(|warning| println!("  warning   {warning}"));
+    ui.print(format!("  taken     {} (from {source})", print::time(imported.taken_at)));
+    ui.print(format!("  revision  {revision}"));
+    ui.print(format!("  keys      {total_keys}"));
+    imported.warnings.iter().for_each(|warning| ui.print(format!("  warning   {warning}")));
 }

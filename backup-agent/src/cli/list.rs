@@ -11,12 +11,12 @@ use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::origin::Origin;
 use quorate_backup::format::timeline_name::in_scope;
 use quorate_backup::health::store_summaries;
-use quorate_context::Context;
+use quorate_context::{Context, Output, Ui};
 use quorate_observe::agent_json::{DamagedObject, Listing, Timeline};
 use serde::Serialize;
 
 use super::backup::verdict;
-use super::flags::{Output, StoreFlags};
+use super::flags::StoreFlags;
 use super::{print, timelines};
 
 #[derive(Serialize)]
@@ -40,7 +40,7 @@ pub struct ListCommand {
 
 impl ListCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
         let place = &context.place;
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
@@ -63,8 +63,8 @@ impl ListCommand {
         let damaged = catalogue.damaged.iter().cloned();
         let other_stores =
             if catalogue.is_empty() { store.nearby_stores().await } else { Vec::new() };
-        match output {
-            Output::Json => print::json(&Report {
+        match ui.format() {
+            Output::Json => ui.json(&Report {
                 archived,
                 other_stores,
                 listing: Listing {
@@ -87,16 +87,16 @@ impl ListCommand {
                 },
             }),
             Output::Table if backups.is_empty() && catalogue.is_empty() => {
-                println!("no backups in {}", store.describe());
-                print::other_stores(&other_stores);
+                ui.print(format!("no backups in {}", store.describe()));
+                print::other_stores(ui, &other_stores);
             }
             Output::Table => {
-                print_listing(&backups, &timelines, &catalogue);
-                pinned.iter().for_each(|id| println!("pinned: {id}"));
-                key_losses
-                    .iter()
-                    .for_each(|loss| println!("alert: {}", loss.with_hint().render(place)));
-                stores.iter().for_each(|summary| println!("{summary}"));
+                print_listing(ui, &backups, &timelines, &catalogue);
+                pinned.iter().for_each(|id| ui.print(format!("pinned: {id}")));
+                key_losses.iter().for_each(|loss| {
+                    ui.print(format!("alert: {}", loss.with_hint().render(place)))
+                });
+                stores.iter().for_each(|summary| ui.print(summary));
             }
         }
         Ok(())
@@ -124,7 +124,12 @@ fn by_recipients<'a>(backups: &[&'a Manifest]) -> Vec<(String, Vec<&'a BackupId>
     groups
 }
 
-fn print_listing(backups: &[&Manifest], timelines: &[Timeline<Origin>], catalogue: &Catalogue) {
+fn print_listing(
+    ui: &Ui,
+    backups: &[&Manifest],
+    timelines: &[Timeline<Origin>],
+    catalogue: &Catalogue,
+) {
     let content = |backup: &Manifest| {
         if catalogue.quarantine_reason(&backup.id).is_some() {
             "damaged"
@@ -148,32 +153,42 @@ fn print_listing(backups: &[&Manifest], timelines: &[Timeline<Origin>], catalogu
     };
     let rows: Vec<_> = backups.iter().map(row).collect();
     let header = ["ID", "TAKEN", "CLUSTER", "REVISION", "KEYS", "SIZE", "SERVER", "CONTENT"];
-    print::table(header, &rows);
-    print!("\n{}", timelines::table(timelines));
+    ui.table(header, &rows);
+    ui.write(format!("\n{}", timelines::table(timelines)));
     for cluster_id in undone(backups, catalogue) {
-        println!("undone: cluster {cluster_id} was rolled back by `recover --undo`");
+        ui.print(format!("undone: cluster {cluster_id} was rolled back by `recover --undo`"));
     }
     for (recipients, ids) in by_recipients(backups) {
         match ids[..] {
             [first, .., last] => {
-                println!("encrypted to {recipients}: {} backups, {first} to {last}", ids.len());
+                ui.print(format!(
+                    "encrypted to {recipients}: {} backups, {first} to {last}",
+                    ids.len()
+                ));
             }
-            _ => ids.iter().for_each(|id| println!("encrypted to {recipients}: {id}")),
+            _ => ids.iter().for_each(|id| ui.print(format!("encrypted to {recipients}: {id}"))),
         }
     }
     let archived = catalogue
         .deltas()
         .filter_map(|delta| Some((delta, catalogue.archive_class(&delta.object)?)));
     if let Some((last, class)) = archived.max_by_key(|(delta, _)| delta.until) {
-        println!("archived ({class}): deltas up to {}", last.object);
+        ui.print(format!("archived ({class}): deltas up to {}", last.object));
     }
     for backup in catalogue.from_future(None) {
-        println!("dated in the future: {}; check the clock of the agent's host", backup.id);
+        ui.print(format!(
+            "dated in the future: {}; check the clock of the agent's host",
+            backup.id
+        ));
     }
     for (object, reason) in &catalogue.damaged {
-        println!("damaged: {object}: {reason}");
+        ui.print(format!("damaged: {object}: {reason}"));
     }
     for object in &catalogue.unfinished {
-        println!("unfinished (no manifest): {}, {}", object.name, print::bytes(object.size));
+        ui.print(format!(
+            "unfinished (no manifest): {}, {}",
+            object.name,
+            print::bytes(object.size)
+        ));
     }
 }

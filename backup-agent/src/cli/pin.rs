@@ -6,11 +6,10 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::pin::Pin;
 use quorate_backup::resolve::find_backup;
-use quorate_context::Context;
+use quorate_context::{Context, Ui};
 use serde::Serialize;
 
-use super::flags::{Output, StoreFlags};
-use super::print;
+use super::flags::StoreFlags;
 
 #[derive(Args, Debug)]
 pub struct PinCommand {
@@ -45,7 +44,7 @@ struct Change {
 
 impl PinCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        context.ui.survive_closed_stdout();
         let store = self.store.open().await?;
         let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
         let find = |requested| find_backup(&catalogue, self.cluster_id.as_deref(), requested);
@@ -67,7 +66,7 @@ impl PinCommand {
             let was_pinned = catalogue.pins(&backup.id).next().is_some();
             changes.push(Change { id: backup.id, was_pinned, is_pinned: true, revision });
         }
-        report(&changes, output);
+        report(&changes, &context.ui);
         Ok(())
     }
 }
@@ -76,7 +75,7 @@ impl UnpinCommand {
     /// Finds the pins in the store's listing, so that it can also unpin a backup that is damaged or
     /// deleted.
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        context.ui.survive_closed_stdout();
         let store = self.store.open().await?;
         let objects = store.list().await?;
         for id in &self.ids {
@@ -95,23 +94,21 @@ impl UnpinCommand {
             }
             changes.push(Change { id, was_pinned, is_pinned: false, revision: None });
         }
-        report(&changes, output);
+        report(&changes, &context.ui);
         Ok(())
     }
 }
 
-fn report(changes: &[Change], output: Output) {
-    if output == Output::Json {
-        return print::json(&changes);
+fn report(changes: &[Change], ui: &Ui) {
+    if ui.is_json() {
+        return ui.json(&changes);
     }
     for Change { id, was_pinned, is_pinned, revision } in changes {
         match (was_pinned, is_pinned, revision) {
-            (_, true, Some(revision)) => println!(
-                "backup {id} is pinned with its deltas: retention keeps the state at --revision {revision}"
-            ),
-            (_, true, None) => println!("backup {id} is pinned: retention keeps it"),
-            (true, false, _) => println!("backup {id} is unpinned: retention may delete it"),
-            (false, false, _) => println!("backup {id} was not pinned"),
+            (_, true, Some(revision)) => ui.print(format!("backup {id} is pinned with its deltas: retention keeps the state at --revision {revision}")),
+            (_, true, None) => ui.print(format!("backup {id} is pinned: retention keeps it")),
+            (true, false, _) => ui.print(format!("backup {id} is unpinned: retention may delete it")),
+            (false, false, _) => ui.print(format!("backup {id} was not pinned")),
         }
     }
 }

@@ -18,6 +18,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Subcommand;
 use quorate_advice::{CHART_VARIABLE, WORKLOAD_VARIABLE};
 use quorate_backup::error::{BackupError, Result};
+use quorate_context::Ui;
 use quorate_keyspace::restore::Mirror;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -53,12 +54,12 @@ pub enum PluginCommand {
 }
 
 impl PluginCommand {
-    pub fn run(self) -> Result<()> {
+    pub fn run(self, ui: &Ui) -> Result<()> {
         match self {
             Self::Session { directory } => {
                 let created = fs::DirBuilder::new().mode(0o700).create(&directory);
                 created.map_err(BackupError::io("create", &directory))?;
-                let served = serve(&directory);
+                let served = serve(ui, &directory);
                 let outcome = served.and(fs::remove_dir_all(&directory));
                 outcome.map_err(BackupError::io("keep a session in", &directory))
             }
@@ -71,10 +72,7 @@ impl PluginCommand {
                 Err(continue_as(&arguments, &Vec::from_iter(variables)))
             }
             Self::Existing { paths } => {
-                paths
-                    .iter()
-                    .filter(|path| path.exists())
-                    .for_each(|path| println!("{}", path.display()));
+                paths.iter().filter(|path| path.exists()).for_each(|path| ui.print(path.display()));
                 Ok(())
             }
         }
@@ -82,7 +80,7 @@ impl PluginCommand {
 }
 
 /// Blocks, because the process has nothing else to do.
-fn serve(directory: &Path) -> io::Result<()> {
+fn serve(ui: &Ui, directory: &Path) -> io::Result<()> {
     let mut input = io::stdin().lines();
     let Some(line) = input.next().transpose()? else { return Ok(()) };
     for (path, text) in serde_json::from_str::<BTreeMap<String, String>>(&line)? {
@@ -92,21 +90,22 @@ fn serve(directory: &Path) -> io::Result<()> {
     }
     let listener = UnixListener::bind(directory.join(SOCKET))?;
     let (sender, responses) = sync_channel(1);
+    let forwarder = ui.clone();
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             // The command may have been interrupted.
-            _ = forward(&stream, &responses);
+            _ = forward(&forwarder, &stream, &responses);
         }
     });
-    println!("ready");
+    ui.print("ready");
     for response in input {
         _ = sender.send(response?);
     }
     Ok(())
 }
 
-fn forward(mut stream: &UnixStream, responses: &Receiver<String>) -> io::Result<()> {
-    println!("{}", read_line(stream)?.trim_end());
+fn forward(ui: &Ui, mut stream: &UnixStream, responses: &Receiver<String>) -> io::Result<()> {
+    ui.print(read_line(stream)?.trim_end());
     writeln!(stream, "{}", responses.recv().unwrap_or_default())
 }
 

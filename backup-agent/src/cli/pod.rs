@@ -61,6 +61,7 @@ pub enum PodCommand {
 
 impl PodCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
+        context.ui.survive_closed_stdout();
         let place = &context.place;
         match self {
             Self::Prepare { store: flags, from_backup, cluster_id, empty } => {
@@ -79,7 +80,7 @@ impl PodCommand {
                 pod::prepare(pod, place, initial_data).await
             }
             Self::Recovery(operation) => operation.run().await,
-            Self::Plugin(command) => Ok(command.run()?),
+            Self::Plugin(command) => Ok(command.run(&context.ui)?),
             Self::Watch => pod::watch(&Pod::current()?, place).await,
             Self::Settle { replicas, store } => {
                 let directories = Vec::from_iter(store.directories());

@@ -9,6 +9,7 @@ use quorate_advice::Place;
 pub use quorate_advice::text::bytes;
 use quorate_advice::text::is_printable;
 use quorate_backup::error::other_stores_hint;
+use quorate_context::Ui;
 use serde::Serialize;
 
 const WIDTH_MAX: usize = 100;
@@ -72,9 +73,9 @@ pub fn wrap_at(width: usize, label: &str, text: &str) -> String {
 }
 
 /// For a command that succeeds without backups. Prints to standard error.
-pub fn other_stores(urls: &[String]) {
+pub fn other_stores(ui: &Ui, urls: &[String]) {
     if let Some(hint) = other_stores_hint(urls) {
-        eprintln!("hint: {}", hint.render(&Place::default()));
+        ui.hint(hint.render(&Place::default()));
     }
 }
 

@@ -3,19 +3,18 @@
 use clap::Args;
 use jiff::Timestamp;
 use quorate_backup::catalogue::Catalogue;
-use quorate_backup::error::Result;
+use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::pin::Pin;
 use quorate_backup::format::timeline_name::in_scope;
 use quorate_backup::policy::{Decision, RetentionPolicy};
 use quorate_backup::retention::prune::{Locked, PrunePlan, Pruned, plan_prune, prune};
 use quorate_backup::store::{PinsAcrossStores, Replica, replicas};
-use quorate_context::Context;
+use quorate_context::{Context, Output, Ui};
 use serde::Serialize;
 
-use super::flags::{Output, StoreFlags};
+use super::flags::StoreFlags;
 use super::print;
-use super::prompt::{confirm, is_interactive};
 
 #[derive(Args, Debug)]
 pub struct PruneCommand {
@@ -46,21 +45,22 @@ struct Outcome {
 
 impl PruneCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
+        ui.survive_closed_stdout();
         let store = self.store.open().await?;
         let replicas = replicas(&store);
         let mut outcomes = Vec::new();
         for (index, replica) in replicas.iter().enumerate() {
             let name = (replicas.len() > 1).then(|| replica.store.describe());
-            if let (Some(name), Output::Table) = (&name, output) {
-                println!("{name}");
+            if let (Some(name), Output::Table) = (&name, ui.format()) {
+                ui.print(name);
             }
             let pins = PinsAcrossStores::default().of_others(&replicas, index).await?;
-            outcomes.push(self.prune_replica(replica, pins, name, output).await?);
+            outcomes.push(self.prune_replica(replica, pins, name, ui).await?);
         }
-        match (output, outcomes.as_slice()) {
-            (Output::Json, [only]) => print::json(only),
-            (Output::Json, several) => print::json(&serde_json::json!({ "stores": several })),
+        match (ui.format(), outcomes.as_slice()) {
+            (Output::Json, [only]) => ui.json(only),
+            (Output::Json, several) => ui.json(&serde_json::json!({ "stores": several })),
             (Output::Table, _) => {}
         }
         Ok(())
@@ -71,45 +71,54 @@ impl PruneCommand {
         replica: &Replica,
         other_pins: Vec<(BackupId, Pin)>,
         name: Option<String>,
-        output: Output,
+        ui: &Ui,
     ) -> Result<Outcome> {
         let store = replica.store.as_ref();
         let mut catalogue = Catalogue::read(store).await?;
         if catalogue.is_empty() {
-            print::other_stores(&store.nearby_stores().await);
+            print::other_stores(ui, &store.nearby_stores().await);
         }
         catalogue.add_pins(other_pins);
         let rules = replica.retention(&self.retention);
         let is_selected = |id: &str| in_scope(id, self.cluster_id.as_deref());
         let plan = plan_prune(&catalogue, &rules, Timestamp::now(), is_selected)?;
-        if output == Output::Table {
-            print_plan(&plan);
+        if !ui.is_json() {
+            print_plan(ui, &plan);
         }
         let done = if self.dry_run {
             None
         } else {
-            self.confirm(&plan)?;
+            self.confirm(ui, &plan)?;
             Some(prune(&plan, &catalogue, store).await?)
         };
-        match (output, &done) {
+        match (ui.format(), &done) {
             (Output::Json, _) => {}
             (Output::Table, Some(done)) => {
                 for Locked { id, until } in &done.locked {
-                    println!("locked  {id} stays until {}: Object Lock", print::time(*until));
+                    ui.print(format!(
+                        "locked  {id} stays until {}: Object Lock",
+                        print::time(*until)
+                    ));
                 }
                 let Pruned { n_backups, n_abandoned, .. } = done;
-                println!("{n_backups} backups deleted, {n_abandoned} leftover objects removed");
+                ui.print(format!(
+                    "{n_backups} backups deleted, {n_abandoned} leftover objects removed"
+                ));
             }
-            (Output::Table, None) => println!("dry run: nothing was deleted"),
+            (Output::Table, None) => ui.print("dry run: nothing was deleted"),
         }
         Ok(Outcome { store: name, dry_run: self.dry_run, plan, done })
     }
 
     /// Asks only on a terminal, and only if backups or recorded changes would be deleted.
-    fn confirm(&self, plan: &PrunePlan) -> Result<()> {
+    fn confirm(&self, ui: &Ui, plan: &PrunePlan) -> Result<()> {
         let n_backups = plan.decisions.iter().filter(|decision| !decision.keep).count();
         match deletion_warning(n_backups, plan.deltas.len()) {
-            Some(warning) if !self.yes && is_interactive() => confirm(&warning, "delete"),
+            Some(warning)
+                if !self.yes && ui.is_interactive() && !ui.confirm(&warning, "delete") =>
+            {
+                Err(BackupError::Cancelled)
+            }
             _ => Ok(()),
         }
     }
@@ -124,19 +133,22 @@ fn deletion_warning(n_backups: usize, n_deltas: usize) -> Option<String> {
     Some(format!("This permanently deletes {what}."))
 }
 
-fn print_plan(plan: &PrunePlan) {
+fn print_plan(ui: &Ui, plan: &PrunePlan) {
     let row = |decision: &Decision| {
         let reasons: Vec<_> = decision.reasons.iter().map(ToString::to_string).collect();
         let action = if decision.keep { "keep" } else { "delete" };
         [action.to_owned(), decision.id.clone(), print::time(decision.taken_at), reasons.join(", ")]
     };
     let rows: Vec<_> = plan.decisions.iter().map(row).collect();
-    print::table(["", "ID", "TAKEN", "REASON"], &rows);
+    ui.table(["", "ID", "TAKEN", "REASON"], &rows);
     if !plan.deltas.is_empty() {
-        println!("delete  {} objects with changes older than --keep-deltas", plan.deltas.len());
+        ui.print(format!(
+            "delete  {} objects with changes older than --keep-deltas",
+            plan.deltas.len()
+        ));
     }
     for name in &plan.abandoned {
-        println!("delete  {name}: left by an interrupted backup");
+        ui.print(format!("delete  {name}: left by an interrupted backup"));
     }
 }
 

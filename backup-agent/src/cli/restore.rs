@@ -21,11 +21,11 @@ use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::durable::free_bytes;
 use quorate_backup::system::space::{Job, Sizes};
 use quorate_backup::system::spool::Spool;
-use quorate_context::Context;
+use quorate_context::{Context, Output, Ui};
 use quorate_net::MemberUrl;
 use serde::Serialize;
 
-use super::flags::{OptionalStoreFlags, Output};
+use super::flags::OptionalStoreFlags;
 use super::print;
 use super::selection::{StateFlags, required_store};
 
@@ -192,12 +192,13 @@ fn source_arguments(base: &Manifest, revision: i64) -> Vec<String> {
 
 impl RestoreCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
+        ui.survive_closed_stdout();
         let place = &context.place;
         let target = self.target.target()?;
         match &self.from_file {
-            Some(path) => Box::pin(self.restore_file(path, target, output, place)).await,
-            None => Box::pin(self.restore_backup(target, output, place)).await,
+            Some(path) => Box::pin(self.restore_file(path, target, ui, place)).await,
+            None => Box::pin(self.restore_backup(target, ui, place)).await,
         }
     }
 
@@ -208,7 +209,7 @@ impl RestoreCommand {
         (restoration, state): (Restoration, &Materialized),
         target: &mut Target,
         (seed, source): (&str, &[String]),
-        output: Output,
+        ui: &Ui,
         place: &Place,
     ) -> Result<Restored> {
         let token = self.target.initial_cluster_token.clone().unwrap_or_else(|| token_for(seed));
@@ -222,7 +223,7 @@ impl RestoreCommand {
                 wal_dir.display()
             );
         }
-        let hash_kv = match (target.bump_revision, output) {
+        let hash_kv = match (target.bump_revision, ui.format()) {
             (Some(_), Output::Json) => hash_kv(&target.data_dir).await?,
             _ => state.content.hash_kv,
         };
@@ -263,7 +264,7 @@ impl RestoreCommand {
         &self,
         path: &Path,
         mut target: Target,
-        output: Output,
+        ui: &Ui,
         place: &Place,
     ) -> Result<()> {
         let restoration = Restoration::begin(&target).await?;
@@ -279,21 +280,16 @@ impl RestoreCommand {
         // The file's name and date may differ from host to host, so only its content seeds the IDs.
         let (seed, source) = (&state.content.database_sha256, ["--from-file".into(), path.clone()]);
         let restored =
-            self.write((restoration, &state), &mut target, (seed, &source), output, place).await?;
+            self.write((restoration, &state), &mut target, (seed, &source), ui, place).await?;
         let restored = Restored { backup: path.clone(), ..restored };
-        match output {
-            Output::Json => print::json(&restored),
-            Output::Table => print_restored(&restored, &state, &target, true, place),
+        match ui.format() {
+            Output::Json => ui.json(&restored),
+            Output::Table => print_restored(ui, &restored, &state, &target, true, place),
         }
         Ok(())
     }
 
-    async fn restore_backup(
-        &self,
-        mut target: Target,
-        output: Output,
-        place: &Place,
-    ) -> Result<()> {
+    async fn restore_backup(&self, mut target: Target, ui: &Ui, place: &Place) -> Result<()> {
         let store = required_store(&self.store).await?;
         let (catalogue, keys) =
             (Catalogue::read_expecting_backups(store.as_ref()).await?, self.store.keys()?);
@@ -302,17 +298,18 @@ impl RestoreCommand {
         let spool = self.spool(sizes, &target.data_dir)?;
         let scratch = spool.as_ref().map_or(restoration.scratch_dir(), |it| it.path().to_owned());
         let into = (&*scratch, Purpose::DataDir);
-        let state = self.state.materialize(store.as_ref(), &catalogue, &keys, into, place).await?;
+        let state =
+            self.state.materialize(ui, store.as_ref(), &catalogue, &keys, into, place).await?;
         let (base, revision) = (&state.base, state.content.revision);
         let source = source_arguments(base, revision);
         target.bump_revision = self.target.bump_or(self.shared_bump(&catalogue, &state, &target)?);
         let restored = self
-            .write((restoration, &state), &mut target, (base.id.as_str(), &source), output, place)
+            .write((restoration, &state), &mut target, (base.id.as_str(), &source), ui, place)
             .await?;
         record_restore(store.as_ref(), &catalogue, &state, &target, &restored.member).await;
-        match output {
-            Output::Json => print::json(&restored),
-            Output::Table => print_restored(&restored, &state, &target, false, place),
+        match ui.format() {
+            Output::Json => ui.json(&restored),
+            Output::Table => print_restored(ui, &restored, &state, &target, false, place),
         }
         Ok(())
     }
@@ -395,6 +392,7 @@ async fn record_restore(
 }
 
 fn print_restored(
+    ui: &Ui,
     restored: &Restored,
     state: &Materialized,
     target: &Target,
@@ -407,51 +405,51 @@ fn print_restored(
         false => ("backup", format!(" of timeline {}", restored.timeline)),
     };
     let deltas = print::and_deltas(state.content.revision, manifest.snapshot.revision);
-    println!("{kind} {}{deltas} restored into {}", restored.backup, target.data_dir.display());
+    ui.print(format!(
+        "{kind} {}{deltas} restored into {}",
+        restored.backup,
+        target.data_dir.display()
+    ));
     let (revision, as_of) = (state.content.revision, print::time(state.as_of));
-    println!("  state     revision {revision}{timeline}, as of {as_of}");
-    println!("  cluster   {} (new)", restored.member.cluster_id);
-    println!("  member    {} ({})", restored.member.member_id, target.name);
-    println!("  revision  {}", restored.member.revision);
-    println!("  keys      {}", restored.total_keys);
-    println!("  token     {}", restored.token);
+    ui.print(format!("  state     revision {revision}{timeline}, as of {as_of}"));
+    ui.print(format!("  cluster   {} (new)", restored.member.cluster_id));
+    ui.print(format!("  member    {} ({})", restored.member.member_id, target.name));
+    ui.print(format!("  revision  {}", restored.member.revision));
+    ui.print(format!("  keys      {}", restored.total_keys));
+    ui.print(format!("  token     {}", restored.token));
     if state.content.compact_revision > manifest.snapshot.compact_revision {
-        println!(
+        ui.print(format!(
             "  history   compacted at revision {}, to leave room for writes",
             state.content.compact_revision
-        );
+        ));
     }
     if target.bump_revision.is_none() {
-        println!(
+        ui.print(format!(
             "The revision goes back to {}: restart clients that watch or cache.",
             restored.member.revision
-        );
+        ));
     }
     let disarm = Call::new(["ctl", "alarm", "disarm"]).line(place);
     for alarm in &manifest.alarms {
-        println!(
-            "The backup contains the alarm {alarm}. The cluster rejects writes until you run `{disarm}`."
-        );
+        ui.print(format!("The backup contains the alarm {alarm}. The cluster rejects writes until you run `{disarm}`."));
     }
     if let Some(quota) = restored.quota_bytes {
-        println!(
-            "Start the member with --quota-backend-bytes={quota} or more: a smaller quota leaves too little room for writes."
-        );
+        ui.print(format!("Start the member with --quota-backend-bytes={quota} or more: a smaller quota leaves too little room for writes."));
     }
     let version = &manifest.source.cluster_version;
     if !version.is_empty() {
-        println!("Start the member with quorate-server, or with etcd {version} or newer.");
+        ui.print(format!("Start the member with quorate-server, or with etcd {version} or newer."));
     }
     if is_file && !restored.other_members.is_empty() {
-        println!(
-            "\nCopy this file to the same path on the other members. Do not use their own snapshots."
-        );
+        ui.print("\nCopy this file to the same path on the other members. Do not use their own snapshots.");
     }
     for MemberCommand { name, command } in &restored.other_members {
-        println!("\nOn {name}, run:\n  {command}");
+        ui.print(format!("\nOn {name}, run:\n  {command}"));
     }
     if !restored.other_members.is_empty() {
         let cluster_id = restored.member.cluster_id;
-        println!("\nEach command must print cluster {cluster_id}. Then start all members.");
+        ui.print(format!(
+            "\nEach command must print cluster {cluster_id}. Then start all members."
+        ));
     }
 }

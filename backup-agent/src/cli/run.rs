@@ -164,6 +164,7 @@ impl DefragFlags {
 
 impl RunCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
+        context.ui.survive_closed_stdout();
         let place = &context.place;
         let mut settings = RunSettings { place: place.clone(), ..self.settings };
         settings.cluster.spool_dir = Some(settings.backup.spool_dir.clone());

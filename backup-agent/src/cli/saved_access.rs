@@ -2,6 +2,7 @@
 
 use std::sync::Once;
 
+use quorate_advice::progress::report_step;
 use quorate_backup::error::Result;
 use quorate_backup::store::{AwsSettings, KeyOrigin, S3Options};
 
@@ -67,8 +68,9 @@ impl SavedAccess {
         let unused = match saved {
             Some(saved) if saved.find_keys(aws).is_ok() => {
                 if let (None, Some(url)) = (&options.endpoint, &saved.endpoint) {
-                    NOTICE
-                        .call_once(|| eprintln!("using the service's key, and its endpoint {url}"));
+                    NOTICE.call_once(|| {
+                        report_step(&format!("using the service's key, and its endpoint {url}"))
+                    });
                 }
                 return Ok(with_access_of(options, saved));
             }

@@ -14,9 +14,10 @@ use quorate_backup::resolve::{
     Materialized, Plan, Purpose, Request, Target, materialize_best, resolve,
 };
 use quorate_backup::store::SnapshotStore;
+use quorate_context::Ui;
 
 use super::flags::OptionalStoreFlags;
-use super::{print, prompt};
+use super::print;
 
 #[derive(Args, Debug)]
 pub struct StateFlags {
@@ -58,6 +59,7 @@ impl StateFlags {
     /// fails otherwise.
     pub async fn materialize(
         &self,
+        ui: &Ui,
         store: &dyn SnapshotStore,
         catalogue: &Catalogue,
         keys: &Keys,
@@ -69,7 +71,7 @@ impl StateFlags {
         let (mut state, objection) =
             Box::pin(materialize_best(&request, catalogue, purpose)).await?;
         if let Some(objection) = objection {
-            ask_to_overrule(objection, &state, place)?;
+            ask_to_overrule(ui, objection, &state, place)?;
         }
         state.warnings.extend(state.base.import_warning().map(Into::into));
         state.render_warnings(place).iter().for_each(|warning| tracing::warn!("{warning}"));
@@ -77,18 +79,23 @@ impl StateFlags {
     }
 }
 
-fn ask_to_overrule(objection: BackupError, state: &Materialized, place: &Place) -> Result<()> {
-    if !prompt::is_interactive() {
+fn ask_to_overrule(
+    ui: &Ui,
+    objection: BackupError,
+    state: &Materialized,
+    place: &Place,
+) -> Result<()> {
+    if !ui.is_interactive() {
         return Err(objection);
     }
-    eprintln!("{}", print::wrap("", &objection.explain().render(place)));
+    ui.note(ui.wrap("", &objection.explain().render(place)));
     let question = format!(
         "Use revision {} anyway, with {} keys, as of {}?",
         state.content.revision,
         state.content.total_keys,
         print::time(state.as_of)
     );
-    prompt::confirm(&question, "yes")
+    if ui.confirm(&question, "yes") { Ok(()) } else { Err(BackupError::Cancelled) }
 }
 
 /// Opens the store of a command that needs one unless `--from-file` is given.

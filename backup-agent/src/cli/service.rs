@@ -5,7 +5,6 @@
 //! command names another cluster, nor its S3 keys if it names another S3 endpoint.
 
 use std::collections::BTreeMap;
-use std::io::IsTerminal;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +13,7 @@ use quorate_advice::own_command;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::secret::is_blank;
 use quorate_cluster::connection::{EtcdctlVariables, includes};
+use quorate_context::Ui;
 use quorate_host::installation::syntax::{parse_environment_file, parse_flags, parse_unit};
 use quorate_host::installation::{
     AgentPod, Problem, ServiceSettings, host_root, read_service, read_trusted,
@@ -203,7 +203,7 @@ pub fn adopt_settings(command: &Command, settings: &mut Settings) -> Result<()> 
     let (name, service) = match read_any() {
         Ok(found) => found,
         Err(problem) => {
-            eprintln!("warning: the settings of {UNIT} are not used: {problem}");
+            Ui::default().warn(format!("the settings of {UNIT} are not used: {problem}"));
             return Ok(());
         }
     };
@@ -229,14 +229,14 @@ pub fn adopt_settings(command: &Command, settings: &mut Settings) -> Result<()> 
         variables.remove(&variable("password-file"));
     }
     // The service's log settings are for its journal, and do not ask for log lines on a terminal.
-    if std::io::stderr().is_terminal() && settings.subcommand.as_deref() != Some("run") {
+    if Ui::default().is_stderr_terminal() && settings.subcommand.as_deref() != Some("run") {
         for flag in logs::FLAGS {
             variables.remove(&variable(flag));
         }
     }
     let exception = if is_other_cluster { ", except for its endpoints and login" } else { "" };
     if !settings.values("log-level").iter().any(|level| level == "warn" || level == "error") {
-        eprintln!("using the settings of {name}{exception}");
+        Ui::default().note(format!("using the settings of {name}{exception}"));
     }
     environment::adopt(variables);
     settings.add_variables(&Environment::current())

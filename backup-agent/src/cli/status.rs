@@ -11,12 +11,11 @@ use quorate_backup::error::Result;
 use quorate_backup::format::encryption::{Keys, describe_recipients};
 use quorate_backup::format::timeline_name::selector;
 use quorate_backup::health::{NeededKey, Offer, StoreSummary};
-use quorate_context::Context;
+use quorate_context::{Context, Output, Ui};
 use quorate_observe::agent_json::TwoClusters;
 use serde::Serialize;
 
 use super::check::{Assessment, HealthFlags};
-use super::flags::Output;
 use super::print;
 use crate::daemon::{ActiveAgent, DefragOutcome, DefragStatus};
 
@@ -80,7 +79,7 @@ struct LastBackup {
 
 impl StatusCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
         let place = &context.place;
         let mut report = Report { store: self.flags.store.describe(), ..Report::default() };
         let verdict = self.fill(&mut report, place).await;
@@ -88,9 +87,9 @@ impl StatusCommand {
         if report.problems.is_empty() {
             report.problems.extend(verdict.as_ref().err().map(ToString::to_string));
         }
-        match output {
-            Output::Json => print::json(&report),
-            Output::Table => report.print(Timestamp::now()),
+        match ui.format() {
+            Output::Json => ui.json(&report),
+            Output::Table => report.print(ui, Timestamp::now()),
         }
         verdict
     }
@@ -144,16 +143,16 @@ fn defrag_text(defrag: &DefragStatus, now: Timestamp) -> String {
 }
 
 impl Report {
-    fn print(&self, now: Timestamp) {
+    fn print(&self, ui: &Ui, now: Timestamp) {
         let verdict = match (self.healthy, &self.warning) {
             _ if self.two_clusters.is_some() => "CRITICAL",
             (false, _) => "FAILING",
             (true, Some(_)) => "WARNING",
             (true, None) => "OK",
         };
-        println!("{verdict}  {}", self.store);
+        ui.print(ui, format!("{verdict}  {}", self.store));
         let Some(backup) = &self.last_backup else { return };
-        let row = |label: &str, text: &str| print!("{}", print::wrap(&format!("{label:16}"), text));
+        let row = |label: &str, text: &str| ui.write(ui.wrap(&format!("{label:16}"), text));
         let when = match (backup.without_quorum_at, backup.at) {
             (Some(at), _) => format!("{} from a member without quorum", ago(at, now)),
             (None, Some(at)) => ago(at, now),
@@ -198,7 +197,7 @@ impl Report {
         let is_new =
             |warning: &&String| !self.problems.iter().any(|problem| warning.contains(problem));
         if let Some(warning) = self.warning.as_ref().filter(is_new) {
-            print!("{}", print::wrap("", warning));
+            ui.write(ui.wrap("", warning));
         }
     }
 

@@ -47,8 +47,10 @@ pub fn table(timelines: &[Timeline<Origin>]) -> String {
         ]
     };
     let rows: Vec<_> = timelines.iter().map(row).collect();
-    let mut text =
-        print::table_text(["TIMELINE", "FROM", "UNTIL", "BACKUPS", "KEYS", "ORIGIN"], &rows);
+    let mut text = quorate_context::ui::table(
+        &["TIMELINE", "FROM", "UNTIL", "BACKUPS", "KEYS", "ORIGIN"],
+        &rows,
+    );
     for timeline in timelines {
         let recorded: Vec<_> = timeline.windows.iter().filter(|window| window.has_deltas).collect();
         let n_hidden = recorded.len().saturating_sub(WINDOWS_SHOWN);

@@ -11,10 +11,10 @@ use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::error::Result;
 use quorate_backup::resolve::{Materialized, Purpose, Request, Target, materialize, resolve};
 use quorate_backup::system::spool::Spool;
-use quorate_context::Context;
+use quorate_context::{Context, Output};
 use serde::Serialize;
 
-use super::flags::{OptionalStoreFlags, Output};
+use super::flags::OptionalStoreFlags;
 use super::print;
 use super::selection::required_store;
 
@@ -49,7 +49,7 @@ struct Verified<'a> {
 
 impl VerifyCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
         let spool = Spool::open(&self.spool_dir)?;
         let (kind, id, state) = match &self.from_file {
             Some(path) => {
@@ -71,15 +71,15 @@ impl VerifyCommand {
             warnings: state.base.import_warning().into_iter().collect(),
         };
         verified.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-        match output {
-            Output::Json => print::json(&verified),
+        match ui.format() {
+            Output::Json => ui.json(&verified),
             Output::Table => {
                 let Verified { id, size_bytes, revision, hash_kv, .. } = verified;
                 let size = print::bytes(size_bytes);
                 let deltas = if revision > snapshot.revision { " with its deltas" } else { "" };
-                println!(
+                ui.print(format!(
                     "{kind} {id}{deltas} is intact: {size}, revision {revision}, HashKV {hash_kv}"
-                );
+                ));
             }
         }
         Ok(())

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_advice::Step;
-use quorate_backup::system::progress::print_line;
+use quorate_advice::progress::report_step;
 use quorate_client::{Config, http_get};
 use quorate_recovery::chart::Release;
 use quorate_recovery::error::{RecoveryError, Result};
@@ -31,7 +31,7 @@ pub async fn check_backups(release: &Release, url: &str, directories: &[&PathBuf
         }
         sleep(POLL_INTERVAL).await;
     }
-    print_line("the cluster has a backup, and the backup agent is healthy");
+    report_step("the cluster has a backup, and the backup agent is healthy");
     Ok(())
 }
 

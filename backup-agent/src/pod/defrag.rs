@@ -1,6 +1,6 @@
 //! The scheduled defragmentation of a release that has no store, and therefore no backup agent.
 
-use quorate_backup::system::progress::print_line;
+use quorate_advice::progress::report_step;
 use quorate_cluster::membership::Membership;
 use quorate_cluster::plan::{MinGain, Obstacle, defragment_unattended};
 use quorate_recovery::chart::Release;
@@ -19,7 +19,7 @@ pub async fn defrag(
     let plan = match defragment_unattended(&cluster, min_gain, allows_downtime) {
         Ok(plan) => plan,
         Err(Obstacle::Temporary(reason)) => {
-            print_line(&format!("skipped: {reason}"));
+            report_step(&format!("skipped: {reason}"));
             return Ok(());
         }
         Err(obstacle @ Obstacle::Downtime) => {
@@ -28,10 +28,12 @@ pub async fn defrag(
         }
         Err(obstacle) => return Err(RecoveryError::refused(obstacle.to_string(), doctor)),
     };
-    print_line(&plan.title);
+    report_step(&plan.title);
     let run = async {
         let confirmed = plan.confirm()?.with_place(release.place());
-        confirmed.run(&client, |step, output| print_line(&format!("{}: {output}", step.what))).await
+        confirmed
+            .run(&client, |step, output| report_step(&format!("{}: {output}", step.what)))
+            .await
     };
     Box::pin(run).await.map_err(|error| RecoveryError::refused(error.to_string(), doctor))
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use quorate_backup::system::progress::print_line;
+use quorate_advice::progress::report_step;
 use quorate_backup::system::waiting::Waiting;
 use quorate_cluster::findings::minor_and_patch;
 use quorate_observe::{ClusterSnapshot, Collector, MemberSnapshot};
@@ -51,7 +51,7 @@ pub async fn check(
         return Ok(());
     }
     let collector = collector?;
-    let mut waiting = Waiting::new("a safe rollout", TIMEOUT, print_line);
+    let mut waiting = Waiting::new("a safe rollout", TIMEOUT, report_step);
     loop {
         let cluster = collector.settle().await;
         // The pods come last, because the members take seconds to observe.
@@ -134,7 +134,7 @@ fn check_version(cluster: &ClusterSnapshot, tag: &str) -> Result<()> {
         Some(minor_and_patch(version)?.0)
     });
     let Some((stored, wanted)) = stored.min().zip(minor_of_tag(tag)) else {
-        print_line(&format!("cannot tell whether the members' data suits etcd.image.tag {tag}"));
+        report_step(&format!("cannot tell whether the members' data suits etcd.image.tag {tag}"));
         return Ok(());
     };
     let advice = match wanted {

@@ -4,7 +4,7 @@
 //! password have no other copy, so they are created once and never replaced.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use quorate_backup::system::progress::print_line;
+use quorate_advice::progress::report_step;
 use quorate_recovery::chart::{Kubernetes, Release};
 use quorate_recovery::error::{RecoveryError, Result};
 use rand::distr::{Alphanumeric, SampleString};
@@ -153,7 +153,7 @@ impl Secrets<'_> {
         }
         let name = secret["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         self.api.save_secret(secret).await?;
-        print_line(&format!("wrote Secret {name}"));
+        report_step(&format!("wrote Secret {name}"));
         Ok(())
     }
 

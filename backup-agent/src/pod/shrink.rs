@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_backup::system::progress::print_line;
+use quorate_advice::progress::report_step;
 use quorate_backup::system::waiting::Waiting;
 use quorate_cluster::membership::Membership;
 use quorate_cluster::plan::{Plan, member_remove, move_leader};
@@ -39,7 +39,7 @@ async fn remove_surplus(release: &Release, replicas: u32) -> Result<()> {
     let is_surplus = |member: &MemberSnapshot| {
         release.ordinal_of(&member.peer_urls).is_some_and(|ordinal| ordinal >= replicas)
     };
-    let new_wait = || Waiting::new("a safe removal", STEP_TIMEOUT, print_line);
+    let new_wait = || Waiting::new("a safe removal", STEP_TIMEOUT, report_step);
     let mut waiting = new_wait();
     loop {
         let outcome = match next_plan(&Box::pin(membership.compare()).await, is_surplus) {
@@ -48,7 +48,7 @@ async fn remove_surplus(release: &Release, replicas: u32) -> Result<()> {
                 let run = async {
                     plan.confirm()?
                         .with_place(release.place())
-                        .run(&client, |step, _| print_line(&step.what))
+                        .run(&client, |step, _| report_step(&step.what))
                         .await
                 };
                 Box::pin(run).await.map_err(|error| error.to_string())

@@ -1,12 +1,12 @@
 //! Starts the demo environment, runs the interactive or the headless demo, and cleans up however it ends.
 
-use std::fmt::Display;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use quorate_advice::Program;
+use quorate_advice::{Place, Program};
+use quorate_context::{Error, Ui};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::environment::Environment;
@@ -42,9 +42,12 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: Arguments) -> ExitCode {
+    let ui = &Ui::default();
+    // An early exit would leave the members running.
+    ui.survive_closed_stdout();
     let outcome = match &arguments.janitor {
         Some(dir) => scratch::run_janitor(dir),
-        None => start(&arguments),
+        None => start(ui, &arguments),
     };
     let Err(error) = outcome else {
         return ExitCode::SUCCESS;
@@ -52,31 +55,24 @@ pub fn run(arguments: Arguments) -> ExitCode {
     if let DemoError::Interrupted { signal } = error {
         return ExitCode::from(128 + signal);
     }
-    let hint = error.hint().map(|hint| format!("\nhint: {hint}")).unwrap_or_default();
-    // After a hangup, there is nowhere to report anything.
-    writeln!(io::stderr(), "error: {error}{hint}").ok();
-    ExitCode::FAILURE
+    let error = Error { hint: error.hint().map(Into::into), ..Error::failed(error.to_string()) };
+    ui.report(&error, &Place::default())
 }
 
-/// Prints a line of progress. Unlike `println!`, it does not panic if the terminal or the pipe is gone.
-pub fn say(line: impl Display) {
-    writeln!(io::stdout(), "{line}").ok();
-}
-
-fn start(arguments: &Arguments) -> Result<()> {
+fn start(ui: &Ui, arguments: &Arguments) -> Result<()> {
     scratch::check_host()?;
     variables::restart_without_settings()?;
     let server = Server::find(arguments.server.as_deref())?;
-    let has_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
+    let has_terminal = io::stdin().is_terminal() && ui.is_stdout_terminal();
     if arguments.headless.is_none() && !has_terminal {
         return Err(DemoError::NoTerminal);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(DemoError::system("start the async runtime"))?;
-    runtime.block_on(Box::pin(run_and_clean_up(server, arguments)))
+    runtime.block_on(Box::pin(run_and_clean_up(ui, server, arguments)))
 }
 
-async fn run_and_clean_up(server: Server, arguments: &Arguments) -> Result<()> {
+async fn run_and_clean_up(ui: &Ui, server: Server, arguments: &Arguments) -> Result<()> {
     // The handlers are installed before there is anything to clean up.
     let interruption = interruption().map_err(DemoError::system("handle signals"))?;
     let program = Program::detect();
@@ -85,26 +81,27 @@ async fn run_and_clean_up(server: Server, arguments: &Arguments) -> Result<()> {
         // A signal to the whole process group also makes children fail, which is not worth reporting.
         biased;
         signal = interruption => Err(DemoError::Interrupted { signal }),
-        outcome = Box::pin(play(server, &program, &scratch, arguments)) => outcome,
+        outcome = Box::pin(play(ui, server, &program, &scratch, arguments)) => outcome,
     };
     scratch.remove()?;
     if matches!(outcome, Ok(()) | Err(DemoError::Interrupted { .. })) {
-        say("demo: stopped all processes and removed the data");
+        ui.print("demo: stopped all processes and removed the data");
     }
     if outcome.is_ok() && arguments.headless.is_none() {
         let command = program.command(&["--endpoints", "HOST:2379"]);
-        say(format_args!("To watch your own cluster: {command}"));
+        ui.print(format!("To watch your own cluster: {command}"));
     }
     outcome
 }
 
 async fn play(
+    ui: &Ui,
     server: Server,
     program: &Program,
     scratch: &Scratch,
     arguments: &Arguments,
 ) -> Result<()> {
-    let mut env = Environment::start(server, program.clone(), scratch.path()).await?;
+    let mut env = Environment::start(ui, server, program.clone(), scratch.path()).await?;
     if let Some(seconds) = arguments.headless {
         headless::run(&mut env, Duration::from_secs(seconds)).await?;
     } else {

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use quorate_advice::{Program, QUORATE, own_path};
+use quorate_context::Ui;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::command::say;
 use super::deadline::{Deadline, WAIT_MAX};
 use super::error::{DemoError, Result};
 use super::load::Load;
@@ -28,13 +28,14 @@ pub struct Environment {
     pub cluster: Cluster,
     pub server: Server,
     pub tools: Tools,
+    pub ui: Ui,
 }
 
 impl Environment {
     /// Returns once the first backup is stored, so that the dashboard opens without a warning.
-    pub async fn start(server: Server, program: Program, dir: &Path) -> Result<Self> {
+    pub async fn start(ui: &Ui, server: Server, program: Program, dir: &Path) -> Result<Self> {
         let name = server.path.file_name().unwrap_or_default().display();
-        say(format_args!("demo: starting {N_MEMBERS} members of {name} in {}", dir.display()));
+        ui.print(format!("demo: starting {N_MEMBERS} members of {name} in {}", dir.display()));
         let cluster = Cluster::start(&server, dir).await?;
         mistake::create_shop(&cluster.client).await?;
 
@@ -51,10 +52,10 @@ impl Environment {
             agent.check_running()?;
             deadline.pause().await?;
         }
-        say(
+        ui.print(
             "demo: writing 40 keys per second, with a backup every minute and a delta every 2 seconds",
         );
-        Ok(Self { load, agent, cluster, server, tools })
+        Ok(Self { load, agent, cluster, server, tools, ui: ui.clone() })
     }
 }
 

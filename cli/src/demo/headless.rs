@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use quorate_advice::text::short_duration;
 use quorate_backup::restore::loopback_server::{LoopbackOptions, LoopbackServer};
+use quorate_context::Ui;
 use serde::Deserialize;
 
-use super::command::say;
 use super::disaster;
 use super::environment::Environment;
 use super::error::{DemoError, Result};
@@ -19,7 +19,7 @@ use super::mistake::{self, Mistake, ORDERS};
 pub async fn run(env: &mut Environment, min_duration: Duration) -> Result<()> {
     let start = Instant::now();
     env.load.wait_for_writes(50).await?;
-    report(1, "the cluster accepts writes", &[]);
+    report(&env.ui, 1, "the cluster accepts writes", &[]);
     kill_leader(env).await?;
     let backup = take_backup(env).await?;
     restore_backup(env, &backup).await?;
@@ -29,10 +29,10 @@ pub async fn run(env: &mut Environment, min_duration: Duration) -> Result<()> {
     recover_survivor(env, &ledger).await
 }
 
-fn report(step: u8, result: &str, commands: &[String]) {
-    say(format_args!("demo: step {step}: {result}"));
+fn report(ui: &Ui, step: u8, result: &str, commands: &[String]) {
+    ui.print(format!("demo: step {step}: {result}"));
     for command in commands {
-        say(format_args!("    {command}"));
+        ui.print(format!("    {command}"));
     }
 }
 
@@ -50,7 +50,7 @@ async fn kill_leader(env: &mut Environment) -> Result<()> {
     let result = format!(
         "killed the leader {name}; another was elected in {election_time}, and {name} has restarted"
     );
-    report(2, &result, &[]);
+    report(&env.ui, 2, &result, &[]);
     Ok(())
 }
 
@@ -70,7 +70,7 @@ async fn take_backup(env: &Environment) -> Result<Backup> {
     let arguments = ["backup", "now", &env.tools.store_flag(), &env.tools.endpoints_flag()];
     let backup: Backup = env.tools.run_json(&arguments).await?;
     let result = format!("took a backup at revision {}", backup.snapshot.revision);
-    report(3, &result, &[env.tools.shown(&arguments)]);
+    report(&env.ui, 3, &result, &[env.tools.shown(&arguments)]);
     Ok(backup)
 }
 
@@ -100,7 +100,7 @@ async fn restore_backup(env: &Environment, backup: &Backup) -> Result<()> {
     }
     let result =
         format!("a new member restored from it has the same {} keys and revisions", restored.len());
-    report(4, &result, &[env.tools.shown(&arguments)]);
+    report(&env.ui, 4, &result, &[env.tools.shown(&arguments)]);
     Ok(())
 }
 
@@ -123,7 +123,7 @@ async fn delete_and_undo(env: &Environment) -> Result<()> {
         "deleted {ORDERS} by mistake, and restored its {} keys while writes continued",
         repair.n_keys
     );
-    report(5, &result, &repair.commands);
+    report(&env.ui, 5, &result, &repair.commands);
     Ok(())
 }
 
@@ -135,6 +135,7 @@ async fn verify_nothing_lost(env: &mut Environment) -> Result<Ledger> {
     env.cluster.check_hashes().await?;
     let n_writes = env.load.n_acknowledged();
     report(
+        &env.ui,
         6,
         &format!("every member has all {n_writes} acknowledged writes, and the same hash"),
         &[],
@@ -150,6 +151,6 @@ async fn recover_survivor(env: &mut Environment, ledger: &Ledger) -> Result<()> 
     disaster::check_recovered(survivor).await?;
     let result =
         format!("lost two members, and recovered {} with every acknowledged write", survivor.name);
-    report(7, &result, &[env.tools.shown(&arguments)]);
+    report(&env.ui, 7, &result, &[env.tools.shown(&arguments)]);
     Ok(())
 }

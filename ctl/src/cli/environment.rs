@@ -2,11 +2,11 @@
 //! flag and its variable is an error, because one of them would be silently ignored.
 
 use super::error::CliError;
-use crate::terminal::{log, print_error};
+use crate::log::log;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
+use quorate_context::Ui;
 use std::ffi::{OsStr, OsString};
-use std::io::IsTerminal;
 
 /// In order of precedence.
 const PREFIXES: [&str; 2] = ["QUORATECTL_", "ETCDCTL_"];
@@ -45,13 +45,14 @@ pub(super) fn complete(
     }
     // Only etcdctl's commands have to log as it does.
     let is_doctor = matches.subcommand_name() == Some("doctor");
+    let ui = &Ui::default();
     for variable in unknown_variables(definition) {
-        if is_doctor && std::io::stderr().is_terminal() {
-            print_error(format!("warning: {variable} is not a known setting"));
+        if is_doctor && ui.is_stderr_terminal() {
+            ui.warn(format!("{variable} is not a known setting"));
         } else {
             // etcdctl also logs the value, but it may be a password under a mistyped name.
             let fields = [("environment-variable", variable.as_str())];
-            log("warn", "unrecognized environment variable", &fields);
+            log(ui, "warn", "unrecognized environment variable", &fields);
         }
     }
     Ok(extended)

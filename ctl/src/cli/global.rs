@@ -1,6 +1,7 @@
 //! Global flags, accepted by every command.
 
 use clap::Args;
+use quorate_context::Ui;
 use std::time::Duration;
 
 /// The help heading, which also identifies a flag as global.
@@ -24,6 +25,9 @@ pub struct Global {
     /// Where the operator types the commands that are advised.
     #[arg(skip)]
     pub place: quorate_advice::Place,
+
+    #[arg(skip)]
+    pub ui: Ui,
 
     /// Whether the command uses this host's member even without `--local`.
     #[arg(skip)]

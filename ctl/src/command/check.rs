@@ -5,7 +5,6 @@ use super::check_disk;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::Output;
-use crate::terminal::print_line;
 use bytes::Bytes;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, http_get, prefix_end};
@@ -208,7 +207,7 @@ async fn data_scale(common: &Common, prefix: &str, session: &Session) -> Outcome
     require_empty_prefix(prefix, session).await?;
     let before = resident_bytes(session).await?;
     if !session.printer.is_structured() {
-        print_line(format!(
+        session.ui().print(format!(
             "Start data scale check for work load [{keys} key-value pairs, {VALUE_BYTES} bytes per \
              key-value, {clients} concurrent clients]."
         ));
@@ -284,7 +283,7 @@ async fn clean_up(common: &Common, prefix: &str, session: &Session) -> Outcome {
     let revision = response.header.unwrap_or_default().revision;
     let report = |line: String| {
         if !session.printer.is_structured() {
-            print_line(line);
+            session.ui().print(line);
         }
     };
     if common.auto_compact {

@@ -3,6 +3,7 @@
 use super::key::text;
 use crate::failure::{Failure, Outcome, exit};
 use clap_complete::Shell;
+use quorate_context::Ui;
 use std::ffi::OsString;
 
 /// Prints a completion script for bash, zsh, fish or powershell
@@ -15,7 +16,7 @@ pub struct Args {
     shell: Vec<OsString>,
 }
 
-pub fn run(args: &Args, program: &'static str) -> Outcome {
+pub fn run(ui: &Ui, args: &Args, program: &'static str) -> Outcome {
     let [shell] = args.shell.as_slice() else {
         let count = args.shell.len();
         return Err(Failure::new(exit::ERROR, format!("accepts 1 arg(s), received {count}")));
@@ -33,6 +34,6 @@ pub fn run(args: &Args, program: &'static str) -> Outcome {
     };
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut crate::cli::definition(program), program, &mut script);
-    crate::terminal::print_bytes(&script);
+    ui.write(&script);
     Ok(())
 }

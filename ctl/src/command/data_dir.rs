@@ -2,8 +2,8 @@
 
 use super::snapshot_file::OfflineContext;
 use crate::failure::{Failure, Outcome, exit};
+use crate::log::log;
 use crate::offline::stopped_failure;
-use crate::terminal::log;
 use quorate_etcd_files::datadir::{Migrated, Schema, migrate};
 use quorate_storage::{Owner, StoppedMember};
 use std::path::PathBuf;
@@ -48,12 +48,13 @@ pub fn run_defrag(args: &DefragArgs, offline: &OfflineContext) -> Outcome {
         ("db-size-bytes", &sizes.after.to_string()),
     ];
     // Scripts wait for this etcd log message.
-    log("info", "finished defragmenting directory", &fields);
+    log(&offline.printer.ui, "info", "finished defragmenting directory", &fields);
     Ok(())
 }
 
 /// Changes the schema of a stopped etcd member's database.
 pub fn run_migrate(args: &MigrateArgs, offline: &OfflineContext) -> Outcome {
+    let ui = &offline.printer.ui;
     let (data_dir, target) = match (&args.data_dir, &args.target_version) {
         (Some(data_dir), Some(target)) => (data_dir, target),
         (None, None) => return Err(missing_flags(&["data-dir", "target-version"])),
@@ -73,11 +74,12 @@ pub fn run_migrate(args: &MigrateArgs, offline: &OfflineContext) -> Outcome {
     let shown = target.to_string();
     match migrated {
         Migrated::UpToDate => {
-            log("info", "storage version up-to-date", &[("storage-version", &shown)])
+            log(ui, "info", "storage version up-to-date", &[("storage-version", &shown)])
         }
         Migrated::Changed { from } => {
             let (from, new) = (from.to_string(), format!("{shown}.0"));
             log(
+                ui,
                 "info",
                 "updated storage version",
                 &[("from", &from), ("new-storage-version", &new)],
@@ -85,7 +87,7 @@ pub fn run_migrate(args: &MigrateArgs, offline: &OfflineContext) -> Outcome {
         }
         Migrated::Forced { why } => {
             let fields = [("error", why.as_str()), ("storage-version", &shown)];
-            log("warn", "forcefully set storage version", &fields);
+            log(ui, "warn", "forcefully set storage version", &fields);
         }
     }
     Ok(())

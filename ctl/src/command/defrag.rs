@@ -6,7 +6,6 @@ use crate::connect::Session;
 use crate::failure::{Failure, Outcome, error_text, exit};
 use crate::go::format_duration;
 use crate::print::Output;
-use crate::terminal::{print_error, print_line};
 use quorate_cluster::plan::{self, MinGain};
 use std::time::Instant;
 
@@ -60,12 +59,12 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             Ok(_) => {
                 let text = format!("Finished defragmenting etcd member[{endpoint}]. took {took}");
                 if !session.printer.is_structured() {
-                    print_line(text);
+                    session.ui().print(text);
                 }
             }
             Err(error) => {
                 let text = error_text(&error);
-                print_error(format!(
+                session.ui().note(format!(
                     "Failed to defragment etcd member[{endpoint}]. took {took}. ({text})"
                 ));
                 fields["error"] = text.into();
@@ -94,7 +93,7 @@ async fn guarded(args: &Args, session: &Session) -> Outcome {
     });
     let Some(confirmed) = confirmed.await? else { return Ok(()) };
     if let Some(reason) = why_empty.filter(|_| !session.printer.is_structured()) {
-        print_line(format!("Nothing to do: {reason}"));
+        session.ui().print(format!("Nothing to do: {reason}"));
     }
     guard::run_steps(confirmed, session).await
 }

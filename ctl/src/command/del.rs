@@ -5,8 +5,8 @@ use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::go::quote;
 use crate::print::Output;
-use crate::terminal::print_error;
 use quorate_client::proto::etcdserverpb as pb;
+use quorate_context::Ui;
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -34,13 +34,13 @@ pub struct Args {
 }
 
 pub async fn run(args: Args, session: &Session) -> Outcome {
-    let response = session.client.kv().delete(request(args)?).await?;
+    let response = session.client.kv().delete(request(session.ui(), args)?).await?;
     session.printer.print(&Output::Del(response))
 }
 
 /// Builds the request, also for `txn`. A user who passes two keys may not mean a range, so without
 /// `--range` this prints a warning and pauses.
-pub fn request(args: Args) -> Outcome<pb::DeleteRangeRequest> {
+pub fn request(ui: &Ui, args: Args) -> Outcome<pb::DeleteRangeRequest> {
     let mut keys = args.keys.into_iter();
     let (Some(key), range_end, None) = (keys.next(), keys.next(), keys.next()) else {
         return Err(Failure::bad_args(
@@ -52,7 +52,7 @@ pub fn request(args: Args) -> Outcome<pb::DeleteRangeRequest> {
     let to_warn = range_end.as_ref().filter(|_| !args.range).map(|end| (quote(&key), quote(end)));
     let (key, range_end) = kind.interval(key, range_end)?;
     if let Some((first, end)) = to_warn {
-        print_error(format!(
+        ui.note(format!(
             "Warning: Keys between {first} and {end} will be deleted. Please interrupt the command within next 2 seconds to \
              cancel. You can provide `--range` flag to avoid the delay."
         ));

@@ -2,9 +2,9 @@
 
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::{Format, Printer};
-use crate::terminal::print_line;
 use quorate_advice::Supervisor;
 use quorate_advice::shell::quote;
+use quorate_context::Ui;
 use quorate_host::examination::supervisor_of;
 use quorate_host::installation::{
     Control, Detection, HELD_BY_RECOVERY, Installation, Server, host_root, is_held_by_recovery,
@@ -21,8 +21,8 @@ pub struct Args {}
 pub fn run(printer: &Printer) -> Outcome {
     let detection = quorate_host::installation::detect();
     match printer.format {
-        Format::Simple | Format::Table => print_text(&detection),
-        Format::Json => print_line(
+        Format::Simple | Format::Table => print_detection(&printer.ui, &detection),
+        Format::Json => printer.ui.print(
             serde_json::to_string(&detection)
                 .map_err(|error| Failure::new(exit::ERROR, error.to_string()))?,
         ),
@@ -39,20 +39,20 @@ pub fn run(printer: &Printer) -> Outcome {
     }
 }
 
-fn print_text(detection: &Detection) {
+fn print_detection(ui: &Ui, detection: &Detection) {
     for (index, member) in detection.installations.iter().enumerate() {
-        print_line(format!("{}{member}", if index == 0 { "" } else { "\n" }));
+        ui.print(format!("{}{member}", if index == 0 { "" } else { "\n" }));
         for (label, value) in rows(member).into_iter().filter(|(_, value)| !value.is_empty()) {
-            print_line(format!("  {label:<12} {}", value.replace(char::is_control, "\u{fffd}")));
+            ui.print(format!("  {label:<12} {}", value.replace(char::is_control, "\u{fffd}")));
         }
     }
     if is_held_by_recovery(&host_root()) {
-        print_line(format!("\n{HELD_BY_RECOVERY}"));
+        ui.print(format!("\n{HELD_BY_RECOVERY}"));
     }
     // Without a member, the error lists the problems.
     if !detection.installations.is_empty() && !detection.problems.is_empty() {
-        print_line("\nNotes:");
-        detection.problems.iter().for_each(|problem| print_line(format!("  {problem}")));
+        ui.print("\nNotes:");
+        detection.problems.iter().for_each(|problem| ui.print(format!("  {problem}")));
     }
 }
 

@@ -15,9 +15,9 @@ use futures::future::join_all;
 use quorate_advice::Call;
 use quorate_client::try_connect;
 use quorate_cluster::findings::doctor_command;
+use quorate_context::Ui;
 use quorate_observe::diagnose_rejection;
 use std::ffi::OsString;
-use std::io::IsTerminal;
 use std::time::Duration;
 
 /// How long offline commands wait for a file lock. This is etcdutl's default.
@@ -27,8 +27,13 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 const CAUSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs an `etcdutl` command. None of them needs a running member.
-pub fn run_utl(utl: Utl, program: &'static str) -> Outcome {
-    let printer = Printer { format: Format::parse(&utl.write_out)?, hex: false, is_compat: true };
+pub fn run_utl(ui: &Ui, utl: Utl, program: &'static str) -> Outcome {
+    let printer = Printer {
+        ui: ui.clone(),
+        format: Format::parse(&utl.write_out)?,
+        hex: false,
+        is_compat: true,
+    };
     let lock_timeout = (!utl.timeout.is_zero()).then_some(utl.timeout);
     let offline = OfflineContext { printer, lock_timeout };
     match utl.command {
@@ -36,28 +41,30 @@ pub fn run_utl(utl: Utl, program: &'static str) -> Outcome {
         UtlCommand::Hashkv(args) => snapshot_file::run_hash(args, &offline),
         UtlCommand::Defrag(args) => data_dir::run_defrag(&args, &offline),
         UtlCommand::Migrate(args) => data_dir::run_migrate(&args, &offline),
-        UtlCommand::Version(_) => version::run(program, &printer),
-        UtlCommand::Completion(args) => completion::run(&args, program),
+        UtlCommand::Version(_) => version::run(program, &offline.printer),
+        UtlCommand::Completion(args) => completion::run(ui, &args, program),
     }
 }
 
 /// Runs an `etcdctl` or `quorate ctl` command.
 pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Outcome {
     let Cli { global, command } = cli;
+    let ui = &global.ui.clone();
     let printer = Printer::from_flags(&global, program);
     let offline = |printer| OfflineContext { printer, lock_timeout: Some(LOCK_TIMEOUT) };
     // Commands that need no cluster must work even if the connection flags are invalid.
     match command {
         Command::Version(_) => {
             // Print the version even if the output format is unknown.
-            let plain = Printer { format: Format::Simple, hex: false, is_compat: true };
+            let plain =
+                Printer { ui: ui.clone(), format: Format::Simple, hex: false, is_compat: true };
             version::run(program, &printer.unwrap_or(plain))
         }
-        Command::Completion(args) => completion::run(&args, crate::file_name(program)),
+        Command::Completion(args) => completion::run(ui, &args, crate::file_name(program)),
         Command::Detect(_) => detect::run(&printer?),
-        Command::Options(_) => options::run(program),
+        Command::Options(_) => options::run(ui, program),
         Command::Generate(args) => generate::run(&args, crate::file_name(program)),
-        Command::PrintPem(args) => print_pem::run(&args),
+        Command::PrintPem(args) => print_pem::run(ui, &args),
         Command::Probe(_) => probe::run(global, program).await,
         Command::Snapshot(snapshot::Args { action: snapshot::Action::File(action) }) => {
             snapshot_file::run(action, &offline(printer?))
@@ -106,7 +113,7 @@ async fn connect_and_run(
         );
     }
     // A script gets what etcdctl prints.
-    if failure.is_unanswered && failure.hint.is_empty() && std::io::stderr().is_terminal() {
+    if failure.is_unanswered && failure.hint.is_empty() && session.ui().is_stderr_terminal() {
         let doctor = doctor_command(session.client.config(), session.place());
         failure.hint = format!("`{doctor}` says why");
     }

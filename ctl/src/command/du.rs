@@ -4,12 +4,10 @@ use super::key;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::{Format, Printer, usage as print_usage};
-use crate::progress::Progress;
 use quorate_keyspace::usage::{self, Options, Usage};
-use quorate_keyspace::{DEFAULT_RATE, Error, FileView};
+use quorate_keyspace::{DEFAULT_RATE, Error, FileView, Progress};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 
 /// Bounds the memory for prefixes to about 20 MiB.
 const PREFIXES_MAX: usize = 100_000;
@@ -40,7 +38,8 @@ pub struct Args {
 pub async fn run(args: Args, session: &Session) -> Outcome {
     check_format(&session.printer)?;
     let (options, rate) = (args.options(), args.rate.saturating_mul(1 << 20));
-    let usage = usage::of_cluster(&session.client, &options, rate, &progress_bar()).await;
+    let usage =
+        usage::of_cluster(&session.client, &options, rate, &Progress::labelled("scanning")).await;
     args.print(usage.map_err(failure)?, &session.client.current_endpoint(), &session.printer);
     Ok(())
 }
@@ -48,7 +47,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
 pub fn run_on_file(args: &Args, path: &Path, printer: &Printer) -> Outcome {
     check_format(printer)?;
     let view = FileView::open(path, &std::env::temp_dir()).map_err(failure)?;
-    let usage = usage::of_file(&view, &args.options(), &progress_bar());
+    let usage = usage::of_file(&view, &args.options(), &Progress::labelled("scanning"));
     args.print(usage.map_err(failure)?, &path.to_string_lossy(), printer);
     Ok(())
 }
@@ -61,7 +60,7 @@ impl Args {
 
     fn print(&self, mut usage: Usage, source: &str, printer: &Printer) {
         usage.root.truncate(self.top);
-        crate::terminal::print_line(match printer.format {
+        printer.ui.print(match printer.format {
             Format::Json => print_usage::json(&usage, source),
             _ => print_usage::text(&usage, source),
         });
@@ -74,14 +73,6 @@ fn check_format(printer: &Printer) -> Outcome {
         Format::Simple | Format::Table | Format::Json => Ok(()),
         _ => Err(Failure::new(exit::BAD_FEATURE, "du supports the output formats simple and json")),
     }
-}
-
-/// A progress bar that is erased when the returned value is dropped.
-fn progress_bar() -> quorate_keyspace::Progress {
-    let bar = OnceLock::new();
-    quorate_keyspace::Progress::new(move |unit, done, total| {
-        bar.get_or_init(|| Progress::new("scanning", unit)).show(done, total);
-    })
 }
 
 fn failure(error: Error) -> Failure {

@@ -2,12 +2,15 @@
 
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, error_text, exit};
+use crate::log::log;
 use crate::print::{EndpointHash, EndpointHealth, EndpointStatus, Output};
-use crate::terminal::{clear_screen, log, print_error};
 use quorate_client::proto::etcdserverpb::AlarmType;
 use quorate_client::{Client, EtcdError};
+use quorate_context::Ui;
 use std::ffi::OsString;
 use std::time::{Duration, Instant};
+
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
 /// Shows the health, status or key hash of individual members
 #[derive(clap::Args, Debug)]
@@ -53,14 +56,17 @@ enum Action {
 }
 
 pub async fn run(args: Args, session: &Session) -> Outcome {
+    let ui = session.ui();
     let Some(interval) = args.watch else { return query(&args, session).await };
     loop {
-        clear_screen();
+        if ui.is_stdout_terminal() {
+            ui.write(CLEAR_SCREEN);
+        }
         // Report the error and continue: the member may be back by the next poll.
         if let Err(failure) = query(&args, session).await
             && !failure.text.is_empty()
         {
-            print_error(format!("Error: {}", failure.text));
+            ui.error(&failure.text);
         }
         tokio::time::sleep(interval).await;
     }
@@ -93,14 +99,15 @@ pub(super) async fn health(
     session: &Session,
     refusals: &[EtcdError],
 ) -> Outcome {
-    let checks = endpoints.iter().map(|endpoint| check(endpoint, &session.client, refusals));
+    let checks =
+        endpoints.iter().map(|endpoint| check(session.ui(), endpoint, &session.client, refusals));
     let list: Vec<EndpointHealth> = futures::future::join_all(checks).await;
     let all_healthy = list.iter().all(|item| item.is_healthy);
     session.printer.print(&Output::Health(list))?;
     if all_healthy { Ok(()) } else { Err(Failure::new(exit::ERROR, "unhealthy cluster")) }
 }
 
-async fn check(endpoint: &str, client: &Client, refusals: &[EtcdError]) -> EndpointHealth {
+async fn check(ui: &Ui, endpoint: &str, client: &Client, refusals: &[EtcdError]) -> EndpointHealth {
     let start = Instant::now();
     let result = query_health(endpoint, client, refusals).await;
     let took = start.elapsed();
@@ -110,7 +117,7 @@ async fn check(endpoint: &str, client: &Client, refusals: &[EtcdError]) -> Endpo
         Err(failure) => (failure.text, failure.cause),
     };
     if !cause.is_empty() {
-        log("warn", "endpoint did not respond", &[("endpoint", &endpoint), ("error", &cause)]);
+        log(ui, "warn", "endpoint did not respond", &[("endpoint", &endpoint), ("error", &cause)]);
     }
     EndpointHealth { endpoint, is_healthy: error.is_empty(), took, error }
 }
@@ -144,7 +151,9 @@ async fn status(endpoints: &[String], session: &Session) -> Outcome {
             Ok(response) => list.push(EndpointStatus { endpoint: endpoint.clone(), response }),
             Err(error) => {
                 let text = error_text(&error);
-                print_error(format!("Failed to get the status of endpoint {endpoint} ({text})"));
+                session
+                    .ui()
+                    .note(format!("Failed to get the status of endpoint {endpoint} ({text})"));
                 outcome = Err(Failure::silent(exit::ERROR));
             }
         }
@@ -162,7 +171,9 @@ async fn hash_kv(endpoints: &[String], revision: i64, session: &Session) -> Outc
             Ok(response) => list.push(EndpointHash { endpoint: endpoint.clone(), response }),
             Err(error) => {
                 let text = error_text(&error);
-                print_error(format!("Failed to get the hash of endpoint {endpoint} ({text})"));
+                session
+                    .ui()
+                    .note(format!("Failed to get the hash of endpoint {endpoint} ({text})"));
                 outcome = Err(error.into());
             }
         }

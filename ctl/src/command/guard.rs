@@ -5,7 +5,6 @@
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::Output;
-use crate::terminal::{print_error, print_line};
 use quorate_cluster::audit::compare_voters;
 use quorate_cluster::plan::{ConfirmedPlan, Plan, PlanError, Verdict};
 use quorate_observe::{ClusterSnapshot, Collector, UnmatchedState};
@@ -47,7 +46,7 @@ impl Guard {
         // A dry run shows warnings in the plan, and a blocked plan reports only why it is blocked.
         if !self.dry_run && !plan.is_blocked() {
             let warnings = plan.checks.iter().filter(|check| check.verdict == Verdict::Warns);
-            warnings.for_each(|check| print_error(format!("Warning: {}", check.found)));
+            warnings.for_each(|check| session.ui().warn(&check.found));
         }
         self.confirm_plan(session, plan)
     }
@@ -62,6 +61,7 @@ impl Guard {
             };
         }
         let confirmed = plan.confirm().map_err(failure)?;
+        session.ui().survive_closed_stdout();
         Ok(Some(
             confirmed
                 .with_metrics_urls(session.flags.metrics_urls.clone())
@@ -80,7 +80,7 @@ pub async fn run_steps(confirmed: ConfirmedPlan, session: &Session) -> Outcome {
     let mut done = Vec::new();
     let run = confirmed.run(&session.client, |step, _| {
         if !session.printer.is_structured() {
-            print_line(format!("Done: {}", step.what));
+            session.ui().print(format!("Done: {}", step.what));
         }
         done.push(step.what.clone());
     });

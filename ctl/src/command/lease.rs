@@ -5,7 +5,6 @@ use super::lease_prune;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::{Format, Output};
-use crate::terminal::print_line;
 use quorate_client::ClientError;
 use std::ffi::OsString;
 
@@ -122,7 +121,7 @@ async fn keep_alive(id: &[OsString], once: bool, session: &Session) -> Outcome {
         session.printer.print(&Output::LeaseKeepAlive(response))?;
     }
     if session.printer.format == Format::Simple {
-        print_line(format!("lease {id:016x} expired or revoked."));
+        session.ui().print(format!("lease {id:016x} expired or revoked."));
     }
     Ok(())
 }

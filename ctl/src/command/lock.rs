@@ -5,8 +5,8 @@ use super::key::bytes;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::go::exit_text;
+use crate::log::log;
 use crate::print::Output;
-use crate::terminal::log;
 use bytes::Bytes;
 use std::ffi::OsString;
 use std::io;
@@ -52,7 +52,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             () = candidate.lost() => {
                 // Another client may now acquire the lock without the command noticing.
                 let text = "lost the lock while the command is still running";
-                log("warn", text, &[("lock", &String::from_utf8_lossy(&name))]);
+                log(session.ui(), "warn", text, &[("lock", &String::from_utf8_lossy(&name))]);
                 (running.await, true)
             }
         }

@@ -3,14 +3,13 @@
 use super::key::{RangeKind, text};
 use crate::connect::{Session, connect, user_password};
 use crate::failure::{Failure, Outcome};
-use crate::progress::Progress;
-use crate::terminal::print_line;
 use bytes::Bytes;
+use quorate_advice::progress::Amount;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::etcdserverpb::request_op::Request;
 use quorate_client::proto::mvccpb::{Event, event::EventType};
 use quorate_client::{Client, Config, Tls, WatchOptions};
-use quorate_keyspace::Unit;
+use quorate_context::Ui;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -85,7 +84,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     let config = Config {
         endpoints: vec![text(destination)],
         tls,
-        credentials: user_password(&args.dest_user, &args.dest_password)?,
+        credentials: user_password(session.ui(), &args.dest_user, &args.dest_password)?,
         ..session.client.config().clone()
     };
     let renaming = Renaming::new(&args);
@@ -97,7 +96,9 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
              loop; use another cluster, or a --dest-prefix outside --prefix",
         ));
     }
-    mirror.run(args.rev, usize::try_from(args.max_txn_ops).unwrap_or(usize::MAX)).await
+    mirror
+        .run(session.ui(), args.rev, usize::try_from(args.max_txn_ops).unwrap_or(usize::MAX))
+        .await
 }
 
 /// Maps source keys to destination keys.
@@ -142,11 +143,11 @@ impl Mirror {
         Ok(found.ttl >= 0)
     }
 
-    async fn run(&self, revision: i64, max_txn_ops: usize) -> Outcome {
+    async fn run(&self, ui: &Ui, revision: i64, max_txn_ops: usize) -> Outcome {
         let mut copied = 0;
         // Revision 1 is the empty cluster. Like etcdctl, copy the keys instead of replaying their whole history.
         let start_revision =
-            if revision > 1 { revision } else { self.copy_existing(&mut copied).await? + 1 };
+            if revision > 1 { revision } else { self.copy_existing(ui, &mut copied).await? + 1 };
         let (key, range_end) = self.key_range()?;
         let options = WatchOptions { key, range_end, start_revision, ..Default::default() };
         let mut watcher = self.source.watch().start(options);
@@ -155,7 +156,7 @@ impl Mirror {
             let message = tokio::select! {
                 message = watcher.next() => message,
                 () = tokio::time::sleep_until(next_report) => {
-                    print_line(copied.to_string());
+                    ui.print(copied.to_string());
                     next_report += REPORT_INTERVAL;
                     continue;
                 }
@@ -170,10 +171,10 @@ impl Mirror {
     }
 
     /// Copies the existing keys at a single revision, and returns that revision.
-    async fn copy_existing(&self, copied: &mut u64) -> Outcome<i64> {
+    async fn copy_existing(&self, ui: &Ui, copied: &mut u64) -> Outcome<i64> {
         let (mut key, range_end) = self.key_range()?;
         let (mut revision, mut total) = (0, 0);
-        let progress = Progress::new("copying", Unit::Keys);
+        let progress = ui.progress("copying", Amount::Keys(0));
         loop {
             let request = pb::RangeRequest {
                 key: key.clone(),
@@ -196,7 +197,7 @@ impl Mirror {
                 let put = pb::PutRequest { key, value: kv.value, ..Default::default() };
                 self.target.kv().put(put).await?;
                 *copied += 1;
-                progress.show(*copied, total);
+                progress.set(*copied, total);
             }
             if !page.more {
                 return Ok(revision);

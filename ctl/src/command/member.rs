@@ -6,7 +6,6 @@ use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::go::quote;
 use crate::print::{Format, Output};
-use crate::terminal::{print_line, print_text};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_cluster::plan::{self, Operation, StepOutput};
 use quorate_net::MemberUrl;
@@ -200,8 +199,8 @@ fn print_added(
     let settings = start_settings(name, peer_urls, &response);
     session.printer.print(&Output::MemberAdd(response))?;
     if session.printer.format == Format::Simple {
-        print_line("");
-        print_text(settings);
+        session.ui().print("");
+        session.ui().write(settings);
     }
     Ok(())
 }

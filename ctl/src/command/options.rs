@@ -1,9 +1,10 @@
 //! `options` lists the global flags; `--debug` shows their values.
 
+use quorate_context::Ui;
+
 use crate::connect::Session;
 use crate::failure::Outcome;
 use crate::go::format_duration;
-use crate::terminal::{print_error, print_text};
 use std::ffi::OsString;
 
 /// Lists the global options, which every command accepts
@@ -13,14 +14,14 @@ pub struct Args {
     rest: Vec<OsString>,
 }
 
-pub fn run(program: &'static str) -> Outcome {
+pub fn run(ui: &Ui, program: &'static str) -> Outcome {
     let mut list = clap::Command::new(program)
         .help_template("The following options can be passed to any command:\n\n{all-args}\n")
         .disable_help_flag(true);
     for flag in crate::cli::definition(program).get_arguments() {
         list = list.arg(flag.clone().help_heading(None::<&str>).hide(false));
     }
-    print_text(list.render_help().to_string());
+    ui.write(list.render_help().to_string());
     Ok(())
 }
 
@@ -57,6 +58,6 @@ pub fn show_settings(session: &Session) {
         ("WRITE_OUT", flags.write_out.clone()),
     ];
     for (name, value) in settings {
-        print_error(format!("ETCDCTL_{name}={value}"));
+        session.ui().note(format!("ETCDCTL_{name}={value}"));
     }
 }

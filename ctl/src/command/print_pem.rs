@@ -1,6 +1,8 @@
 //! `print-pem FILE`: lets `kubectl quorate` read a pod's TLS files, because our images have no
 //! shell. Hidden, because only the plugin uses it.
 
+use quorate_context::Ui;
+
 use crate::failure::{Failure, Outcome, exit};
 use std::path::PathBuf;
 
@@ -10,10 +12,10 @@ pub struct Args {
     file: PathBuf,
 }
 
-pub fn run(args: &Args) -> Outcome {
+pub fn run(ui: &Ui, args: &Args) -> Outcome {
     let cause = match std::fs::read_to_string(&args.file) {
         Ok(text) if text.contains("-----BEGIN ") => {
-            crate::terminal::print_text(text);
+            ui.write(text);
             return Ok(());
         }
         Ok(_) => "not a PEM file".to_owned(),

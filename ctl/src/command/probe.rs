@@ -18,15 +18,12 @@ use std::net::SocketAddr;
 pub struct Args {}
 
 pub async fn run(mut flags: Global, program: &'static str) -> Outcome {
+    let ui = flags.ui.clone();
     if !flags.has_endpoints && !flags.local {
         let found = quorate_host::installation::detect();
         match &found.installations[..] {
             [member] => use_settings_of(member, &mut flags),
-            _ => found
-                .problems
-                .iter()
-                .map(ToString::to_string)
-                .for_each(crate::terminal::print_error),
+            _ => found.problems.iter().map(ToString::to_string).for_each(|line| ui.note(line)),
         }
     }
     let session = Session::open(flags, program).await?;

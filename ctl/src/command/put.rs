@@ -3,10 +3,12 @@
 use super::key::{bytes, lease_id};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
+use crate::input::read_all;
+use crate::log::log;
 use crate::print::Output;
-use crate::terminal::{log, read_all};
 use bytes::Bytes;
 use quorate_client::proto::etcdserverpb as pb;
+use quorate_context::Ui;
 use std::ffi::OsString;
 
 /// Writes a key
@@ -36,12 +38,14 @@ pub struct Args {
 pub const NO_VALUE: &str = "put command needs 1 argument and input from stdin or 2 arguments";
 
 pub async fn run(args: Args, session: &Session) -> Outcome {
-    let response = session.client.kv().put(request(args, session.program, read_all)?).await?;
+    let response =
+        session.client.kv().put(request(session.ui(), args, session.program, read_all)?).await?;
     session.printer.print(&Output::Put(response))
 }
 
 /// Builds the request, also for `txn`. Calls `read_value` if the value was omitted.
 pub fn request(
+    ui: &Ui,
     args: Args,
     program: &str,
     read_value: impl FnOnce() -> Outcome<Vec<u8>>,
@@ -61,7 +65,7 @@ pub fn request(
         // etcdctl drops extra arguments silently, and so stores only the start of the value.
         let text = "extra arguments were ignored: only the first one after the key is stored. \
                     Put single quotes around a value with spaces or quotes, such as JSON";
-        log("warn", text, &[("not-stored", &extra.join(" "))]);
+        log(ui, "warn", text, &[("not-stored", &extra.join(" "))]);
     }
     let lease = lease_id(&args.lease, "lease ID")?;
     if args.ignore_value && value.is_some() {
@@ -77,7 +81,7 @@ pub fn request(
             value if value.is_empty() => {
                 let text =
                     "stdin was empty, so nothing was stored; to store an empty value, pass ''";
-                log("warn", text, &[]);
+                log(ui, "warn", text, &[]);
                 return Err(Failure::bad_args(NO_VALUE));
             }
             value => value.into(),

@@ -2,8 +2,8 @@
 
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
+use crate::log::log;
 use crate::print::Output;
-use crate::terminal::log;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -79,7 +79,9 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     let mut results = stream::iter(results).buffered(CONCURRENCY);
     let (mut n_written, mut n_existing, mut n_expired) = (0_u64, 0_u64, 0_u64);
     while let Some((key, restored)) = results.try_next().await? {
-        let skipped = |message| log("info", message, &[("key", &String::from_utf8_lossy(&key))]);
+        let skipped = |message| {
+            log(session.ui(), "info", message, &[("key", &String::from_utf8_lossy(&key))])
+        };
         match restored {
             Restored::Written => n_written += 1,
             Restored::AlreadyExists => {

@@ -5,7 +5,6 @@ use super::guard::{self, Guard};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::print::Output;
-use crate::terminal::{print_error, print_line};
 use quorate_advice::Place;
 use quorate_cluster::plan::{self, Action, Operation, Progress, Runner, Step};
 use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot};
@@ -68,7 +67,9 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     // If stdout carries structured output, messages go to stderr, because the operator still has to
     // see the command that starts the member.
     let is_structured = session.printer.is_structured();
-    let print = |line: String| if is_structured { print_error(line) } else { print_line(line) };
+    let print = |line: String| {
+        if is_structured { session.ui().note(line) } else { session.ui().print(line) }
+    };
     // Print the whole plan first. If this process is interrupted, the operator can finish the
     // repair by running the remaining commands.
     guard::describe(&plan).into_iter().chain([String::new()]).for_each(print);

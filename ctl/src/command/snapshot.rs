@@ -6,11 +6,10 @@ use super::snapshot_file;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::go::{format_duration, format_size, io_text};
+use crate::log::log;
 use crate::print::Output;
-use crate::progress::Progress;
-use crate::terminal::log;
+use quorate_advice::progress::Amount;
 use quorate_client::ClientError;
-use quorate_keyspace::Unit;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::Write;
@@ -71,8 +70,9 @@ fn save_failure(text: impl Into<String>) -> Failure {
 /// Streams to `<file>.part`, syncs it, renames it and syncs the directory. Returns the server's
 /// storage version and the size in bytes.
 async fn save(target: &Path, endpoint: &str, session: &Session) -> Outcome<(String, u64)> {
+    let ui = session.ui();
     let part = PartFile::create(target)?;
-    log("info", "created temporary db file", &[("path", &part.path.display().to_string())]);
+    log(ui, "info", "created temporary db file", &[("path", &part.path.display().to_string())]);
     let start = Instant::now();
     let transfer = receive(&part, endpoint, session);
     // No default timeout, because a large snapshot can take a long time.
@@ -88,14 +88,14 @@ async fn save(target: &Path, endpoint: &str, session: &Session) -> Outcome<(Stri
         ("took", &format_duration(start.elapsed())),
         ("etcd-version", &version),
     ];
-    log("info", "fetched snapshot", &fields);
+    log(ui, "info", "fetched snapshot", &fields);
     part.persist(target)?;
-    log("info", "saved", &[("path", &target.display().to_string())]);
+    log(ui, "info", "saved", &[("path", &target.display().to_string())]);
     Ok((version, bytes))
 }
 
 async fn receive(part: &PartFile, endpoint: &str, session: &Session) -> Outcome<(String, u64)> {
-    log("info", "fetching snapshot", &[("endpoint", endpoint)]);
+    log(session.ui(), "info", "fetching snapshot", &[("endpoint", endpoint)]);
     // etcdctl usually prints etcd's own errors without their gRPC code, but for this stream it
     // includes the code.
     let failed = |error: ClientError| match &error {
@@ -107,11 +107,11 @@ async fn receive(part: &PartFile, endpoint: &str, session: &Session) -> Outcome<
     };
     let mut stream = session.client.maintenance().snapshot().await.map_err(failed)?;
     let mut file = quorate_client::PacedFile::new(&part.file);
-    let progress = Progress::new("saving", Unit::Bytes);
+    let progress = session.ui().progress("saving", Amount::Bytes(0));
     while let Some(chunk) = stream.next().await.map_err(failed)? {
         file.write_all(&chunk).map_err(|error| part.failed("write", &error))?;
         let received = stream.received();
-        progress.show(received, received + stream.remaining());
+        progress.set(received, received + stream.remaining());
     }
     Ok((stream.version().to_owned(), stream.received()))
 }

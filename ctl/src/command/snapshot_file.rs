@@ -3,10 +3,11 @@
 
 use super::key::text;
 use crate::failure::{Failure, Outcome, exit};
+use crate::log::log;
 use crate::offline::{files_failure, reject_lost_entries, stopped_failure, warn_of_lost_entries};
 use crate::print::{Output, Printer};
-use crate::progress::show_growth;
-use crate::terminal::log;
+use quorate_advice::progress::{Amount, Progress};
+use quorate_context::Ui;
 use quorate_etcd_files::Error as FileError;
 use quorate_etcd_files::datadir::{
     Access, DataDir, FileLock, InitialCluster, Release, RestoreOptions, TailPolicy, UNFINISHED,
@@ -20,6 +21,7 @@ use quorate_storage::{
 };
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
 /// Settings shared by all offline commands.
@@ -164,8 +166,8 @@ fn run_export(args: &ExportArgs, context: &OfflineContext) -> Outcome {
     let is_tail_kept = args.with_tail || matches!(args.tail, Tail::Keep);
     let policy = if is_tail_kept { TailPolicy::KeepTail } else { TailPolicy::CommittedOnly };
     let exported = export_or_salvage(&member, policy, args)?;
-    warn_of_lost_entries(&exported);
-    warn_of_damage(&exported.findings);
+    warn_of_lost_entries(&context.printer.ui, &exported);
+    warn_of_damage(&context.printer.ui, &exported.findings);
     let written = &exported.rescued;
     let path = args.file.display().to_string();
     context.printer.print(&Output::Plain {
@@ -232,18 +234,19 @@ fn export_undamaged(
     })
 }
 
-fn warn_of_damage(findings: &Findings) {
-    findings.damage.iter().chain(&findings.missing).for_each(|line| log("warn", line, &[]));
+fn warn_of_damage(ui: &Ui, findings: &Findings) {
+    findings.damage.iter().chain(&findings.missing).for_each(|line| log(ui, "warn", line, &[]));
     if !findings.missing.is_empty() {
         let text = "the snapshot is incomplete. Restore it with --bump-revision 1000000000 \
             --mark-compacted, then check what is listed above";
-        log("warn", text, &[]);
+        log(ui, "warn", text, &[]);
     } else if !findings.damage.is_empty() {
-        log("info", "the damage left no gap in the database", &[]);
+        log(ui, "info", "the damage left no gap in the database", &[]);
     }
 }
 
 fn run_restore(args: RestoreArgs, context: &OfflineContext) -> Outcome {
+    let ui = &context.printer.ui;
     let [file] = args.file.as_slice() else {
         return Err(Failure::bad_args("snapshot restore requires exactly one argument"));
     };
@@ -272,7 +275,7 @@ fn run_restore(args: RestoreArgs, context: &OfflineContext) -> Outcome {
         name,
     };
     let shown = data_dir.display().to_string();
-    log("info", "restoring snapshot", &[("path", &text(file)), ("data-dir", &shown)]);
+    log(ui, "info", "restoring snapshot", &[("path", &text(file)), ("data-dir", &shown)]);
     let export = export_in_place_of(Path::new(file), context)?;
     if let Some(export) = &export {
         reject_lost_entries(&export.exported, Path::new(file))?;
@@ -283,9 +286,11 @@ fn run_restore(args: RestoreArgs, context: &OfflineContext) -> Outcome {
     })?;
     // The restore builds its database here. It grows to at most the size of the input.
     let growing = options.data_dir.root().join(UNFINISHED).join("snap").join("db");
-    let restored = show_growth("restoring", &growing, size, || match args.for_etcd {
-        Some(release) => restore_for(source, &options, release),
-        None => restore(source, &options),
+    let restored = show_growth(ui.progress("restoring", Amount::Bytes(size)), &growing, || {
+        match args.for_etcd {
+            Some(release) => restore_for(source, &options, release),
+            None => restore(source, &options),
+        }
     });
     let restored = restored.map_err(files_failure)?;
     // Scripts wait for these etcdutl log messages.
@@ -293,7 +298,7 @@ fn run_restore(args: RestoreArgs, context: &OfflineContext) -> Outcome {
         let id = format!("{:x}", member.id);
         let fields =
             [("added-peer-id", id.as_str()), ("added-peer-peer-urls", &member.peer_urls.join(","))];
-        log("info", "added member", &fields);
+        log(ui, "info", "added member", &fields);
     }
     let fields = [
         ("data-dir", shown.as_str()),
@@ -301,7 +306,7 @@ fn run_restore(args: RestoreArgs, context: &OfflineContext) -> Outcome {
         ("cluster-id", &format!("{:x}", restored.cluster_id)),
         ("revision", &restored.revision.to_string()),
     ];
-    log("info", "restored snapshot", &fields);
+    log(ui, "info", "restored snapshot", &fields);
     Ok(())
 }
 
@@ -338,7 +343,7 @@ impl LockedSnapshot {
             export_in_place_of(path, context)?
         };
         if let Some(export) = &export {
-            warn_of_lost_entries(&export.exported);
+            warn_of_lost_entries(&context.printer.ui, &export.exported);
         }
         let file = export.as_ref().map_or(path, |export| &export.file);
         let opened = LockedSnapshot::open_file(file, context.lock_timeout)?;
@@ -357,4 +362,21 @@ impl LockedSnapshot {
         let file = SnapshotFile::open(path).map_err(failed)?;
         Ok(LockedSnapshot { file, _lock: lock, _export: None })
     }
+}
+
+/// Runs `work`, and meanwhile shows the size of a file that it writes.
+fn show_growth<T>(progress: Progress, file: &Path, work: impl FnOnce() -> T) -> T {
+    const POLL_EVERY: Duration = Duration::from_millis(200);
+    std::thread::scope(|scope| {
+        // Dropping the sender stops the thread.
+        let (_running, stopped) = sync_channel::<()>(0);
+        scope.spawn(move || {
+            while stopped.recv_timeout(POLL_EVERY) == Err(RecvTimeoutError::Timeout) {
+                if let Ok(metadata) = file.metadata() {
+                    progress.set_done(metadata.len());
+                }
+            }
+        });
+        work()
+    })
 }

@@ -4,9 +4,11 @@ use super::key::no_arguments;
 use super::txn_input::{parse_compare, parse_request};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
+use crate::input::read_text_line;
+use crate::log::log;
 use crate::print::Output;
-use crate::terminal::{log, print_line, read_text_line};
 use quorate_client::proto::etcdserverpb as pb;
+use quorate_context::Ui;
 use std::ffi::OsString;
 
 /// Reads a transaction from stdin and runs it
@@ -34,36 +36,37 @@ pub struct Args {
 }
 
 pub async fn run(args: Args, session: &Session) -> Outcome {
+    let ui = session.ui();
     no_arguments(&args.rest, "txn command does not accept argument")?;
     let prompt = |text: &str| {
         if args.interactive {
-            print_line(text);
+            ui.print(text);
         }
     };
     prompt("compares:");
-    let compare = read_block(parse_compare)?;
+    let compare = read_block(ui, parse_compare)?;
     prompt("success requests (get, put, del):");
-    let success = read_block(|line| parse_request(line, session.program))?;
+    let success = read_block(ui, |line| parse_request(ui, line, session.program))?;
     prompt("failure requests (get, put, del):");
-    let failure = read_block(|line| parse_request(line, session.program))?;
+    let failure = read_block(ui, |line| parse_request(ui, line, session.program))?;
     let request = pb::TxnRequest { compare, success, failure };
     let response = session.client.kv().txn(request).await?;
     session.printer.print(&Output::Txn(response))
 }
 
 /// The last block needs its empty line too, so that truncated input is never run.
-fn unexpected_eof() -> Failure {
+fn unexpected_eof(ui: &Ui) -> Failure {
     let text = "unexpected end of input: each of the three blocks (compares, success requests, \
                 failure requests) ends with an empty line, including the last";
-    log("warn", text, &[]);
+    log(ui, "warn", text, &[]);
     Failure::new(exit::INVALID_INPUT, "EOF")
 }
 
 /// Reads lines up to an empty one, ignoring surrounding whitespace and Windows line endings.
-fn read_block<T>(parse: impl Fn(&str) -> Outcome<T>) -> Outcome<Vec<T>> {
+fn read_block<T>(ui: &Ui, parse: impl Fn(&str) -> Outcome<T>) -> Outcome<Vec<T>> {
     let mut items = Vec::new();
     loop {
-        let line = read_text_line().ok_or_else(unexpected_eof)??;
+        let line = read_text_line().ok_or_else(|| unexpected_eof(ui))??;
         let line = line.trim();
         if line.is_empty() {
             return Ok(items);

@@ -4,9 +4,9 @@
 use crate::cli::{CliError, Command, parse_line};
 use crate::failure::{Failure, Outcome, exit};
 use crate::go::{parse_int, quote, unquote_prefix};
-use crate::terminal::print_error;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use quorate_context::Ui;
 use std::ffi::OsString;
 
 /// The parts of a comparison that could be parsed.
@@ -91,7 +91,7 @@ fn after_spaces(text: &str) -> Option<&str> {
 }
 
 /// Parses a get, put or del line with its flags.
-pub fn parse_request(line: &str, program: &'static str) -> Outcome<pb::RequestOp> {
+pub fn parse_request(ui: &Ui, line: &str, program: &'static str) -> Outcome<pb::RequestOp> {
     use pb::request_op::Request;
     let invalid = |text: String| Failure::new(exit::INVALID_INPUT, text);
     let words = split_words(line)?;
@@ -104,14 +104,16 @@ pub fn parse_request(line: &str, program: &'static str) -> Outcome<pb::RequestOp
     }
     let command = parse_line(program, &words).map_err(|error| {
         if let CliError::Error { usage, .. } = error {
-            print_error(usage);
+            ui.note(usage);
         }
         invalid(format!("invalid txn request: {line}"))
     })?;
     let request = match command {
         Command::Get(args) => Request::RequestRange(super::get::request(args)?),
-        Command::Put(args) => Request::RequestPut(super::put::request(args, program, no_value)?),
-        Command::Del(args) => Request::RequestDeleteRange(super::del::request(args)?),
+        Command::Put(args) => {
+            Request::RequestPut(super::put::request(ui, args, program, no_value)?)
+        }
+        Command::Del(args) => Request::RequestDeleteRange(super::del::request(ui, args)?),
         _ => return Err(invalid(format!("invalid txn request: {line}"))),
     };
     Ok(pb::RequestOp { request: Some(request) })

@@ -1,11 +1,12 @@
 //! `user`: add, delete, get, list, passwd, grant-role, revoke-role.
 
+use quorate_context::Ui;
+
 use super::key::{no_arguments, only_name, text};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
-use crate::password;
+use crate::input::read_password;
 use crate::print::{Format, Output};
-use crate::terminal::{print_line, read_password};
 use std::ffi::OsString;
 
 /// Adds, changes, shows and deletes users
@@ -80,7 +81,8 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     match args.action {
         Action::Add { name, interactive, new_user_password, no_password } => {
             let name = only_name(&name, "user", "add")?;
-            let (name, password) = new_user(&name, interactive, &new_user_password, no_password)?;
+            let (name, password) =
+                new_user(session.ui(), &name, interactive, &new_user_password, no_password)?;
             let response = auth.user_add(&name, password.as_deref()).await?;
             session.printer.print_done(format!("User {name} created"), response.header)
         }
@@ -98,7 +100,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         }
         Action::Passwd { name, interactive } => {
             let name = only_name(&name, "user", "passwd")?;
-            let password = new_password(&name, interactive)?;
+            let password = new_password(session.ui(), &name, interactive)?;
             if password.is_empty() {
                 // etcd would replace a working password with one that it never accepts.
                 return Err(Failure::bad_args("empty password: nothing was read from stdin"));
@@ -130,6 +132,7 @@ fn two_names(arguments: &[OsString], missing: &str) -> Outcome<(String, String)>
 
 /// Returns the new user's name and password, which is `None` with `--no-password`.
 fn new_user(
+    ui: &Ui,
     argument: &str,
     interactive: bool,
     given_password: &str,
@@ -144,21 +147,23 @@ fn new_user(
     match argument.split_once(':') {
         Some(("", _)) => Err(Failure::bad_args("empty user name is not allowed")),
         Some((name, password)) => Ok((name.to_owned(), Some(password.to_owned()))),
-        None => Ok((argument.to_owned(), Some(new_password(argument, interactive)?))),
+        None => Ok((argument.to_owned(), Some(new_password(ui, argument, interactive)?))),
     }
 }
 
 /// Prompts twice for a new password, or reads one line from stdin.
-fn new_password(name: &str, interactive: bool) -> Outcome<String> {
+fn new_password(ui: &Ui, name: &str, interactive: bool) -> Outcome<String> {
     if !interactive {
         return read_password();
     }
-    let first = password::read_from_user(&format!("Password of {name}: "))?;
+    let first = crate::input::ask_password(ui, &format!("Password of {name}: "))?;
     if first.is_empty() {
         return Err(Failure::bad_args("empty password"));
     }
-    let second =
-        password::read_from_user(&format!("Type password of {name} again for confirmation: "))?;
+    let second = crate::input::ask_password(
+        ui,
+        &format!("Type password of {name} again for confirmation: "),
+    )?;
     if first != second {
         return Err(Failure::bad_args("given passwords are different"));
     }
@@ -166,18 +171,19 @@ fn new_password(name: &str, interactive: bool) -> Outcome<String> {
 }
 
 async fn get(name: &str, detail: bool, session: &Session) -> Outcome {
+    let ui = session.ui();
     let auth = session.client.auth();
     let response = auth.user_get(name).await?;
     if !detail {
         return session.printer.print(&Output::UserGet { name: name.to_owned(), response });
     }
-    print_line(format!("User: {name}"));
+    ui.print(format!("User: {name}"));
     for role in response.roles {
-        print_line("");
+        ui.print("");
         let response = auth.role_get(&role).await?;
         session.printer.print(&Output::RoleGet { name: role, response })?;
         if session.printer.format == Format::Protobuf {
-            print_line("");
+            ui.print("");
         }
     }
     Ok(())

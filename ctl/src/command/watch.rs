@@ -10,11 +10,12 @@ use crate::cli::{CliError, Command, parse_line};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, error_text, exit};
 use crate::go::{exit_text, quote};
+use crate::input::read_line;
 use crate::print::Output;
-use crate::terminal::{print_error, read_line};
 use quorate_client::proto::etcdserverpb::WatchResponse;
 use quorate_client::proto::mvccpb::{Event, event::EventType};
 use quorate_client::{Client, ClientError, Progress, WatchOptions, Watcher};
+use quorate_context::Ui;
 use std::cell::{Cell, RefCell};
 use std::ffi::OsString;
 use std::rc::Rc;
@@ -145,7 +146,7 @@ async fn print_all(
         let events = if command.is_empty() { Vec::new() } else { message.events.clone() };
         session.printer.print(&Output::Watch(message))?;
         for event in events {
-            execute(command, revision, &event).await?;
+            execute(session.ui(), command, revision, &event).await?;
         }
     }
     Ok(())
@@ -167,11 +168,11 @@ fn report_failure(watcher: &Watcher, error: &ClientError, session: &Session) -> 
             return failure;
         }
     }
-    print_error(format!("watch was canceled ({})", error_text(error)));
+    session.ui().note(format!("watch was canceled ({})", error_text(error)));
     Failure::new(exit::INTERRUPTED, "watch is canceled by the server")
 }
 
-async fn execute(command: &[OsString], revision: i64, event: &Event) -> Outcome {
+async fn execute(ui: &Ui, command: &[OsString], revision: i64, event: &Event) -> Outcome {
     let Some((program, arguments)) = command.split_first() else { return Ok(()) };
     let kind = EventType::try_from(event.r#type).unwrap_or_default().as_str_name();
     let kv = event.kv.clone().unwrap_or_default();
@@ -188,7 +189,7 @@ async fn execute(command: &[OsString], revision: i64, event: &Event) -> Outcome 
     let failed = |text: String| {
         let words: Vec<String> =
             command.iter().map(|word| quote(word.as_encoded_bytes())).collect();
-        print_error(format!("command [{}] error ({text})", words.join(" ")));
+        ui.note(format!("command [{}] error ({text})", words.join(" ")));
         Err(Failure::silent(exit::ERROR))
     };
     match status {
@@ -201,6 +202,7 @@ async fn execute(command: &[OsString], revision: i64, event: &Event) -> Outcome 
 
 /// Reads commands until the end of input. The watches run concurrently.
 async fn interactive(session: &Session) -> Outcome {
+    let ui = session.ui();
     // One handle per watch stream, for requesting a progress notification.
     let handles: Rc<RefCell<Vec<Progress>>> = Rc::default();
     // etcdctl blocks until a watch is created before it reads the next line. To match that, an
@@ -227,7 +229,7 @@ async fn interactive(session: &Session) -> Outcome {
         let words = match split_words(text) {
             Ok(words) => words,
             Err(failure) => {
-                print_error(format!("Invalid command {text} ({})", failure.text));
+                ui.note(format!("Invalid command {text} ({})", failure.text));
                 continue;
             }
         };
@@ -254,9 +256,9 @@ async fn interactive(session: &Session) -> Outcome {
                 });
             }
             _ if words.is_empty() => {
-                print_error(format!("Invalid command: {text} (watch and progress supported)"));
+                ui.note(format!("Invalid command: {text} (watch and progress supported)"));
             }
-            _ => print_error(format!("Invalid command {text} (only support watch)")),
+            _ => ui.note(format!("Invalid command {text} (only support watch)")),
         }
     }
 }
@@ -268,8 +270,9 @@ fn parse_watch(
     words: &[OsString],
     session: &Session,
 ) -> Outcome<Option<(WatchOptions, Vec<OsString>)>> {
+    let ui = session.ui();
     if words.len() < 2 && variable(KEY_VARIABLES).is_none() {
-        print_error(format!("Invalid command {line} (command type or key is not provided)"));
+        ui.note(format!("Invalid command {line} (command type or key is not provided)"));
         return Ok(None);
     }
     match parse_line(session.program, words) {
@@ -283,12 +286,12 @@ fn parse_watch(
                 Err(failure) if !has_command(words) => return Err(failure),
                 Err(failure) => failure,
             };
-            print_error(format!("Invalid command {line} ({})", failure.text));
+            ui.note(format!("Invalid command {line} ({})", failure.text));
         }
         Ok(_) => {}
         Err(CliError::Error { text, .. }) => return Err(Failure::bad_args(text)),
         Err(CliError::Help(_)) => return Err(Failure::bad_args("pflag: help requested")),
-        Err(CliError::Notice(text)) => print_error(text),
+        Err(CliError::Notice(text)) => ui.note(text),
     }
     Ok(None)
 }

@@ -2,14 +2,14 @@
 
 use super::output::{EndpointHash, EndpointHealth, EndpointStatus, Output};
 use crate::go::{format_duration, quote};
-use crate::terminal::print_text;
 use quorate_client::proto::authpb::{Permission, permission};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::mvccpb::{KeyValue, event};
+use quorate_context::Ui;
 use std::fmt::{Display, Write};
 
 /// Returns `None` if this format does not support the output.
-pub(super) fn print(output: &Output, hex: bool) -> Option<()> {
+pub(super) fn print(ui: &Ui, output: &Output, hex: bool) -> Option<()> {
     let mut lines = Lines { out: String::new(), hex };
     match output {
         Output::Get { response, .. } => lines.range(response),
@@ -65,7 +65,7 @@ pub(super) fn print(output: &Output, hex: bool) -> Option<()> {
         | Output::UserGet { .. }
         | Output::UserList(_) => return None,
     }
-    print_text(lines.out);
+    ui.write(lines.out);
     Some(())
 }
 

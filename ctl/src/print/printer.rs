@@ -3,8 +3,8 @@
 use super::{Output, fields, json, protobuf, simple, table};
 use crate::cli::Global;
 use crate::failure::{Failure, Outcome, exit};
-use crate::terminal::print_line;
 use quorate_client::proto::etcdserverpb::ResponseHeader;
+use quorate_context::Ui;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -42,8 +42,9 @@ impl Format {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Printer {
+    pub ui: Ui,
     pub format: Format,
     /// Print keys, values and IDs in hexadecimal, if the format supports it.
     pub hex: bool,
@@ -55,7 +56,12 @@ impl Printer {
     /// Fails if `--write-out` names an unknown format.
     pub fn from_flags(flags: &Global, program: &str) -> Outcome<Printer> {
         let format = Format::parse(&flags.write_out)?;
-        Ok(Printer { format, hex: flags.hex, is_compat: crate::has_etcds_name(program) })
+        Ok(Printer {
+            ui: flags.ui.clone(),
+            format,
+            hex: flags.hex,
+            is_compat: crate::has_etcds_name(program),
+        })
     }
 
     /// Whether plain-text results are printed in a machine-readable format instead.
@@ -70,14 +76,17 @@ impl Printer {
 
     /// Prints to stdout. Fails if the format does not support this result.
     pub fn print(&self, output: &Output) -> Outcome {
+        let ui = &self.ui;
         let is_plain = matches!(output, Output::Plain { .. });
         let format = if is_plain && !self.is_structured() { Format::Simple } else { self.format };
         match format {
-            Format::Simple => simple::print(output, self.hex),
-            Format::Json => print_line(json::encode(output, self.hex)),
-            Format::Fields => fields::print(output, self.hex).ok_or_else(|| unsupported(format))?,
-            Format::Protobuf => protobuf::print(output)?,
-            Format::Table => table::print(output).ok_or_else(|| unsupported(format))?,
+            Format::Simple => simple::print(ui, output, self.hex),
+            Format::Json => ui.print(json::encode(output, self.hex)),
+            Format::Fields => {
+                fields::print(ui, output, self.hex).ok_or_else(|| unsupported(format))?
+            }
+            Format::Protobuf => protobuf::print(ui, output)?,
+            Format::Table => table::print(ui, output).ok_or_else(|| unsupported(format))?,
         }
         Ok(())
     }

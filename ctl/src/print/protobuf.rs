@@ -3,11 +3,11 @@
 use super::printer::unsupported;
 use super::{Format, Output};
 use crate::failure::{Failure, Outcome, exit};
-use crate::terminal::print_bytes;
 use prost::Message;
 use quorate_client::proto::etcdserverpb::ResponseHeader;
+use quorate_context::Ui;
 
-pub(super) fn print(output: &Output) -> Outcome {
+pub(super) fn print(ui: &Ui, output: &Output) -> Outcome {
     let header = |header: &Option<ResponseHeader>| header.unwrap_or_default().encode_to_vec();
     let bytes = match output {
         Output::Get { response, .. } => response.encode_to_vec(),
@@ -48,7 +48,7 @@ pub(super) fn print(output: &Output) -> Outcome {
         Output::RoleGet { response, .. } => response.encode_to_vec(),
         Output::RoleList(response) => response.encode_to_vec(),
     };
-    print_bytes(&bytes);
+    ui.write(&bytes);
     Ok(())
 }
 

@@ -4,12 +4,12 @@ use super::output::{
     EndpointHealth, Output, file_hash_row, hash_rows, member_rows, snapshot_row, status_rows,
 };
 use crate::go::format_duration;
-use crate::terminal::{print_bytes, print_error};
 use quorate_client::proto::authpb::{Permission, permission};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::mvccpb::{KeyValue, event};
+use quorate_context::Ui;
 
-pub(super) fn print(output: &Output, hex: bool) {
+pub(super) fn print(ui: &Ui, output: &Output, hex: bool) {
     let mut lines = Lines { out: Vec::new(), hex };
     match output {
         Output::Get { response, value_only } => lines.range(response, *value_only),
@@ -41,7 +41,7 @@ pub(super) fn print(output: &Output, hex: bool) {
             lines.member_change(*id, "promoted in", response.header.as_ref());
         }
         Output::MemberList(response) => lines.rows(&member_rows(response)),
-        Output::Health(list) => list.iter().for_each(print_health),
+        Output::Health(list) => list.iter().for_each(|it| print_health(ui, it)),
         Output::Status(list) => lines.rows(&status_rows(list)),
         Output::HashKv(list) => lines.rows(&hash_rows(list)),
         Output::MoveLeader { from, to, .. } => {
@@ -68,7 +68,7 @@ pub(super) fn print(output: &Output, hex: bool) {
         Output::SnapshotStatus(status) => lines.rows(&[snapshot_row(status)]),
         Output::FileHash(hash) => lines.rows(&[file_hash_row(hash)]),
     }
-    print_bytes(&lines.out);
+    ui.write(&lines.out);
 }
 
 struct Lines {
@@ -233,13 +233,13 @@ pub fn interval(key: &[u8], range_end: &[u8]) -> Vec<u8> {
 }
 
 /// Healthy endpoints go to stdout, the others to stderr.
-fn print_health(item: &EndpointHealth) {
+fn print_health(ui: &Ui, item: &EndpointHealth) {
     if item.is_healthy {
         let took = format_duration(item.took);
         let text = "is healthy: successfully committed proposal: took =";
-        crate::terminal::print_line(format!("{} {text} {took}", item.endpoint));
+        ui.print(format!("{} {text} {took}", item.endpoint));
     } else {
         let text = "is unhealthy: failed to commit proposal:";
-        print_error(format!("{} {text} {}", item.endpoint, item.error));
+        ui.note(format!("{} {text} {}", item.endpoint, item.error));
     }
 }

@@ -3,11 +3,11 @@
 use super::output::{
     Output, file_hash_row, hash_rows, health_rows, member_rows, snapshot_row, status_rows,
 };
-use crate::terminal::print_text;
+use quorate_context::Ui;
 use unicode_width::UnicodeWidthStr;
 
 /// Returns `None` if this format does not support the output.
-pub(super) fn print(output: &Output) -> Option<()> {
+pub(super) fn print(ui: &Ui, output: &Output) -> Option<()> {
     let text = match output {
         Output::MemberList(response) => draw(&MEMBER_COLUMNS, &member_rows(response)),
         Output::Health(list) => draw(&HEALTH_COLUMNS, &health_rows(list)),
@@ -17,7 +17,7 @@ pub(super) fn print(output: &Output) -> Option<()> {
         Output::FileHash(hash) => draw(&FILE_HASH_COLUMNS, &[file_hash_row(hash)]),
         _ => return None,
     };
-    print_text(text);
+    ui.write(text);
     Some(())
 }
 

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Method, StatusCode};
 use http_body_util::Full;
+use quorate_context::Ui;
 use serde::Deserialize;
 use std::time::Duration;
 use url::Url;
@@ -83,7 +84,8 @@ pub struct Client {
     /// The `Authorization` header for each candidate of the password. The first one is sent.
     authorizations: Vec<String>,
     limits: Limits,
-    is_debug: bool,
+    /// Where `--debug` prints the requests.
+    debug: Option<Ui>,
 }
 
 impl Client {
@@ -93,7 +95,7 @@ impl Client {
         endpoints: Vec<Endpoint>,
         user: Option<(String, String)>,
         limits: Limits,
-        is_debug: bool,
+        debug: Option<Ui>,
     ) -> Client {
         let mut authorizations = Vec::new();
         if let Some((name, password)) = user {
@@ -102,7 +104,7 @@ impl Client {
                 authorizations.push(format!("Basic {encoded}"));
             }
         }
-        Client { transport, endpoints, authorizations, limits, is_debug }
+        Client { transport, endpoints, authorizations, limits, debug }
     }
 
     /// The endpoints in use, joined by `separator`.
@@ -231,8 +233,8 @@ impl Client {
         request: &HttpRequest,
     ) -> Result<HttpResponse, RequestError> {
         let url = endpoint.url(&request.path, &request.query);
-        if self.is_debug {
-            print_curl(request, &url);
+        if let Some(terminal) = &self.debug {
+            print_curl(terminal, request, &url);
         }
         let message = self.build_request(request, &url)?;
         let sending = self.transport.send(endpoint, message);
@@ -276,13 +278,13 @@ impl Client {
 
 /// For `--debug`, prints the request as a curl command. Omits headers and any body that contains a
 /// password.
-fn print_curl(request: &HttpRequest, url: &Url) {
+fn print_curl(ui: &Ui, request: &HttpRequest, url: &Url) {
     let body = match &request.body {
         Some(Body::Json(text)) if text.contains("\"password\"") => " -d <password>".to_owned(),
         Some(Body::Form(text) | Body::Json(text)) => format!(" -d {}", quote(text.as_bytes())),
         None => String::new(),
     };
-    crate::terminal::print_error(format!("cURL Command: curl -X {} {url}{body}", request.method));
+    ui.note(format!("cURL Command: curl -X {} {url}{body}", request.method));
 }
 
 impl HttpResponse {

@@ -1,26 +1,27 @@
 //! Prints key responses in the v2 formats: simple, extended and json.
 
+use quorate_context::Ui;
+
 use super::keys::{Node, Response};
 use crate::print::json_object::{Object, list};
-use crate::terminal::{print_error, print_line};
 
-pub fn response(response: &Response, format: &str) {
+pub fn response(ui: &Ui, response: &Response, format: &str) {
     match format {
-        "simple" => simple(response),
-        "extended" => extended(response),
-        "json" => print_line(json(response)),
-        other => print_error(format!("Unsupported output format: {other}")),
+        "simple" => simple(ui, response),
+        "extended" => extended(ui, response),
+        "json" => ui.print(json(response)),
+        other => ui.note(format!("Unsupported output format: {other}")),
     }
 }
 
-fn simple(response: &Response) {
+fn simple(ui: &Ui, response: &Response) {
     match (response.action.as_str(), &response.prev_node) {
-        ("delete", Some(previous)) => print_line(format!("PrevNode.Value: {}", previous.value)),
-        _ => print_line(&response.node.value),
+        ("delete", Some(previous)) => ui.print(format!("PrevNode.Value: {}", previous.value)),
+        _ => ui.print(&response.node.value),
     }
 }
 
-fn extended(response: &Response) {
+fn extended(ui: &Ui, response: &Response) {
     let Response { action, node, prev_node, index } = response;
     let mut lines = vec![
         format!("Key: {}", node.key),
@@ -32,7 +33,7 @@ fn extended(response: &Response) {
     if action != "delete" {
         lines.extend([String::new(), node.value.clone()]);
     }
-    print_line(lines.join("\n"));
+    ui.print(lines.join("\n"));
 }
 
 /// Fields are in the Go client's order, not the server's.

@@ -1,5 +1,7 @@
 //! Entry point of the v2 commands: parses, dispatches and returns an exit code.
 
+use quorate_context::Ui;
+
 use super::arguments::{Order, read};
 use super::command as c;
 use super::command_table::{COMMANDS, GLOBAL};
@@ -8,7 +10,6 @@ use super::error::{Failure, Outcome, exit};
 use super::help;
 use super::keys::Presence;
 use super::session::Session;
-use crate::terminal::{print_error, print_line, print_text};
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -19,35 +20,36 @@ pub fn is_selected() -> bool {
 }
 
 /// Runs a command line of the v2 etcdctl; the first argument is the program.
-pub fn run(program: &'static str, arguments: &[OsString]) -> ExitCode {
-    let outcome = match resolve_command(program, arguments.get(1..).unwrap_or_default()) {
+pub fn run(ui: &Ui, program: &'static str, arguments: &[OsString]) -> ExitCode {
+    let outcome = match resolve_command(ui, program, arguments.get(1..).unwrap_or_default()) {
         Ok(Some((session, command))) => execute(&session, command),
         Ok(None) => Ok(()),
         Err(failure) => Err(failure),
     };
     let Err(failure) = outcome else { return ExitCode::SUCCESS };
     if !failure.text.is_empty() {
-        print_error(failure.text);
+        ui.note(failure.text);
     }
     ExitCode::from(failure.code)
 }
 
 /// Resolves the command. Returns `None` after printing help or the version.
 fn resolve_command(
+    ui: &Ui,
     program: &'static str,
     words: &[OsString],
 ) -> Outcome<Option<(Session, &'static Command)>> {
     let usage =
-        |reason: &str| usage_error("Incorrect Usage.", reason, &help::program_help(program));
+        |reason: &str| usage_error(ui, "Incorrect Usage.", reason, &help::program_help(program));
     let mut global = read(GLOBAL, words, Order::First).map_err(|reason| usage(&reason))?;
     if global.is_on("version") && !global.is_on("help") {
         let version =
             if crate::has_etcds_name(program) { help::VERSION } else { quorate_version::FULL };
-        print_line(format!("{program} version: {version}\nAPI version: 2"));
+        ui.print(format!("{program} version: {version}\nAPI version: 2"));
         return Ok(None);
     }
     if global.is_on("help") || global.words.is_empty() {
-        print_text(help::program_help(program));
+        ui.write(help::program_help(program));
         return Ok(None);
     }
     let words = std::mem::take(&mut global.words);
@@ -59,7 +61,7 @@ fn resolve_command(
         };
         let name = name.to_string_lossy();
         if ["help", "h"].contains(&name.as_ref()) {
-            show_help(&path, commands, rest)?;
+            show_help(ui, &path, commands, rest)?;
             return Ok(None);
         }
         let command = commands.iter().find(|command| command.name == name);
@@ -71,31 +73,31 @@ fn resolve_command(
         };
         let help_text = || help::command_help(&path, command);
         let args = read(command.flags, rest, order);
-        let args = args.map_err(|reason| usage_error(prefix, &reason, &help_text()))?;
+        let args = args.map_err(|reason| usage_error(ui, prefix, &reason, &help_text()))?;
         let is_bare_group = order == Order::First && args.words.is_empty();
         if args.is_on("help") || is_bare_group {
-            print_text(help_text());
+            ui.write(help_text());
             return Ok(None);
         }
         let Action::Group(subcommands) = command.action else {
-            return Ok(Some((Session { program, global, args }, command)));
+            return Ok(Some((Session { ui: ui.clone(), program, global, args }, command)));
         };
         (commands, words) = (subcommands, &rest[rest.len() - args.words.len()..]);
     }
 }
 
 /// `help` and `help COMMAND`, of the program or of a group.
-fn show_help(path: &str, commands: &'static [Command], topic: &[OsString]) -> Outcome {
+fn show_help(ui: &Ui, path: &str, commands: &'static [Command], topic: &[OsString]) -> Outcome {
     let Some(name) = topic.first().map(|word| word.to_string_lossy()) else {
         let (program, group) = help::split_path(path);
         let group = COMMANDS.iter().find(|command| command.name == group);
         let text = group.map(|group| help::command_help(path, group));
-        print_text(text.unwrap_or_else(|| help::program_help(program)));
+        ui.write(text.unwrap_or_else(|| help::program_help(program)));
         return Ok(());
     };
     let command = commands.iter().find(|command| command.name == name);
     let command = command.ok_or_else(|| no_topic(&name))?;
-    print_text(help::command_help(&format!("{path} {name}"), command));
+    ui.write(help::command_help(&format!("{path} {name}"), command));
     Ok(())
 }
 
@@ -116,8 +118,8 @@ fn unknown_command(program: &'static str, name: &str) -> Failure {
 
 /// Like etcdctl, reports a usage error twice: above the help on stdout, and on stderr. The punctuation
 /// of `prefix`, which is printed only on stdout, differs between groups and commands.
-fn usage_error(prefix: &str, reason: &str, help: &str) -> Failure {
-    print_text(format!("{prefix} {reason}\n\n{help}"));
+fn usage_error(ui: &Ui, prefix: &str, reason: &str, help: &str) -> Failure {
+    ui.write(format!("{prefix} {reason}\n\n{help}"));
     Failure::general(reason)
 }
 

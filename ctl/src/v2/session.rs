@@ -6,7 +6,7 @@ use super::endpoint::Endpoint;
 use super::error::{Failure, Outcome, RequestError, exit};
 use super::tls::{Files, Tls};
 use super::transport::Transport;
-use crate::terminal::print_error;
+use quorate_context::Ui;
 use quorate_input::{secret_in_variable, split_login, strip_line_ending};
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ const ENDPOINTS: &str = "http://127.0.0.1:2379,http://127.0.0.1:4001";
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Session {
+    pub ui: Ui,
     /// The name that the binary was invoked as.
     pub program: &'static str,
     pub global: ParsedArgs,
@@ -39,12 +40,13 @@ impl Session {
 
     /// Creates a client and, unless `--no-sync` is set, syncs its endpoints with the member list.
     pub async fn client(&self) -> Outcome<Client> {
+        let ui = &self.ui;
         let mut client = self.client_as_given().await?;
         let is_debug = self.global.is_on("debug");
         if !self.global.is_on("no-sync") {
             if is_debug {
                 let endpoints = client.endpoints(",");
-                print_error(format!("start to sync cluster using endpoints({endpoints})"));
+                ui.note(format!("start to sync cluster using endpoints({endpoints})"));
             }
             match client.sync().await {
                 Err(error @ RequestError::NoEndpoints) => {
@@ -53,7 +55,7 @@ impl Session {
                          non-published client endpoints({}).",
                         client.endpoints(",")
                     );
-                    print_error(hint);
+                    ui.note(hint);
                     return Err(Failure::of_request(exit::SERVER, &error));
                 }
                 Err(error) if error.is_connection() => {
@@ -63,11 +65,11 @@ impl Session {
                 Ok(()) | Err(_) => {}
             }
             if is_debug {
-                print_error(format!("got endpoints({}) after sync", client.endpoints(",")));
+                ui.note(format!("got endpoints({}) after sync", client.endpoints(",")));
             }
         }
         if is_debug {
-            print_error(format!("Cluster-Endpoints: {}", client.endpoints(", ")));
+            ui.note(format!("Cluster-Endpoints: {}", client.endpoints(", ")));
         }
         Ok(client)
     }
@@ -86,7 +88,7 @@ impl Session {
         let mut urls = Vec::new();
         if !domain.is_empty() {
             let service = variable("discovery-srv-name").unwrap_or_default();
-            urls = crate::discovery::look_up(&domain, &service, is_insecure)
+            urls = crate::discovery::look_up(&self.ui, &domain, &service, is_insecure)
                 .await
                 .map_err(|failure| Failure::general(failure.text))?;
         }
@@ -106,7 +108,13 @@ impl Session {
         let dial = if total.is_zero() { DIAL_TIMEOUT } else { total.min(DIAL_TIMEOUT) };
         let limits = Limits { member: global.duration("timeout"), total };
         let transport = Transport::new(tls, server_name, dial);
-        Ok(Client::new(transport, endpoints, self.user()?, limits, global.is_on("debug")))
+        Ok(Client::new(
+            transport,
+            endpoints,
+            self.user()?,
+            limits,
+            global.is_on("debug").then(|| self.ui.clone()),
+        ))
     }
 
     /// The value of `--endpoints`, of one of its aliases, or of their variables.
@@ -121,7 +129,7 @@ impl Session {
         match split_login(&user, "") {
             _ if user.is_empty() => Ok(None),
             (name, Some(password)) => Ok(Some((name.to_owned(), password.to_owned()))),
-            (name, None) => Ok(Some((name.to_owned(), prompt_password("Password: ")?))),
+            (name, None) => Ok(Some((name.to_owned(), prompt_password(&self.ui, "Password: ")?))),
         }
     }
 
@@ -135,8 +143,8 @@ impl Session {
 }
 
 /// Prompts for a password without echo. Fails if the prompt is interrupted or cannot be read.
-pub fn prompt_password(prompt: &str) -> Outcome<String> {
-    crate::password::read_from_user(prompt)
+pub fn prompt_password(ui: &Ui, prompt: &str) -> Outcome<String> {
+    crate::input::ask_password(ui, prompt)
         .map_err(|failure| Failure::new(failure.code, failure.text))
 }
 

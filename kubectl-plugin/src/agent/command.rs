@@ -5,11 +5,12 @@ use std::process::ExitCode;
 
 use quorate_advice::text::printable;
 use quorate_advice::{Needs, Program};
+use quorate_context::{Error, Result};
 
 use super::session::Agent;
 use crate::arguments::Arguments;
 use crate::discovery::{self, Cluster, Selection};
-use crate::error::{Error, Result};
+use crate::kubectl::is_forbidden;
 use crate::pod::Pod;
 use crate::process::{self, Signals};
 use crate::session::Session;
@@ -53,7 +54,9 @@ impl<'a> AgentCommand<'a> {
         if self.arguments.wants_help() {
             let code = signals.run(process::quorate().args(&words), None).await;
             if self.needs == Needs::Setup {
-                println!("\nWith kubectl quorate, --image IMAGE names the agent's image.");
+                self.arguments
+                    .ui()
+                    .print("\nWith kubectl quorate, --image IMAGE names the agent's image.");
             }
             return code;
         }
@@ -61,13 +64,13 @@ impl<'a> AgentCommand<'a> {
             let command = Program::detect().command(&["backup", self.name]);
             let what =
                 format!("`backup {}` works on local files, so it does not run in a pod", self.name);
-            return Err(Error::new(what).hint(format!("run `{command}` with --store")));
+            return Err(Error::failed(what).hint(format!("run `{command}` with --store")));
         }
         let cluster = signals.interruptible(self.select()).await?;
         if self.name == "export" {
             // The agent in its pod sees only a pipe.
             quorate_files::protect_stdout().map_err(|error| {
-                Error::new(format!("cannot make the output file private: {error}"))
+                Error::failed(format!("cannot make the output file private: {error}"))
                     .hint("run `umask 077` and redirect to a new file, or use a pipe")
             })?;
         }
@@ -91,7 +94,7 @@ impl<'a> AgentCommand<'a> {
                 if needs_store {
                     return Err(error);
                 }
-                eprintln!("warning: the backups are not read, because {error}");
+                self.arguments.ui().warn(format!("the backups are not read, because {error}"));
             }
             None if needs_store => return Err(no_agent(self.arguments, cluster)),
             None => {}
@@ -126,7 +129,7 @@ impl<'a> AgentCommand<'a> {
         let prefers_agent = self.needs == Needs::Store;
         let selection = &Selection { prefers_agent, ..selection.clone() };
         discovery::select(kubectl, selection, is_harmless).await.map_err(|error| match &kubectl.namespace {
-            Some(name) if self.needs == Needs::History && !is_for_kubernetes && !error.is_forbidden => error.hint(format!(
+            Some(name) if self.needs == Needs::History && !is_for_kubernetes && !is_forbidden(&error) => error.hint(format!(
                 "before the command, -n names etcd's namespace. For the objects in {name}, put it after: {} -n {name}",
                 self.name
             )),
@@ -143,7 +146,7 @@ async fn not_running(arguments: &Arguments, cluster: &Cluster, pod: &Pod) -> Err
     let log = String::from_iter(lines.map(|line| format!("\n  {}", printable(line))));
     let reason = pod.failure().unwrap_or("it has not started");
     let error =
-        Error::new(format!("the backup agent's pod {} does not run ({reason}){log}", pod.name));
+        Error::failed(format!("the backup agent's pod {} does not run ({reason}){log}", pod.name));
     if !log.is_empty() {
         return error;
     }
@@ -157,7 +160,7 @@ pub fn unknown_command(arguments: &Arguments) -> Error {
         Some(word) => format!("unknown command {word:?} after `backup`"),
         None => "`backup` needs a command".to_owned(),
     };
-    Error::new(what).hint(
+    Error::failed(what).hint(
         "`quorate backup -h` lists the commands. To save a snapshot, run `kubectl quorate snapshot save FILE`",
     )
 }
@@ -176,7 +179,8 @@ pub fn no_agent(arguments: &Arguments, cluster: &Cluster) -> Error {
             "`{start} snapshot save FILE` saves a snapshot. For scheduled backups, run `quorate backup setup` on a host that reaches etcd"
         )
     };
-    Error::new(format!("{}/{} has no backup agent in a pod", cluster.kind, cluster.name)).hint(hint)
+    Error::failed(format!("{}/{} has no backup agent in a pod", cluster.kind, cluster.name))
+        .hint(hint)
 }
 
 #[cfg(test)]

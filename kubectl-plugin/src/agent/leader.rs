@@ -1,8 +1,8 @@
 //! Takes the leader lease from kube-controller-manager, which makes it exit and start again.
 
+use quorate_context::Result;
 use serde_json::{Value, json};
 
-use crate::error::Result;
 use crate::kubectl::Kubectl;
 
 /// `request` names the holder that the agent has read from etcd, and its successor.

@@ -1,10 +1,10 @@
 //! Runs one command of the agent beside a session, which `backup-agent/src/cli/plugin.rs` describes.
 
 use std::collections::BTreeMap;
-use std::io::{IsTerminal, stderr, stdin, stdout};
 use std::process::{ExitCode, Stdio};
 
 use quorate_advice::{QUORATE, SESSION_DIR_PREFIX};
+use quorate_context::{Error, Result};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
@@ -13,7 +13,6 @@ use super::leader;
 use super::undo_file::UndoFile;
 use crate::arguments::Arguments;
 use crate::discovery::Cluster;
-use crate::error::{Error, Result};
 use crate::kubectl::{Kubectl, cannot_run, message, text};
 use crate::pod::Pod;
 use crate::recover::sidecar::{self, Failure};
@@ -107,9 +106,9 @@ impl<'a> Agent<'a> {
     }
 
     async fn run_command(&self, words: &[String]) -> Result<ExitCode> {
+        let ui = self.arguments.ui();
         // A terminal in the pod merges standard output and standard error.
-        let has_terminal =
-            stdin().is_terminal() && stdout().is_terminal() && stderr().is_terminal();
+        let has_terminal = ui.is_interactive() && ui.is_stdout_terminal();
         let mut command = self.command(has_terminal.then_some("-it").as_slice());
         command.args(words).stdin(if has_terminal { Stdio::inherit() } else { Stdio::null() });
         let Place::Pod(pod) = self.place else {
@@ -117,10 +116,10 @@ impl<'a> Agent<'a> {
             let status = status.map_err(|error| crate::process::cannot_run(&command, &error))?;
             return Ok(crate::process::exit_code(status));
         };
-        match sidecar::run(&mut command, &pod.name).await {
+        match sidecar::run(ui, &mut command, &pod.name).await {
             Ok(_) => Ok(ExitCode::SUCCESS),
             Err(Failure::Agent(code)) => Ok(code),
-            Err(Failure::Plugin(error)) => Err(Error::new(error.text)),
+            Err(Failure::Plugin(error)) => Err(Error::failed(error.message)),
         }
     }
 
@@ -141,7 +140,7 @@ impl<'a> Agent<'a> {
         drop(responses);
         let output = process.wait_with_output().await.map_err(cannot_run)?;
         let errors = String::from_utf8_lossy(&output.stderr);
-        Err(Error::new(message(&errors)).context("cannot run the backup agent"))
+        Err(Error::failed(message(&errors)).context("cannot run the backup agent"))
     }
 }
 
@@ -150,7 +149,7 @@ impl Channel {
     async fn serve<T>(&mut self, kubectl: &Kubectl, mut undo_file: UndoFile) -> T {
         while let Ok(Some(request)) = self.requests.next_line().await {
             let response =
-                respond(&request, kubectl, &mut undo_file).await.map_err(|error| error.text);
+                respond(&request, kubectl, &mut undo_file).await.map_err(|error| error.message);
             _ = self.responses.write_all(format!("{}\n", json!(response)).as_bytes()).await;
         }
         std::future::pending().await
@@ -165,7 +164,7 @@ impl Channel {
 
 async fn respond(request: &str, kubectl: &Kubectl, undo_file: &mut UndoFile) -> Result<Value> {
     let request: Value =
-        serde_json::from_str(request).map_err(|error| Error::new(error.to_string()))?;
+        serde_json::from_str(request).map_err(|error| Error::failed(error.to_string()))?;
     if let Some(name) = request["create_undo_file"].as_str() {
         undo_file.create(name).map(Value::from)
     } else if let Some(bytes) = request["append_to_undo_file"].as_str() {
@@ -189,10 +188,10 @@ fn take_files(words: &mut [String], directory: &str) -> Result<BTreeMap<String, 
                 continue;
             }
         };
-        let unreadable = |error| Error::new(format!("cannot read {name}: {error}"));
+        let unreadable = |error| Error::failed(format!("cannot read {name}: {error}"));
         let content = std::fs::read(name).map_err(unreadable)?;
         let content = quorate_input::decode(&content)
-            .map_err(|error| Error::new(format!("cannot read {name}: {error}")))?;
+            .map_err(|error| Error::failed(format!("cannot read {name}: {error}")))?;
         // A pipe, as from a password manager, has no canonical path.
         let path = std::fs::canonicalize(name)
             .or_else(|_| std::path::absolute(name))

@@ -9,8 +9,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-
-use crate::error::{Error, Result};
+use quorate_context::{Error, Result};
 
 pub struct UndoFile {
     /// The value of `--undo-file`.
@@ -28,7 +27,7 @@ impl UndoFile {
         let path = match (&self.typed, Path::new(proposed).file_name()) {
             (Some(typed), _) => typed.as_path(),
             (None, Some(name)) if proposed.ends_with(".undo") => Path::new(name),
-            _ => return Err(Error::new(format!("{proposed:?} does not name an undo file"))),
+            _ => return Err(Error::failed(format!("{proposed:?} does not name an undo file"))),
         };
         let create = || {
             let path = std::path::absolute(path)?;
@@ -39,15 +38,15 @@ impl UndoFile {
             io::Result::Ok((file, path))
         };
         let (file, path) =
-            create().map_err(|error| Error::new(format!("{}: {error}", path.display())))?;
+            create().map_err(|error| Error::failed(format!("{}: {error}", path.display())))?;
         self.file = Some(file);
         Ok(path.display().to_string())
     }
 
     pub fn append(&mut self, base64: &str) -> Result<()> {
-        let file = self.file.as_mut().ok_or_else(|| Error::new("no undo file is open"))?;
-        let bytes = STANDARD.decode(base64).map_err(|error| Error::new(error.to_string()))?;
+        let file = self.file.as_mut().ok_or_else(|| Error::failed("no undo file is open"))?;
+        let bytes = STANDARD.decode(base64).map_err(|error| Error::failed(error.to_string()))?;
         let written = file.write_all(&bytes).and_then(|()| file.sync_data());
-        written.map_err(|error| Error::new(error.to_string()))
+        written.map_err(|error| Error::failed(error.to_string()))
     }
 }

@@ -4,18 +4,17 @@
 //! reports what its volume holds (a survey), and runs the recovery itself.
 
 use std::fs::File;
-use std::io::{self, IsTerminal};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 
 use clap::Parser;
+use quorate_context::{Error, Result};
 
 use super::sidecar::{self, Failure};
 use super::survey::findings;
 use crate::arguments::Arguments;
 use crate::discovery;
-use crate::error::{Error, Result};
 use crate::kubectl::{Kubectl, text};
 use crate::process::Signals;
 
@@ -110,7 +109,7 @@ pub async fn run(arguments: &Arguments) -> Result<ExitCode> {
     let cluster = discovery::select(&arguments.kubectl, &arguments.selection, false).await?;
     if !cluster.is_chart() {
         let on_node = "run `sudo quorate recover` on a control plane node".to_owned();
-        return Err(Error::new(format!("{} is not a release of Quorate's chart", cluster.name))
+        return Err(Error::failed(format!("{} is not a release of Quorate's chart", cluster.name))
             .hint(match cluster.kind.as_str() {
                 "static" => &on_node,
                 _ => "install a new release with restore.waitForFile=true, and run `kubectl quorate sts/NEW recover --from-file SNAPSHOT`",
@@ -127,14 +126,15 @@ pub async fn run(arguments: &Arguments) -> Result<ExitCode> {
 }
 
 async fn recover(kubectl: &Kubectl, release: &str, flags: Flags) -> Result<(), Failure> {
+    let ui = &kubectl.ui;
     let snapshot = flags.from_file.as_deref().map(open).transpose()?;
-    eprintln!("Reading the volumes of {release}.");
+    ui.note(format!("Reading the volumes of {release}."));
     let mut findings = findings(kubectl, release, &flags.leave_out).await?;
     findings["cluster_id"] = flags.cluster_id.clone().into();
     findings["with_wal"] = flags.with_wal.into();
     findings["has_named_source"] =
         (flags.from_backup.is_some() || flags.from_file.is_some() || flags.time.is_some()).into();
-    let has_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
+    let has_terminal = ui.is_interactive();
     findings["may_roll_back"] =
         (flags.roll_back || flags.undo || (has_terminal && !flags.yes)).into();
     let any_pod = text(&findings["surveys"][0]["pod"]);
@@ -142,24 +142,24 @@ async fn recover(kubectl: &Kubectl, release: &str, flags: Flags) -> Result<(), F
     let pod = sidecar::query(kubectl, any_pod, &["choose", &findings.to_string()], None).await?;
     let mut uploaded = None;
     if let Some((file, [name, size, time])) = snapshot {
-        eprintln!("Uploading {name} to {pod}.");
+        ui.note(format!("Uploading {name} to {pod}."));
         let receive = ["receive", "--", &name, &size, &time];
         uploaded = Some(sidecar::query(kubectl, &pod, &receive, Some(file)).await?);
     }
-    eprintln!("Preparing the plan in {pod}.");
+    ui.note(format!("Preparing the plan in {pod}."));
     let terminal = has_terminal.then_some("-it");
     let mut command = kubectl.command(&sidecar::exec(&pod, terminal.as_slice()));
     command.arg("recover").args(flags.into_agent_args(uploaded)).stdin(Stdio::inherit());
-    sidecar::run(&mut command, &pod).await.map(drop)
+    sidecar::run(ui, &mut command, &pod).await.map(drop)
 }
 
 /// Returns the file with its name, size and modification time.
 fn open(path: &Path) -> Result<(File, [String; 3])> {
     let name = path.display().to_string();
-    let unreadable = |error| Error::new(format!("cannot read {name}: {error}"));
+    let unreadable = |error| Error::failed(format!("cannot read {name}: {error}"));
     let metadata = path.metadata().map_err(unreadable)?;
     if !metadata.is_file() {
-        return Err(Error::new(format!("{name} is not a regular file")));
+        return Err(Error::failed(format!("{name} is not a regular file")));
     }
     let file = File::open(path).map_err(unreadable)?;
     Ok((file, [name, metadata.len().to_string(), metadata.mtime().max(0).to_string()]))

@@ -2,10 +2,10 @@
 
 use std::process::{ExitCode, Stdio};
 
+use quorate_context::{Error, Ui};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-use crate::error::Error;
 use crate::kubectl::{Kubectl, cannot_run};
 
 /// How kubectl reports the agent's exit code.
@@ -39,19 +39,19 @@ pub async fn query(
 ) -> Result<String, Failure> {
     let mut command = kubectl.command(&exec(pod, input.as_ref().map(|_| "--stdin").as_slice()));
     command.stdin(input.map_or_else(Stdio::null, Stdio::from)).stdout(Stdio::piped());
-    run(command.args(["backup", "pod"]).args(arguments), pod).await
+    run(&kubectl.ui, command.args(["backup", "pod"]).args(arguments), pod).await
 }
 
 /// Runs the command and returns its captured stdout. Forwards the agent's stderr without kubectl's
 /// line about the exit code, so that the agent's hint stays the last line.
-pub async fn run(command: &mut Command, pod: &str) -> Result<String, Failure> {
+pub async fn run(ui: &Ui, command: &mut Command, pod: &str) -> Result<String, Failure> {
     let mut child = command.stderr(Stdio::piped()).spawn().map_err(cannot_run)?;
     let mut lines = BufReader::new(child.stderr.take().expect("it is piped")).lines();
     let mut code = None;
     while let Some(line) = lines.next_line().await.map_err(cannot_run)? {
         match line.strip_prefix(EXITED) {
             Some(number) => code = number.parse::<u8>().ok(),
-            None => eprintln!("{line}"),
+            None => ui.note(line),
         }
     }
     let output = child.wait_with_output().await.map_err(cannot_run)?;
@@ -59,6 +59,8 @@ pub async fn run(command: &mut Command, pod: &str) -> Result<String, Failure> {
         _ if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).trim().into()),
         // 130 is the operator's own cancellation, and higher codes are other signals.
         Some(code @ ..=130) => Err(Failure::Agent(code.into())),
-        _ => Err(Error::new(format!("the command in {pod} was interrupted")).hint(RESUME).into()),
+        _ => {
+            Err(Error::failed(format!("the command in {pod} was interrupted")).hint(RESUME).into())
+        }
     }
 }

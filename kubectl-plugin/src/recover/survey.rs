@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use quorate_context::{Error, Result};
 use serde_json::{Value, json};
 
 use super::sidecar::exec;
-use crate::error::{Error, Result};
-use crate::kubectl::{Kubectl, items, text};
+use crate::kubectl::{Kubectl, is_forbidden, items, text};
 
 /// How long to wait for pods to respond. Pods restart after the loss of a volume, and the operator
 /// may just have brought a pod back.
@@ -28,8 +28,8 @@ pub async fn findings(kubectl: &Kubectl, release: &str, leave_out: &[String]) ->
         for (pod, result) in pods.iter().zip(results) {
             match result {
                 Ok(survey) => surveys.push(survey),
-                Err(error) if error.is_forbidden => return Err(error),
-                Err(error) => _ = unreadable.insert(pod.as_str(), error.text),
+                Err(error) if is_forbidden(&error) => return Err(error),
+                Err(error) => _ = unreadable.insert(pod.as_str(), error.message),
             }
         }
         let is_late = began.elapsed() >= START_TIMEOUT;
@@ -49,12 +49,14 @@ pub async fn findings(kubectl: &Kubectl, release: &str, leave_out: &[String]) ->
         } else if is_late || pods.is_empty() {
             let causes =
                 String::from_iter(unreadable.iter().map(|(pod, why)| format!("\n  {pod}: {why}")));
-            return Err(Error::new(format!("no pod of {release} can run the recovery{causes}"))
+            return Err(Error::failed(format!("no pod of {release} can run the recovery{causes}"))
                 .hint("it needs one pod that is not left out, and whose container `agent` runs"));
         }
         if !std::mem::replace(&mut is_announced, true) {
             let names = Vec::from_iter(unreadable.into_keys()).join(", ");
-            eprintln!("Waiting up to {} s for {names} to start.", START_TIMEOUT.as_secs());
+            kubectl
+                .ui
+                .note(format!("Waiting up to {} s for {names} to start.", START_TIMEOUT.as_secs()));
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
@@ -78,7 +80,7 @@ async fn pod_names(
     let mut with_volume: Vec<_> = own.map(str::to_owned).collect();
     let is_unknown = |pod: &&String| !pods.contains(pod) && !with_volume.contains(pod);
     if let Some(unknown) = leave_out.iter().find(is_unknown) {
-        let error = Error::new(format!("cannot leave out {unknown}: {release} has no such pod"));
+        let error = Error::failed(format!("cannot leave out {unknown}: {release} has no such pod"));
         return Err(error.hint(format!("its pods are {}", pods.join(", "))));
     }
     pods.retain(|pod| !leave_out.contains(pod));
@@ -89,9 +91,10 @@ async fn pod_names(
 async fn survey(kubectl: &Kubectl, pod: &str) -> Result<Value> {
     // Its sidecar may still respond, but would not last for a recovery.
     if kubectl.get(&["pod", pod]).await?["metadata"]["deletionTimestamp"].is_string() {
-        return Err(Error::new("the pod is terminating"));
+        return Err(Error::failed("the pod is terminating"));
     }
     let output =
         kubectl.output(&[&exec(pod, &[])[..], &["backup", "pod", "survey"]].concat()).await?;
-    serde_json::from_slice(&output).map_err(|error| Error::new(format!("invalid reply: {error}")))
+    serde_json::from_slice(&output)
+        .map_err(|error| Error::failed(format!("invalid reply: {error}")))
 }

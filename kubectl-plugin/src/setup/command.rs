@@ -1,10 +1,10 @@
 //! The steps of `backup setup`: ask, show, try the settings in a temporary pod, and apply them.
 
-use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::{ExitCode, Stdio};
 
-use quorate_advice::WORKLOAD_VARIABLE;
+use quorate_advice::{Place, WORKLOAD_VARIABLE};
+use quorate_context::{Error, Result, Ui};
 use quorate_host::installation::{SetupAnswers, SetupRequest, kubeadm_files};
 
 use super::manifests::{Manifests, NAME};
@@ -12,8 +12,7 @@ use super::trial::{self, Traces};
 use crate::agent::no_agent;
 use crate::arguments::Arguments;
 use crate::discovery::Cluster;
-use crate::error::{Error, Result};
-use crate::kubectl::Kubectl;
+use crate::kubectl::{Kubectl, is_forbidden};
 use crate::process::{self, cannot_run, exit_code};
 
 /// As the agent reports a declined plan.
@@ -21,17 +20,18 @@ const CANCELLED: u8 = 130;
 
 /// `words` are what follows `quorate`.
 pub async fn run(arguments: &Arguments, cluster: &Cluster, words: &[String]) -> Result<ExitCode> {
+    let ui = arguments.ui();
     if !cluster.is_kubeadm() {
         let hint = no_agent(arguments, cluster).hint;
         return Err(Error {
             hint,
-            ..Error::new("`backup setup` installs an agent only for kubeadm's etcd")
+            ..Error::failed("`backup setup` installs an agent only for kubeadm's etcd")
         });
     }
     let kubectl = &arguments.kubectl.in_namespace(&cluster.namespace);
     let mut manifests = Manifests::read(kubectl, cluster, arguments.has("--dry-run")).await?;
     let cluster_files = cluster_files(kubectl).await.unwrap_or_else(|error| {
-        eprintln!("! Cannot find the cluster's certificates and keys: {error}.\n  To back them up, name them with --include.");
+        ui.note(format!("! Cannot find the cluster's certificates and keys: {error}.\n  To back them up, name them with --include."));
         Vec::new()
     });
     let mut request = SetupRequest { cluster_files, ..SetupRequest::default() };
@@ -41,7 +41,7 @@ pub async fn run(arguments: &Arguments, cluster: &Cluster, words: &[String]) -> 
         let image = match image.take() {
             Some(image) => image,
             None if is_interactive(arguments) => {
-                ask("The quorate-tools image", manifests.image()).await?
+                ask(ui, "The quorate-tools image", manifests.image()).await?
             }
             None => manifests.image().to_owned(),
         };
@@ -53,32 +53,33 @@ pub async fn run(arguments: &Arguments, cluster: &Cluster, words: &[String]) -> 
         };
         manifests.apply_answers(&answers);
         if answers.is_dry_run {
-            print!("{}", manifests.yaml()?);
+            ui.write(manifests.yaml()?);
             return Ok(ExitCode::SUCCESS);
         }
-        show_changes(&manifests, cluster, answers.is_verbose)?;
-        if answers.is_interactive && !confirm("Take a backup, and apply this?").await? {
-            eprintln!("Cancelled: {}.", traces.describe());
+        show_changes(ui, &manifests, cluster, answers.is_verbose)?;
+        if answers.is_interactive && !confirm(ui, "Take a backup, and apply this?").await? {
+            ui.note(format!("Cancelled: {}.", traces.describe()));
             return Ok(CANCELLED.into());
         }
         match Box::pin(trial::run(kubectl, &mut manifests, &answers, &mut traces)).await {
             Ok(()) => break,
             // The answers so far are the defaults of the next round.
-            Err(error) if answers.is_interactive && !error.is_forbidden => {
-                let hint =
-                    error.hint.as_ref().map(|hint| format!("  {hint}\n")).unwrap_or_default();
-                eprintln!("✗ {error}\n{hint}So far, {}.", traces.describe());
-                eprintln!("Correct the answers, or press Ctrl-C.\n");
+            Err(error) if answers.is_interactive && !is_forbidden(&error) => {
+                let hint = error.hint.as_ref().map(|hint| hint.render(&Place::default()));
+                let hint = hint.map(|hint| format!("  {hint}\n")).unwrap_or_default();
+                ui.note(format!("✗ {error}\n{hint}So far, {}.", traces.describe()));
+                ui.note("Correct the answers, or press Ctrl-C.\n");
                 request.is_retry = true;
             }
             Err(error) => return Err(error.context(traces.describe())),
         }
     }
     install(kubectl, &mut manifests, cluster).await?;
-    println!("\nBackups are scheduled. To check them: {} backup status", cluster.command(kubectl));
-    println!(
-        "Keep the store's address and keys outside the cluster too: a disaster takes the Secret with it."
-    );
+    ui.print(format!(
+        "\nBackups are scheduled. To check them: {} backup status",
+        cluster.command(kubectl)
+    ));
+    ui.print("Keep the store's address and keys outside the cluster too: a disaster takes the Secret with it.");
     Ok(ExitCode::SUCCESS)
 }
 
@@ -88,7 +89,7 @@ async fn cluster_files(kubectl: &Kubectl) -> Result<Vec<PathBuf>> {
     let pod = serde_yaml_ng::to_value(&pods["items"][0]).unwrap_or_default();
     let files = kubeadm_files(&pod);
     if files.is_empty() {
-        return Err(Error::new("no pod with the label component=kube-apiserver names any"));
+        return Err(Error::failed("no pod with the label component=kube-apiserver names any"));
     }
     Ok(files)
 }
@@ -114,27 +115,27 @@ async fn ask_questions(
     }
     serde_json::from_slice(&output.stdout)
         .map(Ok)
-        .map_err(|_| Error::new("cannot read the answers of `quorate backup setup`"))
+        .map_err(|_| Error::failed("cannot read the answers of `quorate backup setup`"))
 }
 
-fn show_changes(manifests: &Manifests, cluster: &Cluster, is_verbose: bool) -> Result<()> {
+fn show_changes(ui: &Ui, manifests: &Manifests, cluster: &Cluster, is_verbose: bool) -> Result<()> {
     let [secret, daemon_set] =
         manifests.are_installed.map(|exists| if exists { "update" } else { "create" });
     let keys = manifests.secret_keys().join(", ");
     let keys = if keys.is_empty() { "no keys" } else { &keys };
     let nodes = Vec::from_iter(cluster.pods.iter().map(|pod| pod.hostname())).join(", ");
-    println!("Changes    {secret} the Secret {}/{NAME}, with {keys}", cluster.namespace);
-    println!(
+    ui.print(format!("Changes    {secret} the Secret {}/{NAME}, with {keys}", cluster.namespace));
+    ui.print(format!(
         "           {daemon_set} the DaemonSet of that name on {nodes}, with {}\n",
         manifests.image()
-    );
+    ));
     if manifests.are_installed[1] {
-        println!(
-            "The agent's pods are replaced, and the undo files of restore-keys go with them.\n"
+        ui.print(
+            "The agent's pods are replaced, and the undo files of restore-keys go with them.\n",
         );
     }
     if is_verbose {
-        println!("{}", manifests.yaml()?);
+        ui.print(manifests.yaml()?);
     }
     Ok(())
 }
@@ -150,23 +151,22 @@ async fn install(kubectl: &Kubectl, manifests: &mut Manifests, cluster: &Cluster
             .context("the DaemonSet is applied, but not all of its pods are ready")
             .hint(format!("`{pods}` shows why"))
     })?;
-    println!("  ✓ the agent runs on every control plane node");
+    kubectl.ui.print("  ✓ the agent runs on every control plane node");
     Ok(())
 }
 
 fn is_interactive(arguments: &Arguments) -> bool {
-    let has_terminal = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
-    has_terminal && !arguments.has("--yes") && !arguments.has("-y")
+    arguments.ui().is_interactive() && !arguments.has("--yes") && !arguments.has("-y")
 }
 
-async fn ask(question: &str, default: &str) -> Result<String> {
-    let answer = read_answer(&format!("{question} [{default}]")).await?;
+async fn ask(ui: &Ui, question: &str, default: &str) -> Result<String> {
+    let answer = read_answer(ui, &format!("{question} [{default}]")).await?;
     Ok(if answer.is_empty() { default.to_owned() } else { answer })
 }
 
-async fn confirm(question: &str) -> Result<bool> {
+async fn confirm(ui: &Ui, question: &str) -> Result<bool> {
     loop {
-        match read_answer(&format!("{question} (yes/no)")).await?.to_lowercase().as_str() {
+        match read_answer(ui, &format!("{question} (yes/no)")).await?.to_lowercase().as_str() {
             "y" | "yes" => return Ok(true),
             "n" | "no" => return Ok(false),
             _ => {}
@@ -175,10 +175,11 @@ async fn confirm(question: &str) -> Result<bool> {
 }
 
 /// Reads on a thread that nothing waits for, so that Ctrl-C ends the plugin.
-async fn read_answer(prompt: &str) -> Result<String> {
-    eprint!("{prompt}: ");
+async fn read_answer(ui: &Ui, prompt: &str) -> Result<String> {
+    let terminal = ui.clone();
+    let prompt = format!("{prompt}: ");
     let (sender, receiver) = tokio::sync::oneshot::channel();
-    std::thread::spawn(move || sender.send(std::io::stdin().lines().next()));
-    let Ok(Some(Ok(line))) = receiver.await else { return Err(Error::new("cancelled")) };
+    std::thread::spawn(move || sender.send(terminal.read_line(&prompt)));
+    let Ok(Some(line)) = receiver.await else { return Err(Error::failed("cancelled")) };
     Ok(quorate_input::tidy(&line).value.to_owned())
 }

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use quorate_context::{Error, Result};
 use quorate_host::installation::SetupAnswers;
 use serde_json::{Value, json};
 
 use crate::credentials::tls_paths;
 use crate::discovery::Cluster;
-use crate::error::{Error, Result};
 use crate::kubectl::{Kubectl, items, text};
 use crate::pod::Pod;
 use crate::settings::Settings;
@@ -156,7 +156,7 @@ impl Manifests {
             String::from_iter(files)
         );
         let yaml = serde_yaml_ng::to_string(&self.daemon_set)
-            .map_err(|error| Error::new(error.to_string()))?;
+            .map_err(|error| Error::failed(error.to_string()))?;
         Ok(format!("# The DaemonSet needs this Secret:\n#   {create}\n{yaml}"))
     }
 

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use quorate_advice::QUORATE;
 use quorate_advice::text::printable;
+use quorate_context::{Error, Result};
 use quorate_host::installation::SetupAnswers;
 use serde_json::{Value, json};
 
 use super::manifests::{Manifests, NAME};
 use crate::agent::idle_command;
-use crate::error::{Error, Result};
 use crate::kubectl::{Kubectl, Temporary, cannot_run, items, text};
 use crate::recover::sidecar::EXITED;
 
@@ -45,6 +45,7 @@ pub async fn run(
     answers: &SetupAnswers,
     traces: &mut Traces,
 ) -> Result<()> {
+    let ui = &kubectl.ui;
     let names = vec![format!("pod/{TRIAL}"), format!("secret/{TRIAL}")];
     kubectl.output(&["delete", "--ignore-not-found", &names[0], &names[1]]).await?;
     let _temporary = Temporary { kubectl, names };
@@ -60,7 +61,7 @@ pub async fn run(
         let existing = Vec::from_iter(existing.lines());
         // With an external CA, the nodes do not have its key.
         for path in paths.iter().filter(|path| !existing.contains(path)) {
-            println!("! {path} is not on the node, so the backups will not have it.");
+            ui.print(format!("! {path} is not on the node, so the backups will not have it."));
         }
         manifests.set_included(&existing);
         backup.push(format!("--include={}", existing.join(",")));
@@ -73,10 +74,10 @@ pub async fn run(
         exec(kubectl, &["verify", id]).await?;
     }
     let proof = if answers.verifies { " and verified" } else { ", and was read back" };
-    println!("  ✓ backup {} is stored{proof}", printable(id.as_bytes()));
+    ui.print(format!("  ✓ backup {} is stored{proof}", printable(id.as_bytes())));
     if answers.drills {
         exec(kubectl, &["drill", id]).await?;
-        println!("  ✓ a test restore passed");
+        ui.print("  ✓ a test restore passed");
     }
     Ok(())
 }
@@ -85,7 +86,7 @@ pub async fn run(
 fn backup_id(manifest: &str) -> Result<String> {
     let manifest: Value = serde_json::from_str(manifest).unwrap_or_default();
     manifest["id"].as_str().map(str::to_owned).ok_or_else(|| {
-        Error::new("cannot read the backup's ID from the agent's output").hint(OWN_IMAGE)
+        Error::failed("cannot read the backup's ID from the agent's output").hint(OWN_IMAGE)
     })
 }
 
@@ -122,21 +123,21 @@ async fn wait_until_running(kubectl: &Kubectl, image: &str) -> Result<()> {
         if state["running"].is_object() {
             return Ok(());
         } else if text(&state["waiting"]["reason"]).contains("Image") {
-            return Err(Error::new(format!("the node cannot pull {image}: {}", said(&state["waiting"])))
+            return Err(Error::failed(format!("the node cannot pull {image}: {}", said(&state["waiting"])))
                 .hint("push this release's quorate-tools image to a registry that the nodes reach, and name it with --image"));
         } else if state["terminated"].is_object() {
             return Err(
-                Error::new(format!("{image} does not run this release's agent")).hint(OWN_IMAGE)
+                Error::failed(format!("{image} does not run this release's agent")).hint(OWN_IMAGE)
             );
         } else if let Some(condition) = unscheduled {
-            return Err(Error::new(format!("no node can run the agent: {}", said(condition))));
+            return Err(Error::failed(format!("no node can run the agent: {}", said(condition))));
         } else if Instant::now() > deadline {
             let selector = format!("--field-selector=involvedObject.name={TRIAL},type=Warning");
             let events = kubectl.get(&["events", &selector]).await.unwrap_or_default();
             let cause = items(&events["items"])
                 .last()
                 .map_or_else(|| "it has no warning event".to_owned(), said);
-            return Err(Error::new(format!(
+            return Err(Error::failed(format!(
                 "the agent's pod did not start in five minutes: {cause}"
             )));
         }
@@ -156,8 +157,8 @@ async fn exec(kubectl: &Kubectl, words: &[&str]) -> Result<String> {
     let lines = Vec::from_iter(errors.lines().filter(|line| !line.starts_with(EXITED))).join("\n");
     let lines = lines.trim_start_matches("error: ");
     Err(match lines.split_once("\nhint: ") {
-        Some((what, hint)) => Error::new(what).hint(hint),
-        None => Error::new(lines),
+        Some((what, hint)) => Error::failed(what).hint(hint),
+        None => Error::failed(lines),
     })
 }
 

@@ -8,10 +8,8 @@ use quorate_advice::Invocation;
 
 use super::help::quorate_definition;
 use super::launcher::Launcher;
+use super::print::UNKNOWN_EXIT_CODE;
 use crate::cli::Flags;
-
-/// The exit code of `--check` if the cluster was not checked. Monitoring reads 1 and 2 as cluster states.
-const UNKNOWN_EXIT_CODE: u8 = 3;
 
 /// Runs one command line.
 pub fn run(invocation: &Invocation) -> ExitCode {

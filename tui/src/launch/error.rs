@@ -54,8 +54,6 @@ pub(super) enum LaunchError {
     Generate { dir: PathBuf, source: io::Error },
     #[error("cannot start the runtime")]
     Runtime(#[source] io::Error),
-    #[error("cannot write to standard output")]
-    Output(#[source] io::Error),
 }
 
 impl LaunchError {

@@ -1,18 +1,21 @@
 //! Prints the status once, for `--once`, `--check` and `--output`.
 
-use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
 use jiff::Timestamp;
 use quorate_cluster::audit::examine_for_monitoring;
+use quorate_context::Ui;
 
-use super::error::{LaunchError, Result};
+use super::error::Result;
 use crate::actions::state_dir;
 use crate::app::App;
 use crate::cli::{Flags, Output};
 use crate::run::Session;
 use crate::workers::BackupSource;
 use crate::{export, once};
+
+/// The exit code of `--check` if the cluster was not checked. Monitoring reads 1 and 2 as cluster states.
+pub(super) const UNKNOWN_EXIT_CODE: u8 = 3;
 
 /// The output width of `--once` without a terminal.
 const TEXT_WIDTH: u16 = 120;
@@ -36,6 +39,7 @@ pub(super) async fn print_once(mut session: Session, flags: &Flags) -> Result<Ex
 }
 
 pub(super) fn print(app: &App, flags: &Flags) -> Result<ExitCode> {
+    let ui = Ui::default();
     let has_responded = app.world.cluster.cluster_id.last().is_some();
     let mut code = if has_responded { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     let text = match flags.output {
@@ -48,17 +52,15 @@ pub(super) fn print(app: &App, flags: &Flags) -> Result<ExitCode> {
         Some(Output::Table) => export::table(&once::members(&app.world)).trim_end().to_owned(),
         Some(Output::Csv) => export::csv(&once::members(&app.world)).trim_end().to_owned(),
         Some(Output::Text) | None => {
-            let width = match crossterm::terminal::size() {
-                Ok((width, _)) if std::io::stdout().is_terminal() => width,
-                _ => TEXT_WIDTH,
-            };
+            let width = ui.size().map_or(TEXT_WIDTH, |(columns, _)| columns);
             once::text(app, width)
         }
     };
-    match writeln!(std::io::stdout(), "{text}") {
-        // The reading process closed the pipe, as in `--once | head`.
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => {}
-        printed => printed.map_err(LaunchError::Output)?,
+    // The verdict stands if the reader closes the pipe, as in `--once | head`.
+    ui.survive_closed_stdout();
+    ui.print(text);
+    if let Err(lost) = ui.check_output() {
+        code = ExitCode::from(if flags.check { UNKNOWN_EXIT_CODE } else { lost.code });
     }
     Ok(code)
 }

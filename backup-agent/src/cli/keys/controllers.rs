@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::system::progress::Progress;
 use quorate_client::Client;
+use quorate_context::Ui;
 use quorate_keyspace::restore::{Finding, INTERIM_LEADER, Journal, Leader, Review, Safeguards};
 
 use crate::cli::plugin::Plugin;
@@ -33,12 +33,13 @@ impl Restart {
     /// Returns once the leader lease has a new holder, and nothing else blocks the restore.
     pub async fn run(
         self,
+        ui: &Ui,
         journal: &Journal,
         client: &Client,
         safeguards: &Safeguards,
     ) -> Result<()> {
         let requested = self.plugin.replace_leader(&self.leader.holder, INTERIM_LEADER).await;
-        let progress = Progress::work("waiting for a new leader of kube-controller-manager");
+        let progress = ui.spinner("waiting for a new leader of kube-controller-manager");
         let deadline = Instant::now() + LEADER_WAIT;
         // The request also fails if the leader has already changed.
         while !self.leader.has_successor(client, &safeguards.encryption).await? {
@@ -57,7 +58,7 @@ impl Restart {
             tokio::time::sleep(POLL_PAUSE).await;
         }
         drop(progress);
-        eprintln!("  ✓ kube-controller-manager has a new leader");
+        ui.note("  ✓ kube-controller-manager has a new leader");
         let restarted = Safeguards { controllers_restarted: true, ..safeguards.clone() };
         let review = Box::pin(journal.review(client, &restarted)).await?;
         match review.blockers.into_iter().next() {

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use quorate_advice::text::printable;
 use quorate_backup::catalogue::BackupSelector;
 use quorate_backup::error::Result;
-use quorate_context::Context;
+use quorate_context::{Context, Ui};
 use quorate_keyspace::Entry;
 use quorate_keyspace::diff::{Change, Difference, compare, difference};
 use serde_json::{Value, json};
@@ -16,7 +16,6 @@ use super::argument::KeyArgument;
 use super::display::{self, JsonList, entry_json, with_key};
 use super::source::{Point, Source, SourceFlags};
 use super::value::{Content, Shown, ValueFlags};
-use crate::cli::flags::Output;
 use crate::cli::selection::parse_time;
 
 /// Unchanged lines shown around a changed one.
@@ -113,7 +112,7 @@ impl Side {
 
 impl DiffCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
         let place = &context.place;
         let (selection, flags) = (self.keys.selection()?, &self.source);
         let from = flags.open(&flags.point, &selection, place).await?;
@@ -121,11 +120,11 @@ impl DiffCommand {
         let to = flags.open(&self.to.point(&flags.point, &from), &selection, place).await?;
         let new = to.entries(&selection).await?;
         if let Some((first, second)) = from.cluster_id.zip(to.cluster_id).filter(|(a, b)| a != b) {
-            eprintln!("The states belong to different clusters: {first:x} and {second:x}.");
+            ui.note(format!("The states belong to different clusters: {first:x} and {second:x}."));
         }
         let values = self.values.then_some(self.value_flags);
         let head = json!({"from": from.facts, "to": to.facts});
-        let mut list = (output == Output::Json).then(|| JsonList::begin(&head, "changes"));
+        let mut list = ui.is_json().then(|| JsonList::begin(ui, &head, "changes"));
         let [mut added, mut changed, mut deleted, mut unchanged] = [0_u64; 4];
         for difference in compare(old, new) {
             let key = difference.key().clone();
@@ -149,26 +148,24 @@ impl DiffCommand {
                     let change = json!({"change": word, "old": before, "new": after});
                     list.push(&with_key(&key, change));
                 }
-                None => print_change(word, &key, old, new),
+                None => print_change(ui, word, &key, old, new),
             }
         }
         match list {
             Some(list) => list.end(),
-            None => eprintln!(
-                "{added} added, {changed} changed, {deleted} deleted, {unchanged} unchanged\nfrom {}\nto   {}",
-                from.facts, to.facts
-            ),
+            None => ui.note(format!("{added} added, {changed} changed, {deleted} deleted, {unchanged} unchanged\nfrom {}\nto   {}",
+                from.facts, to.facts)),
         }
         Ok(())
     }
 }
 
 /// Prints one key's line and, with `--values`, a line diff of its value with unchanged stretches left out.
-fn print_change(word: &str, key: &[u8], old: Option<&Side>, new: Option<&Side>) {
+fn print_change(ui: &Ui, word: &str, key: &[u8], old: Option<&Side>, new: Option<&Side>) {
     let lease = |side: &Side| display::lease(&side.entry).unwrap_or_else(|| "none".to_owned());
     let leases = old.map(lease).zip(new.map(lease)).filter(|(old, new)| old != new);
     let leases = leases.map(|(old, new)| format!("  (lease {old} -> {new})")).unwrap_or_default();
-    println!("{word:<7}  {}{leases}", printable(key));
+    ui.print(format!("{word:<7}  {}{leases}", printable(key)));
     let before = old.map(|side| side.lines(new, BEFORE)).unwrap_or_default();
     let after = new.map(|side| side.lines(old, AFTER)).unwrap_or_default();
     // The stored bytes differ but print identically, so a line diff would be empty.
@@ -179,9 +176,9 @@ fn print_change(word: &str, key: &[u8], old: Option<&Side>, new: Option<&Side>) 
     {
         return match &value.content {
             Content::Object(_) => {
-                println!("    (only managedFields, the encoding or the encryption differ)")
+                ui.print("    (only managedFields, the encoding or the encryption differ)")
             }
-            _ => println!("    {}", after.join("\n    ")),
+            _ => ui.print(format!("    {}", after.join("\n    "))),
         };
     }
     let changes = difference(&before, &after);
@@ -192,10 +189,10 @@ fn print_change(word: &str, key: &[u8], old: Option<&Side>, new: Option<&Side>) 
         let is_shown = nearby.any(|change| !matches!(change, Change::Same(_)));
         match change {
             _ if !is_shown && is_skipping => {}
-            _ if !is_shown => println!("    ..."),
-            Change::Same(line) => println!("    {line}"),
-            Change::Removed(line) => println!("  - {line}"),
-            Change::Added(line) => println!("  + {line}"),
+            _ if !is_shown => ui.print("    ..."),
+            Change::Same(line) => ui.print(format!("    {line}")),
+            Change::Removed(line) => ui.print(format!("  - {line}")),
+            Change::Added(line) => ui.print(format!("  + {line}")),
         }
         is_skipping = !is_shown;
     }

@@ -1,12 +1,10 @@
-//! Output helpers shared by the key commands: keys and leases as text or JSON, streamed JSON lists, and progress bars.
-
-use std::sync::{Mutex, PoisonError};
+//! Output helpers shared by the key commands: keys and leases as text or JSON, and streamed JSON lists.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_advice::text::printable;
-use quorate_backup::system::progress::Progress;
-use quorate_keyspace::{Entry, Unit};
+use quorate_context::Ui;
+use quorate_keyspace::Entry;
 use serde_json::{Value, json};
 
 /// Adds a key to `object` in two forms: escaped text for people, and the exact bytes in base64.
@@ -41,37 +39,24 @@ pub fn count_keys(count: impl TryInto<u64>) -> String {
 
 /// Prints a JSON object whose last field is a list, one element at a time, because the list can be very long.
 pub struct JsonList {
+    ui: Ui,
     separator: char,
 }
 
 impl JsonList {
     /// `head` is an object with the other fields.
-    pub fn begin(head: &Value, field: &str) -> Self {
+    pub fn begin(ui: &Ui, head: &Value, field: &str) -> Self {
         let head = head.to_string();
-        println!("{},\"{field}\":[", head.strip_suffix('}').unwrap_or(&head));
-        Self { separator: ' ' }
+        ui.print(format!("{},\"{field}\":[", head.strip_suffix('}').unwrap_or(&head)));
+        Self { ui: ui.clone(), separator: ' ' }
     }
 
     pub fn push(&mut self, element: &Value) {
-        println!("{}{element}", std::mem::replace(&mut self.separator, ','));
+        let separator = std::mem::replace(&mut self.separator, ',');
+        self.ui.print(format!("{separator}{element}"));
     }
 
     pub fn end(self) {
-        println!("]}}");
+        self.ui.print("]}");
     }
-}
-
-/// A progress bar that adapts to what the scan counts. It disappears when the result is dropped.
-pub fn progress(what: &'static str) -> quorate_keyspace::Progress {
-    let shown: Mutex<Option<(Unit, Progress)>> = Mutex::new(None);
-    quorate_keyspace::Progress::new(move |unit, done, total| {
-        let mut shown = shown.lock().unwrap_or_else(PoisonError::into_inner);
-        shown.take_if(|(current, _)| *current != unit);
-        let (_, bar) = shown.get_or_insert_with(|| match unit {
-            Unit::Bytes => (unit, Progress::bytes(what, total)),
-            Unit::Keys | Unit::Revisions => (unit, Progress::items(what, total)),
-        });
-        bar.set_total(total);
-        bar.set_done(done);
-    })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
-use quorate_context::Context;
+use quorate_context::{Context, Output, Ui};
 use quorate_keyspace::{Namespace, Selection};
 use quorate_kubernetes::Object;
 use quorate_kubernetes::export::{Export, Manifest};
@@ -13,8 +13,6 @@ use serde_json::json;
 
 use super::namespace::{NamespaceFlags, partly_deleted};
 use super::source::{Source, SourceFlags};
-use crate::cli::flags::Output;
-use crate::cli::print;
 
 /// How many problems an error lists.
 const PROBLEMS_SHOWN: usize = 10;
@@ -39,12 +37,12 @@ pub struct ExportCommand {
 
 impl ExportCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
         let place = &context.place;
         let Some(namespace) = self.namespace.namespace() else { return Ok(()) };
         let selection = Selection::namespace(namespace.clone());
         let source = self.source.open(&self.source.point, &selection, place).await?;
-        let (objects, mut problems) = self.read(&source, &namespace).await?;
+        let (objects, mut problems) = self.read(ui, &source, &namespace).await?;
         let export = Export::new(objects);
         let secrets =
             export.manifests.iter().filter(|manifest| manifest.object.kind() == "Secret").count();
@@ -67,22 +65,23 @@ impl ExportCommand {
                 "Run `umask 077` and redirect to a new file, or use a pipe.",
             )
         })?;
-        match output {
+        match ui.format() {
             Output::Json => {
                 let items = Vec::from_iter(manifests.iter().map(|manifest| manifest.object.json()));
-                print::json(&json!({"apiVersion": "v1", "kind": "List", "items": items}));
+                ui.json(&json!({"apiVersion": "v1", "kind": "List", "items": items}));
             }
-            Output::Table => manifests.iter().copied().for_each(print_manifest),
+            Output::Table => manifests.iter().copied().for_each(|it| print_manifest(ui, it)),
         }
         let count = count_objects(manifests.len());
-        eprintln!("Exported {count} of namespace {} at {}.", namespace.name(), source.facts);
-        print_summary(&export, &manifests);
+        ui.note(format!("Exported {count} of namespace {} at {}.", namespace.name(), source.facts));
+        print_summary(ui, &export, &manifests);
         Ok(())
     }
 
     /// The namespace's objects, and a description of each value that is not readable.
     async fn read(
         &self,
+        ui: &Ui,
         source: &Source,
         namespace: &Namespace,
     ) -> Result<(Vec<Object>, Vec<String>)> {
@@ -121,7 +120,7 @@ impl ExportCommand {
             }
         }
         if skipped > 0 {
-            eprintln!("Skipped Secrets: {skipped}.");
+            ui.note(format!("Skipped Secrets: {skipped}."));
         }
         Ok((objects, problems))
     }
@@ -156,13 +155,16 @@ fn count_objects(count: usize) -> String {
     format!("{count} object{}", if count == 1 { "" } else { "s" })
 }
 
-fn print_manifest(manifest: &Manifest) {
-    println!("---");
-    manifest.lost_fields.iter().for_each(|field| println!("# INCOMPLETE: {field} is missing"));
-    println!("{}", manifest.object.full_yaml().join("\n"));
+fn print_manifest(ui: &Ui, manifest: &Manifest) {
+    ui.print("---");
+    manifest
+        .lost_fields
+        .iter()
+        .for_each(|field| ui.print(format!("# INCOMPLETE: {field} is missing")));
+    ui.print(manifest.object.full_yaml().join("\n"));
 }
 
-fn print_summary(export: &Export, written: &[&Manifest]) {
+fn print_summary(ui: &Ui, export: &Export, written: &[&Manifest]) {
     let mut omitted: BTreeMap<&str, BTreeMap<&str, usize>> = BTreeMap::new();
     for (object, reason) in &export.omitted {
         *omitted.entry(reason).or_default().entry(object.kind()).or_default() += 1;
@@ -171,9 +173,12 @@ fn print_summary(export: &Export, written: &[&Manifest]) {
         let total = count_objects(kinds.values().sum());
         let kinds =
             kinds.iter().map(|(kind, count)| format!("{} ({count})", printable(kind.as_bytes())));
-        eprintln!("Left out {total} {reason}: {}.", Vec::from_iter(kinds).join(", "));
+        ui.note(format!("Left out {total} {reason}: {}.", Vec::from_iter(kinds).join(", ")));
     }
     for manifest in written {
-        manifest.notes.iter().for_each(|note| eprintln!("{}: {note}.", name(&manifest.object)));
+        manifest
+            .notes
+            .iter()
+            .for_each(|note| ui.note(format!("{}: {note}.", name(&manifest.object))));
     }
 }

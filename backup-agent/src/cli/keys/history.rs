@@ -20,7 +20,6 @@ use super::display::with_key;
 use super::namespace::deletion_ranges;
 use super::source::{Query, Source, SourceFlags};
 use super::undo::{Undo, absolute};
-use crate::cli::flags::Output;
 use crate::cli::print;
 use crate::cli::selection::parse_time;
 
@@ -83,14 +82,14 @@ impl Listing {
 
 impl HistoryCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
         let place = &context.place;
         let namespace = self.keys.namespace.namespace();
         let (listing, source) = Box::pin(self.read(namespace.as_ref(), place)).await?;
         let notes = notes(&listing, &source);
-        if output == Output::Json {
+        if ui.is_json() {
             let events = listing.events.iter().map(|(event, undo)| event_json(event, undo.clone()));
-            print::json(&json!({
+            ui.json(&json!({
                 "source": source.facts,
                 "complete_after_revision": listing.gaps.first().map_or(listing.starts_after, |gap| gap.1),
                 "omitted": listing.omitted,
@@ -100,17 +99,15 @@ impl HistoryCommand {
             return Ok(());
         }
         match listing.events.is_empty() {
-            true => println!("No changes were found."),
-            false => println!("{:<20}  {:<15}  {:<7}  KEY", "TIME", "REVISION", "CHANGE"),
+            true => ui.print("No changes were found."),
+            false => ui.print(format!("{:<20}  {:<15}  {:<7}  KEY", "TIME", "REVISION", "CHANGE")),
         }
         // All events of a namespace's deletion have the same command.
         for events in listing.events.chunk_by(|a, b| a.1 == b.1) {
-            events
-                .iter()
-                .for_each(|(event, _)| println!("{}", event_line(event, namespace.as_ref())));
-            println!("    undo: {}", events[0].1);
+            events.iter().for_each(|(event, _)| ui.print(event_line(event, namespace.as_ref())));
+            ui.print(format!("    undo: {}", events[0].1));
         }
-        println!("\n{}", notes.join("\n"));
+        ui.print(format!("\n{}", notes.join("\n")));
         Ok(())
     }
 

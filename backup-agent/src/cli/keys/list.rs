@@ -1,14 +1,12 @@
 //! `keys` lists the keys in a backup, file, data directory or live cluster. `get` prints the value of one key.
 
 use std::ffi::OsString;
-use std::io::Write;
-use std::path::Path;
 
 use clap::Args;
 use quorate_advice::Place;
 use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
-use quorate_context::Context;
+use quorate_context::{Context, Ui};
 use quorate_keyspace::{Entry, Namespace, Selection};
 use quorate_kubernetes::Encrypted;
 use serde_json::json;
@@ -18,7 +16,6 @@ use super::display::{self, JsonList, count_keys, entry_json, with_key};
 use super::namespace::{NamespaceFlags, is_named};
 use super::source::{Source, SourceFlags};
 use super::value::{Content, Shown, ValueFlags};
-use crate::cli::flags::Output;
 use crate::cli::print;
 
 #[derive(Args, Debug)]
@@ -31,26 +28,26 @@ pub struct KeysCommand {
 
 impl KeysCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
         let place = &context.place;
         let selection = self.keys.selection()?;
         let source = self.source.open(&self.source.point, &selection, place).await?;
         let entries = source.entries(&selection).await?;
-        if output == Output::Json {
-            let mut list = JsonList::begin(&json!({"source": source.facts}), "keys");
+        if ui.is_json() {
+            let mut list = JsonList::begin(ui, &json!({"source": source.facts}), "keys");
             entries.iter().for_each(|entry| list.push(&with_key(&entry.key, entry_json(entry))));
             list.end();
             return Ok(());
         }
         if !entries.is_empty() {
-            println!("{:>10}  {:>10}  {:<16}  KEY", "SIZE", "REVISION", "LEASE");
+            ui.print(format!("{:>10}  {:>10}  {:<16}  KEY", "SIZE", "REVISION", "LEASE"));
         }
         for entry in &entries {
             let (size, revision) = (print::bytes(entry.size), entry.mod_revision);
             let lease = display::lease(entry).unwrap_or_else(|| "-".to_owned());
-            println!("{size:>10}  {revision:>10}  {lease:<16}  {}", printable(&entry.key));
+            ui.print(format!("{size:>10}  {revision:>10}  {lease:<16}  {}", printable(&entry.key)));
         }
-        eprintln!("{} at {}", count_keys(entries.len()), source.facts);
+        ui.note(format!("{} at {}", count_keys(entries.len()), source.facts));
         Ok(())
     }
 }
@@ -76,13 +73,13 @@ pub struct GetCommand {
 
 impl GetCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
         let place = &context.place;
         let (source, entry) = self.find(place).await?;
         let stored = source.view.value(&entry).await?;
         let mut value = Shown::new(&entry.key, stored, self.value_flags, &source.encryption);
         if self.raw {
-            return write_raw(&value.stored, value.is_masked);
+            return write_raw(ui, &value.stored, value.is_masked);
         }
         match &mut value.content {
             Content::Undecrypted(error) if self.source.encryption_config.is_some() => {
@@ -95,25 +92,30 @@ impl GetCommand {
                 object.set_resource_version(entry.mod_revision);
                 let fields = object.unknown_fields().join(", ");
                 if !fields.is_empty() {
-                    eprintln!("The object has fields that this version does not know: {fields}.");
+                    ui.note(format!(
+                        "The object has fields that this version does not know: {fields}."
+                    ));
                 }
             }
             _ => {}
         }
-        if output == Output::Json {
+        if ui.is_json() {
             let mut document = with_key(&entry.key, entry_json(&entry));
             value.add_json(None, &mut document);
             document["source"] = json!(source.facts);
-            print::json(&document);
+            ui.json(&document);
             return Ok(());
         }
-        println!("{}", value.lines(None).join("\n"));
+        ui.print(value.lines(None).join("\n"));
         let (size, revision) = (print::bytes(entry.size), entry.mod_revision);
         let encrypted =
             Encrypted::of(&value.stored).map(|cipher| format!("{cipher}, ")).unwrap_or_default();
-        eprintln!("{size}, {encrypted}written at revision {revision}, read at {}", source.facts);
+        ui.note(format!(
+            "{size}, {encrypted}written at revision {revision}, read at {}",
+            source.facts
+        ));
         if value.is_masked {
-            eprintln!("This Secret is masked. Add --reveal to show its data.");
+            ui.note("This Secret is masked. Add --reveal to show its data.");
         }
         Ok(())
     }
@@ -153,14 +155,13 @@ impl GetCommand {
     }
 }
 
-fn write_raw(value: &[u8], is_masked: bool) -> Result<()> {
+fn write_raw(ui: &Ui, value: &[u8], is_masked: bool) -> Result<()> {
     if is_masked {
         return Err(BackupError::refused(
             "the value is a Kubernetes Secret, which --raw cannot mask",
             "Add --reveal.",
         ));
     }
-    let mut stdout = std::io::stdout().lock();
-    let written = stdout.write_all(value).and_then(|()| stdout.flush());
-    written.map_err(BackupError::io("write to", Path::new("standard output")))
+    ui.write(value);
+    Ok(())
 }

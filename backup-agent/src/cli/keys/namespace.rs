@@ -8,10 +8,8 @@ use std::ops::RangeInclusive;
 use clap::Args;
 use quorate_backup::error::{BackupError, Result};
 use quorate_keyspace::restore::Finding;
-use quorate_keyspace::{Change, Namespace, Selection, View};
+use quorate_keyspace::{Change, Namespace, Progress, Selection, View};
 use quorate_kubernetes::{EncryptionConfig, Object, Resource};
-
-use super::display;
 
 #[derive(Args, Debug)]
 pub struct NamespaceFlags {
@@ -87,7 +85,7 @@ pub async fn deletion_ranges(
         }
     };
     let (selection, progress) =
-        (Selection::key(namespace.key()), display::progress("reading changes"));
+        (Selection::key(namespace.key()), Progress::labelled("reading changes"));
     let (state, _) =
         view.fold_changes(&selection, 0, &progress, (Vec::new(), encryption), fold).await?;
     Ok(state.0)

@@ -11,6 +11,7 @@ use quorate_advice::Place;
 use quorate_advice::text::{ago, printable};
 use quorate_backup::catalogue::BackupSelector;
 use quorate_backup::error::{BackupError, Result};
+use quorate_context::{Menu, Ui};
 use quorate_keyspace::history::Event;
 use quorate_keyspace::{ChangeKind, Namespace, Selection};
 
@@ -19,7 +20,6 @@ use super::history::{DEFAULT_REACH, describe};
 use super::namespace::deletion_ranges;
 use super::source::{Point, Query, Source, SourceFlags};
 use super::undo::{Keys, Undo};
-use crate::cli::menu::Menu;
 use crate::cli::print;
 
 /// How many deletions, and how many other changes, are read from each source.
@@ -35,6 +35,7 @@ pub struct Search<'a> {
     pub namespace: Option<Namespace>,
     pub has_prefix: bool,
     pub place: &'a Place,
+    pub ui: &'a Ui,
 }
 
 struct Candidate {
@@ -80,10 +81,10 @@ impl Search<'_> {
         match store_error {
             Some(error) if needs_backups => return Err(error),
             // The cluster's history may soon be compacted, so its changes are offered.
-            Some(error) => eprintln!(
+            Some(error) => self.ui.note(format!(
                 "Older changes are not listed, because the backups cannot be read: {}",
                 error.explain().render(self.place)
-            ),
+            )),
             None if recorded.has_backups && needs_backups => {
                 return Box::pin(self.search_backups(&live)).await;
             }
@@ -104,7 +105,10 @@ impl Search<'_> {
         if recorded.has_backups {
             menu.add("Search older backups for keys that are missing now", None);
         }
-        match menu.ask("Which change do you want to undo?").ok_or(BackupError::Cancelled)? {
+        match menu
+            .ask(self.ui, "Which change do you want to undo?")
+            .ok_or(BackupError::Cancelled)?
+        {
             Some(undo) => Ok(undo),
             None => Box::pin(self.search_backups(&live)).await,
         }
@@ -213,7 +217,10 @@ impl Search<'_> {
             if next.is_some() {
                 menu.add("Search older backups", false);
             }
-            if menu.ask("Which change do you want to undo?").ok_or(BackupError::Cancelled)? {
+            if menu
+                .ask(self.ui, "Which change do you want to undo?")
+                .ok_or(BackupError::Cancelled)?
+            {
                 return Ok(Undo::all_before(backup.view.revision() + 1, &backup));
             }
         }

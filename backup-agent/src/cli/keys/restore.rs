@@ -11,26 +11,24 @@ use jiff::Timestamp;
 use quorate_advice::{Call, Hint, Place};
 use quorate_backup::error::{BackupError, Result};
 use quorate_client::Client;
-use quorate_context::Context;
+use quorate_context::{Context, Output, Ui};
 use quorate_keyspace::restore::{
     self, Action, Journal, LeasePolicy, Options, Plan, Review, Safeguards,
 };
-use quorate_keyspace::{ChangeKind, Selection};
+use quorate_keyspace::{ChangeKind, Progress, Selection};
 use serde_json::{Value, json};
 
 use super::api_server;
 use super::argument::KeyArgument;
 use super::controllers::{self, Restart};
-use super::display::{self, count_keys};
+use super::display::count_keys;
 use super::recent::Search;
 use super::restore_report::{
     outcome_json, plan_json, print_outcome, print_plan, report_unverifiable, report_warnings,
 };
 use super::source::{Point, Source, SourceFlags};
 use super::undo::Keys;
-use crate::cli::flags::Output;
 use crate::cli::plugin::Plugin;
-use crate::cli::{print, prompt};
 
 /// The arguments that describe a new restore, and so conflict with `--resume` and `--undo`.
 const NEW_RESTORE: [&str; 9] = [
@@ -114,26 +112,27 @@ struct Work {
 
 impl RestoreKeysCommand {
     pub async fn run(mut self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
+        ui.survive_closed_stdout();
         let place = &context.place;
         let is_new = self.resume.is_none() && self.undo.is_none();
         if is_new {
             // Unlike the parser's error for a missing prefix, this one names --all-keys.
             self.selection()?;
         }
-        let may_ask = !self.yes && output == Output::Table && prompt::is_interactive();
+        let may_ask = !self.yes && !ui.is_json() && ui.is_interactive();
         if is_new && may_ask && !self.source.point.is_specified() {
-            Box::pin(self.choose_change(place)).await?;
+            Box::pin(self.choose_change(ui, place)).await?;
         }
-        Box::pin(self.restore(output, place)).await
+        Box::pin(self.restore(ui, place)).await
     }
 
     /// Completes the arguments with those that undo the change which the operator picks.
-    async fn choose_change(&mut self, place: &Place) -> Result<()> {
+    async fn choose_change(&mut self, ui: &Ui, place: &Place) -> Result<()> {
         let selection = &self.selection()?;
         let namespace = self.keys.namespace.namespace();
         let has_prefix = self.keys.prefix.is_some();
-        let search = Search { flags: &self.source, selection, namespace, has_prefix, place };
+        let search = Search { flags: &self.source, selection, namespace, has_prefix, place, ui };
         let undo = search.choose().await?;
         self.source.point = undo.point;
         match undo.keys {
@@ -166,7 +165,7 @@ impl RestoreKeysCommand {
         Ok(selection)
     }
 
-    async fn restore(&self, output: Output, place: &Place) -> Result<()> {
+    async fn restore(&self, ui: &Ui, place: &Place) -> Result<()> {
         let client = self.source.cluster.connect().await?;
         let safeguards = Safeguards {
             encryption: api_server::encryption(&self.source, &client)?,
@@ -174,12 +173,12 @@ impl RestoreKeysCommand {
             watch: self.watch_seconds.map(|seconds| Duration::from_secs(seconds.into())),
         };
         if let Some(path) = &self.resume {
-            return Box::pin(self.resume(path, &client, &safeguards, output, place)).await;
+            return Box::pin(self.resume(path, &client, &safeguards, ui, place)).await;
         }
         // The source owns the temporary files that the plan reads its values from.
         let (mut plan, source) = match &self.undo {
             Some(path) => {
-                let progress = display::progress("reading keys");
+                let progress = Progress::labelled("reading keys");
                 (Box::pin(Plan::undo(Journal::open(path)?, &client, &progress)).await?, None)
             }
             None => Box::pin(self.plan(&client, place))
@@ -196,24 +195,24 @@ impl RestoreKeysCommand {
             );
         }
         let mut document = json!({"source": source.as_ref().map(|source| &source.facts)});
-        match output {
+        match ui.format() {
             Output::Json => document["plan"] = plan_json(&plan),
             Output::Table if !review.blockers.is_empty() && !self.dry_run => {}
             Output::Table => {
-                print_plan(&plan, source.as_ref(), &client.current_endpoint(), self.dry_run)
+                print_plan(ui, &plan, source.as_ref(), &client.current_endpoint(), self.dry_run)
             }
         }
-        enforce_review(review, restart.as_ref(), &mut document, output)?;
+        enforce_review(review, restart.as_ref(), &mut document, ui)?;
         // An undo that skips keys ends with an error, after it has written the others.
         let n_unreverted =
             if self.undo.is_some() && !self.dry_run { plan.skipped.len() } else { 0 };
         if plan.steps.is_empty() {
-            finish_unchanged(output, &document, "There is nothing to write.");
-        } else if self.is_confirmed(output, &document)? {
+            finish_unchanged(ui, &document, "There is nothing to write.");
+        } else if self.is_confirmed(ui, &document)? {
             let journal = Box::pin(self.save(&plan)).await?;
             drop((plan, source));
             let work = Work { journal, restart, document };
-            self.execute(work, &client, &safeguards, output, place).await?;
+            self.execute(work, &client, &safeguards, ui, place).await?;
         }
         match n_unreverted {
             0 => Ok(()),
@@ -229,7 +228,7 @@ impl RestoreKeysCommand {
     /// A pod's files are deleted with it, so a command in a pod keeps its undo file on the operator's computer.
     async fn save(&self, plan: &Plan) -> Result<Journal> {
         let name = undo_file_name(Timestamp::now());
-        let progress = display::progress("saving the undo file");
+        let progress = Progress::labelled("saving the undo file");
         let Some(plugin) = Plugin::find().filter(Plugin::is_remote) else {
             let path = self.undo_file.as_ref().unwrap_or(&name);
             return Ok(Journal::create(path, plan, &progress).await?);
@@ -252,29 +251,29 @@ impl RestoreKeysCommand {
         path: &Path,
         client: &Client,
         safeguards: &Safeguards,
-        output: Output,
+        ui: &Ui,
         place: &Place,
     ) -> Result<()> {
         let journal = Journal::open(path)?;
         let mut review = journal.review(client, safeguards).await?;
         let restart = Restart::take_from(&mut review);
         let mut document = json!({"remaining": journal.remaining()});
-        if output == Output::Table {
+        if !ui.is_json() {
             let remaining = count_keys(journal.remaining());
-            println!("{remaining} of the plan in {} remain.", path.display());
+            ui.print(format!("{remaining} of the plan in {} remain.", path.display()));
         }
-        enforce_review(review, restart.as_ref(), &mut document, output)?;
-        if !self.is_confirmed(output, &document)? {
+        enforce_review(review, restart.as_ref(), &mut document, ui)?;
+        if !self.is_confirmed(ui, &document)? {
             return Ok(());
         }
-        self.execute(Work { journal, restart, document }, client, safeguards, output, place).await
+        self.execute(Work { journal, restart, document }, client, safeguards, ui, place).await
     }
 
     async fn plan(&self, client: &Client, place: &Place) -> Result<(Plan, Source)> {
         let (mut selection, point) = (self.selection()?, &self.source.point);
         self.check_point(point)?;
         let source = self.source.open_until(point, &selection, self.deleted_until, place).await?;
-        let progress = display::progress("reading keys");
+        let progress = Progress::labelled("reading keys");
         if self.deleted_until.is_some() {
             selection =
                 source.later.deleted_after(&selection, source.view.revision(), &progress).await?;
@@ -330,24 +329,25 @@ impl RestoreKeysCommand {
         Work { mut journal, restart, mut document }: Work,
         client: &Client,
         safeguards: &Safeguards,
-        output: Output,
+        ui: &Ui,
         place: &Place,
     ) -> Result<()> {
         let path =
             std::path::absolute(journal.path()).map_err(BackupError::io("find", journal.path()))?;
         let [resume, undo] = ["--resume", "--undo"].map(|flag| self.follow_up_command(flag, &path));
         // Printed before the first write, because a killed process cannot print it.
-        eprintln!(
+        ui.note(format!(
             "\nThe undo file is {}. If this is interrupted, run:\n  {}",
             path.display(),
             resume.line(place)
-        );
+        ));
         if let Some(restart) = restart {
-            Box::pin(restart.run(&journal, client, safeguards)).await?;
+            Box::pin(restart.run(ui, &journal, client, safeguards)).await?;
         }
-        let progress = display::progress("writing keys");
-        let on_watch =
-            |time: Duration| eprintln!("Watching the restored keys for {} s.", time.as_secs());
+        let progress = Progress::labelled("writing keys");
+        let on_watch = |time: Duration| {
+            ui.note(format!("Watching the restored keys for {} s.", time.as_secs()))
+        };
         let outcome =
             Box::pin(restore::execute(&mut journal, client, safeguards, progress, on_watch)).await;
         let outcome = outcome.map_err(|error| match error {
@@ -373,12 +373,14 @@ impl RestoreKeysCommand {
             },
         })?;
         let undo = undo.line(place);
-        match output {
+        match ui.format() {
             Output::Json => {
                 document["result"] = outcome_json(&outcome, &path, &undo);
-                print::json(&document);
+                ui.json(&document);
             }
-            Output::Table => print_outcome(&outcome, &journal, &undo, self.undo.is_some(), place),
+            Output::Table => {
+                print_outcome(ui, &outcome, &journal, &undo, self.undo.is_some(), place)
+            }
         }
         if let Some(setback) = outcome.setback() {
             return Err(BackupError::Incomplete { what: setback.what, hint: setback.hint.into() });
@@ -406,16 +408,18 @@ impl RestoreKeysCommand {
 
     /// Asks for confirmation unless `--yes` is set, and fails if it is not given. For a dry run, prints the closing
     /// output and returns false.
-    fn is_confirmed(&self, output: Output, document: &Value) -> Result<bool> {
+    fn is_confirmed(&self, ui: &Ui, document: &Value) -> Result<bool> {
         if self.dry_run {
-            finish_unchanged(output, document, "This was a dry run. Nothing was changed.");
-        } else if !self.yes && (output == Output::Json || !prompt::is_interactive()) {
+            finish_unchanged(ui, document, "This was a dry run. Nothing was changed.");
+        } else if !self.yes && (ui.is_json() || !ui.is_interactive()) {
             return Err(BackupError::refused(
                 "the plan was not confirmed, so nothing was changed",
                 "Review it with --dry-run, then add --yes.",
             ));
         } else if !self.yes {
-            prompt::confirm("\nWrite these keys to the cluster?", "yes")?;
+            if !ui.confirm("\nWrite these keys to the cluster?", "yes") {
+                return Err(BackupError::Cancelled);
+            }
         }
         Ok(!self.dry_run)
     }
@@ -447,25 +451,25 @@ fn enforce_review(
     review: Review,
     restart: Option<&Restart>,
     document: &mut Value,
-    output: Output,
+    ui: &Ui,
 ) -> Result<()> {
     if let Some(blocker) = review.blockers.into_iter().next() {
         return Err(BackupError::refused(blocker.what, blocker.hint));
     }
-    report_warnings(&review.warnings, document, output);
-    report_unverifiable(&review.unverifiable, document, output);
-    match (restart, output) {
+    report_warnings(&review.warnings, document, ui);
+    report_unverifiable(&review.unverifiable, document, ui);
+    match (restart, ui.format()) {
         (None, _) => {}
         (Some(_), Output::Json) => document["restarts_controller_manager"] = true.into(),
-        (Some(_), Output::Table) => println!("\n{}", controllers::PLAN),
+        (Some(_), Output::Table) => ui.print(format!("\n{}", controllers::PLAN)),
     }
     Ok(())
 }
 
-fn finish_unchanged(output: Output, document: &Value, text: &str) {
-    match output {
-        Output::Json => print::json(document),
-        Output::Table => println!("\n{text}"),
+fn finish_unchanged(ui: &Ui, document: &Value, text: &str) {
+    match ui.format() {
+        Output::Json => ui.json(document),
+        Output::Table => ui.print(format!("\n{text}")),
     }
 }
 

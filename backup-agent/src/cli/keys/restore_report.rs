@@ -7,56 +7,59 @@ use bytes::Bytes;
 use quorate_advice::Place;
 use quorate_advice::text::printable;
 use quorate_cluster::plan::shell_word;
+use quorate_context::{Output, Ui};
 use quorate_keyspace::restore::{Action, Finding, Journal, Outcome, Plan, SkipReason};
 use serde_json::{Value, json};
 
 use super::display::{count_keys, with_key};
 use super::source::Source;
-use crate::cli::flags::Output;
 use crate::cli::print;
 
 /// How many keys of each kind are listed before a confirmation.
 const KEYS_SHOWN: usize = 10;
 
 /// `source` is `None` for an undo.
-pub fn print_plan(plan: &Plan, source: Option<&Source>, endpoint: &str, shows_all: bool) {
+pub fn print_plan(ui: &Ui, plan: &Plan, source: Option<&Source>, endpoint: &str, shows_all: bool) {
     let limit = if shows_all { usize::MAX } else { KEYS_SHOWN };
     match source {
-        Some(source) => println!("Restore from {}", source.facts),
-        None => println!("Undo a restore"),
+        Some(source) => ui.print(format!("Restore from {}", source.facts)),
+        None => ui.print("Undo a restore"),
     }
     let (cluster, revision) = (plan.target.cluster_id(), plan.target.revision());
-    println!("into cluster {cluster:x} at {endpoint}, now at revision {revision}.");
+    ui.print(format!("into cluster {cluster:x} at {endpoint}, now at revision {revision}."));
     if source.is_some_and(|source| source.cluster_id.is_none()) {
-        println!("The source does not record its cluster. Check that this is the right one.");
+        ui.print("The source does not record its cluster. Check that this is the right one.");
     }
     if let Some(other) = source.and_then(|source| source.cluster_id).filter(|id| *id != cluster) {
-        println!("The source is of another cluster, {other:x}.");
+        ui.print(format!("The source is of another cluster, {other:x}."));
     }
     let actions =
         [(Action::Create, "Create"), (Action::Overwrite, "Overwrite"), (Action::Delete, "Delete")];
     for (action, verb) in actions {
         let steps = plan.steps.iter().filter(|step| step.action() == action);
         let keys: Vec<_> = steps.map(|step| &step.key).collect();
-        print_keys(&format!("{verb} {}", count_keys(keys.len())), &keys, limit);
+        print_keys(ui, &format!("{verb} {}", count_keys(keys.len())), &keys, limit);
     }
     if plan.added_bytes() > 0 {
-        println!("\nThis adds at least {} to the database.", print::bytes(plan.added_bytes()));
+        ui.print(format!(
+            "\nThis adds at least {} to the database.",
+            print::bytes(plan.added_bytes())
+        ));
     }
-    print_skipped("Skip", &plan.skipped, limit);
+    print_skipped(ui, "Skip", &plan.skipped, limit);
     let n_differing = plan.steps.len() + plan.skipped.len();
     match (plan.unchanged, n_differing) {
         (0, 0) if source.is_some_and(|source| !source.facts.warnings.is_empty()) => {
-            println!("\nNo key matches, but the source may be incomplete. See the warning above.");
+            ui.print("\nNo key matches, but the source may be incomplete. See the warning above.");
         }
-        (0, 0) if source.is_some() => println!("\nNo key matches, neither then nor now."),
+        (0, 0) if source.is_some() => ui.print("\nNo key matches, neither then nor now."),
         (0, _) => {}
-        (count, _) => println!("\nAlready as wanted: {}.", count_keys(count)),
+        (count, _) => ui.print(format!("\nAlready as wanted: {}.", count_keys(count))),
     }
 }
 
-pub fn report_warnings(warnings: &[Finding], document: &mut Value, output: Output) {
-    match output {
+pub fn report_warnings(warnings: &[Finding], document: &mut Value, ui: &Ui) {
+    match ui.format() {
         Output::Json => {
             let warnings =
                 warnings.iter().map(|Finding { what, hint }| json!({"what": what, "hint": hint}));
@@ -64,20 +67,21 @@ pub fn report_warnings(warnings: &[Finding], document: &mut Value, output: Outpu
         }
         Output::Table => {
             for Finding { what, hint } in warnings {
-                println!("\nWarning: {what}\n{hint}");
+                ui.print(format!("\nwarning: {what}\n{hint}"));
             }
         }
     }
 }
 
 /// Warns about keys that a resume or an undo will create without checking their history, which has been compacted.
-pub fn report_unverifiable(keys: &[Bytes], document: &mut Value, output: Output) {
-    match output {
+pub fn report_unverifiable(keys: &[Bytes], document: &mut Value, ui: &Ui) {
+    match ui.format() {
         Output::Json => {
             document["unverifiable"] = keys.iter().map(|key| with_key(key, json!({}))).collect()
         }
         Output::Table => print_keys(
-            "Warning: the history since the restore has been compacted. These keys will be created, even if another client has created and deleted them since",
+            ui,
+            "warning: the history since the restore has been compacted. These keys will be created, even if another client has created and deleted them since",
             &Vec::from_iter(keys),
             usize::MAX,
         ),
@@ -85,47 +89,51 @@ pub fn report_unverifiable(keys: &[Bytes], document: &mut Value, output: Output)
 }
 
 pub fn print_outcome(
+    ui: &Ui,
     outcome: &Outcome,
     journal: &Journal,
     undo: &str,
     is_undo: bool,
     place: &Place,
 ) {
-    print_skipped("Skipped", &outcome.skipped, usize::MAX);
+    print_skipped(ui, "Skipped", &outcome.skipped, usize::MAX);
     let heading = "Restored, although another client created and deleted them moments before";
-    print_keys(heading, &Vec::from_iter(&outcome.recreated), usize::MAX);
+    print_keys(ui, heading, &Vec::from_iter(&outcome.recreated), usize::MAX);
     if let Some(reason) = outcome.unchecked {
-        println!(
-            "\nA key that another client created and deleted since the plan may exist again: {reason}."
-        );
+        ui.print(format!("\nA key that another client created and deleted since the plan may exist again: {reason}."));
     }
-    print_keys("Deleted again after the restore", &Vec::from_iter(&outcome.vanished), usize::MAX);
+    print_keys(
+        ui,
+        "Deleted again after the restore",
+        &Vec::from_iter(&outcome.vanished),
+        usize::MAX,
+    );
     let undo = match journal.created_namespace() {
         Some(name) => place.kubectl(&format!("delete namespace {}", shell_word(name.as_bytes()))),
         None => undo.to_owned(),
     };
     let verb = if is_undo { "Reverted" } else { "Wrote" };
-    println!("\n{verb} {}. To undo this, run:\n  {undo}", count_keys(outcome.written));
-    println!("The undo file holds the values unencrypted. Delete it when you no longer need it.");
+    ui.print(format!("\n{verb} {}. To undo this, run:\n  {undo}", count_keys(outcome.written)));
+    ui.print("The undo file holds the values unencrypted. Delete it when you no longer need it.");
 }
 
-fn print_skipped(verb: &str, skipped: &[(Bytes, SkipReason)], limit: usize) {
+fn print_skipped(ui: &Ui, verb: &str, skipped: &[(Bytes, SkipReason)], limit: usize) {
     let mut by_reason: BTreeMap<SkipReason, Vec<&Bytes>> = BTreeMap::new();
     skipped.iter().for_each(|(key, reason)| by_reason.entry(*reason).or_default().push(key));
     for (reason, keys) in by_reason {
         let heading = format!("{verb} {} {}", count_keys(keys.len()), reason.explain());
-        print_keys(&heading, &keys, limit);
+        print_keys(ui, &heading, &keys, limit);
     }
 }
 
-fn print_keys(heading: &str, keys: &[&Bytes], limit: usize) {
+fn print_keys(ui: &Ui, heading: &str, keys: &[&Bytes], limit: usize) {
     if keys.is_empty() {
         return;
     }
-    println!("\n{heading}:");
-    keys.iter().take(limit).for_each(|key| println!("  {}", printable(key)));
+    ui.print(format!("\n{heading}:"));
+    keys.iter().take(limit).for_each(|key| ui.print(format!("  {}", printable(key))));
     if keys.len() > limit {
-        println!("  and {} more (--dry-run lists all)", keys.len() - limit);
+        ui.print(format!("  and {} more (--dry-run lists all)", keys.len() - limit));
     }
 }
 

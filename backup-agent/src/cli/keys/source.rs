@@ -26,7 +26,6 @@ use quorate_keyspace::{Entry, FileView, LiveView, Namespace, Selection, View};
 use quorate_kubernetes::EncryptionConfig;
 use serde::Serialize;
 
-use super::display;
 use crate::cli::flags::{ClusterFlags, OptionalStoreFlags};
 use crate::cli::print;
 use crate::cli::selection::{parse_time, required_store};
@@ -264,7 +263,7 @@ impl SourceFlags {
             return self.open_with(point, &viewed, reach, place).await;
         }
         let mut source = self.open(point, query.selection, place).await?;
-        let progress = display::progress("reading changes");
+        let progress = quorate_keyspace::Progress::labelled("reading changes");
         let options = query.options(point, 0);
         source.history =
             Reader::start(&source.view, query.selection, options, &progress).await?.finish();
@@ -435,7 +434,10 @@ impl Source {
     }
 
     pub async fn entries(&self, selection: &Selection) -> Result<Vec<Entry>> {
-        Ok(self.view.entries(selection, &display::progress("reading keys")).await?)
+        Ok(self
+            .view
+            .entries(selection, &quorate_keyspace::Progress::labelled("reading keys"))
+            .await?)
     }
 }
 

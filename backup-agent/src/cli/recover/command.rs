@@ -45,6 +45,7 @@ fn as_caller(call: Call) -> Call {
 
 impl RecoverCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
+        context.ui.survive_closed_stdout();
         let output = context.ui.format();
         let place = &context.place;
         self.check()?;

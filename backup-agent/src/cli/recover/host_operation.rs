@@ -20,6 +20,7 @@ pub struct HostOperationCommand {
 
 impl HostOperationCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
+        context.ui.survive_closed_stdout();
         let place = &context.place;
         if self.protocol {
             println!("{}", protocol());

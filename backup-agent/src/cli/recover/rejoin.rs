@@ -185,6 +185,7 @@ impl Rejoining {
 
 impl RejoinCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
+        context.ui.survive_closed_stdout();
         let output = context.ui.format();
         let place = &context.place;
         let rejoining = Rejoining {

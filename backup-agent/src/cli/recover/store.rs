@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_backup::error::{BackupError, Result, StoreCause, StoreFault};
 use quorate_backup::store::{RequiredSetting, S3Options, SnapshotStore};
+use quorate_context::Ui;
 use quorate_recovery::error::RecoveryError;
 
 use super::states::typed_path;
@@ -68,7 +69,7 @@ pub async fn ask_store_access(terminal: &Terminal<'_>, url: Option<&str>) -> Opt
     let mut failure = None;
     loop {
         let has_keys = options.access_keys().await.is_ok_and(|keys| keys.is_some());
-        ask(&flags, &mut options, has_keys, failure.as_ref()).ok()?;
+        ask(&terminal.ui, &flags, &mut options, has_keys, failure.as_ref()).ok()?;
         let no_response = BackupError::store_outage(bucket.clone(), "no response");
         let checked =
             tokio::time::timeout(CHECK_TIMEOUT, Box::pin(check(&mut flags, &mut options)));
@@ -99,6 +100,7 @@ pub async fn ask_store_access_again(terminal: &Terminal<'_>, store: &dyn Snapsho
 
 /// Asks one round of questions. `failure` is the outcome of the previous round.
 fn ask(
+    ui: &Ui,
     flags: &OptionalStoreFlags,
     options: &mut S3Options,
     mut has_keys: bool,
@@ -115,19 +117,19 @@ fn ask(
         && failure.is_some_and(|error| s3_access::needs_ca(error) || options.ca_file.is_some())
     {
         let current = options.ca_file.as_ref().map(|file| file.to_string_lossy());
-        options.ca_file = CA_FILE.ask(current.as_deref())?.map(|file| typed_path(&file));
+        options.ca_file = CA_FILE.ask(ui, current.as_deref())?.map(|file| typed_path(&file));
     }
     if is_open("endpoint") && !lacks_only_keys {
-        options.endpoint = ENDPOINT.ask(options.endpoint.as_deref())?;
+        options.endpoint = ENDPOINT.ask(ui, options.endpoint.as_deref())?;
         if SavedAccess::read().forbids(options) {
             (options.key_files, has_keys) = (None, false);
         }
     }
     if is_open("region") && !lacks_only_keys {
-        options.region = REGION.ask(options.region.as_deref())?;
+        options.region = REGION.ask(ui, options.region.as_deref())?;
     }
     if is_open("access-key-id-file") {
-        options.typed_keys = match s3_access::ask_keys(has_keys)? {
+        options.typed_keys = match s3_access::ask_keys(ui, has_keys)? {
             KeyAnswer::Unchanged => return Ok(()),
             KeyAnswer::InstanceRole => None,
             KeyAnswer::Typed(keys) => Some(keys),

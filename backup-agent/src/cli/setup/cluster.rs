@@ -11,7 +11,6 @@ use quorate_cluster::connection::{EtcdctlVariables, Target};
 use super::dialogue::Dialogue;
 use crate::cli::cluster_flags::no_target;
 use crate::cli::flags::ClusterFlags;
-use crate::cli::prompt::ask_secret;
 use crate::cli::service::on_host;
 
 const ADDRESS_FLAGS: [&str; 4] = ["endpoints", "cacert", "cert", "key"];
@@ -45,7 +44,8 @@ fn ask_credentials(dialogue: &mut Dialogue, error: BackupError) -> Result<()> {
     dialogue.retry(error, &["user"])?;
     dialogue.ask("user", "User with the root role", Some("root"))?;
     if dialogue.settings.get("user").is_some() {
-        dialogue.set_secret("password-file", &ask_secret("Password")?)?;
+        let password = dialogue.report.ui.ask_secret("Password").ok_or(BackupError::Cancelled)?;
+        dialogue.set_secret("password-file", &password)?;
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ pub(super) fn configure(dialogue: &mut Dialogue, is_wanted: bool) -> Result<()> 
         let text = format!(
             "The service cannot back up the keys in {summary}. Keep a copy on another host."
         );
-        dialogue.report.line(print::wrap("! ", &text).trim_end());
+        dialogue.report.line(dialogue.report.ui.wrap("! ", &text).trim_end());
     } else if is_wanted && files.is_empty() {
         dialogue
             .report
@@ -57,19 +57,20 @@ pub(super) fn offer(
         let text = format!(
             "A rebuild also needs the keys in {summary}. Keep a copy on another host{alternative}."
         );
-        dialogue.report.line(print::wrap("! ", &text).trim_end());
+        dialogue.report.line(dialogue.report.ui.wrap("! ", &text).trim_end());
     }
     Ok(())
 }
 
 fn ask(dialogue: &Dialogue, summary: &str) -> Result<bool> {
+    let ui = &dialogue.report.ui;
     if !dialogue.is_interactive {
         return Ok(false);
     }
     // With encryption already on, the operator may have declined before.
     let default = if dialogue.saved.get("encrypt-to").is_none() { "yes" } else { "no" };
-    eprint!("{}", print::wrap("", &format!("A rebuild also needs the keys in {summary}.")));
-    ask_yes_or_no("Include them in the encrypted backups?", Some(default))
+    ui.write_stderr(ui.wrap("", &format!("A rebuild also needs the keys in {summary}.")));
+    ask_yes_or_no(ui, "Include them in the encrypted backups?", Some(default))
 }
 
 /// The existing files of this host's Kubernetes, and of the member with this name: those that the service can reach, and the others.

@@ -6,7 +6,7 @@ use quorate_advice::{Call, Place};
 use quorate_backup::backup::included;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::spool::Spool;
-use quorate_context::Context;
+use quorate_context::{Context, Output, Ui};
 
 use super::dialogue::{Dialogue, ask_yes_or_no};
 use super::first_backup::FirstBackup;
@@ -19,8 +19,6 @@ use super::{
     aws, cluster, cluster_files, daemon_set, environment, files, notify, plan, store, systemd,
     v2_keys,
 };
-use crate::cli::flags::Output;
-use crate::cli::prompt::is_interactive;
 use crate::cli::run::{OPTIONAL_JOBS, RunSettings, is_off};
 use crate::cli::service::{has_own_aws_settings, on_host};
 
@@ -78,20 +76,21 @@ impl FromArgMatches for SetupCommand {
 
 impl SetupCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let output = context.ui.format();
+        let ui = &context.ui;
+        ui.survive_closed_stdout();
         let place = &context.place;
         let flags = &self.flags;
-        flags.require_terminal()?;
+        flags.require_terminal(ui)?;
         if let Some(request) = daemon_set::request()? {
             let saved = daemon_set::saved_settings(&request);
             // Standard output is for the answers.
-            let dialogue = self.dialogue(saved, Output::Json, place)?;
+            let dialogue = self.dialogue(saved, &ui.with_format(Output::Json), place)?;
             return Box::pin(daemon_set::ask(dialogue, &request, flags.include_certificates)).await;
         }
         flags.require_root()?;
         let service = read_service()?;
         environment::adopt_saved(&service)?;
-        let mut dialogue = self.dialogue(Settings::of_service(&service)?, output, place)?;
+        let mut dialogue = self.dialogue(Settings::of_service(&service)?, ui, place)?;
         dialogue.has_own_aws_settings = has_own_aws_settings(&service);
         policy::check_schedules(&dialogue.settings)?;
         let webhook = notify::configure(&mut dialogue)?;
@@ -117,7 +116,7 @@ impl SetupCommand {
             report.line("Dry run: nothing was changed.");
         } else {
             if *is_interactive {
-                confirm(flags.no_enable)?;
+                confirm(ui, flags.no_enable)?;
             }
             if let Some(webhook) = &webhook {
                 notify::test(webhook, report).await?;
@@ -135,7 +134,7 @@ impl SetupCommand {
         Ok(())
     }
 
-    fn dialogue(&self, saved: Settings, output: Output, place: &Place) -> Result<Dialogue> {
+    fn dialogue(&self, saved: Settings, ui: &Ui, place: &Place) -> Result<Dialogue> {
         let (mut settings, mut given) = (saved.clone(), Settings::default());
         // A script that passes an unset variable must not erase a saved setting.
         for (flag, value) in self.given.iter().filter(|(_, value)| !value.is_empty()) {
@@ -147,7 +146,7 @@ impl SetupCommand {
             settings,
             saved,
             given,
-            is_interactive: !self.flags.yes && is_interactive(),
+            is_interactive: !self.flags.yes && ui.is_interactive(),
             is_dry_run: self.flags.dry_run,
             member: None,
             has_v2_keys: false,
@@ -155,7 +154,7 @@ impl SetupCommand {
             unused_keys: None,
             has_own_aws_settings: false,
             removes_webhook: false,
-            report: Report::new(output, self.flags.verbose),
+            report: Report::new(ui, self.flags.verbose),
             place: place.clone(),
             scratch: Spool::open(&std::env::temp_dir())?,
         })
@@ -188,8 +187,8 @@ fn show_next_steps(report: &Report, settings: &Settings, place: &Place) {
 }
 
 impl SetupFlags {
-    fn require_terminal(&self) -> Result<()> {
-        if !self.dry_run && !self.yes && !is_interactive() {
+    fn require_terminal(&self, ui: &Ui) -> Result<()> {
+        if !self.dry_run && !self.yes && !ui.is_interactive() {
             return Err(BackupError::configuration(
                 "setup cannot ask its questions, because there is no terminal",
                 "Pass --store URL and --yes.",
@@ -210,10 +209,10 @@ impl SetupFlags {
     }
 }
 
-fn confirm(no_enable: bool) -> Result<()> {
+fn confirm(ui: &Ui, no_enable: bool) -> Result<()> {
     let rest =
         if no_enable { " and take a backup" } else { ", take a backup and start the service" };
-    ask_yes_or_no(&format!("Save the settings{rest}?"), None)?
+    ask_yes_or_no(ui, &format!("Save the settings{rest}?"), None)?
         .then_some(())
         .ok_or(BackupError::Cancelled)
 }

@@ -19,7 +19,6 @@ use super::settings::{self, Settings, TEMPLATE};
 use super::store::{KEY_ID, SECRET_KEY, STORE_FLAGS};
 use super::{aws, cluster_files, notify, plan, policy, store};
 use crate::cli::flags::StoreFlags;
-use crate::cli::print;
 use crate::cli::run::RunSettings;
 use crate::cli::variables::variable;
 
@@ -106,7 +105,10 @@ pub(super) async fn ask(
         }
     }
     plan::show(&dialogue, &run, alerts)?;
-    print::json(&SetupAnswers { included: run.backup.include, ..answers(&dialogue, request)? });
+    dialogue
+        .report
+        .ui
+        .json(&SetupAnswers { included: run.backup.include, ..answers(&dialogue, request)? });
     Ok(())
 }
 

@@ -8,13 +8,13 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::store::{AccessKeys, KeyOrigin, SnapshotStore};
 use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::spool::Spool;
+use quorate_context::Ui;
 
 use super::report::Report;
 use super::s3_access::Question;
 use super::settings::Settings;
 use super::store::{KEY_ID, SECRET_KEY};
 use crate::cli::flags::{ServiceAccess, StoreFlags};
-use crate::cli::prompt::ask;
 use crate::cli::run::is_off;
 
 /// The state shared by all prompts.
@@ -46,7 +46,8 @@ impl Dialogue {
     /// Asks for a setting, with its current value as the default, or else `fallback`. The answer `none` unsets the setting.
     pub fn ask(&mut self, flag: &str, question: &str, fallback: Option<&str>) -> Result<()> {
         if self.is_interactive && self.given.get(flag).is_none() {
-            let answer = ask(question, self.settings.get(flag).or(fallback))?;
+            let default = self.settings.get(flag).or(fallback);
+            let answer = self.report.ui.ask(question, default).ok_or(BackupError::Cancelled)?;
             let answer = quorate_input::tidy(&answer).value;
             self.settings.set(flag, if answer.eq_ignore_ascii_case("none") { "" } else { answer });
         }
@@ -56,7 +57,7 @@ impl Dialogue {
     /// Like [`Self::ask`], for a question that `recover` asks too.
     pub fn ask_shared(&mut self, question: &Question) -> Result<()> {
         if self.is_interactive && self.given.get(question.flag).is_none() {
-            let answer = question.ask(self.settings.get(question.flag))?;
+            let answer = question.ask(&self.report.ui, self.settings.get(question.flag))?;
             self.settings.set(question.flag, answer.unwrap_or_default());
         }
         Ok(())
@@ -67,8 +68,10 @@ impl Dialogue {
         if self.is_interactive && self.given.get(flag).is_none() {
             let value =
                 self.settings.get(flag).filter(|it| !is_off(it)).unwrap_or(value).to_owned();
-            self.settings
-                .set(flag, if ask_yes_or_no(question, Some("yes"))? { &value } else { "" });
+            self.settings.set(
+                flag,
+                if ask_yes_or_no(&self.report.ui, question, Some("yes"))? { &value } else { "" },
+            );
         }
         Ok(())
     }
@@ -102,16 +105,20 @@ impl Dialogue {
         if !self.is_interactive || matches!(error, BackupError::Cancelled) {
             return Err(error);
         }
-        eprintln!("✗ {error}");
-        error.hint().into_iter().for_each(|hint| eprintln!("  {}", hint.render(&self.place)));
+        self.report.ui.note(format!("✗ {error}"));
+        if let Some(hint) = error.hint() {
+            self.report.ui.note(format!("  {}", hint.render(&self.place)));
+        }
         flags.iter().for_each(|flag| self.given.set(flag, ""));
         Ok(())
     }
 }
 
-pub(super) fn ask_yes_or_no(question: &str, default: Option<&str>) -> Result<bool> {
+pub(super) fn ask_yes_or_no(ui: &Ui, question: &str, default: Option<&str>) -> Result<bool> {
     loop {
-        match ask(&format!("{question} (yes/no)"), default)?.to_lowercase().as_str() {
+        let answer =
+            ui.ask(&format!("{question} (yes/no)"), default).ok_or(BackupError::Cancelled)?;
+        match answer.to_lowercase().as_str() {
             "y" | "yes" => return Ok(true),
             "n" | "no" => return Ok(false),
             _ => {}

@@ -1,7 +1,6 @@
 //! Applies the plan, and proves it with a backup. If that fails, the files and the service return to their previous state.
 
 use quorate_backup::error::Result;
-use quorate_backup::system::progress::Progress;
 
 use super::first_backup::FirstBackup;
 use super::old_systemd;
@@ -20,13 +19,14 @@ pub(super) async fn install(
     let restarts = starts_service && !is_proven();
     // A drill that passes as root says nothing about the service.
     first.drills &= restarts || !starts_service;
+    let ui = report.ui.clone();
     let previous = restarts.then(PreviousState::read);
     let installed = async {
         if restarts {
             systemd::pause_renewals();
         }
         write_files(report, access)?;
-        let _progress = Progress::work("taking and testing a backup");
+        let _progress = ui.spinner("taking and testing a backup");
         match restarts {
             true => Ok((first.take_in_service().await?, systemd::wait_until_healthy().await?)),
             false => first.take_here().await.map(|id| (id, None)),
@@ -35,8 +35,8 @@ pub(super) async fn install(
     let (id, problem) = installed.await.inspect_err(|_| {
         let revert = || report.changes.revert();
         match previous.map_or_else(revert, |previous| previous.restore(revert)) {
-            Ok(()) => eprintln!("The previous settings were restored."),
-            Err(error) => eprintln!("Cannot restore the previous settings: {error}"),
+            Ok(()) => ui.note("The previous settings were restored."),
+            Err(error) => ui.note(format!("Cannot restore the previous settings: {error}")),
         }
     })?;
     let proof = if first.verifies { " and verified" } else { ", and was read back" };

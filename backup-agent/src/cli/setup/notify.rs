@@ -54,7 +54,7 @@ pub(super) async fn ask(dialogue: &mut Dialogue) -> Result<()> {
     let current = if saved.is_some() { UNCHANGED } else { NONE };
     loop {
         let question = "Webhook URL for alerts (Slack, DingTalk, WeCom, Feishu or your own)";
-        let Some(url) = ask_optional(question, current)? else {
+        let Some(url) = ask_optional(&dialogue.report.ui, question, current)? else {
             dialogue.removes_webhook = current == UNCHANGED;
             return Ok(());
         };

@@ -3,16 +3,15 @@
 use std::fmt::Display;
 use std::path::PathBuf;
 
+use quorate_context::Ui;
 use serde::Serialize;
 
 use super::changes::Changes;
-use crate::cli::flags::Output;
-use crate::cli::print;
 
 #[derive(Default, Serialize)]
 pub(super) struct Report {
     #[serde(skip)]
-    output: Output,
+    pub ui: Ui,
     #[serde(skip)]
     pub is_verbose: bool,
     #[serde(skip)]
@@ -38,16 +37,13 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub fn new(output: Output, is_verbose: bool) -> Self {
-        Self { output, is_verbose, ..Self::default() }
+    pub fn new(ui: &Ui, is_verbose: bool) -> Self {
+        Self { ui: ui.clone(), is_verbose, ..Self::default() }
     }
 
     /// With JSON output, the text goes to standard error.
     pub fn line(&self, text: impl Display) {
-        match self.output {
-            Output::Table => println!("{text}"),
-            Output::Json => eprintln!("{text}"),
-        }
+        self.ui.say(text);
     }
 
     /// A line that only `--verbose` prints.
@@ -69,8 +65,8 @@ impl Report {
     }
 
     pub fn finish(&self) {
-        if self.output == Output::Json {
-            print::json(self);
+        if self.ui.is_json() {
+            self.ui.json(self);
         }
     }
 }

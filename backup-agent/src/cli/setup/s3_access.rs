@@ -5,8 +5,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use quorate_backup::error::{BackupError, Result, StoreCause};
 use quorate_backup::store::{AccessKeys, RequiredSetting, SnapshotStore, replicas};
-
-use crate::cli::prompt::{ask_or_leave, ask_secret};
+use quorate_context::Ui;
 
 pub(super) const NONE: &str = "none";
 pub(super) const UNCHANGED: &str = "unchanged";
@@ -29,8 +28,8 @@ pub const CA_FILE: Question = Question {
 
 impl Question {
     /// The current value is the default. Returns `None` for the answer `none`.
-    pub fn ask(&self, current: Option<&str>) -> Result<Option<String>> {
-        ask_optional(self.text, current.unwrap_or(self.fallback))
+    pub fn ask(&self, ui: &Ui, current: Option<&str>) -> Result<Option<String>> {
+        ask_optional(ui, self.text, current.unwrap_or(self.fallback))
     }
 }
 
@@ -40,20 +39,21 @@ pub enum KeyAnswer {
     Typed(AccessKeys),
 }
 
-pub fn ask_keys(has_keys: bool) -> Result<KeyAnswer> {
+pub fn ask_keys(ui: &Ui, has_keys: bool) -> Result<KeyAnswer> {
     let current = if has_keys { UNCHANGED } else { NONE };
-    let Some(id) = ask_optional("Access key ID (none for an instance role)", current)? else {
+    let Some(id) = ask_optional(ui, "Access key ID (none for an instance role)", current)? else {
         return Ok(KeyAnswer::InstanceRole);
     };
     if id == current {
         return Ok(KeyAnswer::Unchanged);
     }
-    let secret = ask_secret("Secret access key")?.trim().to_owned();
+    let secret =
+        ui.ask_secret("Secret access key").ok_or(BackupError::Cancelled)?.trim().to_owned();
     Ok(KeyAnswer::Typed(AccessKeys { id, secret }))
 }
 
-pub(super) fn ask_optional(question: &str, default: &str) -> Result<Option<String>> {
-    let answer = ask_or_leave(question, Some(default)).ok_or(BackupError::Cancelled)?;
+pub(super) fn ask_optional(ui: &Ui, question: &str, default: &str) -> Result<Option<String>> {
+    let answer = ui.ask_or_leave(question, Some(default)).ok_or(BackupError::Cancelled)?;
     Ok(Some(answer).filter(|answer| !answer.eq_ignore_ascii_case(NONE)))
 }
 

@@ -128,9 +128,9 @@ pub(super) fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
         return Ok(());
     }
     if let Some(origin @ (KeyOrigin::Variables | KeyOrigin::Profile(_))) = &dialogue.key_origin {
-        eprintln!("Found {origin}.");
+        dialogue.report.ui.note(format!("Found {origin}."));
     }
-    match s3_access::ask_keys(dialogue.settings.get(KEY_ID).is_some())? {
+    match s3_access::ask_keys(&dialogue.report.ui, dialogue.settings.get(KEY_ID).is_some())? {
         KeyAnswer::Unchanged => {}
         KeyAnswer::InstanceRole => {
             [KEY_ID, SECRET_KEY].into_iter().for_each(|flag| dialogue.settings.set(flag, ""));

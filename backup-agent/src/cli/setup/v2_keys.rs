@@ -21,7 +21,7 @@ pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<()> {
     }
     let question = "This cluster has v2 keys, which etcd leaves out of its snapshots. A restore would lose them.\n\
         Back up the cluster without its v2 keys?";
-    if dialogue.is_interactive && ask_yes_or_no(question, None)? {
+    if dialogue.is_interactive && ask_yes_or_no(&dialogue.report.ui, question, None)? {
         dialogue.settings.set(FLAG, "true");
         return Ok(());
     }

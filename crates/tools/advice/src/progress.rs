@@ -11,8 +11,8 @@ static LISTENER: OnceLock<Box<dyn Listener>> = OnceLock::new();
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Amount {
     Bytes(u64),
-    /// Keys or revisions.
-    Items(u64),
+    Keys(u64),
+    Revisions(u64),
     Unknown,
 }
 
@@ -56,21 +56,16 @@ pub struct Progress(Option<Arc<dyn Tracker>>);
 impl Progress {
     /// Work that moves or reads `total` bytes.
     pub fn bytes(what: &str, total: u64) -> Self {
-        Self::begin(what.to_owned(), Amount::Bytes(total))
-    }
-
-    /// Work on `total` keys or revisions.
-    pub fn items(what: &str, total: u64) -> Self {
-        Self::begin(what.to_owned(), Amount::Items(total))
+        Self::begin(what, Amount::Bytes(total))
     }
 
     /// Work of unknown length.
     pub fn work(what: impl Into<String>) -> Self {
-        Self::begin(what.into(), Amount::Unknown)
+        Self::begin(what, Amount::Unknown)
     }
 
-    fn begin(what: String, amount: Amount) -> Self {
-        Self(LISTENER.get().map(|listener| listener.begin(what, amount)))
+    pub fn begin(what: impl Into<String>, amount: Amount) -> Self {
+        Self(LISTENER.get().map(|listener| listener.begin(what.into(), amount)))
     }
 
     pub fn tracked_by(tracker: Arc<dyn Tracker>) -> Self {
@@ -88,6 +83,11 @@ impl Progress {
     /// Sets a total that was unknown at the start.
     pub fn set_total(&self, total: u64) {
         self.0.iter().for_each(|tracker| tracker.set_total(total));
+    }
+
+    pub fn set(&self, done: u64, total: u64) {
+        self.set_done(done);
+        self.set_total(total);
     }
 
     /// Advances by the number of bytes read.

@@ -19,6 +19,11 @@ impl Error {
         Self { code, message: message.into(), hint: None }
     }
 
+    /// With the exit code 1.
+    pub fn failed(message: impl Into<String>) -> Self {
+        Self::new(1, message)
+    }
+
     /// Only an exit code, for a verdict or a failure that has been printed.
     pub fn silent(code: u8) -> Self {
         Self::new(code, "")

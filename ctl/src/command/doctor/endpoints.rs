@@ -44,7 +44,7 @@ fn connect_to(members: &[Installation], flags: &mut Global) {
     else {
         return;
     };
-    crate::terminal::print_error(format!("using this host's members at {}", endpoints.join(", ")));
+    flags.ui.note(format!("using this host's members at {}", endpoints.join(", ")));
     (flags.endpoints, flags.has_endpoints) = (endpoints, true);
     if flags.metrics_urls.is_empty() {
         flags.metrics_urls = usable.iter().flat_map(|member| member.metrics_urls.clone()).collect();

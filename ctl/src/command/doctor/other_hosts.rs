@@ -10,6 +10,7 @@ use futures::future::join_all;
 use quorate_advice::text::printable;
 use quorate_advice::{Place, STATE_DIR};
 use quorate_cluster::audit::{Gap, combine_views};
+use quorate_context::Ui;
 use quorate_net::{is_local, is_on_every_host};
 use quorate_observe::{ClusterSnapshot, OtherHost};
 use quorate_survey::ssh::{
@@ -20,7 +21,6 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
 
 use super::remote::{ARGUMENTS, PROBE, REPLY_PREFIX, Reply, Request, protocol};
 use crate::failure::{Failure, Outcome};
-use crate::terminal::print_error;
 
 /// Far longer than an examination takes, also with a slow container engine.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
@@ -39,19 +39,22 @@ struct Visit {
 
 /// Examines the `named` hosts, and then those of all members that any view lists.
 pub(super) async fn examine(
+    ui: &Ui,
     own: ClusterSnapshot,
     named: &[String],
     config: Option<PathBuf>,
     request: &Request,
 ) -> Outcome<ClusterSnapshot> {
-    let person = io::stdin().is_terminal().then(|| Arc::new(Keyboard) as Arc<dyn Person>);
+    let person =
+        io::stdin().is_terminal().then(|| Arc::new(Keyboard(ui.clone())) as Arc<dyn Person>);
     let release = Release {
         version: quorate_version::RELEASE,
         probe: PROBE,
         protocol: protocol(),
         state_dir: STATE_DIR,
     };
-    let remotes = Remotes::new(SshOptions { config, person }, release, |line| print_error(line));
+    let remotes =
+        Remotes::new(SshOptions { config, person }, release, quorate_advice::progress::report_step);
     let mut seen = BTreeSet::from_iter(peer_urls(&own));
     let mut hosts = Vec::new();
     let mut up = Vec::new();
@@ -207,14 +210,11 @@ async fn exchange(process: &mut Process, request: &Request) -> io::Result<Reply>
 }
 
 /// Prompts go to standard error, because standard output may be JSON.
-struct Keyboard;
+struct Keyboard(Ui);
 
 impl Person for Keyboard {
     fn ask_secret(&self, question: &str) -> Option<String> {
-        eprint!("{question} (hidden): ");
-        let answer = crate::password::read_hidden().ok().flatten();
-        eprintln!();
-        answer
+        self.0.ask_secret(question)
     }
 
     fn lend_terminal(&self, work: &mut dyn FnMut()) {
@@ -222,6 +222,6 @@ impl Person for Keyboard {
     }
 
     fn tell(&self, line: &str) {
-        print_error(line);
+        self.0.note(line);
     }
 }

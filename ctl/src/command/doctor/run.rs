@@ -6,12 +6,12 @@ use crate::cli::Global;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::print::Format;
-use crate::terminal;
 use quorate_cluster::audit::{
     AuditOptions, Auditor, BackupSource, Comparison, Dated, Gap, HASH_TIMEOUT, Hashing, HostScope,
     Method, examine_host_alone,
 };
 use quorate_cluster::findings::{Report, Thresholds, evaluate};
+use quorate_context::Ui;
 use quorate_observe::{ClusterSnapshot, Collector, CollectorOptions, ONCE_INTERVAL};
 use serde::Serialize;
 use std::path::PathBuf;
@@ -105,7 +105,7 @@ pub async fn run(args: &Args, flags: Global, program: &'static str) -> Outcome {
         None => diagnose(args, flags, program).await,
         Some(ForSsh::View) => send_view(args, flags, program).await.map(|()| 0),
         Some(ForSsh::Protocol) => {
-            terminal::print_line(remote::protocol());
+            flags.ui.print(remote::protocol());
             Ok(0)
         }
     };
@@ -121,16 +121,17 @@ async fn send_view(args: &Args, flags: Global, program: &'static str) -> Outcome
     let invalid = |error: serde_json::Error| {
         Failure::new(UNKNOWN, format!("this flag is internal to --ssh: {error}"))
     };
-    let line = terminal::read_line().unwrap_or_default();
+    let line = crate::input::read_line().unwrap_or_default();
     let Request { user, password, compares_data } = serde_json::from_str(&line).map_err(invalid)?;
     let args = Args { skip_hashes: !compares_data, ..args.clone() };
     let flags = Global { user, password, ..flags };
+    let ui = flags.ui.clone();
     let tools = flags.place.program.clone();
     let (view, _) =
         look(&args, flags, program, (&Thresholds::default(), HostScope::WholeHost)).await;
     let reply =
         serde_json::to_string(&Reply { view: Box::new(view), program: tools }).map_err(invalid)?;
-    terminal::print_line(format!("\n{REPLY_PREFIX}{reply}"));
+    ui.print(format!("\n{REPLY_PREFIX}{reply}"));
     Ok(())
 }
 
@@ -153,6 +154,7 @@ async fn look(
 
 #[cfg(unix)]
 async fn with_other_hosts(
+    ui: &Ui,
     args: &Args,
     own: ClusterSnapshot,
     session: Option<&Session>,
@@ -166,7 +168,7 @@ async fn with_other_hosts(
     {
         request = Request { user, password, ..request };
     }
-    super::other_hosts::examine(own, &args.ssh, args.ssh_config.clone(), &request).await
+    super::other_hosts::examine(ui, own, &args.ssh, args.ssh_config.clone(), &request).await
 }
 
 #[cfg(not(unix))]
@@ -179,6 +181,7 @@ async fn with_other_hosts(
 }
 
 async fn diagnose(args: &Args, flags: Global, program: &'static str) -> Outcome<u8> {
+    let ui = &flags.ui.clone();
     let format = Format::parse(&flags.write_out)?;
     if !matches!(format, Format::Simple | Format::Json) {
         return Err(Failure::new(UNKNOWN, "doctor supports only -w simple and -w json"));
@@ -190,7 +193,7 @@ async fn diagnose(args: &Args, flags: Global, program: &'static str) -> Outcome<
     let scope = if flags.has_endpoints { HostScope::Cluster } else { HostScope::WholeHost };
     let (mut cluster, session) = Box::pin(look(args, flags, program, (&thresholds, scope))).await;
     if !args.ssh.is_empty() {
-        cluster = Box::pin(with_other_hosts(args, cluster, session.as_ref().ok())).await?;
+        cluster = Box::pin(with_other_hosts(ui, args, cluster, session.as_ref().ok())).await?;
     }
     let diagnosis = Diagnosis::of(&cluster, &thresholds);
     // Without a member list, the usual report says why the cluster cannot be checked.
@@ -205,18 +208,18 @@ async fn diagnose(args: &Args, flags: Global, program: &'static str) -> Outcome<
             return Err(failure);
         }
         Err(failure) => {
-            terminal::print_error(failure.text);
+            ui.note(failure.text);
             quorate_client::Config::default()
         }
     };
-    terminal::print_line(match format {
+    ui.print(match format {
         Format::Json => serde_json::to_string(&diagnosis)
             .map_err(|error| Failure::new(UNKNOWN, format!("cannot encode the report: {error}")))?,
         _ => text::for_terminal(&diagnosis, args.verbose),
     });
     if let Some(bundle) = bundle {
         let path = bundle.write(&cluster, &thresholds, &config, scope).await?;
-        terminal::print_error(format!("Wrote the support archive {}", path.display()));
+        ui.note(format!("Wrote the support archive {}", path.display()));
     }
     Ok(diagnosis.exit_code)
 }

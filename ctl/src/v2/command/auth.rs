@@ -1,6 +1,5 @@
 //! `auth enable|disable` of the v2 API, whose users and roles are separate from v3's.
 
-use crate::terminal::print_line;
 use crate::v2::client::HttpRequest;
 use crate::v2::error::Outcome;
 use crate::v2::session::Session;
@@ -12,6 +11,6 @@ pub async fn run(session: &Session, enable: bool) -> Outcome {
     let method = if enable { Method::PUT } else { Method::DELETE };
     let response = client.call(&HttpRequest::new(method, &["v2", "auth", "enable"])).await?;
     response.expect_with_message(&[StatusCode::OK, StatusCode::CREATED])?;
-    print_line(if enable { "Authentication Enabled" } else { "Authentication Disabled" });
+    session.ui.print(if enable { "Authentication Enabled" } else { "Authentication Disabled" });
     Ok(())
 }

@@ -4,13 +4,14 @@
 //! The copy drops the membership and gets new IDs, so it can never join the old cluster. It is
 //! created atomically and never overwrites anything.
 
+use crate::log::log;
 use crate::offline::{files_failure, stopped_failure};
-use crate::terminal::{log, print_error};
 use crate::v2::error::{Failure, Outcome};
 use crate::v2::session::Session;
 use bytes::Bytes;
 use prost::Message;
 use quorate_client::proto::{etcdserverpb, raftpb, walpb};
+use quorate_context::Ui;
 use quorate_etcd_files::bbolt::{BucketPlan, Changes, Database, RewritePlan, rewrite, write_file};
 use quorate_etcd_files::datadir::{Access, DataDir, FileLock};
 use quorate_etcd_files::disk::{Disk, OsDisk};
@@ -52,7 +53,7 @@ pub fn run(session: &Session) -> Outcome {
     }
     let is_new = !target.root().exists();
     let staging = target.root().join(UNFINISHED);
-    let copied = create_backup(&source, &target, &staging, args.is_on("with-v3"));
+    let copied = create_backup(&session.ui, &source, &target, &staging, args.is_on("with-v3"));
     if copied.is_err() {
         // Best effort: report the original error.
         let _ = fs::remove_dir_all(&staging);
@@ -62,7 +63,7 @@ pub fn run(session: &Session) -> Outcome {
     }
     let n_entries = copied.map_err(|error| Failure::general(files_failure(error).text))?;
     let fields = [("backup-dir", &*name.to_string()), ("entries", &n_entries.to_string())];
-    log("info", "saved a backup; start etcd on it with --force-new-cluster", &fields);
+    log(&session.ui, "info", "saved a backup; start etcd on it with --force-new-cluster", &fields);
     Ok(())
 }
 
@@ -87,13 +88,14 @@ fn reject_quorate(source: &DataDir, program: &str) -> Outcome {
 /// Builds the copy in the directory `staging`, and renames it into place. Returns the number of log
 /// entries.
 fn create_backup(
+    ui: &Ui,
     source: &DataDir,
     target: &DataDir,
     staging: &Path,
     with_v3: bool,
 ) -> Result<usize, Error> {
     // Copying the database requires a stopped server, so that log and database are consistent.
-    let _lock = with_v3.then(|| lock_database(&source.database())).transpose()?;
+    let _lock = with_v3.then(|| lock_database(ui, &source.database())).transpose()?;
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let mut reader = Reader::open(&disk, &source.wal())?;
     let replay = Replay::read(&mut reader)?;
@@ -147,11 +149,11 @@ fn sync(path: &Path) -> Result<(), Error> {
 }
 
 /// Locks the database, printing a notice if it has to wait for a server.
-fn lock_database(database: &Path) -> Result<FileLock, Error> {
+fn lock_database(ui: &Ui, database: &Path) -> Result<FileLock, Error> {
     if let Some(lock) = FileLock::try_take(database, Access::Shared)? {
         return Ok(lock);
     }
-    print_error(format!("waiting to acquire lock on {}: stop the member", database.display()));
+    ui.note(format!("waiting to acquire lock on {}: stop the member", database.display()));
     FileLock::take(database, Access::Shared, None)
 }
 

@@ -1,6 +1,7 @@
 //! `cluster-health`: checks every member at its advertised URLs.
 
-use crate::terminal::{print_line, print_text};
+use quorate_context::Ui;
+
 use crate::v2::client::{Client, Member};
 use crate::v2::error::{Failure, Outcome, exit};
 use crate::v2::interrupt::until_interrupted;
@@ -11,21 +12,22 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_secs(10);
 
 pub async fn run(session: &Session) -> Outcome {
+    let ui = &session.ui;
     let mut client = session.client_as_given().await?;
     let members = client.members().await.map_err(|error| {
-        print_line("cluster may be unhealthy: failed to list members");
+        ui.print("cluster may be unhealthy: failed to list members");
         Failure::of_request(exit::SERVER, &error)
     })?;
     if !session.args.is_on("forever") {
-        return match check_all(&mut client, &members).await {
+        return match check_all(ui, &mut client, &members).await {
             true => Ok(()),
             false => Err(Failure::new(exit::UNHEALTHY, "")),
         };
     }
     let watch = async {
         loop {
-            check_all(&mut client, &members).await;
-            print_text("\nnext check after 10 second...\n\n");
+            check_all(ui, &mut client, &members).await;
+            ui.write("\nnext check after 10 second...\n\n");
             tokio::time::sleep(PAUSE).await;
         }
     };
@@ -33,12 +35,12 @@ pub async fn run(session: &Session) -> Outcome {
 }
 
 /// Prints the health of each member and of the cluster. Returns whether all are healthy.
-async fn check_all(client: &mut Client, members: &[Member]) -> bool {
+async fn check_all(ui: &Ui, client: &mut Client, members: &[Member]) -> bool {
     let mut healthy = 0;
     for member in members {
-        healthy += usize::from(check_member(client, member).await);
+        healthy += usize::from(check_member(ui, client, member).await);
     }
-    print_line(match healthy {
+    ui.print(match healthy {
         healthy if healthy == members.len() => "cluster is healthy",
         0 => "cluster is unavailable",
         _ => "cluster is degraded",
@@ -47,28 +49,28 @@ async fn check_all(client: &mut Client, members: &[Member]) -> bool {
 }
 
 /// Prints the member's health, from the first of its URLs that responds. Returns whether it is healthy.
-async fn check_member(client: &mut Client, member: &Member) -> bool {
+async fn check_member(ui: &Ui, client: &mut Client, member: &Member) -> bool {
     let id = &member.id;
     if member.client_urls.is_empty() {
-        print_line(format!("member {id} is unreachable: no available published client urls"));
+        ui.print(format!("member {id} is unreachable: no available published client urls"));
         return false;
     }
     for url in &member.client_urls {
         match client.health(url).await {
             Ok(true) => {
-                print_line(format!("member {id} is healthy: got healthy result from {url}"));
+                ui.print(format!("member {id} is healthy: got healthy result from {url}"));
                 return true;
             }
             Ok(false) => {
-                print_line(format!("member {id} is unhealthy: got unhealthy result from {url}"));
+                ui.print(format!("member {id} is unhealthy: got unhealthy result from {url}"));
                 return false;
             }
             Err(error) => {
-                print_line(format!("failed to check the health of member {id} on {url}: {error}"));
+                ui.print(format!("failed to check the health of member {id} on {url}: {error}"));
             }
         }
     }
     let urls = member.client_urls.join(" ");
-    print_line(format!("member {id} is unreachable: [{urls}] are all unreachable"));
+    ui.print(format!("member {id} is unreachable: [{urls}] are all unreachable"));
     false
 }

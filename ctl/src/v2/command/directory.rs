@@ -14,7 +14,7 @@ pub async fn run(session: &Session, presence: Presence) -> Outcome {
     let write = Write { value: None, ttl, presence, previous_value: "", previous_index: 0 };
     let response = keys::put(&mut client, &key, &write).await.map_err(Failure::server)?;
     if session.format() != "simple" {
-        print::response(&response, session.format());
+        print::response(&session.ui, &response, session.format());
     }
     Ok(())
 }

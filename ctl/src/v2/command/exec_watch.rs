@@ -1,6 +1,5 @@
 //! `exec-watch`: runs a command for every change of a key.
 
-use crate::terminal::print_error;
 use crate::v2::error::{Failure, Outcome};
 use crate::v2::interrupt::until_interrupted;
 use crate::v2::keys::{Response, Watcher};
@@ -23,7 +22,7 @@ pub async fn run(session: &Session) -> Outcome {
         loop {
             let event = watcher.next(&mut client).await.map_err(Failure::server)?;
             if event.node.dir {
-                print_error(format!("Ignored dir {} change", event.node.key));
+                session.ui.note(format!("Ignored dir {} change", event.node.key));
                 continue;
             }
             let mut child = spawn_command(command, &event)?;

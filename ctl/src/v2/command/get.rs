@@ -19,6 +19,6 @@ pub async fn run(session: &Session) -> Outcome {
         let text = format!("{}: is a directory", response.node.key);
         return Err(Failure::general(text));
     }
-    print::response(&response, session.format());
+    print::response(&session.ui, &response, session.format());
     Ok(())
 }

@@ -1,6 +1,5 @@
 //! `ls`: lists the contents of a directory.
 
-use crate::terminal::print_text;
 use crate::v2::error::{Failure, Outcome};
 use crate::v2::keys::{self, Node, Read};
 use crate::v2::print;
@@ -17,7 +16,7 @@ pub async fn run(session: &Session) -> Outcome {
     };
     let response = keys::get(&mut client, &key, read).await.map_err(Failure::server)?;
     if session.format() != "simple" {
-        print::response(&response, session.format());
+        print::response(&session.ui, &response, session.format());
         return Ok(());
     }
     let mut text = String::new();
@@ -26,7 +25,7 @@ pub async fn run(session: &Session) -> Outcome {
     }
     list(&response.node, args.is_on("p"), &mut text);
     if !text.is_empty() {
-        print_text(text);
+        session.ui.write(text);
     }
     Ok(())
 }

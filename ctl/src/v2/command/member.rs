@@ -1,7 +1,6 @@
 //! `member list|add|remove|update`.
 
 use crate::go::quote;
-use crate::terminal::{print_error, print_line};
 use crate::v2::client::{HttpRequest, Member};
 use crate::v2::error::{Failure, Outcome, RequestError};
 use crate::v2::session::Session;
@@ -26,12 +25,12 @@ pub async fn list(session: &Session) -> Outcome {
     for member in members {
         let (id, peers) = (&member.id, member.peer_urls.join(","));
         if member.name.is_empty() {
-            print_line(format!("{id}[unstarted]: peerURLs={peers}"));
+            session.ui.print(format!("{id}[unstarted]: peerURLs={peers}"));
             continue;
         }
         let (name, clients) = (&member.name, member.client_urls.join(","));
         let is_leader = member.id == leader.id;
-        print_line(format!(
+        session.ui.print(format!(
             "{id}: name={name} peerURLs={peers} clientURLs={clients} isLeader={is_leader}"
         ));
     }
@@ -40,6 +39,7 @@ pub async fn list(session: &Session) -> Outcome {
 
 /// Adds a member and prints the settings to start it with.
 pub async fn add(session: &Session) -> Outcome {
+    let ui = &session.ui;
     let words = session.expect_args(2, "Provide a name and a single member peerURL")?;
     let mut client = session.client().await?;
     let (name, urls) = (&words[0], peer_urls(&words[1..])?);
@@ -51,15 +51,15 @@ pub async fn add(session: &Session) -> Outcome {
         _ => response.expect(&[StatusCode::CREATED])?,
     };
     let added: Member = response.json()?;
-    print_line(format!("Added member named {name} with ID {} to cluster", added.id));
+    ui.print(format!("Added member named {name} with ID {} to cluster", added.id));
     let mut cluster = Vec::new();
     for member in client.members().await? {
         let name = if member.id == added.id { name } else { &member.name };
         cluster.extend(member.peer_urls.iter().map(|url| format!("{name}={url}")));
     }
-    print_line(format!("\nETCD_NAME={}", quote(name.as_bytes())));
-    print_line(format!("ETCD_INITIAL_CLUSTER={}", quote(cluster.join(",").as_bytes())));
-    print_line("ETCD_INITIAL_CLUSTER_STATE=\"existing\"");
+    ui.print(format!("\nETCD_NAME={}", quote(name.as_bytes())));
+    ui.print(format!("ETCD_INITIAL_CLUSTER={}", quote(cluster.join(",").as_bytes())));
+    ui.print("ETCD_INITIAL_CLUSTER_STATE=\"existing\"");
     Ok(())
 }
 
@@ -71,7 +71,7 @@ pub async fn remove(session: &Session) -> Outcome {
         Failure::general(format!("Error while verifying ID against known members: {error}"))
     })?;
     for member in members.iter().filter(|member| member.name == id) {
-        print_error(format!(
+        session.ui.note(format!(
             "Found a member named {id}; if this is correct, please use its ID, eg:\n\t{} member remove {}\n",
             session.program, member.id
         ));
@@ -86,7 +86,7 @@ pub async fn remove(session: &Session) -> Outcome {
     outcome.map_err(|error| {
         Failure::general(format!("Received an error trying to remove member {id}: {error}"))
     })?;
-    print_line(format!("Removed member {id} from cluster"));
+    session.ui.print(format!("Removed member {id} from cluster"));
     Ok(())
 }
 
@@ -105,7 +105,7 @@ pub async fn update(session: &Session) -> Outcome {
         }
         _ => response.expect(&[StatusCode::NO_CONTENT])?,
     };
-    print_line(format!("Updated member with ID {id} in cluster"));
+    session.ui.print(format!("Updated member with ID {id} in cluster"));
     Ok(())
 }
 

@@ -17,7 +17,7 @@ pub async fn run(session: &Session, is_rmdir: bool) -> Outcome {
     };
     let response = keys::remove(&mut client, &key, &removal).await.map_err(Failure::server)?;
     if !response.node.dir || session.format() != "simple" {
-        print::response(&response, session.format());
+        print::response(&session.ui, &response, session.format());
     }
     Ok(())
 }

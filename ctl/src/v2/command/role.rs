@@ -1,6 +1,5 @@
 //! `role add|get|list|remove|grant|revoke` of the v2 API.
 
-use crate::terminal::{print_line, print_text};
 use crate::v2::client::{Client, HttpRequest};
 use crate::v2::error::{Failure, Outcome, RequestError};
 use crate::v2::session::Session;
@@ -42,7 +41,7 @@ pub async fn list(session: &Session) -> Outcome {
     let mut client = session.client().await?;
     let response = client.call(&HttpRequest::new(Method::GET, &["v2", "auth", "roles"])).await?;
     let list: List = response.expect(&[StatusCode::OK])?.json()?;
-    list.roles.iter().flatten().for_each(|role| print_line(&role.role));
+    list.roles.iter().flatten().for_each(|role| session.ui.print(&role.role));
     Ok(())
 }
 
@@ -54,18 +53,19 @@ pub async fn add(session: &Session) -> Outcome {
     let role = Role { role: name.clone(), ..Role::default() };
     let response = client.call(&request(Method::PUT, &name).json(&role)).await?;
     response.expect_with_message(&[StatusCode::OK, StatusCode::CREATED])?;
-    print_line(format!("Role {name} created"));
+    session.ui.print(format!("Role {name} created"));
     Ok(())
 }
 
 pub async fn get(session: &Session) -> Outcome {
+    let ui = &session.ui;
     let (mut client, name) = client_and_name(session).await?;
     let role = read(&mut client, &name).await?;
-    print_line(format!("Role: {}", role.role));
+    ui.print(format!("Role: {}", role.role));
     let Paths { read, write } = role.permissions.kv;
     for (title, paths) in [("KV Read:", read), ("KV Write:", write)] {
-        print_line(title);
-        paths.iter().flatten().for_each(|path| print_line(format!("\t{path}")));
+        ui.print(title);
+        paths.iter().flatten().for_each(|path| ui.print(format!("\t{path}")));
     }
     Ok(())
 }
@@ -74,7 +74,7 @@ pub async fn remove(session: &Session) -> Outcome {
     let (mut client, name) = client_and_name(session).await?;
     let response = client.call(&request(Method::DELETE, &name)).await?;
     response.expect_with_message(&[StatusCode::OK, StatusCode::CREATED])?;
-    print_line(format!("Role {name} removed"));
+    session.ui.print(format!("Role {name} removed"));
     Ok(())
 }
 
@@ -103,9 +103,9 @@ pub async fn change(session: &Session, is_grant: bool) -> Outcome {
     let after: Role = response.expect_with_message(&[StatusCode::OK])?.json()?;
     if after == before {
         let done = if is_grant { "granted" } else { "revoked" };
-        print_text(format!("Role unchanged; already {done}"));
+        session.ui.write(format!("Role unchanged; already {done}"));
     }
-    print_line(format!("Role {name} updated"));
+    session.ui.print(format!("Role {name} updated"));
     Ok(())
 }
 

@@ -12,7 +12,7 @@ pub async fn run(session: &Session, presence: Presence) -> Outcome {
     let value = match args.words.get(1) {
         Some(value) => value.as_encoded_bytes().to_vec(),
         // Keep a trailing newline as part of the value.
-        None => crate::terminal::read_all().unwrap_or_default(),
+        None => crate::input::read_all().unwrap_or_default(),
     };
     if value.is_empty() && args.words.len() < 2 {
         return Err(Failure::bad_args("value required"));
@@ -32,6 +32,6 @@ pub async fn run(session: &Session, presence: Presence) -> Outcome {
         }
     };
     let response = response.map_err(Failure::server)?;
-    print::response(&response, session.format());
+    print::response(&session.ui, &response, session.format());
     Ok(())
 }

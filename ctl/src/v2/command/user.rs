@@ -1,7 +1,6 @@
 //! `user add|get|list|remove|grant|revoke|passwd` of the v2 API.
 
 use super::role::Role;
-use crate::terminal::print_line;
 use crate::v2::client::{Client, HttpRequest};
 use crate::v2::error::{Failure, Outcome};
 use crate::v2::session::{Session, prompt_password};
@@ -38,7 +37,7 @@ pub async fn list(session: &Session) -> Outcome {
     let mut client = session.client().await?;
     let response = client.call(&HttpRequest::new(Method::GET, &["v2", "auth", "users"])).await?;
     let list: List = response.expect_with_message(&[StatusCode::OK])?.json()?;
-    list.users.iter().flatten().for_each(|user| print_line(&user.user));
+    list.users.iter().flatten().for_each(|user| session.ui.print(&user.user));
     Ok(())
 }
 
@@ -47,12 +46,12 @@ pub async fn add(session: &Session) -> Outcome {
     let (mut client, word) = client_and_name(session).await?;
     let (name, password) = match word.split_once(':') {
         Some((name, password)) => (name, password.to_owned()),
-        None => (word.as_str(), prompt_password("New password: ")?),
+        None => (word.as_str(), prompt_password(&session.ui, "New password: ")?),
     };
     let change = Change { user: name, password: &password, ..Change::default() };
     let response = client.call(&request(Method::PUT, name).json(&change)).await?;
     response.expect_with_message(&[StatusCode::OK, StatusCode::CREATED])?;
-    print_line(format!("User {name} created"));
+    session.ui.print(format!("User {name} created"));
     Ok(())
 }
 
@@ -60,10 +59,10 @@ pub async fn get(session: &Session) -> Outcome {
     let (mut client, name) = client_and_name(session).await?;
     let response = client.call(&request(Method::GET, &name)).await?;
     let user: User = response.expect_with_message(&[StatusCode::OK])?.json()?;
-    print_line(format!("User: {}", user.user));
+    session.ui.print(format!("User: {}", user.user));
     let roles: Vec<String> = user.roles.into_iter().flatten().map(|role| role.role).collect();
     // etcdctl prints one extra space per role, and scripts cut by column.
-    print_line(format!("Roles: {}{}", " ".repeat(roles.len()), roles.join(" ")));
+    session.ui.print(format!("Roles: {}{}", " ".repeat(roles.len()), roles.join(" ")));
     Ok(())
 }
 
@@ -71,7 +70,7 @@ pub async fn remove(session: &Session) -> Outcome {
     let (mut client, name) = client_and_name(session).await?;
     let response = client.call(&request(Method::DELETE, &name)).await?;
     response.expect_with_message(&[StatusCode::OK, StatusCode::CREATED])?;
-    print_line(format!("User {name} removed"));
+    session.ui.print(format!("User {name} removed"));
     Ok(())
 }
 
@@ -92,19 +91,19 @@ pub async fn change_roles(session: &Session, is_grant: bool) -> Outcome {
         .call(&request(Method::PUT, &name).json(&change))
         .await?
         .expect_with_message(&[StatusCode::OK])?;
-    print_line(format!("User {name} updated"));
+    session.ui.print(format!("User {name} updated"));
     Ok(())
 }
 
 pub async fn change_password(session: &Session) -> Outcome {
     let (mut client, name) = client_and_name(session).await?;
-    let password = prompt_password("New password: ")?;
+    let password = prompt_password(&session.ui, "New password: ")?;
     let change = Change { user: &name, password: &password, ..Change::default() };
     client
         .call(&request(Method::PUT, &name).json(&change))
         .await?
         .expect_with_message(&[StatusCode::OK])?;
-    print_line("Password updated");
+    session.ui.print("Password updated");
     Ok(())
 }
 

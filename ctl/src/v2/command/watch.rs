@@ -1,6 +1,5 @@
 //! `watch`: prints the next change of a key, or every change with `--forever`.
 
-use crate::terminal::print_line;
 use crate::v2::error::{Failure, Outcome};
 use crate::v2::interrupt::until_interrupted;
 use crate::v2::keys::Watcher;
@@ -21,9 +20,9 @@ pub async fn run(session: &Session) -> Outcome {
                 continue;
             }
             if is_recursive {
-                print_line(format!("[{}] {}", event.action, event.node.key));
+                session.ui.print(format!("[{}] {}", event.action, event.node.key));
             }
-            print::response(&event, session.format());
+            print::response(&session.ui, &event, session.format());
             if !args.is_on("forever") {
                 return Ok(());
             }

@@ -9,10 +9,8 @@ use quorate_advice::text::bytes;
 
 use super::streams::Ui;
 
-/// The templates of the three kinds of bar.
-const BYTES: &str = "{msg} [{bar:30}] {percent:>3}% {done} of {total} ({rate}/s, {eta} left)";
-const ITEMS: &str = "{msg} [{bar:30}] {percent:>3}% {pos} of {len} ({eta} left)";
-const WORK: &str = "{msg} {spinner} {elapsed}";
+const BAR: &str = "{msg} [{bar:30}] {percent:>3}% {done} of {total} ({rate}/s, {eta} left)";
+const SPINNER: &str = "{msg} {spinner} {elapsed}";
 const DRAW_EVERY: Duration = Duration::from_millis(200);
 
 impl Ui {
@@ -40,12 +38,17 @@ impl Ui {
 impl Listener for Ui {
     fn begin(&self, what: String, amount: Amount) -> Arc<dyn Tracker> {
         let (bar, template) = match amount {
-            Amount::Bytes(total) => (ProgressBar::new(total), BYTES),
-            Amount::Items(total) => (ProgressBar::new(total), ITEMS),
-            Amount::Unknown => (ProgressBar::new_spinner(), WORK),
+            Amount::Unknown => (ProgressBar::new_spinner(), SPINNER),
+            // A total that is still unknown would be drawn as complete.
+            Amount::Bytes(0) | Amount::Keys(0) | Amount::Revisions(0) => {
+                (ProgressBar::no_length(), BAR)
+            }
+            Amount::Bytes(total) | Amount::Keys(total) | Amount::Revisions(total) => {
+                (ProgressBar::new(total), BAR)
+            }
         };
         let bars = self.shared.bars.clone();
-        let bar = bars.add(bar.with_style(style(template)));
+        let bar = bars.add(bar.with_style(style(template, amount)));
         bar.set_message(what);
         // Bars are drawn at most 20 times a second. Force a draw, so that short work is shown too.
         bars.suspend(|| ());
@@ -65,10 +68,15 @@ impl Listener for Ui {
     }
 }
 
-fn style(template: &str) -> ProgressStyle {
+fn style(template: &str, amount: Amount) -> ProgressStyle {
+    let with_unit = move |number: u64| match amount {
+        Amount::Bytes(_) | Amount::Unknown => bytes(number),
+        Amount::Keys(_) => format!("{number} keys"),
+        Amount::Revisions(_) => format!("{number} revisions"),
+    };
     let size = |value: fn(&ProgressState) -> u64| {
         move |state: &ProgressState, out: &mut dyn std::fmt::Write| {
-            let _ = out.write_str(&bytes(value(state)));
+            let _ = out.write_str(&with_unit(value(state)));
         }
     };
     ProgressStyle::with_template(template)

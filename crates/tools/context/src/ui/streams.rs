@@ -46,7 +46,7 @@ pub(super) struct Shared {
     pub bars: MultiProgress,
     /// The time that the operator has taken to answer.
     pub waited_ms: AtomicU64,
-    is_changing: AtomicBool,
+    survives_stdout: AtomicBool,
     has_lost_output: AtomicBool,
 }
 
@@ -81,9 +81,10 @@ impl Ui {
         io::stderr().is_terminal()
     }
 
-    /// From now on, the command runs to its end even if standard output fails. Call it before a change or its plan.
-    pub fn begin_change(&self) {
-        self.shared.is_changing.store(true, Ordering::Relaxed);
+    /// From now on, the command runs to its end even if standard output fails. Call it before a change or its plan,
+    /// so that `| head` cannot leave the change half done.
+    pub fn survive_closed_stdout(&self) {
+        self.shared.survives_stdout.store(true, Ordering::Relaxed);
     }
 
     /// Prints a line to standard output, as [`Self::write`] does.
@@ -91,7 +92,7 @@ impl Ui {
         self.write(format!("{line}\n"));
     }
 
-    /// Writes to standard output. Before [`Self::begin_change`], a failure ends the process, quietly if the pipe is closed.
+    /// Writes to standard output. Before [`Self::survive_closed_stdout`], a failure ends the process, quietly if the pipe is closed.
     pub fn write(&self, bytes: impl AsRef<[u8]>) {
         let mut stdout = io::stdout().lock();
         let Err(error) = stdout.write_all(bytes.as_ref()).and_then(|()| stdout.flush()) else {
@@ -102,7 +103,7 @@ impl Ui {
         if !is_closed && !self.shared.has_lost_output.swap(true, Ordering::Relaxed) {
             self.error(format_args!("write to standard output: {error}"));
         }
-        if !self.shared.is_changing.load(Ordering::Relaxed) {
+        if !self.shared.survives_stdout.load(Ordering::Relaxed) {
             std::process::exit(if is_closed { EXIT_PIPE } else { self.io_exit_code().into() });
         }
     }

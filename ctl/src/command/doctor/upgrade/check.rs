@@ -8,7 +8,6 @@ use crate::command::doctor::text;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::print::Format;
-use crate::terminal;
 use quorate_client::Client;
 use quorate_cluster::audit::GapKind;
 use quorate_cluster::findings::{
@@ -71,7 +70,7 @@ pub async fn run(target: Target, mut diagnosis: Diagnosis<'_>, session: &Session
     let verdict = ["healthy", "warning", "critical", "unknown"][usize::from(exit_code)];
     let next_step = check.next_step();
     (diagnosis.exit_code, diagnosis.verdict, diagnosis.report) = (exit_code, verdict, check.report);
-    terminal::print_line(match session.printer.format {
+    session.ui().print(match session.printer.format {
         Format::Json => serde_json::to_string(&Output { upgrade_to: target, next_step, diagnosis })
             .map_err(|error| Failure::new(UNKNOWN, format!("cannot encode the report: {error}")))?,
         _ => text::render_upgrade(&diagnosis, (label, &headline), &next_step, text::width()),

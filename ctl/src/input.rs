@@ -1,43 +1,9 @@
-//! Access to stdin, stdout and stderr.
+//! Reads data and passwords from stdin, as etcdctl does.
 
 use crate::failure::{Failure, Outcome, exit};
-use std::io::{self, BufRead, IsTerminal, Read, Write};
-
-/// Exit code of a process ended by SIGPIPE, as a shell shows it.
-const EXIT_PIPE: i32 = 141;
-
-/// Writes to stdout and flushes. Exits on a broken pipe, just as SIGPIPE would kill etcdctl. Also
-/// exits on other errors, so that a script redirecting to a full disk notices.
-pub fn print_bytes(bytes: &[u8]) {
-    let mut stdout = io::stdout().lock();
-    let Err(error) = stdout.write_all(bytes).and_then(|()| stdout.flush()) else { return };
-    if error.kind() == io::ErrorKind::BrokenPipe {
-        std::process::exit(EXIT_PIPE);
-    }
-    print_error(format!("Error: write to standard output: {error}"));
-    std::process::exit(exit::IO.into());
-}
-
-pub fn print_line(line: impl AsRef<str>) {
-    print_text(format!("{}\n", line.as_ref()));
-}
-
-/// Writes text to stdout without ending the line.
-pub fn print_text(text: impl AsRef<str>) {
-    print_bytes(text.as_ref().as_bytes());
-}
-
-/// Clears the screen if stdout is a terminal.
-pub fn clear_screen() {
-    if io::stdout().is_terminal() {
-        print_text("\x1b[H\x1b[2J");
-    }
-}
-
-/// Writes a line to stderr. Nothing can be done if that fails.
-pub fn print_error(line: impl AsRef<str>) {
-    let _ = writeln!(io::stderr(), "{}", line.as_ref());
-}
+use quorate_context::Ui;
+use quorate_context::ui::HiddenInput;
+use std::io::{self, BufRead, IsTerminal, Read};
 
 pub fn read_all() -> Outcome<Vec<u8>> {
     let mut bytes = Vec::new();
@@ -63,6 +29,23 @@ pub fn read_password() -> Outcome<String> {
     Ok(quorate_input::strip_line_ending(&decode_utf8(read_line_bytes())?).to_owned())
 }
 
+/// Prints `prompt` to stdout and reads a line, without echo if stdin is a terminal. Ctrl-C exits silently.
+pub fn ask_password(ui: &Ui, prompt: &str) -> Outcome<String> {
+    let input = if io::stdin().is_terminal() {
+        ui.read_hidden(|| ui.write(prompt))
+            .map_err(|error| Failure::new(exit::IO, error.to_string()))?
+    } else {
+        ui.write(prompt);
+        HiddenInput::Line(read_password()?)
+    };
+    ui.print("");
+    match input {
+        HiddenInput::Line(line) => Ok(line),
+        HiddenInput::EndOfInput => Ok(String::new()),
+        HiddenInput::Interrupted => Err(Failure::silent(exit::SIGNALED)),
+    }
+}
+
 fn decode_utf8(bytes: Vec<u8>) -> Outcome<String> {
     let refused = |text: &str| Err(Failure::new(exit::INVALID_INPUT, text));
     match String::from_utf8(bytes) {
@@ -86,15 +69,4 @@ fn read_line_bytes() -> Vec<u8> {
     let mut bytes = Vec::new();
     let _ = io::stdin().lock().read_until(b'\n', &mut bytes);
     bytes
-}
-
-/// Writes a JSON log line to stderr, as etcdctl does for diagnostics.
-pub fn log(level: &str, message: &str, fields: &[(&str, &str)]) {
-    let mut line = serde_json::Map::new();
-    line.insert("level".to_owned(), level.into());
-    line.insert("msg".to_owned(), message.into());
-    for (name, value) in fields {
-        line.insert((*name).to_owned(), (*value).into());
-    }
-    print_error(serde_json::Value::Object(line).to_string());
 }
