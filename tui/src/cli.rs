@@ -302,21 +302,9 @@ fn theme(text: &str) -> Result<ThemeName, &'static str> {
     ThemeName::of(&text.to_lowercase()).ok_or(ThemeName::CHOICES)
 }
 
-/// Parses `500ms`, `1s`, `2m` or a number of seconds. The minimum is 100 ms, so a typo cannot overload the cluster.
+/// The minimum is 100 ms, so a typo cannot overload the cluster.
 fn duration(text: &str) -> Result<Duration, String> {
-    let split = text.find(|letter: char| !(letter.is_ascii_digit() || letter == '.'));
-    let (number, unit) = text.split_at(split.unwrap_or(text.len()));
-    let seconds = match unit {
-        "ms" => 0.001,
-        "s" | "" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        _ => return Err(format!("unknown unit {unit:?}. Use ms, s, m or h.")),
-    };
-    let number: f64 =
-        number.parse().map_err(|_| "not a duration. Examples: 500ms, 2s.".to_owned())?;
-    let duration = Duration::try_from_secs_f64(number * seconds)
-        .map_err(|_| "too long. Use a few hours at most.".to_owned())?;
+    let duration = quorate_input::duration(text).map_err(|error| error.to_string())?;
     if duration < Duration::from_millis(100) {
         return Err("must be at least 100 ms, to avoid overloading the members.".into());
     }
@@ -338,7 +326,7 @@ mod tests {
         assert_eq!(duration("1.5s"), Ok(Duration::from_millis(1500)));
         assert_eq!(duration("2"), Ok(Duration::from_secs(2)));
         assert!(duration("1ms").unwrap_err().contains("100 ms"));
-        assert!(duration("3 parsecs").unwrap_err().contains("Use ms"));
+        assert!(duration("3 parsecs").unwrap_err().contains("such as 500ms"));
     }
 
     /// A password on the command line is rejected. One from the environment is accepted, as etcdctl does.

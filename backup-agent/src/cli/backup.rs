@@ -14,7 +14,7 @@ use quorate_backup::format::manifest::{Manifest, Verdict};
 use quorate_backup::format::timeline_name::selector;
 use quorate_backup::health::{failing_stores, store_summaries};
 use quorate_backup::notify::{Event, Kind, no_quorum};
-use quorate_backup::policy::SECONDS_MAX;
+use quorate_backup::policy::parse_seconds;
 use quorate_context::{Context, Output, Ui};
 
 use super::flags::{BackupFlags, ClusterFlags, StoreFlags};
@@ -43,7 +43,7 @@ pub struct NowCommand {
     notify: NotifyFlags,
     /// Fail if the backup, including upload and verification, takes longer than this many seconds
     #[arg(long, env = "QUORATE_BACKUP_DEADLINE", default_value_t = 3600, help_heading = "Backup")]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
+    #[arg(value_parser = parse_seconds::<1>)]
     deadline: u64,
     /// Keep this backup until `unpin`, whatever the retention rules say
     #[arg(long, help_heading = "Backup")]

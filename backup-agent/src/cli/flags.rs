@@ -10,7 +10,7 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::encryption::{Keys, Recipient};
 use quorate_backup::format::packing::{Compression, Packing};
 use quorate_backup::notify::webhook::Webhook;
-use quorate_backup::policy::SECONDS_MAX;
+use quorate_backup::policy::parse_seconds;
 use quorate_backup::store::{
     AccessKeys, AwsSettings, KeyOrigin, LockMode, MultiStore, ObjectLock, Replica, S3Checksum,
     S3Options, STORE_TIMEOUT, SnapshotStore, StoreList, StoreLocation, StoreSpec, open_store,
@@ -230,7 +230,7 @@ struct S3Flags {
         long,
         env = "QUORATE_BACKUP_STORE_TIMEOUT",
         default_value_t = STORE_TIMEOUT.as_secs(),
-        value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX),
+        value_parser = parse_seconds::<1>,
         help_heading = "Store"
     )]
     store_timeout: u64,

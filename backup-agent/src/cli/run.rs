@@ -10,7 +10,9 @@ use clap::{ArgAction, Args, value_parser};
 use jiff::SignedDuration;
 use quorate_advice::Place;
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::policy::{Jitter, RetentionPolicy, SECONDS_MAX, Schedule, parse_duration};
+use quorate_backup::policy::{
+    Jitter, RetentionPolicy, SECONDS_MAX, Schedule, parse_duration, parse_seconds,
+};
 use quorate_backup::restore::drill::default_server;
 use quorate_backup::system::secret::systemd_credentials;
 use quorate_cluster::plan::MinGain;
@@ -71,7 +73,7 @@ pub struct RunSettings {
     jitter: SignedDuration,
     /// Timeout of each backup, in seconds
     #[arg(long, env = "QUORATE_BACKUP_DEADLINE", default_value_t = 3600)]
-    #[arg(value_parser = value_parser!(u64).range(1..=SECONDS_MAX))]
+    #[arg(value_parser = parse_seconds::<1>)]
     deadline: u64,
     /// Report as unhealthy when a backup has not started this long after it was due, or recording has failed for this long
     ///
@@ -83,7 +85,7 @@ pub struct RunSettings {
     lease_duration: Duration,
     /// Seconds that a running backup may continue after SIGTERM
     #[arg(long, env = "QUORATE_BACKUP_GRACE", default_value_t = 30)]
-    #[arg(value_parser = value_parser!(u64).range(..=SECONDS_MAX))]
+    #[arg(value_parser = parse_seconds::<0>)]
     grace: u64,
     /// Write the agent's status to this file, as JSON
     #[arg(long, env = "QUORATE_BACKUP_STATUS_FILE")]
@@ -280,7 +282,7 @@ fn parse_interval(text: &str) -> Result<Duration, String> {
 }
 
 fn parse_at_least(min: Duration, text: &str) -> Result<Duration, String> {
-    let interval = parse_duration(text)?.unsigned_abs();
+    let interval = quorate_input::duration(text).map_err(|error| error.to_string())?;
     if (min..=Duration::from_secs(SECONDS_MAX)).contains(&interval) {
         Ok(interval)
     } else {

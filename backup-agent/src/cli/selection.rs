@@ -9,7 +9,7 @@ use quorate_advice::Place;
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::encryption::Keys;
-use quorate_backup::policy::parse_duration;
+use quorate_backup::policy::parse_with_unit;
 use quorate_backup::resolve::{
     Materialized, Plan, Purpose, Request, Target, materialize_best, resolve,
 };
@@ -115,7 +115,7 @@ pub fn parse_time(text: &str) -> std::result::Result<Timestamp, String> {
         return Ok(Timestamp::now());
     }
     if let Some(age) = text.to_ascii_lowercase().strip_suffix(" ago") {
-        let age = parse_duration(age.trim())
+        let age = parse_with_unit(age.trim())
             .map_err(|error| format!("{error}. Use the form \"10 minutes ago\""))?;
         return Timestamp::now().checked_sub(age).map_err(|error| error.to_string());
     }

@@ -121,7 +121,7 @@ pub struct RecoverCommand {
     start_hook: Option<String>,
     /// Seconds to wait for each member to start and to catch up
     #[arg(long, default_value_t = 1800)]
-    #[arg(value_parser = clap::value_parser!(u64).range(..=quorate_backup::policy::SECONDS_MAX))]
+    #[arg(value_parser = quorate_backup::policy::parse_seconds::<0>)]
     wait: u64,
     /// Skip the check that the old members are stopped, and continue if a running survivor cannot be asked. With --undo, confirm that members that joined later are stopped. Use only if
     /// you have verified it

@@ -33,7 +33,7 @@ pub struct RejoinCommand {
     member: Option<String>,
     /// Seconds to wait for the member to start and to catch up
     #[arg(long, default_value_t = 1800)]
-    #[arg(value_parser = clap::value_parser!(u64).range(..=quorate_backup::policy::SECONDS_MAX))]
+    #[arg(value_parser = quorate_backup::policy::parse_seconds::<0>)]
     wait: u64,
     /// Show the plan and exit
     #[arg(long)]

@@ -1,4 +1,42 @@
-//! Parses Go durations such as `1h0m0s`, `100ms`, `-1.5s` and `1µs`. Only `0` may omit the unit.
+//! Parses durations: [`duration`] for our own settings, and [`parse_duration`] for those that must behave as in etcd.
+
+use std::time::Duration;
+
+use jiff::{SignedDuration, Span, SpanRelativeTo};
+
+/// The longest duration, so that no date or deadline overflows.
+pub const DAYS_MAX: i64 = 36_500;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DurationError {
+    #[error("expected a number and a unit, such as 500ms, 90s, 15m, 26h or 7d")]
+    Malformed,
+    #[error("the duration must not be negative")]
+    Negative,
+    #[error("the duration must not exceed {DAYS_MAX}d")]
+    TooLong,
+}
+
+/// Parses Go's syntax (`1h30m`), days and weeks (`7d 12h`, `2 weeks`), or a number of seconds. A day has 24 hours.
+pub fn duration(text: &str) -> Result<Duration, DurationError> {
+    let nanos = match parse_duration(text) {
+        Err(NotDuration::MissingUnit) if !text.contains(char::is_alphabetic) => {
+            parse_duration(&format!("{text}s"))
+        }
+        parsed => parsed,
+    };
+    let signed = match nanos {
+        Ok(nanos) => SignedDuration::from_nanos(nanos),
+        Err(_) => text
+            .parse::<Span>()
+            .and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()))
+            .map_err(|_| DurationError::Malformed)?,
+    };
+    if signed > SignedDuration::from_hours(24 * DAYS_MAX) {
+        return Err(DurationError::TooLong);
+    }
+    Duration::try_from(signed).map_err(|_| DurationError::Negative)
+}
 
 /// Why a text is not a duration. Callers turn this into a message that names the setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,7 +47,7 @@ pub enum NotDuration<'a> {
     UnknownUnit(&'a str),
 }
 
-/// Returns nanoseconds, like Go's `time.ParseDuration`.
+/// Returns nanoseconds, like Go's `time.ParseDuration`: `1h0m0s`, `100ms`, `-1.5s`, `1µs`. Only `0` may omit the unit.
 pub fn parse_duration(text: &str) -> Result<i64, NotDuration<'_>> {
     let mut rest = text.strip_prefix(['-', '+']).unwrap_or(text);
     if rest == "0" {
@@ -68,6 +106,32 @@ fn unit_nanos(unit: &str) -> Result<i128, NotDuration<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_take_go_syntax_days_and_bare_seconds() {
+        let day = 86_400_000;
+        for (text, millis) in [
+            ("0", 0),
+            ("2", 2_000),
+            ("0.5", 500),
+            ("500ms", 500),
+            ("1.5m30s", 120_000),
+            ("10 minutes", 600_000),
+            ("PT1H", 3_600_000),
+            ("7d 12h", 7 * day + day / 2),
+            ("2w", 14 * day),
+            ("36500d", 36_500 * day),
+        ] {
+            assert_eq!(duration(text), Ok(Duration::from_millis(millis)), "{text}");
+        }
+        for text in ["", "soon", "1m5", "3 parsecs", "1e3", "1 month"] {
+            assert_eq!(duration(text), Err(DurationError::Malformed), "{text}");
+        }
+        for text in ["-1", "-1h", "-1d"] {
+            assert_eq!(duration(text), Err(DurationError::Negative), "{text}");
+        }
+        assert_eq!(duration("36501d"), Err(DurationError::TooLong));
+    }
 
     #[test]
     fn durations_parse_as_in_go() {

@@ -12,7 +12,7 @@ mod secret;
 mod tidy;
 
 pub use decode::{NotText, decode};
-pub use duration::{NotDuration, parse_duration};
+pub use duration::{DAYS_MAX, DurationError, NotDuration, duration, parse_duration};
 pub use literal::{NotInteger, parse_bool, parse_int, parse_uint};
 pub use secret::{
     bare_secret, password_candidates, secret_in_file, secret_in_variable, split_login,

@@ -1,24 +1,31 @@
-//! Parses durations such as `90m` or `7d 12h`. A day has 24 hours.
+//! The limits that backup settings add to [`quorate_input::duration`].
 
 use jiff::SignedDuration;
+use quorate_input::{DurationError, duration};
 
-const EXPECTED: &str = "expected a number and a unit, such as 90s, 15m, 26h or 7d";
 /// The limit of every timeout and interval. After a day, an unfinished backup counts as abandoned.
 pub const SECONDS_MAX: u64 = 86_400;
-/// The limit of every age, so that no date overflows.
-pub(super) const DAYS_MAX: i64 = 36_500;
 
-pub fn parse_duration(text: &str) -> Result<SignedDuration, String> {
-    let span: jiff::Span = text.parse().map_err(|_: jiff::Error| EXPECTED.to_owned())?;
-    match span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()) {
-        Ok(duration) if duration.is_negative() => {
-            Err("the duration must not be negative".to_owned())
-        }
-        Ok(duration) if duration > SignedDuration::from_hours(24 * DAYS_MAX) => {
-            Err(format!("the duration must not exceed {DAYS_MAX}d"))
-        }
-        converted => converted.map_err(|error| error.to_string()),
+/// Parses a duration for arithmetic with timestamps.
+pub fn parse_duration(text: &str) -> Result<SignedDuration, DurationError> {
+    SignedDuration::try_from(duration(text)?).map_err(|_| DurationError::TooLong)
+}
+
+/// For settings that decide which backups are kept or restored. Whoever writes `--keep-within 7` does not mean seconds.
+pub fn parse_with_unit(text: &str) -> Result<SignedDuration, DurationError> {
+    if text.parse::<f64>().is_ok() {
+        return Err(DurationError::Malformed);
     }
+    parse_duration(text)
+}
+
+/// Parses a timeout into whole seconds, from `MIN` to [`SECONDS_MAX`].
+pub fn parse_seconds<const MIN: u64>(text: &str) -> Result<u64, String> {
+    let whole = duration(text).ok().filter(|timeout| timeout.subsec_nanos() == 0);
+    whole
+        .map(|timeout| timeout.as_secs())
+        .filter(|seconds| (MIN..=SECONDS_MAX).contains(seconds))
+        .ok_or_else(|| format!("expected {MIN}..={SECONDS_MAX} whole seconds, such as 90 or 15m"))
 }
 
 #[cfg(test)]
@@ -26,11 +33,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parses_durations() {
-        let hours = |text: &str| parse_duration(text).map(|duration| duration.as_hours());
-        assert_eq!(hours("36h"), Ok(36));
-        assert_eq!(hours("7d 12h"), Ok(180));
-        assert!(hours("-1h").is_err() && hours("soon").is_err());
-        assert!(hours("36500d").is_ok() && hours("36501d").is_err());
+    fn retention_needs_a_unit() {
+        assert_eq!(parse_with_unit("7d 12h"), Ok(SignedDuration::from_hours(180)));
+        assert_eq!(parse_with_unit("7"), Err(DurationError::Malformed));
+        assert_eq!(parse_duration("7"), Ok(SignedDuration::from_secs(7)));
+    }
+
+    #[test]
+    fn timeouts_are_whole_seconds_within_limits() {
+        assert_eq!(parse_seconds::<1>("90"), Ok(90));
+        assert_eq!(parse_seconds::<1>("15m"), Ok(900));
+        assert_eq!(parse_seconds::<0>("0"), Ok(0));
+        for text in ["0", "1500ms", "25h", "soon"] {
+            assert!(parse_seconds::<1>(text).is_err(), "{text}");
+        }
     }
 }

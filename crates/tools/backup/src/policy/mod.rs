@@ -5,7 +5,7 @@ pub mod quota;
 mod retention;
 mod schedule;
 
-pub use duration::{SECONDS_MAX, parse_duration};
+pub use duration::{SECONDS_MAX, parse_duration, parse_seconds, parse_with_unit};
 pub use retention::{
     Decision, Reason, RetentionCandidate, RetentionPolicy, plan_retention, retention_reference,
 };

@@ -15,7 +15,7 @@ use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 
-use super::duration::{DAYS_MAX, parse_duration};
+use super::duration::parse_with_unit;
 use crate::error::{BackupError, Result};
 
 /// How many backups to keep, by rule. A backup is kept if at least one rule selects it.
@@ -38,14 +38,14 @@ pub struct RetentionPolicy {
     #[arg(long, env = "QUORATE_BACKUP_KEEP_MONTHLY", default_value_t = 0, value_name = "N")]
     pub keep_monthly: u32,
     /// Keep all backups newer than this, for example "36h" or "7d 12h"
-    #[arg(long, env = "QUORATE_BACKUP_KEEP_WITHIN", value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, env = "QUORATE_BACKUP_KEEP_WITHIN", value_name = "DURATION", value_parser = parse_with_unit)]
     pub keep_within: Option<SignedDuration>,
     /// Days to keep a backup that failed the cross-check with other members, for investigation
     #[arg(long, env = "QUORATE_BACKUP_KEEP_DISPUTED_DAYS", default_value_t = 30, value_name = "N")]
-    #[arg(value_parser = clap::value_parser!(u32).range(..=DAYS_MAX))]
+    #[arg(value_parser = clap::value_parser!(u32).range(..=quorate_input::DAYS_MAX))]
     pub keep_disputed_days: u32,
     /// How long to keep deltas (--delta-every). This is the window for point-in-time restore
-    #[arg(long, env = "QUORATE_BACKUP_KEEP_DELTAS", value_name = "DURATION", default_value = "7d", value_parser = parse_duration)]
+    #[arg(long, env = "QUORATE_BACKUP_KEEP_DELTAS", value_name = "DURATION", default_value = "7d", value_parser = parse_with_unit)]
     pub keep_deltas: Option<SignedDuration>,
 }
 

@@ -11,7 +11,7 @@ use croner::parser::{CronParser, Seconds, Year};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 
-use super::duration::parse_duration;
+use super::duration::parse_with_unit;
 use crate::error::{BackupError, Result};
 
 /// A parsed cron expression with its time zone.
@@ -33,7 +33,8 @@ enum Times {
 
 fn parse_times(text: &str) -> Result<Times, String> {
     if let Some(interval) = text.strip_prefix("@every") {
-        let seconds = parse_duration(interval.trim())?.as_secs();
+        let seconds =
+            parse_with_unit(interval.trim()).map_err(|error| error.to_string())?.as_secs();
         return match seconds {
             1.. => Ok(Times::Every { seconds }),
             _ => Err("the interval is shorter than one second".to_owned()),

@@ -9,7 +9,7 @@ use clap::ValueEnum;
 use super::location::StoreLocation;
 use super::options::{ObjectLock, S3Options};
 use crate::error::{BackupError, Result};
-use crate::policy::{RetentionPolicy, parse_duration};
+use crate::policy::{RetentionPolicy, parse_with_unit};
 
 /// How a store can begin.
 const PREFIXES: [&str; 3] = ["file://", "s3://", "/"];
@@ -183,7 +183,7 @@ impl StoreSpec {
                 "keep-weekly" => own.keep_weekly = parsed(name, value)?,
                 "keep-monthly" => own.keep_monthly = parsed(name, value)?,
                 "keep-within" => {
-                    let within = parse_duration(value);
+                    let within = parse_with_unit(value);
                     own.keep_within =
                         Some(within.map_err(|error| invalid(format!("{name}={value}: {error}")))?);
                 }
