@@ -89,19 +89,16 @@ pub fn stamp(at: Timestamp) -> String {
 
 /// CSV according to RFC 4180.
 pub fn csv(listing: &Listing) -> String {
-    let cell = |text: &str| {
-        if text.contains(['"', ',', '\n', '\r']) {
-            format!("\"{}\"", text.replace('"', "\"\""))
-        } else {
-            text.to_owned()
-        }
-    };
-    let line = |cells: Vec<String>| cells.join(",") + "\r\n";
-    let mut text = line(listing.headings.iter().map(|heading| cell(heading)).collect());
+    const IN_MEMORY: &str = "writing to memory cannot fail";
+    let mut writer = csv::WriterBuilder::new()
+        .terminator(csv::Terminator::CRLF)
+        .flexible(true)
+        .from_writer(Vec::new());
+    writer.write_record(&listing.headings).expect(IN_MEMORY);
     for row in &listing.rows {
-        text += &line(row.cells.iter().map(|one| cell(&as_text(one))).collect());
+        writer.write_record(row.cells.iter().map(as_text)).expect(IN_MEMORY);
     }
-    text
+    String::from_utf8(writer.into_inner().expect(IN_MEMORY)).expect("all cells are text")
 }
 
 /// A table of aligned columns.

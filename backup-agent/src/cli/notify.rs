@@ -7,7 +7,6 @@ use quorate_advice::Place;
 use quorate_backup::error::Result;
 use quorate_backup::notify::webhook::Webhook;
 use quorate_backup::notify::{Format, Notifier};
-use quorate_backup::system::file_hash::hex;
 use quorate_backup::system::host_name;
 use quorate_backup::system::secret::{first_line, systemd_credential};
 use sha2::{Digest, Sha256};
@@ -80,5 +79,7 @@ pub fn state_file(
 ) -> PathBuf {
     let user = rustix::process::geteuid().as_raw();
     let job = format!("{user} {} {}", cluster.endpoints().join(","), store.describe());
-    backup.spool_dir.join(format!("quorate-backup.{}.{extension}", hex(&Sha256::digest(job)[..8])))
+    backup
+        .spool_dir
+        .join(format!("quorate-backup.{}.{extension}", hex::encode(&Sha256::digest(job)[..8])))
 }

@@ -15,7 +15,6 @@ use quorate_backup::backup::Survey;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::system::config_file::remove;
 use quorate_backup::system::durable::{create_private_dir, write_atomic};
-use quorate_backup::system::file_hash::hex;
 use quorate_client::proto::etcdserverpb::Member;
 use quorate_client::{Client, Config};
 use serde::{Deserialize, Serialize};
@@ -55,7 +54,7 @@ struct Seen {
 
 impl MembersFile {
     pub fn new(spool_dir: &Path, configured: Vec<String>) -> Self {
-        let hash = hex(&Sha256::digest(configured.join(","))[..8]);
+        let hash = hex::encode(&Sha256::digest(configured.join(","))[..8]);
         Self { path: spool_dir.join(format!("quorate-backup.{hash}.members")), configured }
     }
 

@@ -138,7 +138,7 @@ impl Secrets<'_> {
     /// Chart 0.1.0 computed the same checksum, so its certificates count as current.
     fn checksum(&self, issuer: &str, subject: &Subject) -> String {
         let inputs = json!([issuer, subject, self.proposal.renew]).to_string();
-        Sha256::digest(inputs).iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(Sha256::digest(inputs))
     }
 
     fn blank(&self, name: &str, kind: &str) -> Value {

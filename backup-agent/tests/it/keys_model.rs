@@ -110,10 +110,6 @@ fn number(value: &Value) -> usize {
     value.as_u64().expect("a number") as usize
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 async fn json(agent: &Agent, arguments: &[&str], source: &[&str]) -> Value {
     agent.run(&[arguments, source, &["--output", "json"]].concat()).await.ok().json()
 }
@@ -125,7 +121,7 @@ async fn check_reads(model: &mut Model, agent: &Agent, source: &[&str], first: u
     let (revision, to_revision) = (format!("--revision={from}"), format!("--to-revision={to}"));
     let prefix = *PREFIXES.choose(&mut model.random).expect("a prefix");
 
-    let listed = json(agent, &["keys", "--hex", &hex(prefix), &revision], source).await;
+    let listed = json(agent, &["keys", "--hex", &hex::encode(prefix), &revision], source).await;
     let row = |entry: &Value| {
         (
             decoded(&entry["key_base64"]),
@@ -144,7 +140,7 @@ async fn check_reads(model: &mut Model, agent: &Agent, source: &[&str], first: u
     if let Some((key, (value, _))) =
         model.states[from].iter().max_by_key(|(_, (value, _))| value.len())
     {
-        let read = json(agent, &["get", "--hex", &hex(key), &revision], source).await;
+        let read = json(agent, &["get", "--hex", &hex::encode(key), &revision], source).await;
         assert!(decoded(&read["value_base64"]) == *value, "{source:?}");
     }
 

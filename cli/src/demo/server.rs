@@ -22,7 +22,7 @@ impl Server {
     pub fn find(named: Option<&Path>) -> Result<Self> {
         let path = match named {
             Some(name) if name.components().count() == 1 => {
-                on_path(name).unwrap_or_else(|| name.to_owned())
+                which::which(name).unwrap_or_else(|_| name.to_owned())
             }
             Some(path) => path.to_owned(),
             None => installed()?,
@@ -53,10 +53,6 @@ fn installed() -> Result<PathBuf> {
     let own = env::current_exe().map_err(DemoError::system("find this program"))?;
     let dir = own.parent().unwrap_or(&own);
     let mut beside = ["quorate-server", "etcd"].into_iter().map(|name| dir.join(name));
-    let found = beside.find(|path| path.is_file()).or_else(|| on_path(Path::new("etcd")));
+    let found = beside.find(|path| path.is_file()).or_else(|| which::which("etcd").ok());
     found.ok_or_else(|| DemoError::NoServer(dir.to_owned()))
-}
-
-fn on_path(name: &Path) -> Option<PathBuf> {
-    env::split_paths(&env::var_os("PATH")?).map(|dir| dir.join(name)).find(|path| path.is_file())
 }

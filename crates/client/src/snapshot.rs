@@ -121,20 +121,16 @@ impl RunningCheck {
         if self.received % SECTOR_BYTES != HASH_BYTES as u64 {
             return Err(ClientError::SnapshotShort { received: self.received });
         }
-        let got = hex(self.hasher.clone().finish().as_ref());
-        let expected = hex(&self.tail);
+        let got = hex::encode(self.hasher.clone().finish());
+        let expected = hex::encode(&self.tail);
         if got != expected {
             return Err(ClientError::SnapshotDamaged { expected, got });
         }
         self.database_sha256 = Some(got);
         self.hasher.update(&self.tail);
-        self.file_sha256 = Some(hex(self.hasher.clone().finish().as_ref()));
+        self.file_sha256 = Some(hex::encode(self.hasher.clone().finish()));
         Ok(())
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -288,20 +288,10 @@ fn ecdsa_signing(method: &str) -> Option<&'static EcdsaSigningAlgorithm> {
 }
 
 /// The first PEM block with one of these labels. `openssl ecparam` writes a parameters block before the key.
-fn pem_block(pem: &[u8], labels: &[&str]) -> Option<(String, Vec<u8>)> {
-    let text = std::str::from_utf8(pem).ok()?;
-    let mut rest = text;
-    loop {
-        let (_, after) = rest.split_once("-----BEGIN ")?;
-        let (label, after) = after.split_once("-----")?;
-        let (body, after) = after.split_once("-----END ")?;
-        if labels.contains(&label) {
-            let body: String = body.split_whitespace().collect();
-            let der = base64::engine::general_purpose::STANDARD.decode(body).ok()?;
-            return Some((label.to_owned(), der));
-        }
-        rest = after;
-    }
+fn pem_block(file: &[u8], labels: &[&str]) -> Option<(String, Vec<u8>)> {
+    let block =
+        pem::parse_many(file).ok()?.into_iter().find(|block| labels.contains(&block.tag()))?;
+    Some((block.tag().to_owned(), block.into_contents()))
 }
 
 /// Parses a PEM private key for an RSA, ECDSA or `EdDSA` signing method.

@@ -246,7 +246,7 @@ fn restore_command(restore: &KeyRestore, cluster: &ClusterSnapshot) -> String {
             cluster.place().command(&["restore-keys"])
         );
     };
-    let hex: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(key);
     let mut words = match std::str::from_utf8(key) {
         Ok("") => vec!["restore-keys", "--all-keys"],
         Ok(text) if text.chars().all(is_printable) && !text.starts_with('-') => {

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use clap::Args;
 use quorate_advice::text::{is_printable, printable};
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::system::file_hash::hex;
 use quorate_keyspace::Selection;
 
 use super::namespace::NamespaceFlags;
@@ -29,7 +28,7 @@ pub struct KeyArgument {
 impl KeyArgument {
     /// Replaces the argument with a key or a prefix within the selection.
     pub fn narrow(&mut self, key: &[u8], is_exact: bool) {
-        self.prefix = Some(hex(key).into());
+        self.prefix = Some(hex::encode(key).into());
         self.hex = true;
         self.exact = is_exact;
     }
@@ -67,11 +66,7 @@ pub fn key_bytes(argument: OsString, is_hex: bool) -> Result<Bytes> {
     if !is_hex {
         return Ok(argument.into_encoded_bytes().into());
     }
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let byte = |pair: &[u8]| Some((digit(pair.first()?)? << 4 | digit(pair.get(1)?)?) as u8);
-    let bytes: Option<Bytes> =
-        argument.as_encoded_bytes().trim_ascii().chunks(2).map(byte).collect();
-    bytes.ok_or_else(|| {
+    hex::decode(argument.as_encoded_bytes().trim_ascii()).map(Bytes::from).map_err(|_| {
         BackupError::configuration(
             format!("{argument:?} is not hexadecimal"),
             "With --hex, write two digits per byte, such as 2f61ff00.",
@@ -85,6 +80,6 @@ pub fn key_arguments(key: &[u8]) -> Vec<String> {
     match std::str::from_utf8(key) {
         Ok("") => vec!["--all-keys".into()],
         Ok(text) if text.chars().all(is_printable) && !text.starts_with('-') => vec![text.into()],
-        _ => vec!["--hex".into(), hex(key)],
+        _ => vec!["--hex".into(), hex::encode(key)],
     }
 }

@@ -2,7 +2,6 @@
 
 use quorate_backup::error::Result;
 use quorate_backup::store::{AccessKeys, AwsSettings, FoundKeys, KeyOrigin};
-use quorate_backup::system::file_hash::hex;
 use quorate_input::environment::{self, Environment};
 use sha2::{Digest, Sha256};
 
@@ -110,7 +109,7 @@ async fn rotated_key() -> Option<FoundKeys> {
 }
 
 fn profile_record(name: &str, keys: &AccessKeys) -> String {
-    format!("{name} {}\n", hex(&Sha256::digest(format!("{}\n{}", keys.id, keys.secret))))
+    format!("{name} {}\n", hex::encode(Sha256::digest(format!("{}\n{}", keys.id, keys.secret))))
 }
 
 /// Plans to remember or to forget the profile, if this run changes the key.

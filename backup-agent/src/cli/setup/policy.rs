@@ -128,19 +128,15 @@ fn require_private_key(settings: &Settings) -> Result<()> {
 fn prepare_drills(settings: &mut Settings) -> Result<()> {
     require_private_key(settings)?;
     let own_path = std::env::var("PATH").unwrap_or_default();
+    let current_dir = std::env::current_dir().unwrap_or_default();
     let is_usable =
         |file: &PathBuf| file.is_file() && (sandbox::can_read(file) || !systemd::is_running());
     let find = |name: &str, path: &str| {
-        std::env::split_paths(path).map(|dir| dir.join(name)).find(is_usable)
+        which::which_in_all(name, Some(path), &current_dir).ok()?.find(is_usable)
     };
     let server = match settings.get(SERVER_BINARY) {
         Some(name) => {
-            let path = if name.contains('/') {
-                std::env::current_dir().unwrap_or_default().display().to_string()
-            } else {
-                format!("{own_path}:{SERVICE_PATH}")
-            };
-            find(name, &path).ok_or_else(|| {
+            find(name, &format!("{own_path}:{SERVICE_PATH}")).ok_or_else(|| {
                 BackupError::refused(
                     format!("drills need {name}, which the service cannot run"),
                     "Install it in /usr/local/bin with mode 755, and pass that path as --server-binary.",

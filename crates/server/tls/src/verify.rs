@@ -60,7 +60,7 @@ impl Rules {
             for der in std::iter::once(entity).chain(intermediates) {
                 let serial = read(der)?.serial;
                 if revoked.contains(&serial) {
-                    let hex: String = serial.iter().map(|byte| format!("{byte:02x}")).collect();
+                    let hex = hex::encode(&serial[..]);
                     let text = Some(format!("transport: certificate serial {hex} revoked"));
                     return Err(VerifyError { error: CertificateError::Revoked, text });
                 }

@@ -28,7 +28,7 @@ pub enum Error {
         what: String,
     },
     /// The file is structurally valid, but has a row that no server can decode.
-    #[error("row {} of bucket {bucket} in {} is damaged: {what}", hex(key), path.display())]
+    #[error("row {} of bucket {bucket} in {} is damaged: {what}", hex::encode(key), path.display())]
     DamagedRow { path: PathBuf, bucket: String, key: Vec<u8>, what: &'static str },
     /// A snapshot does not match its digest. The message starts like etcd's.
     #[error("expected sha256 {}, got {}, digest at offset {offset} of {}", go_bytes(expected), go_bytes(found), path.display())]
@@ -165,10 +165,6 @@ impl Error {
             }
         }
     }
-}
-
-fn hex(key: &[u8]) -> String {
-    key.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Formats bytes as Go does: decimal numbers in brackets.

@@ -50,8 +50,7 @@ pub enum Program {
 impl Program {
     /// Finds out how the operator's shell reaches this program. Call it once, at the start.
     pub fn detect() -> Self {
-        let path = env::var_os("PATH").unwrap_or_default();
-        let is_on_path = env::split_paths(&path).any(|dir| dir.join(QUORATE).is_file());
+        let is_on_path = which::which(QUORATE).is_ok();
         let own = own_path();
         if is_on_path || Alias::of_file(&own).is_some() { Self::Quorate } else { Self::At(own) }
     }

@@ -9,7 +9,6 @@ mod cbor;
 mod definition;
 mod encryption;
 pub mod export;
-mod json;
 pub mod limits;
 mod object;
 mod protobuf;

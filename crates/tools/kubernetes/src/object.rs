@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::protobuf::UNKNOWN_FIELD;
-use crate::{cbor, definition, json, limits, protobuf, yaml};
+use crate::{cbor, definition, limits, protobuf, yaml};
 
 /// The path of an unknown field repeats at most this much of its parent's path.
 const PARENT_PATH_MAX: usize = 1024;
@@ -43,7 +43,7 @@ impl Object {
         let json = match value {
             _ if value.starts_with(protobuf::MAGIC) => protobuf::decode(value)?,
             _ if value.starts_with(cbor::MAGIC) => cbor::decode(value)?,
-            _ => json::decode(value)?,
+            _ => serde_json::from_slice(value).ok()?,
         };
         let json = definition::upgrade(json).filter(|json| limits::fit([json], 1))?;
         let has_kind = json["apiVersion"].is_string() && json["kind"].is_string();

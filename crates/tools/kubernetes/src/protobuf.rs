@@ -9,7 +9,7 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 use serde_json::{Map, Value};
 
 use crate::schema::{self, Content, Field, Label, Message, Rule, Shape};
-use crate::{Kind, cbor, json};
+use crate::{Kind, cbor};
 
 pub const MAGIC: &[u8] = b"k8s\0";
 
@@ -190,7 +190,7 @@ fn message_to_json(message: &Message, stored: &[(u32, Wire<'_>)]) -> Option<Valu
         }
         Shape::Json => match delimited(stored, 1).unwrap_or_default() {
             [] => Value::Null,
-            document => json::decode(document).or_else(|| cbor::decode(document))?,
+            document => serde_json::from_slice(document).ok().or_else(|| cbor::decode(document))?,
         },
     })
 }

@@ -14,7 +14,7 @@ use crate::error::{BackupError, Result};
 use crate::format::encryption::{KEY_ID_DIGITS, Keys, key_id};
 use crate::format::fingerprint::Fingerprint;
 use crate::format::packing::ENCRYPTED_SUFFIX;
-use crate::system::file_hash::{Sha256, hex};
+use crate::system::file_hash::Sha256;
 
 /// The TTL, in seconds, that a restore gives to a lease without [`LeaseFacts`]. This usually happens when the lease
 /// expired or was revoked before the agent could read its TTL.
@@ -162,7 +162,7 @@ impl Delta {
 /// The bytes are not those that were stored under this name.
 pub fn parts_of(name: &DeltaName, bytes: &Bytes) -> Result<Vec<Bytes>> {
     let damaged = || BackupError::damaged(format!("delta {} is damaged", name.object));
-    let hash = hex(&Sha256::digest(bytes));
+    let hash = hex::encode(Sha256::digest(bytes));
     if !name.object.contains(&format!("-{}{SUFFIX}", &hash[..HASH_DIGITS])) {
         return Err(damaged());
     }
@@ -192,7 +192,7 @@ impl DeltaName {
         bytes: &[u8],
         suffix: &str,
     ) -> Self {
-        let hash = hex(&Sha256::digest(bytes));
+        let hash = hex::encode(Sha256::digest(bytes));
         let until = Timestamp::from_millisecond(ceil_millis(until)).unwrap_or(until);
         let object = format!(
             "{timeline}/deltas/{after:019}-{last:019}-{:015}-{}{SUFFIX}{suffix}",

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use age::stream::StreamWriter;
 
 use crate::error::{BackupError, Result};
-use crate::system::file_hash::{Sha256, hex};
+use crate::system::file_hash::Sha256;
 use crate::system::secret::read_text;
 
 /// The length of a [`key_id`].
@@ -21,7 +21,8 @@ const KEY_WIDTH: usize = 62;
 /// ID. `None` without any key.
 pub fn key_id(recipients: &[String]) -> Option<String> {
     let sorted = Vec::from_iter(BTreeSet::from_iter(recipients.iter().map(String::as_str)));
-    (!sorted.is_empty()).then(|| hex(&Sha256::digest(sorted.join(",")))[..KEY_ID_DIGITS].to_owned())
+    (!sorted.is_empty())
+        .then(|| hex::encode(Sha256::digest(sorted.join(",")))[..KEY_ID_DIGITS].to_owned())
 }
 
 /// The public keys that an object is encrypted to.

@@ -15,7 +15,7 @@ use crate::format::included_facts::IncludedFacts;
 use crate::format::installation_facts::{InstallationFacts, ignore_unreadable};
 use crate::format::origin::{Lineage, Origin};
 use crate::format::packing::StoredFacts;
-use crate::system::file_hash::{Sha256, hex};
+use crate::system::file_hash::Sha256;
 use crate::system::space::Sizes;
 
 /// Marks the file as ours.
@@ -334,7 +334,7 @@ impl Manifest {
             format: FORMAT.to_owned(),
             // Use the oldest version that can describe the backup, so that older releases can read it.
             format_version: if self.snapshot.stored.is_some() { 2 } else { 1 },
-            sha256: hex(&Sha256::digest(inner.get())),
+            sha256: hex::encode(Sha256::digest(inner.get())),
             manifest: &inner,
         };
         let mut bytes = serde_json::to_vec(&envelope).expect("a manifest is plain data");
@@ -362,7 +362,7 @@ impl Manifest {
                 hint: "Use the newer release of Quorate that wrote it.".into(),
             });
         }
-        let sha256 = hex(&Sha256::digest(envelope.manifest.get()));
+        let sha256 = hex::encode(Sha256::digest(envelope.manifest.get()));
         if sha256 != envelope.sha256 {
             let expected = envelope.sha256;
             return Err(damaged(format!(

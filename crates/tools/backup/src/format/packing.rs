@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{BackupError, Result};
 use crate::format::encryption::{Keys, describe_recipients};
 use crate::system::durable::create_private_file;
-use crate::system::file_hash::{Sha256, hex};
+use crate::system::file_hash::Sha256;
 use crate::system::progress::Progress;
 use crate::system::space::{Allowance, Limited};
 
@@ -106,7 +106,7 @@ pub(crate) fn pack_from(
         compress(input, output, packing.compression)
     };
     let output = written().map_err(BackupError::io("write", target))?;
-    let (size_bytes, sha256) = (output.n_bytes, hex(&output.hasher.finalize()));
+    let (size_bytes, sha256) = (output.n_bytes, hex::encode(output.hasher.finalize()));
     let encryption = is_encrypted.then(|| ENCRYPTION.to_owned());
     let recipients = packing.keys.recipients();
     let compression = packing.compression;
@@ -221,7 +221,7 @@ mod tests {
                 let stored = pack(&path("a"), &path("b"), &packing).expect("packed");
                 let packed = std::fs::read(path("b")).expect("read");
                 assert_eq!(stored.size_bytes, packed.len() as u64);
-                assert_eq!(stored.sha256, hex(&Sha256::digest(&packed)));
+                assert_eq!(stored.sha256, hex::encode(Sha256::digest(&packed)));
                 unpack(&path("b"), &path("c"), &stored, &keys).expect("unpacked");
                 assert!(std::fs::read(path("c")).expect("read") == bytes);
                 if !packing.is_plain() {

@@ -15,7 +15,7 @@ use crate::format::pin::Pin;
 use crate::notify::Event;
 use crate::snapshot::History;
 use crate::store::SnapshotStore;
-use crate::system::file_hash::{Sha256, hex};
+use crate::system::file_hash::Sha256;
 use crate::timeline::{Capture, Evidence, mark_superseded, place};
 
 impl World {
@@ -89,14 +89,15 @@ impl World {
     /// The content of a backup's snapshot object, which is described in its manifest.
     fn pack(&self, manifest: &mut Manifest) -> Vec<u8> {
         let (mut bytes, facts) = (manifest.id.to_string().into_bytes(), &mut manifest.snapshot);
-        (facts.size_bytes, facts.sha256) = (bytes.len() as u64, hex(&Sha256::digest(&bytes)));
+        (facts.size_bytes, facts.sha256) =
+            (bytes.len() as u64, hex::encode(Sha256::digest(&bytes)));
         if self.keys.encrypts() {
             let mut encrypted = self.keys.encrypt(Vec::new()).expect("a key");
             bytes =
                 encrypted.write_all(&bytes).and_then(|()| encrypted.finish()).expect("encrypted");
             facts.stored = Some(StoredFacts {
                 size_bytes: bytes.len() as u64,
-                sha256: hex(&Sha256::digest(&bytes)),
+                sha256: hex::encode(Sha256::digest(&bytes)),
                 compression: Compression::None,
                 encryption: Some("age".into()),
                 recipients: self.keys.recipients(),

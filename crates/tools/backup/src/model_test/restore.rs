@@ -17,7 +17,7 @@ use crate::policy::quota::has_room_for_history;
 use crate::resolve::{Failure, Plan, Replay, Target, find_backup, replay_object, resolve};
 use crate::snapshot::History;
 use crate::store::SnapshotStore;
-use crate::system::file_hash::{Sha256, hex};
+use crate::system::file_hash::Sha256;
 
 impl World {
     /// Returns the restored data and its base backup.
@@ -56,7 +56,7 @@ impl World {
     ) -> Result<Data, Failure> {
         let base = &plan.base;
         let read = self.store.get_bytes(&base.snapshot.object, u64::MAX).await.and_then(|bytes| {
-            if hex(&Sha256::digest(&bytes)) != base.snapshot.object_sha256() {
+            if hex::encode(Sha256::digest(&bytes)) != base.snapshot.object_sha256() {
                 return Err(BackupError::damaged("the snapshot is damaged"));
             }
             let mut id = String::new();

@@ -12,7 +12,7 @@ use super::data_dir::default_bump;
 use crate::catalogue::Catalogue;
 use crate::catalogue::notes::Restored;
 use crate::format::manifest::Manifest;
-use crate::system::file_hash::{Sha256, hex};
+use crate::system::file_hash::Sha256;
 
 /// A restore that has not continued for so long was abandoned, or was a rehearsal.
 const PAUSE_MAX: SignedDuration = SignedDuration::from_hours(6);
@@ -51,7 +51,7 @@ pub fn fingerprint(initial_cluster: &InitialUrls) -> String {
     for (name, urls) in initial_cluster {
         hash.update(format!("{name}={}\n", urls.join(",")));
     }
-    hex(&hash.finalize()[..8])
+    hex::encode(&hash.finalize()[..8])
 }
 
 /// The default bump for a new restore. It also passes the clusters that were restored from this timeline before, which

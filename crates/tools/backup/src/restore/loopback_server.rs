@@ -246,9 +246,8 @@ pub(super) fn find_program(program: &Path) -> Result<PathBuf> {
     let found = if program.to_string_lossy().contains('/') {
         Some(program.to_owned()).filter(|file| file.is_file())
     } else {
-        let path = environment::var_os("PATH").unwrap_or_default();
-        let mut files = std::env::split_paths(&path).map(|directory| directory.join(program));
-        files.find(|file| file.is_file())
+        let path = environment::var_os("PATH");
+        which::which_in_global(program, path).ok().and_then(|mut found| found.next())
     };
     absolute(&found.ok_or_else(|| BackupError::io("start", program)(ErrorKind::NotFound.into()))?)
 }

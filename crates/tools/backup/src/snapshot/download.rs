@@ -11,7 +11,7 @@ use crate::format::manifest::SnapshotFacts;
 use crate::format::packing::unpack_into;
 use crate::store::download::{Download, consume, first_intact};
 use crate::store::{Cache, Checksum, SnapshotStore, repeat_if_damaged};
-use crate::system::file_hash::{Sha256, hash_file, hex};
+use crate::system::file_hash::{Sha256, hash_file};
 use crate::system::growing_file;
 use crate::system::space::Job;
 
@@ -121,7 +121,7 @@ async fn check_snapshot(
         let mut rest = database.into_inner().into_inner();
         rest.by_ref().take(DIGEST_BYTES).read_to_end(&mut trailer).map_err(failed())?;
         size += io::copy(&mut trailer.chain(rest), &mut hasher).map_err(failed())?;
-        check_hash(&object, (size, hex(&hasher.finalize())), size_bytes, &sha256)?;
+        check_hash(&object, (size, hex::encode(hasher.finalize())), size_bytes, &sha256)?;
         match trailer == digest {
             true => Ok(()),
             false => Err(BackupError::damaged(format!("{object} does not end with its digest"))),
@@ -162,7 +162,7 @@ mod tests {
     async fn check(file: &[u8], in_manifest: &[u8]) -> Result<()> {
         let facts = SnapshotFacts {
             size_bytes: in_manifest.len() as u64,
-            sha256: hex(&Sha256::digest(in_manifest)),
+            sha256: hex::encode(Sha256::digest(in_manifest)),
             ..sample("20261121T085857Z-7-0123abcd").snapshot
         };
         check_snapshot(io::Cursor::new(file.to_vec()), Path::new("file"), &facts).await

@@ -19,7 +19,6 @@ use crate::format::encryption::Keys;
 use crate::format::fingerprint::{RowHash, StateDigest};
 use crate::format::manifest::SnapshotFacts;
 use crate::store::SnapshotStore;
-use crate::system::file_hash::hex;
 use crate::system::progress::Progress;
 
 /// What a verified snapshot file holds.
@@ -56,7 +55,7 @@ impl SnapshotContent {
             hash_kv: kv.hash,
             cluster_version,
             storage_version: status.version,
-            database_sha256: digest.map(|digest| hex(&digest)).unwrap_or_default(),
+            database_sha256: digest.map(|digest| hex::encode(digest)).unwrap_or_default(),
         }
     }
 }
@@ -104,7 +103,7 @@ pub(crate) async fn fetch_hashed(
         hash_kv: expected.hash_kv,
         cluster_version,
         storage_version,
-        database_sha256: digest.map(|digest| hex(&digest)).unwrap_or_default(),
+        database_sha256: digest.map(|digest| hex::encode(digest)).unwrap_or_default(),
     };
     compare(&content, expected).map(|()| content)
 }

@@ -12,7 +12,7 @@ use super::snapshot_store::SnapshotStore;
 use crate::error::{BackupError, Result};
 use crate::snapshot::blocking;
 use crate::system::durable::create_private_file;
-use crate::system::file_hash::{Sha256, hex};
+use crate::system::file_hash::Sha256;
 use crate::system::space::Limited;
 
 const QUEUE_CHUNKS: usize = 16;
@@ -41,7 +41,7 @@ impl Download {
     /// Reads the rest. Returns the object's size, and its SHA-256 if it was hashed.
     pub fn finish(mut self) -> (u64, Option<String>) {
         while self.next_chunk() {}
-        (self.n_bytes, self.hasher.map(|hasher| hex(&hasher.finalize())))
+        (self.n_bytes, self.hasher.map(|hasher| hex::encode(hasher.finalize())))
     }
 
     fn next_chunk(&mut self) -> bool {

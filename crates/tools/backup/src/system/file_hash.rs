@@ -68,14 +68,5 @@ fn hash_file_blocking(path: &Path) -> Result<(u64, String)> {
     let mut input = BufReader::with_capacity(BUFFER_BYTES, progress.reading(file));
     let mut hasher = Sha256::new();
     let size = io::copy(&mut input, &mut hasher).map_err(BackupError::io("read", path))?;
-    Ok((size, hex(&hasher.finalize())))
-}
-
-/// Lower-case hexadecimal.
-pub fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write;
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("writing to a String cannot fail");
-        text
-    })
+    Ok((size, hex::encode(hasher.finalize())))
 }

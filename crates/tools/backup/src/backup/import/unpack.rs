@@ -12,7 +12,7 @@ use zip::unstable::read::ZipIterable;
 
 use crate::error::{BackupError, Result};
 use crate::system::durable::create_private_file;
-use crate::system::file_hash::{Sha256, hex};
+use crate::system::file_hash::Sha256;
 use crate::system::progress::Progress;
 use crate::system::space::Limited;
 
@@ -61,7 +61,7 @@ pub fn unpack(source: &Path, target: &Path) -> Result<Unpacked> {
         hasher.update(digest);
         size_bytes += DIGEST_BYTES;
     }
-    Ok(Unpacked { size_bytes, sha256: hex(&hasher.finalize()), is_bare_database })
+    Ok(Unpacked { size_bytes, sha256: hex::encode(hasher.finalize()), is_bare_database })
 }
 
 pub(super) fn damaged(source: &Path, reason: &dyn std::fmt::Display) -> BackupError {
