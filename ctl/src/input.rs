@@ -19,14 +19,15 @@ pub fn read_line() -> Option<String> {
     read_complete_line().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Like [`read_line`], for data to be stored: invalid UTF-8 is an error rather than replaced.
-pub fn read_text_line() -> Option<Outcome<String>> {
-    Some(decode_utf8(read_complete_line()?))
-}
-
 /// Reads a password from stdin. The newline is optional, because `printf` writes none.
 pub fn read_password() -> Outcome<String> {
-    Ok(quorate_input::strip_line_ending(&decode_utf8(read_line_bytes())?).to_owned())
+    let invalid = |text: String| Failure::new(exit::INVALID_INPUT, text);
+    let line =
+        quorate_input::decode(&read_line_bytes()).map_err(|error| invalid(error.to_string()))?;
+    if line.contains('\0') {
+        return Err(invalid("the password contains a zero byte. Pass it as UTF-8".to_owned()));
+    }
+    Ok(quorate_input::strip_line_ending(&line).to_owned())
 }
 
 /// Prints `prompt` to stdout and reads a line, without echo if stdin is a terminal. Ctrl-C exits silently.
@@ -45,20 +46,6 @@ pub fn ask_password(ui: &Ui, prompt: &str) -> Outcome<String> {
         HiddenInput::Interrupted => Err(Failure::silent(exit::SIGNALED)),
     }
 }
-
-fn decode_utf8(bytes: Vec<u8>) -> Outcome<String> {
-    let refused = |text: &str| Err(Failure::new(exit::INVALID_INPUT, text));
-    match String::from_utf8(bytes) {
-        Ok(text) if text.contains('\0') => refused(UTF16_ERROR),
-        Ok(text) => Ok(text.trim_start_matches('\u{feff}').to_owned()),
-        Err(error) if error.as_bytes().contains(&0) => refused(UTF16_ERROR),
-        Err(_) => refused(
-            "input is not UTF-8. Save the file as UTF-8, and escape binary data as \"\\xNN\"",
-        ),
-    }
-}
-
-const UTF16_ERROR: &str = "input is UTF-16, which some Windows tools write. Save the file as UTF-8";
 
 fn read_complete_line() -> Option<Vec<u8>> {
     Some(read_line_bytes()).filter(|bytes| bytes.ends_with(b"\n"))

@@ -347,10 +347,10 @@ mod tests {
             marked(b"\xef\xbb\xbf", crlf.as_bytes()),
             marked(b"\xff\xfe", &little),
             marked(b"\xfe\xff", &big),
-            little.clone(),
         ] {
             assert_eq!(settings(&saved).expect("settings"), expected, "{:?}", &saved[..4]);
         }
+        assert!(settings(&little).is_err(), "UTF-16 needs its byte-order mark");
     }
 
     /// The error names the line or the key.

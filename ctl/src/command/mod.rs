@@ -43,5 +43,6 @@ mod candidate;
 mod dispatch;
 mod guard;
 mod key;
+mod lines;
 
 pub use dispatch::{run, run_utl};

@@ -1,15 +1,16 @@
 //! `txn`: reads one transaction from stdin and runs it. The grammar is in `txn_input`.
 
 use super::key::no_arguments;
+use super::lines::Lines;
 use super::txn_input::{parse_compare, parse_request};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
-use crate::input::read_text_line;
 use crate::log::log;
 use crate::print::Output;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_context::Ui;
 use std::ffi::OsString;
+use std::io::{self, IsTerminal};
 
 /// Reads a transaction from stdin and runs it
 ///
@@ -36,22 +37,32 @@ pub struct Args {
 }
 
 pub async fn run(args: Args, session: &Session) -> Outcome {
-    let ui = session.ui();
     no_arguments(&args.rest, "txn command does not accept argument")?;
+    let request = read_request(args.interactive, session)?;
+    let response = session.client.kv().txn(request).await?;
+    session.printer.print(&Output::Txn(response))
+}
+
+fn read_request(is_interactive: bool, session: &Session) -> Outcome<pb::TxnRequest> {
+    let ui = session.ui();
     let prompt = |text: &str| {
-        if args.interactive {
+        if is_interactive {
             ui.print(text);
         }
     };
+    let is_typed = is_interactive || io::stdin().is_terminal();
+    let mut lines = if is_typed || crate::has_etcds_name(session.program) {
+        Lines::verbatim()
+    } else {
+        Lines::decoded()
+    };
     prompt("compares:");
-    let compare = read_block(ui, parse_compare)?;
+    let compare = read_block(ui, &mut lines, parse_compare)?;
     prompt("success requests (get, put, del):");
-    let success = read_block(ui, |line| parse_request(ui, line, session.program))?;
+    let success = read_block(ui, &mut lines, |line| parse_request(ui, line, session.program))?;
     prompt("failure requests (get, put, del):");
-    let failure = read_block(ui, |line| parse_request(ui, line, session.program))?;
-    let request = pb::TxnRequest { compare, success, failure };
-    let response = session.client.kv().txn(request).await?;
-    session.printer.print(&Output::Txn(response))
+    let failure = read_block(ui, &mut lines, |line| parse_request(ui, line, session.program))?;
+    Ok(pb::TxnRequest { compare, success, failure })
 }
 
 /// The last block needs its empty line too, so that truncated input is never run.
@@ -63,10 +74,10 @@ fn unexpected_eof(ui: &Ui) -> Failure {
 }
 
 /// Reads lines up to an empty one, ignoring surrounding whitespace and Windows line endings.
-fn read_block<T>(ui: &Ui, parse: impl Fn(&str) -> Outcome<T>) -> Outcome<Vec<T>> {
+fn read_block<T>(ui: &Ui, lines: &mut Lines, parse: impl Fn(&str) -> Outcome<T>) -> Outcome<Vec<T>> {
     let mut items = Vec::new();
     loop {
-        let line = read_text_line().ok_or_else(|| unexpected_eof(ui))??;
+        let line = lines.next().ok_or_else(|| unexpected_eof(ui))??;
         let line = line.trim();
         if line.is_empty() {
             return Ok(items);

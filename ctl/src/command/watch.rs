@@ -4,13 +4,13 @@
 //! (`etcd:etcdctl/ctlv3/command/watch_command.go`).
 
 use super::key::{RangeKind, bytes};
+use super::lines::Lines;
 use super::lock::exec_text;
 use super::txn_input::split_words;
 use crate::cli::{CliError, Command, parse_line};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, error_text, exit};
 use crate::go::{exit_text, quote};
-use crate::input::read_line;
 use crate::print::Output;
 use quorate_client::proto::etcdserverpb::WatchResponse;
 use quorate_client::proto::mvccpb::{Event, event::EventType};
@@ -225,6 +225,7 @@ async fn interactive(session: &Session) -> Outcome {
             let text = "error reading watch request line: EOF";
             return Err(Failure::new(exit::INVALID_INPUT, text));
         };
+        let Ok(line) = line.inspect_err(|failure| ui.note(failure.text.clone())) else { continue };
         let text = line.trim_end_matches('\n');
         let words = match split_words(text) {
             Ok(words) => words,
@@ -305,10 +306,10 @@ fn has_command(words: &[OsString]) -> bool {
 const LINE_QUEUE: usize = 16;
 
 /// Reads stdin on a dedicated thread. The channel closes at the end of input.
-fn spawn_stdin_reader() -> tokio::sync::mpsc::Receiver<String> {
+fn spawn_stdin_reader() -> tokio::sync::mpsc::Receiver<Outcome<String>> {
     let (sender, receiver) = tokio::sync::mpsc::channel(LINE_QUEUE);
     std::thread::spawn(move || {
-        while let Some(line) = read_line() {
+        for line in Lines::verbatim() {
             if sender.blocking_send(line).is_err() {
                 return;
             }

@@ -48,8 +48,7 @@ fn messy_endpoints_are_accepted() {
     assert_eq!(output_of(&format), "a\n1\n");
 }
 
-/// A byte order mark and CRLF are accepted. Input that is not UTF-8 is rejected and changes
-/// nothing.
+/// A byte order mark, UTF-16 and CRLF are accepted. Malformed text is rejected and changes nothing.
 #[test]
 fn txn_input_encodings() {
     let dir = tempfile::tempdir().unwrap();
@@ -59,13 +58,18 @@ fn txn_input_encodings() {
     let marked = format!("\u{feff}{text}");
     let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let latin1: Vec<u8> = text.chars().map(|c| u8::try_from(u32::from(c)).unwrap()).collect();
-    for (bytes, cause) in [(utf16, "UTF-16"), (latin1, "not UTF-8")] {
+    let units = marked.encode_utf16().map(|unit| if unit == 0xe4 { 0xd800 } else { unit });
+    let lone_surrogate: Vec<u8> = units.flat_map(u16::to_le_bytes).collect();
+    let marked_latin1 = [&b"\xef\xbb\xbf"[..], &latin1[..]].concat();
+    for (bytes, cause) in
+        [(lone_surrogate, "malformed"), (marked_latin1, "malformed"), (latin1, "not UTF-8")]
+    {
         let output = run(&["--endpoints", &url, "txn"], &[], &bytes);
         assert_eq!(output.status.code(), Some(3));
         assert!(output_of(&output).contains(cause), "{}", output_of(&output));
     }
     assert_eq!(ctl_ok(&["--endpoints", &url, "get", "", "--prefix"]), "");
-    for bytes in [marked.clone().into_bytes(), marked.replace('\n', "\r\n").into_bytes()] {
+    for bytes in [marked.clone().into_bytes(), marked.replace('\n', "\r\n").into_bytes(), utf16] {
         let output = run(&["--endpoints", &url, "txn"], &[], &bytes);
         assert!(output_of(&output).starts_with("SUCCESS"), "{}", output_of(&output));
         assert_eq!(ctl_ok(&["--endpoints", &url, "get", "größe"]), "größe\nä b\n");

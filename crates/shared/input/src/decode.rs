@@ -1,50 +1,24 @@
-//! Decodes a text file as UTF-8 or UTF-16.
+//! Decodes a text file: UTF-8, or UTF-16 with a byte-order mark.
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotText {
-    /// Probably a Windows code page, but the file does not say which.
-    #[error("line {line} contains invalid UTF-8 (byte 0x{byte:02x}). Save the file as UTF-8.")]
-    OtherEncoding {
-        /// 1-based.
-        line: usize,
-        /// The first invalid byte.
-        byte: u8,
-    },
-    #[error("the file starts as UTF-16 but is truncated or invalid. Save the file as UTF-8.")]
-    BrokenUtf16,
-    #[error("UTF-32 is not supported. Save the file as UTF-8.")]
-    Utf32,
+#[error("line {line} is not {encoding} text. Save the file as UTF-8.")]
+pub struct NotText {
+    /// 1-based.
+    line: usize,
+    encoding: &'static str,
 }
 
 /// Strips the byte-order mark and keeps line endings.
 ///
-/// Rejects anything but UTF-8 and UTF-16, because guessing a code page could silently change names and passwords.
+/// Never guesses an encoding or replaces a byte, because that could silently change names and passwords.
 pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(NotText::Utf32),
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        // Without a byte-order mark, the zero byte next to an ASCII character reveals UTF-16.
-        [first, 0, ..] if *first != 0 => utf16(bytes, u16::from_le_bytes),
-        [0, second, ..] if *second != 0 => utf16(bytes, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
-        _ => utf8(bytes),
+    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if is_malformed {
+        let valid = text.chars().take_while(|letter| *letter != char::REPLACEMENT_CHARACTER);
+        let line = 1 + valid.filter(|letter| *letter == '\n').count();
+        return Err(NotText { line, encoding: encoding.name() });
     }
-}
-
-fn utf8(bytes: &[u8]) -> Result<String, NotText> {
-    let text = std::str::from_utf8(bytes).map_err(|error| {
-        let good = &bytes[..error.valid_up_to()];
-        let line = 1 + good.iter().filter(|byte| **byte == b'\n').count();
-        NotText::OtherEncoding { line, byte: bytes[error.valid_up_to()] }
-    })?;
-    Ok(text.to_owned())
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
-    let pairs = bytes.chunks(2);
-    let units: Option<Vec<u16>> = pairs.map(|pair| pair.try_into().ok().map(unit)).collect();
-    String::from_utf16(&units.ok_or(NotText::BrokenUtf16)?).map_err(|_| NotText::BrokenUtf16)
+    Ok(text.into_owned())
 }
 
 #[cfg(test)]
@@ -56,16 +30,14 @@ mod tests {
     }
 
     #[test]
-    fn utf8_and_utf16_decode_with_and_without_bom() {
-        let text = "name: größe\r\ndata-dir: /x\n";
+    fn utf8_and_marked_utf16_are_decoded() {
+        let text = "name: größe\r\ndata-dir: /\u{fffd}\n";
         let marked = format!("\u{feff}{text}");
         for bytes in [
             text.as_bytes().to_vec(),
             marked.clone().into_bytes(),
             utf16_bytes(&marked, u16::to_le_bytes),
             utf16_bytes(&marked, u16::to_be_bytes),
-            utf16_bytes(text, u16::to_le_bytes),
-            utf16_bytes(text, u16::to_be_bytes),
         ] {
             assert_eq!(decode(&bytes).as_deref(), Ok(text), "{bytes:x?}");
         }
@@ -73,10 +45,11 @@ mod tests {
     }
 
     #[test]
-    fn other_encodings_are_rejected() {
+    fn malformed_text_is_rejected_with_its_line() {
         let latin1 = decode(b"a: b\nname: gr\xf6\xdfe\n");
-        assert_eq!(latin1, Err(NotText::OtherEncoding { line: 2, byte: 0xf6 }));
-        assert_eq!(decode(b"\xff\xfea\0b"), Err(NotText::BrokenUtf16));
-        assert_eq!(decode(b"\xff\xfe\0\0a\0\0\0"), Err(NotText::Utf32));
+        assert_eq!(latin1, Err(NotText { line: 2, encoding: "UTF-8" }));
+        assert_eq!(decode(b"\xff\xfea\0b"), Err(NotText { line: 1, encoding: "UTF-16LE" }));
+        let lone_surrogate = decode(b"\xfe\xff\0\n\xd8\0\0a");
+        assert_eq!(lone_surrogate, Err(NotText { line: 2, encoding: "UTF-16BE" }));
     }
 }
