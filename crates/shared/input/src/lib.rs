@@ -7,6 +7,7 @@
 mod decode;
 mod duration;
 pub mod environment;
+pub mod go_quote;
 mod literal;
 mod secret;
 mod tidy;
