@@ -109,7 +109,7 @@ impl Advice {
     }
 
     fn transaction(&self, condition: &str, request: &str) -> String {
-        let lines = [condition, "", request, "", ""].map(shell_quote).join(" ");
+        let lines = [condition, "", request, "", ""].map(quorate_advice::shell::quote).join(" ");
         format!(
             "The v3 equivalent is a transaction:\n\tprintf '%s\\n' {lines} | {}",
             self.render(&["txn"])
@@ -119,13 +119,8 @@ impl Advice {
     /// A shell-quoted command line: the program, its global flags and `words`.
     fn render(&self, words: &[&str]) -> String {
         let words = self.invocation.iter().map(String::as_str).chain(words.iter().copied());
-        words.map(shell_quote).collect::<Vec<_>>().join(" ")
+        words.map(quorate_advice::shell::quote).collect::<Vec<_>>().join(" ")
     }
-}
-
-/// Quoting fails only on a NUL byte, which arguments cannot contain.
-fn shell_quote(word: &str) -> String {
-    shlex::try_quote(word).unwrap_or_default().into_owned()
 }
 
 #[cfg(test)]
@@ -160,7 +155,7 @@ mod tests {
             ),
             (
                 "q set a b --ttl 5",
-                "\tquorate ctl lease grant 5\n\tquorate ctl put a b '--lease=ID'\n",
+                "\tquorate ctl lease grant 5\n\tquorate ctl put a b --lease=ID\n",
             ),
         ] {
             let text = lines(typed);

@@ -89,17 +89,17 @@ fn number(first: u8, radix: u8, n_max: usize, letters: &mut Peekable<Chars<'_>>)
 
 /// Quotes a word so that [`split`] returns it unchanged.
 pub fn quoted(word: &str) -> String {
-    let is_plain = |letter: char| !matches!(letter, ' ' | '\n' | '\t' | '"' | '\'' | '\\');
-    if !word.is_empty() && word.chars().all(is_plain) && !word.contains("$'") {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
+    quoted_key(word.as_bytes())
 }
 
-/// Like [`quoted`], for a key that may not be text.
+/// Like [`quoted`], for a key that may not be text. The dashboard expands nothing, so fewer words need quotes than in a shell.
 pub fn quoted_key(key: &[u8]) -> String {
-    std::str::from_utf8(key).map_or_else(|_| shell_word(key), quoted)
+    match std::str::from_utf8(key) {
+        Ok(word) if !word.is_empty() && !word.contains([' ', '\n', '\t', '"', '\'', '\\']) => {
+            word.to_owned()
+        }
+        _ => shell_word(key),
+    }
 }
 
 #[cfg(test)]

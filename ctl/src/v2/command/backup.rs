@@ -74,7 +74,7 @@ fn reject_quorate(source: &DataDir, program: &str) -> Outcome {
     match owner.map_err(|error| Failure::general(stopped_failure(error).text))? {
         Owner::Etcd => Ok(()),
         Owner::Quorate(_) => {
-            let quoted = shlex::try_quote(&root.to_string_lossy()).unwrap_or_default().into_owned();
+            let quoted = quorate_advice::shell::quote(root);
             Err(Failure::general(format!(
                 "{} is a Quorate data directory, which `backup` does not support. If the member is running, use\n\
                  \tETCDCTL_API=3 {program} snapshot save FILE\nIf it is stopped, use\n\

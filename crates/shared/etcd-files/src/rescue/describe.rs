@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use prost::Message;
+use quorate_input::go_quote::quote;
 use quorate_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_proto::etcdserverpb::{Compare, InternalRaftRequest, TxnRequest, request_op::Request};
 use quorate_proto::raftpb;
@@ -107,11 +108,4 @@ pub fn describe(entry: &raftpb::Entry) -> String {
     ];
     let known = kinds.iter().find(|(matches, _)| *matches);
     known.map_or("a change of users, roles or settings", |(_, what)| what).to_owned()
-}
-
-pub(super) fn quote(key: &[u8]) -> String {
-    match std::str::from_utf8(key) {
-        Ok(text) => format!("{text:?}"),
-        Err(_) => format!("\"{}\"", key.escape_ascii()),
-    }
 }

@@ -18,6 +18,7 @@ use super::{describe, rebuild};
 use crate::bbolt::{Database, RewritePlan, rewrite};
 use crate::error::{Error, Result};
 use crate::rows::{Revision, RevisionKey, bucket, meta, user_key};
+use quorate_input::go_quote::quote;
 
 /// The end of an open-ended gap, which includes the newest revisions.
 const OPEN_END: Revision = Revision { main: i64::MAX, sub: 0 };
@@ -225,9 +226,7 @@ impl Filler<'_> {
         if !doubtful.is_empty() {
             let live = State::load(&self.filled.database)?.live.into_iter();
             let keys = live.filter(|(_, live)| doubtful.contains(&live.modified));
-            let line = |(key, _): (Bytes, _)| {
-                format!("key {}: may have been deleted", describe::quote(&key))
-            };
+            let line = |(key, _): (Bytes, _)| format!("key {}: may have been deleted", quote(&key));
             self.filled.missing.extend(keys.map(line));
         }
         Ok(())
@@ -305,9 +304,7 @@ impl Filler<'_> {
                 "keys changed there may be missing or outdated, and deleted ones may be back";
             self.filled.missing.push(format!("{revisions}: {effect}"));
         }
-        let line = |key: &Bytes| {
-            format!("key {}: probably changed in a lost revision", describe::quote(key))
-        };
+        let line = |key: &Bytes| format!("key {}: probably changed in a lost revision", quote(key));
         self.filled.missing.extend(keys.into_iter().map(line));
     }
 }

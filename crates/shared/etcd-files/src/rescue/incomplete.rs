@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use quorate_input::go_quote::quote;
 use quorate_proto::leasepb;
 
 use super::apply::put_lease;
-use super::describe::{affected_keys, quote};
+use super::describe::affected_keys;
 use super::fill::Filled;
 use super::state::State;
 use super::store::Changes;

@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use prost::Message;
+use quorate_input::go_quote::quote;
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_proto::etcdserverpb::request_op::Request;
 use quorate_proto::etcdserverpb::{
@@ -18,7 +19,7 @@ use quorate_proto::mvccpb::KeyValue;
 
 use super::apply::apply;
 use super::continuity::other_history;
-use super::describe::{may_write, quote, request_of, writes};
+use super::describe::{may_write, request_of, writes};
 use super::rebuild::{main_revision_of, rows_after};
 use super::state::State;
 use super::{auth, permission};

@@ -1,7 +1,5 @@
 //! Chooses the endpoints and flags of a fix, and of the `etcdctl` equivalent of a plan's step.
 
-use std::fmt::Write as _;
-
 pub(crate) use quorate_advice::shell::quote;
 pub use quorate_advice::shell::{script, shell_word};
 use quorate_advice::{Account, Client, Request, Step};
@@ -193,28 +191,6 @@ fn urls(targets: &[Target]) -> String {
     targets.iter().map(Target::url).collect::<Vec<_>>().join(",")
 }
 
-/// Quotes bytes as a Go string literal, which is what `etcdctl txn` parses.
-pub(crate) fn go_quote(bytes: &[u8]) -> String {
-    let mut quoted = "\"".to_owned();
-    for chunk in bytes.utf8_chunks() {
-        for c in chunk.valid().chars() {
-            match c {
-                '"' | '\\' => quoted.extend(['\\', c]),
-                c if c.is_control() => {
-                    for byte in c.to_string().bytes() {
-                        let _ = write!(quoted, "\\x{byte:02x}");
-                    }
-                }
-                c => quoted.push(c),
-            }
-        }
-        for byte in chunk.invalid() {
-            let _ = write!(quoted, "\\x{byte:02x}");
-        }
-    }
-    quoted + "\""
-}
-
 #[cfg(test)]
 mod tests {
     use quorate_advice::{Place, Program};
@@ -251,12 +227,5 @@ mod tests {
         assert_eq!(du(url, &flags, |host| host.members[0].has_detected_tls = false), in_full);
         assert!(du(url, &flags, |host| host.is_cluster_named = true).ends_with(&in_full));
         assert!(du(url, &flags, |host| host.has_several_members = true).ends_with(&in_full));
-    }
-
-    /// Any bytes survive in a transaction.
-    #[test]
-    fn go_quoting_escapes_all_bytes() {
-        assert_eq!(go_quote(b"a\"b\\c\n\xff)"), r#""a\"b\\c\x0a\xff)""#);
-        assert_eq!(go_quote("ä".as_bytes()), "\"ä\"");
     }
 }

@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 
 use super::checks::serving;
-use super::command::{Etcdctl, go_quote, shell_word};
+use super::command::{Etcdctl, shell_word};
 use super::members::single_step_plan;
 use super::operation::KeyScope;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
 use quorate_advice::text::printable;
+use quorate_input::go_quote::quote as go_quote;
 use quorate_observe::{AlarmKind, ClusterSnapshot};
 
 /// Kubernetes keeps its state under this prefix, where a wrong value can take down the whole platform.
