@@ -105,11 +105,7 @@ pub fn from_home(path: &Path) -> PathBuf {
 
 /// `$XDG_CONFIG_HOME/quorate/dashboard.yaml`, falling back to `~/.config`.
 pub fn default_path() -> Option<PathBuf> {
-    let env_path =
-        |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let config = env_path("XDG_CONFIG_HOME")
-        .or_else(|| env_path(system::HOME).map(|home| home.join(".config")));
-    config.map(|config| config.join("quorate/dashboard.yaml"))
+    Some(quorate_files::user_config_dir()?.join("dashboard.yaml"))
 }
 
 impl FileConfig {

@@ -44,22 +44,13 @@ pub struct Audit {
     by: String,
 }
 
-/// `$XDG_STATE_HOME/quorate`, falling back to `~/.local/state/quorate`.
-pub fn state_dir() -> Option<PathBuf> {
-    let env_path =
-        |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let state =
-        env_path("XDG_STATE_HOME").or_else(|| Some(env_path(system::HOME)?.join(".local/state")));
-    state.map(|state| state.join("quorate"))
-}
-
 impl Audit {
-    /// Uses `audit.jsonl` in the [`state_dir`].
+    /// Uses `audit.jsonl` in the user's state directory.
     pub fn of_environment() -> Self {
         let user = std::env::var("SUDO_USER").or_else(|_| std::env::var("USER"));
         let user = user.or_else(|_| std::env::var("USERNAME"));
         let by = format!("{}@{}", user.unwrap_or_else(|_| "unknown".into()), system::host_name());
-        Self { path: state_dir().map(|dir| dir.join("audit.jsonl")), by }
+        Self { path: quorate_files::user_state_dir().map(|dir| dir.join("audit.jsonl")), by }
     }
 
     pub fn by(&self) -> &str {

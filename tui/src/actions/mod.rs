@@ -8,7 +8,7 @@ mod job;
 mod journal;
 mod undo;
 
-pub use audit::{Audit, AuditLine, state_dir};
+pub use audit::{Audit, AuditLine};
 pub use draft::{Draft, OldDraft};
 pub use intent::Intent;
 pub use job::{Job, JobOutcome, JobStep, Jobs, StepState};

@@ -7,7 +7,6 @@ use quorate_cluster::audit::examine_for_monitoring;
 use quorate_context::Ui;
 
 use super::error::Result;
-use crate::actions::state_dir;
 use crate::app::App;
 use crate::cli::{Flags, Output};
 use crate::run::Session;
@@ -24,7 +23,7 @@ pub(super) async fn print_once(mut session: Session, flags: &Flags) -> Result<Ex
     // Monitoring runs this every minute, which is too often to list an object store.
     session.audit.backup.take_if(|source| matches!(source, BackupSource::Agent(_)));
     let thresholds = &session.world.settings.thresholds;
-    let state = state_dir().filter(|_| flags.check);
+    let state = quorate_files::user_state_dir().filter(|_| flags.check);
     let examination = examine_for_monitoring(
         session.options,
         session.audit,

@@ -2,13 +2,14 @@
 
 use super::error::TlsError;
 use super::options::Pair;
+use quorate_files::Replacement;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair, KeyUsagePurpose, SerialNumber,
 };
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::DirBuilder;
 use std::io::Write as _;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -64,14 +65,6 @@ fn sign(hosts: &[String], years: u32) -> Result<(String, String), rcgen::Error> 
 
 /// Replaces the file atomically and durably.
 fn write(path: &Path, text: &str, mode: u32) -> std::io::Result<()> {
-    let new = path.with_extension("tmp");
-    let mut file =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&new)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&new, path)?;
-    match path.parent() {
-        Some(dir) => File::open(dir)?.sync_all(),
-        None => Ok(()),
-    }
+    let replacement = Replacement { part: &path.with_extension("tmp"), mode, is_durable: true };
+    replacement.write(path, |file| file.write_all(text.as_bytes()))
 }

@@ -7,12 +7,18 @@ mod unix;
 #[cfg(windows)]
 mod windows;
 
+mod replace;
+mod xdg;
+
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
 
 use tempfile::TempDir;
+
+pub use replace::{Replacement, rename_durably};
+pub use xdg::{user_config_dir, user_state_dir};
 
 #[cfg(unix)]
 use unix as system;

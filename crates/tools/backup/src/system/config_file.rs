@@ -1,16 +1,17 @@
 //! Durable changes to files that the agent does not own. The owner, the mode and the SELinux label are preserved.
 
-use std::fs::{self, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use quorate_etcd_files::datadir::resolve;
+use quorate_files::Replacement;
 use quorate_keyspace::diff::{Change, difference};
 use rustix::fs::{XattrFlags, getxattr, lsetxattr};
 
 use crate::error::{BackupError, Result};
-use crate::system::durable::{create_private_file, seal_file, sync_parent};
+use crate::system::durable::sync_parent;
 
 const SELINUX_LABEL: &str = "security.selinux";
 const LABEL_BYTES_MAX: usize = 4096;
@@ -88,13 +89,15 @@ fn write_with(path: &Path, text: &str, attributes: Option<Attributes>) -> Result
     // The kubelet ignores names that start with a dot.
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let part = path.with_file_name(format!(".{name}.part"));
-    let written = create_private_file(&part)?.write_all(text.as_bytes());
-    written.map_err(BackupError::io("write", &part))?;
-    match attributes {
-        Some(attributes) => attributes.apply(&part)?,
-        None => set_mode(&part, NEW_FILE_MODE)?,
-    }
-    seal_file(&part, path)
+    let fill = |file: &mut File| {
+        file.write_all(text.as_bytes())?;
+        match attributes {
+            Some(attributes) => attributes.apply(&part).map_err(std::io::Error::other),
+            None => file.set_permissions(Permissions::from_mode(NEW_FILE_MODE)),
+        }
+    };
+    let replacement = Replacement { part: &part, mode: 0o600, is_durable: true };
+    replacement.write(path, fill).map_err(BackupError::io("write", path))
 }
 
 /// Moves a config file, also to another file system.

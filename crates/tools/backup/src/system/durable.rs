@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use quorate_etcd_files::disk::{Disk, OsDisk};
-use quorate_files::OwnerOnly;
+use quorate_files::{OwnerOnly, Replacement, rename_durably};
 
 use crate::error::{BackupError, Result};
 
@@ -34,19 +34,13 @@ pub fn create_private_file(path: &Path) -> Result<File> {
 /// Syncs a finished part file and renames it into place.
 pub fn seal_file(part: &Path, path: &Path) -> Result<()> {
     let file = File::open(part).map_err(BackupError::io("open", part))?;
-    file.sync_all().map_err(BackupError::io("sync", part))?;
-    fs::rename(part, path).map_err(BackupError::io("rename", part))?;
-    sync_parent(path)
+    rename_durably(&file, part, path).map_err(BackupError::io("write", path))
 }
 
 /// Writes a small file atomically and durably.
 pub fn write_atomic(path: &Path, bytes: &[u8]) -> Result<()> {
-    let part = part_path(path);
-    let mut file = create_private_file(&part)?;
-    let written = file.write_all(bytes).map_err(BackupError::io("write", &part));
-    drop(file);
-    // Remove the partial file, in case the disk is full.
-    written.and_then(|()| seal_file(&part, path)).inspect_err(|_| drop(fs::remove_file(&part)))
+    let replacement = Replacement { part: &part_path(path), mode: 0o600, is_durable: true };
+    replacement.write(path, |file| file.write_all(bytes)).map_err(BackupError::io("write", path))
 }
 
 /// Makes the name of `path` durable.

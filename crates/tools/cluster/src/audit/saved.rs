@@ -1,11 +1,11 @@
 //! Keeps results between the runs of a program that monitoring starts every minute.
 
-use std::io;
+use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_files::OwnerOnly as _;
+use quorate_files::{OwnerOnly as _, Replacement};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -29,7 +29,12 @@ pub(super) async fn save<T: Serialize + Sync>(file: &Path, result: &Dated<T>) ->
         std::fs::DirBuilder::new().recursive(true).owner_only().create(dir)?;
     }
     // Several monitors may run at once.
-    let partial = file.with_extension(format!("{}.tmp", std::process::id()));
-    tokio::fs::write(&partial, serde_json::to_vec(result)?).await?;
-    tokio::fs::rename(partial, file).await
+    let part = file.with_extension(format!("{}.tmp", std::process::id()));
+    let json = serde_json::to_vec(result)?;
+    let file = file.to_owned();
+    tokio::task::spawn_blocking(move || {
+        let replacement = Replacement { part: &part, mode: 0o666, is_durable: false };
+        replacement.write(&file, |new| new.write_all(&json))
+    })
+    .await?
 }

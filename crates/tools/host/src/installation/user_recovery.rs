@@ -8,20 +8,15 @@ use crate::installation::installed::{Control, Installation};
 
 /// `$QUORATE_USER_RECOVERY_DIR`. If it is set, even root is limited to user recoveries.
 pub fn configured_user_recovery_dir() -> Option<PathBuf> {
-    path_in("QUORATE_USER_RECOVERY_DIR")
+    std::path::absolute(std::env::var_os("QUORATE_USER_RECOVERY_DIR")?).ok()
 }
 
 /// The state directory of a user recovery. `None` if the caller uses the host's, or has no home directory.
 pub fn user_recovery_dir() -> Option<PathBuf> {
     configured_user_recovery_dir().or_else(|| {
-        let state =
-            path_in("XDG_STATE_HOME").or_else(|| Some(path_in("HOME")?.join(".local/state")))?;
-        (caller().uid != 0).then(|| state.join("quorate/recovery"))
+        let state = quorate_files::user_state_dir()?;
+        (caller().uid != 0).then(|| state.join("recovery"))
     })
-}
-
-fn path_in(variable: &str) -> Option<PathBuf> {
-    std::path::absolute(std::env::var_os(variable)?).ok()
 }
 
 impl Installation {
