@@ -156,6 +156,14 @@ fn remove_unknown(value: &mut Value, path: &str, paths: &mut Vec<String>) {
 mod tests {
     use super::*;
 
+    /// This needs the `float_roundtrip` feature of serde_json.
+    #[test]
+    fn floats_keep_their_last_digit() {
+        let spec = r#"{"a":[1,"2.0",{"b":0.9876543210987655}],"c":51.248178375505404}"#;
+        let text = format!(r#"{{"apiVersion":"a/v1","kind":"A","metadata":{{}},"spec":{spec}}}"#);
+        assert_eq!(Object::decode(text.as_bytes()).unwrap().json()["spec"].to_string(), spec);
+    }
+
     fn part(number: u8, content: &[u8]) -> Vec<u8> {
         [&[number << 3 | 2, content.len() as u8], content].concat()
     }

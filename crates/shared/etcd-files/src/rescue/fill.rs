@@ -12,9 +12,9 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::permission::ROOT;
+use super::rebuild;
 use super::salvage::{Salvage, check_row};
 use super::state::State;
-use super::{describe, rebuild};
 use crate::bbolt::{Database, RewritePlan, rewrite};
 use crate::error::{Error, Result};
 use crate::rows::{Revision, RevisionKey, bucket, meta, user_key};
