@@ -51,7 +51,6 @@ const CTL: &[&str] = &[
     "member update 8e9e05c52164694d --peer-urls https://10.0.0.5:2380",
     "move-leader 8e9e05c52164694d --guarded",
     "put /app/config 'a value'",
-    "put-back deleted.json --dry-run",
     "repair m3 --dry-run",
     "repair m3 --guarded",
     "role add app",

@@ -54,7 +54,6 @@ pub enum Command {
     /// Migrates a stopped etcd member's database to the schema of another release
     Migrate(c::data_dir::MigrateArgs),
     Doctor(c::doctor::Args),
-    PutBack(c::put_back::Args),
     Du(c::du::Args),
     Repair(c::repair::Args),
     Detect(c::detect::Args),

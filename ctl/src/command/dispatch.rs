@@ -4,8 +4,8 @@ use super::snapshot_file::OfflineContext;
 use super::{
     alarm, auth, check, check_disk, compaction, completion, data_dir, defrag, del, detect, doctor,
     downgrade, du, elect, endpoint, generate, get, lease, lock, make_mirror, member, move_leader,
-    options, print_pem, probe, put, put_back, repair, role, snapshot, snapshot_file, txn, user,
-    version, watch,
+    options, print_pem, probe, put, repair, role, snapshot, snapshot_file, txn, user, version,
+    watch,
 };
 use crate::cli::{Cli, Command, Global, Utl, UtlCommand};
 use crate::connect::Session;
@@ -150,7 +150,6 @@ async fn run_on_cluster(command: Command, session: &Session, arguments: &[OsStri
     match command {
         Command::Get(args) => get::run(args, session).await,
         Command::Put(args) => put::run(args, session).await,
-        Command::PutBack(args) => put_back::run(args, session).await,
         Command::Du(args) => du::run(args, session).await,
         Command::Repair(args) => repair::run(args, session).await,
         Command::Del(args) => del::run(args, session).await,

@@ -28,7 +28,6 @@ pub mod options;
 pub mod print_pem;
 pub mod probe;
 pub mod put;
-pub mod put_back;
 pub mod repair;
 pub mod role;
 pub mod snapshot;

@@ -179,29 +179,6 @@ fn terminals_see_progress() {
     assert!(shown.contains("s left)"), "{shown:?}");
 }
 
-/// A key is restored with its lease, unless the lease has expired.
-#[test]
-fn put_back_keeps_leases() {
-    let dir = tempfile::tempdir().unwrap();
-    let cluster = start(dir.path(), 1);
-    let url = cluster.client_urls()[0].clone();
-    let run = |arguments: &[&str]| json(&[&["--endpoints", &url], arguments].concat());
-    let leases = ["/live", "/expired"].map(|key| {
-        let id = run(&["lease", "grant", "600"])["ID"].as_i64().unwrap();
-        run(&["put", key, "x", "--lease", &format!("{id:x}")]);
-        id
-    });
-    let file = dir.path().join("keys.json");
-    std::fs::write(&file, run(&["get", "/", "--prefix"]).to_string()).unwrap();
-    run(&["del", "/", "--prefix"]);
-    run(&["lease", "revoke", &format!("{:x}", leases[1])]);
-    let file = file.to_str().unwrap();
-    let expected = serde_json::json!({ "restored": 1, "skipped": 1, "leaseExpired": 1 });
-    assert_eq!(run(&["put-back", file]), expected);
-    assert_eq!(run(&["get", "/live"])["kvs"][0]["lease"], leases[0]);
-    assert_eq!(run(&["put-back", file, "--without-leases"])["restored"], 1);
-}
-
 #[test]
 fn usage_shows_required_arguments() {
     assert!(ctl_ok(&["member", "remove", "--help"]).contains("remove [OPTIONS] MEMBER\n"));

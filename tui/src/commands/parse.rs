@@ -167,15 +167,16 @@ fn last_action(world: &World) -> Result<Vec<Request>, String> {
     Ok(vec![Request::open(Running::new(id))])
 }
 
-/// Plans the undo of the latest key change. Fails if that change deleted a prefix, which only `put-back` can undo.
+/// Plans the undo of the latest key change. Fails if that change deleted a prefix, whose keys are in a file.
 fn undo_last_change(world: &mut World) -> Result<Vec<Request>, String> {
     let id = world.jobs.last_undoable();
     if let Some(later) = world.jobs.last_prefix_deletion()
         && id.is_none_or(|id| id < later.id)
     {
         let title = &later.title;
-        let ctl = world.settings.place.ctl();
-        return Err(format!("use {ctl} put-back FILE to undo the last change, \"{title}\""));
+        let restore = quorate_advice::Call::agent(["restore-keys", "--from-file", "FILE"]);
+        let restore = restore.line(&world.settings.place);
+        return Err(format!("use {restore} to undo the last change, \"{title}\""));
     }
     let plan = id.and_then(|id| open_undo(id, world));
     plan.ok_or_else(|| "no key change to undo".into())

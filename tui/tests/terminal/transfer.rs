@@ -7,6 +7,7 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
 use serde_json::Value;
 use testbed::temporary::{Cluster, Setup};
+use testbed::wait::{Polling, block_until, require};
 use testbed::{Version, programs, reference};
 
 use crate::actions::{confirm, open, type_the_name};
@@ -135,6 +136,60 @@ fn a_faulty_file_imports_nothing_and_the_error_names_the_cause() {
         assert!(!output.status.success() && error.contains(cause), "{rest}: {error}");
         assert_eq!(all_keys(&cluster), "");
     }
+}
+
+/// Binary keys and live leases come back. A key that was recreated, or whose lease has expired, is skipped.
+#[test]
+fn the_file_of_a_deletion_is_restored_without_further_flags() {
+    let cluster = Cluster::start(1);
+    let endpoint = cluster.endpoint(0);
+    let home = tempfile::tempdir().expect("a directory");
+    put_all(&cluster, [(&b"/d/\0\xff"[..], &b"\xfe\0"[..]), (&b"/d/again"[..], &b"old"[..])]);
+    let [live, expired] = ["/d/live", "/d/expired"].map(|key| {
+        let granted = etcdctl(&endpoint, &["lease", "grant", "600"]);
+        let lease = granted.split_whitespace().nth(1).expect("an ID").to_owned();
+        etcdctl(&endpoint, &["put", key, "x", "--lease", &lease]);
+        lease
+    });
+    let before = contents(&json(&cluster, "/d/"));
+    let terminal = open(&cluster, home.path());
+    terminal.type_line(":del /d/ --prefix");
+    terminal.wait_for("restore-keys");
+    type_the_name(&terminal);
+    block_until("the deletion", Polling::secs(30), || {
+        require(contents(&json(&cluster, "/d/")).is_empty(), "keys remain")
+    });
+    etcdctl(&endpoint, &["lease", "revoke", &expired]);
+    etcdctl(&endpoint, &["put", "/d/again", "new"]);
+
+    let file = &files(home.path(), "deleted-")[0];
+    let output = restore(&cluster, file, &[]);
+    assert!(output.status.success(), "{output:?}");
+    let after = contents(&json(&cluster, "/d/"));
+    assert_eq!((after.len(), &after[0], &after[2]), (3, &before[0], &before[3]));
+    assert_eq!(etcdctl(&endpoint, &["get", "/d/again", "--print-value-only"]).trim(), "new");
+    assert!(etcdctl(&endpoint, &["lease", "timetolive", &live, "--keys"]).contains("/d/live"));
+    assert!(restore(&cluster, file, &["--leases", "detach"]).status.success());
+    assert_eq!(contents(&json(&cluster, "/d/expired")).len(), 1);
+}
+
+/// The lines are as 0.4.0 saves them.
+#[test]
+fn a_truncated_file_of_a_deletion_restores_nothing() {
+    let cluster = Cluster::start(1);
+    let home = tempfile::tempdir().expect("a directory");
+    let file = home.path().join("deleted-1.json");
+    let lines = r#"{"create_revision":2,"key":"L2E=","lease":0,"mod_revision":2,"value":"MQ==","version":1}
+{"create_revision":3,"key":"L2I=","lease":0,"mod_revision":4,"value":"Mg==","version":2}
+"#;
+    std::fs::write(&file, &lines[..lines.len() - 9]).expect("a file");
+    let output = restore(&cluster, &file, &[]);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("truncated"), "{output:?}");
+    assert_eq!(all_keys(&cluster), "");
+    std::fs::write(&file, lines).expect("a file");
+    assert!(!restore(&cluster, &file, &[""]).status.success(), "an empty prefix is a mistake");
+    assert!(restore(&cluster, &file, &[]).status.success());
+    assert_eq!(all_keys(&cluster), "/a 1 /b 2");
 }
 
 #[test]

@@ -12,6 +12,7 @@ use quorate_advice::{Call, Hint, Place};
 use quorate_backup::error::{BackupError, Result};
 use quorate_client::Client;
 use quorate_context::{Context, Output, Ui};
+use quorate_keyspace::json::is_saved_deletion;
 use quorate_keyspace::restore::{
     self, Action, Journal, LeasePolicy, Options, Plan, Review, Safeguards,
 };
@@ -61,9 +62,9 @@ pub struct RestoreKeysCommand {
     /// Also delete selected keys that do not exist in the earlier state
     #[arg(long)]
     delete_extra: bool,
-    /// What to do with keys that had a lease
-    #[arg(long, value_enum, default_value_t)]
-    leases: Leases,
+    /// What to do with keys that had a lease [default: skip, or keep for a deleted-*.json file]
+    #[arg(long, value_enum)]
+    leases: Option<Leases>,
     /// Allow a backup of one cluster to be restored into another
     #[arg(long)]
     allow_other_cluster: bool,
@@ -116,6 +117,11 @@ impl RestoreKeysCommand {
         ui.survive_closed_stdout();
         let place = &context.place;
         let is_new = self.resume.is_none() && self.undo.is_none();
+        if self.source.point.from_file.as_deref().is_some_and(is_saved_deletion) {
+            // The file has exactly what one deletion removed, so all of it comes back by default.
+            self.all_keys |= self.keys.prefix.is_none();
+            self.leases = self.leases.or(Some(Leases::Keep));
+        }
         if is_new {
             // Unlike the parser's error for a missing prefix, this one names --all-keys.
             self.selection()?;
@@ -278,7 +284,7 @@ impl RestoreKeysCommand {
             selection =
                 source.later.deleted_after(&selection, source.view.revision(), &progress).await?;
         }
-        let leases = match self.leases {
+        let leases = match self.leases.unwrap_or_default() {
             Leases::Skip => LeasePolicy::Skip,
             Leases::Keep => LeasePolicy::Keep,
             Leases::Detach => LeasePolicy::Detach,

@@ -61,7 +61,7 @@ pub struct Point {
     pub from_backup: Option<BackupSelector>,
     /// A snapshot, or keys from `etcdctl get -w json`
     ///
-    /// The snapshot can be from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd.
+    /// The snapshot can be from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd. The dashboard's deleted-*.json files work too.
     #[arg(long, value_name = "FILE", group = "origin")]
     pub from_file: Option<PathBuf>,
     /// The data directory of a stopped etcd or Quorate member, including its WAL. It is not modified

@@ -68,7 +68,9 @@ impl Error {
             Self::File(error) if error.is_damaged() => Some("Use another snapshot or member."),
             Self::File(error) if error.is_not_found() => None,
             Self::File(error) => error.hint(),
-            Self::KeyFile { .. } => Some("The file must have the format of `etcdctl get -w json`."),
+            Self::KeyFile { .. } => Some(
+                "The file must have the format of `etcdctl get -w json`, or be a deletion's deleted-*.json.",
+            ),
             Self::KubernetesKey(_) => {
                 Some("An object contains its own name. Create the new one with kubectl.")
             }

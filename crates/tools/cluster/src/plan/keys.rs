@@ -7,6 +7,7 @@ use super::command::{Etcdctl, shell_word};
 use super::members::single_step_plan;
 use super::operation::KeyScope;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
+use quorate_advice::Call;
 use quorate_advice::text::printable;
 use quorate_input::go_quote::quote as go_quote;
 use quorate_observe::{AlarmKind, ClusterSnapshot};
@@ -60,7 +61,7 @@ pub(super) fn delete(
     read_at: i64,
     n_keys: u64,
 ) -> Plan {
-    let ctl = cluster.place().ctl();
+    let file = format!("deleted-{}.json", cluster.at.as_second());
     let (name, etcdctl) = (printable(key), Etcdctl::of(cluster));
     let mut steps = Vec::new();
     let (what, command) = match reach {
@@ -69,7 +70,7 @@ pub(super) fn delete(
             (format!("delete {name}"), etcdctl.transaction(&compare(key, read_at), &request))
         }
         KeyScope::Prefix => {
-            let file = PathBuf::from(format!("deleted-{}.json", cluster.at.as_second()));
+            let file = PathBuf::from(&file);
             steps.push(Step {
                 what: format!("save the keys to {} (readable only by you)", file.display()),
                 command: with_prefix(key, |prefix| {
@@ -114,8 +115,10 @@ pub(super) fn delete(
                     .into()
             }
             KeyScope::Prefix => {
+                let restore =
+                    Call::agent(["restore-keys", "--from-file", &file]).line(cluster.place());
                 format!(
-                    "`{ctl} put-back FILE` restores the saved keys, except those that were recreated since."
+                    "`{restore}` restores the saved keys, except those that were recreated since."
                 )
             }
         },

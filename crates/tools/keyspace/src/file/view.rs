@@ -38,6 +38,8 @@ pub struct FileView {
     pub(crate) lacks_values: bool,
     /// Whether it is a key file that has fewer keys than it counts.
     pub(crate) lacks_keys: bool,
+    /// See [`json::is_saved_deletion`].
+    pub(crate) is_saved_deletion: bool,
     /// Keeps a server from opening a bare database while it is read.
     _lock: Arc<FileLock>,
     /// Holds the snapshot that a stopped member or a key file was converted to.
@@ -89,6 +91,7 @@ impl FileView {
             is_key_file: false,
             lacks_values: false,
             lacks_keys: false,
+            is_saved_deletion: false,
             _lock: Arc::new(lock),
             export: None,
         })
@@ -105,6 +108,7 @@ impl FileView {
             is_key_file: true,
             lacks_values: converted.lacks_values,
             lacks_keys: converted.lacks_keys,
+            is_saved_deletion: converted.is_saved_deletion,
             export: Some(Arc::new(export)),
             ..Self::open_file(&file)?
         })

@@ -1,4 +1,6 @@
 //! Key files: keys and values in the format of `etcdctl get -w json`. Both directions stream the values.
+//!
+//! The `deleted-*.json` files of guarded deletions are read too. They have the same objects, one per line.
 
 mod format;
 mod read;
@@ -7,4 +9,5 @@ mod write;
 
 pub(crate) use read::convert;
 pub(crate) use text::is_json;
+pub use text::is_saved_deletion;
 pub use write::{Exported, Verdict, export};

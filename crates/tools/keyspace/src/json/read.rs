@@ -27,6 +27,7 @@ pub(crate) struct Converted {
     pub warnings: Vec<String>,
     pub lacks_values: bool,
     pub lacks_keys: bool,
+    pub is_saved_deletion: bool,
 }
 
 /// Writes the keys of the file at `path` to the new file `database`. The spool file is in `scratch`.
@@ -34,7 +35,18 @@ pub(crate) fn convert(path: &Path, database: &Path, scratch: &Path) -> Result<Co
     let mut parsed = Parsed::new(tempfile::tempfile_in(scratch).map_err(Error::Scratch)?);
     let text = text::open(path).map_err(FileError::io("open", path))?;
     let mut json = serde_json::Deserializer::from_reader(BufReader::new(text));
-    if let Err(error) = json.deserialize_map(&mut parsed).and_then(|()| json.end()) {
+    let is_saved_deletion = text::is_saved_deletion(path);
+    let outcome = if is_saved_deletion {
+        // A deletion always saves the values, so empty ones are real.
+        parsed.has_values = true;
+        let mut pairs = json.into_iter::<Pair>();
+        pairs.try_for_each(|pair| {
+            parsed.push(pair?).map_err(<serde_json::Error as de::Error>::custom)
+        })
+    } else {
+        json.deserialize_map(&mut parsed).and_then(|()| json.end())
+    };
+    if let Err(error) = outcome {
         return Err(parsed.spool_error.map_or_else(|| invalid(path, &error), Error::Scratch));
     }
     let newest = parsed.rows.iter().map(|row| row.revision).max().unwrap_or(1);
@@ -44,6 +56,7 @@ pub(crate) fn convert(path: &Path, database: &Path, scratch: &Path) -> Result<Co
         warnings: parsed.warnings(),
         lacks_values: !parsed.has_values,
         lacks_keys: parsed.count.is_some_and(|count| count > parsed.rows.len() as u64),
+        is_saved_deletion,
     };
     parsed.write_database(database, converted.revision).map_err(Error::Scratch)?;
     Ok(converted)

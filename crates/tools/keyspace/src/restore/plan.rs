@@ -157,6 +157,9 @@ impl Plan {
         let target = LiveView::pin(client, selection).await?;
         let current = target.entries(selection, progress).await?;
         let is_same_cluster = options.source_cluster == Some(target.cluster_id());
+        // A deletion's file does not name its cluster, and exists to be restored into it.
+        let has_own_leases =
+            is_same_cluster || matches!(source, View::File(file) if file.is_saved_deletion);
         let mut leases = Leases::new(client);
         let mut plan = Self::empty(target, Values::View(Box::new(source.clone())));
         plan.is_same_cluster = is_same_cluster;
@@ -191,7 +194,7 @@ impl Plan {
                 (None, _) if !options.delete_extra => Some(SkipReason::Extra),
                 _ if lease == 0 => None,
                 _ if options.leases == LeasePolicy::Skip => Some(SkipReason::HadLease),
-                _ if !is_same_cluster => Some(SkipReason::ForeignLease),
+                _ if !has_own_leases => Some(SkipReason::ForeignLease),
                 _ => (!leases.is_alive(lease).await?).then_some(SkipReason::LeaseExpired),
             };
             match reason {
