@@ -2,6 +2,7 @@
 
 use super::guard::{self, Guard};
 use super::key::{member_id, text};
+use super::member_name;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::go::quote;
@@ -37,7 +38,7 @@ enum Action {
     },
     /// Permanently removes a member
     Remove {
-        /// Member ID in hexadecimal, as shown by `member list`
+        /// Member ID in hexadecimal, as shown by `member list`. `quorate ctl` also takes the name
         #[arg(value_name = "MEMBER")]
         id: Vec<OsString>,
         #[command(flatten)]
@@ -45,7 +46,7 @@ enum Action {
     },
     /// Replaces a member's peer URLs
     Update {
-        /// Member ID in hexadecimal, as shown by `member list`
+        /// Member ID in hexadecimal, as shown by `member list`. `quorate ctl` also takes the name
         #[arg(value_name = "MEMBER")]
         id: Vec<OsString>,
         /// The new peer URLs, comma-separated
@@ -64,7 +65,7 @@ enum Action {
     },
     /// Promotes a learner to a voting member
     Promote {
-        /// Member ID in hexadecimal, as shown by `member list`
+        /// Member ID in hexadecimal, as shown by `member list`. `quorate ctl` also takes the name
         #[arg(value_name = "MEMBER")]
         id: Vec<OsString>,
         #[command(flatten)]
@@ -79,7 +80,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             add(&name, &peer_urls, learner, guard, session).await
         }
         Action::Remove { id, guard } => {
-            let id = only_id(&id)?;
+            let id = only_member(&id, session).await?;
             if guard.is_enabled() {
                 let plan = |cluster: &_| plan::member_remove(cluster, MemberId(id));
                 // Compare the voters' data only before removing a voter that responds. Removing a
@@ -95,7 +96,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             session.printer.print(&Output::MemberRemove { id, response })
         }
         Action::Update { id, peer_urls, guard } => {
-            let id = only_id(&id)?;
+            let id = only_member(&id, session).await?;
             let urls = split_urls(&peer_urls)?;
             if guard.is_enabled() {
                 let update = Operation::UpdatePeerUrls { member: MemberId(id), peer_urls: urls };
@@ -107,7 +108,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             session.printer.print(&Output::MemberUpdate { id, response })
         }
         Action::Promote { id, guard } => {
-            let id = only_id(&id)?;
+            let id = only_member(&id, session).await?;
             if guard.is_enabled() {
                 let plan = |cluster: &_| plan::member_promote(cluster, MemberId(id));
                 let confirmed = guard.confirm_comparing(session, |_| true, plan).await?;
@@ -128,9 +129,12 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     }
 }
 
-fn only_id(arguments: &[OsString]) -> Outcome<u64> {
+async fn only_member(arguments: &[OsString], session: &Session) -> Outcome<u64> {
     let [id] = arguments else { return Err(Failure::bad_args("member ID is not provided")) };
-    member_id(&text(id))
+    if crate::has_etcds_name(session.program) {
+        return member_id(&text(id));
+    }
+    member_name::resolve(&text(id), session).await
 }
 
 /// Splits a comma-separated list and checks each URL as etcd's client does, before anything is

@@ -23,6 +23,7 @@ mod lease_prune;
 pub mod lock;
 pub mod make_mirror;
 pub mod member;
+pub mod member_name;
 pub mod move_leader;
 pub mod options;
 pub mod print_pem;

@@ -2,6 +2,7 @@
 
 use super::guard::{self, Guard};
 use super::key::text;
+use super::member_name;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::Output;
@@ -12,7 +13,7 @@ use std::ffi::OsString;
 /// Transfers leadership to another member. The current leader must be in --endpoints
 #[derive(clap::Args, Debug)]
 pub struct Args {
-    /// ID of the new leader in hexadecimal, as shown by `member list`
+    /// ID of the new leader in hexadecimal, as shown by `member list`. `quorate ctl` also takes the name
     #[arg(value_name = "MEMBER")]
     target: Vec<OsString>,
     #[command(flatten)]
@@ -24,7 +25,11 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     let [target] = args.target.as_slice() else {
         return Err(Failure::bad_args("move-leader command needs 1 argument"));
     };
-    let to = crate::go::parse_uint(&text(target), 16).map_err(Failure::bad_args)?;
+    let to = if crate::has_etcds_name(session.program) {
+        crate::go::parse_uint(&text(target), 16).map_err(Failure::bad_args)?
+    } else {
+        member_name::resolve(&text(target), session).await?
+    };
     if args.guard.is_enabled() {
         return guarded(args.guard, to, session).await;
     }

@@ -2,12 +2,13 @@
 //! `quorate_cluster::plan`.
 
 use super::guard::{self, Guard};
+use super::member_name;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::print::Output;
 use quorate_advice::Place;
 use quorate_cluster::plan::{self, Action, Operation, Progress, Runner, Step};
-use quorate_observe::{ClusterSnapshot, MemberId, MemberSnapshot};
+use quorate_observe::{ClusterSnapshot, MemberId};
 use tokio::sync::{mpsc, watch};
 
 /// Capacity of the queue of progress reports.
@@ -115,23 +116,12 @@ fn how_to_resume(place: &Place, done: &[Step]) -> String {
 
 fn find_member(cluster: &ClusterSnapshot, wanted: &str) -> Outcome<MemberId> {
     let ctl = cluster.place().ctl();
-    let by_id = wanted.parse().ok().and_then(|id| cluster.member(id));
-    let by_name: Vec<_> = cluster.members.iter().filter(|member| member.name == wanted).collect();
-    match (by_id, &by_name[..]) {
-        (Some(member), _) | (None, &[member]) => Ok(member.id),
-        _ => {
-            let describe = |member: &MemberSnapshot| format!("{} ({})", member.label(), member.id);
-            let members: Vec<String> = cluster.members.iter().map(describe).collect();
-            let members = members.join(", ");
-            Err(Failure::bad_args(match by_name.is_empty() {
-                true => format!(
-                    "there is no member {wanted:?}. The members are {members}. To resume an \
-                     interrupted repair, see `{ctl} repair --help`"
-                ),
-                false => format!("several members are named {wanted:?}. Pass an ID: {members}"),
-            }))
-        }
-    }
+    let members = cluster.members.iter().map(|member| (member.id.0, member.name.as_str()));
+    member_name::find(wanted, members).map(MemberId).map_err(|problem| {
+        Failure::bad_args(format!(
+            "{problem}. To resume an interrupted repair, see `{ctl} repair --help`"
+        ))
+    })
 }
 
 /// Prints each finished step, what a step is waiting for, and the command for a step that the operator has to run.

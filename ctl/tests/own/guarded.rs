@@ -92,6 +92,23 @@ fn guarded_membership_changes() {
 }
 
 #[test]
+fn members_are_selected_by_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1);
+    let endpoints = format!("--endpoints={}", cluster.client_urls()[0]);
+    let list = json(&[&endpoints, "member", "list"]);
+    let id = format!("{:x}", list["members"][0]["ID"].as_u64().unwrap());
+    let peer = format!("--peer-urls={}", list["members"][0]["peerURLs"][0].as_str().unwrap());
+    assert!(ctl_ok(&[&endpoints, "move-leader", "m1"]).contains(&id));
+    assert!(ctl_ok(&[&endpoints, "member", "update", "m1", &peer]).contains(&id));
+    let promotion = ctl(&[&endpoints, "member", "promote", "m1"]);
+    assert!(String::from_utf8_lossy(&promotion.stderr).contains("learner"), "{promotion:?}");
+    let refused = ctl(&[&endpoints, "member", "remove", "m9"]);
+    let text = String::from_utf8_lossy(&refused.stderr);
+    assert!(text.contains(&format!("no member \"m9\". The members are m1 ({id})")), "{text}");
+}
+
+#[test]
 fn repair_lists_the_members_for_a_mistyped_name() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = start(dir.path(), 1);

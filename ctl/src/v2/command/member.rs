@@ -1,5 +1,6 @@
 //! `member list|add|remove|update`.
 
+use crate::command::member_name;
 use crate::go::quote;
 use crate::v2::client::{HttpRequest, Member};
 use crate::v2::error::{Failure, Outcome, RequestError};
@@ -66,10 +67,15 @@ pub async fn add(session: &Session) -> Outcome {
 pub async fn remove(session: &Session) -> Outcome {
     let words = session.expect_args(1, "Provide a single member ID")?;
     let mut client = session.client().await?;
-    let id = words[0].as_str();
     let members = client.members().await.map_err(|error| {
         Failure::general(format!("Error while verifying ID against known members: {error}"))
     })?;
+    let id = if crate::has_etcds_name(session.program) {
+        words[0].clone()
+    } else {
+        id_of(&words[0], &members)?
+    };
+    let id = id.as_str();
     for member in members.iter().filter(|member| member.name == id) {
         session.ui.note(format!(
             "Found a member named {id}; if this is correct, please use its ID, eg:\n\t{} member remove {}\n",
@@ -94,7 +100,12 @@ pub async fn update(session: &Session) -> Outcome {
     let usage = "Provide an ID and a list of comma separated peerURL (0xabcd http://example.com,http://example1.com)";
     let words = session.expect_args(2, usage)?;
     let mut client = session.client().await?;
-    let id = words[0].as_str();
+    let id = if crate::has_etcds_name(session.program) {
+        words[0].clone()
+    } else {
+        id_of(&words[0], &client.members().await?)?
+    };
+    let id = id.as_str();
     let urls: Vec<String> = words[1].split(',').map(str::to_owned).collect();
     let body = PeerUrls { peer_urls: peer_urls(&urls)? };
     let response =
@@ -107,6 +118,14 @@ pub async fn update(session: &Session) -> Outcome {
     };
     session.ui.print(format!("Updated member with ID {id} in cluster"));
     Ok(())
+}
+
+/// The ID of the member that `word` means.
+fn id_of(word: &str, members: &[Member]) -> Outcome<String> {
+    let members = members.iter().filter_map(|member| {
+        Some((u64::from_str_radix(&member.id, 16).ok()?, member.name.as_str()))
+    });
+    member_name::find(word, members).map(|id| format!("{id:x}")).map_err(Failure::general)
 }
 
 /// Validates and sorts peer URLs.
