@@ -236,7 +236,7 @@ impl World {
             return name.clone();
         }
         match self.cluster.cluster_id.last() {
-            Some(id) => format!("{:016x}", id.0).chars().take(8).collect(),
+            Some(id) => quorate_advice::text::short_id(id),
             None => self.settings.endpoints.first().cloned().unwrap_or_default(),
         }
     }

@@ -30,9 +30,6 @@ use crate::cli::prompt::{
 };
 use crate::cli::variables::variable;
 
-/// The operator confirms a plan by typing this many leading digits of the cluster ID.
-const ID_DIGITS: usize = 8;
-
 /// Makes printed commands have this flag of the store. `None` removes it.
 pub fn repeat_flag(place: &mut Place, name: &str, value: Option<String>) {
     place.flags.store.retain(|flag| flag.name != name);
@@ -222,7 +219,7 @@ impl<'a> Terminal<'a> {
         }
         // A snapshot file does not record its cluster.
         let id = if is_imported(cluster_id) { "recover" } else { cluster_id };
-        let word = format!("{prefix}{id:.ID_DIGITS$}");
+        let word = format!("{prefix}{}", quorate_advice::text::short_id(id));
         loop {
             let answer = ask(&format!("Type {word} to continue, or no to cancel"), None)?;
             match quorate_input::tidy(&answer).value.to_lowercase().as_str() {

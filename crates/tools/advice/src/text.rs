@@ -1,5 +1,6 @@
 //! Text for people: durations, sizes, and data from a cluster escaped so that a terminal displays it instead of interpreting it.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -29,6 +30,11 @@ pub fn printable(bytes: &[u8]) -> String {
 pub fn is_printable(letter: char) -> bool {
     !letter.is_control()
         && !matches!(letter, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
+}
+
+/// The short form of a hexadecimal ID: the start of what `etcdctl` prints, which has no leading zeros.
+pub fn short_id(id: &(impl Display + ?Sized)) -> String {
+    format!("{:.8}", id.to_string())
 }
 
 /// A duration in a sentence: `1.5 s`, `90s`, `36h`. It never rounds down to `1m`, `1h` or `1d`, which would be vague.
@@ -91,6 +97,12 @@ mod tests {
     use super::*;
 
     /// The units change before a fourth digit appears.
+    #[test]
+    fn a_short_id_is_a_prefix_of_the_whole() {
+        assert_eq!(short_id(&format!("{:x}", 0x0865_8f16_e000_0001_u64)), "8658f16e");
+        assert_eq!(short_id("c1"), "c1");
+    }
+
     #[test]
     fn sizes_and_durations_stay_short() {
         assert_eq!(
