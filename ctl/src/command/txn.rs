@@ -74,7 +74,11 @@ fn unexpected_eof(ui: &Ui) -> Failure {
 }
 
 /// Reads lines up to an empty one, ignoring surrounding whitespace and Windows line endings.
-fn read_block<T>(ui: &Ui, lines: &mut Lines, parse: impl Fn(&str) -> Outcome<T>) -> Outcome<Vec<T>> {
+fn read_block<T>(
+    ui: &Ui,
+    lines: &mut Lines,
+    parse: impl Fn(&str) -> Outcome<T>,
+) -> Outcome<Vec<T>> {
     let mut items = Vec::new();
     loop {
         let line = lines.next().ok_or_else(|| unexpected_eof(ui))??;

@@ -174,8 +174,7 @@ fn undo_last_change(world: &mut World) -> Result<Vec<Request>, String> {
         && id.is_none_or(|id| id < later.id)
     {
         let title = &later.title;
-        let restore = quorate_advice::Call::agent(["restore-keys", "--from-file", "FILE"]);
-        let restore = restore.line(&world.settings.place);
+        let restore = world.settings.place.command(&["restore-keys", "--from-file", "FILE"]);
         return Err(format!("use {restore} to undo the last change, \"{title}\""));
     }
     let plan = id.and_then(|id| open_undo(id, world));

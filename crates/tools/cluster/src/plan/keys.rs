@@ -7,7 +7,6 @@ use super::command::{Etcdctl, shell_word};
 use super::members::single_step_plan;
 use super::operation::KeyScope;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
-use quorate_advice::Call;
 use quorate_advice::text::printable;
 use quorate_input::go_quote::quote as go_quote;
 use quorate_observe::{AlarmKind, ClusterSnapshot};
@@ -115,8 +114,7 @@ pub(super) fn delete(
                     .into()
             }
             KeyScope::Prefix => {
-                let restore =
-                    Call::agent(["restore-keys", "--from-file", &file]).line(cluster.place());
+                let restore = cluster.place().command(&["restore-keys", "--from-file", &file]);
                 format!(
                     "`{restore}` restores the saved keys, except those that were recreated since."
                 )
