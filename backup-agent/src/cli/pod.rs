@@ -45,8 +45,6 @@ pub enum PodCommand {
     },
     /// Check and prepare a change of the release, before it is applied
     Hook { proposal: Proposal },
-    /// Remove the members that a scale-down would leave without a pod. A rollback to chart 0.1.0 runs this
-    Shrink { replicas: u32 },
     /// Defragment the members that have enough to gain
     Defrag {
         replicas: u32,
@@ -95,7 +93,6 @@ impl PodCommand {
                 let release = Release::from_env()?;
                 pod::defrag(&release, replicas, flags.min_gain(), flags.defrag_allow_downtime).await
             }
-            Self::Shrink { replicas } => pod::shrink(&Release::from_env()?, replicas).await,
         }
     }
 }

@@ -7,7 +7,8 @@ use quorate_recovery::chart::{Kubernetes, Release};
 use quorate_recovery::error::{RecoveryError, Result};
 
 use super::installed::Installed;
-use super::{Proposal, rollout, secrets, shrink};
+use super::shrink::shrink;
+use super::{Proposal, rollout, secrets};
 
 pub async fn hook(release: &Release, proposal: &Proposal) -> Result<()> {
     let api = &Kubernetes::in_cluster(release)?;

@@ -38,5 +38,4 @@ pub use hook::hook;
 pub use prepare::prepare;
 pub use proposal::Proposal;
 pub use settle::settle;
-pub use shrink::shrink;
 pub use watch::watch;

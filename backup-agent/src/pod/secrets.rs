@@ -24,9 +24,7 @@ const PASSWORD_LENGTH: usize = 32;
 
 /// Keeps Argo CD from pruning the Secrets that chart 0.1.0 rendered, whether or not the values still use them.
 pub async fn protect(api: &Kubernetes, release: &Release) -> Result<()> {
-    for (suffix, is_only_copy) in
-        [("ca", true), ("root", true), ("tls", false), ("client-tls", false)]
-    {
+    for suffix in ["ca", "root", "tls", "client-tls"] {
         let Some(mut secret) = api.secret(&name(release, suffix)).await? else { continue };
         let annotations = &mut secret["metadata"]["annotations"];
         let has = |(key, option): (&str, &str)| {
@@ -38,11 +36,6 @@ pub async fn protect(api: &Kubernetes, release: &Release) -> Result<()> {
         for (key, option) in [NO_PRUNE, NO_COMPARE] {
             let options = annotations[key].as_str().into_iter().chain([option]);
             annotations[key] = Vec::from_iter(options).join(",").into();
-        }
-        // Helm rolls back to the data that it stored, but any other tool renders that chart again,
-        // with a new CA and password.
-        if is_only_copy && annotations["meta.helm.sh/release-name"].is_null() {
-            secret["immutable"] = true.into();
         }
         api.save_secret(secret).await?;
     }

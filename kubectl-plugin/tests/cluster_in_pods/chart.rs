@@ -8,7 +8,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 use testbed::{LATEST_RELEASE, kubernetes, output};
 
-use crate::release::{FIRST_CHART, SECOND_CHART, chart, released_chart};
+use crate::release::{FIRST_CHART, chart, released_chart};
 
 fn helm(subcommand: &[&str], values: &str) -> Result<String> {
     let mut helm = Command::new(kubernetes("helm"));
@@ -82,7 +82,7 @@ fn assert_contains_all(manifests: &str, expected: &[&str]) {
 
 #[test]
 fn released_default_values_take_effect() -> Result<()> {
-    [FIRST_CHART, SECOND_CHART, LATEST_RELEASE].into_iter().try_for_each(check_default_values)
+    [FIRST_CHART, LATEST_RELEASE].into_iter().try_for_each(check_default_values)
 }
 
 fn check_default_values(commit: &str) -> Result<()> {
@@ -283,15 +283,6 @@ fn annotations_that_would_break_other_pods_stay_with_the_members() -> Result<()>
             let is_set = pod["metadata"]["annotations"][key].is_string();
             assert_eq!(is_set, name == "StatefulSet/db", "{key} of {name}");
         }
-    }
-    Ok(())
-}
-
-#[test]
-fn a_pinned_image_is_not_given_a_test_that_it_lacks() -> Result<()> {
-    for (tag, is_tested) in [("0.2.0", false), ("0.3.0", true), ("0.20.0", true)] {
-        let text = helm(&["template", "db"], &format!("backup.store=s3://a/b,image.tag={tag}"))?;
-        assert_eq!(text.contains("check-backups"), is_tested, "{tag}");
     }
     Ok(())
 }

@@ -18,9 +18,6 @@ pub fn chart() -> PathBuf {
 /// The release with chart 0.1.0, whose templates generate the Secrets. Later charts leave that to a hook.
 pub const FIRST_CHART: &str = "70fe3ee6";
 
-/// The release with chart 0.2.0, which introduced the hook.
-pub const SECOND_CHART: &str = "00a373a2";
-
 pub fn released_chart(commit: &str) -> PathBuf {
     repository().join("testing/released").join(commit).join("chart")
 }

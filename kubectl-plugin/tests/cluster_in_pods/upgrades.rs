@@ -6,7 +6,7 @@ use testbed::{LATEST_RELEASE, output};
 
 use crate::features::{Case, check_password_is_required, expect_failure, read};
 use crate::parallel::wait_for;
-use crate::release::{FIRST_CHART, SECOND_CHART, Tool, chart, released_chart};
+use crate::release::{FIRST_CHART, Tool, chart, released_chart};
 use crate::{Mishap, Node, Release, Server, Trial, in_parallel};
 
 const SERVERS: [Server; 2] = [Server::Quorate, Server::Etcd36];
@@ -18,7 +18,6 @@ fn the_released_chart_upgrades_with_its_secrets() -> Result<()> {
     run_cases(&[
         ("first-argo", Server::Quorate, first_under_argo_cd),
         ("first-helm", Server::Etcd36, first_under_helm),
-        ("second-helm", Server::Quorate, second_under_helm),
         ("latest-argo", Server::Etcd36, latest_under_argo_cd),
         ("latest-helm", Server::Quorate, latest_under_helm),
     ])
@@ -69,15 +68,8 @@ fn upgrade_reusing_values(release: &Release<'_>) -> Result<()> {
     output(helm.args(["upgrade", "--reuse-values", "db"]).arg(chart())).map(drop)
 }
 
-fn second_under_helm(node: &Node, name: &str, server: Server) -> Result<()> {
-    upgrade_and_roll_back(start_released(node, name, server, Tool::Helm, SECOND_CHART)?)
-}
-
 fn latest_under_helm(node: &Node, name: &str, server: Server) -> Result<()> {
-    upgrade_and_roll_back(start_released(node, name, server, Tool::Helm, LATEST_RELEASE)?)
-}
-
-fn upgrade_and_roll_back(trial: Trial<'_>) -> Result<()> {
+    let trial = start_released(node, name, server, Tool::Helm, LATEST_RELEASE)?;
     let original = trial.release.secrets()?;
     upgrade_reusing_values(&trial.release)?;
     ensure!(trial.release.secrets()? == original, "the upgrade changed a Secret");
@@ -108,11 +100,6 @@ fn first_under_helm(node: &Node, name: &str, server: Server) -> Result<()> {
     let mut config = trial.release.pod_config(0)?;
     config.tls.iter_mut().for_each(|tls| tls.server_name = Some("etcd.test".to_owned()));
     read(config)?;
-
-    trial.release.namespace.helm("rollback db 1")?;
-    ensure!(trial.release.secrets()? == original, "the rollback did not restore the Secrets");
-    trial.release.upgrade(json!({"tls": {"extraDnsNames": [], "renew": ""}}))?;
-    ensure!(trial.release.secrets()? == original, "the second upgrade changed a Secret");
     trial.finish()
 }
 
@@ -122,15 +109,6 @@ fn first_under_argo_cd(node: &Node, name: &str, server: Server) -> Result<()> {
     let original = release.secrets()?;
     release.upgrade(json!({}))?;
     ensure!(release.secrets()? == original, "the sync changed or pruned a Secret");
-
-    // The first chart regenerates everything at every rendering.
-    release.chart = released_chart(FIRST_CHART);
-    expect_failure(release.upgrade(json!({})), "immutable")?;
-    expect_failure(release.namespace.kubectl("get cronjob db-defrag"), "not found")?;
-    release.chart = chart();
-    release.upgrade(json!({}))?;
-    let changed = release.changed_secrets(&original)?;
-    ensure!(changed == ["db-client-tls", "db-tls"], "the rollback changed {changed:?}");
     trial.suffer(Mishap::DeletePod(0))?;
 
     // A sync looks like an installation, and must not found an empty cluster in the lost one's place.

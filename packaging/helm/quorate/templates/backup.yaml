@@ -17,7 +17,7 @@ spec:
       terminationGracePeriodSeconds: 60
       initContainers:
         - name: settle
-          command: [quorate-backup-agent, pod, settle, {{ quote .Values.replicaCount }}]
+          command: [quorate, backup, pod, settle, {{ quote .Values.replicaCount }}]
           env:
             - {name: QUORATE_BACKUP_STORE, value: {{ quote .Values.backup.store }}}
             {{- include "quorate.releaseEnv" . | nindent 12 }}
@@ -25,7 +25,7 @@ spec:
           {{- include "quorate.toolsContainer" . | nindent 10 }}
       containers:
         - name: agent
-          command: [quorate-backup-agent, run, "--metrics-address=0.0.0.0:9379"]
+          command: [quorate, backup, run, "--metrics-address=0.0.0.0:9379"]
           args:
             - {{ print "--schedule=" .Values.backup.schedule | quote }}
             {{- with .Values.backup.defragSchedule }}

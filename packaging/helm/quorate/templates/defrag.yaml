@@ -28,7 +28,7 @@ spec:
           restartPolicy: Never
           containers:
             - name: defrag
-              command: [quorate-backup-agent, pod, defrag, {{ quote .Values.replicaCount }}]
+              command: [quorate, backup, pod, defrag, {{ quote .Values.replicaCount }}]
               env:
                 {{- include "quorate.releaseEnv" . | nindent 16 }}
                 {{- include "quorate.accessEnv" (list . "ETCDCTL") | indent 16 }}

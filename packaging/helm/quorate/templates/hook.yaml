@@ -79,7 +79,7 @@ spec:
       restartPolicy: Never
       containers:
         - name: hook
-          command: [quorate-backup-agent, pod, hook, {{ toJson $proposal | quote }}]
+          command: [quorate, backup, pod, hook, {{ toJson $proposal | quote }}]
           env:
             {{- include "quorate.releaseEnv" . | nindent 12 }}
             {{- include "quorate.accessEnv" (list $context "ETCDCTL") | indent 12 }}

@@ -35,7 +35,7 @@
         # The sidecar comes first, so that a recovery can read the volume while `prepare` waits.
         - name: agent
           restartPolicy: Always
-          command: [quorate-backup-agent, pod, watch]
+          command: [quorate, backup, pod, watch]
           env:
             {{- include "quorate.memberAgentEnv" . | nindent 12 }}
             {{- include "quorate.accessEnv" (list . "QUORATE_BACKUP") | indent 12 }}
@@ -43,7 +43,7 @@
           {{- include "quorate.toolsContainer" . | nindent 10 }}
             - {name: data, mountPath: /var/lib/etcd}
         - name: prepare
-          command: [quorate-backup-agent, pod, prepare{{ with .Values.restore.clusterId }}, --cluster-id, {{ quote . }}{{ end }}{{ if not .Values.restore.store }}, --empty{{ end }}]
+          command: [quorate, backup, pod, prepare{{ with .Values.restore.clusterId }}, --cluster-id, {{ quote . }}{{ end }}{{ if not .Values.restore.store }}, --empty{{ end }}]
           {{- with .Values.restore.backup }}
           args: [--from-backup, {{ quote . }}]
           {{- end }}

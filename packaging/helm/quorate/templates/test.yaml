@@ -15,19 +15,18 @@ spec:
 
 {{ include "quorate.testPod" (list . "-test") }}
     - name: health
-      command: [quoratectl, endpoint, health, --dial-timeout=10s, --command-timeout=30s]
+      command: [quorate, ctl, endpoint, health, --dial-timeout=10s, --command-timeout=30s]
       env:
         # Pods are named, because one that waits to join is not in the member list.
         - name: ETCDCTL_ENDPOINTS
           value: {{ include "quorate.serviceUrl" . }},{{ include "quorate.podUrls" . }}
         {{- include "quorate.accessEnv" (list . "ETCDCTL") | indent 8 }}
       {{- include "quorate.toolsContainer" . | nindent 6 }}
-{{- /* A release may have pinned the image of 0.2, which lacks this check. */}}
-{{- if and .Values.backup.store (not (regexMatch `^v?0[.]2[.]` (toString .Values.image.tag))) }}
+{{- if .Values.backup.store }}
 ---
 {{ include "quorate.testPod" (list . "-test-backup") }}
     - name: backup
-      command: [quorate-backup-agent, pod, check-backups, {{ include "quorate.backupUrl" . | quote }}]
+      command: [quorate, backup, pod, check-backups, {{ include "quorate.backupUrl" . | quote }}]
       env:
         - {name: QUORATE_BACKUP_STORE, value: {{ quote .Values.backup.store }}}
         {{- include "quorate.releaseEnv" . | nindent 8 }}

@@ -135,9 +135,7 @@ impl Kubernetes {
             true => (Method::POST, "secrets".to_owned()),
             false => (Method::PUT, format!("secrets/{}", parse::<String>(&metadata["name"])?)),
         };
-        // A rollback to chart 0.1.0 applies the Secrets, and would conflict with any other manager.
-        let path = self.path(&format!("{resource}?fieldManager=helm"));
-        self.send(method, &path, Some(secret)).await?.success().map(drop)
+        self.send(method, &self.path(&resource), Some(secret)).await?.success().map(drop)
     }
 
     pub async fn create_event(&self, event: Value) -> Result<()> {

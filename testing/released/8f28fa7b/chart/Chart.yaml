@@ -1,8 +1,0 @@
-apiVersion: v2
-name: quorate
-description: An etcd or Quorate cluster whose members look after themselves
-version: 0.3.0
-appVersion: 0.3.0
-# Sidecar containers are enabled by default from 1.29.
-kubeVersion: ">=1.29.0-0"
-keywords: [etcd]
