@@ -38,10 +38,10 @@ pub struct TerminalInput {
 impl TerminalInput {
     /// Sends the query, once. Returns whether it did so now.
     pub fn ask_for_background(&mut self) -> io::Result<bool> {
-        // The Windows console turns replies into other key events, and these terminals have no such query.
+        // These terminals have no such query.
         let is_unsupported = || {
             let term = std::env::var("TERM").unwrap_or_default();
-            cfg!(windows) || matches!(term.as_str(), "" | "linux" | "Eterm")
+            matches!(term.as_str(), "" | "linux" | "Eterm")
         };
         if self.asked_at.is_some() || is_unsupported() {
             return Ok(false);

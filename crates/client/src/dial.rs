@@ -170,12 +170,7 @@ impl Dialer {
             Target::Tcp { .. } => {
                 Ok(Box::new(connect_any_with(addresses, None, self.timeout, self.options).await?))
             }
-            #[cfg(unix)]
             Target::Unix(path) => Ok(Box::new(tokio::net::UnixStream::connect(path).await?)),
-            #[cfg(windows)]
-            Target::Unix(_) => {
-                Err(io::Error::other("Unix sockets are not supported on Windows: use http://"))
-            }
         }
     }
 }

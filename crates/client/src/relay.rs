@@ -34,7 +34,6 @@ pub async fn connect(host: &str, port: u16) -> io::Result<Box<dyn Duplex>> {
 /// # Errors
 /// As [`connect`]. After `limit`, the error tells whether the lookup or the connection was pending.
 pub async fn connect_within(host: &str, port: u16, limit: Duration) -> io::Result<Box<dyn Duplex>> {
-    #[cfg(unix)]
     if let Some(socket) = std::env::var_os(VARIABLE) {
         let connecting = unix::connect(socket.as_ref(), host, port);
         return Ok(Box::new(tokio::time::timeout(limit, connecting).await??));
@@ -44,7 +43,7 @@ pub async fn connect_within(host: &str, port: u16, limit: Duration) -> io::Resul
 
 /// Whether connections go through a relay, which then looks up the names.
 pub(crate) fn is_in_use() -> bool {
-    cfg!(unix) && std::env::var_os(VARIABLE).is_some()
+    std::env::var_os(VARIABLE).is_some()
 }
 
 /// Reads a certificate or key, from the relay if it has the file.
@@ -52,7 +51,6 @@ pub(crate) fn is_in_use() -> bool {
 /// # Errors
 /// The file cannot be read.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
-    #[cfg(unix)]
     if let Some(socket) = std::env::var_os(VARIABLE)
         && let Some(contents) = unix::ask(socket.as_ref(), &format!("read {}", path.display()))?
     {
@@ -63,14 +61,12 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
 
 /// Has the relay examine the pods that are down. `None` if there is no relay, or it does not respond. Blocks.
 pub fn down_pods() -> Option<Vec<u8>> {
-    #[cfg(unix)]
     if let Some(socket) = std::env::var_os(VARIABLE) {
         return unix::ask(socket.as_ref(), "pods").ok()?;
     }
     None
 }
 
-#[cfg(unix)]
 mod unix {
     use std::io::{self, ErrorKind, Read, Write};
     use std::path::Path;

@@ -113,10 +113,7 @@ impl Candidate {
 
 /// Resolves on SIGINT or SIGTERM, so that the caller can clean up before exiting.
 pub async fn interrupted() {
-    #[cfg(unix)]
     let terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate());
-    #[cfg(windows)]
-    let terminate = tokio::signal::windows::ctrl_break();
     let terminate = async {
         match terminate {
             Ok(mut signals) => {

@@ -157,15 +157,8 @@ pub fn split_words(line: &str) -> Outcome<Vec<OsString>> {
     Ok(words)
 }
 
-#[cfg(unix)]
 fn to_os_string(bytes: Vec<u8>) -> OsString {
     std::os::unix::ffi::OsStringExt::from_vec(bytes)
-}
-
-/// Windows arguments cannot hold arbitrary bytes, so invalid UTF-8 is replaced.
-#[cfg(windows)]
-fn to_os_string(bytes: Vec<u8>) -> OsString {
-    String::from_utf8_lossy(&bytes).into_owned().into()
 }
 
 #[cfg(test)]

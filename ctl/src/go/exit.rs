@@ -1,17 +1,9 @@
 //! Formats a child process's exit status the way Go does.
 
-#[cfg(unix)]
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 
-/// `exit status 7`; Windows has no signals.
-#[cfg(windows)]
-pub fn exit_text(status: ExitStatus) -> String {
-    format!("exit status {}", status.code().unwrap_or_default())
-}
-
 /// `exit status 7`, or `signal: killed`.
-#[cfg(unix)]
 pub fn exit_text(status: ExitStatus) -> String {
     let Some(signal) = status.signal() else {
         return format!("exit status {}", status.code().unwrap_or_default());
@@ -21,7 +13,6 @@ pub fn exit_text(status: ExitStatus) -> String {
 }
 
 /// Go's names for Linux's signals.
-#[cfg(unix)]
 fn signal_name(signal: i32) -> String {
     let name = match signal {
         1 => "hangup",
@@ -44,7 +35,7 @@ fn signal_name(signal: i32) -> String {
     name.to_owned()
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

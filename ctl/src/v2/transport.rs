@@ -90,14 +90,8 @@ impl Dialer {
     }
 }
 
-#[cfg(unix)]
 async fn connect_unix(path: &str) -> io::Result<Box<dyn Duplex>> {
     Ok(Box::new(tokio::net::UnixStream::connect(path).await?))
-}
-
-#[cfg(windows)]
-async fn connect_unix(_path: &str) -> io::Result<Box<dyn Duplex>> {
-    Err(io::Error::other("Unix sockets are not supported on Windows: use http://"))
 }
 
 pub async fn read_body(body: Incoming) -> Result<Bytes, RequestError> {

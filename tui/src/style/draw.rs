@@ -143,7 +143,7 @@ pub fn progress_bar(part: f64, cells: usize, symbols: &Symbols) -> String {
     symbols.bar_used.repeat(filled) + &symbols.bar_rest.repeat(cells - filled)
 }
 
-/// A path that is safe to draw. Backslashes stay single, because they separate directories on Windows.
+/// A path that is safe to draw. Backslashes stay single.
 pub fn printable_path(path: &Path) -> String {
     printable(path.as_os_str().as_encoded_bytes()).replace(r"\\", r"\")
 }

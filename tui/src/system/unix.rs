@@ -1,4 +1,4 @@
-//! Signals, job control and editors on Linux and macOS. See `windows.rs` for Windows.
+//! Signals, job control and editors.
 
 use std::io;
 use std::path::Path;

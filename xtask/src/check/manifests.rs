@@ -45,8 +45,7 @@ pub fn check(manifests: &[(String, String)]) -> Vec<Violation> {
 }
 
 fn dependencies(manifest: &str) -> impl Iterator<Item = (usize, String)> {
-    let sections = ["[dependencies]", "[target.'cfg(unix)'.dependencies]"];
-    sections.into_iter().flat_map(|section| entries(manifest, section))
+    entries(manifest, "[dependencies]").into_iter()
 }
 
 fn crate_manifest(path: &str, text: &str, manifests: &[(String, String)]) -> Vec<Violation> {

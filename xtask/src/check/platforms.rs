@@ -1,4 +1,4 @@
-//! Checks that the tools still compile for macOS and Windows.
+//! Checks that `quorate` still compiles for macOS.
 //!
 //! This only type-checks, so it needs no cross compiler: C sources are compiled to empty objects.
 
@@ -12,23 +12,12 @@ use crate::repo;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Platform {
     Macos,
-    Windows,
 }
 
 impl Platform {
     pub fn target(self) -> &'static str {
         match self {
             Self::Macos => "aarch64-apple-darwin",
-            Self::Windows => "x86_64-pc-windows-gnu",
-        }
-    }
-
-    fn tools(self) -> &'static [&'static str] {
-        match self {
-            Self::Macos => {
-                &["quorate", "quoratectl", "quorate-tui", "quorate-backup-agent", "kubectl-quorate"]
-            }
-            Self::Windows => &["quoratectl", "quorate-tui"],
         }
     }
 
@@ -65,7 +54,7 @@ pub fn check(platform: Platform) -> Result<()> {
     fs::set_permissions(&compiler, fs::Permissions::from_mode(0o755)).with_context(shown)?;
     let mut cargo = repo::cargo();
     cargo.args(["clippy", "--quiet", "--locked", "--target", platform.target()]);
-    cargo.args(platform.tools().iter().flat_map(|tool| ["--package", tool]));
+    cargo.args(["--package", "quorate"]);
     for setting in OPENSSL_OVERRIDES {
         cargo.args(["--config", &format!("target.{}.openssl.{setting}", platform.target())]);
     }

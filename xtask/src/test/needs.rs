@@ -154,11 +154,6 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
         &["platforms::the_tools_compile_for_macos"],
         &[Need::Platform(Platform::Macos)],
     ),
-    (
-        "xtask/commands",
-        &["platforms::the_tools_compile_for_windows"],
-        &[Need::Platform(Platform::Windows)],
-    ),
 ];
 
 /// Prefixes of the IDs of tests that use all CPUs or measure time. A Kubernetes node also has a high CPU weight.

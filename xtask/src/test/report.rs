@@ -129,8 +129,8 @@ mod tests {
     fn a_check_that_could_not_run_is_in_the_summary() {
         let mut report = Report::new();
         report.step("check", || Ok(()));
-        report.skip_in_step("check", "the Windows build: needs rustup".into());
-        assert!(report.summary().ends_with("SKIPPED 1: the Windows build: needs rustup"));
+        report.skip_in_step("check", "the macOS build: needs rustup".into());
+        assert!(report.summary().ends_with("SKIPPED 1: the macOS build: needs rustup"));
         assert_eq!(report.total().to_string(), "0 passed, 0 failed, 1 skipped");
     }
 

@@ -5,9 +5,3 @@
 fn the_tools_compile_for_macos() {
     crate::xtask(&["check", "--platform=macos"]);
 }
-
-#[test]
-#[ignore = "long"]
-fn the_tools_compile_for_windows() {
-    crate::xtask(&["check", "--platform=windows"]);
-}

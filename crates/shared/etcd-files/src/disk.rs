@@ -160,7 +160,6 @@ impl Disk for OsDisk {
         quorate_files::sync_directory(path)
     }
 
-    #[cfg(unix)]
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
         let stat = rustix::fs::statvfs(dir)?;
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))

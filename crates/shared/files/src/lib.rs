@@ -1,34 +1,38 @@
-//! Portable file operations: owner-only permissions, positioned I/O and directory syncs.
-//!
-//! The tools run on Linux, macOS and Windows. This crate hides the differences from them.
-
-#[cfg(unix)]
-mod unix;
-#[cfg(windows)]
-mod windows;
+//! File operations for Linux and macOS: owner-only permissions, positioned I/O and directory syncs.
 
 mod replace;
 mod xdg;
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File, Metadata, OpenOptions, Permissions};
 use std::io;
 use std::ops::Range;
+use std::os::unix::fs::{
+    DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, lchown,
+};
 use std::path::Path;
 
+use rustix::fs::{FileType, Mode, SeekFrom, fchmod, fstat, seek};
+use rustix::io::Errno;
 use tempfile::TempDir;
 
 pub use replace::{Replacement, rename_durably};
 pub use xdg::{user_config_dir, user_state_dir};
 
-#[cfg(unix)]
-use unix as system;
-#[cfg(windows)]
-use windows as system;
-
-/// Creates files and directories that only their owner can read. On Windows this does nothing: files inherit their directory's ACL,
-/// and a user's own directories are private.
+/// Creates files and directories that only their owner can read.
 pub trait OwnerOnly {
     fn owner_only(&mut self) -> &mut Self;
+}
+
+impl OwnerOnly for OpenOptions {
+    fn owner_only(&mut self) -> &mut Self {
+        self.mode(0o600)
+    }
+}
+
+impl OwnerOnly for DirBuilder {
+    fn owner_only(&mut self) -> &mut Self {
+        self.mode(0o700)
+    }
 }
 
 /// Creates a file that only its owner can read, in place of any leftover of the same name. Truncating a leftover would keep its
@@ -43,26 +47,31 @@ pub fn create_private(path: &Path) -> io::Result<File> {
 /// Creates a temporary directory that only its owner can enter. It is deleted when the result is dropped.
 pub fn private_temp_dir(prefix: &str, parent: &Path) -> io::Result<TempDir> {
     let mut builder = tempfile::Builder::new();
-    #[cfg(unix)]
-    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+    builder.permissions(Permissions::from_mode(0o700));
     builder.prefix(prefix).tempdir_in(parent)
 }
 
 /// Restricts an existing file to its owner. Fails if another user owns it.
 pub fn protect(file: &File) -> io::Result<()> {
-    system::protect(file)
+    file.set_permissions(Permissions::from_mode(0o600))
 }
 
 /// Restricts stdout to its owner if it is a regular file, which a shell's `> FILE` usually creates readable by everyone. Fails if
 /// that file is shared and another user owns it.
 pub fn protect_stdout() -> io::Result<()> {
-    system::protect_stdout()
+    let mode = fstat(io::stdout())?.st_mode;
+    // Only the owner may change the mode, and under `sudo -u` that is another account.
+    let is_shared = Mode::from_raw_mode(mode).intersects(Mode::RWXG | Mode::RWXO);
+    if is_shared && FileType::from_raw_mode(mode) == FileType::RegularFile {
+        fchmod(io::stdout(), Mode::RUSR | Mode::WUSR)?;
+    }
+    Ok(())
 }
 
 /// Gives a file or a tree the owner and group of `original`, so that a server can open what root has written for it. Follows
 /// no symbolic link. Does nothing if this user may not give files away.
-pub fn keep_owner(path: &Path, original: &fs::Metadata) -> io::Result<()> {
-    match system::set_owner(path, original) {
+pub fn keep_owner(path: &Path, original: &Metadata) -> io::Result<()> {
+    match set_owner(path, original) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(()),
         outcome => outcome?,
     }
@@ -72,9 +81,20 @@ pub fn keep_owner(path: &Path, original: &fs::Metadata) -> io::Result<()> {
     path.read_dir()?.try_for_each(|entry| keep_owner(&entry?.path(), original))
 }
 
+fn set_owner(path: &Path, original: &Metadata) -> io::Result<()> {
+    let now = path.symlink_metadata()?;
+    // A file with a second name was not written for the server, and may be anyone's.
+    if (now.uid(), now.gid()) == (original.uid(), original.gid())
+        || (now.is_file() && now.nlink() > 1)
+    {
+        return Ok(());
+    }
+    lchown(path, Some(original.uid()), Some(original.gid()))
+}
+
 /// Fails with `UnexpectedEof` if the file is too short.
 pub fn read_exact_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-    system::read_exact_at(file, buffer, offset)
+    file.read_exact_at(buffer, offset)
 }
 
 /// Fills `buffer` from the kernel's page cache, without waiting for the disk. Returns false if any part is not cached, or if the
@@ -121,17 +141,34 @@ pub fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
 
 /// Extends the file if needed.
 pub fn write_all_at(file: &File, data: &[u8], offset: u64) -> io::Result<()> {
-    system::write_all_at(file, data, offset)
+    file.write_all_at(data, offset)
 }
 
 /// The byte ranges of a sparse file that hold data, in order. If the OS cannot report holes, returns the whole file.
 pub fn data_ranges(file: &File) -> io::Result<Vec<Range<u64>>> {
-    system::data_ranges(file)
+    let (length, mut ranges, mut at) = (file.metadata()?.len(), Vec::new(), 0);
+    while at < length {
+        match (seek(file, SeekFrom::Data(at)), seek(file, SeekFrom::Hole(at))) {
+            // The rest of the file is a hole.
+            (Err(Errno::NXIO), _) => break,
+            (Ok(start), Ok(end)) if start == at => {
+                ranges.push(start..end);
+                at = end;
+            }
+            (Ok(start), Ok(_)) => at = start,
+            (Err(_), _) | (_, Err(_)) => {
+                ranges.push(at..length);
+                break;
+            }
+        }
+    }
+    Ok(ranges)
 }
 
 /// Makes a directory's entries durable. An empty path, which is the parent of a bare file name, means the current directory.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
-    system::sync_directory(if path.as_os_str().is_empty() { Path::new(".") } else { path })
+    let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+    File::open(path)?.sync_all()
 }
 
 #[cfg(test)]
@@ -159,13 +196,11 @@ mod tests {
         sync_directory(Path::new("f").parent().unwrap()).unwrap();
     }
 
-    #[cfg(unix)]
     #[test]
     fn only_the_owner_has_access() {
-        use std::os::unix::fs::PermissionsExt;
         let temp_dir = tempfile::tempdir().unwrap();
         let inner = temp_dir.path().join("inner");
-        fs::DirBuilder::new().owner_only().create(&inner).unwrap();
+        DirBuilder::new().owner_only().create(&inner).unwrap();
         let path = inner.join("f");
         let file = File::create(&path).unwrap();
         protect(&file).unwrap();
@@ -173,10 +208,9 @@ mod tests {
         assert_eq!((mode(&inner), mode(&path)), (0o700, 0o600));
     }
 
-    #[cfg(unix)]
     #[test]
     fn a_leftover_link_is_replaced_by_a_private_file() {
-        use std::os::unix::fs::{PermissionsExt, symlink};
+        use std::os::unix::fs::symlink;
         let temp_dir = tempfile::tempdir().unwrap();
         let (path, other) = (temp_dir.path().join("f"), temp_dir.path().join("other"));
         fs::write(&other, "kept").unwrap();

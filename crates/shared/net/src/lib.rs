@@ -5,7 +5,6 @@ mod blocking;
 mod dns;
 mod http;
 mod member_url;
-#[cfg(unix)]
 mod service_manager;
 mod socket;
 mod tcp;
@@ -22,7 +21,6 @@ pub use member_url::{
     MemberUrl, default_route_address, host_of, is_local, is_loopback, is_on_every_host,
     is_wildcard, listen_urls, loopback_address, moved_client_url,
 };
-#[cfg(unix)]
 pub use service_manager::ServiceManager;
 pub use socket::{BoundSocket, SocketOptions};
 pub use tcp::{connect, connect_any, connect_any_with};

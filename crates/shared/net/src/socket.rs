@@ -12,7 +12,7 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(30))
     .with_interval(Duration::from_secs(15))
     .with_retries(9);
-/// Unix systems reduce this to `somaxconn`, which is what Go asks for. On Windows, it is `SOMAXCONN`.
+/// The kernel reduces this to `somaxconn`, which is what Go asks for.
 const BACKLOG: u32 = i32::MAX.unsigned_abs();
 
 /// The options of an established connection.
@@ -47,17 +47,16 @@ impl SocketOptions {
 pub struct BoundSocket(TcpSocket);
 
 impl BoundSocket {
-    /// A wildcard address stands for both families, or for IPv4 on a host without IPv6. Windows has no `reuse_port`.
+    /// A wildcard address stands for both families, or for IPv4 on a host without IPv6.
     pub fn new(mut address: SocketAddr, reuse_port: bool) -> io::Result<BoundSocket> {
         let socket = if address.ip().is_unspecified() {
             wildcard_socket(dual_stack_socket(), &mut address)?
         } else {
             socket_for(address)?
         };
-        // A restart must not wait for the old connections' TIME_WAIT. On Windows, the option would let another process take the port.
-        socket.set_reuseaddr(cfg!(unix))?;
+        // A restart must not wait for the old connections' TIME_WAIT.
+        socket.set_reuseaddr(true)?;
         if reuse_port {
-            #[cfg(unix)]
             socket.set_reuseport(true)?;
         }
         socket.bind(address)?;

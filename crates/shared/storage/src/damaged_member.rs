@@ -214,10 +214,7 @@ fn link_without_lock(from: &Path, to: &Path) -> io::Result<()> {
         if entry.file_type()?.is_dir() {
             link_without_lock(&entry.path(), &link)?;
         } else if entry.file_name() != LOCK && entry.file_name() != CURRENT_NEW {
-            #[cfg(unix)]
             std::os::unix::fs::symlink(entry.path(), link)?;
-            #[cfg(not(unix))]
-            fs::copy(entry.path(), link)?;
         }
     }
     Ok(())

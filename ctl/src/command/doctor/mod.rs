@@ -2,7 +2,6 @@
 
 mod bundle;
 mod endpoints;
-#[cfg(unix)]
 mod other_hosts;
 mod remote;
 mod run;

@@ -5,9 +5,7 @@ use quorate_observe::ClusterSnapshot;
 use serde::{Deserialize, Serialize};
 
 /// The arguments of the other side, and those with which it prints its [`protocol`].
-#[cfg(unix)]
 pub(super) const ARGUMENTS: &str = "doctor --for-ssh=view";
-#[cfg(unix)]
 pub(super) const PROBE: &str = "doctor --for-ssh=protocol";
 /// A login shell may print other lines first.
 pub(super) const REPLY_PREFIX: &str = "quorate-reply ";

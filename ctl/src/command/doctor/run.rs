@@ -152,7 +152,6 @@ async fn look(
     (cluster, session)
 }
 
-#[cfg(unix)]
 async fn with_other_hosts(
     ui: &Ui,
     args: &Args,
@@ -169,15 +168,6 @@ async fn with_other_hosts(
         request = Request { user, password, ..request };
     }
     super::other_hosts::examine(ui, own, &args.ssh, args.ssh_config.clone(), &request).await
-}
-
-#[cfg(not(unix))]
-async fn with_other_hosts(
-    _: &Args,
-    _: ClusterSnapshot,
-    _: Option<&Session>,
-) -> Outcome<ClusterSnapshot> {
-    Err(Failure::new(UNKNOWN, "--ssh is not available on this system"))
 }
 
 async fn diagnose(args: &Args, flags: Global, program: &'static str) -> Outcome<u8> {

@@ -79,7 +79,6 @@ impl Unfinished {
         self.database().sync_all().map_err(Error::io("sync", &self.database_path()))?;
         sync_dir(&self.snap())?;
         sync_dir(&self.building)?;
-        // Windows cannot rename a directory that contains an open file.
         self.database = None;
         let member = self.data_dir.member();
         fs::rename(&self.building, &member).map_err(Error::io("rename", &self.building))?;

@@ -29,20 +29,8 @@ pub(super) struct Config {
 }
 
 impl Config {
-    #[cfg(unix)]
     pub fn of_system() -> Config {
         Config::parse(&read("/etc/resolv.conf"), read("/proc/sys/kernel/hostname").trim())
-    }
-
-    #[cfg(windows)]
-    pub fn of_system() -> Config {
-        let mut text = String::new();
-        if let Ok((system, _)) = hickory_resolver::system_conf::read_system_conf() {
-            text.extend(system.name_servers().iter().map(|it| format!("nameserver {}\n", it.ip)));
-            text += "search";
-            text.extend(system.search().iter().map(|domain| format!(" {domain}")));
-        }
-        Config::parse(&text, "")
     }
 
     pub fn parse(resolv_conf: &str, host_name: &str) -> Config {

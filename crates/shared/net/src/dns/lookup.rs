@@ -24,7 +24,7 @@ pub async fn lookup_host(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if let Some(address) = literal(host, port) {
         return Ok(vec![address]);
     }
-    // On macOS and Windows, the files do not describe the resolver, and Go asks the system too.
+    // On macOS, the files do not describe the resolver, and Go asks the system too.
     if !cfg!(target_os = "linux") || is_abbreviated_ipv4(host) {
         return ask_the_c_library(host, port).await;
     }

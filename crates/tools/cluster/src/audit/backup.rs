@@ -275,10 +275,7 @@ pub fn background_command(program: impl AsRef<OsStr>, arguments: &[String]) -> C
     let mut command = Command::from(command_for(program.as_ref()));
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     // A separate process group keeps the terminal's signals away from the agent.
-    #[cfg(unix)]
     command.process_group(0);
-    #[cfg(windows)]
-    command.creation_flags(0x200); // CREATE_NEW_PROCESS_GROUP
     command
 }
 
@@ -335,7 +332,6 @@ mod tests {
         line.split(' ').map(str::to_owned).collect()
     }
 
-    #[cfg(unix)]
     #[tokio::test]
     async fn a_check_that_hangs_is_a_problem() {
         let command = words("sleep 60");
@@ -388,7 +384,6 @@ mod tests {
         assert!(parse_metrics(String::new(), "other 1\n").is_err());
     }
 
-    #[cfg(unix)]
     #[tokio::test]
     async fn a_failed_check_is_unhealthy_despite_a_recent_backup() {
         let source = BackupSource::Agent(words(r#"echo {"age_seconds":1,"problem":"gap"}"#));

@@ -37,7 +37,7 @@ pub(super) fn examine(cluster: &ClusterSnapshot) -> Examination {
     let is_unlisted = !is_on_member_host && cluster.members.is_empty();
     let given = cluster.access.endpoints.iter().filter(|_| is_unlisted);
     let mut urls = listed.chain(of_local).chain(given).filter(|url| !is_on_every_host(url));
-    let first = urls.next().filter(|_| cfg!(unix) && cluster.place().via == Via::Shell);
+    let first = urls.next().filter(|_| cluster.place().via == Via::Shell);
     match first {
         _ if cluster.audit.is_over_ssh => Examination::Done,
         None => Examination::OnEach(Step::Examine { user }),

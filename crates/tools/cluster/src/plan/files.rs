@@ -141,7 +141,7 @@ impl Drop for PartialFile {
     }
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

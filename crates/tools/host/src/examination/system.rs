@@ -14,14 +14,12 @@ pub(crate) struct Space {
 }
 
 /// The owner's ID and the mode.
-#[cfg(unix)]
 pub(crate) fn ownership(path: &Path) -> Option<(u32, u32)> {
     use std::os::unix::fs::MetadataExt;
     path.metadata().ok().map(|metadata| (metadata.uid(), metadata.mode()))
 }
 
 /// `mv` and `cp -p` keep the modification time, so this is the time of the inode.
-#[cfg(unix)]
 pub(crate) fn changed_at(file: &Path) -> Option<Timestamp> {
     use std::os::unix::fs::MetadataExt;
     let metadata = file.metadata().ok()?;
@@ -29,7 +27,6 @@ pub(crate) fn changed_at(file: &Path) -> Option<Timestamp> {
 }
 
 /// Some blocks are reserved for root.
-#[cfg(unix)]
 pub(crate) fn space(path: &Path, is_root: bool) -> Option<Space> {
     let disk = rustix::fs::statvfs(path).ok().filter(|disk| disk.f_blocks > 0)?;
     let blocks = if is_root { disk.f_bfree } else { disk.f_bavail };
@@ -44,21 +41,6 @@ pub(crate) fn space(path: &Path, is_root: bool) -> Option<Space> {
 pub(crate) fn is_in_memory(path: &Path) -> bool {
     const TMPFS: i128 = 0x0102_1994;
     rustix::fs::statfs(path).is_ok_and(|disk| i128::from(disk.f_type) == TMPFS)
-}
-
-#[cfg(not(unix))]
-pub(crate) fn ownership(_: &Path) -> Option<(u32, u32)> {
-    None
-}
-
-#[cfg(not(unix))]
-pub(crate) fn changed_at(_: &Path) -> Option<Timestamp> {
-    None
-}
-
-#[cfg(not(unix))]
-pub(crate) fn space(_: &Path, _: bool) -> Option<Space> {
-    None
 }
 
 #[cfg(not(target_os = "linux"))]

@@ -332,28 +332,16 @@ pub fn is_same_file(first: &Path, second: &Path) -> bool {
     first == second || inode(first).is_some_and(|id| Some(id) == inode(second))
 }
 
-#[cfg(unix)]
 fn inode(path: &Path) -> Option<(u64, u64)> {
     use std::os::unix::fs::MetadataExt;
     fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
-#[cfg(not(unix))]
-fn inode(_: &Path) -> Option<(u64, u64)> {
-    None
-}
-
 /// The file's ctime. Unlike the modification time, it is updated by a rename.
-#[cfg(unix)]
 pub(crate) fn changed_at(file: &Path) -> Option<Timestamp> {
     use std::os::unix::fs::MetadataExt;
     let metadata = fs::symlink_metadata(file).ok()?;
     Timestamp::new(metadata.ctime(), metadata.ctime_nsec().try_into().ok()?).ok()
-}
-
-#[cfg(not(unix))]
-pub(crate) fn changed_at(_: &Path) -> Option<Timestamp> {
-    None
 }
 
 fn read_text(path: &Path) -> Result<String, ReadError> {
@@ -386,24 +374,11 @@ pub(crate) fn file_name(path: &(impl AsRef<Path> + ?Sized)) -> &str {
 }
 
 /// A file's owner and mode.
-#[cfg(unix)]
 pub(crate) fn ownership(metadata: &Metadata) -> (Owner, u32) {
     use std::os::unix::fs::MetadataExt;
     (Owner { uid: metadata.uid(), gid: metadata.gid() }, metadata.mode())
 }
 
-/// Without Unix permissions, no file is trusted.
-#[cfg(not(unix))]
-pub(crate) fn ownership(_: &Metadata) -> (Owner, u32) {
-    (Owner::ROOT, 0o777)
-}
-
-#[cfg(unix)]
 pub(crate) fn caller() -> Owner {
     Owner { uid: rustix::process::geteuid().as_raw(), gid: rustix::process::getegid().as_raw() }
-}
-
-#[cfg(not(unix))]
-pub(crate) fn caller() -> Owner {
-    Owner::ROOT
 }

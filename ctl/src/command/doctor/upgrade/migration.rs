@@ -93,15 +93,8 @@ fn space_needed(local: &Local<'_>) -> u64 {
         + segments.iter().map(|segment| length(&segment.path)).sum::<u64>()
 }
 
-#[cfg(unix)]
 fn is_mount_point(path: &Path) -> bool {
     use std::os::unix::fs::MetadataExt;
     let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
     !path.is_symlink() && device(path) != path.parent().and_then(device)
-}
-
-/// Members are detected only on Linux.
-#[cfg(not(unix))]
-fn is_mount_point(_: &Path) -> bool {
-    false
 }

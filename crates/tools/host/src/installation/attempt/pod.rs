@@ -101,7 +101,7 @@ fn line(printed: &str) -> Option<LogLine> {
     line(fields.next()?, fields.nth(2)?)
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
 mod tests {
     use jiff::SignedDuration;
 
