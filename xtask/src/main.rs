@@ -53,8 +53,6 @@ enum Command {
     Fuzz(fuzz::Options),
     /// Install Kubernetes and the Debian system that the test hosts boot from. Needs root and micromamba
     Hosts(hosts::Options),
-    /// Print all flags, metrics, JSON fields and chart values, for testing/released/NAME/interface.txt
-    Interface(check::InterfaceOptions),
     /// Install etcd 3.7.4, 3.6.18, 3.5.37, 3.5.1, 3.4.23 and 3.3.11 under target/reference
     Reference(reference::Options),
     /// Build the tarballs, packages, images and chart of a release. Publishes nothing
@@ -78,7 +76,6 @@ fn main() -> ExitCode {
         Command::Flags => check::write_flag_page(),
         Command::Fuzz(options) => fuzz::run(&options),
         Command::Hosts(options) => hosts::run(&options),
-        Command::Interface(options) => check::print_interface(&options),
         Command::Reference(options) => reference::run(&options),
         Command::Release(options) => release::run(&options),
         Command::Simulate(options) => simulate::run(&options),

@@ -65,7 +65,7 @@ impl Config {
     }
 }
 
-/// How long a request is retried when endpoints do not respond. Also exported as `RetryPolicy`.
+/// How long a request is retried when endpoints do not respond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Patience {
     /// Tries every endpoint once, plus one extra attempt, then returns the last error. Suits

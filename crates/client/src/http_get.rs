@@ -24,7 +24,7 @@ use tokio::sync::Mutex;
 /// Maximum body size. A busy etcd's metrics are about 200 KiB.
 const BODY_LIMIT_BYTES: usize = 16 * 1024 * 1024;
 
-/// An HTTP response. Also exported as `HttpResponse`.
+/// An HTTP response.
 #[derive(Clone, Debug)]
 pub struct HttpAnswer {
     /// HTTP status code.

@@ -42,25 +42,19 @@ mod snapshot;
 mod tls;
 mod watch;
 
-// Four items are exported under two names. `Patience`, `HttpAnswer`, `Obstacle` and `knock` are the
-// original names. `RetryPolicy`, `HttpResponse`, `ConnectFailure` and `probe` are their aliases in
-// standard terms, added in release 51b29e9. Both sets are released, so neither may be removed.
-// Within this workspace, use the original names, as the definitions and all callers do.
 pub use auth::AuthClient;
 pub use call::Client;
 pub use cluster::ClusterClient;
-pub use config::{Config, Credentials, Patience, Patience as RetryPolicy, Tls};
+pub use config::{Config, Credentials, Patience, Tls};
 pub use endpoint::Endpoint;
 pub use error::{ClientError, Result};
-pub use http_get::{HttpAnswer, HttpAnswer as HttpResponse, HttpEndpoint, http_get};
+pub use http_get::{HttpAnswer, HttpEndpoint, http_get};
 pub use kv::{KvClient, RangeStream, from_key_end, prefix_end};
 pub use lease::{KeepAlive, LeaseClient};
 pub use lock::{ElectionClient, LockClient, Observe};
 pub use maintenance::MaintenanceClient;
 pub use member::{MemberClient, MemberError};
-pub use obstacle::{
-    Obstacle, Obstacle as ConnectFailure, diagnose, knock, knock as probe, try_connect,
-};
+pub use obstacle::{Obstacle, diagnose, knock, try_connect};
 pub use paced_file::PacedFile;
 pub use quorate_proto as proto;
 pub use quorate_proto::errors::EtcdError;

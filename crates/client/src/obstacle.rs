@@ -10,7 +10,7 @@ use std::io;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 
-/// Why a server cannot be reached. Also exported as `ConnectFailure`.
+/// Why a server cannot be reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Obstacle {
     /// The host is up, but nothing listens on this port.
@@ -95,7 +95,7 @@ pub(crate) fn of_tls(error: &rustls::Error) -> Obstacle {
     }
 }
 
-/// Tests whether a connection can be opened. Also exported as `probe`.
+/// Tests whether a connection can be opened.
 ///
 /// # Errors
 /// Why the connection failed.

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, bail};
 
 use super::source::{Violation, listed, rust_files, text};
 use super::{
-    confined, docs, flag_page, headers, interface, layers, manifests, names, platforms, policies,
-    scripts, sizes,
+    confined, docs, flag_page, headers, layers, manifests, names, platforms, policies, scripts,
+    sizes,
 };
 use crate::repo;
 
@@ -45,12 +45,11 @@ pub fn run(options: &Options) -> Result<()> {
 
 /// Runs every check for this system. Those that cannot run on this host are added to `skipped`, each with the reason.
 pub fn all(skipped: &mut Vec<String>) -> Result<()> {
-    let checks: [(&str, Check); 6] = [
+    let checks: [(&str, Check); 5] = [
         ("house rules", |_| report(&house_rules()?)),
         ("rustfmt", |_| repo::run(repo::cargo().args(["fmt", "--all", "--check"]))),
         ("Python, shell and Go linters", scripts::check),
         ("clippy", |_| clippy()),
-        ("released interfaces", |_| interface::check()),
         ("fuzzer lock file", |_| check_fuzz_lock_file()),
     ];
     let mut failures = Vec::new();

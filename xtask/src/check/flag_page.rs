@@ -47,13 +47,6 @@ pub fn server_flags() -> Result<Vec<FlagLine>> {
     parse_flags(&super::source::text(FLAGS)?).collect()
 }
 
-/// Flag names from older etcd releases that are still accepted.
-pub fn old_names(old: &str) -> Result<Vec<String>> {
-    let lines = calls(old, "gate(").chain(calls(old, "flag("));
-    let name = |line| arguments(line).into_iter().next().context("an old flag entry has no name");
-    lines.map(name).collect()
-}
-
 pub fn render(flags: &str, old: &str) -> Result<String> {
     let mut page = String::from(
         "# Flags of quorate-server\n\n\

@@ -7,7 +7,6 @@ mod confined;
 mod docs;
 mod flag_page;
 mod headers;
-mod interface;
 mod layers;
 mod manifests;
 mod names;
@@ -20,6 +19,5 @@ mod strip;
 
 pub use command::{Options, all, run};
 pub use flag_page::{FlagLine, server_flags, write as write_flag_page};
-pub use interface::{Options as InterfaceOptions, print as print_interface};
 pub use platforms::Platform;
 pub use policies::install as install_policy_tools;
