@@ -3,7 +3,9 @@
 # Usage: lifecycle.sh deb|rpm, with the packages in /packages. packaging/try.sh runs this inside a throwaway Debian.
 set -euo pipefail
 format=$1
-released_names='quoratectl quorate-tui quorate-backup-agent kubectl-quorate'
+links='quorate-backup-agent kubectl-quorate'
+# Releases up to 0.4.0 also had these names. An upgrade removes them.
+removed='quoratectl quorate-tui'
 say() { echo "package: $format: $*"; }
 fail() {
     say "FAILED: $*"
@@ -17,13 +19,16 @@ has() { # path, mode, owner
 }
 has_links() {
     local name
-    for name in $released_names etcdctl etcdutl; do
+    for name in $links etcdctl etcdutl; do
         [ "$(readlink "/usr/bin/$name")" = quorate ] || fail "/usr/bin/$name is not a link to quorate"
+    done
+    for name in $removed; do
+        [ ! -e "/usr/bin/$name" ] || fail "/usr/bin/$name is left over"
     done
 }
 install_all() { if [ "$format" = deb ]; then dpkg -i /packages/*.deb; else rpm -U --force --nodeps /packages/*.rpm; fi; }
 active() { systemctl is-active --quiet "$1" || fail "$1 is not running"; }
-value() { [ "$(quoratectl get "$1" --print-value-only)" = "$2" ] || fail "$1 is not $2"; }
+value() { [ "$(quorate ctl get "$1" --print-value-only)" = "$2" ] || fail "$1 is not $2"; }
 process() { systemctl show --property MainPID --value "$1"; }
 backs_up() { # directory
     touch /tmp/now
@@ -52,18 +57,18 @@ make_old_package() { # name, version, any config file
     fi
 }
 # Replaces the tools and the agent's service with packages like those of this release. A copy of today's program stands in for the
-# agent. Before 0.4.0, each released name was a file, and there was no `quorate`. 0.2.0's package also owned the settings.
+# agent. Before 0.4.0, each name was a file, and there was no `quorate`. 0.2.0's package also owned the settings.
 install_old_packages() { # version
     local agent=quorate-backup-agent name owned=
     local unit=/usr/lib/systemd/system/$agent.service settings=/etc/default/$agent
     local bin=/old/quorate-tools/usr/bin
     rm -rf /old
     if [[ $1 = 0.[23].0 ]]; then
-        for name in $released_names; do install -D /bin/true "$bin/$name"; done
+        for name in $links $removed; do install -D /bin/true "$bin/$name"; done
         install /usr/bin/quorate "$bin/$agent"
     else
         install -D /usr/bin/quorate "$bin/quorate"
-        for name in $released_names; do ln -s quorate "$bin/$name"; done
+        for name in $links $removed; do ln -s quorate "$bin/$name"; done
     fi
     install -D -m 0644 "$unit" "/old/$agent$unit"
     if [ "$1" = 0.2.0 ]; then
@@ -114,7 +119,7 @@ if [ "$format" = deb ]; then
     install_all
     active quorate-server
     [ "$(process quorate-server)" != "$before" ] || fail "the old process is still running"
-    quoratectl endpoint hashkv --write-out json | grep "\"hash\":$(cat /released/hash)\b" > /dev/null || fail "the data hash changed"
+    quorate ctl endpoint hashkv --write-out json | grep "\"hash\":$(cat /released/hash)\b" > /dev/null || fail "the data hash changed"
     dpkg -P quorate-as-etcd quorate-backup-agent quorate-server
     systemctl is-active --quiet quorate-server && fail "the server is running after removal"
     mv /var/lib/quorate/data /var/lib/quorate/released
@@ -124,11 +129,11 @@ fi
 
 install_all
 say "checking files, modes, owners and the account, and that nothing was started"
-kubectl-quorate version > /dev/null || fail "the kubectl plugin cannot run quoratectl"
+kubectl-quorate version > /dev/null || fail "the kubectl plugin cannot run ctl"
 has /usr/bin/quorate 755 root:root
 has /usr/bin/quorate-server 755 root:root
 has_links
-for program in quorate quorate-server quoratectl quorate-tui quorate-backup-agent; do
+for program in quorate quorate-server; do
     "$program" --version | grep -E '[0-9]+\.[0-9]+\.[0-9]+ \(.+\)$' > /dev/null || fail "$program does not name its release and commit"
     bash -n "/usr/share/bash-completion/completions/$program"
     page=$(ls "/usr/share/man/man1/$program.1.gz" "/usr/share/man/man8/$program.8.gz" 2> /dev/null) || true
@@ -139,7 +144,7 @@ for program in quorate quorate-server quoratectl quorate-tui quorate-backup-agen
     [ "$format" = deb ] || zsh=/usr/share/zsh/site-functions
     grep -q "^#compdef $program" "$zsh/_$program" || fail "$program has no completion for zsh"
 done
-[ "$(find /usr/share/man/man1 -name 'quoratectl-*.1.gz' | wc -l)" -gt 50 ] || fail "man pages of commands are missing"
+[ "$(find /usr/share/man/man1 -name 'quorate-ctl-*.1.gz' | wc -l)" -gt 50 ] || fail "man pages of commands are missing"
 has /usr/share/doc/quorate/docs/recovery.md 644 root:root
 has /etc/quorate 755 root:root
 has /var/lib/quorate 700 quorate:quorate
@@ -169,8 +174,8 @@ systemctl daemon-reload
 
 say "starting the server with the default config, and the backup agent"
 systemctl enable --now quorate-server
-[ "$(quoratectl put tried yes)" = OK ] || fail "put failed"
-quorate-tui --once | grep "$(hostname)" > /dev/null || fail "the dashboard does not show the member"
+[ "$(quorate ctl put tried yes)" = OK ] || fail "put failed"
+quorate --once | grep "$(hostname)" > /dev/null || fail "the dashboard does not show the member"
 cat > /etc/default/quorate-backup-agent <<SETTINGS
 QUORATE_BACKUP_ENDPOINTS=http://127.0.0.1:2379
 QUORATE_BACKUP_STORE=file:///var/lib/quorate-backup-agent/store
@@ -181,8 +186,8 @@ backs_up /var/lib/private/quorate-backup-agent/store
 
 say "checking the etcd, etcdctl and etcdutl links"
 etcd --version | grep '^etcd Version: 3' > /dev/null || fail "etcd is not the server"
-[ "$(ETCDCTL_API=3 etcdctl get tried --print-value-only)" = yes ] || fail "etcdctl is not quoratectl"
-etcdutl version | grep '^etcdutl version: 3' > /dev/null || fail "etcdutl is not quoratectl"
+[ "$(ETCDCTL_API=3 etcdctl get tried --print-value-only)" = yes ] || fail "etcdctl is not quorate"
+etcdutl version | grep '^etcdutl version: 3' > /dev/null || fail "etcdutl is not quorate"
 
 say "checking that an upgrade keeps config and data, and restarts the services"
 echo 'ETCD_MAX_SNAPSHOTS=7' >> /etc/default/quorate-server
@@ -215,12 +220,12 @@ if [ "$format" = rpm ]; then
         sed -i -f - /usr/lib/systemd/system/quorate-*.service
     systemctl daemon-reload
     systemctl start quorate-server
-    quoratectl user add root:secret && quoratectl user grant-role root root && quoratectl auth enable
+    quorate ctl user add root:secret && quorate ctl user grant-role root root && quorate ctl auth enable
     # As on a host without the package, setup must add the drop-in and the account.
     rm "$drop_in"
     userdel quorate-backup
     echo secret > /root/password
-    quorate-backup-agent setup --yes --store file:///srv/backups --user root --password-file /root/password || fail "setup failed"
+    quorate backup setup --yes --store file:///srv/backups --user root --password-file /root/password || fail "setup failed"
     has "/proc/$(process quorate-backup-agent)/task" 555 quorate-backup:quorate-backup
     has /etc/quorate/root.password 600 root:root
     has /run/quorate-backup-agent.credentials 750 root:quorate-backup

@@ -92,7 +92,7 @@ class Root(Host):
             (self.dir / directory).mkdir(parents=True)
         (self.dir / "usr/local/bin").chmod(0o2775)
         # Until 0.3.0, the tarball installed a file where it now has a link.
-        (self.dir / "usr/local/bin/quoratectl").write_text("an earlier release")
+        (self.dir / "usr/local/bin/quorate-backup-agent").write_text("an earlier release")
         host.run("tar", "-xzf", tarball, "--strip-components=1", "-C", self.dir / "usr/local")
         assert (self.dir / "usr/local/bin").stat().st_mode & 0o7777 == 0o2775, "the tarball changes existing directories"
         host.run("mount", "-t", "proc", "proc", self.dir / "proc")

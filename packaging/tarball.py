@@ -14,7 +14,6 @@ from pathlib import Path
 
 from roots import NOBODY, TIMEOUT, Host, Process, Root, stop, wait_for
 
-AGENT = "quorate-backup-agent"
 PEERS = [f"m{n}=http://127.0.0.1:{n}2380" for n in (1, 2, 3)]
 VALUES = "not backed up\nbacked up\n"
 # As in a published guide for an Alpine image. It has no `exec`, and its data directory is relative.
@@ -33,7 +32,7 @@ def store(root: Root) -> list[str]:
 
 
 def ctl(n: int, *words: str) -> list[str]:
-    return ["quoratectl", f"--endpoints=127.0.0.1:{n}2379", *words]
+    return ["quorate", "ctl", f"--endpoints=127.0.0.1:{n}2379", *words]
 
 
 def flags(name: str, data_dir: str | Path, peers: list[str], address: str) -> list[str]:
@@ -75,12 +74,12 @@ def start_s3(host: Host, versitygw: Path) -> None:
 def use_dashboard(root: Root) -> None:
     if root.emulator:
         # QEMU 7.2 lacks the ioctl TCGETS2, which raw mode needs.
-        assert "m3" in root.attempt("quorate-tui", "--endpoints=127.0.0.1:12379", "--once").stdout
+        assert "m3" in root.attempt("quorate", "--endpoints=127.0.0.1:12379", "--once").stdout
         return
     user, terminal = pty.openpty()
     termios.tcsetwinsize(terminal, (40, 140))
     os.set_blocking(user, False)
-    dashboard, screen = root.spawn(("quorate-tui", "--endpoints=127.0.0.1:12379"), terminal, terminal), bytearray()
+    dashboard, screen = root.spawn(("quorate", "--endpoints=127.0.0.1:12379"), terminal, terminal), bytearray()
 
     def has_exited() -> bool:
         with open(user, "rb", buffering=0, closefd=False) as output:
@@ -102,15 +101,15 @@ def back_up_and_recover(root: Root) -> None:
     # doctor recognises a failed start by etcd's words, which are not musl's.
     for address, words in [("127.0.0.1:1", "address already in use"), ("10.231.1.1:", "cannot assign requested address")]:
         assert words in root.attempt("quorate-server", *flags("m1", "/unused", [f"m1=http://{address}2380"], address)).stderr
-    manifest = json.loads(root.run(AGENT, "backup", "now", "--endpoints=127.0.0.1:12379", "--output=json", *store(root)))
-    assert f"{manifest['tool_version']} ({manifest['tool_commit']})" in root.run(AGENT, "--version")
+    manifest = json.loads(root.run("quorate", "backup", "now", "--endpoints=127.0.0.1:12379", "--output=json", *store(root)))
+    assert f"{manifest['tool_version']} ({manifest['tool_commit']})" in root.run("quorate", "--version")
     root.run(*ctl(1, "put", "after", "not backed up"))
     for n in (2, 3):
         assert values(root, *ctl(n)) == VALUES
     stop(*members)
 
     source = ["--from-data-dir=/m1", "--data-dir=/recovered", f"--initial-cluster={PEERS[0]}", "--work-dir=/work", "--yes"]
-    recovery = root.start("recover", AGENT, "recover", *source, *store(root))
+    recovery = root.start("recover", "quorate", "recover", *source, *store(root))
     wait_for("the start command", lambda: recovery.poll() is not None or "--listen-peer-urls" in root.log("recover"))
     assert recovery.poll() is None
     members = start_members(root, "/recovered")
@@ -129,7 +128,7 @@ def move_data(source: Root, target: Root) -> None:
     assert all(values(target, *ctl(n)) == VALUES for n in (1, 2, 3))
     stop(*members)
     member = ["--name=m1", f"--initial-cluster={PEERS[0]}", "--initial-advertise-peer-urls=http://127.0.0.1:12380"]
-    target.run(AGENT, "restore", "latest", "--data-dir=/restored", *member, *store(source))
+    target.run("quorate", "backup", "restore", "latest", "--data-dir=/restored", *member, *store(source))
     members = start_members(target, "/restored")
     assert values(target, *ctl(1)) == VALUES
     stop(*members)
@@ -154,17 +153,17 @@ def recover_script(host: Host, root: Root, etcd: Path) -> None:
     (root.dir / "start.sh").write_text(SCRIPT.replace("CLUSTER", ",".join(peers)))
     survivor = root.start("m1", "sh", "-c", "cd /data && exec sh /start.sh")
     lost = [host.start(name, etcd, *flags(name, host.logs / name, peers, f"{addresses[name]}:")) for name in ("m2", "m3")]
-    client = ["quoratectl", "--endpoints=10.231.0.1:2379"]
+    client = ["quorate", "ctl", "--endpoints=10.231.0.1:2379"]
     wait_until_healthy(root, *client)
     root.run(*client, "put", "before", "backed up")
-    root.run(AGENT, "backup", "now", client[1], *store(root))
+    root.run("quorate", "backup", "now", client[2], *store(root))
     root.run(*client, "put", "after", "not backed up")
     stop(*lost)
     for name in ("m2", "m3"):
         host.run("ip", "address", "del", f"{addresses[name]}/32", "dev", "lo")
     wait_for("the quorum to be lost", lambda: "no leader" in root.attempt(*client, "endpoint", "status").stdout)
 
-    recovery = root.start("recover", AGENT, "recover", "--yes", *store(root))
+    recovery = root.start("recover", "quorate", "recover", "--yes", *store(root))
     type_command(root, recovery, r"would restart it: (.*)\n")
     type_command(root, recovery, r"as before:\n(.*)\n")
     assert recovery.wait(timeout=TIMEOUT) == 0 and survivor.poll() is not None

@@ -25,7 +25,7 @@ async fn a_backup_in_s3_restores_every_key() {
         .with("--data-dir", text(&member.data_dir))
         .with("--initial-cluster", &format!("restored={}", member.peer_url))
         .with("--initial-advertise-peer-urls", &member.peer_url);
-    agent.run(&["restore", "latest"]).await.ok();
+    agent.run(&["backup", "restore", "latest"]).await.ok();
     let member = member.started();
     assert_eq!(get_all(&client(&member.client_url).await).await.0, expected);
 }

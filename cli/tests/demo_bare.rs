@@ -21,7 +21,7 @@ fn run_with_etcd(version: Version) {
     let etcd = reference(version, "etcd");
     let dir = tempfile::tempdir().expect("a directory");
     let temp_dir = tempfile::tempdir().expect("a directory");
-    copy(&programs::named("quorate"), dir.path());
+    copy(programs::quorate(), dir.path());
     let mut demo = Command::new(dir.path().join("quorate"));
     demo.args(["demo", "--headless", "1"]).env("TMPDIR", temp_dir.path());
     demo.env("PATH", etcd.parent().expect("a directory"));

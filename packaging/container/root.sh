@@ -18,7 +18,7 @@ for program in quorate-server quorate; do
     fi
 done
 ln -s quorate-server "$root/usr/local/bin/etcd"
-for name in etcdctl etcdutl quoratectl quorate-tui quorate-backup-agent kubectl-quorate; do
+for name in etcdctl etcdutl quorate-backup-agent kubectl-quorate; do
     ln -s quorate "$root/usr/local/bin/$name"
 done
 cp /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/"

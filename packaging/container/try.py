@@ -90,7 +90,7 @@ def try_health_check(engine: Engine, image: str, files: Path) -> None:
         engine.podman("run", "--detach", "--network=none", f"--name={name}", f"--volume={files}:/files:ro", *words)
         engine.wait_until_healthy(name)
 
-    probe = [*engine.words, "exec", "--env=ETCDCTL_ENDPOINTS=localhost:3379", "config-file", "quoratectl", "probe"]
+    probe = [*engine.words, "exec", "--env=ETCDCTL_ENDPOINTS=localhost:3379", "config-file", "quorate", "ctl", "probe"]
     assert "localhost:3379 is healthy" in run(*probe, errors=subprocess.STDOUT)
     engine.podman("rm", "--force", "--time=0", *cases)
     print("container: the health check follows the member's settings")

@@ -52,7 +52,7 @@ impl Dashboard {
         let (terminal, other_end) = pty_process::blocking::open().unwrap();
         terminal.resize(pty_process::Size::new(ROWS, COLUMNS)).unwrap();
         rustix::io::ioctl_fionbio(&terminal, true).unwrap();
-        let command = Command::new(programs::tui())
+        let command = Command::new(programs::quorate())
             .args(["--refresh=250ms", "--endpoints", &cluster.endpoints().join(",")])
             .env_clear()
             .envs([("TERM", "xterm"), ("LANG", "C.UTF-8"), ("QUORATE_HOST_ROOT", "/nonexistent")])

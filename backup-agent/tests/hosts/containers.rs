@@ -30,8 +30,8 @@ fn the_images_back_up_and_replace_kubeadms_etcd() -> Result<()> {
     let in_pod = |command: &str| {
         lab.hosts[0].run(&format!("{KUBECTL} exec daemonset/quorate-backup-agent -- {command}"))
     };
-    in_pod("quorate-backup-agent check --max-age 1h")?;
-    assert!(in_pod("quorate-tui --once")?.contains("node1"));
+    in_pod("quorate backup check --max-age 1h")?;
+    assert!(in_pod("quorate --once")?.contains("node1"));
     let is_active = "curl --silent 127.0.0.1:9379/metrics | grep '^quorate_backup_active 1'";
     assert_eq!(lab.hosts.iter().filter(|host| host.run(is_active).is_ok()).count(), 1);
     // The pod must see a renewed certificate, although it is mounted as a single file.
@@ -63,7 +63,7 @@ fn the_images_back_up_and_replace_kubeadms_etcd() -> Result<()> {
         ensure!(status == format!("{KUBEADM_IMAGE} true"), "{status}");
         Ok(())
     })?;
-    wait_for("a backup of Quorate", || in_pod("quorate-backup-agent backup now")).map(drop)
+    wait_for("a backup of Quorate", || in_pod("quorate backup now")).map(drop)
 }
 
 fn import_images(lab: &Lab) -> Result<()> {

@@ -89,8 +89,8 @@ fn check(plan: Plan) -> Result<()> {
 fn check_commands(lab: &Lab) -> Result<()> {
     let host = &lab.hosts[0];
     assert_eq!(host.run("ssh node2 hostname; ssh admin@node3 sudo whoami")?, "node2\nroot\n");
-    host.run("quorate-backup-agent --version > /mnt/shared/version")?;
-    assert!(lab.hosts[1].run("cat /mnt/shared/version")?.starts_with("quorate-backup-agent"));
+    host.run("quorate --version > /mnt/shared/version")?;
+    assert!(lab.hosts[1].run("cat /mnt/shared/version")?.starts_with("quorate"));
 
     let mut terminal = host.terminal("test -t 0 && read -r answer && echo \"got $answer\"");
     let mut child = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;

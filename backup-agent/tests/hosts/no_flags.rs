@@ -12,7 +12,7 @@ fn one_member(layout: Layout, server: std::path::PathBuf) -> Result<Lab> {
 
 /// The host's only member.
 fn detect(host: &Host) -> Result<Value> {
-    let detection: Value = serde_json::from_str(&host.run("quoratectl detect -w json")?)?;
+    let detection: Value = serde_json::from_str(&host.run("quorate ctl detect -w json")?)?;
     ensure!(detection["installations"].as_array().map(Vec::len) == Some(1), "{detection:#}");
     Ok(detection["installations"][0].clone())
 }
@@ -63,15 +63,15 @@ fn a_kubeadm_node_needs_no_flags() -> Result<()> {
     let found = "using this host's member node1 (kubeadm, running, data in /var/lib/etcd)";
     shows(
         host,
-        "quorate-tui --once --dial-timeout 5s --command-timeout 9s",
+        "quorate --once --dial-timeout 5s --command-timeout 9s",
         &[found, "leader", "exit 0"],
     )?;
-    shows(host, "quoratectl du", &[found, "exit 0"])?;
-    shows(host, "quoratectl doctor", &[found])?;
-    shows(host, "quoratectl --local put a b", &["OK\nexit 0"])?;
-    shows(host, "quoratectl --command-timeout 1s del a", &["sudo quorate ctl --local", "exit 1"])?;
-    shows(host, "quorate-backup-agent backup now --store file:///root/b", &[found, "exit 0"])?;
-    shows(host, "sudo -u admin quorate-tui --once", &["permission denied", "with sudo", "exit 1"])?;
+    shows(host, "quorate ctl du", &[found, "exit 0"])?;
+    shows(host, "quorate doctor", &[found])?;
+    shows(host, "quorate ctl --local put a b", &["OK\nexit 0"])?;
+    shows(host, "quorate ctl --command-timeout 1s del a", &["sudo quorate ctl --local", "exit 1"])?;
+    shows(host, "quorate backup now --store file:///root/b", &[found, "exit 0"])?;
+    shows(host, "sudo -u admin quorate --once", &["permission denied", "with sudo", "exit 1"])?;
 
     // A kubelet that has never reached an API server does not stop a pod whose manifest is gone.
     host.run("systemctl stop kubelet; mv /etc/kubernetes/manifests/etcd.yaml /root")?;
@@ -87,12 +87,12 @@ fn setup_leads_to_scheduled_backups_that_survive_a_renewal() -> Result<()> {
     let lab = one_member(Layout::Kubeadm, reference(Version::V3_6_18, "etcd"))?;
     let host = &lab.hosts[0];
     // Otherwise the next backup, three seconds later, could prune the one that `setup` is verifying.
-    let setup = "quorate-backup-agent setup --store file:///mnt/shared/etcd --schedule '*/3 * * * * *' --jitter 0s --keep-last 100 --yes";
+    let setup = "quorate backup setup --store file:///mnt/shared/etcd --schedule '*/3 * * * * *' --jitter 0s --keep-last 100 --yes";
     shows(host, setup, &["stored and verified", "enabled and running", "exit 0"])?;
     let first = wait_for_scheduled_backup(host)?;
     shows(host, "systemctl is-enabled quorate-backup-agent", &["enabled\nexit 0"])?;
     shows(host, &format!("stat -c %U /proc/{}/task", first["pid"]), &["quorate-backup\n"])?;
-    shows(host, "quorate-backup-agent setup --yes", &["need no changes", "exit 0"])?;
+    shows(host, "quorate backup setup --yes", &["need no changes", "exit 0"])?;
 
     host.run("kubeadm certs renew etcd-healthcheck-client --kubeconfig /nonexistent")?;
     wait_for("a restart with the new certificate", || {
@@ -100,7 +100,7 @@ fn setup_leads_to_scheduled_backups_that_survive_a_renewal() -> Result<()> {
         ensure!(wait_for_scheduled_backup(host)?["pid"] != first["pid"], "the old process");
         Ok(())
     })?;
-    shows(host, "quorate-backup-agent verify latest", &["is intact", "exit 0"])
+    shows(host, "quorate backup verify latest", &["is intact", "exit 0"])
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn the_service_proves_its_settings_and_reads_private_files() -> Result<()> {
         "cp /etc/kubernetes/pki/etcd/ca.crt /root; touch /tmp/hidden; rm -f $(command -v etcd)",
     )?;
     let setup = format!(
-        "quorate-backup-agent setup --yes --store /mnt/shared/etcd --encrypt-to {} --identity-file /root/age.key \
+        "quorate backup setup --yes --store /mnt/shared/etcd --encrypt-to {} --identity-file /root/age.key \
          --drill-schedule @weekly --delta-every 1s --s3-cacert /root/ca.crt --spool-dir /srv/spool --status-file /srv/status/json \
          --on-success 'cat $QUORATE_BACKUP_S3_CACERT > /srv/spool/seen' --include /etc/kubernetes/pki",
         identity.to_public()
@@ -134,10 +134,10 @@ fn the_service_proves_its_settings_and_reads_private_files() -> Result<()> {
     shows(host, "stat -c %U /srv/spool/seen", &["quorate-backup\n"])?;
     shows(
         host,
-        "quorate-backup-agent fetch --included latest /root/t && tar -tf /root/t",
+        "quorate backup fetch --included latest /root/t && tar -tf /root/t",
         &["pki/etcd/ca.key"],
     )?;
-    shows(host, "quorate-backup-agent status", &["OK ", "Last drill      passed"])?;
+    shows(host, "quorate backup status", &["OK ", "Last drill      passed"])?;
 
     // A replaced secret restarts the service, except while `setup` waits for its first backup.
     let pid = || host.run("systemctl show --property=MainPID quorate-backup-agent");
@@ -157,7 +157,7 @@ fn the_service_proves_its_settings_and_reads_private_files() -> Result<()> {
         &["cannot run /root/ca.crt", "exit 2"],
     )?;
     shows(host, state, &["enabled\nactive\nexit 0"])?;
-    shows(host, "quorate-backup-agent setup --dry-run", &["need no changes"])
+    shows(host, "quorate backup setup --dry-run", &["need no changes"])
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn the_service_proves_its_settings_and_reads_private_files() -> Result<()> {
 fn the_default_endpoint_is_kept_unless_an_ordinary_user_could_steer_root() -> Result<()> {
     let lab = one_member(Layout::Systemd, programs::server().to_owned())?;
     let host = &lab.hosts[0];
-    let backup = "quorate-backup-agent backup now --store file:///root/b";
+    let backup = "quorate backup now --store file:///root/b";
     let variables = format!(
         "export ETCDCTL_ENDPOINTS={} ETCDCTL_CACERT=/etc/etcd/pki/ca.crt \
          ETCDCTL_CERT=/etc/etcd/pki/server.crt ETCDCTL_KEY=/etc/etcd/pki/server.key",
@@ -188,24 +188,24 @@ fn the_default_endpoint_is_kept_unless_an_ordinary_user_could_steer_root() -> Re
         host.run(&format!(
             "cd /tmp; setsid --fork sudo -u {user} etcd --name of-{user} &> /dev/null < /dev/null"
         ))?;
-        wait_for("the server", || host.run("quoratectl put a b"))
+        wait_for("the server", || host.run("quorate ctl put a b"))
     };
     start("admin")?;
     let listens = "a process of the ordinary user admin listens at";
     let refused = [listens, "member node1 (Debian package, stopped", "--endpoints", "exit 7"];
-    let setup = "quorate-backup-agent setup --store file:///mnt/shared/etcd --yes";
-    let daemon = "timeout 60 quorate-backup-agent run --schedule @daily --store file:///root/b";
+    let setup = "quorate backup setup --store file:///mnt/shared/etcd --yes";
+    let daemon = "timeout 60 quorate backup run --schedule @daily --store file:///root/b";
     for command in [backup, daemon, setup] {
         shows(host, command, &refused)?;
     }
-    shows(host, "quorate-backup-agent recover --yes", &[listens, "Stop that process", "exit 7"])?;
+    shows(host, "quorate recover --yes", &[listens, "Stop that process", "exit 7"])?;
     shows(host, &format!("{backup} --endpoints 127.0.0.1:2379"), &["(of-admin)", "exit 0"])?;
-    let own = "sudo -u admin quorate-backup-agent backup now --store file:///tmp/b";
+    let own = "sudo -u admin quorate backup now --store file:///tmp/b";
     shows(host, own, &["(of-admin)", "exit 0"])?;
-    shows(host, "quorate-tui --once", &["of-admin", listens])?;
+    shows(host, "quorate --once", &["of-admin", listens])?;
     shows(
         host,
-        "quoratectl detect",
+        "quorate ctl detect",
         &["node1 (Debian package, stopped", "belongs neither to root"],
     )?;
 
@@ -225,14 +225,14 @@ fn the_default_endpoint_is_kept_unless_an_ordinary_user_could_steer_root() -> Re
     // Under another name, the server is not detected as a member. It simulates a tunnel to another cluster.
     host.run("kill $(pgrep -f '^etcd'); pidwait -f '^etcd' || true")?;
     host.run("cd /tmp; cp -L $(command -v etcd) /root/tunnel; setsid --fork /root/tunnel &> /dev/null < /dev/null")?;
-    wait_for("the server", || host.run("quoratectl put a b"))?;
+    wait_for("the server", || host.run("quorate ctl put a b"))?;
     let taken = "but another process of the user root listens at";
-    shows(host, "quoratectl --local del a", &[taken])?;
+    shows(host, "quorate ctl --local del a", &[taken])?;
     shows(host, setup, &[taken, "exit 7"])
 }
 
 fn logs_in_at_the_default_endpoint(host: &Host, backup: &str) -> Result<()> {
-    host.run("quoratectl user add root:pw && quoratectl user grant-role root root && quoratectl auth enable")?;
+    host.run("quorate ctl user add root:pw && quorate ctl user grant-role root root && quorate ctl auth enable")?;
     let with = |endpoints| format!("ETCDCTL_USER=root:pw ETCDCTL_ENDPOINTS={endpoints} {backup}");
     shows(host, &with(""), &["(of-root)", "exit 0"])?;
     shows(host, &with("localhost:2379"), &["(of-root)", "exit 0"])?;
@@ -245,7 +245,7 @@ fn logs_in_at_the_default_endpoint(host: &Host, backup: &str) -> Result<()> {
 fn a_podman_container_is_detected() -> Result<()> {
     let lab = one_member(Layout::Podman, reference(Version::V3_7_4, "etcd"))?;
     let host = &lab.hosts[0];
-    shows(host, "quoratectl --local put a b", &["OK\nexit 0"])?;
+    shows(host, "quorate ctl --local put a b", &["OK\nexit 0"])?;
     let member = detect_stopped(host, "podman stop etcd")?;
     assert_eq!(
         member["control"],

@@ -58,9 +58,9 @@ async fn a_backup_without_quorum_is_a_failure() {
     running.assert_metrics(&["failing 1", "healthy 0"]).await;
     inbox.wait_for("recording_failed").await;
     let shown =
-        Agent::with_directory(store.path()).run(&["status", "--max-age", "1s"]).await.fails(9);
+        Agent::with_directory(store.path()).backup(&["status", "--max-age", "1s"]).await.fails(9);
     assert!(shown.stdout.contains("from a member without quorum, "), "{}", shown.stdout);
-    assert!(shown.stderr.contains("quoratectl doctor"), "{}", shown.stderr);
+    assert!(shown.stderr.contains("quorate doctor"), "{}", shown.stderr);
     cluster.restart(1).await;
     inbox.wait_for("backup_recovered").await;
     inbox.wait_for("recording_recovered").await;
@@ -119,7 +119,8 @@ async fn a_key_loss_is_reported_until_it_is_unpinned() {
         .assert_metrics(&["key_loss 1", "timeline 2", "timeline_changed_timestamp_seconds 1"])
         .await;
     let cluster_id = timeline.as_str().and_then(|name| name.strip_suffix(".2")).expect("a name");
-    let old = store_only.run(&["check", "--cluster-id", &format!("{cluster_id}.1")]).await.fails(3);
+    let old =
+        store_only.backup(&["check", "--cluster-id", &format!("{cluster_id}.1")]).await.fails(3);
     assert!(old.stderr.contains("the newest backup has 0"), "{}", old.stderr);
     std::fs::remove_file(store.path().join(format!("{cluster_id}/{id}.key-loss.pin")))
         .expect("a pin");

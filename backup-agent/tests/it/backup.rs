@@ -26,7 +26,7 @@ async fn a_backup_is_taken_from_a_follower_and_confirmed() {
     assert_eq!(manifest["members"].as_array().expect("members").len(), 3);
 
     let file = directory.path().join("plain.db");
-    store.run(&["fetch", "latest", file.to_str().expect("text")]).await.ok();
+    store.backup(&["fetch", "latest", file.to_str().expect("text")]).await.ok();
     let status = std::process::Command::new(tool("3.7.4", "etcdutl"))
         .args(["snapshot", "status", "--write-out=json"])
         .arg(&file)
@@ -37,10 +37,10 @@ async fn a_backup_is_taken_from_a_follower_and_confirmed() {
     assert_eq!(status["revision"], manifest["snapshot"]["revision"]);
     assert_eq!(status["totalKey"], manifest["snapshot"]["total_keys"]);
 
-    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["backups"][0]["id"], manifest["id"]);
-    store.run(&["verify", "latest"]).await.ok();
-    let table = store.run(&["list"]).await.ok().stdout;
+    store.backup(&["verify", "latest"]).await.ok();
+    let table = store.backup(&["list"]).await.ok().stdout;
     assert!(table.contains("confirmed") && table.starts_with("ID"), "{table}");
 }
 
@@ -76,7 +76,7 @@ async fn a_large_backup_goes_to_s3_in_parts() {
     let manifest = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
     assert!(manifest["snapshot"]["size_bytes"].as_u64().expect("a size") > 2 * (16 << 20));
     assert_eq!(manifest["proof"]["verdict"], "unconfirmed");
-    agent.run(&["verify", manifest["id"].as_str().expect("an id")]).await.ok();
+    agent.backup(&["verify", manifest["id"].as_str().expect("an id")]).await.ok();
 
     let keys = tempfile::tempdir().expect("a temporary directory");
     let (id_file, secret_file) = key_files(keys.path());
@@ -85,7 +85,7 @@ async fn a_large_backup_goes_to_s3_in_parts() {
         .with("--s3-endpoint", &server.url)
         .with("--s3-access-key-id-file", id_file.to_str().expect("text"))
         .with("--s3-secret-access-key-file", secret_file.to_str().expect("text"));
-    let listed = by_file.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = by_file.backup(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["backups"].as_array().expect("backups").len(), 1);
 }
 
@@ -106,7 +106,7 @@ async fn a_corrupted_object_is_detected() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&path, &bytes).expect("written");
-    let run_output = agent.run(&["verify", id]).await.fails(3);
+    let run_output = agent.backup(&["verify", id]).await.fails(3);
     assert!(
         run_output.stderr.contains("hint:") && run_output.stderr.contains("damaged"),
         "{}",
@@ -114,10 +114,10 @@ async fn a_corrupted_object_is_detected() {
     );
 
     std::fs::remove_file(&path).expect("removed");
-    let listed = agent.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = agent.backup(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["backups"].as_array().expect("backups").len(), 0);
     assert!(listed["damaged"][0]["reason"].as_str().expect("a reason").contains("missing"));
-    agent.run(&["verify", "latest"]).await.fails(4);
+    agent.backup(&["verify", "latest"]).await.fails(4);
 }
 
 /// An upload that is rejected halfway leaves no valid backup, and the next run succeeds.
@@ -135,12 +135,12 @@ async fn an_interrupted_upload_is_not_a_backup() {
     let run_output = take.run(&["backup", "now"]).await.fails(6);
     assert!(run_output.stderr.contains("403"), "{}", run_output.stderr);
     server.set_fault(Fault::None);
-    let listed = agent.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = agent.backup(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["backups"].as_array().expect("backups").len(), 0, "{listed}");
     assert_eq!(listed["unfinished"].as_array().expect("objects").len(), 0, "{listed}");
 
     take.run(&["backup", "now"]).await.ok();
-    agent.run(&["verify", "latest"]).await.ok();
+    agent.backup(&["verify", "latest"]).await.ok();
 }
 
 /// A run that is killed before it writes its manifest leaves an unfinished snapshot, which no command treats as a
@@ -156,11 +156,11 @@ async fn a_snapshot_without_manifest_is_not_a_backup() {
     let manifest_name = name.replace(".snapshot.db.zst", ".manifest.json");
     std::fs::remove_file(directory.path().join(manifest_name)).expect("removed");
 
-    let listed = agent.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = agent.backup(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["backups"].as_array().expect("backups").len(), 0);
     assert_eq!(listed["unfinished"][0], name);
     // An unfinished snapshot may still be uploading, so a prune leaves it for a day.
-    agent.run(&["prune", "--keep-last", "1"]).await.ok();
+    agent.backup(&["prune", "--keep-last", "1"]).await.ok();
     assert!(directory.path().join(name).exists());
 }
 
@@ -176,17 +176,17 @@ async fn prune_explains_then_deletes() {
         let manifest = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
         ids.push(manifest["id"].as_str().expect("an id").to_owned());
     }
-    let dry = agent.run(&["prune", "--keep-last", "2", "--dry-run"]).await.ok().stdout;
+    let dry = agent.backup(&["prune", "--keep-last", "2", "--dry-run"]).await.ok().stdout;
     assert!(dry.contains("dry run") && dry.contains("within --keep-last"), "{dry}");
     assert_eq!(dry.lines().filter(|line| line.starts_with("delete")).count(), 1, "{dry}");
 
-    let done = agent.run(&["prune", "--keep-last", "2", "--output", "json"]).await.ok().json();
+    let done = agent.backup(&["prune", "--keep-last", "2", "--output", "json"]).await.ok().json();
     assert_eq!(done["done"]["n_backups"], 1);
-    let listed = agent.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = agent.backup(&["list", "--output", "json"]).await.ok().json();
     let left: Vec<_> =
         listed["backups"].as_array().expect("backups").iter().map(|b| &b["id"]).collect();
     assert_eq!(left, [&ids[1], &ids[2]]);
-    agent.run(&["prune"]).await.fails(7);
+    agent.backup(&["prune"]).await.fails(7);
 }
 
 /// Invalid arguments fail with an exit code and a hint, before anything is done.
@@ -200,14 +200,14 @@ async fn bad_input_fails_with_a_hint() {
     assert!(run_output.fails(5).stderr.contains("hint:"));
     assert!(
         Agent::default()
-            .run(&["list", "--store", "ftp://x"])
+            .backup(&["list", "--store", "ftp://x"])
             .await
             .fails(2)
             .stderr
             .contains("s3://")
     );
-    agent.run(&["verify", "20261121T085857Z-7-0123abcd"]).await.fails(4);
-    agent.run(&["run", "--schedule", "whenever"]).await.fails(2);
+    agent.backup(&["verify", "20261121T085857Z-7-0123abcd"]).await.fails(4);
+    agent.backup(&["run", "--schedule", "whenever"]).await.fails(2);
 }
 
 /// One member of three has a flipped byte in its database. Whichever member is the source, the majority's data is backed up and the corrupt
@@ -236,7 +236,7 @@ async fn one_corrupt_member_does_not_stop_backups() {
         assert!(table.contains(&format!("corrupt: {corrupt_url}")), "{table}");
         urls.reverse();
     }
-    store.run(&["check"]).await.ok();
+    store.backup(&["check"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -249,9 +249,9 @@ async fn a_truncated_snapshot_is_damaged() {
     let object = directory.path().join(manifest["snapshot"]["object"].as_str().expect("a name"));
     let file = std::fs::OpenOptions::new().write(true).open(object).expect("the object");
     file.set_len(1_000).expect("cut");
-    let listed = store.run(&["list"]).await.ok().stdout;
+    let listed = store.backup(&["list"]).await.ok().stdout;
     assert!(listed.contains("damaged: ") && listed.contains("1000 bytes"), "{listed}");
-    store.run(&["check"]).await.fails(4);
+    store.backup(&["check"]).await.fails(4);
 }
 
 /// With `--runs 1`, the agent's exit code is that of the run.
@@ -259,7 +259,7 @@ async fn a_truncated_snapshot_is_damaged() {
 async fn a_failed_single_run_sets_the_exit_code() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let agent = Agent::with_directory(directory.path()).with("--dial-timeout", "1");
-    agent.run(&["run", "--runs", "1", "--endpoints", "http://127.0.0.1:1"]).await.fails(5);
+    agent.backup(&["run", "--runs", "1", "--endpoints", "http://127.0.0.1:1"]).await.fails(5);
 }
 
 /// Every command needs the private key to read encrypted backups and deltas.
@@ -284,15 +284,18 @@ async fn encrypted_backups_need_their_key() {
     assert!(!bytes.windows(11).any(|window| window == b"secret-name"));
     take.run(&["backup", "now", "--verify", "full"]).await.ok();
     // An operator who has lost a key can see which backups needed it.
-    let listed = store.run(&["list"]).await.ok().stdout;
+    let listed = store.backup(&["list"]).await.ok().stdout;
     let to = format!("encrypted to {}: 2 backups, ", identity.to_public());
     assert!(listed.contains(&to), "{listed}");
-    let run_output = store.run(&["verify", "latest"]).await.fails(7);
+    let run_output = store.backup(&["verify", "latest"]).await.fails(7);
     assert!(run_output.stderr.contains("--identity-file"), "{}", run_output.stderr);
     let reader = store.clone().with("--identity-file", key.to_str().expect("text"));
-    reader.run(&["verify", "latest"]).await.ok();
+    reader.backup(&["verify", "latest"]).await.ok();
     let data_dir = dir.path().join("data");
-    reader.run(&["restore", "latest", "--data-dir", data_dir.to_str().expect("text")]).await.ok();
+    reader
+        .backup(&["restore", "latest", "--data-dir", data_dir.to_str().expect("text")])
+        .await
+        .ok();
 }
 
 /// A backup dated a year ahead is reported and is not `latest`. Neither `check` nor `prune` trusts its date.
@@ -305,20 +308,20 @@ async fn a_future_dated_backup_does_not_hide_other_backups() {
     let first = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
     let year = jiff::SignedDuration::from_hours(24 * 365);
     let ahead = redate(dir.path(), &first, jiff::Timestamp::now() + year);
-    store.run(&["check"]).await.fails(9);
+    store.backup(&["check"]).await.fails(9);
 
     put_many(&client(&cluster.endpoints()).await, "k", 3, 10).await;
     let second = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
-    let checked = store.run(&["check", "--output", "json"]).await.ok().json();
+    let checked = store.backup(&["check", "--output", "json"]).await.ok().json();
     assert_eq!(checked["id"], second["id"]);
     assert!(checked["age_seconds"].as_i64().expect("an age") < 60, "{checked}");
     assert_eq!(checked["from_future"][0], ahead);
-    let listed = store.run(&["list"]).await.ok().stdout;
+    let listed = store.backup(&["list"]).await.ok().stdout;
     assert!(listed.contains(&format!("dated in the future: {ahead}")), "{listed}");
-    let verified = store.run(&["verify", "latest", "--output", "json"]).await.ok().json();
+    let verified = store.backup(&["verify", "latest", "--output", "json"]).await.ok().json();
     assert_eq!(verified["id"], second["id"]);
     take.run(&["backup", "now"]).await.ok();
-    let pruned = store.run(&["prune", "--keep-last", "1", "--yes"]).await.ok().stdout;
+    let pruned = store.backup(&["prune", "--keep-last", "1", "--yes"]).await.ok().stdout;
     assert!(
         pruned.contains("check the clocks") && pruned.contains("1 backups deleted"),
         "{pruned}"

@@ -193,7 +193,7 @@ async fn a_restore_behind_a_grpc_proxy_does_not_mix_histories() {
     store.wait_for_backups(2).await;
     let last = put(&direct, "new", "2").await;
     store.wait_recorded_of(".2", last).await;
-    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["timelines"][0]["windows"][0]["to"], undone, "{listed}");
     assert_eq!(restored(&store, "3.7.4", &["--revision", &last.to_string()]).await, ["new=2"]);
 }

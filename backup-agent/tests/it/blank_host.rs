@@ -76,7 +76,7 @@ async fn a_silent_metadata_service_costs_only_seconds() {
         .with_variable("AWS_EC2_METADATA_SERVICE_ENDPOINT", &url)
         .with_variable("AWS_ENDPOINT_URL", &url);
     let started = std::time::Instant::now();
-    let failed = agent.run(&["list", "--store", "s3://backups/prod"]).await.fails(6);
+    let failed = agent.backup(&["list", "--store", "s3://backups/prod"]).await.fails(6);
     assert!(started.elapsed().as_secs() < 10, "{:?}", started.elapsed());
     assert_shows(&failed.stderr, &["no S3 credentials"]);
     assert!(!failed.stderr.contains("IMDS"), "{}", failed.stderr);
@@ -104,7 +104,7 @@ async fn a_backup_records_its_members_settings_without_secrets() {
     fs::write(host.path(UNIT), &unit).expect("written");
     let setup =
         Agent::with_s3(&s3, "prod").with_variable("QUORATE_HOST_ROOT", text(&host.path("")));
-    setup.run(&["setup", "--yes"]).await.ok();
+    setup.backup(&["setup", "--yes"]).await.ok();
 
     let manifest = back_up(&host).await;
     let recorded = &manifest["installation"];

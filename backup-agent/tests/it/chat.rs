@@ -89,18 +89,19 @@ async fn setup_saves_a_webhook_that_accepts_its_test_message() {
         .with("--s3-region", "us-east-1")
         .with("--endpoints", &cluster.endpoints())
         .with("--notify-url-file", chat.url_file());
-    let planned = setup.run(&["setup", "--dry-run", "-v"]).await.ok().stdout;
+    let planned = setup.backup(&["setup", "--dry-run", "-v"]).await.ok().stdout;
     assert!(
         planned.contains("Alerts     to 127.0.0.1") && !planned.contains(Chat::TOKEN),
         "{planned}"
     );
     assert_eq!(chat.n_requests(), 0);
 
-    let rejected = setup.run(&["setup", "--yes"]).await.fails(7).stderr;
+    let rejected = setup.backup(&["setup", "--yes"]).await.fails(7).stderr;
     assert!(rejected.contains("set --notify-format"), "{rejected}");
     assert_eq!(root.path().join("etc").read_dir().expect("a directory").count(), 0);
 
-    let done = setup.run(&["setup", "--yes", "--notify-format=feishu", "--output=json"]).await.ok();
+    let done =
+        setup.backup(&["setup", "--yes", "--notify-format=feishu", "--output=json"]).await.ok();
     assert_eq!(done.json()["is_test_message_sent"], true);
     assert!(chat.messages().concat().starts_with("Quorate: Test message"), "{:?}", chat.messages());
 
@@ -109,7 +110,7 @@ async fn setup_saves_a_webhook_that_accepts_its_test_message() {
     let saved = std::fs::read_to_string(&settings).expect("the settings");
     let variable = format!("{saved}QUORATE_BACKUP_NOTIFY_URL_FILE={}\n", chat.url_file());
     std::fs::write(&settings, variable).expect("written");
-    let again = on_host(Agent::default()).run(&["setup", "--dry-run"]).await.ok().stdout;
+    let again = on_host(Agent::default()).backup(&["setup", "--dry-run"]).await.ok().stdout;
     assert!(again.contains("need no changes") && !again.contains("test message"), "{again}");
 
     std::fs::write(&settings, saved).expect("written");

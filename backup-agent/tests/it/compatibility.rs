@@ -23,17 +23,17 @@ async fn stores_of_every_release_restore() {
     for release in std::fs::read_dir(&releases).expect("the releases") {
         let dir = unpack_store(&release.expect("a release").path());
         let store = Agent::with_directory(&dir.path().join("store"));
-        let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+        let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
         let backups = listed["backups"].as_array().or(listed.as_array()).expect("a list");
         assert!(!backups.is_empty(), "{listed}");
         for backup in backups {
-            store.run(&["verify", backup["id"].as_str().expect("an id")]).await.ok();
+            store.backup(&["verify", backup["id"].as_str().expect("an id")]).await.ok();
         }
         let data_dir = dir.path().join("new");
         let restore = store.with("--data-dir", data_dir.to_str().expect("text"));
         let restore =
             restore.with("--name", "m1").with("--initial-cluster", "m1=http://127.0.0.1:2380");
-        restore.run(&["restore", "latest"]).await.ok();
+        restore.backup(&["restore", "latest"]).await.ok();
         assert!(data_dir.join("member").is_dir());
         opened += 1;
     }
@@ -49,7 +49,7 @@ async fn released_deltas_restore_to_a_revision() {
         let data_dir = dir.path().join(revision.to_string());
         let restore = store.clone().with("--data-dir", data_dir.to_str().expect("text"));
         let restore = restore.with("--revision", &revision.to_string());
-        let restored = restore.run(&["restore", "--output", "json"]).await.ok().json();
+        let restored = restore.backup(&["restore", "--output", "json"]).await.ok().json();
         assert_eq!(restored["state_revision"], revision);
         let keys = crate::point_in_time::keys_in(&data_dir);
         assert_eq!(keys.len() as i64, revision - 1);
@@ -65,7 +65,7 @@ async fn released_deltas_with_a_checkpoint_restore_to_a_revision() {
     for (revision, n_keys, last_put) in [(39, 30, 39), (57, 29, 56)] {
         let data_dir = dir.path().join(revision.to_string());
         let restore = store.clone().with("--data-dir", data_dir.to_str().expect("text"));
-        restore.run(&["restore", "--revision", &revision.to_string()]).await.ok();
+        restore.backup(&["restore", "--revision", &revision.to_string()]).await.ok();
         let keys = crate::point_in_time::keys_in(&data_dir);
         assert_eq!(keys.len(), n_keys);
         assert_eq!(keys.values().map(|key| key.mod_revision).max(), Some(last_put));
@@ -86,13 +86,13 @@ async fn released_store_keeps_its_pin_and_every_value() {
 async fn assert_pin_and_values(release: &str, pinned: &str) {
     let dir = unpack_store(&testbed::repository().join("testing/released").join(release));
     let store = Agent::with_directory(&dir.path().join("store"));
-    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["pinned"], serde_json::json!([pinned]));
     // Revision 39 is in the middle of a delta.
     for revision in [31_i64, 39, 57] {
         let data_dir = dir.path().join(revision.to_string());
         let restore = store.clone().with("--data-dir", text(&data_dir));
-        restore.run(&["restore", "--revision", &revision.to_string()]).await.ok();
+        restore.backup(&["restore", "--revision", &revision.to_string()]).await.ok();
         let mut expected = BTreeMap::new();
         for n in (1..=30_i64).filter(|n| (*n, revision) != (3, 57)) {
             let is_overwritten = n <= 25 && 31 + n <= revision;
@@ -115,15 +115,15 @@ async fn a_store_with_many_unproved_timelines_opens_whole() {
     let dir = unpack_store(&testbed::repository().join("testing/released/51b29e9/later-build"));
     let store = Agent::with_directory(&dir.path().join("store"));
     let backups = async || {
-        store.run(&["check", "--max-age", FOREVER, "--max-recording-age", FOREVER]).await.ok();
-        let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+        store.backup(&["check", "--max-age", FOREVER, "--max-recording-age", FOREVER]).await.ok();
+        let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
         listed["backups"].as_array().expect("backups").clone()
     };
     let all = backups().await;
     let unproved = all.iter().filter(|backup| backup["lineage"]["origin"]["cause"] == "unproved");
     assert_eq!((all.len(), unproved.count()), (13, 12));
 
-    store.run(&["prune", "--keep-last", "2", "--keep-deltas", FOREVER]).await.ok();
+    store.backup(&["prune", "--keep-last", "2", "--keep-deltas", FOREVER]).await.ok();
     let history =
         store.run(&["history", "/app/", "--since", "2026-12-01T00:00:00Z"]).await.ok().stdout;
     for round in 1..=12 {
@@ -132,15 +132,15 @@ async fn a_store_with_many_unproved_timelines_opens_whole() {
     for (revision, n_keys) in [(3, 2), (15, 8), (25, 13), (26, 13)] {
         let data_dir = dir.path().join(revision.to_string());
         let restore = store.clone().with("--data-dir", text(&data_dir));
-        restore.run(&["restore", "--revision", &revision.to_string()]).await.ok();
+        restore.backup(&["restore", "--revision", &revision.to_string()]).await.ok();
         let keys = crate::point_in_time::keys_in(&data_dir);
         assert_eq!(keys.len(), n_keys);
         assert_eq!(keys.values().map(|key| key.mod_revision).max(), Some(revision));
     }
 
-    store.run(&["prune", "--keep-last", "2", "--keep-deltas", "1s"]).await.ok();
+    store.backup(&["prune", "--keep-last", "2", "--keep-deltas", "1s"]).await.ok();
     let kept = backups().await;
     assert_eq!(kept.len(), 2);
     assert!(kept.iter().all(|backup| backup["snapshot"]["revision"].as_i64() >= Some(24)));
-    store.run(&["verify", "latest"]).await.ok();
+    store.backup(&["verify", "latest"]).await.ok();
 }

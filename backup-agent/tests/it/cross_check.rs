@@ -88,8 +88,9 @@ impl Lab {
     }
 
     async fn drill(&self, expected: &[u32]) {
-        let report =
-            self.run(&["drill", "--server-binary", text(&server_binary(VERSION))], expected).await;
+        let report = self
+            .run(&["backup", "drill", "--server-binary", text(&server_binary(VERSION))], expected)
+            .await;
         assert_eq!(report["not_compared"], Value::Null);
     }
 }

@@ -75,7 +75,7 @@ impl Fixture {
     /// Waits until `status` prints all of these texts.
     async fn status_shows(&self, texts: &[&str]) {
         let printed = until(&format!("{texts:?}"), Polling::secs(60).every_ms(200), async || {
-            let printed = self.store.run(&["status"]).await.stdout;
+            let printed = self.store.backup(&["status"]).await.stdout;
             let unwrapped = printed.split_whitespace().collect::<Vec<_>>().join(" ");
             if texts.iter().all(|text| unwrapped.contains(text)) {
                 Ok(printed)

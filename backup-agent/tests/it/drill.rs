@@ -38,13 +38,14 @@ async fn a_long_history_fits_the_quota(version: &str) {
     drop(recorder);
 
     let drill = agent.with("--server-binary", text(&server_binary(version)));
-    let report = drill.run(&["drill", "--output", "json"]).await.ok().json();
+    let report = drill.backup(&["drill", "--output", "json"]).await.ok().json();
     assert_eq!((&report["revision"], &report["quota_bytes"]), (&last.into(), &QUOTA.into()));
     assert_eq!(report["not_compared"], Value::Null);
     assert!(report["hash_kv"].is_u64() && report["backup_revision"] == 4, "{report}");
 
     let data_dir = dir.path().join("restored");
     let restore = [
+        "backup",
         "restore",
         "--revision",
         &last.to_string(),
@@ -84,13 +85,13 @@ async fn a_full_cluster_is_restored_with_the_quota_that_it_needs() {
     let store = Agent::with_directory(&dir.path().join("store"));
     store.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
     let shown = store
-        .run(&["restore", "latest", "--data-dir", text(&dir.path().join("new"))])
+        .backup(&["restore", "latest", "--data-dir", text(&dir.path().join("new"))])
         .await
         .ok()
         .stdout;
     assert!(shown.contains("--quota-backend-bytes=") && shown.contains("alarm disarm"), "{shown}");
     let drill = store.with("--server-binary", text(&server_binary("3.7.4")));
-    drill.run(&["drill"]).await.ok();
+    drill.backup(&["drill"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,22 +108,23 @@ async fn a_drill_fails_on_a_damaged_delta_and_on_another_history() {
     let recorder = Running::recorder(&agent, "100ms");
     store.wait_recorded(put(&member, "a", "2").await).await;
     drop(recorder);
-    assert!(drill.run(&["drill"]).await.ok().stdout.contains("equal to the live cluster's"));
+    assert!(drill.backup(&["drill"]).await.ok().stdout.contains("equal to the live cluster's"));
 
     cluster.kill(0);
-    assert!(drill.run(&["drill"]).await.ok().stdout.contains("the cluster does not respond"));
+    assert!(drill.backup(&["drill"]).await.ok().stdout.contains("the cluster does not respond"));
     std::fs::remove_dir_all(&cluster.members[0].data_dir).expect("wiped");
     cluster.restart(0).await;
     put_many(&client(&cluster.endpoints()).await, "other", 5, 1).await;
-    assert!(drill.run(&["drill"]).await.fails(3).stderr.contains("does not have that state"));
+    assert!(drill.backup(&["drill"]).await.fails(3).stderr.contains("does not have that state"));
 
     let deltas = dir.path().join(backup["cluster_id"].as_str().expect("an ID")).join("deltas");
     let delta = std::fs::read_dir(deltas).expect("deltas").flatten().next().expect("a delta");
     std::fs::write(delta.path(), "damaged").expect("written");
-    assert!(drill.run(&["drill"]).await.fails(3).stderr.contains(".delta.zst is damaged"));
+    assert!(drill.backup(&["drill"]).await.fails(3).stderr.contains(".delta.zst is damaged"));
     // The next command knows only the marker, and must still name the cause.
     let output = tempfile::tempdir().expect("a directory");
-    let fetched = store.run(&["fetch", "--time", "now", text(&output.path().join("a.db"))]).await;
+    let fetched =
+        store.backup(&["fetch", "--time", "now", text(&output.path().join("a.db"))]).await;
     assert!(fetched.stderr.contains(".delta.zst is damaged"), "{}", fetched.stderr);
 }
 
@@ -142,7 +144,7 @@ async fn a_scheduled_drill_replays_the_deltas_of_the_previous_backup() {
     let running =
         Observed::start(&agent, &["--schedule", "@every 1s", "--drill-schedule", "@weekly"]);
     running.until(|status| status["last_proved_at"].is_string()).await;
-    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["timelines"][0]["last_drill"]["id"], listed["backups"][0]["id"]);
 }
 
@@ -159,11 +161,11 @@ async fn a_drill_without_the_password_passes_with_a_warning() {
     let root = |agent: Agent| agent.with("--user", "root").with("--password-file", text(&password));
     root(store.clone()).run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
     let drill = store.clone().with("--server-binary", text(&server_binary("3.4.23")));
-    let partial = drill.run(&["drill"]).await.ok();
+    let partial = drill.backup(&["drill"]).await.ok();
     assert!(
         partial.stdout.contains("write     not tested") && partial.stderr.contains("--user root")
     );
-    let full = root(drill).run(&["drill"]).await.ok();
+    let full = root(drill).backup(&["drill"]).await.ok();
     assert!(full.stdout.contains("write     accepted") && !full.stderr.contains("--user root"));
 }
 
@@ -182,19 +184,19 @@ async fn a_failed_drill_is_reported_everywhere_until_one_passes_or_drills_are_tu
                 .until(|status| status["problem"].to_string().contains("restore drill failed"))
                 .await;
             running.assert_metrics(&["drill_failing 1"]).await;
-            let checked = store.run(&["check"]).await.fails(9).stderr;
+            let checked = store.backup(&["check"]).await.fails(9).stderr;
             assert!(checked.contains("drill failed") && checked.contains("logged"), "{checked}");
-            let shown = store.run(&["status"]).await.fails(9).stdout;
+            let shown = store.backup(&["status"]).await.fails(9).stdout;
             assert!(
                 shown.starts_with("FAILING") && shown.contains("Last drill      failed"),
                 "{shown}"
             );
         }
         if is_repaired {
-            store.run(&["drill", "--server-binary", text(&server_binary("3.7.4"))]).await.ok();
+            store.backup(&["drill", "--server-binary", text(&server_binary("3.7.4"))]).await.ok();
         }
         let running = Observed::start(&agent, if is_repaired { &flags } else { &flags[..1] });
         running.until_healthy("active").await;
-        store.run(&["status"]).await.ok();
+        store.backup(&["status"]).await.ok();
     }
 }

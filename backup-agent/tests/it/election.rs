@@ -18,7 +18,7 @@ fn recorder(agent: &Agent, lease: &str) -> Observed {
 }
 
 async fn n_backups(store: &Agent) -> usize {
-    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
     listed["backups"].as_array().expect("backups").len()
 }
 
@@ -44,7 +44,7 @@ async fn a_standby_takes_over_from_a_frozen_agent() {
     second.assert_metrics(&["active 0", "healthy 1", "failures 0", "last_success_timestamp"]).await;
     assert_eq!(n_backups(&store).await, 1);
     agent.run(&["backup", "now"]).await.ok();
-    agent.run(&["run", "--runs", "1", "--schedule", "* * * * * *"]).await.ok();
+    agent.backup(&["run", "--runs", "1", "--schedule", "* * * * * *"]).await.ok();
 
     first.signal(Signal::STOP);
     let last = put_many(&client(&cluster.endpoints()).await, "k", 5, 10).await;
@@ -54,7 +54,7 @@ async fn a_standby_takes_over_from_a_frozen_agent() {
     assert_eq!(n_backups(&store).await, 3);
     let target = tempfile::tempdir().expect("a temporary directory");
     let restore = store.with("--data-dir", text(&target.path().join("data")));
-    restore.run(&["restore", "--revision", &last.to_string()]).await.ok();
+    restore.backup(&["restore", "--revision", &last.to_string()]).await.ok();
 }
 
 /// The first two agents use a lease duration that is longer than the test's timeout, so neither

@@ -18,7 +18,7 @@ const EAGER: [&str; 4] = [YEARLY[0], YEARLY[1], "--overdue-after", "1s"];
 const POLLING: Polling = Polling::secs(60).every_ms(200);
 
 async fn status(store: &Agent) -> Value {
-    store.run(&["status", "--output", "json"]).await.json()
+    store.backup(&["status", "--output", "json"]).await.json()
 }
 
 /// Starts an agent on a store that has a backup, so that a healthy status proves that the agent has seen it.
@@ -44,9 +44,9 @@ async fn status_follows_the_store_and_the_agent() {
     let cluster = Cluster::start(QUORATE, 1).await;
     let dir = tempfile::tempdir().expect("a directory");
     let store = Agent::with_directory(dir.path());
-    assert!(store.run(&["status"]).await.fails(4).stdout.starts_with("FAILING  file://"));
+    assert!(store.backup(&["status"]).await.fails(4).stdout.starts_with("FAILING  file://"));
     assert_eq!(status(&store).await["problems"][0], "the store has no backups");
-    assert!(store.run(&["check"]).await.fails(4).stderr.contains("backup now"));
+    assert!(store.backup(&["check"]).await.fails(4).stderr.contains("backup now"));
 
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let running = start(&agent, &[YEARLY[0], YEARLY[1], "--lease-duration", "3s"]).await;
@@ -54,12 +54,12 @@ async fn status_follows_the_store_and_the_agent() {
         status(&store).await["agent"]["next_backup_at"].is_string()
     })
     .await;
-    let shown = store.run(&["status"]).await.ok().stdout;
+    let shown = store.backup(&["status"]).await.ok().stdout;
     assert!(shown.starts_with("OK  ") && shown.contains("Next backup     in "), "{shown}");
     assert_eq!(shown.lines().count(), 5, "{shown}");
 
     let strict = store.clone().with("--max-drill-age", "1h").with("--output", "json");
-    let (shown, checked) = (strict.run(&["status"]).await, strict.run(&["check"]).await);
+    let (shown, checked) = (strict.backup(&["status"]).await, strict.backup(&["check"]).await);
     let problem = checked.fails(9).json()["problem"].clone();
     assert!(problem.is_string() && shown.fails(9).json()["problems"][0] == problem);
 
@@ -68,7 +68,7 @@ async fn status_follows_the_store_and_the_agent() {
     let running = start(&agent, &[YEARLY[0], YEARLY[1], "--lease-duration", "10m"]).await;
     running.signal(Signal::TERM);
     running.until(|status| status["state"] == "stopped").await;
-    let shown = store.run(&["status"]).await.ok().stdout;
+    let shown = store.backup(&["status"]).await.ok().stdout;
     assert!(shown.starts_with("WARNING  ") && shown.contains("stopped"), "{shown}");
 }
 
@@ -83,7 +83,7 @@ async fn an_emptied_bucket_is_unhealthy_until_it_has_a_new_backup() {
     running.until(|status| status["n_stored"] == 1 && status["healthy"] == true).await;
     inbox.wait_for("backup_failed").await;
     inbox.wait_for("backup_recovered").await;
-    store.run(&["check"]).await.ok();
+    store.backup(&["check"]).await.ok();
     drop(running);
 
     // Without a cluster, no new backup can hide the verdict.
@@ -93,7 +93,7 @@ async fn an_emptied_bucket_is_unhealthy_until_it_has_a_new_backup() {
     running.until(|status| status["healthy"] == false && status["last_success_at"].is_null()).await;
     assert!(running.get("/health").await.contains(" 503 "));
     running.assert_metrics(&["healthy 0"]).await;
-    store.run(&["status"]).await.fails(4);
+    store.backup(&["status"]).await.fails(4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,9 +110,9 @@ async fn a_damaged_newest_backup_is_replaced_although_the_agent_never_saw_it_int
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(path, bytes).expect("written");
-    store.run(&["verify", id]).await.fails(3);
+    store.backup(&["verify", id]).await.fails(3);
 
-    let listed = store.run(&["list"]).await.ok().stdout;
+    let listed = store.backup(&["list"]).await.ok().stdout;
     let row = listed.lines().find(|line| line.starts_with(id)).expect("a row");
     assert!(row.trim_end().ends_with("damaged"), "{listed}");
     running.until(|status| status["n_stored"] == 1 && status["healthy"] == true).await;
@@ -162,14 +162,14 @@ async fn one_empty_store_of_two_is_reported_at_the_start_and_refilled_later() {
     let started = running.until(|status| status["next_run_at"].is_string()).await;
     assert_eq!(started["healthy"], false);
     assert_eq!(started["problem"], status(&both).await["problems"][0]);
-    both.run(&["copy"]).await.ok();
+    both.backup(&["copy"]).await.ok();
     running.until_healthy("active").await;
     drop(running);
 
     let running = start(&agent, &EAGER).await;
     empty(second.path());
     running.until(|status| status["n_stored"] == 1 && status["healthy"] == true).await;
-    both.run(&["check"]).await.ok();
+    both.backup(&["check"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,7 +241,7 @@ async fn the_verdict_looks_past_an_unknown_boundary() {
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     put_many(&member, "k", 1, 1).await;
     let first = agent.run(&["backup", "now", "--output", "json"]).await.ok().json();
-    store.run(&["drill", "--server-binary", text(&server_binary(QUORATE))]).await.ok();
+    store.backup(&["drill", "--server-binary", text(&server_binary(QUORATE))]).await.ok();
     let recorder = Running::recorder(&agent, "1h");
     store.wait_recording().await;
     drop(recorder);
@@ -249,7 +249,7 @@ async fn the_verdict_looks_past_an_unknown_boundary() {
     member.kv().compact(CompactionRequest { revision, physical: true }).await.expect("compacted");
     let second = agent.run(&["backup", "now", "--output", "json"]).await.ok().json();
     assert_eq!(second["lineage"]["origin"]["cause"], "unproved");
-    store.run(&["check", "--max-drill-age", "1h"]).await.ok();
+    store.backup(&["check", "--max-drill-age", "1h"]).await.ok();
     assert_eq!(status(&store).await["oldest_backup_at"], first["lineage"]["captured_at"]);
 
     let path = dir.path().join(first["cluster_id"].as_str().expect("an ID")).join("notes.json");
@@ -259,9 +259,9 @@ async fn the_verdict_looks_past_an_unknown_boundary() {
     std::fs::write(path, notes.to_string()).expect("written");
     assert!(status(&store).await["problems"][0].to_string().contains("pruning has been failing"));
 
-    store.run(&["prune", "--keep-last", "1", "--yes"]).await.ok();
+    store.backup(&["prune", "--keep-last", "1", "--yes"]).await.ok();
     assert_eq!(status(&store).await["oldest_backup_at"], second["lineage"]["captured_at"]);
-    store.run(&["check", "--max-drill-age", "1h"]).await.ok();
+    store.backup(&["check", "--max-drill-age", "1h"]).await.ok();
 }
 
 /// The directory that [`empty_after_upload`] empties, once.

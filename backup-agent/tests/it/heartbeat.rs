@@ -54,7 +54,7 @@ async fn only_successful_backups_send_a_heartbeat() {
         .with("--log-level", "debug");
     let take = agent.clone().with("--endpoints", &cluster.endpoints());
     let run = take.clone().with("--schedule", "* * * * * *");
-    let output = run.run(&["run", "--runs", "2"]).await.ok();
+    let output = run.backup(&["run", "--runs", "2"]).await.ok();
     assert!(!output.stderr.contains(SECRET), "{}", output.stderr);
     take.run(&["backup", "now"]).await.ok();
     let down = agent.with("--endpoints", "http://127.0.0.1:1").with("--dial-timeout", "1");
@@ -79,7 +79,7 @@ async fn an_unresponsive_monitor_does_not_fail_the_backup() {
             .with("--endpoints", &cluster.endpoints())
             .with("--status-file", status_file.to_str().expect("text"));
         let began = Instant::now();
-        let output = run.run(&["run", "--runs", "1"]).await.ok();
+        let output = run.backup(&["run", "--runs", "1"]).await.ok();
         assert!(began.elapsed() < Duration::from_secs(40), "{:?}", began.elapsed());
         let status = std::fs::read_to_string(&status_file).expect("a status");
         let parsed: serde_json::Value = serde_json::from_str(&status).expect("JSON");
@@ -87,7 +87,7 @@ async fn an_unresponsive_monitor_does_not_fail_the_backup() {
         assert!(error.contains(message), "{error}");
         assert!(parsed["last_error"].is_null() && parsed["n_stored"] == 1, "{status}");
         assert!(!status.contains(SECRET) && !output.stderr.contains(SECRET), "{status}");
-        store.run(&["check"]).await.ok();
+        store.backup(&["check"]).await.ok();
     }
 }
 

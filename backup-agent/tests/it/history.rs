@@ -65,7 +65,7 @@ async fn a_small_disk_suffices_for_the_list_and_keeps_its_reserve() {
     let lines = String::from_utf8_lossy(&listed.stdout);
     assert!(listed.status.success() && lines.contains("10 older events"), "{listed:?}");
     // Reading a value keeps the key's versions.
-    let read = stage.on_small_disk(&["keys", "/app/"]).await;
+    let read = stage.on_small_disk(&["backup", "keys", "/app/"]).await;
     assert!(String::from_utf8_lossy(&read.stderr).contains("stopped, to leave"), "{read:?}");
 }
 
@@ -74,7 +74,7 @@ async fn a_small_disk_suffices_for_the_list_and_keeps_its_reserve() {
 async fn an_unreadable_store_is_not_reported_as_having_no_changes() {
     let stage = Stage::start().await;
     stage.record(1, "/app", 2, 1).await;
-    let listed = stage.store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = stage.store.backup(&["list", "--output", "json"]).await.ok().json();
     stage.compact().await;
     stage.record(2, "/later", 1, 1).await;
     let history = ["history", "/app/"];

@@ -10,11 +10,9 @@ use crate::support::{Agent, Cluster, Hook, client, get_all, put_many, server_bin
 
 const VERSION: &str = "3.5.1";
 
-/// Runs a shell command with the agent in its `PATH`, and returns standard output.
+/// Runs a shell command with `quorate` in its `PATH`, and returns standard output.
 pub fn shell(directory: &Path, line: &str) -> String {
-    let agent = programs::agent();
-    let path = std::env::var("PATH").expect("a PATH");
-    let path = format!("{}:{path}", text(agent.parent().expect("a directory")));
+    let path = programs::path();
     let mut command = Command::new("sh");
     let output = command.args(["-ec", line]).env("PATH", path).current_dir(directory).output();
     let output = output.expect("sh runs");
@@ -59,7 +57,7 @@ async fn json_of(agent: &Agent, arguments: &[&str]) -> Value {
 }
 
 async fn import(store: &Agent, file: &Path) -> Value {
-    json_of(store, &["import", text(file)]).await["imported"][0].clone()
+    json_of(store, &["backup", "import", text(file)]).await["imported"][0].clone()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,9 +80,9 @@ async fn files_are_recognised_verified_dated_and_imported_once() {
         let again = import(&store, &path(name)).await;
         assert_eq!((&again["id"], &again["is_new"]), (&first["id"], &json!(false)), "{name}");
     }
-    store.run(&["fetch", "latest", text(&path("fetched"))]).await.ok();
+    store.backup(&["fetch", "latest", text(&path("fetched"))]).await.ok();
     assert!(std::fs::read(path("fetched")).expect("read") == bytes);
-    store.run(&["check", "--max-age", "100000h"]).await.fails(9);
+    store.backup(&["check", "--max-age", "100000h"]).await.fails(9);
 
     let mut flipped = bytes.clone();
     flipped[bytes.len() / 2] ^= 1;
@@ -92,12 +90,12 @@ async fn files_are_recognised_verified_dated_and_imported_once() {
     let bad = [&flipped[..], &bytes[..9000], &bytes[..8192], &zipped[..200], b"hello", b""];
     for content in bad {
         std::fs::write(path("bad"), content).expect("written");
-        let run_output = store.run(&["import", text(&path("bad")), text(&k3s)]).await.fails(3);
+        let run_output = store.backup(&["import", text(&path("bad")), text(&k3s)]).await.fails(3);
         assert!(run_output.stdout.contains("already imported"), "{}", run_output.stdout);
     }
 
     let database = cluster.members[0].data_dir.join("member/snap/db");
-    store.run(&["import", text(&database)]).await.fails(7);
+    store.backup(&["import", text(&database)]).await.fails(7);
     // Saving the snapshot committed the database, so the stopped member's file has every key.
     cluster.kill(0);
     shell(
@@ -110,7 +108,8 @@ async fn files_are_recognised_verified_dated_and_imported_once() {
         (&json!("2024-01-01T00:00:00Z"), &json!(5))
     );
     let id = bare["id"].as_str().expect("an ID");
-    let restored = json_of(&store, &["restore", id, "--data-dir", text(&path("data"))]).await;
+    let restored =
+        json_of(&store, &["backup", "restore", id, "--data-dir", text(&path("data"))]).await;
     for warnings in [&bare["warnings"], &restored["warnings"]] {
         assert!(warnings.to_string().contains("write-ahead log"), "{warnings}");
     }
@@ -118,7 +117,7 @@ async fn files_are_recognised_verified_dated_and_imported_once() {
     let done = json_of(&recover, &["recover", "--yes", "--work-dir", text(&path("work"))]).await;
     assert!(done["report"]["lost"].to_string().contains("write-ahead log"), "{done}");
     // Modification times cannot order the imported files, so `latest` is rejected.
-    store.run(&["verify", "latest"]).await.fails(7);
+    store.backup(&["verify", "latest"]).await.fails(7);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -132,11 +131,11 @@ async fn imports_are_kept_separate_from_a_real_cluster() {
         put_many(&writer, name, 2, 10).await;
         ids.push(import(&store, &save(&cluster, directory.path(), name)).await["id"].clone());
     }
-    assert_eq!(json_of(&store, &["verify", "latest"]).await["id"], ids[1]);
+    assert_eq!(json_of(&store, &["backup", "verify", "latest"]).await["id"], ids[1]);
     let out = directory.path().join("out");
-    store.run(&["fetch", "--revision", "3", text(&out)]).await.fails(7);
+    store.backup(&["fetch", "--revision", "3", text(&out)]).await.fails(7);
     let refused =
-        store.run(&["fetch", "--time", "2024-01-01T00:00:00Z", text(&out)]).await.fails(7);
+        store.backup(&["fetch", "--time", "2024-01-01T00:00:00Z", text(&out)]).await.fails(7);
     let advice = refused.stderr.split('`').nth(1).expect("a command");
     assert!(shell(directory.path(), advice).contains(ids[0].as_str().expect("an ID")));
 
@@ -144,29 +143,31 @@ async fn imports_are_kept_separate_from_a_real_cluster() {
     // cluster was rolled back.
     put_many(&writer, "third", 2, 10).await;
     let third = save(&cluster, directory.path(), "third");
-    store.run(&["import", text(&third), "--taken-at", "2999-01-01T00:00:00Z"]).await.fails(2);
-    store.run(&["import", text(&third), "--taken-at", "2021-01-01T00:00:00Z"]).await.ok();
-    store.run(&["import", text(&third), "--taken-at", "2021-01-01T00:00:00Z"]).await.ok();
-    store.run(&["import", text(&third), "--taken-at", "2022-01-01T00:00:00Z"]).await.fails(7);
-    store.run(&["verify", "latest"]).await.fails(7);
+    store.backup(&["import", text(&third), "--taken-at", "2999-01-01T00:00:00Z"]).await.fails(2);
+    store.backup(&["import", text(&third), "--taken-at", "2021-01-01T00:00:00Z"]).await.ok();
+    store.backup(&["import", text(&third), "--taken-at", "2021-01-01T00:00:00Z"]).await.ok();
+    store.backup(&["import", text(&third), "--taken-at", "2022-01-01T00:00:00Z"]).await.fails(7);
+    store.backup(&["verify", "latest"]).await.fails(7);
 
     let take = store.clone().with("--endpoints", &cluster.endpoints());
     let real = json_of(&take, &["backup", "now"]).await;
     assert_eq!(real["lineage"]["origin"]["cause"], "first_backup");
     put_many(&writer, "newest", 2, 10).await;
     import(&store, &save(&cluster, directory.path(), "newest")).await;
-    assert_eq!(json_of(&store, &["verify", "latest"]).await["id"], real["id"]);
+    assert_eq!(json_of(&store, &["backup", "verify", "latest"]).await["id"], real["id"]);
 
     let n_imported = async || {
-        let listed = json_of(&store, &["list", "--cluster-id", "imported"]).await;
+        let listed = json_of(&store, &["backup", "list", "--cluster-id", "imported"]).await;
         listed["backups"].as_array().expect("backups").len()
     };
-    store.run(&["prune", "--keep-last", "1"]).await.ok();
+    store.backup(&["prune", "--keep-last", "1"]).await.ok();
     assert_eq!(n_imported().await, 4);
-    store.run(&["unpin", ids[0].as_str().expect("an ID")]).await.ok();
-    take.run(&["run", "--schedule", "* * * * * *", "--runs", "1", "--keep-last", "1"]).await.ok();
+    store.backup(&["unpin", ids[0].as_str().expect("an ID")]).await.ok();
+    take.backup(&["run", "--schedule", "* * * * * *", "--runs", "1", "--keep-last", "1"])
+        .await
+        .ok();
     assert_eq!(n_imported().await, 4);
-    store.run(&["prune", "--keep-last", "1"]).await.ok();
+    store.backup(&["prune", "--keep-last", "1"]).await.ok();
     assert_eq!(n_imported().await, 3);
 }
 
@@ -180,18 +181,18 @@ async fn a_file_is_verified_drilled_restored_and_recovered_without_a_store() {
     save(&cluster, directory.path(), "my snapshot");
     shell(directory.path(), "gzip 'my snapshot'");
     let agent = Agent::default().with("--from-file", text(&path("my snapshot.gz")));
-    Agent::default().run(&["verify", "latest"]).await.fails(2);
-    agent.run(&["verify", "latest"]).await.fails(2);
+    Agent::default().backup(&["verify", "latest"]).await.fails(2);
+    agent.backup(&["verify", "latest"]).await.fails(2);
 
-    let verified = json_of(&agent, &["verify"]).await;
+    let verified = json_of(&agent, &["backup", "verify"]).await;
     assert_eq!(verified["revision"], revision);
     let binary = server_binary(VERSION);
-    let drilled = json_of(&agent, &["drill", "--server-binary", text(&binary)]).await;
+    let drilled = json_of(&agent, &["backup", "drill", "--server-binary", text(&binary)]).await;
     assert_eq!(drilled["hash_kv"], verified["hash_kv"]);
 
     let two = "a=http://127.0.0.1:1,b=http://127.0.0.1:2";
     let restore = agent.clone().with("--initial-cluster", two).with("--name", "a");
-    let restored = json_of(&restore, &["restore", "--data-dir", text(&path("a"))]).await;
+    let restored = json_of(&restore, &["backup", "restore", "--data-dir", text(&path("a"))]).await;
     shell(directory.path(), "touch -d 2024-01-01 'my snapshot.gz'");
     let command = restored["other_members"][0]["command"].as_str().expect("a command");
     let printed = shell(Path::new("/"), command);
@@ -228,21 +229,27 @@ async fn pins_outlast_retention_and_the_printed_unpin_ends_a_key_loss_alert() {
     let take = store.clone().with("--endpoints", &cluster.endpoints());
     let first = json_of(&take, &["backup", "now"]).await["id"].clone();
     let unknown = "20200101T000000Z-1-00000000";
-    store.run(&["pin", "latest", unknown]).await.fails(4);
-    store.run(&["unpin", unknown]).await.fails(4);
-    assert_eq!(json_of(&store, &["list"]).await["pinned"], json!([]));
-    store.run(&["pin", "latest"]).await.ok();
+    store.backup(&["pin", "latest", unknown]).await.fails(4);
+    store.backup(&["unpin", unknown]).await.fails(4);
+    assert_eq!(json_of(&store, &["backup", "list"]).await["pinned"], json!([]));
+    store.backup(&["pin", "latest"]).await.ok();
     put_many(&writer, "more", 1, 10).await;
     take.run(&["backup", "now"]).await.ok();
-    assert_eq!(json_of(&store, &["prune", "--keep-last", "1"]).await["done"]["n_backups"], 0);
-    assert_eq!(json_of(&store, &["list"]).await["pinned"], json!([first]));
+    assert_eq!(
+        json_of(&store, &["backup", "prune", "--keep-last", "1"]).await["done"]["n_backups"],
+        0
+    );
+    assert_eq!(json_of(&store, &["backup", "list"]).await["pinned"], json!([first]));
 
     let etcdctl = tool(VERSION, "etcdctl");
     let delete = format!("{} --endpoints {} del --prefix k", text(&etcdctl), cluster.endpoints());
     shell(directory.path(), &delete);
     take.run(&["backup", "now"]).await.ok();
-    let alert = store.run(&["check"]).await.fails(3).stderr;
+    let alert = store.backup(&["check"]).await.fails(3).stderr;
     shell(directory.path(), alert.split('`').nth_back(1).expect("a command"));
-    store.run(&["check"]).await.ok();
-    assert_eq!(json_of(&store, &["prune", "--keep-last", "1"]).await["done"]["n_backups"], 2);
+    store.backup(&["check"]).await.ok();
+    assert_eq!(
+        json_of(&store, &["backup", "prune", "--keep-last", "1"]).await["done"]["n_backups"],
+        2
+    );
 }

@@ -19,7 +19,9 @@ async fn included_files_are_stored_with_their_backup_and_restored() {
     let store = Agent::with_directory(&path("one"));
     let take = store.clone().with("--endpoints", &cluster.endpoints());
     let take = take.with("--include", text(&path("pki"))).with("--include", text(&path("token")));
-    for command in [&["backup", "now"][..], &["run", "--schedule", "0 0 1 1 *", "--runs", "1"]] {
+    for command in
+        [&["backup", "now"][..], &["backup", "run", "--schedule", "0 0 1 1 *", "--runs", "1"]]
+    {
         let refused = take.run(command).await.fails(2);
         assert!(refused.stderr.contains("--encrypt-to"), "{}", refused.stderr);
     }
@@ -28,10 +30,10 @@ async fn included_files_are_stored_with_their_backup_and_restored() {
     assert_eq!(shell(root, "head -c 18 one/*/*.included.*"), "age-encryption.org");
 
     let second = format!("file://{}", text(&path("two")));
-    store.clone().with("--store", &second).run(&["copy"]).await.ok();
+    store.clone().with("--store", &second).backup(&["copy"]).await.ok();
     let copy = Agent::with_directory(&path("two"));
     let archive = path("files.tar");
-    let fetch = ["fetch", "--included", "latest", text(&archive)];
+    let fetch = ["backup", "fetch", "--included", "latest", text(&archive)];
     copy.run(&fetch).await.fails(7);
     let copy = copy.with("--identity-file", text(&path("key")));
     copy.run(&fetch).await.ok();
@@ -43,14 +45,14 @@ async fn included_files_are_stored_with_their_backup_and_restored() {
     assert_eq!(shell(root, &read), "600\n600\nkey\nx\nsecret\n");
 
     // Damage to the files is reported, and leaves the snapshot usable.
-    copy.run(&["verify", "latest"]).await.ok();
+    copy.backup(&["verify", "latest"]).await.ok();
     shell(root, "for file in two/*/*.included.*; do echo more >> $file; done");
-    copy.run(&["verify", "latest"]).await.fails(3);
-    copy.run(&["fetch", "latest", text(&path("snapshot.db"))]).await.ok();
+    copy.backup(&["verify", "latest"]).await.fails(3);
+    copy.backup(&["fetch", "latest", text(&path("snapshot.db"))]).await.ok();
 
     // A missing file fails the run, but the backup is stored and retention still runs.
     shell(root, "rm real");
-    let once = ["run", "--schedule", "* * * * * *", "--runs", "1", "--keep-last", "1"];
+    let once = ["backup", "run", "--schedule", "* * * * * *", "--runs", "1", "--keep-last", "1"];
     for command in [&["backup", "now"][..], &once] {
         let failed = take.run(command).await.fails(2);
         assert!(failed.stderr.contains("is stored without"), "{}", failed.stderr);

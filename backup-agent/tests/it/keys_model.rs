@@ -121,7 +121,7 @@ async fn check_reads(model: &mut Model, agent: &Agent, source: &[&str], first: u
     let (revision, to_revision) = (format!("--revision={from}"), format!("--to-revision={to}"));
     let prefix = *PREFIXES.choose(&mut model.random).expect("a prefix");
 
-    let listed = json(agent, &["keys", "--hex", &hex::encode(prefix), &revision], source).await;
+    let listed = json(agent, &["backup", "keys", "--hex", &hex::encode(prefix), &revision], source).await;
     let row = |entry: &Value| {
         (
             decoded(&entry["key_base64"]),
@@ -140,11 +140,11 @@ async fn check_reads(model: &mut Model, agent: &Agent, source: &[&str], first: u
     if let Some((key, (value, _))) =
         model.states[from].iter().max_by_key(|(_, (value, _))| value.len())
     {
-        let read = json(agent, &["get", "--hex", &hex::encode(key), &revision], source).await;
+        let read = json(agent, &["backup", "get", "--hex", &hex::encode(key), &revision], source).await;
         assert!(decoded(&read["value_base64"]) == *value, "{source:?}");
     }
 
-    let diff = json(agent, &["diff", "--values", &revision, &to_revision], source).await;
+    let diff = json(agent, &["backup", "diff", "--values", &revision, &to_revision], source).await;
     let mut changes = BTreeMap::new();
     for change in list(&diff["changes"]) {
         let key = decoded(&change["key_base64"]);
@@ -291,7 +291,7 @@ async fn random_history(version: &str, seed: u64) {
     agent.wait_recorded(model.last() as i64).await;
     recorder.terminate();
     let file = directory.path().join("snapshot.db");
-    agent.run(&["fetch", "--revision", &model.last().to_string(), text(&file)]).await.ok();
+    agent.backup(&["fetch", "--revision", &model.last().to_string(), text(&file)]).await.ok();
 
     for (source, first) in
         [(&[][..], base), (&["--live"], compacted), (&["--from-file", text(&file)], compacted)]
@@ -300,7 +300,7 @@ async fn random_history(version: &str, seed: u64) {
         check_history(&mut model, &online, source, compacted).await;
     }
     check_reads(&mut model, &online, &["--from-backup=latest"], compacted).await;
-    let too_old = online.run(&["keys", "--from-backup=latest", "--revision=2"]).await.fails(4);
+    let too_old = online.backup(&["keys", "--from-backup=latest", "--revision=2"]).await.fails(4);
     assert!(too_old.stderr.contains("revision 2 has been compacted"), "{}", too_old.stderr);
     check_restore(&mut model, &online, base, &directory.path().join("undo")).await;
 
@@ -309,7 +309,7 @@ async fn random_history(version: &str, seed: u64) {
     cluster.kill(0);
     let stopped = ["--from-data-dir", text(&cluster.members[0].data_dir)];
     assert_eq!(
-        online.run(&[&["get", "last", "--raw"], &stopped[..]].concat()).await.ok().stdout,
+        online.backup(&[&["get", "last", "--raw"], &stopped[..]].concat()).await.ok().stdout,
         "write"
     );
     check_reads(&mut model, &online, &stopped, compacted).await;

@@ -63,7 +63,7 @@ impl Stage {
         let data_dir = self.path("restored");
         let _ = fs::remove_dir_all(&data_dir);
         let restore = self.store.clone().with("--data-dir", text(&data_dir));
-        let output = restore.run(&[&["restore", "--output=json"], arguments].concat()).await;
+        let output = restore.backup(&[&["restore", "--output=json"], arguments].concat()).await;
         assert_eq!(data_dir.exists(), output.code == 0, "{}", output.stderr);
         output
     }
@@ -113,16 +113,16 @@ async fn latest_has_the_recorded_writes_and_ends_old_watches() {
     let file = stage.path("latest.db");
     let binary = server_binary(ETCD);
     let commands: [&[&str]; 3] = [
-        &["fetch", "latest", text(&file)],
-        &["verify", "latest"],
-        &["drill", "latest", "--server-binary", text(&binary)],
+        &["backup", "fetch", "latest", text(&file)],
+        &["backup", "verify", "latest"],
+        &["backup", "drill", "latest", "--server-binary", text(&binary)],
     ];
     for command in commands {
         let report = stage.store.run(&[command, &["--output=json"]].concat()).await.ok().json();
         assert_eq!(report["revision"], last, "{command:?}");
     }
-    stage.store.run(&["get", "/b/00029", "--from-backup", "latest"]).await.ok();
-    stage.store.run(&["get", "/b/00029", "--from-backup", id(&backup)]).await.fails(4);
+    stage.store.backup(&["get", "/b/00029", "--from-backup", "latest"]).await.ok();
+    stage.store.backup(&["get", "/b/00029", "--from-backup", id(&backup)]).await.fails(4);
     let unchanged = ["restore-keys", "/b/", "--from-backup", "latest", "--dry-run"];
     let refusal = stage.agent().run(&unchanged).await.fails(7).stderr;
     assert!(refusal.contains("are the same") && !refusal.contains("deletions"), "{refusal}");
@@ -187,11 +187,11 @@ async fn copy_and_pin_take_the_deltas_of_latest() {
     let backup = stage.back_up().await;
     let last = stage.record("a", 3).await.to_string();
     let other = format!("file://{}", text(&stage.path("other")));
-    stage.store.run(&["copy", "latest", "--store", &other]).await.ok();
+    stage.store.backup(&["copy", "latest", "--store", &other]).await.ok();
     let copy = Agent::with_directory(&stage.path("other"));
-    copy.run(&["get", "a/00002", "--from-backup", "latest"]).await.ok();
+    copy.backup(&["get", "a/00002", "--from-backup", "latest"]).await.ok();
 
-    let shown = stage.store.run(&["pin", "latest"]).await.ok().stdout;
+    let shown = stage.store.backup(&["pin", "latest"]).await.ok().stdout;
     assert!(shown.contains(&format!("--revision {last}")), "{shown}");
     put_many(&stage.member, "b", 1, 10).await;
     // Retention takes a longer pause between the last three backups for a clock jump.
@@ -200,11 +200,11 @@ async fn copy_and_pin_take_the_deltas_of_latest() {
             stage.back_up().await;
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        stage.store.run(&["prune", "--keep-last=1", "--keep-deltas=4s", "--yes"]).await.ok();
+        stage.store.backup(&["prune", "--keep-last=1", "--keep-deltas=4s", "--yes"]).await.ok();
     };
     expire_deltas().await;
     assert_eq!(stage.n_restored(&["--revision", &last]).await, 3);
-    stage.store.run(&["unpin", id(&backup)]).await.ok();
+    stage.store.backup(&["unpin", id(&backup)]).await.ok();
     expire_deltas().await;
     stage.restore(&["--revision", &last]).await.fails(4);
 }
@@ -223,7 +223,7 @@ async fn after_a_key_loss_latest_names_the_state_before_it() {
     drop(recorder);
 
     let follow_the_advice = async || {
-        stage.store.run(&["fetch", "latest", text(&stage.path("s.db"))]).await.fails(7);
+        stage.store.backup(&["fetch", "latest", text(&stage.path("s.db"))]).await.fails(7);
         let undo = ["restore-keys", "k", "--from-backup", "latest", "--yes"];
         assert!(stage.agent().run(&undo).await.fails(7).stderr.contains(id(&good)));
         let hint = stage.restore(&["latest"]).await.fails(7).stderr;
@@ -295,7 +295,7 @@ async fn a_failed_or_garbled_download_never_gives_an_older_backup() {
     }));
     stage.restore(&["latest", "--store-timeout", "2"]).await.fails(6);
     proxy.set(ProxyFault::None);
-    let listed = stage.store.run(&["list", "--output=json"]).await.ok().json();
+    let listed = stage.store.backup(&["list", "--output=json"]).await.ok().json();
     assert_eq!(listed["damaged"], Value::Array(vec![]));
 }
 
@@ -322,12 +322,13 @@ async fn an_older_backup_is_used_silently_only_for_the_same_state() {
     }
     let hint = stage.restore(&["--time", "now"]).await.fails(3).stderr;
     stage.restore(&advised(&hint, "anyway, use")).await.ok();
-    stage.store.run(&["verify", "latest"]).await.fails(3);
-    stage.store.run(&["keys", "--from-backup", "latest"]).await.fails(3);
+    stage.store.backup(&["verify", "latest"]).await.fails(3);
+    stage.store.backup(&["keys", "--from-backup", "latest"]).await.fails(3);
 
     let file = stage.path("s.db");
     for (answer, code) in [("no", 130), ("yes", 0)] {
-        let asked = stage.store.on_terminal(&["fetch", "latest", text(&file)], &[answer]).await;
+        let asked =
+            stage.store.on_terminal(&["backup", "fetch", "latest", text(&file)], &[answer]).await;
         assert!(asked.fails(code).stdout.contains("anyway, with"));
         assert_eq!(file.exists(), code == 0);
     }
@@ -393,8 +394,8 @@ async fn the_result_says_whether_it_has_deltas() {
         let file = stage.path(&format!("{number}.db"));
         let data_dir = stage.path(&format!("{number}.etcd"));
         for command in [
-            &["fetch", source, text(&file)][..],
-            &["restore", source, "--data-dir", text(&data_dir)],
+            &["backup", "fetch", source, text(&file)][..],
+            &["backup", "restore", source, "--data-dir", text(&data_dir)],
         ] {
             let printed = stage.store.run(command).await.ok().stdout;
             assert_eq!(printed.contains("and its deltas"), *has_deltas, "{printed}");

@@ -21,11 +21,11 @@ async fn status_follows_a_cluster_to_new_addresses() {
         let restore =
             store.clone().with("--data-dir", text(&data_dir)).with("--initial-cluster", &members);
         if is_recorded {
-            restore.run(&["restore", "latest"]).await.ok();
+            restore.backup(&["restore", "latest"]).await.ok();
         } else {
-            store.run(&["fetch", "latest", text(&file)]).await.ok();
+            store.backup(&["fetch", "latest", text(&file)]).await.ok();
             restore
-                .run(&[
+                .backup(&[
                     "restore",
                     "--from-file",
                     text(&file),
@@ -39,7 +39,7 @@ async fn status_follows_a_cluster_to_new_addresses() {
         put(&client(&cluster.endpoints()).await, "b", "1").await;
         let backup = ["backup", "now", "--endpoints", &cluster.endpoints(), "--output", "json"];
         let backup = store.run(&backup).await.ok().json();
-        let status = store.run(&["status", "--output", "json"]).await.ok().json();
+        let status = store.backup(&["status", "--output", "json"]).await.ok().json();
         assert_eq!(status["last_backup"]["id"], backup["id"]);
     }
 }
@@ -54,7 +54,7 @@ async fn a_standby_of_another_cluster_with_the_same_id_raises_an_alarm() {
     for name in ["first", "second"] {
         let data_dir = dir.path().join(name);
         store
-            .run(&["restore", "--from-file", text(&file), "--data-dir", text(&data_dir)])
+            .backup(&["restore", "--from-file", text(&file), "--data-dir", text(&data_dir)])
             .await
             .ok();
         clusters.push(Cluster::boot("3.7.4", &data_dir, "default").await);

@@ -38,7 +38,7 @@ async fn measure(what: &str, agent: &Agent, take: &Agent, store: &Path) {
     for index in ["without an index", "with the index"] {
         for command in ["list", "check"] {
             let began = Instant::now();
-            let output = agent.run(&[command]).await.ok();
+            let output = agent.backup(&[command]).await.ok();
             let seconds = began.elapsed().as_secs_f64();
             println!("{what}, {index}: {command} takes {seconds:.2} s");
             assert!(command != "list" || output.stdout.lines().count() > N_BACKUPS as usize);

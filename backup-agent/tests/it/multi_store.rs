@@ -21,7 +21,7 @@ async fn a_failing_store_does_not_block_the_others() {
     };
     let list = |store: &str| {
         let agent = agent.clone().with("--store", store);
-        async move { ids(agent.run(&["list", "--output", "json"]).await.ok().json()) }
+        async move { ids(agent.backup(&["list", "--output", "json"]).await.ok().json()) }
     };
 
     take.run(&["backup", "now"]).await.ok();
@@ -31,7 +31,7 @@ async fn a_failing_store_does_not_block_the_others() {
     take.run(&["backup", "now", "--stores-needed", "1"]).await.ok();
     assert_eq!((list(&near).await.len(), list(&far).await.len()), (3, 1));
     proxy.set(ProxyFault::None);
-    both.run(&["copy"]).await.ok();
+    both.backup(&["copy"]).await.ok();
     assert_eq!(list(&near).await, list(&far).await);
 
     // The first store's copy is damaged in a way that the listing does not show, so the second store's is used.
@@ -45,9 +45,9 @@ async fn a_failing_store_does_not_block_the_others() {
     std::fs::write(&object, bytes).expect("written");
     let data_dir = dir.path().join("data");
     let data_dir = data_dir.to_str().expect("text");
-    both.run(&["restore", "latest", "--data-dir", data_dir]).await.ok();
+    both.backup(&["restore", "latest", "--data-dir", data_dir]).await.ok();
 
-    both.run(&["prune", "--keep-last", "2", "--yes"]).await.ok();
+    both.backup(&["prune", "--keep-last", "2", "--yes"]).await.ok();
     assert_eq!((list(&near).await.len(), list(&far).await.len()), (2, 1));
 }
 
@@ -57,6 +57,6 @@ async fn needing_more_stores_than_are_named_is_a_warning() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let agent = Agent::with_directory(dir.path()).with("--stores-needed", "2");
     agent.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
-    let log = agent.run(&["check"]).await.ok().stderr;
+    let log = agent.backup(&["check"]).await.ok().stderr;
     assert!(log.contains("names only 1"), "{log}");
 }

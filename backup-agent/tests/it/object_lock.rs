@@ -44,13 +44,13 @@ async fn backups_are_locked_for_the_configured_days() {
             }
         }
 
-        let pruned = agent.run(&["prune", "--keep-last", "1", "--yes"]).await.ok().stdout;
+        let pruned = agent.backup(&["prune", "--keep-last", "1", "--yes"]).await.ok().stdout;
         let id = parts["id"].as_str().expect("an id");
         assert!(pruned.contains(&format!("{id} stays until ")), "{pruned}");
         assert!(pruned.contains("0 backups deleted"), "{pruned}");
-        let listed = agent.run(&["list", "--output", "json"]).await.ok().json();
+        let listed = agent.backup(&["list", "--output", "json"]).await.ok().json();
         assert_eq!(listed["backups"].as_array().expect("backups").len(), 2);
-        agent.run(&["check"]).await.ok();
+        agent.backup(&["check"]).await.ok();
     }
 }
 

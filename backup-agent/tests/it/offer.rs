@@ -35,7 +35,8 @@ async fn a_new_key_starts_with_a_new_backup() {
         recorder.terminate();
         keys.push(store.clone().with("--identity-file", text(&file)));
     }
-    let status = async |agent: &Agent| agent.run(&["status", "--output", "json"]).await.ok().json();
+    let status =
+        async |agent: &Agent| agent.backup(&["status", "--output", "json"]).await.ok().json();
     let (all, new) = (status(&store).await, status(&keys[1]).await);
     assert_eq!(
         (&all["restorable"]["from"], all["keys"].as_array().map(Vec::len)),
@@ -45,14 +46,14 @@ async fn a_new_key_starts_with_a_new_backup() {
         (&new["restorable"]["from"], new["keys"].as_array().map(Vec::len)),
         (&2.into(), Some(1))
     );
-    assert!(keys[0].run(&["status"]).await.fails(7).stdout.contains("nothing recent"));
-    assert!(keys[0].run(&["check"]).await.fails(7).stderr.contains("has no key"));
-    let restore = ["restore", "--time", "now", "--output", "json", "--data-dir"];
+    assert!(keys[0].backup(&["status"]).await.fails(7).stdout.contains("nothing recent"));
+    assert!(keys[0].backup(&["check"]).await.fails(7).stderr.contains("has no key"));
+    let restore = ["backup", "restore", "--time", "now", "--output", "json", "--data-dir"];
     let data_dir = dir.path().join("new");
     let restore = [&restore[..], &[text(&data_dir)]].concat();
     assert!(keys[0].run(&restore).await.fails(7).stderr.contains("the backup for age1pq1"));
     assert_eq!(keys[1].run(&restore).await.ok().json()["state_revision"], last);
-    assert_eq!(store.run(&["status"]).await.stdout.matches("Needs key").count(), 2);
+    assert_eq!(store.backup(&["status"]).await.stdout.matches("Needs key").count(), 2);
 }
 
 /// The listing of a bucket with one archived backup. The second has its restore status.
@@ -93,17 +94,17 @@ async fn an_archived_backup_is_not_offered_until_it_is_retrieved() {
     };
     *LISTINGS.lock().expect("the lock") = [listing(""), listing("")];
     proxy.set(ProxyFault::Rewrite(archive));
-    let status = store.run(&["status"]).await.fails(6);
+    let status = store.backup(&["status"]).await.fails(6);
     assert!(
         status.stdout.contains("nothing recent") && status.stderr.contains("archived (GLACIER)")
     );
-    assert!(store.run(&["list"]).await.ok().stdout.contains("archived"));
-    let fetched = store.run(&["fetch", "latest", text(&dir.path().join("s.db"))]).await.fails(6);
+    assert!(store.backup(&["list"]).await.ok().stdout.contains("archived"));
+    let fetched = store.backup(&["fetch", "latest", text(&dir.path().join("s.db"))]).await.fails(6);
     assert!(fetched.stderr.contains("restore-object"), "{}", fetched.stderr);
 
     let retrieved = "<RestoreStatus><IsRestoreInProgress>false</IsRestoreInProgress><RestoreExpiryDate>2999-01-01T00:00:00.000Z</RestoreExpiryDate></RestoreStatus>";
     LISTINGS.lock().expect("the lock")[1] = listing(retrieved);
-    store.run(&["status"]).await.ok();
+    store.backup(&["status"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,7 +121,7 @@ async fn a_denied_store_is_reported_although_one_is_enough() {
     let agent = inbox.attach(both.clone()).with("--endpoints", &endpoints);
     agent.run(&["backup", "now"]).await.ok();
     assert_eq!(inbox.events(), ["store_failed"]);
-    let shown = both.run(&["status"]).await.ok().stdout;
+    let shown = both.backup(&["status"]).await.ok().stdout;
     assert!(shown.starts_with("WARNING") && shown.contains("AccessDenied"), "{shown}");
     let running = Observed::start(&agent, &[YEARLY[0], YEARLY[1], "--overdue-after", "2s"]);
     let n_alerts = || inbox.events().iter().filter(|event| *event == "store_failed").count();
@@ -161,9 +162,9 @@ async fn changes_during_a_slow_upload_are_recorded() {
 
     let last = put(&member, "a", "1").await;
     store.wait_recorded(last).await;
-    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["backups"].as_array().map(Vec::len), Some(1), "{listed}");
-    let restore = ["restore", "--revision", &last.to_string(), "--output", "json"];
+    let restore = ["backup", "restore", "--revision", &last.to_string(), "--output", "json"];
     let restored =
         store.with("--data-dir", text(&dir.path().join("new"))).run(&restore).await.ok().json();
     assert_eq!(restored["total_keys"], 21);

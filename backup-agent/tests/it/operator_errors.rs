@@ -12,7 +12,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How many backups there are, by cluster.
 async fn n_backups(store: &Agent, cluster_id: &str) -> usize {
-    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
     let backups = listed["backups"].as_array().expect("backups").iter();
     backups.filter(|backup| backup["cluster_id"] == cluster_id).count()
 }
@@ -59,7 +59,7 @@ async fn other_sites_keep_their_backups() {
     cluster.kill(0);
     std::fs::remove_dir_all(&cluster.members[0].data_dir).expect("removed");
     cluster.restart(0).await;
-    agent.run(&["run", "--runs", "1", "--keep-last", "1"]).await.ok();
+    agent.backup(&["run", "--runs", "1", "--keep-last", "1"]).await.ok();
     assert_eq!(n_backups(&store, &theirs).await, 3);
 }
 
@@ -112,19 +112,19 @@ async fn a_damaged_backup_is_quarantined() {
     let mut bytes = whole.clone();
     bytes[300] ^= 0xff;
     std::fs::write(&object, &bytes).expect("damaged");
-    store.run(&["verify", "latest"]).await.fails(3);
-    let checked = store.run(&["check", "--output", "json"]).await.ok().json();
+    store.backup(&["verify", "latest"]).await.fails(3);
+    let checked = store.backup(&["check", "--output", "json"]).await.ok().json();
     assert_eq!(checked["id"], ids[0].0);
 
     std::fs::write(&object, &whole).expect("put right");
-    store.run(&["verify", &ids[1].0]).await.ok();
-    assert_eq!(store.run(&["check", "--output", "json"]).await.ok().json()["id"], ids[1].0);
+    store.backup(&["verify", &ids[1].0]).await.ok();
+    assert_eq!(store.backup(&["check", "--output", "json"]).await.ok().json()["id"], ids[1].0);
 
     std::fs::write(&object, &bytes).expect("damaged");
-    store.run(&["verify", "latest"]).await.fails(3);
-    store.run(&["prune", "--keep-last", "1", "--yes"]).await.ok();
+    store.backup(&["verify", "latest"]).await.fails(3);
+    store.backup(&["prune", "--keep-last", "1", "--yes"]).await.ok();
     let restore = store.with("--data-dir", text(&dir.path().join("restored")));
-    restore.run(&["restore", "latest"]).await.ok();
+    restore.backup(&["restore", "latest"]).await.ok();
 }
 
 /// Every point in time within `--keep-deltas` can be restored, however few backups the keep rules retain.
@@ -146,7 +146,7 @@ async fn retention_keeps_the_base_backup_of_deltas() {
     drop(running);
     let restore = store.with("--data-dir", text(&dir.path().join("restored")));
     let revision = early.to_string();
-    let restored = restore.run(&["restore", "--revision", &revision, "--output", "json"]).await;
+    let restored = restore.backup(&["restore", "--revision", &revision, "--output", "json"]).await;
     assert_eq!(restored.ok().json()["state_revision"], early);
 }
 
@@ -160,16 +160,16 @@ async fn a_backup_before_an_upgrade_outlasts_its_hour_and_a_recovery() {
     for _ in 0..2 {
         agent.run(&["backup", "now"]).await.ok();
     }
-    store.run(&["prune", "--keep-last=1", "--yes"]).await.ok();
+    store.backup(&["prune", "--keep-last=1", "--yes"]).await.ok();
     let old = pinned["cluster_id"].as_str().expect("an ID");
     assert_eq!(n_backups(&store, old).await, 2);
-    assert!(!store.run(&["status"]).await.ok().stdout.contains("Before that"));
+    assert!(!store.backup(&["status"]).await.ok().stdout.contains("Before that"));
 
     cluster.kill(0);
     let data_dir = dir.path().join("data");
-    store.run(&["restore", "latest", "--data-dir", text(&data_dir)]).await.ok();
+    store.backup(&["restore", "latest", "--data-dir", text(&data_dir)]).await.ok();
     let restored = Cluster::boot("3.7.4", &data_dir, "default").await;
     store.run(&["backup", "now", "--endpoints", &restored.endpoints()]).await.ok();
-    let shown = store.run(&["status"]).await.ok().stdout;
+    let shown = store.backup(&["status"]).await.ok().stdout;
     assert!(shown.contains("Before that") && shown.contains(&format!("{old}.1")), "{shown}");
 }

@@ -44,7 +44,7 @@ fn damage_pages(database: &Path) {
 }
 
 async fn assert_no_backup(agent: &Agent) {
-    let listed = agent.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = agent.backup(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["backups"], serde_json::json!([]), "{listed}");
 }
 
@@ -149,7 +149,7 @@ impl Stored {
         assert!(copy.status().expect("cp").success());
         let mut agent = Agent::with_directory(&work.path().join("store"));
         let data_dir = work.path().join("data");
-        if command[0] == "restore" {
+        if command[1] == "restore" {
             agent = agent.with("--data-dir", text(&data_dir));
         }
         let id = self.manifest["id"].as_str().expect("an ID");
@@ -182,14 +182,16 @@ async fn every_fault_in_a_stored_backup_is_caught() {
             let stored = Stored::take(&cluster, compression).await;
             stored.plant(fault, &other).await;
             let case = format!("{fault:?} with {compression}");
-            stored.assert_rejected(&["verify"], &case).await;
-            stored.assert_rejected(&["drill", "--server-binary", text(&server)], &case).await;
+            stored.assert_rejected(&["backup", "verify"], &case).await;
+            stored
+                .assert_rejected(&["backup", "drill", "--server-binary", text(&server)], &case)
+                .await;
             if !stops_restore {
                 // Once a backup is marked as damaged, a restore checks everything.
                 let agent = Agent::with_directory(stored.directory.path());
-                agent.run(&["verify", "latest"]).await.fails(DAMAGED);
+                agent.backup(&["verify", "latest"]).await.fails(DAMAGED);
             }
-            stored.assert_rejected(&["restore"], &case).await;
+            stored.assert_rejected(&["backup", "restore"], &case).await;
         }
     }
 }
@@ -207,8 +209,14 @@ async fn a_power_loss_leaves_a_whole_restore_or_none() {
     agent.wait_recorded(last).await;
     for revision in [last - 5, last] {
         let data_dir = work.path().join(revision.to_string());
-        let arguments =
-            ["restore", "--revision", &revision.to_string(), "--data-dir", text(&data_dir)];
+        let arguments = [
+            "backup",
+            "restore",
+            "--revision",
+            &revision.to_string(),
+            "--data-dir",
+            text(&data_dir),
+        ];
         let restore = agent.command(&arguments);
         let trace = work.path().join("trace");
         let mut strace = Command::new("strace");

@@ -14,7 +14,7 @@ const NOT_STARTED: i32 = 5;
 
 async fn found_empty() -> Pod {
     let pod = Pod::install();
-    pod.run(&["pod", "prepare", "--empty"], 0).await;
+    pod.run(&["backup", "pod", "prepare", "--empty"], 0).await;
     pod
 }
 
@@ -71,7 +71,7 @@ async fn a_swapped_database_and_its_wal_are_separate_states() {
         put(&cluster, "early", 3).await;
         back_up(&pod, &cluster).await;
         let store = Agent::with_directory(&pod.path("store"));
-        store.run(&["fetch", "latest", text(&pod.path("saved.db"))]).await.ok();
+        store.run(&["backup", "fetch", "latest", text(&pod.path("saved.db"))]).await.ok();
         put(&cluster, "late", 2).await;
         cluster.kill(0);
         let mut restore = Command::new(tool(ETCD, "etcdutl"));
@@ -93,7 +93,7 @@ async fn assert_advises(pod: &Pod, backup: &str, advice: &str) {
     pod.reinstall();
     let line = pod.wait_for_refusal(&[], "restore.backup").await;
     assert!(line.contains(advice), "{line}");
-    pod.run(&["pod", "prepare", "--from-backup", backup], 0).await;
+    pod.run(&["backup", "pod", "prepare", "--from-backup", backup], 0).await;
     assert_eq!(n_keys_on_volume(pod).await, 20);
 }
 
@@ -148,6 +148,6 @@ async fn founding_waits_for_an_unreadable_store() {
 
     fs::remove_file(pod.path("store")).expect("removed");
     fs::create_dir(pod.path("store")).expect("created");
-    pod.run(&["pod", "prepare", "--empty"], 0).await;
+    pod.run(&["backup", "pod", "prepare", "--empty"], 0).await;
     assert_eq!(n_keys_on_volume(&pod).await, 0);
 }

@@ -157,7 +157,8 @@ async fn restores_to_any_point_in_time(version: &str) {
     let restore = async |flag: &str, value: &str| {
         let data_dir = dir.path().join("restored");
         let path = data_dir.to_str().expect("text");
-        let arguments = ["restore", "--bump-revision=0", "--output", "json", "--data-dir", path];
+        let arguments =
+            ["backup", "restore", "--bump-revision=0", "--output", "json", "--data-dir", path];
         let report = store.clone().with(flag, value).run(&arguments).await.ok().json();
         let keys = keys_in(&data_dir);
         std::fs::remove_dir_all(&data_dir).expect("removed");
@@ -179,7 +180,7 @@ async fn restores_to_any_point_in_time(version: &str) {
     }
     let later = (last + 1).to_string();
     let data_dir = dir.path().join("later");
-    let arguments = ["restore", "--data-dir", data_dir.to_str().expect("text")];
+    let arguments = ["backup", "restore", "--data-dir", data_dir.to_str().expect("text")];
     let output = store.clone().with("--revision", &later).run(&arguments).await.fails(4);
     assert!(output.stderr.contains(&format!("up to {last}")), "{}", output.stderr);
 }

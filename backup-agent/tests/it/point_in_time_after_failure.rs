@@ -25,7 +25,7 @@ async fn keep_writing(member: &Client) {
 /// Waits for a backup of the cluster that replaced the first one.
 async fn wait_for_second_cluster(store: &Agent) {
     until("a backup of the new cluster", Polling::new(WAIT_TIMEOUT).every_ms(100), async || {
-        let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+        let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
         let backups = listed["backups"].as_array().expect("backups").iter();
         let clusters: BTreeSet<_> =
             backups.map(|backup| backup["cluster_id"].to_string()).collect();
@@ -83,7 +83,7 @@ async fn an_agent_follows_a_recovery(version: &str) {
         .with("--data-dir", text(&work.path().join("restored")))
         .with("--revision", &last.to_string());
     assert_eq!(
-        restored.run(&["restore", "--output", "json"]).await.ok().json()["state_revision"],
+        restored.backup(&["restore", "--output", "json"]).await.ok().json()["state_revision"],
         last
     );
 }
@@ -122,7 +122,7 @@ async fn every_revision_restores_despite_a_failing_store() {
     store.wait_recorded(last).await;
     recorder.terminate();
 
-    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
     let newest = listed["backups"].as_array().expect("backups").last().expect("two").clone();
     let object = good.join(newest["snapshot"]["object"].as_str().expect("a name"));
     let mut bytes = std::fs::read(&object).expect("readable");
@@ -134,14 +134,14 @@ async fn every_revision_restores_despite_a_failing_store() {
         .with("--data-dir", text(&dir.path().join("restored")))
         .with("--revision", &last.to_string());
     assert_eq!(
-        restored.run(&["restore", "--output", "json"]).await.ok().json()["state_revision"],
+        restored.backup(&["restore", "--output", "json"]).await.ok().json()["state_revision"],
         last
     );
 
     let wanted = Agent::default().with("--store", &both);
-    let checked = wanted.run(&["check"]).await.fails(9);
+    let checked = wanted.backup(&["check"]).await.fails(9);
     assert!(checked.stderr.contains(text(&bad)), "{}", checked.stderr);
-    take.run(&["check"]).await.ok();
+    take.backup(&["check"]).await.ok();
 }
 
 /// Each round of this recorder has changes to store, so it never confirms its position while idle.
@@ -163,7 +163,7 @@ async fn recording_of_a_busy_cluster_is_confirmed_despite_a_failing_store() {
         () = agent.wait_recording() => {}
         () = keep_writing(&member) => {}
     }
-    agent.run(&["check"]).await.ok();
+    agent.backup(&["check"]).await.ok();
 }
 
 /// With this `--store-timeout`, a single wait for the hung store would stop the recording for the rest of the test.
@@ -224,10 +224,10 @@ async fn a_gap_in_one_store_is_reported_and_closed_after_a_restart() {
     first.terminate();
     let second = Observed::start(&agent.with("--overdue-after", "2s"), &flags);
     local.wait_recording().await;
-    let checked = both.run(&["check"]).await.fails(9);
+    let checked = both.backup(&["check"]).await.fails(9);
     let expected = format!("1 of 2 stores can restore the recorded revision {missed}");
     assert!(checked.stderr.contains(&expected), "{}", checked.stderr);
-    both.run(&["check", "--stores-needed", "1"]).await.ok();
+    both.backup(&["check", "--stores-needed", "1"]).await.ok();
     let is_short = |problem: &str| problem.starts_with("1 of 2 stores have all recorded changes");
     let status = second.until(|status| status["problem"].as_str().is_some_and(is_short)).await;
     assert!(
@@ -238,5 +238,5 @@ async fn a_gap_in_one_store_is_reported_and_closed_after_a_restart() {
     s3.set_fault(Fault::None);
     remote.wait_recorded(missed).await;
     assert!(second.until_healthy("active").await["recording_lacks"].is_null());
-    both.run(&["check"]).await.ok();
+    both.backup(&["check"]).await.ok();
 }

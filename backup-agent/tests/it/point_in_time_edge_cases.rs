@@ -46,7 +46,7 @@ async fn encrypted_deltas_are_merged_without_a_key() {
 
     let n_before = deltas(&root).len();
     let next = take.clone().with("--schedule", "* * * * * *").with("--delta-every", "1h");
-    next.run(&["run", "--runs", "1"]).await.ok();
+    next.backup(&["run", "--runs", "1"]).await.ok();
     let after = deltas(&root);
     assert!(after.len() < 5, "{n_before} objects became {after:?}");
     assert!(after.iter().any(|name| name.ends_with(".age.joined")), "{after:?}");
@@ -57,7 +57,7 @@ async fn encrypted_deltas_are_merged_without_a_key() {
         let restore = reader.clone().with("--data-dir", text(&data_dir));
         let restore = restore.with("--revision", &revision.to_string());
         let restored =
-            restore.run(&["restore", "--bump-revision=0", "--output", "json"]).await.ok().json();
+            restore.backup(&["restore", "--bump-revision=0", "--output", "json"]).await.ok().json();
         let hash = member.maintenance().hash_kv(revision).await.expect("a hash").hash;
         assert_eq!(restored["hash_kv"], hash, "revision {revision}");
     }
@@ -93,8 +93,15 @@ async fn a_compacted_gap_needs_a_backup() {
         let data_dir = dir.path().join(format!("data-{revision}"));
         let agent = store.clone().with("--revision", &revision.to_string());
         async move {
-            let flags =
-                ["restore", "--bump-revision=0", "--output", "json", "--data-dir", text(&data_dir)];
+            let flags = [
+                "backup",
+                "restore",
+                "--bump-revision=0",
+                "--output",
+                "json",
+                "--data-dir",
+                text(&data_dir),
+            ];
             agent.run(&flags).await
         }
     };
@@ -136,7 +143,7 @@ async fn changed_users_are_backed_up() {
 
     let data_dir = dir.path().join("data");
     let restore = store.with("--data-dir", text(&data_dir)).with("--revision", &last.to_string());
-    restore.run(&["restore"]).await.ok();
+    restore.backup(&["restore"]).await.ok();
     let booted = Cluster::boot("3.7.4", &data_dir, "default").await;
     let users = client(&booted.endpoints()).await.auth().user_list().await.expect("users").users;
     assert_eq!(users, ["anna", "ben"]);
@@ -176,14 +183,14 @@ async fn changes_during_a_store_outage_keep_their_times() {
     let (_, last) = points[points.len() - 1];
     store.wait_recorded(last).await;
     drop(recorder);
-    let status = store.run(&["status", "--output", "json"]).await.ok().json();
+    let status = store.backup(&["status", "--output", "json"]).await.ok().json();
     assert_eq!(status["any_time"]["gaps"], serde_json::json!([]), "{status:#}");
 
     for (at, revision) in checked.map(|index| points[index]) {
         let data_dir = dir.path().join(format!("data-{revision}"));
         let restore = store.clone().with("--time", &at.to_string());
         let restore = restore.with("--data-dir", text(&data_dir));
-        let restored = restore.run(&["restore", "--output", "json"]).await.ok().json();
+        let restored = restore.backup(&["restore", "--output", "json"]).await.ok().json();
         assert_eq!(restored["state_revision"].as_i64(), Some(revision), "at {at}");
     }
 }
@@ -224,7 +231,7 @@ async fn a_restore_reports_what_it_approximates() {
         output
     };
     let warnings = async |revision: i64| {
-        let arguments = ["restore", "--output=json", "--revision", &revision.to_string()];
+        let arguments = ["backup", "restore", "--output=json", "--revision", &revision.to_string()];
         restore(&arguments).await.json()["warnings"].to_string()
     };
     assert_eq!(warnings(base).await, "[]");
@@ -238,6 +245,6 @@ async fn a_restore_reports_what_it_approximates() {
     let before_deletion = jiff::Timestamp::now().to_string();
     member.auth().user_delete("anna").await.expect("deleted");
     take.run(&["backup", "now"]).await.ok();
-    let logged = restore(&["restore", "--time", &before_deletion]).await.stderr;
+    let logged = restore(&["backup", "restore", "--time", &before_deletion]).await.stderr;
     assert!(logged.contains("users and roles"), "{logged}");
 }

@@ -14,7 +14,7 @@ const MISSING: &str = "20000101T000000Z-1-00000000";
 async fn host_with_service() -> Host {
     let host = Host::new();
     fs::create_dir(host.path("bin")).expect("the host is writable");
-    symlink(programs::named("quorate"), host.path("bin/quorate")).expect("the host is writable");
+    symlink(programs::quorate(), host.path("bin/quorate")).expect("the host is writable");
     // `setup` rejects a store in the temporary directory, which the service's sandbox would hide.
     let files = [
         ("STORE", "store"),
@@ -38,7 +38,7 @@ fn agent(host: &Host) -> Agent {
 
 /// The command that lists the backups, from the hint for one that does not exist.
 async fn printed_list(agent: Agent) -> String {
-    let shown = agent.run(&["verify", MISSING]).await.fails(4).stderr;
+    let shown = agent.backup(&["verify", MISSING]).await.fails(4).stderr;
     shown.split('`').nth(1).expect(&shown).to_owned()
 }
 
@@ -54,7 +54,7 @@ async fn only_what_the_operator_gave_is_repeated() {
     let host = host_with_service().await;
     let directories = ["store", "copy"].map(|name| host.path(name));
     let [store, copy] = directories.each_ref().map(|path| text(path));
-    host.agent().run(&["copy", "--store", store, "--store", copy]).await.ok();
+    host.agent().backup(&["copy", "--store", store, "--store", copy]).await.ok();
     let cases = [
         (agent(&host), String::new()),
         (agent(&host).with("--s3-region", "a"), " --s3-region a".to_owned()),
@@ -76,7 +76,8 @@ async fn only_what_the_operator_gave_is_repeated() {
 async fn the_program_and_the_account_are_the_operators() {
     let host = host_with_service().await;
     let without_quorate = host.agent().with_variable("PATH", "/nonexistent");
-    assert_eq!(printed_list(without_quorate).await, "quorate-backup-agent list");
+    let path = programs::quorate().canonicalize().expect("the program exists");
+    assert_eq!(printed_list(without_quorate).await, format!("{} backup list", text(&path)));
     let through_sudo = agent(&host).with_variable("SUDO_COMMAND", "/usr/bin/quorate backup verify");
     assert_eq!(printed_list(through_sudo).await, "sudo quorate backup list");
     let root_shell = agent(&host).with_variable("SUDO_COMMAND", "/bin/bash");
@@ -122,7 +123,7 @@ async fn a_command_for_another_host_names_the_store() {
     let members = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.2:1";
     let restore = agent(&host).with("--initial-cluster", members).with("--name", "a");
     let restore = restore.with("--data-dir", text(&host.path("restored")));
-    let restored = restore.run(&["restore", "latest", "--output", "json"]).await.ok().json();
+    let restored = restore.backup(&["restore", "latest", "--output", "json"]).await.ok().json();
     let [here, elsewhere] =
         [0, 1].map(|index| restored["other_members"][index]["command"].as_str().unwrap());
     assert!(!here.contains("--store"), "{here}");

@@ -149,7 +149,7 @@ async fn the_server_is_private_and_ends_with_its_drill(version: &str) {
     let member = format!("/proc/{}", stage.cluster.members[0].process.pid().expect("it runs"));
     assert!(!sockets(Path::new(&member), "tcp", 9, 1).is_empty(), "ports would be found");
 
-    let (mut drill, server) = stage.start(&["drill"]).await;
+    let (mut drill, server) = stage.start(&["backup", "drill"]).await;
     for table in ["tcp", "tcp6"] {
         assert_eq!(sockets(&server, table, 9, 1), BTreeSet::new(), "{version}");
     }
@@ -160,7 +160,7 @@ async fn the_server_is_private_and_ends_with_its_drill(version: &str) {
     wait_until_gone(&server).await;
     assert_eq!(stage.spools().len(), 1);
 
-    stage.agent.run(&["drill", "--server-binary", text(&stage.server)]).await.ok();
+    stage.agent.backup(&["drill", "--server-binary", text(&stage.server)]).await.ok();
     assert_eq!(stage.spools(), [""; 0].map(PathBuf::from), "the next run removes the data");
 }
 
@@ -181,13 +181,13 @@ async fn other_servers_are_private_and_end_with_their_drill() {
 async fn an_interrupted_drill_leaves_neither_a_server_nor_data() {
     let stage = Stage::new("3.7.4").await;
     for signal in [Signal::TERM, Signal::INT] {
-        let (mut drill, server) = stage.start(&["drill"]).await;
+        let (mut drill, server) = stage.start(&["backup", "drill"]).await;
         drill.signal(signal);
         drill.signal(Signal::CONT);
         assert_eq!(drill.exit_code().await, Some(130));
         assert!(!server.exists() && stage.spools().is_empty());
     }
-    let scheduled = ["run", "--schedule=@every 1s", "--drill-schedule=@weekly"];
+    let scheduled = ["backup", "run", "--schedule=@every 1s", "--drill-schedule=@weekly"];
     let (agent, server) = stage.start(&scheduled).await;
     agent.signal(Signal::KILL);
     wait_until_gone(&server).await;
@@ -204,7 +204,8 @@ async fn every_file_with_keys_is_private() {
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     put(&member, "secret", "1").await;
     Careless::run(&agent, &["backup", "now"]).await;
-    let mut recorder = Careless::start(&agent, &["run", YEARLY[0], YEARLY[1], "--delta-every=1s"]);
+    let mut recorder =
+        Careless::start(&agent, &["backup", "run", YEARLY[0], YEARLY[1], "--delta-every=1s"]);
     let revision = put(&member, "secret", "2").await;
     store.wait_recorded(revision).await;
     recorder.signal(Signal::TERM);
@@ -214,11 +215,11 @@ async fn every_file_with_keys_is_private() {
     let revision = revision.to_string();
     let survivor = text(&cluster.members[0].data_dir);
     let commands: [&[&str]; 5] = [
-        &["fetch", "--revision", "2", &path("full.db")],
-        &["fetch", "--revision", &revision, &path("replayed.db")],
-        &["restore", "--revision", &revision, "--data-dir", &path("restored")],
-        &["copy", "--store", &path("stores/second")],
-        &["import", &path("full.db")],
+        &["backup", "fetch", "--revision", "2", &path("full.db")],
+        &["backup", "fetch", "--revision", &revision, &path("replayed.db")],
+        &["backup", "restore", "--revision", &revision, "--data-dir", &path("restored")],
+        &["backup", "copy", "--store", &path("stores/second")],
+        &["backup", "import", &path("full.db")],
     ];
     for arguments in commands {
         Careless::run(&store, arguments).await;

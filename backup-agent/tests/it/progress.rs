@@ -19,17 +19,23 @@ async fn progress_bars_appear_only_on_a_terminal() {
         assert!(shown.contains(what), "{what}: {shown}");
     }
     assert!(shown.contains("MiB/s, ") && shown.contains(" left)"), "{shown}");
-    let shown = agent.on_terminal(&["verify", "latest"], &[]).await.ok().stdout;
+    let shown = agent.on_terminal(&["backup", "verify", "latest"], &[]).await.ok().stdout;
     assert!(shown.contains("downloading ["), "{shown}");
     // The progress bar is cleared, so the last line has only the result.
     let last = shown.trim_end().rsplit(['\r', '\n']).next().expect("a line");
     assert!(last.contains(" is intact: ") && !last.contains("checking"), "{last:?}");
     let data_dir = dir.path().join("data");
     let restore = agent.clone().with("--data-dir", data_dir.to_str().expect("text"));
-    let shown = restore.on_terminal(&["restore", "latest"], &[]).await.ok().stdout;
+    let shown = restore.on_terminal(&["backup", "restore", "latest"], &[]).await.ok().stdout;
     assert!(shown.contains("writing the data directory"), "{shown}");
     let there = format!("file://{}", dir.path().join("there").display());
-    let shown = agent.clone().with("--store", &there).on_terminal(&["copy"], &[]).await.ok().stdout;
+    let shown = agent
+        .clone()
+        .with("--store", &there)
+        .on_terminal(&["backup", "copy"], &[])
+        .await
+        .ok()
+        .stdout;
     assert!(shown.contains("copying ["), "{shown}");
 
     let plain = take.run(&["backup", "now"]).await.ok();

@@ -10,10 +10,12 @@ use crate::support::{Agent, Cluster, Running, client, put_many, text};
 
 /// Runs `prune` on a terminal, calls `at_prompt`, and confirms. Returns the screen.
 fn prune_on_terminal(store: &Path, at_prompt: impl FnOnce()) -> String {
-    let (agent, store) = (text(programs::agent()), text(store));
-    let line = format!("exec {agent} prune --keep-last 1 --keep-deltas 1ms --store {store}");
+    let (quorate, store) = (text(programs::quorate()), text(store));
+    let line =
+        format!("exec {quorate} backup prune --keep-last 1 --keep-deltas 1ms --store {store}");
     let mut script = Command::new("timeout");
     script.args(["120", "script", "--quiet", "--return", "--command", &line, "/dev/null"]);
+    script.env("PATH", programs::path());
     let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("runs");
     let mut keyboard = child.stdin.take().expect("an input");
     let (mut screen, mut shown) = (child.stdout.take().expect("an output"), Vec::new());
@@ -53,7 +55,7 @@ async fn a_key_loss_pin_keeps_its_deltas() {
         prune_on_terminal(directory.path(), || std::fs::write(&pin, "{}\n").expect("written"));
     assert!(shown.contains("objects with changes"), "{shown}");
     let between = (last - 1).to_string();
-    store.run(&["get", "k/00003", "--revision", &between]).await.ok();
+    store.backup(&["get", "k/00003", "--revision", &between]).await.ok();
 
     std::fs::remove_file(&pin).expect("removed");
     agent.run(&["backup", "now"]).await.ok();

@@ -26,7 +26,7 @@ async fn backed_up(store: &Agent, revision: i64) -> String {
         &format!("a backup of revision {revision}"),
         Polling::secs(90).every_ms(200),
         async || {
-            let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+            let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
             let mut backups = listed["backups"].as_array().expect("backups").iter();
             let found =
                 backups.find(|backup| backup["snapshot"]["revision"].as_i64() >= Some(revision));
@@ -77,7 +77,7 @@ async fn a_compressed_week_raises_no_alarm() {
         assert_eq!(backed_up(&store, put(&member, "a", "2").await).await, timeline, "day {day}");
     }
     running.terminate();
-    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["key_losses"], serde_json::json!([]));
     assert_eq!(std::fs::read_to_string(alarms).unwrap_or_default(), "");
 }
@@ -110,10 +110,10 @@ async fn the_past_is_readable_across_unknown_boundaries() {
         "{history}"
     );
     let diff = store
-        .run(&["diff", "/app/", "--revision", &first, "--to-revision", &last.to_string()])
+        .backup(&["diff", "/app/", "--revision", &first, "--to-revision", &last.to_string()])
         .await;
     assert!(diff.stdout.contains("/app/gone"), "{}", diff.stderr);
-    store.run(&["fetch", "--revision", "4", text(&dir.path().join("s.db"))]).await.ok();
+    store.backup(&["fetch", "--revision", "4", text(&dir.path().join("s.db"))]).await.ok();
 }
 
 const KEEP_LAST: usize = 3;
@@ -153,7 +153,7 @@ impl Fleet {
 
     async fn monitor(&self) {
         loop {
-            let checked = self.store.run(&["check"]).await;
+            let checked = self.store.backup(&["check"]).await;
             let failure = (checked.code != 0).then_some(checked.stderr);
             self.alarms.lock().expect("the lock").extend(failure);
             for _ in 0..10 {
@@ -216,7 +216,7 @@ impl Fleet {
         }
         // Retention also keeps the base of the deltas, and its successor.
         until("retention", Polling::secs(60).every_ms(500), async || {
-            let listed = self.store.run(&["list", "--output", "json"]).await.ok().json();
+            let listed = self.store.backup(&["list", "--output", "json"]).await.ok().json();
             require(listed["backups"].as_array().expect("backups").len() <= KEEP_LAST + 2, listed)
         })
         .await;
@@ -266,7 +266,7 @@ async fn a_week_of_maintenance_raises_no_alarm() {
 
     let dir = tempfile::tempdir().expect("a temporary directory");
     let data_dir = dir.path().join("data");
-    fleet.store.run(&["restore", "latest", "--data-dir", text(&data_dir)]).await.ok();
+    fleet.store.backup(&["restore", "latest", "--data-dir", text(&data_dir)]).await.ok();
     let restored = crate::point_in_time::keys_in(&data_dir);
     let (live, _) = get_all(&client(&cluster.endpoints()).await).await;
     assert!(restored.values().map(|kv| kv.mod_revision).eq(live.values().map(|live| live.1)));

@@ -144,10 +144,10 @@ async fn survivor_recovers_every_acknowledged_write(version: &str, n_back: usize
 
     // Both the rescued state and the fresh one are in the store now.
     let store = Agent::with_s3(&server, "rescue");
-    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["backups"].as_array().expect("backups").len(), 2, "{listed}");
     // The two backups belong to different clusters, and `check` selects the live one.
-    store.run(&["check"]).await.ok();
+    store.backup(&["check"]).await.ok();
     let again = agent.run(&["recover", "--yes", "-v"]).await.ok();
     assert_eq!(again.stderr.matches("already done").count(), done, "{}", again.stderr);
 }
@@ -225,16 +225,16 @@ async fn recovery_from_a_backup_can_be_resumed_and_undone() {
     });
     assert_eq!(aside.count(), 1);
 
-    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
     let given_up = listed["backups"][1]["cluster_id"].as_str().expect("the recovery's backup");
     assert_eq!(listed["undone"], serde_json::json!([given_up]));
-    let table = store.run(&["list"]).await.ok().stdout;
+    let table = store.backup(&["list"]).await.ok().stdout;
     assert!(table.contains(&format!("undone: cluster {given_up} ")), "{table}");
 
     // After the undo, `latest` refers to the old cluster again, both before and after its next backup.
     let latest = async |name: &str| {
         let restore = store.clone().with("--data-dir", text(&work.path().join(name)));
-        let made = restore.run(&["restore", "latest", "--output", "json"]).await.ok().json();
+        let made = restore.backup(&["restore", "latest", "--output", "json"]).await.ok().json();
         made["state_revision"].as_i64()
     };
     assert_eq!(latest("before").await, Some(revision));

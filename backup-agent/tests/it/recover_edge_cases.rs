@@ -105,7 +105,8 @@ async fn recovers_with_password_auth(version: &str) {
     assert!(!report.contains("pass --user"), "{report}");
     let drill = login(Agent::default()).with("--server-binary", text(&server_binary(version)));
     let snapshot = work.path().join("work/snapshot.db");
-    let drilled = drill.run(&["drill", "--from-file", text(&snapshot), "--output", "json"]).await;
+    let drilled =
+        drill.backup(&["drill", "--from-file", text(&snapshot), "--output", "json"]).await;
     assert!(drilled.ok().json()["hash_kv"].is_u64(), "only root may request a hash");
     let recovered = root_client(&cluster.members[1].client_url).await;
     assert_eq!(get_all(&recovered).await.0.len(), 20);

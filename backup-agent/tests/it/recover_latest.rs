@@ -147,7 +147,7 @@ async fn a_rehearsal_is_not_backed_up_beside_its_source() {
 
     let refused = store.run(&take).await.fails(7).stderr;
     assert!(refused.contains("is a rehearsal"), "{refused}");
-    store.run(&["check"]).await.ok();
+    store.backup(&["check"]).await.ok();
     let empty = Agent::with_directory(&work.path().join("empty"));
     for _ in 0..2 {
         empty.run(&take).await.ok();

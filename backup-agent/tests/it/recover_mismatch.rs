@@ -63,7 +63,7 @@ impl Botched {
         let store = Agent::with_directory(&dir.path().join("store"));
         store.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
         let saved = dir.path().join("saved.db");
-        store.run(&["fetch", "latest", text(&saved)]).await.ok();
+        store.backup(&["fetch", "latest", text(&saved)]).await.ok();
         for number in 0..10 {
             compare_and_swap(&writer, &format!("new{number}"), Some("v1")).await;
             compare_and_swap(&writer, &format!("new{number}"), Some("v2")).await;
@@ -142,9 +142,9 @@ async fn a_swapped_database_of_an_older_etcd_is_not_replayed_twice() {
 }
 
 fn export(data_dir: &Path, file: &Path, flags: &[&str]) -> Output {
-    let mut command = Command::new(programs::ctl());
-    command.args(["snapshot", "export"]).args([data_dir, file]).args(flags);
-    command.output().expect("quoratectl runs")
+    let mut command = Command::new(programs::quorate());
+    command.args(["ctl", "snapshot", "export"]).args([data_dir, file]).args(flags);
+    command.output().expect("quorate runs")
 }
 
 fn assert_needs_salvage(data_dir: &Path, file: &Path, expected: &Keys) {

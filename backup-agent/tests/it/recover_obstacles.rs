@@ -76,7 +76,7 @@ async fn the_source_can_change_until_the_data_directory_is_written() {
         let file = format!("$(ls store/*/{id}.snapshot*)");
         shell(work.path(), &format!("printf damage | dd of={file} bs=1 seek=50 conv=notrunc"));
     }
-    store.run(&["verify", &ids[3]]).await.fails(3);
+    store.backup(&["verify", &ids[3]]).await.fails(3);
 
     let agent = recovery(store, work.path());
     let from = async |source: &str, hook: &str| {
@@ -151,9 +151,9 @@ async fn a_volume_with_only_lost_and_found_is_empty() {
     shell(work.path(), "mkdir -p new/lost+found volume/lost+found volume/restore.tmp/member");
 
     let restore = store.clone().with("--data-dir", text(&work.path().join("volume")));
-    restore.run(&["restore", "latest"]).await.ok();
+    restore.backup(&["restore", "latest"]).await.ok();
     assert_eq!(shell(work.path(), "ls volume"), "lost+found\nmember\n");
-    restore.run(&["restore", "latest"]).await.fails(7);
+    restore.backup(&["restore", "latest"]).await.fails(7);
 
     let agent = recovery(store, work.path()).with("--from-backup", "latest");
     agent.run(&["recover", "--yes", "--start-hook", "false"]).await.fails(8);

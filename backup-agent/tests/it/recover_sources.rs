@@ -156,7 +156,7 @@ async fn choosing_an_older_source_shows_the_data_loss() {
     let writer = client(&cluster.endpoints()).await;
     let revision = put_many(&writer, "k", 40, 10).await;
     take.run(&["backup", "now"]).await.ok();
-    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
     let first = listed["backups"][0]["id"].as_str().expect("an id").to_owned();
     cluster.kill(0);
 
@@ -291,7 +291,7 @@ async fn the_survivor_of_a_replaced_cluster_is_rejected() {
     let timeline = timelines.find(|entry| entry.path().is_dir()).expect("a timeline").path();
     old.kill(0);
     let restored = work.path().join("restored");
-    store.run(&["restore", "latest", "--data-dir", text(&restored)]).await.ok();
+    store.backup(&["restore", "latest", "--data-dir", text(&restored)]).await.ok();
     let new = Cluster::boot(QUORATE, &restored, "default").await;
     store.run(&["backup", "now", "--endpoints", &new.endpoints()]).await.ok();
 

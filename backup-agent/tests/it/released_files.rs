@@ -1,5 +1,5 @@
-//! The undo file, units, settings and DaemonSet of 0.4.0 work with today's program. `testing/released/114fa879/README.md`
-//! describes them.
+//! The undo file, units, settings, DaemonSet and chart of 0.4.0 work with today's program.
+//! `testing/released/114fa879/README.md` describes them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -93,4 +93,23 @@ fn the_released_daemon_set_is_accepted() {
     let variables = items("env").map(|it| (string(&it["name"]), string(&it["value"])));
     let command = Vec::from_iter(items("command").filter_map(Value::as_str));
     assert_accepted(&command, &variables.collect());
+}
+
+/// `--help` comes last, so the parser has accepted every other word, and nothing runs.
+#[test]
+fn the_commands_of_released_units_and_charts_are_accepted() {
+    for line in [
+        "prepare-service",
+        "run --metrics-address=0.0.0.0:9379 --schedule=@hourly --defrag-schedule=@daily",
+        "pod prepare --cluster-id 75904c88 --empty",
+        "pod watch",
+        "pod settle 3",
+        "pod defrag 3",
+        "pod hook",
+        "pod check-backups http://db-backup:9379",
+    ] {
+        let mut agent = Command::new(programs::named("quorate-backup-agent"));
+        agent.args(line.split(' ')).arg("--help").env("QUORATE_HOST_ROOT", "/nonexistent");
+        output(&mut agent).expect(line);
+    }
 }

@@ -32,14 +32,14 @@ async fn a_restored_directory_boots_with_the_same_data() {
         .with("--initial-cluster", "m1=http://127.0.0.1:2380")
         .with("--initial-advertise-peer-urls", "http://127.0.0.1:2380");
     let restored = restore
-        .run(&["restore", "latest", "--bump-revision=0", "--output", "json"])
+        .backup(&["restore", "latest", "--bump-revision=0", "--output", "json"])
         .await
         .ok()
         .json();
     assert_ne!(restored["cluster_id"], manifest["cluster_id"]);
     assert_eq!(restored["hash_kv"], manifest["snapshot"]["hash_kv"]);
     // A non-empty directory is not modified.
-    let again = restore.run(&["restore", "latest"]).await.fails(7);
+    let again = restore.backup(&["restore", "latest"]).await.fails(7);
     assert!(again.stderr.contains("not empty"), "{}", again.stderr);
 
     let booted = Cluster::boot("3.7.4", &data_dir, "m1").await;
@@ -51,7 +51,7 @@ async fn a_restored_directory_boots_with_the_same_data() {
     let binary = server_binary("3.7.4");
     let report = store
         .with("--server-binary", binary.to_str().expect("text"))
-        .run(&["drill", "--output", "json"])
+        .backup(&["drill", "--output", "json"])
         .await
         .ok()
         .json();
@@ -73,7 +73,7 @@ async fn a_bumped_restore_raises_and_compacts_the_revision() {
         .clone()
         .with("--data-dir", data_dir.to_str().expect("text"))
         .with("--bump-revision", "1000")
-        .run(&["restore", "latest", "--mark-compacted", "--output", "json"])
+        .backup(&["restore", "latest", "--mark-compacted", "--output", "json"])
         .await
         .ok()
         .json();
@@ -101,16 +101,16 @@ async fn backups_restore_across_etcd_and_quorate() {
         put_many(&client(&cluster.endpoints()).await, "k", 25, 40).await;
         let directory = tempfile::tempdir().expect("a temporary directory");
         let store = Agent::with_directory(directory.path());
-        let empty = store.run(&["list"]).await.ok();
+        let empty = store.backup(&["list"]).await.ok();
         assert!(empty.stdout.contains("no backups in file://"), "{}", empty.stdout);
         let take = store.clone().with("--endpoints", &cluster.endpoints());
         let manifest = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
-        let recent = store.run(&["check", "--max-age", "1h"]).await.ok();
+        let recent = store.backup(&["check", "--max-age", "1h"]).await.ok();
         assert!(recent.stdout.contains("newest backup"), "{}", recent.stdout);
-        store.run(&["check", "--max-age", "0s"]).await.fails(9);
+        store.backup(&["check", "--max-age", "0s"]).await.fails(9);
         let binary = server_binary(into);
         let drill = store.with("--server-binary", binary.to_str().expect("text"));
-        let report = drill.run(&["drill", "--output", "json"]).await.ok().json();
+        let report = drill.backup(&["drill", "--output", "json"]).await.ok().json();
         assert_eq!(report["hash_kv"], manifest["snapshot"]["hash_kv"], "{from} into {into}");
         assert_eq!(report["revision"], manifest["snapshot"]["revision"]);
     }
@@ -140,8 +140,8 @@ async fn a_backup_at_the_compact_revision_is_confirmed_and_drilled_with_etcd_fro
 
         let etcd = server_binary(version);
         let store = store.with_variable("PATH", text(etcd.parent().expect("a directory")));
-        let report = store.run(&["drill", "--output", "json"]).await.ok().json();
+        let report = store.backup(&["drill", "--output", "json"]).await.ok().json();
         assert_eq!(report["server_version"], version);
-        store.run(&["drill", "--server-binary", "quorate-server"]).await.fails(1);
+        store.backup(&["drill", "--server-binary", "quorate-server"]).await.fails(1);
     }
 }

@@ -157,7 +157,7 @@ async fn only_missing_keys_are_created_unless_more_is_asked_for() {
     for key in ["/a/changed", "/a/extra", "/b"] {
         stage.put(key, "one\n2", 0).await;
     }
-    let diff = stage.run("diff /a/ --values").await.ok().stdout;
+    let diff = stage.run("backup diff /a/ --values").await.ok().stdout;
     assert!(
         diff.starts_with("changed  /a/changed\n    one\n  - two\n  + 2\nadded    /a/extra\n"),
         "{diff}"

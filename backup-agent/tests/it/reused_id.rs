@@ -42,7 +42,7 @@ impl Replaced {
         put_many(&client(&cluster.endpoints()).await, "k", 20, 10).await;
         agent.run(&["backup", "now"]).await.ok();
         let snapshot = dir.path().join("snapshot.db");
-        Agent::with_directory(&root).run(&["fetch", "latest", text(&snapshot)]).await.ok();
+        Agent::with_directory(&root).backup(&["fetch", "latest", text(&snapshot)]).await.ok();
         cluster.kill(0);
 
         let store = DirectoryStore::new(root);

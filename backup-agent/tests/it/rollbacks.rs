@@ -45,7 +45,7 @@ pub async fn restored(store: &Agent, version: &str, arguments: &[&str]) -> Vec<S
     let dir = tempfile::tempdir().expect("a temporary directory");
     let data_dir = dir.path().join("restored");
     let restore = store.clone().with("--data-dir", text(&data_dir));
-    restore.run(&[&["restore"], arguments].concat()).await.ok();
+    restore.backup(&[&["restore"], arguments].concat()).await.ok();
     let cluster = Cluster::boot(version, &data_dir, "default").await;
     let (pairs, _) = get_all(&client(&cluster.endpoints()).await).await;
     let word = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -118,7 +118,7 @@ async fn recorded_changes_are_not_mixed(version: &str, is_agent_stopped: bool) {
     put(&member, "more", "x").await;
     // The agent has to detect the rollback and take a backup before it records again.
     until("a new timeline", Polling::secs(60).every_ms(300), async || {
-        let listed = store.run(&["list"]).await.ok().stdout;
+        let listed = store.backup(&["list"]).await.ok().stdout;
         let has_timeline = listed.contains(".2 ");
         if !has_timeline {
             put(&member, "more", "x").await;
@@ -162,7 +162,7 @@ async fn check_claims_no_recording_for_a_timeline_that_was_never_recorded() {
     store.wait_for_backups(1).await;
     store.wait_recording().await;
     drop(recorder);
-    let check = ["check", "--output", "json"];
+    let check = ["backup", "check", "--output", "json"];
     assert!(store.run(&check).await.ok().json()["recorded_at"].is_string());
 
     restore_from_snapshot(&mut cluster, &good).await;
@@ -243,12 +243,12 @@ async fn clusters_share_a_store() {
     let last = put(&member, "b", "2").await;
     store.wait_recorded(last).await;
     drop(recorder);
-    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["backups"].as_array().expect("backups").len(), 4, "{listed}");
 
     let other = dir.path().join("other");
     let both = format!("file://{},file://{}", text(&path), text(&other));
-    Agent::default().with("--store", &both).run(&["copy"]).await.ok();
+    Agent::default().with("--store", &both).backup(&["copy"]).await.ok();
     std::fs::remove_dir_all(&path).expect("removed");
     let id = listed["recorded"][0]["cluster_id"].as_str().expect("an id");
     let other = Agent::with_directory(&other).with("--cluster-id", id);

@@ -103,6 +103,7 @@ async fn changes_that_wait_for_a_new_ca_are_kept() {
 
     std::fs::copy(&ca, &trusted).expect("copied");
     running.until(|status| status["recorded_revision"] == revision).await;
-    let found = store.run(&["get", "buffered", "--raw", "--revision", &buffered.to_string()]).await;
+    let found =
+        store.backup(&["get", "buffered", "--raw", "--revision", &buffered.to_string()]).await;
     assert_eq!(found.ok().stdout, "kept");
 }

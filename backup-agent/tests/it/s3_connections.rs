@@ -18,14 +18,14 @@ async fn a_self_signed_certificate_is_trusted_once_it_is_named() {
     let [cert, key] = ["cert", "key"].map(|name| dir.path().join(name));
     let server = StrictS3::start_with(Some((&cert, &key))).await;
     let agent = || Agent::with_s3_at(&server.url, "b");
-    agent().run(&["list"]).await.fails(6);
-    agent().with("--s3-cacert", text(&cert)).run(&["list"]).await.ok();
-    agent().with_variable("AWS_CA_BUNDLE", text(&cert)).run(&["list"]).await.ok();
+    agent().backup(&["list"]).await.fails(6);
+    agent().with("--s3-cacert", text(&cert)).backup(&["list"]).await.ok();
+    agent().with_variable("AWS_CA_BUNDLE", text(&cert)).backup(&["list"]).await.ok();
 
     let unrelated = Pki::new(dir.path()).expect("a CA").ca();
     for bundle in [text(&unrelated), "/nonexistent"] {
         let agent = agent().with_variable("SSL_CERT_FILE", text(&cert));
-        agent.with_variable("AWS_CA_BUNDLE", bundle).run(&["list"]).await.ok();
+        agent.with_variable("AWS_CA_BUNDLE", bundle).backup(&["list"]).await.ok();
     }
 }
 
@@ -46,7 +46,7 @@ async fn a_bad_certificate_is_explained_and_not_retried() {
             Agent::with_s3_at("https://store.test", "b").with("--s3-cacert", text(&ours.ca()));
         let agent = agent.with("--s3-path-style", "true");
         let agent = agent.with("--s3-region", "us-east-1").with_variable("HTTPS_PROXY", &proxy.url);
-        let error = agent.run(&["list"]).await.fails(6).stderr;
+        let error = agent.backup(&["list"]).await.fails(6).stderr;
         assert!(words.iter().all(|word| error.contains(word)), "{error}");
         assert_eq!(proxy.n_tunnels(), 1);
 
@@ -74,13 +74,13 @@ async fn a_proxy_is_used_except_for_loopback_and_no_proxy() {
         let agent = Agent::with_s3_at(url, "b").with("--s3-cacert", text(&pki.ca()));
         agent.with_variable("HTTPS_PROXY", &proxy.url)
     };
-    agent("https://store.test").run(&["list"]).await.ok();
+    agent("https://store.test").backup(&["list"]).await.ok();
     assert!(proxy.n_tunnels() > 0);
     let n_before = proxy.n_tunnels();
-    agent(&server.url).run(&["list"]).await.ok();
+    agent(&server.url).backup(&["list"]).await.ok();
     // Only the proxy knows the name.
     let direct = agent("https://store.test").with_variable("NO_PROXY", "*.test:443");
-    direct.run(&["list", "--store-timeout=1"]).await.fails(6);
+    direct.backup(&["list", "--store-timeout=1"]).await.fails(6);
     assert_eq!(proxy.n_tunnels(), n_before);
 }
 
@@ -99,7 +99,7 @@ async fn a_proxy_gets_the_stores_name_and_its_own_password() {
             while stream.read_line(&mut head).await? > "\r\n".len() {}
             stream.write_all(b"HTTP/1.1 403 Forbidden\r\n\r\n").await.map(|()| head)
         });
-        let error = agent.run(&["list"]).await.fails(6).stderr;
+        let error = agent.backup(&["list"]).await.fails(6).stderr;
         assert!(!error.contains("p%40ss") && first_request.is_finished(), "{error}");
         let head = first_request.await.expect("no panic").expect("a request");
         assert!(head.to_lowercase().starts_with(start), "{head}");
@@ -110,7 +110,7 @@ async fn a_proxy_gets_the_stores_name_and_its_own_password() {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_in_variables_may_end_in_a_line_break() {
     let server = StrictS3::start().await;
-    let mut list = Agent::with_s3_at(&server.url, "b").command(&["list"]);
+    let mut list = Agent::with_s3_at(&server.url, "b").command(&["backup", "list"]);
     let keys = credentials().into_iter().filter(|(name, _)| name.contains("KEY"));
     testbed::output(list.envs(keys.map(|(name, key)| (name, key + "\n")))).expect("a listing");
 }

@@ -22,14 +22,14 @@ async fn a_strict_store_accepts_all_uploads() {
     take.run(&["backup", "now"]).await.ok();
     put_many(&client(&cluster.endpoints()).await, "k", 40, 1_000_000).await;
     take.run(&["backup", "now"]).await.ok();
-    agent.run(&["verify", "latest"]).await.ok();
+    agent.backup(&["verify", "latest"]).await.ok();
     // Without compression, this is a multipart upload.
     let take = take.with("--compression", "none");
     for checksum in ["auto", "crc32c", "sha256", "none"] {
         take.clone().with("--s3-checksum", checksum).run(&["backup", "now"]).await.ok();
-        agent.run(&["verify", "latest"]).await.ok();
+        agent.backup(&["verify", "latest"]).await.ok();
     }
-    agent.run(&["prune", "--keep-last", "1"]).await.ok();
+    agent.backup(&["prune", "--keep-last", "1"]).await.ok();
 }
 
 /// Every command times out on a store that never responds, or that stalls in the middle of a response.
@@ -44,9 +44,14 @@ async fn an_unresponsive_store_times_out() {
     take.run(&["backup", "now"]).await.ok();
     let target = tempfile::tempdir().expect("a temporary directory");
     let data_dir = target.path().join("data");
-    let restore = ["restore", "latest", "--data-dir", data_dir.to_str().expect("text")];
-    let commands: [&[&str]; 5] =
-        [&["check"], &["list"], &["prune", "--keep-last", "1"], &["verify", "latest"], &restore];
+    let restore = ["backup", "restore", "latest", "--data-dir", data_dir.to_str().expect("text")];
+    let commands: [&[&str]; 5] = [
+        &["backup", "check"],
+        &["backup", "list"],
+        &["backup", "prune", "--keep-last", "1"],
+        &["backup", "verify", "latest"],
+        &restore,
+    ];
     for fault in [ProxyFault::Hang, ProxyFault::SilentAfter(100)] {
         proxy.set(fault.clone());
         for command in commands {
@@ -56,7 +61,7 @@ async fn an_unresponsive_store_times_out() {
             let waited = began.elapsed();
             assert!(waited < Duration::from_secs(10), "{fault:?} {command:?}: {waited:?}");
         }
-        let output = take.run(&["run", "--runs", "1"]).await;
+        let output = take.backup(&["run", "--runs", "1"]).await;
         assert_eq!(output.code, 6, "{}", output.stderr);
     }
 }
@@ -74,7 +79,7 @@ async fn a_broken_download_is_resumed() {
     take.run(&["backup", "now", "--compression", "none"]).await.ok();
     // The limit is larger than any listing or manifest in this test, so only the snapshot download is interrupted.
     proxy.set(ProxyFault::CutAfter(1_000_000));
-    let output = agent.run(&["verify", "latest"]).await.ok();
+    let output = agent.backup(&["verify", "latest"]).await.ok();
     assert!(
         output.stderr.matches("download interrupted, resuming").count() >= 4,
         "{}",
@@ -129,7 +134,7 @@ async fn missing_checksum_support_is_detected() {
     let output = take.run(&["backup", "now"]).await.ok();
     assert!(output.stderr.contains("--s3-checksum none"), "{}", output.stderr);
     assert_eq!(proxy.n_refused(), 1, "the result must be cached");
-    agent.run(&["verify", "latest"]).await.ok();
+    agent.backup(&["verify", "latest"]).await.ok();
     let output = take.with("--s3-checksum", "crc32c").run(&["backup", "now"]).await.fails(6);
     assert!(output.stderr.contains("hint: ") && output.stderr.contains("--s3-checksum none"));
 }
@@ -153,20 +158,20 @@ async fn denied_deletions_are_reported() {
         serde_json::from_slice(&std::fs::read(&status_file).expect("a status")).expect("JSON")
     };
     proxy.set(ProxyFault::Refuse("DELETE", 403, "AccessDenied"));
-    run.run(&["run", "--runs", "2"]).await.ok();
+    run.backup(&["run", "--runs", "2"]).await.ok();
     let reported = status();
     assert!(
         reported["last_error"].as_str().expect("an error").contains("AccessDenied"),
         "{reported}"
     );
     assert!(reported["last_success_at"].is_string() && reported["n_failures"] == 0, "{reported}");
-    let checked = agent.run(&["check"]).await.fails(6);
+    let checked = agent.backup(&["check"]).await.fails(6);
     assert!(checked.stderr.contains("pruning has been failing since"), "{}", checked.stderr);
 
     proxy.set(ProxyFault::None);
-    run.run(&["run", "--runs", "1"]).await.ok();
+    run.backup(&["run", "--runs", "1"]).await.ok();
     assert!(status()["last_error"].is_null(), "{}", status());
-    agent.run(&["check"]).await.ok();
+    agent.backup(&["check"]).await.ok();
 
     let inbox = Inbox::start().await;
     let notifying = inbox.attach(agent.with("--endpoints", &cluster.endpoints()));
@@ -195,7 +200,7 @@ async fn a_prune_resumes_after_an_outage() {
         let response = "HTTP/1.1 503 X\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
         (is_delete && !has_ended).then(|| response.to_owned())
     }));
-    store.run(&["prune", "--keep-last", "1"]).await.ok();
+    store.backup(&["prune", "--keep-last", "1"]).await.ok();
     assert!(proxy.n_refused() > 0);
-    store.run(&["check"]).await.ok();
+    store.backup(&["check"]).await.ok();
 }

@@ -282,14 +282,14 @@ async fn a_profile_that_signs_in_is_rejected_with_a_remedy_that_works() {
     let agent = agent.with("--s3-endpoint", url);
     for profile in ["login_session = arn:aws:iam::1:user/me", &sso] {
         std::fs::write(&config, format!("[default]\n{profile}\n")).expect("written");
-        let error = agent.run(&["list"]).await.fails(6).stderr;
+        let error = agent.backup(&["list"]).await.fails(6).stderr;
         assert!(error.contains("signs in with SSO") && !error.contains("cargo"), "{error}");
         assert!(error.contains("hint: Pass access keys"), "{error}");
     }
-    with_profile(Agent::with_s3_at(url, "q")).run(&["list"]).await.ok();
+    with_profile(Agent::with_s3_at(url, "q")).backup(&["list"]).await.ok();
     let (id, key) = key_files(provider.directory.path());
     let agent = agent.with("--s3-access-key-id-file", text(&id));
-    agent.with("--s3-secret-access-key-file", text(&key)).run(&["list"]).await.ok();
+    agent.with("--s3-secret-access-key-file", text(&key)).backup(&["list"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -297,7 +297,7 @@ async fn a_store_outside_aws_does_not_ask_ec2_for_its_region() {
     let server = StrictS3::start().await;
     let metadata = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = metadata.local_addr().expect("its address");
-    let mut list = Agent::with_s3_at(&server.url, "prod").command(&["list"]);
+    let mut list = Agent::with_s3_at(&server.url, "prod").command(&["backup", "list"]);
     list.env_remove("AWS_REGION").env_remove("AWS_EC2_METADATA_DISABLED");
     list.env("AWS_EC2_METADATA_SERVICE_ENDPOINT", format!("http://{address}"));
     let listed = tokio::task::spawn_blocking(move || testbed::output(&mut list));
@@ -309,5 +309,5 @@ async fn a_store_outside_aws_does_not_ask_ec2_for_its_region() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_outside_aws_is_asked_for_its_region() {
     let server = StrictS3::start_in("eu-west-1").await;
-    Agent::with_s3_at(&server.url, "prod").run(&["list"]).await.ok();
+    Agent::with_s3_at(&server.url, "prod").backup(&["list"]).await.ok();
 }

@@ -20,7 +20,7 @@ async fn backups_follow_the_schedule_until_sigterm() {
         .with("--schedule", "* * * * * *")
         .with("--keep-last", "2")
         .with("--status-file", status_file.to_str().expect("text"))
-        .command(&["run"])
+        .command(&["backup", "run"])
         .spawn()
         .expect("the agent starts");
 
@@ -43,7 +43,7 @@ async fn backups_follow_the_schedule_until_sigterm() {
     let status = read_status().expect("a status");
     assert_eq!(status["state"], "stopped");
     assert_eq!(status["n_failures"], 0);
-    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
     let n_left = listed["backups"].as_array().expect("backups").len();
     assert!((2..=3).contains(&n_left), "retention keeps 2, got {n_left}");
 }
@@ -61,7 +61,7 @@ async fn drills_follow_their_schedule() {
         .with("--drill-schedule", "@weekly")
         .with("--server-binary", server_binary(QUORATE).to_str().expect("text"))
         .with("--metrics-address", &format!("127.0.0.1:{port}"))
-        .command(&["run"])
+        .command(&["backup", "run"])
         .spawn()
         .expect("the agent starts");
     let page = |path: &str| {
@@ -78,8 +78,8 @@ async fn drills_follow_their_schedule() {
     assert_eq!(page("/health"), r#"{"health":"true","reason":""}"#);
     agent.kill().expect("killed");
     agent.wait().expect("ended");
-    store.run(&["check", "--max-drill-age", "8d"]).await.ok();
-    store.run(&["check", "--max-drill-age", "0s"]).await.fails(9);
+    store.backup(&["check", "--max-drill-age", "8d"]).await.ok();
+    store.backup(&["check", "--max-drill-age", "0s"]).await.fails(9);
 }
 
 /// An unreachable cluster is reported in the status file, and the agent keeps retrying instead of exiting.
@@ -90,7 +90,7 @@ async fn a_cluster_that_is_down_is_reported() {
     let mut agent = Agent::with_directory(&directory.path().join("store"))
         .with("--endpoints", "http://127.0.0.1:1")
         .with("--status-file", status_file.to_str().expect("text"))
-        .command(&["run"])
+        .command(&["backup", "run"])
         .spawn()
         .expect("the agent starts");
     let status = until("a failure", Duration::from_secs(20), async || {
@@ -135,7 +135,7 @@ async fn intervals_and_counts_have_limits() {
         ("--keep-disputed-days", "4000000000", "36500"),
     ] {
         // If the value were accepted, this would exit with 0, and start no agent.
-        let error = agent.run(&["run", "--print-config", flag, value]).await.fails(2).stderr;
+        let error = agent.backup(&["run", "--print-config", flag, value]).await.fails(2).stderr;
         assert!(error.contains(flag) && error.contains(limit), "{error}");
     }
     let error = agent.run(&["recover", "--dry-run", "--wait", "86401"]).await.fails(2).stderr;

@@ -11,13 +11,13 @@ async fn flags_and_variables_override_the_config_file() {
     std::fs::write(&config, format!("\u{feff}store = \"{}\"\r\n", store("a"))).expect("written");
     let agent = Agent::default().with("--config", config.to_str().expect("text"));
     let stdout_of = |output: crate::support::RunOutput| output.ok().stdout;
-    assert!(stdout_of(agent.run(&["list"]).await).contains(&store("a")));
+    assert!(stdout_of(agent.backup(&["list"]).await).contains(&store("a")));
     let agent = agent.with_variable("QUORATE_BACKUP_STORE", &store("b"));
-    assert!(stdout_of(agent.run(&["list"]).await).contains(&store("b")));
-    assert!(stdout_of(agent.run(&["list", "--store", &store("c")]).await).contains(&store("c")));
+    assert!(stdout_of(agent.backup(&["list"]).await).contains(&store("b")));
+    assert!(stdout_of(agent.backup(&["list", "--store", &store("c")]).await).contains(&store("c")));
 
     std::fs::write(&config, "keep-weakly = 5\n").expect("written");
-    let output = agent.run(&["list"]).await.fails(2);
+    let output = agent.backup(&["list"]).await.fails(2);
     assert!(output.stderr.contains("keep-weekly"), "{}", output.stderr);
 }
 
@@ -27,7 +27,7 @@ async fn print_config_output_is_a_valid_config_file() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let config = dir.path().join("backup.toml");
     let printed = Agent::default()
-        .run(&["run", "--print-config", "--keep-daily", "7", "--store", "file:///b"])
+        .backup(&["run", "--print-config", "--keep-daily", "7", "--store", "file:///b"])
         .await
         .ok()
         .stdout;
@@ -38,7 +38,7 @@ async fn print_config_output_is_a_valid_config_file() {
     std::fs::write(&config, &printed).expect("written");
     let again = Agent::default()
         .with("--config", config.to_str().expect("text"))
-        .run(&["run", "--print-config"])
+        .backup(&["run", "--print-config"])
         .await
         .ok()
         .stdout;
@@ -55,13 +55,13 @@ async fn nothing_is_stored_with_an_empty_recipient_list() {
     std::fs::write(&config, format!("{store}encrypt_to = \"\"\n")).expect("written");
     let agent = Agent::default().with("--config", config.to_str().expect("text"));
     let now = ["backup", "now", "--endpoints", &cluster.endpoints()];
-    let run = ["run", "--runs=1", "--endpoints", &cluster.endpoints()];
-    for arguments in [&now[..], &run, &["import", "snapshot.db"]] {
+    let run = ["backup", "run", "--runs=1", "--endpoints", &cluster.endpoints()];
+    for arguments in [&now[..], &run, &["backup", "import", "snapshot.db"]] {
         let error = agent.run(arguments).await.fails(2).stderr;
         assert!(error.contains("encrypt-to in the config file is empty"), "{error}");
     }
     assert!(!dir.path().join("b").exists());
-    agent.run(&["list"]).await.ok();
+    agent.backup(&["list"]).await.ok();
 
     let key = age::pq::Identity::generate().to_public().to_string();
     agent.clone().with_variable("QUORATE_BACKUP_ENCRYPT_TO", &key).run(&now).await.ok();
@@ -95,7 +95,7 @@ async fn the_service_is_a_layer_and_its_variables_reach_hooks() {
         .with_variable("QUORATE_HOST_ROOT", &path(""))
         .with_variable("QUORATE_BACKUP_KEEP_LAST", "3")
         .with_variable("TZ", "CET");
-    let printed = agent.run(&["run", "--print-config"]).await.ok().stdout;
+    let printed = agent.backup(&["run", "--print-config"]).await.ok().stdout;
     assert!(printed.contains("\nkeep-last = 3\n"), "{printed}");
     assert!(
         printed.contains("\nkeep-daily = 2\n") && printed.contains("\nkeep-weekly = 1\n"),

@@ -63,7 +63,7 @@ impl Host {
         variables: &[(&str, &str)],
         answers: &[(&str, &str)],
     ) -> (Option<i32>, String) {
-        converse(self.root.path(), &format!("setup {flags}"), variables, answers)
+        converse(self.root.path(), &format!("backup setup {flags}"), variables, answers)
     }
 }
 
@@ -74,11 +74,11 @@ pub fn converse(
     variables: &[(&str, &str)],
     answers: &[(&str, &str)],
 ) -> (Option<i32>, String) {
-    let line = format!("exec {} {arguments}", programs::agent().display());
+    let line = format!("exec {} {arguments}", programs::quorate().display());
     let mut script = Command::new("timeout");
     script.args(["120", "script", "--quiet", "--return", "--command", &line, "/dev/null"]);
     script.env("QUORATE_HOST_ROOT", root).env("AWS_EC2_METADATA_DISABLED", "true");
-    script.envs(variables.iter().copied());
+    script.env("PATH", programs::path()).envs(variables.iter().copied());
     let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("runs");
     let mut keyboard = child.stdin.take().expect("an input");
     let mut screen = child.stdout.take().expect("an output");
@@ -147,7 +147,7 @@ async fn prompts_repeat_after_a_wrong_answer_and_hide_secrets() {
     assert_shows(&drop_in, &["LoadCredential=tls-key:/pki/server.key\n"]);
 
     // Commands without flags use the saved store and its keys.
-    let listed = host.agent().run(&["list", "--output", "json"]).await.ok();
+    let listed = host.agent().backup(&["list", "--output", "json"]).await.ok();
     assert_eq!(listed.json()["backups"].as_array().map(Vec::len), Some(1));
     assert_shows(&listed.stderr, &["using the settings of quorate-backup-agent.service"]);
     let planned = host.agent().run(&["recover", "--dry-run"]).await;
@@ -223,7 +223,7 @@ async fn the_v2_api_is_not_mentioned_while_it_has_no_keys() {
         let cluster = Cluster::start(&plan).expect("etcd starts");
         let agent = Agent::default().with_variable("QUORATE_HOST_ROOT", text(root.path()));
         let agent = agent.with("--endpoints", &cluster.members[0].client_url);
-        let shown = agent.run(&["setup", "--dry-run", "--store", "/mnt/etcd"]).await.ok().stdout;
+        let shown = agent.backup(&["setup", "--dry-run", "--store", "/mnt/etcd"]).await.ok().stdout;
         assert_shows(&shown, &["Store      file:///mnt/etcd\n"]);
         assert!(!shown.contains("v2 keys"), "{shown}");
     }
@@ -235,11 +235,11 @@ async fn a_second_run_shows_its_changes_and_keeps_the_previous_file() {
     let (host, s3) = (Host::new(), S3Server::start().await);
     let first = Agent::with_s3(&s3, "prod").with("--s3-region", "us-east-1");
     let first = first.with_variable("QUORATE_HOST_ROOT", text(host.root.path()));
-    assert_shows(&first.run(&["setup"]).await.fails(2).stderr, &["--yes"]);
-    let done = first.run(&["setup", "--yes", "--output", "json"]).await.ok();
+    assert_shows(&first.backup(&["setup"]).await.fails(2).stderr, &["--yes"]);
+    let done = first.backup(&["setup", "--yes", "--output", "json"]).await.ok();
     assert!(!done.stdout.contains(SECRET_KEY), "{}", done.stdout);
     let (report, listed) =
-        (done.json(), host.agent().run(&["list", "--output", "json"]).await.ok());
+        (done.json(), host.agent().backup(&["list", "--output", "json"]).await.ok());
     assert_eq!(report["backup_id"], listed.json()["backups"][0]["id"]);
     assert_eq!(report["changes"][0]["path"], text(&host.path(SETTINGS)));
     assert_eq!(
@@ -249,16 +249,16 @@ async fn a_second_run_shows_its_changes_and_keeps_the_previous_file() {
     let before = host.read(SETTINGS) + "# A note\nQUORATE_BACKUP_DELTA_EVERY=5s\n";
     fs::write(host.path(SETTINGS), &before).expect("written");
 
-    let unchanged = host.agent().run(&["setup", "--dry-run"]).await.ok();
+    let unchanged = host.agent().backup(&["setup", "--dry-run"]).await.ok();
     assert_shows(&unchanged.stdout, &["need no changes"]);
     let changed = host.agent().with("--schedule", "@daily");
-    let planned = changed.run(&["setup", "--dry-run", "-v"]).await.ok();
+    let planned = changed.backup(&["setup", "--dry-run", "-v"]).await.ok();
     let diff =
         ["- QUORATE_BACKUP_SCHEDULE=\"0 * * * *\"\n", "+ QUORATE_BACKUP_SCHEDULE=@daily\n\n"];
     assert_shows(&planned.stdout, &diff);
     assert_eq!(host.read(SETTINGS), before);
 
-    let applied = changed.run(&["setup", "--yes", "-v"]).await.ok().stdout;
+    let applied = changed.backup(&["setup", "--yes", "-v"]).await.ok().stdout;
     let kept = applied.lines().find_map(|line| line.strip_prefix("kept the previous file as "));
     assert_eq!(host.read(kept.expect(&applied)), before);
     assert_eq!(host.read(SETTINGS), before.replace("\"0 * * * *\"", "@daily"));
@@ -266,7 +266,7 @@ async fn a_second_run_shows_its_changes_and_keeps_the_previous_file() {
     // The backup fails after the files have been written.
     let broken = before + "QUORATE_BACKUP_SPOOL_DIR=/dev/null/spool\n";
     fs::write(host.path(SETTINGS), &broken).expect("written");
-    changed.run(&["setup", "--yes"]).await.fails(7);
+    changed.backup(&["setup", "--yes"]).await.fails(7);
     assert_eq!(host.read(SETTINGS), broken);
 }
 
@@ -278,7 +278,7 @@ async fn the_services_settings_apply_only_to_its_own_store_and_only_if_trusted()
     fs::write(&file, "QUORATE_BACKUP_CONFIG='/dev/null'\r\nQUORATE_BACKUP_KEEP_LAST=3\r\n")
         .expect("written");
     let agent = Agent::default().with_variable("QUORATE_HOST_ROOT", text(root.path()));
-    let print = async |agent: Agent| agent.run(&["run", "--print-config"]).await.ok();
+    let print = async |agent: Agent| agent.backup(&["run", "--print-config"]).await.ok();
     assert_shows(&print(agent.clone()).await.stdout, &["\nkeep-last = 3\n"]);
     let own = agent.clone().with_variable("QUORATE_BACKUP_KEEP_LAST", "4");
     assert_shows(&print(own).await.stdout, &["\nkeep-last = 4\n"]);
@@ -301,7 +301,7 @@ async fn the_services_login_is_used_only_for_its_own_cluster() {
     let variables = "QUORATE_BACKUP_STORE=file:///b\nQUORATE_BACKUP_USER=root\n\
                      QUORATE_BACKUP_ENDPOINTS=127.0.0.1:1,127.0.0.1:2\n";
     let agent = Agent::default().with_variable("QUORATE_HOST_ROOT", text(root.path()));
-    let print = async |agent: Agent| agent.run(&["run", "--print-config"]).await.ok().stdout;
+    let print = async |agent: Agent| agent.backup(&["run", "--print-config"]).await.ok().stdout;
     for settings in [variables, &format!("QUORATE_BACKUP_CONFIG={}\n", text(&config))] {
         fs::write(root.path().join(SETTINGS), settings).expect("written");
         let (store, no_user) = ("\nstore = \"file:///b\"\n", "\n# user = \"\"\n");
@@ -329,7 +329,7 @@ async fn certificates_inside_a_container_are_not_saved() {
     let root = tempfile::tempdir().expect("a temporary directory");
     let agent = Agent::default().with_variable("QUORATE_HOST_ROOT", text(root.path()));
     let agent = agent.with("--cacert", text(&root.path().join("proc/500/root/ca.crt")));
-    let refused = agent.run(&["setup", "--dry-run", "--endpoints", "https://127.0.0.1:1"]).await;
+    let refused = agent.backup(&["setup", "--dry-run", "--endpoints", "https://127.0.0.1:1"]).await;
     assert_shows(&refused.fails(2).stderr, &["ca.crt: it exists only while the container runs"]);
 }
 
@@ -341,7 +341,7 @@ async fn the_settings_that_a_provider_needs_are_found_and_saved() {
     let agent = Agent::with_s3_at(&proxy.url, "prod")
         .with_variable("AWS_EC2_METADATA_DISABLED", "true")
         .with_variable("QUORATE_HOST_ROOT", text(host.root.path()));
-    let shown = agent.run(&["setup", "--yes", "--s3-region", "eu-west-1"]).await.ok().stdout;
+    let shown = agent.backup(&["setup", "--yes", "--s3-region", "eu-west-1"]).await.ok().stdout;
     assert_shows(&shown, &["Using --s3-region us-east-1", "Using --s3-checksum none"]);
     let saved = ["\nQUORATE_BACKUP_S3_REGION=us-east-1", "\nQUORATE_BACKUP_S3_CHECKSUM=none"];
     assert_shows(&host.read(SETTINGS), &saved);

@@ -55,7 +55,7 @@ fn with_keys(host: &Host, way: Way, keys: (&str, &str)) -> Agent {
 
 async fn first_setup(host: &Host, s3: &S3Server, way: Way) -> String {
     let agent = with_keys(host, way, FIRST_KEYS).with_variable("AWS_ENDPOINT_URL", &s3.url);
-    agent.run(&["setup", "--yes", "--store", &s3.store("p")]).await.ok().stdout
+    agent.backup(&["setup", "--yes", "--store", &s3.store("p")]).await.ok().stdout
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,7 +69,7 @@ async fn a_second_run_takes_the_new_key_however_the_first_was_given() {
         }
         let shown = first_setup(&host, &s3, first).await;
         assert_shows(&shown, &[&format!("Endpoint   {}, with a copy of the key in ", s3.url)]);
-        with_keys(&host, second, NEXT_KEYS).run(&["setup", "--yes"]).await.ok();
+        with_keys(&host, second, NEXT_KEYS).backup(&["setup", "--yes"]).await.ok();
         // A default profile that the service's key never came from may be another account's.
         let is_unrelated = second == Way::DefaultProfile && first != second;
         let expected = if is_unrelated { ACCESS_KEY } else { NEXT_KEYS.0 };
@@ -83,19 +83,20 @@ async fn a_key_that_was_replaced_by_hand_stays() {
     first_setup(&host, &s3, Way::DefaultProfile).await;
     fs::write(host.path(SAVED_ID), NEXT_KEYS.0).expect("written");
     fs::write(host.path("etc/quorate/s3-secret-access-key"), NEXT_KEYS.1).expect("written");
-    let shown = setup(&host).run(&["setup", "--dry-run"]).await.ok().stdout;
+    let shown = setup(&host).backup(&["setup", "--dry-run"]).await.ok().stdout;
     assert_shows(&shown, &["with the saved key", "need no changes"]);
 
     let temporary =
         with_keys(&host, Way::Variables, FIRST_KEYS).with_variable("AWS_SESSION_TOKEN", "t");
-    let shown = temporary.run(&["setup", "--dry-run"]).await.ok().stdout;
+    let shown = temporary.backup(&["setup", "--dry-run"]).await.ok().stdout;
     assert_shows(&shown, &["Keeping the saved key", "because it expires", "need no changes"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_store_is_checked_only_with_what_the_service_will_have() {
     let (host, s3) = (Host::new(), S3Server::start().await);
-    let dry_run = ["setup", "--dry-run", "--store", &s3.store("p"), "--s3-endpoint", &s3.url];
+    let dry_run =
+        ["backup", "setup", "--dry-run", "--store", &s3.store("p"), "--s3-endpoint", &s3.url];
     let temporary =
         with_keys(&host, Way::Variables, FIRST_KEYS).with_variable("AWS_SESSION_TOKEN", "t");
     assert_shows(&temporary.run(&dry_run).await.fails(6).stderr, &["because it expires"]);
@@ -107,11 +108,11 @@ async fn the_store_is_checked_only_with_what_the_service_will_have() {
     first_setup(&host, &s3, Way::Files).await;
     let other = FaultyS3Proxy::start(&s3.url).await;
     other.set(ProxyFault::Refuse("", 403, "AccessDenied"));
-    let moved = setup(&host).run(&["setup", "--yes", "--s3-endpoint", &other.url]).await;
+    let moved = setup(&host).backup(&["setup", "--yes", "--s3-endpoint", &other.url]).await;
     assert_shows(&moved.fails(6).stderr, &["was left out, because it is for"]);
     for agent in [setup(&host), with_keys(&host, Way::Variables, NEXT_KEYS)] {
         let in_shell = agent.with_variable("AWS_ENDPOINT_URL", &other.url);
-        let shown = in_shell.run(&["setup", "--yes"]).await.ok().stdout;
+        let shown = in_shell.backup(&["setup", "--yes"]).await.ok().stdout;
         assert_shows(&shown, &["Ignoring ", "need no changes"]);
     }
     assert_eq!(other.n_refused(), 0);
@@ -125,14 +126,14 @@ async fn alerts_and_the_clusters_keys_are_offered() {
         ["Encryption off", "Lock       no Object Lock", "Alerts     none", "Needs      ca.pem, "];
     assert_shows(&shown, &plan);
     assert_shows(&shown, &["! A rebuild also needs the keys in "]);
-    let again = setup(&host).run(&["setup", "--yes", "--delta-every=10s"]).await.ok().stdout;
+    let again = setup(&host).backup(&["setup", "--yes", "--delta-every=10s"]).await.ok().stdout;
     assert!(!again.contains("rebuild"), "{again}");
-    setup(&host).run(&["setup", "--yes", "--include-certificates"]).await.fails(2);
+    setup(&host).backup(&["setup", "--yes", "--include-certificates"]).await.fails(2);
 
     let identity = age::pq::Identity::generate();
     let url = fs::read_to_string(inbox.url_file.path()).expect("a URL");
     let arguments = format!(
-        "setup --delta-every off --drill-schedule off --encrypt-to {}",
+        "backup setup --delta-every off --drill-schedule off --encrypt-to {}",
         identity.to_public()
     );
     let answers = [
@@ -156,7 +157,8 @@ async fn alerts_and_the_clusters_keys_are_offered() {
 
     let (key, archive) = (host.path("age.key"), host.path("files.tar"));
     fs::write(&key, identity.to_string().expose_secret()).expect("written");
-    let fetch = ["fetch", "--included", "latest", text(&archive), "--identity-file", text(&key)];
+    let fetch =
+        ["backup", "fetch", "--included", "latest", text(&archive), "--identity-file", text(&key)];
     host.agent().run(&fetch).await.ok();
     let listed = testbed::output(std::process::Command::new("tar").arg("-tf").arg(&archive));
     assert_shows(&listed.expect("an archive"), &["pki/ca.pem\n", "pki/server.key\n"]);

@@ -17,7 +17,7 @@ const NOT_HERE: [&str; 3] = ["output", "spool-dir", "status-file"];
 
 /// Every setting of `run`, with the value that it would use.
 async fn settings_of_run(agent: &Agent) -> BTreeMap<String, String> {
-    let config = agent.run(&["run", "--print-config"]).await.ok().stdout;
+    let config = agent.backup(&["run", "--print-config"]).await.ok().stdout;
     let lines =
         config.split("\n\n").filter_map(|setting| setting.lines().last()?.split_once(" = "));
     let mut settings = BTreeMap::from_iter(lines.map(|(name, value)| {
@@ -114,7 +114,7 @@ async fn every_setting_is_saved_from_a_flag_a_variable_and_a_config_file() {
             }),
             _ => host.agent().with("--config", text(&host.path("config"))),
         };
-        setup.run(&["setup", "--yes"]).await.ok();
+        setup.backup(&["setup", "--yes"]).await.ok();
 
         for (name, saved) in settings_of_run(&host.agent()).await {
             match name.as_str() {
@@ -128,7 +128,7 @@ async fn every_setting_is_saved_from_a_flag_a_variable_and_a_config_file() {
                 _ => assert_eq!(saved, given[&name], "{name} as a {way}"),
             }
         }
-        let again = host.agent().run(&["setup", "--dry-run", "-v"]).await.ok().stdout;
+        let again = host.agent().backup(&["setup", "--dry-run", "-v"]).await.ok().stdout;
         assert_shows(&again, &["need no changes"]);
     }
 }
@@ -140,13 +140,13 @@ async fn a_proxy_is_saved_until_it_is_emptied_and_its_password_is_hidden() {
     let setup = setup
         .with_variable("https_proxy", "http://me:hunter2@127.0.0.1:1")
         .with_variable("no_proxy", "*");
-    let shown = setup.run(&["setup", "--yes", "-v", "--s3-region=us-east-1"]).await.ok().stdout;
+    let shown = setup.backup(&["setup", "--yes", "-v", "--s3-region=us-east-1"]).await.ok().stdout;
     assert!(shown.contains("https_proxy=***@127.0.0.1:1") && !shown.contains("hunter2"), "{shown}");
     assert_eq!(host.path(SETTINGS).metadata().unwrap().permissions().mode() & 0o777, 0o600);
 
-    host.agent().run(&["setup", "--yes", "--keep-daily=90"]).await.ok();
+    host.agent().backup(&["setup", "--yes", "--keep-daily=90"]).await.ok();
     assert_shows(&host.read(SETTINGS), &["hunter2", "no_proxy="]);
-    host.agent().with_variable("https_proxy", "").run(&["setup", "--yes"]).await.ok();
+    host.agent().with_variable("https_proxy", "").backup(&["setup", "--yes"]).await.ok();
     assert!(!host.read(SETTINGS).contains("hunter2"));
 }
 
@@ -160,11 +160,11 @@ async fn a_dry_run_rejects_what_the_service_would() {
         "--time-zone=Mars",
         "--include=/etc/hosts",
     ] {
-        setup.run(&["setup", "--dry-run", flag]).await.fails(2);
+        setup.backup(&["setup", "--dry-run", flag]).await.fails(2);
     }
     let shown = setup
         .with_variable("TZ", "CST-8")
-        .run(&["setup", "--dry-run", "--schedule=0 2 * * *"])
+        .backup(&["setup", "--dry-run", "--schedule=0 2 * * *"])
         .await
         .ok();
     assert_shows(&shown.stdout, &["0 2 * * * (UTC; see --time-zone), next at ", " 10:0"]);
@@ -178,8 +178,8 @@ async fn a_second_host_takes_the_retention_of_the_first() {
     first.until_healthy("active").await;
     let root = tempfile::tempdir().unwrap();
     let second = agent.with_variable("QUORATE_HOST_ROOT", text(root.path()));
-    let shown = second.run(&["setup", "--dry-run"]).await.ok().stdout;
+    let shown = second.backup(&["setup", "--dry-run"]).await.ok().stdout;
     assert_shows(&shown, &["Schedule   @daily", "keep daily 90, and"]);
-    let shown = second.run(&["setup", "--dry-run", "--keep-daily=3"]).await.ok().stdout;
+    let shown = second.backup(&["setup", "--dry-run", "--keep-daily=3"]).await.ok().stdout;
     assert_shows(&shown, &["has --keep-daily \"90\"", "keep daily 3, and"]);
 }

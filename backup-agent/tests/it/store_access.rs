@@ -47,7 +47,7 @@ async fn files_keep_their_owner_and_unreadable_ones_are_skipped() {
         fs::metadata(path).map(|metadata| (metadata.uid(), metadata.gid())).ok()
     };
     assert_eq!([owner(&manifest), manifest.parent().and_then(owner)], [owner(root); 2]);
-    as_owner(&["verify", "latest"]);
+    as_owner(&["backup", "verify", "latest"]);
 
     let closed = [root.join("lost+found"), root.join("abc123"), manifest];
     for path in &closed {
@@ -56,6 +56,7 @@ async fn files_keep_their_owner_and_unreadable_ones_are_skipped() {
     }
     as_owner(&["backup", "now", "--endpoints", &cluster.endpoints()]);
     as_owner(&[
+        "backup",
         "run",
         "--runs",
         "1",
@@ -64,10 +65,11 @@ async fn files_keep_their_owner_and_unreadable_ones_are_skipped() {
         "--endpoints",
         &cluster.endpoints(),
     ]);
-    let listed = as_owner(&["list"]);
+    let listed = as_owner(&["backup", "list"]);
     assert_eq!(listed.matches("unreadable").count(), 2, "{listed}");
     assert!(listed.contains("abc123") && !listed.contains("lost+found"), "{listed}");
     let restored = as_owner(&[
+        "backup",
         "restore",
         "latest",
         "--output=json",
@@ -80,7 +82,7 @@ async fn files_keep_their_owner_and_unreadable_ones_are_skipped() {
     let successor = root.join(restored["cluster_id"].as_str().expect("an ID"));
     fs::create_dir(&successor).expect("created");
     fs::set_permissions(&successor, PermissionsExt::from_mode(0o000)).expect("closed");
-    let refused = try_as_owner(&["fetch", "latest", text(&root.join("latest.db"))]);
+    let refused = try_as_owner(&["backup", "fetch", "latest", text(&root.join("latest.db"))]);
     let error = String::from_utf8_lossy(&refused.stderr);
     assert!(refused.status.code() == Some(3) && error.contains("may have newer data"), "{error}");
     for path in closed.iter().chain([&successor]) {
@@ -98,9 +100,9 @@ async fn an_archived_manifest_is_skipped_and_snapshots_are_read_back() {
     let request = format!("GET /{BUCKET}/b/{old}").leak();
     proxy.set(ProxyFault::Refuse(request, 403, "InvalidObjectState"));
     back_up(&store, &cluster).await;
-    let listed = store.run(&["list"]).await.ok().stdout;
+    let listed = store.backup(&["list"]).await.ok().stdout;
     assert!(listed.contains("unreadable") && listed.contains("InvalidObjectState"), "{listed}");
-    store.run(&["verify", "latest"]).await.ok();
+    store.backup(&["verify", "latest"]).await.ok();
 
     proxy.set(ProxyFault::RefuseSnapshotReads);
     let take = store.with("--endpoints", &cluster.endpoints());
@@ -122,7 +124,7 @@ async fn locked_backups_are_found_under_delete_markers() {
         s3.delete_object().bucket(BUCKET).set_key(object.key.clone()).send().await.expect("hidden");
     }
     let ids = async || {
-        let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+        let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
         listed["backups"]
             .as_array()
             .expect("backups")
@@ -132,9 +134,12 @@ async fn locked_backups_are_found_under_delete_markers() {
     };
     assert_eq!(ids().await, [locked["id"].clone()]);
     let target = tempfile::tempdir().expect("a temporary directory");
-    store.run(&["restore", "latest", "--data-dir", text(&target.path().join("data"))]).await.ok();
+    store
+        .backup(&["restore", "latest", "--data-dir", text(&target.path().join("data"))])
+        .await
+        .ok();
     let new = back_up(&store, &cluster).await;
-    let pruned = store.run(&["prune", "--keep-last", "1", "--yes"]).await.ok().stdout;
+    let pruned = store.backup(&["prune", "--keep-last", "1", "--yes"]).await.ok().stdout;
     assert!(pruned.contains("0 backups deleted"), "{pruned}");
     assert_eq!(ids().await, [locked["id"].clone(), new["id"].clone()]);
 }
@@ -149,13 +154,13 @@ async fn a_pin_in_one_store_applies_to_all_stores() {
     fs::write(far.join(object(&pinned, "pin")), "{}").expect("pinned");
     let run =
         both.clone().with("--endpoints", &cluster.endpoints()).with("--schedule", "@every 1s");
-    run.run(&["run", "--runs", "1", "--keep-last", "1"]).await.ok();
-    both.run(&["prune", "--keep-last", "1", "--yes"]).await.ok();
+    run.backup(&["run", "--runs", "1", "--keep-last", "1"]).await.ok();
+    both.backup(&["prune", "--keep-last", "1", "--yes"]).await.ok();
     assert!(!near.join(object(&other, "manifest.json")).exists());
 
     fs::remove_dir_all(&far).expect("removed");
     fs::write(&far, "").expect("a store that cannot be listed");
-    both.run(&["prune", "--keep-last", "1", "--yes"]).await.fails(6);
+    both.backup(&["prune", "--keep-last", "1", "--yes"]).await.fails(6);
     assert!(near.join(object(&pinned, "manifest.json")).exists());
 }
 
@@ -169,6 +174,6 @@ async fn a_broken_ca_file_is_a_configuration_error() {
     for content in [&pem[..pem.len() / 2], no_certificate, ""] {
         fs::write(&file, content).expect("written");
         let store = Agent::with_s3_at(&server.url, "b").with("--s3-cacert", text(&file));
-        assert!(store.run(&["list"]).await.fails(2).stderr.contains("broken.pem"));
+        assert!(store.backup(&["list"]).await.fails(2).stderr.contains("broken.pem"));
     }
 }

@@ -172,7 +172,7 @@ async fn each_error_is_named_alike_from_each_source() {
         let check = async |source| {
             let laptop = Laptop::new();
             let (agent, key) = laptop.with(source, &access);
-            let run = agent.run(&["status", "--store-timeout", timeout]).await;
+            let run = agent.backup(&["status", "--store-timeout", timeout]).await;
             let shown = format!("{source:?}:\n{}{}", run.stdout, run.stderr);
             assert_eq!(run.code, code, "{shown}");
             assert_shows(
@@ -204,11 +204,12 @@ async fn missing_credentials_are_explained_without_the_sdks_text() {
         ("AWS_PROFILE", "half", "aws_secret_access_key"),
         ("AWS_ACCESS_KEY_ID", "a", "AWS_SECRET_ACCESS_KEY is not set"),
     ] {
-        let shown = agent.clone().with_variable(name, value).run(&["list"]).await.fails(6).stderr;
+        let shown =
+            agent.clone().with_variable(name, value).backup(&["list"]).await.fails(6).stderr;
         assert_shows(&shown, &[expected]);
         assert!(shown.lines().count() == 2 && !shown.contains("store is running"), "{shown}");
     }
-    assert_shows(&agent.run(&["list", "-v"]).await.fails(6).stderr, &["chain"]);
+    assert_shows(&agent.backup(&["list", "-v"]).await.fails(6).stderr, &["chain"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -227,22 +228,25 @@ async fn saved_keys_go_only_to_their_own_endpoint() {
         with_store().with("--s3-endpoint", &other.url),
         with_store().with_variable("AWS_ENDPOINT_URL", &other.url),
     ] {
-        assert_shows(&agent.run(&["list"]).await.fails(6).stderr, &[&left_out]);
+        assert_shows(&agent.backup(&["list"]).await.fails(6).stderr, &[&left_out]);
     }
-    laptop.agent().with_variable("AWS_ENDPOINT_URL", &other.url).run(&["status"]).await.ok();
+    laptop.agent().with_variable("AWS_ENDPOINT_URL", &other.url).backup(&["status"]).await.ok();
     assert_eq!(other.n_refused(), 0);
 
     let own = with_store().with("--s3-endpoint", &right.endpoint);
-    own.run(&["status"]).await.ok();
+    own.backup(&["status"]).await.ok();
     let wrong =
         own.with_variable("AWS_ACCESS_KEY_ID", "a").with_variable("AWS_SECRET_ACCESS_KEY", "b");
-    assert_shows(&wrong.run(&["list"]).await.fails(6).stderr, &["saved is used only if no other"]);
+    assert_shows(
+        &wrong.backup(&["list"]).await.fails(6).stderr,
+        &["saved is used only if no other"],
+    );
 
     // 0.3.0 saved the shell's variable as it was.
     let settings =
         format!("QUORATE_BACKUP_STORE={}\nAWS_ENDPOINT_URL={}\n", right.store, right.endpoint);
     laptop.write(SETTINGS, &settings);
-    laptop.agent().with_variable("AWS_ENDPOINT_URL", &other.url).run(&["status"]).await.ok();
+    laptop.agent().with_variable("AWS_ENDPOINT_URL", &other.url).backup(&["status"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -255,16 +259,16 @@ async fn every_command_finds_the_backups_under_another_prefix() {
     let too_deep = format!("etcd/prod/{}", timeline.display());
     let in_bucket = |prefix: &str| Agent::with_s3_at(&server.url, prefix);
     let commands: [(&[&str], i32); 11] = [
-        (&["list"], 0),
-        (&["prune", "--keep-last=1", "--yes"], 0),
-        (&["status"], 4),
-        (&["check"], 4),
-        (&["verify", "latest"], 4),
-        (&["drill"], 4),
-        (&["keys"], 4),
-        (&["pin", "latest"], 4),
-        (&["fetch", "latest", text(&file)], 4),
-        (&["restore", "latest", "--data-dir", text(&file)], 4),
+        (&["backup", "list"], 0),
+        (&["backup", "prune", "--keep-last=1", "--yes"], 0),
+        (&["backup", "status"], 4),
+        (&["backup", "check"], 4),
+        (&["backup", "verify", "latest"], 4),
+        (&["backup", "drill"], 4),
+        (&["backup", "keys"], 4),
+        (&["backup", "pin", "latest"], 4),
+        (&["backup", "fetch", "latest", text(&file)], 4),
+        (&["backup", "restore", "latest", "--data-dir", text(&file)], 4),
         (&["recover", "--dry-run", "--from-backup=latest", "--data-dir", text(&file)], 4),
     ];
     for (command, code) in commands {
@@ -276,14 +280,15 @@ async fn every_command_finds_the_backups_under_another_prefix() {
         );
     }
     for prefix in ["etcd", "etcd/prdo", "other/place", &too_deep] {
-        assert_shows(&in_bucket(prefix).run(&["status"]).await.fails(4).stderr, &[&right.store]);
+        assert_shows(&in_bucket(prefix).backup(&["status"]).await.fails(4).stderr, &[&right.store]);
     }
     let found = format!("pass --store {}/etcd/prod\n", text(&directory));
     for below in ["", "etcd/prdo", &too_deep] {
-        let shown = Agent::with_directory(&directory.join(below)).run(&["status"]).await.fails(4);
+        let shown =
+            Agent::with_directory(&directory.join(below)).backup(&["status"]).await.fails(4);
         assert_shows(&shown.stderr, &[&found]);
     }
-    in_bucket("etcd/prod").run(&["verify", "latest"]).await.ok();
+    in_bucket("etcd/prod").backup(&["verify", "latest"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -291,7 +296,7 @@ async fn a_bucket_in_the_endpoint_is_moved_to_the_store() {
     let (server, right) = bucket_with_a_backup().await;
     let wrong = Agent::with_s3_at(&format!("{}/{BUCKET}", server.url), "").without_store();
     let wrong = wrong.with("--s3-endpoint", &format!("{}/{BUCKET}", server.url));
-    let shown = wrong.run(&["list", "--store=s3://etcd/prod"]).await.fails(6).stderr;
+    let shown = wrong.backup(&["list", "--store=s3://etcd/prod"]).await.fails(6).stderr;
     assert_shows(
         &shown,
         &[&format!("pass --s3-endpoint {} --store {}\n", server.url, right.store)],
@@ -327,7 +332,7 @@ async fn the_copy_of_a_versioned_bucket_shows_its_last_generation() {
         file.and_then(|file| file.set_modified(at.into())).expect("dated");
     };
     write("checkpoint.json", jiff::Timestamp::now() - jiff::SignedDuration::from_hours(1));
-    agent.run(&["status"]).await.fails(9);
+    agent.backup(&["status"]).await.fails(9);
     write("state/checkpoint.json.0000000002", jiff::Timestamp::now());
-    agent.run(&["status"]).await.ok();
+    agent.backup(&["status"]).await.ok();
 }

@@ -43,5 +43,5 @@ async fn blank_credentials_are_ignored() {
     }
     let directory = credentials.path().to_str().expect("text");
     let agent = Agent::with_s3(&server, "b").with_variable("CREDENTIALS_DIRECTORY", directory);
-    agent.run(&["list"]).await.ok();
+    agent.backup(&["list"]).await.ok();
 }

@@ -82,7 +82,7 @@ fn run_as_printed(command: &str) -> String {
 }
 
 fn printed_commands(output: &str) -> Vec<&str> {
-    output.lines().map(str::trim).filter(|line| line.starts_with("quorate-backup-agent ")).collect()
+    output.lines().map(str::trim).filter(|line| line.starts_with("quorate ")).collect()
 }
 
 fn field<'a>(output: &'a str, name: &str) -> &'a str {
@@ -107,7 +107,7 @@ async fn printed_commands_restore_the_same_state_on_every_member() {
     let (now, bump) =
         (Timestamp::now().to_string(), ["--bump-revision", "1000", "--mark-compacted"]);
     let first = member("m1", "m1")
-        .run(&[&["restore", "--time", &now][..], &bump].concat())
+        .backup(&[&["restore", "--time", &now][..], &bump].concat())
         .await
         .ok()
         .stdout;
@@ -122,11 +122,12 @@ async fn printed_commands_restore_the_same_state_on_every_member() {
     }
 
     // With the same token but another state or bump, a member gets another cluster id and cannot join.
-    let listed = fixture.store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = fixture.store.backup(&["list", "--output", "json"]).await.ok().json();
     let id = listed["backups"][0]["id"].as_str().expect("an id");
-    let base = member("m2", "base").run(&[&["restore", id][..], &bump].concat()).await.ok().stdout;
+    let base =
+        member("m2", "base").backup(&[&["restore", id][..], &bump].concat()).await.ok().stdout;
     let unbumped = member("m2", "unbumped")
-        .run(&["restore", "--time", &now, "--bump-revision=0"])
+        .backup(&["restore", "--time", &now, "--bump-revision=0"])
         .await
         .ok()
         .stdout;
@@ -142,7 +143,7 @@ async fn a_rollback_starts_a_timeline(version: &str) {
     fixture.store.wait_for_backups(1).await;
     let first = fixture.backup().await["cluster_id"].as_str().expect("an id").to_owned();
     let snapshot = fixture.path("snap.db");
-    fixture.store.run(&["fetch", "latest", &snapshot]).await.ok();
+    fixture.store.backup(&["fetch", "latest", &snapshot]).await.ok();
     let undone = put_many(&member, "undone", 3, 1).await;
     fixture.store.wait_recorded(undone).await;
 
@@ -156,10 +157,12 @@ async fn a_rollback_starts_a_timeline(version: &str) {
     let keys = restored(&fixture.store, version, &["--revision", &last.to_string()]).await;
     assert!(keys.len() == 7 && !keys.iter().any(|key| key.starts_with("undone")), "{keys:?}");
     let old = fixture.store.clone().with("--cluster-id", &format!("{first}.1"));
-    old.run(&["fetch", "--revision", &last.to_string(), &fixture.path("mixed.db")]).await.fails(4);
+    old.backup(&["fetch", "--revision", &last.to_string(), &fixture.path("mixed.db")])
+        .await
+        .fails(4);
     let keys = restored(&old, version, &["--revision", &undone.to_string()]).await;
     assert!(keys.len() == 4 && !keys.iter().any(|key| key.starts_with("new")), "{keys:?}");
-    let listed = fixture.store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = fixture.store.backup(&["list", "--output", "json"]).await.ok().json();
     let origin = &listed["timelines"][1]["origin"];
     assert_eq!(
         (&origin["parent"], &origin["fork_revision"]),
@@ -213,7 +216,7 @@ async fn status_follows_the_quorum(version: &str) {
     let recorded_at: Timestamp =
         failing["recorded_at"].as_str().expect("a time").parse().expect("a time");
     assert!(recorded_at <= cut_at, "{failing}");
-    fixture.store.run(&["check", "--max-recording-age", "1s"]).await.fails(9);
+    fixture.store.backup(&["check", "--max-recording-age", "1s"]).await.fails(9);
 
     fixture.cluster.kill(0);
     fixture.cluster.restart_all(&[1, 2]).await;
@@ -221,7 +224,7 @@ async fn status_follows_the_quorum(version: &str) {
     fixture
         .status(|status| status["recorded_revision"] == last && status["recording_error"].is_null())
         .await;
-    fixture.store.run(&["check"]).await.ok();
+    fixture.store.backup(&["check"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -249,10 +252,10 @@ async fn a_time_between_backups_gives_the_earlier_state() {
     drop(recorder);
 
     let restore = fixture.store.clone().with("--data-dir", &fixture.path("r"));
-    restore.run(&["restore", "--time", &too_early]).await.fails(4);
-    restore.run(&["restore", "--time", "2999-01-01T00:00:00Z"]).await.fails(4);
+    restore.backup(&["restore", "--time", &too_early]).await.fails(4);
+    restore.backup(&["restore", "--time", "2999-01-01T00:00:00Z"]).await.fails(4);
     let result =
-        restore.run(&["restore", "--time", &between, "--output", "json"]).await.ok().json();
+        restore.backup(&["restore", "--time", &between, "--output", "json"]).await.ok().json();
     assert_eq!(keys_in(Path::new(&fixture.path("r"))).into_keys().collect::<Vec<_>>(), [b"a"]);
     let time = |text: &str| text.parse::<Timestamp>().expect("a time");
     assert!(time(result["as_of"].as_str().expect("a time")) <= time(&between));
@@ -281,8 +284,11 @@ async fn an_empty_cluster_does_not_become_latest(version: &str, n_new: usize) {
     (0..2).for_each(|index| fixture.cluster.kill(index));
 
     let old = format!("{}.1", good["cluster_id"].as_str().expect("an id"));
-    let asked =
-        fixture.store.run(&["restore", "latest", "--data-dir", &fixture.path("r")]).await.fails(7);
+    let asked = fixture
+        .store
+        .backup(&["restore", "latest", "--data-dir", &fixture.path("r")])
+        .await
+        .fails(7);
     assert!(
         asked.stderr.contains(&format!("--cluster-id {old} for the data from before")),
         "{}",
@@ -292,7 +298,7 @@ async fn an_empty_cluster_does_not_become_latest(version: &str, n_new: usize) {
         restored(&fixture.store, version, &["latest", "--cluster-id", &old]).await.len(),
         20
     );
-    fixture.store.run(&["check"]).await.fails(3);
+    fixture.store.backup(&["check"]).await.fails(3);
 
     let hook = Hook::new(version);
     let recover = (fixture.store.clone())
@@ -334,14 +340,14 @@ async fn a_mass_deletion_raises_an_alert_and_protects_the_last_backup() {
     fixture.store.wait_for_backups(2).await;
     drop(recorder);
     fixture.backup().await;
-    fixture.store.run(&["prune", "--keep-last", "1"]).await.ok();
-    let listed = fixture.store.run(&["list", "--output", "json"]).await.ok().json();
+    fixture.store.backup(&["prune", "--keep-last", "1"]).await.ok();
+    let listed = fixture.store.backup(&["list", "--output", "json"]).await.ok().json();
     let backups = listed["backups"].as_array().expect("backups").iter();
     assert_eq!(
         backups.map(|backup| &backup["snapshot"]["total_keys"]).collect::<Vec<_>>(),
         [30, 0]
     );
-    let alert = fixture.store.run(&["check"]).await.fails(3).stderr;
+    let alert = fixture.store.backup(&["check"]).await.fails(3).stderr;
     assert!(alert.contains("lost most of its keys"), "{alert}");
 }
 
@@ -354,7 +360,7 @@ async fn sigterm_stores_the_changes_received_so_far() {
     recorder.terminate();
     let fetch =
         ["fetch", "--revision", &last.to_string(), &fixture.path("s.db"), "--output", "json"];
-    assert_eq!(fixture.store.run(&fetch).await.ok().json()["revision"], last);
+    assert_eq!(fixture.store.backup(&fetch).await.ok().json()["revision"], last);
 }
 
 /// The response is far above the size at which etcd would split it into fragments.
@@ -381,10 +387,19 @@ async fn one_revision_with_many_deletions_is_recorded() {
     fixture.status(|status| status["recorded_at"].is_string()).await;
     fixture.delete("k").await;
     fixture.store.wait_recorded(42).await;
-    let listed = fixture.store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = fixture.store.backup(&["list", "--output", "json"]).await.ok().json();
     let base = listed["backups"][0]["id"].as_str().expect("an id");
-    let restore =
-        ["restore", base, "--revision", "42", "--data-dir", &fixture.path("r"), "--output", "json"];
+    let restore = [
+        "backup",
+        "restore",
+        base,
+        "--revision",
+        "42",
+        "--data-dir",
+        &fixture.path("r"),
+        "--output",
+        "json",
+    ];
     let restored =
         fixture.store.clone().with("--bump-revision", "0").run(&restore).await.ok().json();
     assert_eq!(restored["hash_kv"], member.maintenance().hash_kv(42).await.expect("a hash").hash);
@@ -399,20 +414,20 @@ async fn after_a_repair_the_alert_names_the_last_good_backup() {
     let good = fixture.backup().await["id"].as_str().expect("an id").to_owned();
     fixture.delete("k").await;
     fixture.backup().await;
-    let refused = fixture.store.run(&["fetch", "latest", &fixture.path("empty.db")]).await.fails(7);
+    let refused =
+        fixture.store.backup(&["fetch", "latest", &fixture.path("empty.db")]).await.fails(7);
     assert!(refused.stderr.contains("with 20 keys, add --revision 21."), "{}", refused.stderr);
-    let emptied = fixture.store.run(&["check"]).await.fails(3);
+    let emptied = fixture.store.backup(&["check"]).await.fails(3);
     assert!(emptied.stderr.contains(&format!("--from-backup {good}")), "{}", emptied.stderr);
-    let history =
-        emptied.stderr.split('`').find(|part| part.starts_with("quorate-backup-agent history"));
+    let history = emptied.stderr.split('`').find(|part| part.starts_with("quorate history"));
     assert!(run_as_printed(history.expect("a command")).contains("--deleted-until"));
 
     let snapshot = fixture.path("good.db");
-    fixture.store.run(&["fetch", &good, &snapshot]).await.ok();
+    fixture.store.backup(&["fetch", &good, &snapshot]).await.ok();
     restore_from_snapshot(&mut fixture.cluster, Path::new(&snapshot)).await;
     fixture.backup().await;
     assert_eq!(restored(&fixture.store, "3.7.4", &["latest"]).await.len(), 20);
-    let alert = fixture.store.run(&["check"]).await.fails(3).stderr;
+    let alert = fixture.store.backup(&["check"]).await.fails(3).stderr;
     assert!(alert.contains(&format!("--from-backup {good}")), "{alert}");
 }
 
@@ -426,11 +441,11 @@ async fn a_wiped_cluster_is_noticed_even_if_it_has_filled_up_again() {
     fixture.cluster.restart(0).await;
     put_many(&client(&fixture.cluster.endpoints()).await, "new", 8, 1).await;
     fixture.backup().await;
-    fixture.store.run(&["fetch", "latest", &fixture.path("s.db")]).await.fails(7);
+    fixture.store.backup(&["fetch", "latest", &fixture.path("s.db")]).await.fails(7);
 
     let missing =
-        fixture.store.run(&["verify", "20000101T000000Z-1-00000000"]).await.fails(4).stderr;
-    let list = missing.split('`').find(|part| part.starts_with("quorate-backup-agent list"));
+        fixture.store.backup(&["verify", "20000101T000000Z-1-00000000"]).await.fails(4).stderr;
+    let list = missing.split('`').find(|part| part.starts_with("quorate backup list"));
     assert!(run_as_printed(list.expect("a command")).contains("no common history found"));
 }
 
@@ -452,12 +467,12 @@ async fn a_damaged_delta_is_reported_and_recorded_again() {
     std::fs::write(delta, "damaged").expect("written");
 
     let last = (first + 2).to_string();
-    fixture.store.run(&["fetch", "--revision", &last, &fixture.path("s.db")]).await.fails(3);
-    let alert = fixture.store.run(&["check"]).await.fails(3).stderr;
+    fixture.store.backup(&["fetch", "--revision", &last, &fixture.path("s.db")]).await.fails(3);
+    let alert = fixture.store.backup(&["check"]).await.fails(3).stderr;
     assert!(alert.contains("can restore only revision 1"), "{alert}");
-    let passes = async || fixture.store.run(&["check"]).await.code == 0;
+    let passes = async || fixture.store.backup(&["check"]).await.code == 0;
     until("the gap to be filled", Polling::new(2 * WAIT_TIMEOUT).every_ms(2000), passes).await;
-    fixture.store.run(&["fetch", "--revision", &last, &fixture.path("s.db")]).await.ok();
+    fixture.store.backup(&["fetch", "--revision", &last, &fixture.path("s.db")]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -472,7 +487,8 @@ async fn a_time_at_which_the_agent_was_frozen_gives_a_warning() {
     let frozen_at = Timestamp::now().to_string();
     recorder.signal(rustix::process::Signal::CONT);
     fixture.store.wait_recorded(revision).await;
-    let fetch = ["fetch", "--time", &frozen_at, &fixture.path("s.db"), "--output", "json"];
+    let fetch =
+        ["backup", "fetch", "--time", &frozen_at, &fixture.path("s.db"), "--output", "json"];
     let fetched = fixture.store.run(&fetch).await.ok().json();
     assert!(fetched["revision"] == 1 && fetched["warnings"][0].is_string(), "{fetched}");
 }

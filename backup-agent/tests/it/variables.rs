@@ -13,7 +13,7 @@ async fn variables_tolerate_quotes_whitespace_and_case() {
         .with_variable("QUORATE_BACKUP_KEEP_DAILY", "overridden")
         .with_variable("QUORATE_BACKUP_JITTER", "\"\"")
         .with_variable("QUORATE_BACKUP_ON_SUCCESS", "true # fine");
-    let printed = agent.run(&["run", "--print-config", "--keep-daily", "7"]).await.ok().stdout;
+    let printed = agent.backup(&["run", "--print-config", "--keep-daily", "7"]).await.ok().stdout;
     for line in [
         "store = \"file:///mnt/my prod#1\"",
         "compression = \"zstd\"",
@@ -25,7 +25,8 @@ async fn variables_tolerate_quotes_whitespace_and_case() {
         assert!(printed.contains(&format!("\n{line}\n")), "{line}: {printed}");
     }
     let store = tempfile::tempdir().expect("a temporary directory");
-    let listed = agent.run(&["list", "--store", &format!("file://{}", text(store.path()))]).await;
+    let listed =
+        agent.backup(&["list", "--store", &format!("file://{}", text(store.path()))]).await;
     assert!(listed.ok().json()["backups"].is_array());
 }
 
@@ -37,7 +38,7 @@ async fn the_error_names_the_invalid_variable() {
         ("QUORATE_BACKUP_KEEP_LAST", "many", "invalid digit"),
     ] {
         let agent = Agent::default().with_variable(variable, value);
-        let error = agent.run(&["run", "--print-config"]).await.fails(2).stderr;
+        let error = agent.backup(&["run", "--print-config"]).await.fails(2).stderr;
         assert!(error.contains(variable) && error.contains(cause), "{error}");
     }
 }
@@ -48,7 +49,7 @@ async fn print_config_keeps_the_settings_of_the_file() {
     let lines = ["keep-daily = 7", "keep-last = 0", "max-age = \"2h\"", "user = \"007\""];
     std::fs::write(file.path(), lines.join("\n")).expect("written");
     let agent = Agent::default().with("--config", text(file.path()));
-    let printed = agent.run(&["run", "--print-config"]).await.ok().stdout;
+    let printed = agent.backup(&["run", "--print-config"]).await.ok().stdout;
     let mut active: Vec<_> =
         printed.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
     active.sort();

@@ -22,7 +22,8 @@ const EAGER: [&str; 4] = [YEARLY[0], YEARLY[1], "--overdue-after", "2s"];
 /// The findings of `doctor` about the backups, as it reads the agent's status file and its port.
 fn findings(cluster: &Cluster, running: &Observed) -> [String; 2] {
     [text(&running.status_file()), &running.url()].map(|source| {
-        let mut doctor = Command::new(programs::ctl());
+        let mut doctor = Command::new(programs::quorate());
+        doctor.env("PATH", programs::path());
         doctor.args(["doctor", "-w", "json", "--endpoints", &cluster.endpoints()]);
         doctor.args(["--backup-status", source]).env("QUORATE_HOST_ROOT", "/nonexistent");
         let printed = doctor.output().expect("doctor runs").stdout;
@@ -33,8 +34,8 @@ fn findings(cluster: &Cluster, running: &Observed) -> [String; 2] {
 }
 
 fn dashboard(cluster: &Cluster, running: &Observed) -> String {
-    let mut command = Command::new(programs::tui());
-    command.args(["--once", "--endpoints", &cluster.endpoints()]);
+    let mut command = Command::new(programs::quorate());
+    command.args(["--once", "--endpoints", &cluster.endpoints()]).env("PATH", programs::path());
     command.env("QUORATE_BACKUP_STATUS_FILE", running.status_file());
     let printed = command.env("QUORATE_HOST_ROOT", "/nonexistent").output().expect("it runs");
     String::from_utf8(printed.stdout).expect("text")
@@ -43,8 +44,8 @@ fn dashboard(cluster: &Cluster, running: &Observed) -> String {
 async fn assert_all_ok(cluster: &Cluster, store: &Agent, running: &Observed) {
     running.until_healthy("active").await;
     // The lease follows the status.
-    until("a passed check", POLLING, async || store.run(&["check"]).await.code == 0).await;
-    assert!(store.run(&["status"]).await.ok().stdout.starts_with("OK  "));
+    until("a passed check", POLLING, async || store.backup(&["check"]).await.code == 0).await;
+    assert!(store.backup(&["status"]).await.ok().stdout.starts_with("OK  "));
     assert!(running.get("/health").await.contains(" 200 "));
     assert_eq!(findings(cluster, running), ["", ""]);
     assert!(!dashboard(cluster, running).contains("backup agent"));
@@ -62,8 +63,8 @@ async fn assert_all_fail(
     assert_shows(&running.get("/health").await, &[" 503 ", why]);
     assert_shows(&running.probe().await, &[" 200 "]);
     running.assert_metrics(&["healthy 0"]).await;
-    assert_shows(&store.run(&["check"]).await.fails(code).stderr, &[why]);
-    assert!(store.run(&["status"]).await.fails(code).stdout.starts_with("FAILING  "));
+    assert_shows(&store.backup(&["check"]).await.fails(code).stderr, &[why]);
+    assert!(store.backup(&["status"]).await.fails(code).stdout.starts_with("FAILING  "));
     findings(cluster, running).iter().for_each(|found| assert_shows(found, &["warning", why]));
     assert_shows(&dashboard(cluster, running), &["backup agent"]);
 }
@@ -85,8 +86,8 @@ async fn a_failing_drill_fails_everywhere_but_leaves_the_agents_ready() {
     assert!(status["role"] == "standby" && status["healthy"] == false, "{status}");
     assert_shows(&standby.probe().await, &[" 200 "]);
 
-    store.run(&["drill", "--server-binary", text(&server_binary("3.7.4"))]).await.ok();
-    store.run(&["check"]).await.ok();
+    store.backup(&["drill", "--server-binary", text(&server_binary("3.7.4"))]).await.ok();
+    store.backup(&["check"]).await.ok();
     assert_all_ok(&cluster, &store, &running).await;
     standby.until_healthy("standby").await;
 }
@@ -108,7 +109,7 @@ async fn a_store_that_is_down_shows_at_once_but_notifies_nobody() {
     until("the outage to show", Polling::secs(40), is_unhealthy).await;
     let impatient = store.clone().with("--store-timeout", "1");
     assert_all_fail(&cluster, &impatient, &running, "s3://backups/p", 6).await;
-    let checked = impatient.run(&["check", "--output", "json"]).await.fails(6).json();
+    let checked = impatient.backup(&["check", "--output", "json"]).await.fails(6).json();
     assert!(checked["problem"].is_string() && checked["age_seconds"].is_null(), "{checked}");
     assert_eq!(inbox.events(), [""; 0]);
 }
@@ -125,7 +126,7 @@ async fn a_failed_backup_fails_the_check() {
     running.until(|status| status["state"] == "failing").await;
     assert_shows(&running.probe().await, &[" 503 "]);
     until("the check to fail", POLLING, async || {
-        let checked = store.run(&["check"]).await;
+        let checked = store.backup(&["check"]).await;
         require(checked.code == 9 && checked.stderr.contains("reports: "), checked.stderr)
     })
     .await;
@@ -139,7 +140,7 @@ async fn a_stopped_agent_fails_the_check_until_cron_has_taken_over() {
     let store = Agent::with_s3_at(&s3.url, "p");
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let max_age = async || {
-        let checked = store.run(&["check", "--output", "json"]).await.ok().json();
+        let checked = store.backup(&["check", "--output", "json"]).await.ok().json();
         checked["max_age_seconds"].as_u64().expect("a limit")
     };
     let running = Observed::start(&agent, &["--lease-duration=3s"]);
@@ -148,15 +149,15 @@ async fn a_stopped_agent_fails_the_check_until_cron_has_taken_over() {
     running.signal(Signal::TERM);
     running.until(|status| status["state"] == "stopped").await;
     // It may only be restarting.
-    store.run(&["check"]).await.ok();
+    store.backup(&["check"]).await.ok();
 
     tokio::time::sleep(Duration::from_secs(125)).await;
-    assert_shows(&store.run(&["check"]).await.fails(9).stderr, &["stopped at"]);
-    assert!(store.run(&["status"]).await.fails(9).stdout.starts_with("FAILING  "));
+    assert_shows(&store.backup(&["check"]).await.fails(9).stderr, &["stopped at"]);
+    assert!(store.backup(&["status"]).await.fails(9).stdout.starts_with("FAILING  "));
     agent.run(&["backup", "now"]).await.ok();
-    store.run(&["check"]).await.fails(9);
+    store.backup(&["check"]).await.fails(9);
     agent.run(&["backup", "now"]).await.ok();
-    assert!(store.run(&["status"]).await.ok().stdout.starts_with("OK  "));
+    assert!(store.backup(&["status"]).await.ok().stdout.starts_with("OK  "));
     assert_eq!(max_age().await, 26 * 3600);
 }
 
@@ -173,13 +174,13 @@ async fn a_backup_is_stale_once_its_successor_is_late() {
     // A frozen agent reports nothing.
     running.signal(Signal::STOP);
     until("the check to fail", POLLING, async || {
-        let checked = store.run(&["check"]).await;
+        let checked = store.backup(&["check"]).await;
         require(checked.code == 9 && checked.stderr.contains("but the limit is"), checked.stderr)
     })
     .await;
-    store.run(&["check", "--max-age", "1h"]).await.ok();
+    store.backup(&["check", "--max-age", "1h"]).await.ok();
     running.signal(Signal::CONT);
-    until("the check to pass", POLLING, async || store.run(&["check"]).await.code == 0).await;
+    until("the check to pass", POLLING, async || store.backup(&["check"]).await.code == 0).await;
 }
 
 async fn put_v2_key(cluster: &Cluster) {
@@ -206,19 +207,22 @@ async fn a_backup_without_the_v2_keys_fails_everywhere_until_that_is_accepted() 
         &["--ignore-v2-keys", "--backup-dir"],
     );
     assert_shows(&agent.run(&["backup", "now"]).await.fails(10).stdout, &["content   incomplete"]);
-    store.run(&["verify", "latest"]).await.fails(10);
-    assert_shows(&drill.run(&["drill"]).await.fails(10).stdout, &["without the cluster's v2 keys"]);
+    store.backup(&["verify", "latest"]).await.fails(10);
+    assert_shows(
+        &drill.backup(&["drill"]).await.fails(10).stdout,
+        &["without the cluster's v2 keys"],
+    );
 
     agent.run(&["backup", "now", "--ignore-v2-keys"]).await.ok();
     assert_all_ok(&cluster, &store, &running).await;
     // The answer outlasts the backup with which it was given.
     agent.run(&["backup", "now"]).await.ok();
-    store.run(&["prune", "--keep-last", "1"]).await.ok();
-    assert_shows(&store.run(&["status"]).await.ok().stdout, &["without v2 keys"]);
-    assert_shows(&drill.run(&["drill"]).await.ok().stdout, &["without the cluster's v2 keys"]);
+    store.backup(&["prune", "--keep-last", "1"]).await.ok();
+    assert_shows(&store.backup(&["status"]).await.ok().stdout, &["without v2 keys"]);
+    assert_shows(&drill.backup(&["drill"]).await.ok().stdout, &["without the cluster's v2 keys"]);
     let dir = tempfile::tempdir().expect("a directory");
     let restored =
-        store.run(&["restore", "latest", "--data-dir", text(&dir.path().join("new"))]).await;
+        store.backup(&["restore", "latest", "--data-dir", text(&dir.path().join("new"))]).await;
     assert_shows(&restored.ok().stderr, &["had v2 keys"]);
 }
 
@@ -233,7 +237,7 @@ async fn v2_keys_are_not_mentioned_unless_a_backup_lacks_some() {
         let store = Agent::with_directory(dir.path());
         let taken = store.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
         assert_shows(&taken.stdout, &["content   verified"]);
-        assert!(!store.run(&["status"]).await.ok().stdout.contains("v2 keys"));
+        assert!(!store.backup(&["status"]).await.ok().stdout.contains("v2 keys"));
     }
 }
 
@@ -247,13 +251,13 @@ async fn setup_asks_about_v2_keys_once_for_all_hosts() {
     let setup = async |host: &Path| {
         std::fs::create_dir_all(host.join("etc")).expect("created");
         let agent = Agent::with_s3_at(&s3.url, "p").with_variable("QUORATE_HOST_ROOT", text(host));
-        agent.run(&["setup", "--yes", "--endpoints", &cluster.endpoints()]).await
+        agent.backup(&["setup", "--yes", "--endpoints", &cluster.endpoints()]).await
     };
     assert_shows(&setup(hosts[0].path()).await.fails(7).stderr, &["--ignore-v2-keys"]);
     assert!(!hosts[0].path().join(SETTINGS).exists());
 
     let arguments = format!(
-        "setup --endpoints {} --store s3://backups/p --s3-endpoint {} --s3-region us-east-1 \
+        "backup setup --endpoints {} --store s3://backups/p --s3-endpoint {} --s3-region us-east-1 \
          --delta-every 0s --drill-schedule off",
         cluster.endpoints(),
         s3.url

@@ -22,7 +22,7 @@ use traces::{assert_all_steps_passed, assert_nothing_left, left_behind};
 
 /// The demo creates all its files under `TMPDIR`.
 fn demo(temp_dir: &Path) -> Command {
-    let mut demo = Command::new(programs::named("quorate"));
+    let mut demo = Command::new(programs::quorate());
     demo.arg("demo").env("TMPDIR", temp_dir);
     demo
 }
@@ -55,7 +55,7 @@ impl RealCluster {
         assert!(!shown.contains(&*self.dir.path().to_string_lossy()), "{shown}");
         assert!(!self.dir.path().join("real").exists());
         assert!(self.cluster.members[0].process.is_running());
-        let mut get = Command::new(programs::named("quorate"));
+        let mut get = Command::new(programs::quorate());
         get.args(["ctl", "--endpoints", self.url(), "get", "", "--from-key"]);
         assert_eq!(testbed::output(&mut get).expect("the member responds").trim(), "");
     }
@@ -204,7 +204,7 @@ fn what_is_missing_is_named() {
     let error = fails(demo(&dir.path().join("missing")).args(["--headless", "1"]));
     assert!(error.contains("hint: set TMPDIR"), "{error}");
 
-    testbed::output(Command::new("cp").arg(programs::named("quorate")).arg(dir.path())).unwrap();
+    testbed::output(Command::new("cp").arg(programs::quorate()).arg(dir.path())).unwrap();
     let mut alone = Command::new(dir.path().join("quorate"));
     let error = fails(alone.args(["demo", "--headless", "1"]).env("PATH", dir.path()));
     assert!(error.contains("no quorate-server in") && error.contains("hint: put "), "{error}");

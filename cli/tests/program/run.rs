@@ -24,7 +24,7 @@ impl Printed {
     }
 }
 
-/// The first word of `line` is a released name or `quorate`.
+/// The first word of `line` is `quorate` or one of its links.
 pub fn run(line: &str) -> Printed {
     run_with(line, &[])
 }

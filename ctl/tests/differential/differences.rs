@@ -1,11 +1,11 @@
-//! The intentional differences between quoratectl and etcdctl, each with its reason. All other
+//! The intentional differences between Quorate and etcdctl, each with its reason. All other
 //! output must match.
 
 use crate::script::{Invocation, Run};
 
 /// Normalizes a run of either side by removing the intentional differences.
 pub fn apply(invocation: &Invocation, mut run: Run) -> Run {
-    // etcdctl only logs this conflict. quoratectl reports it as a normal error, with a hint.
+    // etcdctl only logs this conflict. Quorate reports it as a normal error, with a hint.
     if run.stderr.contains(CONFLICT) {
         run.stderr = "Error: <conflict>".to_owned();
     }
@@ -25,7 +25,7 @@ pub fn apply(invocation: &Invocation, mut run: Run) -> Run {
 const CONFLICT: &str =
     "conflicting environment variable is shadowed by corresponding command-line flag";
 
-/// etcdctl runs `stty` even without a terminal. quoratectl checks for one first.
+/// etcdctl runs `stty` even without a terminal. Quorate checks for one first.
 const STTY: &str = "stty: 'standard input': Inappropriate ioctl for device\n";
 
 /// Where etcdctl panics (an unknown comparison operator, any lease comparison), any result is
@@ -47,7 +47,7 @@ pub fn apply_utl(invocation: &Invocation, run: Run) -> Run {
         run.stderr.truncate(at);
     }
     // The sizes differ. etcdutl writes to every database that it opens, which leaves free pages,
-    // while the databases that quoratectl writes have none.
+    // while the databases that Quorate writes have none.
     if invocation.line.starts_with("snapshot status") && invocation.line.contains("member/snap") {
         run.stdout = without_size(&String::from_utf8_lossy(&run.stdout)).into_bytes();
     }
@@ -56,14 +56,14 @@ pub fn apply_utl(invocation: &Invocation, run: Run) -> Run {
     if invocation.line.starts_with("snapshot status $DIR/r") {
         run.stdout = without_hash(&String::from_utf8_lossy(&run.stdout)).into_bytes();
     }
-    // For a wrong or missing digest, quoratectl appends the offset and a hint to etcd's message.
+    // For a wrong or missing digest, Quorate appends the offset and a hint to etcd's message.
     for (args, more) in [("expected sha256 [", ", digest at"), ("snapshot missing hash", ", /")] {
         if let (true, Some(at)) = (run.stderr.contains(args), run.stderr.find(more)) {
             run.stderr.truncate(at);
             run.stderr.push('\n');
         }
     }
-    // For a damaged file, quoratectl reports the offset and a hint.
+    // For a damaged file, Quorate reports the offset and a hint.
     for named in ["invalid database", "is damaged at offset", "is no database", ": not a "] {
         if run.stderr.contains(named) {
             run.stderr = "Error: <damaged>".to_owned();
@@ -94,13 +94,13 @@ fn without_size(status: &str) -> String {
 }
 
 /// Drops JSON log lines (`{"level":…`). etcdctl logs every failed attempt, with memory addresses.
-/// quoratectl uses the same format and stream but logs only what helps an operator.
+/// Quorate uses the same format and stream but logs only what helps an operator.
 fn without_log_lines(stderr: &str) -> String {
     let lines = stderr.lines().filter(|line| !line.starts_with("{\""));
     lines.map(|line| format!("{line}\n")).collect()
 }
 
-/// Drops the usage shown below an error, because quoratectl has its own help text and layout.
+/// Drops the usage shown below an error, because Quorate has its own help text and layout.
 fn without_usage(stderr: &str) -> String {
     match stderr.find("Usage:") {
         Some(at) => stderr[..at].trim_end_matches('\n').to_owned() + "\n",
@@ -108,7 +108,7 @@ fn without_usage(stderr: &str) -> String {
     }
 }
 
-/// Whether the output is a help page. quoratectl has its own help text and layout.
+/// Whether the output is a help page. Quorate has its own help text and layout.
 fn is_help(invocation: &Invocation, run: &Run) -> bool {
     let text = String::from_utf8_lossy(&run.stdout);
     run.code == Some(0)

@@ -45,7 +45,7 @@ fn compare_on(server: &Path, text: &str, security: Option<&Arc<Security>>) {
     compare([server, &theirs], &script::parse(text), security, differences::apply);
 }
 
-/// Compares etcdctl with quoratectl, both on the same kind of server.
+/// Compares etcdctl with Quorate, both on the same kind of server.
 fn compare(
     [server, theirs]: [&Path; 2],
     invocations: &[Invocation],
@@ -56,7 +56,7 @@ fn compare(
     let run = |client: &Path| run_with(client, (server, ports), invocations, security.cloned());
     must_agree(|| {
         let runs = [run(theirs), run(&link.path("etcdctl"))];
-        report_differences(invocations, ["etcdctl", "quoratectl"], runs, rules)
+        report_differences(invocations, ["etcdctl", "ours"], runs, rules)
     });
 }
 

@@ -66,7 +66,7 @@ fn offline_commands_match_etcdutl() {
         let [theirs, ours] = [theirs, ours].map(|run| differences::apply_utl(invocation, run));
         if theirs != ours && !differences::is_crash(&theirs) {
             let (line, theirs, ours) = (&invocation.line, theirs.show(), ours.show());
-            report.push_str(&format!("\n$ {line}\n--- etcdutl\n{theirs}--- quoratectl\n{ours}"));
+            report.push_str(&format!("\n$ {line}\n--- etcdutl\n{theirs}--- ours\n{ours}"));
         }
     }
     assert!(report.is_empty(), "outputs differ:\n{report}");

@@ -1,4 +1,4 @@
-//! Checks that quoratectl has every command and flag in the help of etcdctl and etcdutl. The
+//! Checks that Quorate has every command and flag in the help of etcdctl and etcdutl. The
 //! scripts compare behaviour; this test catches a missing command or flag that no script uses.
 
 use crate::Link;

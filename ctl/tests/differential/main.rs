@@ -1,5 +1,5 @@
 //! The differential suite: runs every invocation in `scripts/` with etcdctl 3.7.4 and with
-//! quoratectl, each against its own fresh server with the same ports and therefore the same IDs.
+//! Quorate, each against its own fresh server with the same ports and therefore the same IDs.
 //! Stdout, stderr and the exit code must match, except for nondeterministic values (`mask.rs`) and
 //! intentional differences (`differences.rs`).
 //!
@@ -87,7 +87,7 @@ fn compare_on(server: PathBuf, script: &str, security: Option<Arc<Security>>) {
     let link = Link::make();
     let side =
         |name, program| Side { name, program, server: server.clone(), security: security.clone() };
-    let sides = [side("etcdctl", program("etcdctl")), side("quoratectl", link.path("etcdctl"))];
+    let sides = [side("etcdctl", program("etcdctl")), side("ours", link.path("etcdctl"))];
     compare(script, sides);
 }
 
@@ -99,13 +99,13 @@ fn on_quorate(script: &str) {
     compare_on(programs::server().to_owned(), script, None);
 }
 
-/// Compares quoratectl on Quorate with etcdctl on etcd.
+/// Compares Quorate on Quorate with etcdctl on etcd.
 fn end_to_end(script: &str) {
     let link = Link::make();
     let (etcd, etcdctl) = (program("etcd"), program("etcdctl"));
     let theirs = Side { name: "etcdctl on etcd", program: etcdctl, server: etcd, security: None };
     let (server, program) = (programs::server().to_owned(), link.path("etcdctl"));
-    let ours = Side { name: "quoratectl on Quorate", program, server, security: None };
+    let ours = Side { name: "ours on Quorate", program, server, security: None };
     compare(script, [theirs, ours]);
 }
 
@@ -117,7 +117,7 @@ fn on_quorate_with_tls(script: &str) {
     compare_on(programs::server().to_owned(), script, Some(Arc::new(Security::make())));
 }
 
-/// Symlinks to quoratectl named `etcdctl` and `etcdutl`, which make it behave like those.
+/// Symlinks to `quorate` named `etcdctl` and `etcdutl`, which make it behave like those.
 struct Link {
     dir: tempfile::TempDir,
 }
@@ -127,7 +127,7 @@ impl Link {
         let dir = tempfile::tempdir().unwrap();
         let link = Link { dir };
         for name in ["etcdctl", "etcdutl"] {
-            let program = programs::ctl();
+            let program = programs::quorate();
             std::os::unix::fs::symlink(program, link.path(name)).unwrap();
         }
         link

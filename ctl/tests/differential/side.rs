@@ -16,7 +16,7 @@ const START_LIMIT: Duration = Duration::from_secs(60);
 /// Maximum number of concurrent sides: `127.0.0.1` to `127.0.0.4`.
 const SIDES_MAX: usize = 4;
 
-/// An etcd binary of the version that quoratectl emulates.
+/// An etcd binary of the version that Quorate emulates.
 pub fn program(name: &str) -> PathBuf {
     reference(Version::V3_7_4, name)
 }

@@ -20,7 +20,7 @@ fn compare(text: &str, security: Option<Arc<Security>>) {
         server: v2_program("etcd"),
         security: security.clone(),
     };
-    let sides = [side("etcdctl", v2_program("etcdctl")), side("quoratectl", link.path("etcdctl"))];
+    let sides = [side("etcdctl", v2_program("etcdctl")), side("ours", link.path("etcdctl"))];
     compare_with(&invocations, sides, apply);
 }
 
@@ -38,7 +38,7 @@ pub fn apply(_: &Invocation, mut run: Run) -> Run {
     let is_noise = |line: &&str| line.starts_with("For more details") || line.starts_with("stty: ");
     let lines: Vec<&str> = run.stderr.lines().filter(|line| !is_noise(line)).collect();
     run.stderr = match lines.first() {
-        // quoratectl appends a hint that names the API with this command.
+        // Quorate appends a hint that names the API with this command.
         Some(first) if first.starts_with("No help topic") => (*first).to_owned(),
         // etcdctl tries its endpoints in random order.
         _ if run.stderr.contains("; error #1") => {

@@ -78,7 +78,7 @@ fn a_learner_of_an_idle_cluster_is_promoted() {
     let members = lab.runtime.block_on(lab.client(0).cluster().member_list()).unwrap().members;
     let id = members.iter().find(|member| member.is_learner).unwrap().id;
     lab.follow(&[&format!(
-        "quoratectl --endpoints={} member promote {id:x} --guarded",
+        "quorate ctl --endpoints={} member promote {id:x} --guarded",
         lab.endpoints[0]
     )]);
     lab.member("m2").process.wait_ready(PATIENCE).unwrap();

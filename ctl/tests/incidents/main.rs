@@ -1,4 +1,4 @@
-//! The incident catalogue. Every incident is staged on real servers. A freshly started `quoratectl doctor` and dashboard
+//! The incident catalogue. Every incident is staged on real servers. A freshly started `quorate doctor` and dashboard
 //! must both name its cause and its member, and the [driver](journey) must end it by following their advice. `catalogue` has
 //! the incidents that need only processes, and `on_hosts` those that need hosts.
 //!

@@ -76,8 +76,8 @@ impl Lab {
     /// Starts the tool afresh, so that it has no history.
     pub fn diagnose(&self, tool: Tool) -> Diagnosis {
         let mut command = match tool {
-            Tool::Doctor => self.tool("quoratectl", &["doctor", "-w", "json"]),
-            Tool::Dashboard => self.tool("quorate-tui", &["--output", "json"]),
+            Tool::Doctor => self.quorate(&["doctor", "-w", "json"]),
+            Tool::Dashboard => self.quorate(&["--output", "json"]),
         };
         let output = command.output().unwrap();
         let json = serde_json::from_slice(&output.stdout);
@@ -95,7 +95,7 @@ impl Lab {
         }
         // Without a remembered result, `--check` compares the hashes too.
         let state = tempfile::tempdir_in(self.dir()).unwrap();
-        let mut check = self.tool("quorate-tui", &["--check"]);
+        let mut check = self.quorate(&["--check"]);
         let output = check.env("XDG_STATE_HOME", state.path()).output().unwrap();
         match output.status.code() == Some(expected) {
             true => Ok(()),
@@ -106,13 +106,17 @@ impl Lab {
         }
     }
 
-    pub fn tool(&self, name: &str, arguments: &[&str]) -> Command {
+    pub fn quorate(&self, arguments: &[&str]) -> Command {
         let endpoints =
             if self.endpoints.is_empty() { &self.client_urls() } else { &self.endpoints };
-        let mut command = self.command(&programs::named(name));
+        let mut command = self.command(programs::quorate());
         command.args(arguments).arg(format!("--endpoints={}", endpoints.join(",")));
         command.args(&self.tool_flags).envs(self.tool_variables.iter().cloned());
         command
+    }
+
+    pub fn ctl(&self, arguments: &[&str]) -> Command {
+        self.quorate(&[&["ctl"], arguments].concat())
     }
 
     /// Turns on authentication, with the users `root` and `guest`, who has no role. Both have the password `secret`.
@@ -123,8 +127,7 @@ impl Lab {
             "user add guest:secret",
             "auth enable",
         ] {
-            let output =
-                self.tool("quoratectl", &Vec::from_iter(line.split(' '))).output().unwrap();
+            let output = self.ctl(&Vec::from_iter(line.split(' '))).output().unwrap();
             assert!(output.status.success(), "{line}: {output:?}");
         }
     }
@@ -141,15 +144,9 @@ impl Lab {
     }
 
     fn path(&self) -> String {
-        // The server's own directory has `quorate`, which would change the advice.
-        let mut programs = vec![
-            programs::ctl().to_owned(),
-            self.server.program(),
-            reference(Version::V3_7_4, "etcdctl"),
-        ];
-        programs.retain(|program| program != programs::server());
+        let programs = [self.server.program(), reference(Version::V3_7_4, "etcdctl")];
         let dirs = programs.iter().map(|program| program.parent().unwrap().display().to_string());
-        format!("{}:{}", Vec::from_iter(dirs).join(":"), std::env::var("PATH").unwrap())
+        format!("{}:{}", Vec::from_iter(dirs).join(":"), programs::path())
     }
 
     /// Runs a shell command, and returns its output if it fails.
@@ -166,7 +163,7 @@ impl Lab {
     pub fn follow(&mut self, commands: &[&str]) {
         for line in commands {
             println!("$ {line}");
-            assert!(line.starts_with("quoratectl "), "{line}");
+            assert!(line.starts_with("quorate "), "{line}");
             if line.contains(" repair ") {
                 self.repair(line);
             } else {
@@ -183,7 +180,7 @@ impl Lab {
         });
     }
 
-    /// Runs `quoratectl repair`, and carries out its manual step when it asks.
+    /// Runs `quorate ctl repair`, and carries out its manual step when it asks.
     fn repair(&mut self, line: &str) {
         let mut command = self.command(Path::new("bash"));
         let mut child = command.args(["-c", line]).stdout(Stdio::piped()).spawn().unwrap();
@@ -225,14 +222,14 @@ impl Site for Lab {
     }
 
     fn doctor(&self, _: &str, flags: &[&str]) -> String {
-        let doctor = self.tool("quoratectl", &[&["doctor"], flags].concat());
+        let doctor = self.quorate(&[&["doctor"], flags].concat());
         let arguments =
             shlex::try_join(doctor.get_args().map(|word| word.to_str().unwrap())).unwrap();
         let mut script = self.command(Path::new("script"));
         script.args([
             "--quiet",
             "--command",
-            &format!("{TERMINAL}; quoratectl {arguments}"),
+            &format!("{TERMINAL}; quorate {arguments}"),
             "/dev/null",
         ]);
         let output = script.envs(self.tool_variables.iter().cloned()).output().unwrap();

@@ -44,8 +44,7 @@ fn stays_quiet(turn: usize, stage: fn(&mut Lab)) {
 fn check_repeatedly(lab: &Lab, n_runs: usize) {
     for batch in (0..n_runs).collect::<Vec<_>>().chunks(AT_ONCE) {
         eventually("quiet checks", || {
-            let start =
-                |_| lab.tool("quorate-tui", &["--check"]).stdout(Stdio::piped()).spawn().unwrap();
+            let start = |_| lab.quorate(&["--check"]).stdout(Stdio::piped()).spawn().unwrap();
             let children: Vec<_> = batch.iter().map(start).collect();
             let outputs: Vec<_> =
                 children.into_iter().map(|child| child.wait_with_output().unwrap()).collect();
@@ -64,7 +63,7 @@ fn check_repeatedly(lab: &Lab, n_runs: usize) {
 
 fn doctor_is_brief(lab: &Lab) {
     eventually("a brief report", || {
-        let output = lab.tool("quoratectl", &["doctor"]).output().unwrap();
+        let output = lab.quorate(&["doctor"]).output().unwrap();
         let report = String::from_utf8(output.stdout).unwrap();
         print!("{report}");
         let problems = report
@@ -185,7 +184,7 @@ fn as_a_user_who_is_not_root() {
             "auth enable",
         ] {
             let words: Vec<&str> = line.split(' ').collect();
-            let output = lab.tool("quoratectl", &words).output().unwrap();
+            let output = lab.ctl(&words).output().unwrap();
             assert!(output.status.success(), "{line}: {output:?}");
         }
     });
@@ -201,8 +200,8 @@ fn without_flags_on_a_host_with_tls() {
     member.set("initial-cluster", format!("m1={}", member.peer_url));
     member.set("listen-client-urls", format!("https://127.0.0.1:2379,{}", member.client_url));
     lab.start_all();
-    for (program, argument) in [("quorate-tui", "--check"), ("quoratectl", "doctor")] {
-        let output = lab.command(&programs::named(program)).arg(argument).output().unwrap();
+    for argument in ["--check", "doctor"] {
+        let output = lab.command(programs::quorate()).arg(argument).output().unwrap();
         assert!(String::from_utf8_lossy(&output.stdout).contains("1 of 1 alive"), "{output:?}");
     }
     let log = lab.members[0].process.log_text();
@@ -219,7 +218,7 @@ fn a_peer_certificate_is_read_again_only_while_it_is_defective() {
     lab.member("m1").set("peer-cert-allowed-cn", "peer-m2,peer-m3");
     lab.start_all();
     let reports_expiry = || {
-        let output = lab.tool("quorate-tui", &["--check"]).output().unwrap();
+        let output = lab.quorate(&["--check"]).output().unwrap();
         String::from_utf8_lossy(&output.stdout).contains("peer certificate of m1 has expired")
     };
     let n_rejections = || {
@@ -255,7 +254,7 @@ END"#
         lab.members.iter_mut().for_each(|member| member.process.set_program(&old));
         lab.start_all();
         let reports_elections = |lab: &Lab, state: &str| {
-            let mut check = lab.tool("quorate-tui", &["--check"]);
+            let mut check = lab.quorate(&["--check"]);
             let output = check.env("XDG_STATE_HOME", lab.dir().join(state)).output().unwrap();
             String::from_utf8_lossy(&output.stdout).contains("frequent leader changes")
         };

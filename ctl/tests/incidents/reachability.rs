@@ -30,11 +30,7 @@ fn one_member_back_after_a_power_cut() {
         members::power_cut(&mut lab);
         let diagnosis = wait_for(&lab, Tool::Doctor, |found| found.json["state"] == "no_quorum");
         assert_eq!(diagnosis.json["exit_code"], 2);
-        assert!(
-            diagnosis.summary().contains("quorate-backup-agent recover"),
-            "{}",
-            diagnosis.summary()
-        );
+        assert!(diagnosis.summary().contains("quorate recover"), "{}", diagnosis.summary());
     });
 }
 
@@ -43,7 +39,7 @@ fn check_without_flags_reports_the_outage_after_a_power_cut() {
     let mut lab = Lab::new(Server::Etcd35);
     members::power_cut(&mut lab);
     eventually("the loss of quorum", || {
-        let output = lab.command(programs::tui()).arg("--check").output().unwrap();
+        let output = lab.command(programs::quorate()).arg("--check").output().unwrap();
         let is_reported = String::from_utf8_lossy(&output.stdout).contains("quorum lost");
         (is_reported && output.status.code() == Some(2)).then_some(()).ok_or(format!("{output:?}"))
     });
@@ -151,7 +147,7 @@ fn a_lost_quorum_is_seen_with_and_without_the_password() {
             wait_for(&lab, Tool::Doctor, |found| found.json["quorum"]["value"]["up"] == 3);
             lab.members[1..].iter_mut().for_each(testbed::Member::kill);
             let found = wait_for(&lab, Tool::Doctor, |found| found.json["state"] == "no_quorum");
-            let command = "sudo quorate-backup-agent recover --user=root --password-file=FILE";
+            let command = "sudo quorate recover --user=root --password-file=FILE";
             assert!(found.json["findings"].to_string().contains(command), "{}", found.summary());
             lab.tool_flags.clear();
             let found = wait_for(&lab, Tool::Doctor, |found| found.json["state"] == "no_quorum");

@@ -82,11 +82,11 @@ fn a_learner_is_updated_only_if_it_stays_a_learner() {
         };
         let (id, url) = (format!("{:x}", learner().unwrap().id), free_url("http"));
         let update = ["member", "update", &id, "--peer-urls", &url];
-        let guarded = lab.tool("quoratectl", &update).arg("--guarded").output().unwrap();
+        let guarded = lab.ctl(&update).arg("--guarded").output().unwrap();
         if server == Server::Etcd35 {
             assert!(String::from_utf8_lossy(&guarded.stderr).contains("as a voter"), "{guarded:?}");
             assert_ne!(learner().unwrap().peer_ur_ls, [url.as_str()]);
-            assert!(lab.tool("quoratectl", &update).output().unwrap().status.success());
+            assert!(lab.ctl(&update).output().unwrap().status.success());
             assert_eq!(learner(), None);
         } else {
             assert_eq!(learner().unwrap().peer_ur_ls, [url], "{guarded:?}");

@@ -63,9 +63,9 @@ async fn only_one_member_scans_if_the_stored_hashes_are_missing() {
     assert_eq!(scans(&cluster).await, 1);
 }
 
-/// Repeats `quorate-tui --check` until its exit code and its line satisfy `fits`.
+/// Repeats `quorate --check` until its exit code and its line satisfy `fits`.
 fn check_until(endpoint: &str, fits: impl Fn(i32, &str) -> bool) {
-    let mut check = Command::new(programs::tui());
+    let mut check = Command::new(programs::quorate());
     check.args(["--check", endpoint, "--timeout=30s"]);
     let mut lines = Vec::new();
     for _ in 0..10 {
@@ -224,7 +224,7 @@ fn both_tools_take_the_raft_timeouts() {
         format!("{{endpoints: '{url}', heartbeat-interval: 250, election-timeout: 2500}}");
     std::fs::write(&config, format!("profiles: {{tuned: {profile}}}")).unwrap();
     for flags in [&flags[..], &["--profile=tuned"]] {
-        let mut dashboard = Command::new(programs::tui());
+        let mut dashboard = Command::new(programs::quorate());
         dashboard.args(flags).arg("--output=json").arg("--config").arg(&config);
         let mut report = || serde_json::from_slice(&dashboard.output().unwrap().stdout).unwrap();
         assert!((0..5).any(|_| is_tuned(&report())), "{flags:?}");

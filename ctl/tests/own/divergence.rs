@@ -2,7 +2,7 @@
 
 use super::audit::says;
 use super::doctor::{MARK, doctor_until, entry, filled, has_finding, scans};
-use super::{ctl, ctl_ok, json, start_with_stable_leader};
+use super::{ctl, ctl_ok, json, quorate, start_with_stable_leader};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
@@ -47,7 +47,7 @@ fn when_connected(arguments: &[&str]) -> String {
 
 /// Runs a remedy's commands as printed, and returns their output.
 fn follow(remedy: &Value, dir: &Path) -> String {
-    let programs = [reference(Version::V3_7_4, "etcdctl"), programs::ctl().to_owned()];
+    let programs = [reference(Version::V3_7_4, "etcdctl"), programs::quorate().to_owned()];
     let path =
         std::env::join_paths(programs.iter().map(|program| program.parent().unwrap())).unwrap();
     let commands: Vec<_> = remedy["commands"].as_array().unwrap().iter().map(text).collect();
@@ -97,7 +97,7 @@ fn the_only_good_member_is_not_outvoted() {
     ctl_ok(&[&m3_only, "move-leader", m1]);
     when_connected(&[&m1_only, "member", "remove", m3]);
     assert!(
-        errors(&[&m1_only, "repair", "m3", "--guarded"]).contains("`quoratectl repair --help`")
+        errors(&[&m1_only, "repair", "m3", "--guarded"]).contains("`quorate ctl repair --help`")
     );
     let help = ctl_ok(&["repair", "--help"]).split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(help.contains("member add NAME --learner"), "{help}");
@@ -245,7 +245,7 @@ fn a_fix_for_two_alarms_is_printed_once() {
     let url = &cluster.client_urls()[0];
     raise_corrupt(url, "a");
     raise_corrupt(url, "b");
-    let report = ctl(&[&format!("--endpoints={url}"), "doctor"]).stdout;
+    let report = quorate(&["doctor", &format!("--endpoints={url}")]).stdout;
     let report = String::from_utf8_lossy(&report);
     assert!(report.contains("alarm CORRUPT on removed member b"), "{report}");
     assert_eq!(report.matches("alarm disarm --guarded").count(), 1, "{report}");

@@ -2,7 +2,7 @@
 
 use super::audit::{dashboard_comparison, says};
 use super::divergence::damage_m3;
-use super::{ctl, ctl_ok, wait_until_caught_up};
+use super::{command, ctl, ctl_ok, quorate, wait_until_caught_up};
 use quorate_client::proto::etcdserverpb::{self as pb, request_op::Request};
 use quorate_client::{Client, Config, HttpEndpoint};
 use serde_json::Value;
@@ -15,7 +15,7 @@ use testbed::{Cluster, Leaf, Pki, Plan, Version, free_port, free_ports, programs
 
 /// Runs `doctor -w json`, and checks that the exit code is the reported one.
 fn doctor(arguments: &[&str]) -> Value {
-    let output = ctl(&[&["doctor", "-w", "json"], arguments].concat());
+    let output = quorate(&[&["doctor", "-w", "json"], arguments].concat());
     let errors = String::from_utf8_lossy(&output.stderr);
     let report: Value = serde_json::from_slice(&output.stdout).expect(&errors);
     assert_eq!(report["exit_code"].as_i64(), output.status.code().map(i64::from));
@@ -275,7 +275,7 @@ async fn scanned_only_on_request(version: Version) {
     ctl_ok(&[&endpoint, "put", "/marked", "new"]);
     doctor_until(&[&endpoint], says("findings", "have been overwritten since"));
     let refusal = String::from_utf8(ctl(&[&endpoint, "repair", "m3", "--guarded"]).stderr).unwrap();
-    let (_, rest) = refusal.split_once("`quoratectl compaction ").expect(&refusal);
+    let (_, rest) = refusal.split_once("`quorate ctl compaction ").expect(&refusal);
     compact(&client, rest.split('`').next().unwrap().parse().unwrap()).await;
     doctor_until(&[&endpoint], says("passed", "by the last compaction"));
 }
@@ -438,7 +438,7 @@ fn bundle_has_no_keys_values_or_secrets() {
         assert!(contents.contains(expected), "{expected} is missing");
     }
     assert_eq!(contents.lines().find(|line| line.contains("planted")), None);
-    let again = ctl(&[&["doctor"], &arguments[..]].concat());
+    let again = quorate(&[&["doctor"], &arguments[..]].concat());
     assert!(String::from_utf8_lossy(&again.stderr).contains("already exists"));
 }
 
@@ -447,7 +447,7 @@ fn failure_to_check_exits_with_3() {
     let closed = format!("--endpoints=127.0.0.1:{}", free_port());
     assert_eq!(doctor(&[&closed])["verdict"], "unknown");
     for mistake in ["--no-such-flag", "--cacert=/no/such/file", "-wtable"] {
-        assert_eq!(ctl(&["doctor", &closed, mistake]).status.code(), Some(3), "{mistake}");
+        assert_eq!(quorate(&["doctor", &closed, mistake]).status.code(), Some(3), "{mistake}");
     }
 }
 
@@ -458,9 +458,9 @@ fn an_unfinished_recovery_explains_a_silent_member() {
     std::fs::create_dir_all(&drop_ins).unwrap();
     std::fs::write(drop_ins.join("zz-quorate-stopped.conf"), "").unwrap();
     let endpoint = format!("--endpoints=127.0.0.1:{}", free_port());
-    let mut command = Command::new(programs::ctl());
-    command.args(["doctor", "-w", "json", &endpoint]).env("QUORATE_HOST_ROOT", root.path());
+    let mut command = command(&["doctor", "-w", "json", &endpoint]);
+    command.env("QUORATE_HOST_ROOT", root.path());
     let report: Value = serde_json::from_slice(&command.output().unwrap().stdout).unwrap();
     let first = &report["findings"][0];
-    assert_eq!(first["remedies"][0]["commands"][0], "sudo quorate-backup-agent recover", "{first}");
+    assert_eq!(first["remedies"][0]["commands"][0], "sudo quorate recover", "{first}");
 }

@@ -8,7 +8,8 @@ use testbed::programs;
 
 /// A run with variables and standard input.
 fn run(args: &[&str], variables: &[(&str, &str)], input: &[u8]) -> Output {
-    let mut child = Command::new(programs::ctl())
+    let mut child = Command::new(programs::quorate())
+        .arg("ctl")
         .args(args)
         .envs(variables.iter().copied())
         .stdin(Stdio::piped())
@@ -110,7 +111,7 @@ fn as_etcdctl_put_stores_the_first_value_and_reports_the_rest() {
     let cluster = start(&dir.path().join("cluster"), 1);
     let url = cluster.client_urls()[0].clone();
     let link = dir.path().join("etcdctl");
-    std::os::unix::fs::symlink(programs::ctl(), &link).unwrap();
+    std::os::unix::fs::symlink(programs::quorate(), &link).unwrap();
     let txn = dir.path().join("txn");
     std::fs::write(&txn, "\nput b one two\n\n\n").unwrap();
     for (key, line) in [("a", "put a one two"), ("b", "txn")] {

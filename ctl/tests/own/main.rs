@@ -1,5 +1,5 @@
-//! Tests of quoratectl's extensions to etcdctl and etcdutl: offline commands, guarded changes,
-//! structured output, `--watch` and man pages. The differential suite covers the shared features.
+//! Tests of what `quorate ctl` adds to etcdctl and etcdutl: offline commands, guarded changes,
+//! structured output and `--watch`. The differential suite covers the shared features.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -37,18 +37,22 @@ fn start_with_stable_leader(program: &Path, dir: &Path) -> Cluster {
     Cluster::launch(program, dir, 3, &["--election-timeout=3000"])
 }
 
-/// quoratectl under its own name, without the caller's variables.
+/// `quorate`, without the caller's variables.
 fn command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(programs::ctl());
-    command.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).args(arguments);
+    let mut command = Command::new(programs::quorate());
+    command.env_clear().env("PATH", programs::path()).args(arguments);
     command
 }
 
-fn ctl(arguments: &[&str]) -> Output {
+fn quorate(arguments: &[&str]) -> Output {
     command(arguments).output().unwrap()
 }
 
-/// Runs quoratectl, asserts success and returns stdout.
+fn ctl(arguments: &[&str]) -> Output {
+    quorate(&[&["ctl"], arguments].concat())
+}
+
+/// Runs `quorate ctl`, asserts success and returns stdout.
 fn ctl_ok(arguments: &[&str]) -> String {
     let output = ctl(arguments);
     let errors = String::from_utf8_lossy(&output.stderr);

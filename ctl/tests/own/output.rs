@@ -15,13 +15,13 @@ const LARGE_ROWS: i64 = 300_000;
 
 #[test]
 fn a_mistyped_variable_is_logged_without_its_value() {
-    let mut get = super::command(&["--endpoints=", "get", "a"]);
+    let mut get = super::command(&["ctl", "--endpoints=", "get", "a"]);
     let log = get.env("ETCDCTL_PASWORD", "hunter2").output().unwrap().stderr;
     let log = String::from_utf8(log).unwrap();
     assert!(log.contains("ETCDCTL_PASWORD") && !log.contains("hunter2"), "{log}");
 }
 
-/// Commands that are always plain text in etcdctl support JSON when invoked as quoratectl.
+/// Commands that are always plain text in etcdctl support JSON in `quorate ctl`.
 #[test]
 fn plain_commands_have_json() {
     let dir = tempfile::tempdir().unwrap();
@@ -47,8 +47,8 @@ fn status_is_refreshed() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = start(dir.path(), 1);
     let url = cluster.client_urls()[0].clone();
-    let mut child = Command::new(programs::ctl())
-        .args(["--endpoints", &url, "endpoint", "status", "--watch=50ms"])
+    let mut child = Command::new(programs::quorate())
+        .args(["ctl", "--endpoints", &url, "endpoint", "status", "--watch=50ms"])
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
@@ -59,32 +59,11 @@ fn status_is_refreshed() {
     assert!(seen.iter().all(|line| line.starts_with(&url)), "{seen:?}");
 }
 
-#[test]
-fn pages_and_scripts_are_generated() {
-    let dir = tempfile::tempdir().unwrap();
-    ctl_ok(&["generate", dir.path().to_str().unwrap()]);
-    for page in [
-        "quoratectl.1",
-        "quoratectl-get.1",
-        "quoratectl-member-add.1",
-        "quoratectl-snapshot-export.1",
-    ] {
-        let path = dir.path().join("man").join(page);
-        let text = std::fs::read_to_string(&path).unwrap_or_else(|_| panic!("{page} is missing"));
-        assert!(text.contains(".SH"), "{page}");
-    }
-    for script in ["quoratectl.bash", "_quoratectl", "quoratectl.fish", "_quoratectl.ps1"] {
-        let path = dir.path().join("completions").join(script);
-        assert!(path.is_file(), "{script} is missing");
-    }
-    assert!(!ctl_ok(&["--help"]).contains("generate"));
-}
-
 /// A script that redirects output to a file must notice a full disk.
 #[test]
 fn a_full_disk_is_reported() {
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
-    let output = Command::new(programs::ctl()).arg("version").stdout(full).output();
+    let output = Command::new(programs::quorate()).args(["ctl", "version"]).stdout(full).output();
     let output = output.unwrap();
     assert_eq!(output.status.code(), Some(6));
     assert!(String::from_utf8_lossy(&output.stderr).contains("No space left"), "{output:?}");
@@ -101,10 +80,10 @@ fn pipes_see_no_progress() {
     assert!(!output.stderr.contains(&b'\r'), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// Runs quoratectl on a terminal until it exits or prints `awaited`. The result includes escape
+/// Runs `quorate ctl` on a terminal until it exits or prints `awaited`. The result includes escape
 /// sequences.
 fn on_terminal(arguments: &[&str], awaited: &str) -> String {
-    let args = [&[programs::ctl().to_str().unwrap()], arguments].concat();
+    let args = [&[programs::quorate().to_str().unwrap(), "ctl"], arguments].concat();
     let line: Vec<String> = args.iter().map(|word| format!("'{word}'")).collect();
     let mut script = Command::new("timeout")
         .args(["60", "script", "--quiet", "--flush", "--command", &line.join(" "), "/dev/null"])
@@ -147,7 +126,7 @@ fn large_snapshot(path: &Path) {
     .unwrap();
 }
 
-/// quoratectl accepts `--version`, unlike etcdctl.
+/// `quorate ctl` accepts `--version`, unlike etcdctl.
 #[test]
 fn version_is_a_flag_too() {
     let [flag, command] = ["--version", "version"].map(|word| ctl(&[word]));

@@ -1,4 +1,4 @@
-//! A password means the same to quoratectl, its v2 mode, the dashboard and the backup agent.
+//! A password means the same to `quorate ctl`, its v2 mode, the dashboard and the backup agent.
 
 use super::ctl_ok;
 use std::path::Path;
@@ -17,9 +17,9 @@ const CASES: [(&str, &str, bool); 8] = [
     ("hunter2\n", "hunter2", false),
 ];
 
-/// Runs a tool in `dir`. Panics if it prints the password, or fails for another reason.
-fn logs_in(dir: &Path, program: &Path, line: &str, variables: &[(&str, &str)]) -> bool {
-    let mut command = Command::new(program);
+/// Runs `quorate` in `dir`. Panics if it prints the password, or fails for another reason.
+fn logs_in(dir: &Path, line: &str, variables: &[(&str, &str)]) -> bool {
+    let mut command = Command::new(programs::quorate());
     command.env_clear().env("HOME", dir).envs(variables.iter().copied()).current_dir(dir);
     let output = command.args(line.split(' ')).output().unwrap();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).to_lowercase();
@@ -51,8 +51,8 @@ fn all_tools_read_a_password_alike() {
     ctl_ok(&[&endpoints, "auth", "enable"]);
 
     for (n, (password, value, is_accepted)) in CASES.into_iter().enumerate() {
-        let expect = |program: &Path, line: &str, variables: &[(&str, &str)]| {
-            let result = logs_in(dir.path(), program, line, variables);
+        let expect = |line: &str, variables: &[(&str, &str)]| {
+            let result = logs_in(dir.path(), line, variables);
             assert_eq!(result, is_accepted, "{value:?} for {password:?}: {line}, {variables:?}");
         };
         let user = format!("user{n}");
@@ -65,20 +65,20 @@ fn all_tools_read_a_password_alike() {
         let separate = [("ETCDCTL_USER", user.as_str()), ("ETCDCTL_PASSWORD", value)];
         let together = [("ETCDCTL_USER", joined.as_str())];
         for variables in [&separate[..], &together[..]] {
-            expect(programs::ctl(), &format!("{endpoints} put k v"), variables);
-            expect(programs::tui(), &check, variables);
-            expect(programs::agent(), &backup, variables);
+            expect(&format!("ctl {endpoints} put k v"), variables);
+            expect(&check, variables);
+            expect(&backup, variables);
         }
         let own = [("QUORATE_BACKUP_USER", user.as_str()), ("QUORATE_BACKUP_PASSWORD", value)];
-        expect(programs::agent(), &backup, &own);
+        expect(&backup, &own);
         let v2 = [("ETCDCTL_API", "2"), ("ETCDCTL_USERNAME", joined.as_str())];
-        expect(programs::ctl(), &format!("{endpoints} set k v"), &v2);
+        expect(&format!("ctl {endpoints} set k v"), &v2);
         // The first line of a file cannot contain a line feed.
         if !password.contains('\n') {
             std::fs::write(dir.path().join("password"), value).unwrap();
             let login = format!("--user={user} --password-file=password");
-            expect(programs::tui(), &format!("{check} {login}"), &[]);
-            expect(programs::agent(), &format!("{backup} {login}"), &[]);
+            expect(&format!("{check} {login}"), &[]);
+            expect(&format!("{backup} {login}"), &[]);
         }
     }
 }

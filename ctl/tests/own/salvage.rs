@@ -31,7 +31,7 @@ impl Member {
         let script = format!("mod(\"{key}\") = \"{revision}\"\n\nput {key} {value}\n\n\n");
         let path = self.path("txn");
         fs::write(&path, script).unwrap();
-        let mut txn = command(&["--endpoints", &self.cluster.client_urls()[0], "txn"]);
+        let mut txn = command(&["ctl", "--endpoints", &self.cluster.client_urls()[0], "txn"]);
         let output = txn.stdin(fs::File::open(path).unwrap()).output().unwrap();
         assert!(output.stdout.starts_with(b"SUCCESS"), "{output:?}");
     }

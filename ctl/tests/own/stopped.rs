@@ -86,7 +86,8 @@ fn the_path_of_etcds_database_stands_for_a_quorate_member() {
     for file in ["saved.db", "by-ctl/member/snap/db", "by-server/member/snap/db"] {
         assert_eq!(json(&["hashkv", &path(file)])["hash"], hash, "{file}");
     }
-    let (is_success, errors) = run(programs::agent(), &["verify", "--from-file", &database]);
+    let (is_success, errors) =
+        run(programs::quorate(), &["backup", "verify", "--from-file", &database]);
     assert!(!is_success && errors.contains("snapshot export"), "{errors}");
 
     // A snapshot that someone has copied there stands for itself.
@@ -170,7 +171,7 @@ fn a_stopped_quorate_member_is_defragmented() {
     let hash = live_hash(&url);
     let dir = directory.path().join("m1");
     let link = directory.path().join("etcdutl");
-    std::os::unix::fs::symlink(programs::ctl(), &link).unwrap();
+    std::os::unix::fs::symlink(programs::quorate(), &link).unwrap();
     let defrag = |timeout: &str| {
         let mut command = Command::new(&link);
         command.args(["defrag", "--timeout", timeout, "--data-dir"]).arg(&dir).output().unwrap()

@@ -11,15 +11,16 @@ use testbed::{Version, programs, reference};
 
 const POLLING: Polling = Polling::secs(60).every_ms(30);
 
-/// etcdctl, and quoratectl under that name.
+/// etcdctl, and `quorate` under that name.
 fn programs(dir: &Path) -> [PathBuf; 2] {
     let link = dir.join("etcdctl");
-    std::os::unix::fs::symlink(programs::ctl(), &link).unwrap();
+    std::os::unix::fs::symlink(programs::quorate(), &link).unwrap();
     [reference(Version::V3_7_4, "etcdctl"), link]
 }
 
 fn command(program: &Path, url: &str, args: &[&str]) -> Command {
     let mut command = Command::new(program);
+    command.args((program == programs::quorate()).then_some("ctl"));
     command.args(["--endpoints", url, "--command-timeout", "30s"]).args(args);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
@@ -151,8 +152,8 @@ fn lock_exits_when_its_lease_is_revoked() {
 fn losing_the_lock_during_a_command_is_a_failure_except_as_etcdctl() {
     let dir = tempfile::tempdir().unwrap();
     let [_, as_etcdctl] = programs(dir.path());
-    assert_eq!(exit_code_after_losing_the_lock(programs::ctl(), 5), Some(5));
-    assert_eq!(exit_code_after_losing_the_lock(programs::ctl(), 0), Some(1));
+    assert_eq!(exit_code_after_losing_the_lock(programs::quorate(), 5), Some(5));
+    assert_eq!(exit_code_after_losing_the_lock(programs::quorate(), 0), Some(1));
     assert_eq!(exit_code_after_losing_the_lock(&as_etcdctl, 5), Some(5));
     assert_eq!(exit_code_after_losing_the_lock(&as_etcdctl, 0), Some(0));
 }

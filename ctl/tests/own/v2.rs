@@ -19,9 +19,9 @@ fn etcd(dir: &Path, extra: &[&str]) -> Cluster {
 const V2: &str = "--enable-v2=true";
 
 fn command(args: &[&str]) -> Command {
-    let mut command = Command::new(programs::ctl());
-    command.env_clear().env("PATH", std::env::var_os("PATH").unwrap());
-    command.env("ETCDCTL_API", "2").args(args);
+    let mut command = Command::new(programs::quorate());
+    command.env_clear().env("PATH", programs::path());
+    command.env("ETCDCTL_API", "2").arg("ctl").args(args);
     command
 }
 
@@ -170,12 +170,12 @@ fn backups_of_quorate_are_snapshots() {
     let output = command(&args).output().unwrap();
     let text = output_of(&output);
     assert_eq!(output.status.code(), Some(1));
-    assert!(text.contains("quoratectl snapshot save FILE") && !target.exists(), "{text}");
+    assert!(text.contains("quorate ctl snapshot save FILE") && !target.exists(), "{text}");
     cluster.members[0].process.stop(LIMIT).unwrap();
     let line = text.lines().find(|line| line.contains("snapshot export")).unwrap();
     let file = dir.path().join("saved.db").to_str().unwrap().to_owned();
     let args: Vec<String> =
-        line.split_whitespace().skip(2).map(|word| word.replace("FILE", &file)).collect();
+        line.split_whitespace().skip(3).map(|word| word.replace("FILE", &file)).collect();
     ctl_ok(&args.iter().map(String::as_str).collect::<Vec<_>>());
 }
 
@@ -203,9 +203,9 @@ fn commands_of_the_other_api() {
     let output = ctl(&["set", "foo", "it's"]);
     let text = output_of(&output);
     assert_eq!(output.status.code(), Some(1));
-    assert!(text.starts_with("Error: unknown command \"set\" for \"quoratectl\"\n"), "{text}");
+    assert!(text.starts_with("Error: unknown command \"set\" for \"quorate ctl\"\n"), "{text}");
     assert!(
-        text.contains("\tquoratectl put foo \"it's\"\n") && text.contains("ETCDCTL_API=2"),
+        text.contains("\tquorate ctl put foo \"it's\"\n") && text.contains("ETCDCTL_API=2"),
         "{text}"
     );
     let output = command(&["put", "foo", "bar"]).output().unwrap();

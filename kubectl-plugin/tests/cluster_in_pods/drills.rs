@@ -111,13 +111,13 @@ fn copy_volume(from: &Release<'_>, to: &Release<'_>, pod: usize) -> Result<()> {
 /// `latest` is not taken to mean the copy. The backup pod reports on its own cluster.
 fn check_store(copy: &Release<'_>, original_id: u64) -> Result<()> {
     let agent = |command| {
-        copy.namespace.kubectl(&format!("exec db-0 -c agent -- quorate-backup-agent {command}"))
+        copy.namespace.kubectl(&format!("exec db-0 -c agent -- quorate backup {command}"))
     };
     let list = agent(format!("list --cluster-id {original_id:x} --output json"))?;
     ensure!(list.contains("snapshot") && !list.contains("rescued"), "{list}");
     let error = agent("fetch latest /tmp/latest.db".into()).err().context("one cluster is live")?;
     ensure!(error.to_string().contains("backups of 2 clusters"), error);
-    let check = "exec deployment/db-backup -- quorate-backup-agent check";
+    let check = "exec deployment/db-backup -- quorate backup check";
     wait_for("the backups to be healthy", || copy.namespace.kubectl(check)).map(drop)
 }
 
@@ -195,7 +195,7 @@ fn restore_repeatedly(mut release: Release<'_>) -> Result<()> {
     release.values["restore"] = json!({"store": backup["store"]});
     for [lost, name] in [["first", "second"], ["second", "third"], ["third", "fourth"]] {
         let safe = load.next_write()?;
-        let back_up = format!("exec deployment/{lost}-backup -- quorate-backup-agent backup now");
+        let back_up = format!("exec deployment/{lost}-backup -- quorate backup now");
         wait_for("a backup", || namespace.kubectl(&back_up))?;
         namespace.helm(&format!("uninstall {lost}"))?;
         namespace.kubectl("wait --for=delete pod --all --timeout=3m")?;

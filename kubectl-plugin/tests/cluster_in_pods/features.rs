@@ -285,9 +285,9 @@ fn backups_on_a_volume(node: &Node, name: &str, server: Server) -> Result<()> {
     release.upgrade(json!({"backup": mistyped}))?;
     wait_for("a warning", || expect_failure(release.namespace.kubectl(doctor), "pod cannot run"))?;
     release.upgrade(json!({"backup": {"store": "/backups"}}))?;
-    let back_up = "exec deployment/db-backup -- quorate-backup-agent backup now";
+    let back_up = "exec deployment/db-backup -- quorate backup now";
     wait_for("a backup", || release.namespace.kubectl(back_up))?;
-    let check = "exec deployment/db-backup -- quorate-backup-agent check";
+    let check = "exec deployment/db-backup -- quorate backup check";
     expect_failure(release.namespace.kubectl(check), "backups of 2 clusters")?;
     reinstall(&mut release, json!({"restore": {"store": "/backups"}}))?;
     release.wait_for_event(0, "Set restore.clusterId to one of")?;
@@ -302,7 +302,7 @@ fn backups_on_a_volume(node: &Node, name: &str, server: Server) -> Result<()> {
 fn wait_for_backup(trial: &Trial<'_>) -> Result<()> {
     let revision = trial.load.next_write()?.revision;
     wait_for("a scheduled backup", || {
-        let list = "exec deployment/db-backup -- quorate-backup-agent list --output json";
+        let list = "exec deployment/db-backup -- quorate backup list --output json";
         let list: Value = serde_json::from_str(&trial.release.namespace.kubectl(list)?)?;
         let mut backups = list["backups"].as_array().into_iter().flatten();
         ensure!(

@@ -202,9 +202,7 @@ impl Trial<'_> {
     /// Takes a backup, and returns a revision that it must contain.
     pub fn back_up(&self) -> Result<i64> {
         let revision = self.load.next_write()?.revision;
-        self.release
-            .namespace
-            .kubectl("exec deployment/db-backup -- quorate-backup-agent backup now")?;
+        self.release.namespace.kubectl("exec deployment/db-backup -- quorate backup now")?;
         Ok(revision)
     }
 

@@ -131,7 +131,7 @@ impl Node {
         output(&mut assemble)?;
         let image = Server::Quorate.image();
         let settings = [("IMAGE_USER", "65532:65532"), ("IMAGE_WORKDIR", "/tmp")];
-        self.import(image, programs::agent(), &settings)?;
+        self.import(image, programs::quorate(), &settings)?;
         let tag = format!("ctr --namespace k8s.io images tag {image} localhost/quorate-tools:next");
         self.host().run(&tag).map(drop)
     }

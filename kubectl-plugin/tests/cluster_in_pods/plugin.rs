@@ -55,7 +55,7 @@ fn plain(laptop: &Namespace<'_>) -> Result<()> {
     // This name leads to the same pod, but is not in its certificate.
     let other_name = "kubectl quorate get a --endpoints https://etcd-0.etcd:2379 || exit 9";
     expect(laptop, other_name, 9, "not valid for name")?;
-    let inside = || shell(laptop, "kubectl exec inside -- quoratectl doctor -w json");
+    let inside = || shell(laptop, "kubectl exec inside -- quorate doctor -w json");
     same_diagnosis(laptop, "", inside, "healthy")?;
     same_diagnosis(laptop, &distant_api_server(laptop.node)?, inside, "healthy")?;
     dashboard(laptop)?;
@@ -71,7 +71,7 @@ fn plain(laptop: &Namespace<'_>) -> Result<()> {
     ensure!(!laptop.dir.join("stauts").exists(), "a mistyped command has saved a snapshot");
     expect(laptop, "kubectl quorate snapshot save etcd.db", 0, "Snapshot saved")?;
     expect(laptop, "kubectl quorate backup get /a/b --from-file etcd.db", 0, "from stdin")?;
-    expect(laptop, "quoratectl snapshot restore etcd.db --data-dir restored", 0, "").map(drop)
+    expect(laptop, "quorate ctl snapshot restore etcd.db --data-dir restored", 0, "").map(drop)
 }
 
 fn install_plain(laptop: &Namespace<'_>) -> Result<()> {
@@ -214,7 +214,7 @@ fn kubeadm(laptop: &Namespace<'_>) -> Result<()> {
     laptop.kubectl(&format!("create secret generic {name} {keys}"))?;
     let image = concat!("quorate-tools:", env!("CARGO_PKG_VERSION"));
     laptop.apply(&agent.replace(image, Server::Quorate.image()))?;
-    let inside = format!("kubectl exec daemonset/{name} -- quoratectl doctor -w json");
+    let inside = format!("kubectl exec daemonset/{name} -- quorate doctor -w json");
     same_diagnosis(laptop, "-n kube-system", || shell(laptop, &inside), "healthy")?;
     let save = format!("umask 0; {plugin} snapshot save etcd.db");
     let saved = expect(laptop, &save, 0, "Snapshot saved")?;
@@ -225,7 +225,7 @@ fn kubeadm(laptop: &Namespace<'_>) -> Result<()> {
 
 fn chart(release: Release<'_>) -> Result<()> {
     let laptop = &release.namespace;
-    let inside = || shell(laptop, "kubectl exec db-0 -c agent -- quoratectl doctor -w json");
+    let inside = || shell(laptop, "kubectl exec db-0 -c agent -- quorate doctor -w json");
     same_diagnosis(laptop, "", inside, "healthy")?;
     for (pod, verdict, code, fix) in [
         (2, "warning", 1, "kubectl -n chart describe pod db-2"),
@@ -238,7 +238,7 @@ fn chart(release: Release<'_>) -> Result<()> {
         let report = Vec::from_iter(report.split_whitespace()).join(" ");
         ensure!(report.contains(fix), "{report}");
         ensure!(report.contains("delete pvc/") == (pod == 2), "only with quorum: {report}");
-        for wrong in ["quorate-backup-agent", "quoratectl", " repair "] {
+        for wrong in ["quorate-backup-agent", " repair "] {
             ensure!(!report.contains(wrong), "{wrong} in {report}");
         }
         let without_plugin = report.replace("kubectl quorate", "");
@@ -255,7 +255,7 @@ fn backups(mut release: Release<'_>) -> Result<()> {
         let run = |tool| {
             expect(&release.namespace, &format!("{tool} doctor -v | tr -s ' \n' ' '"), 0, wanted)
         };
-        wait_for(wanted, || run("kubectl exec db-0 -c agent -- quoratectl"))?;
+        wait_for(wanted, || run("kubectl exec db-0 -c agent -- quorate"))?;
         run("kubectl quorate")
     };
     doctor(&release, "the last backup is")?;

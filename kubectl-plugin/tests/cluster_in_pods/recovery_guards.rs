@@ -55,7 +55,7 @@ fn a_release_is_rolled_back_and_forth() -> Result<()> {
         Ok(dialogue.screen)
     };
     kubectl("quorate put key old")?;
-    kubectl("exec deployment/db-backup -- quorate-backup-agent backup now")?;
+    kubectl("exec deployment/db-backup -- quorate backup now")?;
     kubectl("quorate put key new")?;
 
     let obstacle = format!("/volumes/{}/data/restore.tmp", release.volume(0)?);
@@ -180,7 +180,7 @@ fn recover(trial: &Trial<'_>, flags: &str, code: i32, expected: &str) -> Result<
     trial.log(&format!("recover {flags}\n{printed}"));
     ensure!(output.status.code() == Some(code), "recover {flags}: {}", output.status);
     ensure!(printed.contains(expected), "recover {flags} did not print {expected:?}");
-    for word in ["sudo", "--ssh", "--in-place", "--store", "`quorate-backup-agent", "`quorate "] {
+    for word in ["sudo", "--ssh", "--in-place", "--store", "`quorate "] {
         ensure!(!printed.contains(word), "recover {flags} mentions {word}");
     }
     Ok(printed)

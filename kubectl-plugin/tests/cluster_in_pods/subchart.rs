@@ -57,7 +57,7 @@ fn run(mut release: Release<'_>, backup: Value) -> Result<()> {
         let is_result = |line: &&str| line.contains(": reduced from") || line.contains(": still");
         ensure!(log.lines().filter(is_result).count() == 3, "{log}");
     }
-    for doctor in ["quorate doctor -v", "exec db-0 -c agent -- quoratectl doctor -v"] {
+    for doctor in ["quorate doctor -v", "exec db-0 -c agent -- quorate doctor -v"] {
         wait_for(doctor, || {
             let report = namespace.command("kubectl").args(doctor.split(' ')).output()?.stdout;
             let report = Vec::from_iter(str::from_utf8(&report)?.split_whitespace()).join(" ");
@@ -81,8 +81,14 @@ fn upgrade_parent(release: &mut Release<'_>, changes: Value) -> Result<()> {
 /// Runs the pod of `helm test` again, with other labels.
 fn connect_from_a_pod(namespace: &Namespace<'_>, name: &str, labels: Value) -> Result<()> {
     let mut spec = namespace.get("pods/db-test")?["spec"].take();
-    spec["containers"][0]["command"] =
-        json!(["quoratectl", "endpoint", "health", "--dial-timeout=10s", "--command-timeout=10s"]);
+    spec["containers"][0]["command"] = json!([
+        "quorate",
+        "ctl",
+        "endpoint",
+        "health",
+        "--dial-timeout=10s",
+        "--command-timeout=10s"
+    ]);
     let template = json!({"metadata": {"labels": labels}, "spec": spec});
     let job = json!({
         "apiVersion": "batch/v1",

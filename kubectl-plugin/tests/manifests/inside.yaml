@@ -7,7 +7,7 @@ spec:
     - name: tools
       image: localhost/quorate-tools:test
       # Waits for input, because the image has no sleep.
-      command: [quoratectl, put, never]
+      command: [quorate, ctl, put, never]
       stdin: true
       env:
         - {name: ETCDCTL_ENDPOINTS, value: "https://etcd-0.etcd.plain.svc.cluster.local:2379"}

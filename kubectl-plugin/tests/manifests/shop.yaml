@@ -12,7 +12,7 @@ spec:
       containers:
         - name: web
           image: localhost/quorate-tools:test
-          command: [quorate-backup-agent, pod, session, /dev/shm/idle]
+          command: [quorate, backup, pod, session, /dev/shm/idle]
           stdin: true
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           volumeMounts: [{name: data, mountPath: /data}]

@@ -3,9 +3,8 @@
 use super::fixture::{CommandOutput, HTTP, HTTPS, SingleNode, run, secure_cluster};
 use testbed::{Pki, both_servers, programs};
 
-/// Runs one of the tools from the server's build directory.
-fn tool(name: &str, args: &[String]) -> CommandOutput {
-    run(&programs::named(name), args)
+fn quorate(args: &[String]) -> CommandOutput {
+    run(programs::quorate(), args)
 }
 
 /// Every tool reads the cluster with these flags.
@@ -17,24 +16,22 @@ fn all_tools(endpoints: &str, members: usize, access: &[String], store: &std::pa
         args.extend(access.iter().cloned());
         args
     };
-    assert_eq!(tool("quoratectl", &with("put tools work")).assert_success(), "OK\n");
-    assert_eq!(tool("quoratectl", &with("get tools")).assert_success(), "tools\nwork\n");
-    let status = tool("quoratectl", &with("endpoint status")).assert_success();
+    assert_eq!(quorate(&with("ctl put tools work")).assert_success(), "OK\n");
+    assert_eq!(quorate(&with("ctl get tools")).assert_success(), "tools\nwork\n");
+    let status = quorate(&with("ctl endpoint status")).assert_success();
     assert_eq!(status.lines().count(), members, "{status}");
-    let screen = tool("quorate-tui", &with("--once")).assert_success();
+    let screen = quorate(&with("--once")).assert_success();
     for n in 1..=members {
         assert!(screen.contains(&format!("m{n}")), "{screen}");
     }
     let store = format!("--store=file://{}", store.display());
     let backup = [with("backup now"), vec![store.clone()]].concat();
-    tool("quorate-backup-agent", &backup).assert_success();
-    let list = ["list".to_owned(), store];
-    assert!(
-        tool("quorate-backup-agent", &list).assert_success().contains("confirmed") || members == 1
-    );
+    quorate(&backup).assert_success();
+    let list = ["backup".to_owned(), "list".to_owned(), store];
+    assert!(quorate(&list).assert_success().contains("confirmed") || members == 1);
 }
 
-/// quoratectl, the dashboard and the backup agent connect with a client certificate.
+/// `quorate ctl`, the dashboard and the backup agent connect with a client certificate.
 #[test]
 #[ignore = "long"]
 fn tools_connect_with_a_certificate() {

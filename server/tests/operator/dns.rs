@@ -169,7 +169,7 @@ fn doctor_reports_a_name_that_fails_while_its_member_serves() {
     network.dns.set_empty(true);
     for (endpoints, is_reported) in [(format!("{name},{address}"), true), (address, false)] {
         let mut doctor = Command::new("unshare");
-        doctor.args(network.dns.arguments(programs::ctl())).args([
+        doctor.args(network.dns.arguments(programs::quorate())).args([
             "doctor",
             "--endpoints",
             &endpoints,
@@ -189,24 +189,21 @@ fn a_slow_lookup_may_outlast_the_dial_timeout() {
     let _member = member.single_node().started();
     let names =
         ["a", "b", "c"].map(|name| address.replace("127.0.0.1", &format!("{name}.quorate.test")));
-    let succeeds = |tool: &Path, line: String| {
-        let (is_success, errors) = network.run(tool, &line);
+    let succeeds = |line: String| {
+        let (is_success, errors) = network.run(programs::quorate(), &line);
         assert!(is_success, "{line}: {errors}");
     };
     network.dns.set_delay(Duration::from_millis(1200));
     let one = format!("--endpoints={}", names[0]);
-    succeeds(programs::ctl(), format!("{one} --dial-timeout=1s --command-timeout=60s put k v"));
-    succeeds(
-        programs::agent(),
-        format!(
-            "backup now {one} --dial-timeout=1 --store={}",
-            network.dir.path().join("store").display()
-        ),
-    );
+    succeeds(format!("ctl {one} --dial-timeout=1s --command-timeout=60s put k v"));
+    succeeds(format!(
+        "backup now {one} --dial-timeout=1 --store={}",
+        network.dir.path().join("store").display()
+    ));
     // Giving each of the first two names 3 s would leave too little for the third.
     network.dns.set_delay(Duration::from_millis(4200));
     let all = format!("--endpoints={} --dial-timeout=3s --command-timeout=10s", names.join(","));
-    succeeds(programs::ctl(), format!("{all} put k v"));
+    succeeds(format!("ctl {all} put k v"));
 }
 
 #[test]
@@ -219,18 +216,18 @@ fn a_timeout_names_the_pending_lookup() {
     for (endpoints, command) in
         [(one, "get k"), (&two, "put k v"), (one, "lease keep-alive --once 1")]
     {
-        lines.push((programs::ctl(), format!("{endpoints} --command-timeout=1s {command}")));
+        lines.push(format!("ctl {endpoints} --command-timeout=1s {command}"));
     }
     let store = network.dir.path().join("store");
-    lines.push((programs::agent(), format!("backup now {one} --store={}", store.display())));
-    for (tool, line) in lines {
-        let (is_success, errors) = network.run(tool, &line);
+    lines.push(format!("backup now {one} --store={}", store.display()));
+    for line in lines {
+        let (is_success, errors) = network.run(programs::quorate(), &line);
         assert!(
             !is_success && errors.contains("lookup ") && errors.contains(".quorate.test"),
             "{line}: {errors}"
         );
         let has_etcdctls_text = errors.contains("Error: context deadline exceeded\n");
-        assert!(has_etcdctls_text || tool == programs::agent(), "{line}: {errors}");
+        assert!(has_etcdctls_text || line.starts_with("backup"), "{line}: {errors}");
     }
 }
 

@@ -63,16 +63,16 @@ impl Site {
     }
 
     /// A tool without connection flags.
-    fn command(&self, tool: &str, line: &str) -> Command {
-        let mut command = Command::new(programs::named(tool));
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(programs::quorate());
         command.args(line.split(' ')).envs(AGENT_VARIABLES).current_dir(&self.dir);
         command
     }
 
     /// Repeats a command until it succeeds, because a busy host can cause an election or a warning.
-    fn run(&self, tool: &str, line: &str) -> String {
+    fn run(&self, line: &str) -> String {
         block_until(&format!("{tool} {line}"), POLLING.every_ms(1000), || {
-            let output = self.command(tool, line).args(&self.client_flags).output().unwrap();
+            let output = self.command(line).args(&self.client_flags).output().unwrap();
             let printed =
                 String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
             if output.status.success() { Ok(printed) } else { Err(printed) }
@@ -81,18 +81,18 @@ impl Site {
 
     /// Given one endpoint, the tools reach all members.
     fn inspect(&self) {
-        let health = self.run("quoratectl", "endpoint health --cluster");
+        let health = self.run("ctl endpoint health --cluster");
         assert_eq!(health.matches("is healthy").count(), 3, "{health}");
-        for (tool, line) in [("quoratectl", "doctor"), ("quorate-tui", "--check")] {
-            let report = self.run(tool, line);
+        for line in ["doctor", "--check"] {
+            let report = self.run(line);
             assert!(report.contains("3 of 3 alive"), "{report}");
         }
     }
 
     fn back_up(&self) {
-        let agent = programs::agent();
-        let run =
-            ["run", "--schedule=0 0 1 1 *", "--metrics-address=0.0.0.0:9379"].map(String::from);
+        let agent = programs::quorate();
+        let run = ["backup", "run", "--schedule=0 0 1 1 *", "--metrics-address=0.0.0.0:9379"]
+            .map(String::from);
         let process =
             Process::new("agent", self.dir.path(), agent, &[&run, &self.client_flags[..]].concat());
         let mut process = AGENT_VARIABLES
@@ -100,8 +100,7 @@ impl Site {
             .fold(process, |process, (name, value)| process.with_variable(name, value));
         process.start().unwrap();
         block_until("a backup", POLLING.every_ms(500), || {
-            let listed =
-                output(&mut self.command("quorate-backup-agent", "list --output json")).ok();
+            let listed = output(&mut self.command("backup list --output json")).ok();
             let listed = listed.and_then(|listed| serde_json::from_str::<Value>(&listed).ok());
             require(
                 listed.is_some_and(|listed| listed["backups"][0].is_object()),
@@ -112,8 +111,8 @@ impl Site {
         let metrics = output(Command::new("curl").args(curl)).unwrap();
         assert!(metrics.contains("quorate_backup_"), "{metrics}");
         process.stop(TIMEOUT).unwrap();
-        let drill = format!("drill --server-binary={}", self.program.display());
-        output(self.command("quorate-backup-agent", &drill).args(&self.client_flags)).unwrap();
+        let drill = format!("backup drill --server-binary={}", self.program.display());
+        output(self.command(&drill).args(&self.client_flags)).unwrap();
     }
 
     /// Loses all members, and recovers the first from its directory. The tools then find it without flags.
@@ -130,10 +129,10 @@ impl Site {
              --initial-cluster=m1={}",
             self.members[0].peer_url
         );
-        let mut recover = self.command("quorate-backup-agent", &line);
+        let mut recover = self.command(&line);
         let certificates = self.client_flags.iter().filter(|flag| !flag.starts_with("--endpoints"));
         output(recover.args(certificates).arg("--start-hook").arg(hook)).unwrap();
-        let value = output(&mut self.command("quoratectl", "--local get k --print-value-only"));
+        let value = output(&mut self.command("ctl --local get k --print-value-only"));
         assert_eq!(value.unwrap().trim(), "written");
     }
 }
@@ -161,7 +160,7 @@ fn start_store(dir: &Path) -> Process {
 
 fn everything_works(program: PathBuf) {
     let mut site = Site::start(program);
-    site.run("quoratectl", "put k written");
+    site.run("ctl put k written");
     site.inspect();
     site.back_up();
     site.recover();

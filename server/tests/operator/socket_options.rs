@@ -42,10 +42,11 @@ fn the_tools_sockets_have_etcds_options() {
     let client = [("client", port_of(&member.client_url))];
     let endpoints = format!("--endpoints={}", member.client_url);
     let watching = |program: &Path, flags: &str| {
-        let watch = start(dir.path(), program, &format!("{endpoints} {flags} watch key"));
+        let watch = start(dir.path(), program, &format!("{flags} {endpoints} watch key"));
         // gRPC sets its options after it has connected, so they are final only once an event arrives.
         block_until("an event", POLLING, || {
-            output(Command::new(programs::ctl()).args([&endpoints, "put", "key", "v"])).unwrap();
+            output(Command::new(programs::quorate()).args(["ctl", &endpoints, "put", "key", "v"]))
+                .unwrap();
             watch.has_logged("PUT")
         });
         sockets(&watch, &[], &client)
@@ -54,15 +55,15 @@ fn the_tools_sockets_have_etcds_options() {
     for flags in ["", "--keepalive-timeout=17s"] {
         let expected = watching(&etcdctl, flags);
         assert_eq!(expected.len(), 1, "{expected:#?}");
-        assert_eq!(watching(programs::ctl(), flags), expected);
+        assert_eq!(watching(programs::quorate(), &format!("ctl {flags}")), expected);
     }
 
     let port = free_port();
     let store = dir.path().join("store");
     std::fs::create_dir(&store).unwrap();
     let store = store.display();
-    let line = format!("run {endpoints} --store={store} --metrics-address=0.0.0.0:{port}");
-    let agent = start(dir.path(), programs::agent(), &line);
+    let line = format!("backup run {endpoints} --store={store} --metrics-address=0.0.0.0:{port}");
+    let agent = start(dir.path(), programs::quorate(), &line);
     let _connections = [etcds_metrics, port].map(connect);
     block_until("etcd's options on the agent's port", POLLING, || {
         let expected = sockets(&member.process, &[("metrics", etcds_metrics)], &[]);

@@ -1,6 +1,6 @@
 //! Locates the programs under test: those of this build, or those that `cargo xtask test --programs` names.
 //!
-//! As in a release, a tool's released name is a link to `quorate`.
+//! As in a release, the other names of `quorate` are links to it.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::symlink;
@@ -19,11 +19,10 @@ pub const VARIABLE: &str = "QUORATE_TEST_PROGRAMS";
 /// The program that contains every tool.
 pub const QUORATE: &str = "quorate";
 const SERVER: &str = "quorate-server";
-/// The names under which earlier releases shipped the tools as separate programs.
-pub const RELEASED_NAMES: [&str; 4] =
-    ["quoratectl", "quorate-tui", "quorate-backup-agent", "kubectl-quorate"];
+/// The links to `quorate` that a release ships. Saved units run the first, and kubectl looks for the second.
+pub const LINKS: [&str; 2] = ["quorate-backup-agent", "kubectl-quorate"];
 
-/// A directory with both programs and every released name, like the tarball's `bin`. With it on the `PATH`, advice names `quorate`.
+/// A directory with both programs and the links, like the tarball's `bin`. With it on the `PATH`, advice names `quorate`.
 ///
 /// # Panics
 /// If its links cannot be created.
@@ -35,26 +34,18 @@ pub fn dir() -> &'static Path {
     &DIR
 }
 
-/// Like [`dir`], but without `quorate`. With it on the `PATH`, advice has the released names.
-///
-/// # Panics
-/// If its links cannot be created.
-pub fn released_dir() -> &'static Path {
-    static DIR: LazyLock<PathBuf> = LazyLock::new(|| {
-        let released = dir().join("released");
-        link_to_parent(&released).unwrap_or_else(|error| panic!("{error:#}"));
-        released
-    });
-    &DIR
+/// The `PATH` of a user who has installed Quorate: [`dir`], and then that of the test.
+pub fn path() -> String {
+    format!("{}:{}", dir().display(), std::env::var("PATH").unwrap_or_default())
 }
 
 /// # Panics
 /// If the program is missing.
 pub fn named(name: &str) -> PathBuf {
-    let is_link = RELEASED_NAMES.contains(&name);
+    let is_link = LINKS.contains(&name);
     let file = built_dir().join(if is_link { QUORATE } else { name });
     assert!(file.is_file(), "{} is missing. Run `cargo build --workspace --bins`.", file.display());
-    if is_link { released_dir().join(name) } else { file }
+    if is_link { dir().join(name) } else { file }
 }
 
 pub fn quorate() -> &'static Path {
@@ -67,28 +58,13 @@ pub fn server() -> &'static Path {
     &PATH
 }
 
-pub fn ctl() -> &'static Path {
-    static PATH: LazyLock<PathBuf> = LazyLock::new(|| named("quoratectl"));
-    &PATH
-}
-
-pub fn tui() -> &'static Path {
-    static PATH: LazyLock<PathBuf> = LazyLock::new(|| named("quorate-tui"));
-    &PATH
-}
-
-pub fn agent() -> &'static Path {
-    static PATH: LazyLock<PathBuf> = LazyLock::new(|| named("quorate-backup-agent"));
-    &PATH
-}
-
 /// Asks the program, because the tests are a debug build even if it is not.
 pub fn is_optimised(program: &Path) -> Result<bool> {
     Ok(!output(Command::new(program).arg("--version"))?.contains("debug build"))
 }
 
-/// Returns a subdirectory of `parent` in which every name is a link to a program in `built`. In a build directory itself, the
-/// released names belong to the separate programs of `cargo install`. Many processes may call this at once.
+/// Returns a subdirectory of `parent` in which every name is a link to a program in `built`. Many processes may
+/// call this at once.
 pub fn link_all(built: &Path, parent: &Path) -> Result<PathBuf> {
     let built = std::path::absolute(built)?;
     // Each `built` has its own directory, so a link never changes.
@@ -99,19 +75,13 @@ pub fn link_all(built: &Path, parent: &Path) -> Result<PathBuf> {
     for program in [QUORATE, SERVER] {
         link_once(&built.join(program), &dir.join(program))?;
     }
-    link_released_names(&dir)?;
+    add_links(&dir)?;
     Ok(dir)
 }
 
-/// Adds the released names to a directory that has `quorate`.
-pub fn link_released_names(dir: &Path) -> Result<()> {
-    RELEASED_NAMES.iter().try_for_each(|name| link_once(Path::new(QUORATE), &dir.join(name)))
-}
-
-fn link_to_parent(dir: &Path) -> Result<()> {
-    fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
-    let mut names = RELEASED_NAMES.iter().chain(&[SERVER]);
-    names.try_for_each(|name| link_once(&Path::new("..").join(name), &dir.join(name)))
+/// Adds [`LINKS`] to a directory that has `quorate`.
+pub fn add_links(dir: &Path) -> Result<()> {
+    LINKS.iter().try_for_each(|name| link_once(Path::new(QUORATE), &dir.join(name)))
 }
 
 fn link_once(target: &Path, link: &Path) -> Result<()> {

@@ -53,8 +53,8 @@ fn an_edit_that_would_be_refused_says_why() {
 
 #[test]
 fn a_replacement_ends_with_rejoin() {
-    let copied = replaced(80, 24).shows("quorate-backup-agent rejoin").press("c").copied;
-    assert!(copied[0].starts_with("sudo quorate-backup-agent rejoin"), "{copied:?}");
+    let copied = replaced(80, 24).shows("quorate rejoin").press("c").copied;
+    assert!(copied[0].starts_with("sudo quorate rejoin"), "{copied:?}");
 }
 
 /// `rejoin` would refuse after the removal, which cannot be undone.
@@ -81,9 +81,9 @@ fn without_profile(service: BackupService) -> Session {
 #[test]
 fn a_backup_needs_no_profile() {
     let session = without_profile(BackupService::NotFound).shows("BACKUP none here: run setup");
-    session.press(":backup\n").shows("run sudo quorate-backup-agent setup");
+    session.press(":backup\n").shows("run sudo quorate backup setup");
     let session =
         without_profile(BackupService::Down).shows("BACKUP ▲ stopped").press(":backup\ny");
     let Some(Effect::RunExternal(program)) = session.effects.last() else { panic!("no backup") };
-    assert!(program.join(" ").ends_with("quorate-backup-agent backup now"), "{program:?}");
+    assert!(program.join(" ").ends_with("quorate backup now"), "{program:?}");
 }

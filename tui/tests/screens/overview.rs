@@ -63,9 +63,7 @@ fn a_survivor_shows_the_recovery_on_a_small_terminal() {
         member.state = MemberState::Lost { since: Duration::from_secs(60) };
     }
     let text = Session::new(cluster, 80, 24).text();
-    for part in
-        ["Check that the other hosts are on", "gone for good", "sudo quorate-backup-agent recover"]
-    {
+    for part in ["Check that the other hosts are on", "gone for good", "sudo quorate recover"] {
         assert!(text.contains(part), "{part:?} is missing: {text}");
     }
 }

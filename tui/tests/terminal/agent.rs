@@ -24,7 +24,7 @@ fn write_profile(home: &Path, endpoint: &str, agent: &Path) {
 /// aborted with Ctrl-C. The dashboard returns unchanged each time, and restores the terminal on exit.
 #[test]
 fn terminal_is_restored_after_running_the_agent() {
-    let agent = programs::agent();
+    let agent = programs::quorate();
     let cluster = Cluster::start(1);
     let home = tempfile::tempdir().expect("a directory");
     write_profile(home.path(), &cluster.endpoint(0), agent);

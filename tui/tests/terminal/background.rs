@@ -29,7 +29,7 @@ impl Dashboard {
         let (terminal, other_end) = pty_process::blocking::open().expect("a terminal");
         terminal.resize(pty_process::Size::new(24, 80)).expect("a size");
         rustix::io::ioctl_fionbio(&terminal, true).expect("no blocking");
-        let command = Command::new(programs::tui())
+        let command = Command::new(programs::quorate())
             .arg(format!("--endpoints=unix://{}/none", home.path().display()))
             .args(flags)
             .env_clear()

@@ -185,7 +185,7 @@ fn a_search_includes_values_but_no_secrets() {
         .output();
     assert!(saved.expect("etcdctl runs").status.success());
     let terminal = &fixture.terminal;
-    let program = testbed::programs::tui().display();
+    let program = testbed::programs::quorate().display();
     terminal.type_line(&format!(
         "clear; {program} --config config --open snapshot.db; echo ended-with=$?"
     ));

@@ -63,7 +63,7 @@ impl Operator {
         {
             lab.etcdctl(0, &["put", key, value])?;
         }
-        let command = lab.hosts[0].command("TERM=screen EDITOR='sed -i s/100/200/' quorate-tui");
+        let command = lab.hosts[0].command("TERM=screen EDITOR='sed -i s/100/200/' quorate");
         let words = [command.get_program()].into_iter().chain(command.get_args());
         let terminal = Terminal::open(80, 24);
         terminal.type_line(&shlex::try_join(words.filter_map(|word| word.to_str()))?);
@@ -221,8 +221,8 @@ impl Operator {
         let host = &self.lab.hosts[0];
         self.follow("1members");
         self.terminal.wait_for("BACKUP none here: run setup");
-        host.run("quorate-backup-agent setup --yes --store /mnt/shared/etcd --schedule @yearly")?;
-        let list = || host.run("quorate-backup-agent list");
+        host.run("quorate backup setup --yes --store /mnt/shared/etcd --schedule @yearly")?;
+        let list = || host.run("quorate backup list");
         let before = list()?;
         self.lab.etcdctl(0, &["put", "/app/mode", "off"])?;
         self.terminal.wait_for("s old");
@@ -337,8 +337,7 @@ impl Operator {
     }
 
     fn clear_nospace(&mut self) -> Result<()> {
-        let fill =
-            "while head -c 1000000 /dev/zero | quoratectl --local put /images/big; do :; done 2>&1";
+        let fill = "while head -c 1000000 /dev/zero | quorate ctl --local put /images/big; do :; done 2>&1";
         assert!(self.lab.hosts[0].run(fill)?.contains("space exceeded"));
         self.follow("1members");
         self.terminal.wait_for("ALARMS NOSPACE");

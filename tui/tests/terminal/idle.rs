@@ -18,7 +18,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 fn idle_cpu_and_memory_are_low() {
     let cluster = Cluster::start(7);
     let terminal = Terminal::open(200, 60);
-    let program = programs::tui().display();
+    let program = programs::quorate().display();
     terminal.type_line(&format!("clear; {program} --endpoints {}", cluster.endpoints().join(",")));
     terminal.wait_for("7 of 7 alive");
     std::thread::sleep(START_UP);
@@ -28,7 +28,7 @@ fn idle_cpu_and_memory_are_low() {
     let after = Usage::of(pid).expect("the dashboard runs");
     let share = (after - before).as_secs_f64() / start.elapsed().as_secs_f64();
     // The targets apply to the release. A debug build needs many times more CPU, so its limits only catch a busy loop or a leak.
-    let is_optimised = programs::is_optimised(programs::tui()).expect("a version");
+    let is_optimised = programs::is_optimised(programs::quorate()).expect("a version");
     let (share_max, memory_max) = if is_optimised { (0.015, 30 << 20) } else { (0.3, 11 << 20) };
     // Most of a debug build's memory is code, and how much of that is resident depends on the page cache.
     let memory = if is_optimised {

@@ -40,23 +40,25 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Starts the dashboard, followed by a command that prints its exit code. Its files go into `home`.
 fn start_in(terminal: &Terminal, home: &Path, arguments: &str) {
-    let program = programs::tui().display();
+    let program = programs::quorate().display();
     let home = home.display();
+    let bin = programs::dir().display();
     terminal.type_line(&format!(
-        "clear; export HOME={home}; unset XDG_CONFIG_HOME XDG_STATE_HOME; cd {home}; {program} --refresh 250ms \
+        "clear; export HOME={home} PATH={bin}:$PATH; unset XDG_CONFIG_HOME XDG_STATE_HOME; cd {home}; {program} --refresh 250ms \
          --timeout {}s {arguments}; echo ended-with=$?",
         REQUEST_TIMEOUT.as_secs()
     ));
 }
 
 fn start(terminal: &Terminal, prefix: &str, cluster: &Cluster) {
-    let program = programs::tui().display();
+    let program = programs::quorate().display();
     let endpoints = cluster.endpoints().join(",");
+    let bin = programs::dir().display();
     let command = format!(
         "{prefix} {program} --refresh 250ms --timeout {}s --endpoints {endpoints}",
         REQUEST_TIMEOUT.as_secs()
     );
-    terminal.type_line(&format!("clear; {command}; echo ended-with=$?"));
+    terminal.type_line(&format!("clear; export PATH={bin}:$PATH; {command}; echo ended-with=$?"));
 }
 
 /// End to end: view the cluster, lose a member, open the help, resize and quit.
@@ -331,7 +333,7 @@ fn no_color_keeps_bold() {
 /// Without a terminal the program says what to use instead.
 #[test]
 fn no_terminal_no_dashboard() {
-    let output = std::process::Command::new(programs::tui())
+    let output = std::process::Command::new(programs::quorate())
         .args(["--endpoints", "127.0.0.1:2379"])
         .stdin(std::process::Stdio::null())
         .output()
@@ -347,7 +349,7 @@ fn non_interactive_output() {
     let cluster = Cluster::start(1);
     let endpoint = cluster.endpoint(0);
     let run = |arguments: &[&str]| {
-        let output = std::process::Command::new(programs::tui())
+        let output = std::process::Command::new(programs::quorate())
             .args(["--refresh", "200ms", "--timeout", &format!("{}s", REQUEST_TIMEOUT.as_secs())])
             .args(arguments)
             .output()

@@ -133,11 +133,9 @@ fn type_in(host: &Host, line: &str, answers: &[(&str, &str)]) -> Result<String> 
     println!("{}$ {line}\n{screen}", host.name);
     ensure!(dialogue.code == Some(0), "`{line}` exited with {:?}", dialogue.code);
     ensure!(dialogue.n_unused_answers == 0, "`{line}` skipped a question");
-    // The service, its files and its directories keep the agent's name.
-    for released in
-        ["quoratectl", "quorate-tui", "sudo quorate-backup-agent", "`quorate-backup-agent"]
-    {
-        ensure!(!screen.contains(released), "`{line}` names {released}");
+    // The service, its files and its directories have the agent's name.
+    for missing in ["sudo quorate-backup-agent", "`quorate-backup-agent"] {
+        ensure!(!screen.contains(missing), "`{line}` names {missing}");
     }
     Ok(screen)
 }

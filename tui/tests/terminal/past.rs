@@ -52,11 +52,11 @@ impl Scene {
     }
 
     fn agent_arguments(&self, line: &str) -> Vec<String> {
-        format!("{line} --store {}", self.store()).split(' ').map(str::to_owned).collect()
+        format!("backup {line} --store {}", self.store()).split(' ').map(str::to_owned).collect()
     }
 
     fn agent(&self, line: &str) -> String {
-        let mut command = Command::new(programs::agent());
+        let mut command = Command::new(programs::quorate());
         let output = command.args(self.agent_arguments(line)).output().expect("the agent runs");
         String::from_utf8(output.stdout).expect("text")
     }
@@ -158,7 +158,7 @@ fn record_a_mistake(scene: &Scene) -> (Process, Timestamp) {
     let endpoints = format!("--endpoints {}", scene.cluster.endpoint(0));
     let arguments =
         scene.agent_arguments(&format!("run --schedule @yearly --delta-every 1s {endpoints}"));
-    let program = programs::agent();
+    let program = programs::quorate();
     let mut agent = Process::new("agent", scene.home.path(), program, &arguments);
     scene.etcdctl("put /app/config old");
     agent.start().expect("the agent starts");

@@ -63,7 +63,7 @@ fn import(cluster: &Cluster, file: &Path) -> Output {
 }
 
 fn restore(cluster: &Cluster, file: &Path, words: &[&str]) -> Output {
-    let mut command = Command::new(programs::agent());
+    let mut command = Command::new(programs::quorate());
     command.args(["restore-keys", "--yes", "--endpoints", &cluster.endpoint(0)]).args(words);
     command.arg("--from-file").arg(file).current_dir(file.parent().expect("a directory"));
     command.output().expect("the agent runs")

@@ -7,7 +7,7 @@ use std::process::Command;
 fn a_new_recording_shows_the_recovery() {
     let image = tempfile::NamedTempFile::new().unwrap();
     let mut recorder = Command::new(env!("CARGO_BIN_EXE_xtask-demo"));
-    recorder.arg(image.path()).arg(testbed::programs::named("quorate")).arg("demo");
+    recorder.arg(image.path()).arg(testbed::programs::quorate()).arg("demo");
     assert!(recorder.status().unwrap().success());
     assert_shows_recovery(&std::fs::read_to_string(image).unwrap());
 }

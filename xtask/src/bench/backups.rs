@@ -32,7 +32,7 @@ const PUTS_PER_SECOND: u32 = 200;
 const DELTA_VALUE_BYTES: u64 = 1 << 10;
 const RECORDING_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Shell commands. Each round runs them in a new directory. `PROGRAM` is the agent or etcdctl.
+/// Shell commands. Each round runs them in a new directory. `PROGRAM` is `quorate` or etcdctl.
 struct Tool {
     backup: &'static str,
     restore: &'static str,
@@ -40,9 +40,9 @@ struct Tool {
 
 const AGENT: Tool = Tool {
     backup: r#"exec "$PROGRAM" backup now --store "$PWD/store" --spool-dir . --endpoints "$MEMBERS""#,
-    restore: r#"exec "$PROGRAM" restore latest --store "$PWD/store" --data-dir data"#,
+    restore: r#"exec "$PROGRAM" backup restore latest --store "$PWD/store" --data-dir data"#,
 };
-const AGENT_RECORDING: &str = r#"exec "$PROGRAM" run --schedule "0 0 1 1 *" --delta-every 1s \
+const AGENT_RECORDING: &str = r#"exec "$PROGRAM" backup run --schedule "0 0 1 1 *" --delta-every 1s \
     --store "$PWD/store" --spool-dir . --endpoints "$MEMBERS""#;
 const SCRIPT: Tool = Tool {
     backup: r#""$PROGRAM" --endpoints "$FOLLOWER" snapshot save db
@@ -175,7 +175,7 @@ fn wait_for_store(agent: &Contender, work: &Path, pointer: &str, revision: u64) 
     let deadline = std::time::Instant::now() + RECORDING_TIMEOUT;
     loop {
         let mut list = Command::new(&agent.program);
-        list.args(["list", "--output", "json", "--store"]).arg(work.join("store"));
+        list.args(["backup", "list", "--output", "json", "--store"]).arg(work.join("store"));
         let listed: Value = serde_json::from_str(&repo::output(&mut list)?)?;
         match listed.pointer(pointer).and_then(Value::as_u64) {
             Some(found) if found >= revision => return Ok(found),

@@ -26,7 +26,7 @@ pub struct Contenders {
     /// Use this server binary instead of building Quorate's
     #[arg(long)]
     server: Option<PathBuf>,
-    /// Use this quorate-backup-agent, a link or a binary, instead of building `quorate`
+    /// Use this `quorate` for backups instead of building it
     #[arg(long)]
     agent: Option<PathBuf>,
     /// Use this etcd binary instead of 3.7.4
@@ -48,7 +48,7 @@ impl Contenders {
     pub fn servers(&self) -> Result<Vec<Contender>> {
         let mut servers = Vec::new();
         if !self.skip_quorate {
-            let server = ours(self.server.as_deref(), "quorate-server", "quorate-server")?;
+            let server = ours(self.server.as_deref(), "quorate-server")?;
             servers.push(Contender { flags: self.server_flags.clone(), ..server });
         }
         if !self.skip_etcd {
@@ -62,18 +62,18 @@ impl Contenders {
     }
 
     pub fn backup_tools(&self) -> Result<[Contender; 2]> {
-        let agent = ours(self.agent.as_deref(), "quorate", "quorate-backup-agent")?;
+        let agent = ours(self.agent.as_deref(), "quorate")?;
         Ok([agent, etcds(None, "etcdctl")?])
     }
 }
 
-/// The binary that the user has named, or else a release build of `binary` under the name `name`.
-fn ours(named: Option<&Path>, binary: &str, name: &str) -> Result<Contender> {
+/// The binary that the user has named, or else a release build of `binary`.
+fn ours(named: Option<&Path>, binary: &str) -> Result<Contender> {
     let path = match named {
         Some(path) => path.to_owned(),
-        None => repo::build_linked(&[binary], true)?.join(name),
+        None => repo::build_binaries(&[binary], true)?.join(binary),
     };
-    // The agent runs in another directory. Its link is not resolved, because the name selects the tool.
+    // The agent runs in another directory.
     let program = path::absolute(&path)?;
     ensure!(program.is_file(), "cannot find {}", path.display());
     Ok(Contender { subject: Subject::Quorate, program, flags: Vec::new() })

@@ -34,7 +34,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// The heading in `docs/contributing/etcd-suites.md` below which failures are expected only of `quoratectl`.
+/// The heading in `docs/contributing/etcd-suites.md` below which failures are expected only of `quorate` as etcdctl and etcdutl.
 const OWN_TOOLS_HEADING: &str = "### With `--own-tools`";
 
 /// The known failures and their reasons, from the table rows in `docs/contributing/etcd-suites.md` that start with a test name.
@@ -92,8 +92,8 @@ mod tests {
     }
 
     #[test]
-    fn failures_of_quoratectl_are_known_only_with_own_tools() {
-        let page = format!("| `TestA` | bbolt |\n{OWN_TOOLS_HEADING}\n| `TestB` | quoratectl |\n");
+    fn failures_of_our_etcdctl_are_known_only_with_own_tools() {
+        let page = format!("| `TestA` | bbolt |\n{OWN_TOOLS_HEADING}\n| `TestB` | our etcdctl |\n");
         assert_eq!(known_failures(&page, true).len(), 2);
         assert!(!known_failures(&page, false).contains_key("TestB"));
     }

@@ -7,7 +7,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use clap::builder::PossibleValuesParser;
 use licences::Licences;
-use testbed::programs::link_released_names;
+use testbed::programs::add_links;
 
 use super::archive::{self, Archiver};
 use super::contents::{Built, PACKAGES, all_programs};
@@ -110,7 +110,7 @@ fn build_programs(build: &Build<'_>, arch: Arch) -> Result<PathBuf> {
     for path in built {
         archive::copy(&path, &dir.join(path.file_name().context("a program has a name")?))?;
     }
-    link_released_names(&dir)?;
+    add_links(&dir)?;
     Ok(dir)
 }
 
@@ -160,7 +160,7 @@ impl Assembly<'_> {
         let [stripped, symbols, pages] =
             ["bin", "symbols", "pages"].map(|name| scratch.path().join(name));
         symbols::strip(programs, &stripped)?;
-        link_released_names(&stripped)?;
+        add_links(&stripped)?;
         if self.wants(Kind::Tarball) || self.wants(Kind::Packages) {
             // The tools print their own pages, which are the same on every architecture.
             let runnable = if archs[0].is_native() { stripped.clone() } else { debug_programs()? };

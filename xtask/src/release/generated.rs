@@ -1,4 +1,4 @@
-//! Generates man pages, shell completions and config files. The tools generate their own from their clap definitions. The
+//! Generates man pages, shell completions and config files. `quorate` generates its own from its clap definition. The
 //! server does not use clap, so its files are generated here from its flag tables.
 
 use std::fmt::Write as _;
@@ -29,21 +29,13 @@ pub struct ExtraFile {
     pub to: String,
 }
 
-/// Generates the files of each program and released name into `into/NAME`.
+/// Generates the files of each program, the kubectl plugin and the service into `into/NAME`.
 pub fn write(programs: &Path, into: &Path) -> Result<()> {
     write_server_files(&into.join("quorate-server"))?;
-    let generate = [
-        ("quorate", "generate"),
-        ("quoratectl", "generate"),
-        ("quorate-backup-agent", "generate"),
-        ("quorate-tui", "--generate"),
-    ];
-    for (name, argument) in generate {
-        repo::output(Command::new(programs.join(name)).arg(argument).arg(into.join(name)))?;
-    }
+    let quorate = || Command::new(programs.join("quorate"));
+    repo::output(quorate().arg("generate").arg(into.join("quorate")))?;
     write_plugin_man(&repo::output(Command::new(programs.join(PLUGIN)).arg("--help"))?, into)?;
-    let mut agent = Command::new(programs.join("quorate-backup-agent"));
-    let toml = repo::output(agent.args(["run", "--print-config"]))?;
+    let toml = repo::output(quorate().args(["backup", "run", "--print-config"]))?;
     write_settings("agent", "quorate-backup-agent", &agent_keys(&toml), into)
 }
 

@@ -86,7 +86,7 @@ impl Family {
                 "WorkingDir": format!("/{DATA_DIR}"),
                 "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}},
                 "Healthcheck": {
-                    "Test": ["CMD", "quoratectl", "--command-timeout=4s", "probe"],
+                    "Test": ["CMD", "quorate", "ctl", "--command-timeout=4s", "probe"],
                     "Interval": 10 * SECOND,
                     "Timeout": 5 * SECOND,
                     "StartPeriod": 30 * SECOND,

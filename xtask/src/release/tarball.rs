@@ -1,10 +1,10 @@
-//! The tarball: the programs, the links with released names, their man pages and completions, the manual and the licences, laid out like `/usr/local`.
+//! The tarball: the programs, the links to `quorate`, man pages and completions, the manual and the licences, laid out like `/usr/local`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use testbed::programs::link_released_names;
+use testbed::programs::add_links;
 
 use super::contents::{Built, Format, all_commands, all_programs};
 use super::elf::Arch;
@@ -28,7 +28,7 @@ pub fn build(built: &Built<'_>, dir: &Path) -> Result<PathBuf> {
     for program in all_programs() {
         archive::copy(&built.programs.join(program), &bin.join(program))?;
     }
-    link_released_names(&bin)?;
+    add_links(&bin)?;
     let mut pages = manual::files()?;
     for command in all_commands() {
         // zsh looks in `site-functions` under /usr/local on every distribution.

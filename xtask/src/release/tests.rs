@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::Result;
 use licences::Licences;
 use serde_json::Value;
-use testbed::programs::RELEASED_NAMES;
+use testbed::programs::LINKS;
 
 use super::archive::{self, Archiver};
 use super::command::build_packages;
@@ -138,20 +138,17 @@ fn rpm_reads_the_rpm() {
     let tools = find_package(&files, "quorate-tools", ".rpm");
     let rpm = |options: &str| repo::output(Command::new("rpm").arg(options).arg(tools)).unwrap();
     let listing = rpm("-qpl");
-    for name in ["quorate", "quoratectl", "quorate-tui", "quorate-backup-agent"] {
-        let files = [
-            format!("/usr/bin/{name}"),
-            format!("/usr/share/man/man1/{name}.1.gz"),
-            format!("/usr/share/bash-completion/completions/{name}"),
-            format!("/usr/share/zsh/site-functions/_{name}"),
-            format!("/usr/share/fish/vendor_completions.d/{name}.fish"),
-        ];
-        for file in files {
-            assert!(listing.lines().any(|line| line == file), "{file} in\n{listing}");
-        }
+    for file in [
+        "/usr/bin/quorate",
+        "/usr/share/man/man1/quorate.1.gz",
+        "/usr/share/bash-completion/completions/quorate",
+        "/usr/share/zsh/site-functions/_quorate",
+        "/usr/share/fish/vendor_completions.d/quorate.fish",
+    ] {
+        assert!(listing.lines().any(|line| line == file), "{file} in\n{listing}");
     }
     let details = rpm("-qplv");
-    for name in RELEASED_NAMES {
+    for name in LINKS {
         assert!(details.contains(&format!(" /usr/bin/{name} -> quorate\n")), "{details}");
     }
     assert!(rpm("-K").contains("digests"), "{}", rpm("-K"));
@@ -188,10 +185,10 @@ fn every_link_and_runbook_resolves_where_it_is_installed() {
     for prefix in [usr, local] {
         assert!(prefix.join("bin/quorate").symlink_metadata().unwrap().is_file());
         assert!(prefix.join("share/man/man1/quorate.1.gz").is_file());
-        for name in RELEASED_NAMES {
+        for name in LINKS {
             assert_eq!(fs::read_link(prefix.join("bin").join(name)).unwrap(), Path::new("quorate"));
-            assert!(prefix.join(format!("share/man/man1/{name}.1.gz")).is_file(), "{name}");
         }
+        assert!(prefix.join("share/man/man1/kubectl-quorate.1.gz").is_file());
         let manual = prefix.join("share/doc/quorate");
         assert!(manual.join("README.md").is_file());
         let alerts = fs::read_to_string(manual.join("packaging/monitoring/alerts.yaml")).unwrap();
@@ -222,7 +219,7 @@ fn an_image_has_etcds_layout_and_no_dynamic_binary() {
     let layer = json(&files[0], "manifest.json")[0]["Layers"][0].as_str().unwrap().to_owned();
     tar("-xf", &files[0], &["-C", fixture.dir.path().to_str().unwrap()]);
     let listing = tar("-tvf", &fixture.dir.path().join(layer), &[]);
-    for name in RELEASED_NAMES.iter().chain(&["etcdctl", "etcdutl"]) {
+    for name in LINKS.iter().chain(&["etcdctl", "etcdutl"]) {
         assert!(listing.contains(&format!("usr/local/bin/{name} -> quorate\n")), "{listing}");
     }
     for (start, end) in [

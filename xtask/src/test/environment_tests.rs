@@ -38,7 +38,7 @@ fn tests_and_xtask_ignore_the_callers_variables() {
     fs::write(&manifest, "[package]\nname = \"probe\"\nedition = \"2024\"\n[workspace]\n").unwrap();
     let sources = directory.path().join("src/bin");
     fs::create_dir_all(&sources).unwrap();
-    for name in ["quoratectl.rs", "xtask-launcher.rs"] {
+    for name in ["quorate.rs", "xtask-launcher.rs"] {
         fs::write(sources.join(name), PROGRAM).unwrap();
     }
     let seen_by = |command: &str, binary: &str| {
@@ -50,7 +50,7 @@ fn tests_and_xtask_ignore_the_callers_variables() {
         let is_seen = |name: &&str| printed.contains(&format!("set: {name}\n"));
         REMOVED.into_iter().chain(KEPT).filter(is_seen).collect::<Vec<_>>()
     };
-    assert_eq!(seen_by("test", "quoratectl"), KEPT);
+    assert_eq!(seen_by("test", "quorate"), KEPT);
     assert_eq!(seen_by("run", "xtask-launcher"), KEPT);
-    assert_eq!(seen_by("run", "quoratectl"), [&REMOVED[..], &KEPT].concat());
+    assert_eq!(seen_by("run", "quorate"), [&REMOVED[..], &KEPT].concat());
 }

@@ -39,7 +39,7 @@ pub fn build_binaries(names: &[&str], is_release: bool) -> Result<PathBuf> {
     Ok(target_dir().join(if is_release { "release" } else { "debug" }))
 }
 
-/// Like [`build_binaries`], but in the returned directory the tools' released names are links to `quorate`, as in a release.
+/// Like [`build_binaries`], but the returned directory also has a release's links to `quorate`.
 pub fn build_linked(names: &[&str], is_release: bool) -> Result<PathBuf> {
     let built = build_binaries(names, is_release)?;
     testbed::programs::link_all(&built, &built)

@@ -93,7 +93,7 @@ fn the_agent_and_the_script_back_up_and_restore() {
         "--delta-puts=500",
         "--backup-mib=8",
         "--backup-keys=20500",
-        &format!("--agent={}", testbed::programs::agent().display()),
+        &format!("--agent={}", testbed::programs::quorate().display()),
     ]);
     for subject in ["quorate", "etcd"] {
         for (data, megabytes) in [("", 8.0), ("-small-keys", 2.0)] {

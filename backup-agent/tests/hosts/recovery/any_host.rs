@@ -5,8 +5,7 @@ use testbed::hosts::{Lab, OPERATOR_PASSWORD};
 use testbed::{LEAVE, MENU, wait_for};
 
 use super::operator::{
-    AGENT, NONE, STORE, WAIT, bring_back, fails, power_off, replicated_keys, run,
-    wait_for_no_quorum,
+    NONE, STORE, WAIT, bring_back, fails, power_off, replicated_keys, run, wait_for_no_quorum,
 };
 use super::ssh::{SUDO, as_operator, lab_with_operator};
 use super::wizard::CONFIGURE_STORE;
@@ -232,7 +231,7 @@ fn old_hosts_are_led_to_a_cluster_at_a_new_address() -> Result<()> {
     let mut keys = replicated_keys(&lab, 3)?;
     run(&lab.hosts[0], &format!("backup now {STORE}"))?;
     // An agent's lease shows that the new cluster is no rehearsal.
-    let agent = format!("{AGENT} run --schedule @yearly --lease-duration 6s {STORE}");
+    let agent = format!("quorate backup run --schedule @yearly --lease-duration 6s {STORE}");
     lab.hosts[0].run(&format!("systemd-run --setenv=AWS_EC2_METADATA_DISABLED=true {agent}"))?;
     let wait_for_lease = |lab: &Lab, reach: &str| {
         wait_for("the lease", || {

@@ -12,7 +12,7 @@ use testbed::hosts::{Host, Lab, Layout, Plan};
 use testbed::{Member, Version};
 use tokio::runtime::Runtime;
 
-use super::operator::{AGENT, STORE, etcd, power_off, run, wait_for_no_quorum};
+use super::operator::{STORE, etcd, power_off, run, wait_for_no_quorum};
 
 /// Typical of a Kubernetes object.
 const VALUE_BYTES: usize = 6 << 10;
@@ -131,7 +131,7 @@ fn first_write() -> Result<()> {
     let (seconds, agent, server) = std::thread::scope(|scope| {
         let recovery = scope.spawn(|| Usage::of_recovery(host, store));
         let seconds = wait_for_write(&config, || !recovery.is_finished());
-        let [agent, server] = [AGENT, "etcd"].map(|program| Usage::of_running(host, program));
+        let [agent, server] = ["quorate", "etcd"].map(|program| Usage::of_running(host, program));
         let whole_run = recovery.join().expect("the recovery has not panicked")?;
         anyhow::Ok((seconds?, agent.unwrap_or(whole_run), server?))
     })?;

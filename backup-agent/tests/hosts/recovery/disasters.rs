@@ -43,7 +43,7 @@ fn two_lost(lab: &mut Lab) -> Result<[usize; 3]> {
 /// Only the store is left. One host is reached through sudo, and one has never had the agent.
 fn all_lost(lab: &mut Lab) -> Result<[usize; 3]> {
     let [ca, cert, key] = lab.credentials().map(|path| path.display().to_string());
-    let mut backup = Command::new(programs::agent());
+    let mut backup = Command::new(programs::quorate());
     backup.args(["backup", "now", "--endpoints", &lab.hosts[0].client_url()]);
     backup.args(["--cacert", &ca, "--cert", &cert, "--key", &key]);
     output(backup.arg(format!("--store=file://{}", lab.dir().join("shared").display())))?;
@@ -87,7 +87,7 @@ fn old_host_returns(lab: &mut Lab) -> Result<[usize; 3]> {
     // The two old members form the old cluster again.
     lab.write_keys(1, 1)?;
     fails(&lab.hosts[0], "recover --yes", 8, "two clusters are running")?;
-    let diagnosis = lab.hosts[0].run("! quoratectl doctor")?;
+    let diagnosis = lab.hosts[0].run("! quorate doctor")?;
     ensure!(diagnosis.contains("the old one is back after a recovery"), "{diagnosis}");
     let rejoin = format!("rejoin --yes {WAIT}");
     let left = run(&lab.hosts[1], &format!("{rejoin} --endpoints {}", lab.hosts[0].client_url()))?;

@@ -33,8 +33,8 @@ fn check_recovered(lab: &Lab, keys: &[String]) -> Result<()> {
         host.run("cat $(grep -rl 'rescued from' /mnt/shared --include '*.manifest.json')")?;
     let manifest = serde_json::from_str::<Value>(&manifest)?["manifest"].take();
     let id = manifest["id"].as_str().context("no ID")?;
-    run(host, &format!("verify {id} {STORE}"))?;
-    run(host, &format!("fetch {id} rescued.db {STORE}"))?;
+    run(host, &format!("backup verify {id} {STORE}"))?;
+    run(host, &format!("backup fetch {id} rescued.db {STORE}"))?;
     keys.iter().try_for_each(|key| host.run(&format!("grep -q {key} rescued.db")).map(drop))?;
     let dated: jiff::Timestamp = manifest["started_at"].as_str().context("no time")?.parse()?;
     let set_aside = host.run("date -r /var/lib/etcd/default.before-*/README +%s%N")?;

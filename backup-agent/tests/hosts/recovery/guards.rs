@@ -8,7 +8,7 @@ use testbed::hosts::{Lab, Layout, Plan};
 use testbed::{Version, programs};
 
 use super::operator::{
-    AGENT, NONE, WAIT, confirm_once, etcd, fails, kill_at, power_off, replicated_keys, run, start,
+    NONE, WAIT, confirm_once, etcd, fails, kill_at, power_off, replicated_keys, run, start,
     wait_for_no_quorum,
 };
 
@@ -61,7 +61,7 @@ fn nothing_changes_until_every_check_passes() -> Result<()> {
     host.run(&format!("test -e {DATA}/member; test ! -e /var/lib/quorate-recovery/work"))?;
 
     // etcdctl's variables work too, and win over the detected files.
-    let recover = format!("ETCDCTL_USER=root:secret {AGENT} recover --yes {WAIT} --ssh node2");
+    let recover = format!("ETCDCTL_USER=root:secret quorate recover --yes {WAIT} --ssh node2");
     let refused =
         host.run(&format!("ETCDCTL_CACERT=/etc/hostname {recover}")).expect_err("not a CA");
     ensure!(format!("{refused:#}").contains("cannot read /etc/hostname"), "{refused:#}");
@@ -236,7 +236,7 @@ fn after_setup_a_recovery_needs_no_flags() -> Result<()> {
     let keys = replicated_keys(&lab, 2)?;
     lab.etcdctl(0, &["auth", "enable"])?;
     lab.hosts[0].run(&format!(
-        "ETCDCTL_USER=root:secret {AGENT} setup --yes --store file:///mnt/shared/etcd"
+        "ETCDCTL_USER=root:secret quorate backup setup --yes --store file:///mnt/shared/etcd"
     ))?;
     power_off(&mut lab, &[1, 2])?;
 
@@ -251,7 +251,7 @@ fn after_setup_a_recovery_needs_no_flags() -> Result<()> {
     // The service's account can still use everything that root has written, and `latest` is the new cluster.
     host.run("test -z \"$(find /mnt/shared/etcd ! -user quorate-backup)\"; systemctl is-active quorate-backup-agent")?;
     ensure!(
-        run(host, "verify latest")?.contains("-10000000"),
+        run(host, "backup verify latest")?.contains("-10000000"),
         "`latest` lacks the raised revision"
     );
     Ok(())

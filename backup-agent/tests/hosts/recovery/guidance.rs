@@ -9,8 +9,8 @@ use testbed::hosts::{Lab, Layout, Plan};
 use testbed::{Version, programs, wait_for};
 
 use super::operator::{
-    AGENT, NONE, STORE, WAIT, converse, etcd, fails, kill_at, power_off, replicated_keys, run,
-    start, wait_for_no_quorum,
+    NONE, STORE, WAIT, converse, etcd, fails, kill_at, power_off, replicated_keys, run, start,
+    wait_for_no_quorum,
 };
 
 fn two_members(version: Version) -> Result<Lab> {
@@ -28,7 +28,7 @@ fn the_password_is_asked_for() -> Result<()> {
     let login = [("User with the root role", "root"), ("Password", "secret")];
     converse(
         &lab.hosts[0],
-        "setup --dry-run --store file:///mnt/shared/etcd --schedule @daily",
+        "backup setup --dry-run --store file:///mnt/shared/etcd --schedule @daily",
         &[
             login[0],
             login[1],
@@ -65,7 +65,7 @@ fn an_old_survivor_a_slow_stop_and_a_running_agent_are_reported() -> Result<()> 
         )
     };
     ensure!(advises_setup()?);
-    host.run(&format!("systemd-run {AGENT} run --schedule @yearly {STORE}"))?;
+    host.run(&format!("systemd-run quorate backup run --schedule @yearly {STORE}"))?;
     ensure!(!advises_setup()?);
     fails(host, "recover --yes --work-dir /var/lib/etcd/default/member/wal/work", 7, "is inside")?;
     host.run(
@@ -81,7 +81,7 @@ fn an_old_survivor_a_slow_stop_and_a_running_agent_are_reported() -> Result<()> 
 
     host.run("rm -r /run/systemd/system/etcd.service.d")?;
     let undone: Value =
-        serde_json::from_str(&host.run(&format!("{AGENT} recover --undo --yes --output json"))?)?;
+        serde_json::from_str(&host.run(&format!("quorate recover --undo --yes --output json"))?)?;
     ensure!(undone["done"].to_string().contains("node1 has its old data"), "{undone:#}");
     Ok(())
 }
@@ -92,7 +92,7 @@ fn the_next_steps_leave_enabled_units_and_working_backups() -> Result<()> {
     let mut lab = two_members(Version::V3_6_18)?;
     let enable = "sudo systemctl enable etcd.service\n";
     ensure!(
-        run(&lab.hosts[0], &format!("setup --yes --schedule @yearly {STORE}"))?
+        run(&lab.hosts[0], &format!("backup setup --yes --schedule @yearly {STORE}"))?
             .contains("another member's host has no agent")
     );
     power_off(&mut lab, &[1])?;
@@ -101,7 +101,7 @@ fn the_next_steps_leave_enabled_units_and_working_backups() -> Result<()> {
     ensure!(run(&lab.hosts[0], &format!("recover --yes {WAIT}"))?.contains(enable));
     // The next scheduled backup is months away.
     wait_for("the service to follow the recovered cluster", || {
-        let report = lab.hosts[0].run("quoratectl doctor -v || true")?;
+        let report = lab.hosts[0].run("quorate doctor -v || true")?;
         ensure!(report.contains("1 of 1 alive") && !report.contains("another cluster"), "{report}");
         Ok(())
     })?;
@@ -141,12 +141,12 @@ fn the_command_that_a_workstation_prints_recovers_on_the_survivors_host() -> Res
     power_off(&mut lab, &[1, 2])?;
     wait_for_no_quorum(&lab, 0)?;
     let (host, [ca, cert, key]) = (&lab.hosts[0], lab.credentials());
-    let mut doctor = Command::new(programs::named("quoratectl"));
-    doctor.args(["doctor", "--endpoints", &host.client_url()]);
+    let mut doctor = Command::new(programs::quorate());
+    doctor.args(["doctor", "--endpoints", &host.client_url()]).env("PATH", programs::path());
     doctor.arg("--cacert").arg(&ca).arg("--cert").arg(cert).arg("--key").arg(key);
     let report = String::from_utf8(doctor.output()?.stdout)?;
     ensure!(report.contains("recover on the host of node1"), "{report}");
-    let command = report.lines().find(|line| line.contains(&format!("{AGENT} recover")));
+    let command = report.lines().find(|line| line.contains("quorate recover"));
     let command = command.with_context(|| report.clone())?;
 
     let with_foreign_file = format!("recover --yes --cacert {}", ca.display());

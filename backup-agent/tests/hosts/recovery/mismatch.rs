@@ -9,10 +9,10 @@ use super::wizard::{sole_member, wizard};
 
 /// Returns the keys that were written after the snapshot.
 fn swap_the_database(lab: &Lab, host: usize) -> Result<Vec<String>> {
-    lab.hosts[host].run("quoratectl --local snapshot save saved.db")?;
+    lab.hosts[host].run("quorate ctl --local snapshot save saved.db")?;
     let later = replicated_keys(lab, 3)?;
     lab.hosts[host].run(
-        "systemctl stop etcd; quoratectl snapshot restore saved.db --data-dir restored
+        "systemctl stop etcd; quorate ctl snapshot restore saved.db --data-dir restored
          cp restored/member/snap/db /var/lib/etcd/default/member/snap/db",
     )?;
     Ok(later)

@@ -7,7 +7,7 @@ use testbed::hosts::{Lab, Layout};
 use testbed::{MENU, wait_for};
 
 use super::operator::{
-    AGENT, NONE, STORE, WAIT, confirm_once, dialogue, fails, kill_at, power_off, printed_undo,
+    NONE, STORE, WAIT, confirm_once, dialogue, fails, kill_at, power_off, printed_undo,
     replicated_keys, run, start, wait_for_no_quorum,
 };
 
@@ -71,7 +71,7 @@ fn a_store_that_was_typed_at_the_prompt_is_used_on_resume() -> Result<()> {
         "printf '[Service]\\nExecStartPre=/bin/false\\n' | install -D -m 644 /dev/stdin {drop_in}"
     ))?;
     let answers = [(MENU, "A backup store"), ("Backup store", "/mnt/shared")];
-    let shown = dialogue(host, 80, &format!("! {AGENT} recover --wait 5"), &answers, 0)?.screen;
+    let shown = dialogue(host, 80, &format!("! quorate recover --wait 5"), &answers, 0)?.screen;
     ensure!(shown.contains("stopped node1"), "{shown}");
 
     host.run(&format!("rm {drop_in}; systemctl daemon-reload; systemctl reset-failed"))?;
@@ -82,7 +82,7 @@ fn a_store_that_was_typed_at_the_prompt_is_used_on_resume() -> Result<()> {
 
 fn wait_until_stored(lab: &Lab, keys: &[String]) -> Result<()> {
     wait_for("the deltas", || {
-        let stored = lab.hosts[1].run(&format!("{AGENT} keys /acknowledged/ {STORE}"))?;
+        let stored = lab.hosts[1].run(&format!("quorate backup keys /acknowledged/ {STORE}"))?;
         ensure!(keys.iter().all(|key| stored.contains(key)), "{stored}");
         Ok(())
     })
@@ -105,11 +105,11 @@ fn a_partitioned_leader_does_not_replace_acknowledged_writes() -> Result<()> {
             .find_map(|host| lab.etcdctl(host, &["move-leader", first.unwrap_or_default()]).ok());
         moved.map(drop).ok_or_else(|| anyhow::anyhow!("no member leads"))
     })?;
-    let agent = format!("{AGENT} run --schedule @yearly --delta-every 1s {STORE}");
+    let agent = format!("quorate backup run --schedule @yearly --delta-every 1s {STORE}");
     lab.hosts[1].run(&format!("systemd-run --unit=agent {agent}"))?;
     wait_until_stored(&lab, &keys)?;
     lab.hosts[0].set_link(false)?;
-    lab.hosts[0].run("for n in $(seq 6); do quoratectl --local --command-timeout 3s put unacknowledged $n & done; wait")?;
+    lab.hosts[0].run("for n in $(seq 6); do quorate ctl --local --command-timeout 3s put unacknowledged $n & done; wait")?;
     keys.extend(lab.write_keys(1, 2)?);
     wait_until_stored(&lab, &keys)?;
 
@@ -143,7 +143,7 @@ fn a_recovered_cluster_is_not_rolled_back_by_accident() -> Result<()> {
     replicated_keys(&lab, 2)?;
     let host = &lab.hosts[0];
     run(host, &format!("backup now {STORE}"))?;
-    run(host, &format!("fetch latest old.db {STORE}"))?;
+    run(host, &format!("backup fetch latest old.db {STORE}"))?;
     power_off(&mut lab, &[1, 2])?;
     let (host, restore) =
         (&lab.hosts[0], format!("recover --yes {WAIT} --in-place --from-file old.db"));
@@ -209,7 +209,7 @@ fn a_manifest_that_the_operator_has_moved_is_used() -> Result<()> {
     host.run("cd /etc/kubernetes/manifests; mv etcd.yaml.bak /root/original; mv etcd.yaml /root/")?;
     ensure!(confirm_once(host, &format!("recover {WAIT}"), &[])?.contains("/root/etcd.yaml)"));
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
-    host.run(&format!("{AGENT} recover --undo --yes; cmp etcd.yaml original; test ! -e /etc/kubernetes/manifests/etcd.yaml")).map(drop)
+    host.run(&format!("quorate recover --undo --yes; cmp etcd.yaml original; test ! -e /etc/kubernetes/manifests/etcd.yaml")).map(drop)
 }
 
 /// The new member would copy the leader's data, and give it a majority whether it is right or wrong.

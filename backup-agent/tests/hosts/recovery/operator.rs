@@ -10,7 +10,6 @@ use anyhow::{Context, Result, ensure};
 use testbed::hosts::{Host, Lab, Layout, Plan};
 use testbed::{Dialogue, Version, reference, wait_for};
 
-pub const AGENT: &str = "quorate-backup-agent";
 /// A failing scenario should not wait for half an hour.
 pub const WAIT: &str = "--wait 180";
 pub const STORE: &str = "--store file:///mnt/shared";
@@ -25,10 +24,10 @@ pub fn start(layout: Layout) -> Result<Lab> {
     Lab::start(Plan { api_servers: 0, ..Plan::new(layout, etcd(Version::V3_6_18)) })
 }
 
-/// Runs the agent to a successful end, and returns everything that it printed.
+/// Runs `quorate` to a successful end, and returns everything that it printed.
 pub fn run(host: &Host, arguments: &str) -> Result<String> {
-    let printed = host.run(&format!("{AGENT} {arguments} 2>&1"))?;
-    println!("{}$ {AGENT} {arguments}\n{printed}", host.name);
+    let printed = host.run(&format!("quorate {arguments} 2>&1"))?;
+    println!("{}$ quorate {arguments}\n{printed}", host.name);
     Ok(printed)
 }
 
@@ -47,7 +46,7 @@ pub fn printed_rejoin(printed: &str) -> Result<&str> {
 /// Checks the exit code and a part of the message. Returns everything that the agent printed.
 pub fn fails(host: &Host, arguments: &str, code: i32, message: &str) -> Result<String> {
     let output =
-        host.command(&format!("{AGENT} {arguments} 2>&1")).stdin(Stdio::null()).output()?;
+        host.command(&format!("quorate {arguments} 2>&1")).stdin(Stdio::null()).output()?;
     let printed = String::from_utf8_lossy(&output.stdout);
     let is_expected = output.status.code() == Some(code) && printed.contains(message);
     ensure!(
@@ -109,9 +108,9 @@ fn apply_diff(host: &Host, printed: &str) -> Result<()> {
     Ok(fs::write(host.path(path), lines.join("\n") + "\n")?)
 }
 
-/// Runs the agent on a terminal to a successful end, with [`testbed::converse`].
+/// Runs `quorate` on a terminal to a successful end, with [`testbed::converse`].
 pub fn converse(host: &Host, arguments: &str, answers: &[(&str, &str)]) -> Result<String> {
-    Ok(dialogue(host, 160, &format!("{AGENT} {arguments}"), answers, 0)?.screen)
+    Ok(dialogue(host, 160, &format!("quorate {arguments}"), answers, 0)?.screen)
 }
 
 /// Checks the exit code, and that every answer was asked for.
@@ -130,9 +129,9 @@ pub fn dialogue(
     Ok(dialogue)
 }
 
-/// Runs the agent on a terminal. Types `typos`, and then the word that it asks for.
+/// Runs `quorate` on a terminal. Types `typos`, and then the word that it asks for.
 pub fn confirm_once(host: &Host, arguments: &str, typos: &[&str]) -> Result<String> {
-    confirm_script(host, 160, &format!("{AGENT} {arguments}"), typos)
+    confirm_script(host, 160, &format!("quorate {arguments}"), typos)
 }
 
 /// Like [`confirm_once`], for a script that runs the agent.
@@ -147,7 +146,7 @@ pub fn confirm_script(host: &Host, columns: u16, script: &str, typos: &[&str]) -
 ///
 /// `delay` applies only to steps that stop or start something. The others take milliseconds, and would be over by then.
 pub fn kill_at(host: &Host, arguments: &str, text: &str, delay: Duration) -> Result<bool> {
-    let mut command = host.command(&format!("exec {AGENT} {arguments} -v 2>&1 >/dev/null"));
+    let mut command = host.command(&format!("exec quorate {arguments} -v 2>&1 >/dev/null"));
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
     let mut lines = BufReader::new(child.stdout.take().context("no output")?).lines();
     let mut shown = String::new();

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use testbed::Version;
 
-use super::operator::{AGENT, NONE, STORE, WAIT, dialogue, etcd, run};
+use super::operator::{NONE, STORE, WAIT, dialogue, etcd, run};
 use super::wizard::{record_a_moment, sole_member};
 
 #[test]
@@ -12,13 +12,13 @@ fn a_file_is_recovered_in_place_with_and_without_a_terminal() -> Result<()> {
     let (lab, keys) = sole_member(etcd(Version::V3_6_18))?;
     let host = &lab.hosts[0];
     host.run(
-        "quoratectl --local snapshot save saved.db
+        "quorate ctl --local snapshot save saved.db
          systemctl stop etcd; rm -r /var/lib/etcd/default/member",
     )?;
     let recover = format!("recover --from-file saved.db {WAIT}");
     let plans = [
-        dialogue(host, 160, &format!("{AGENT} {recover} --dry-run"), &[], 0)?.screen,
-        dialogue(host, 160, &format!("{AGENT} {recover}"), &[("to cancel", "no")], 130)?.screen,
+        dialogue(host, 160, &format!("quorate {recover} --dry-run"), &[], 0)?.screen,
+        dialogue(host, 160, &format!("quorate {recover}"), &[("to cancel", "no")], 130)?.screen,
         run(host, &format!("{recover} --dry-run"))?,
         run(host, &format!("{recover} --yes"))?,
     ];

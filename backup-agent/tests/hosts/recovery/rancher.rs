@@ -8,7 +8,7 @@ use serde_json::Value;
 use testbed::hosts::{Host, Lab, Layout, Plan};
 use testbed::{Version, reference};
 
-use super::operator::{AGENT, NONE, STORE, etcd, fails, power_off, replicated_keys, run};
+use super::operator::{NONE, STORE, etcd, fails, power_off, replicated_keys, run};
 
 const SERVER_DIR: &str = "/var/lib/rancher/k3s/server";
 const TOKEN: &str = "secret-token";
@@ -121,7 +121,7 @@ fn start(product: &str, flags: &str) -> Result<(Lab, Vec<String>)> {
 
 /// Prepares the snapshot, and returns the lines of the reset procedure.
 fn prepare(host: &Host, arguments: &str) -> Result<Vec<String>> {
-    let printed = host.run(&format!("{AGENT} recover --yes --output json {arguments}"))?;
+    let printed = host.run(&format!("quorate recover --yes --output json {arguments}"))?;
     let printed: Value = serde_json::from_str(&printed)?;
     ensure!(printed["report"]["needs_cluster_reset"] == true, "{printed:#}");
     let steps: Vec<String> = serde_json::from_value(printed["plan"]["afterwards"].clone())?;
@@ -210,7 +210,7 @@ fn k3ss_own_snapshot_is_offered_when_the_database_is_destroyed() -> Result<()> {
         "install -D -m 600 /mnt/shared/saved {snapshot}; systemctl stop k3s
         cd {SERVER_DIR}/db/etcd/member; truncate -s 0 snap/db wal/*.wal"
     ))?;
-    let plan = host.run(&format!("{AGENT} recover --dry-run --output json"))?;
+    let plan = host.run(&format!("quorate recover --dry-run --output json"))?;
     ensure!(plan.contains(&snapshot), "{plan}");
     reset(&lab, &prepare(host, "")?, 6443, &keys)
 }

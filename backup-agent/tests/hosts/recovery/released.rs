@@ -9,7 +9,7 @@ use serde_json::Value;
 use testbed::Version;
 use testbed::hosts::{Host, Lab, Layout, Plan};
 
-use super::operator::{AGENT, NONE, WAIT, etcd, fails, replicated_keys, run, start};
+use super::operator::{NONE, WAIT, etcd, fails, replicated_keys, run, start};
 
 const STATE: &str = "/var/lib/quorate-recovery";
 const DATA: &str = "/var/lib/etcd/default";
@@ -160,7 +160,7 @@ fn the_journals_of_other_installations_are_planned() -> Result<()> {
         unpack(host, name)?;
         let printed: Value = serde_json::from_str(&host.run(&format!(
             "cd /etc/etcd/pki
-            {AGENT} recover --dry-run --output json --cacert ca.crt --cert server.crt --key server.key"
+            quorate recover --dry-run --output json --cacert ca.crt --cert server.crt --key server.key"
         ))?)?;
         ensure!(printed["sources"].is_null(), "{name}: this is a new plan: {printed:#}");
         let steps = printed["plan"]["steps"].as_array().context("no steps")?;

@@ -7,9 +7,7 @@ use anyhow::{Result, ensure};
 use testbed::hosts::{Lab, Layout, Plan};
 use testbed::{MENU, Version, programs, wait_for};
 
-use super::operator::{
-    AGENT, NONE, STORE, WAIT, etcd, fails, kill_at, replicated_keys, run, start,
-};
+use super::operator::{NONE, STORE, WAIT, etcd, fails, kill_at, replicated_keys, run, start};
 use super::wizard::{CONFIGURE_STORE, record_a_moment, wizard};
 
 /// To a time, then further back to a backup of the first cluster, and then the second one is undone.
@@ -45,7 +43,7 @@ fn journey(server: PathBuf, members: usize) -> Result<()> {
     ensure!(wizard(host, &answers, 0)?.contains("Type rollback-"));
     lacks(&after)?;
     host.run(&format!(
-        "{AGENT} get {} --from-file /var/lib/quorate-recovery/state-*.db",
+        "quorate backup get {} --from-file /var/lib/quorate-recovery/state-*.db",
         after[0]
     ))?;
 
@@ -55,8 +53,8 @@ fn journey(server: PathBuf, members: usize) -> Result<()> {
     ensure!(run(host, "recover --undo --yes")?.contains("undone already"));
     lacks(&after)?;
     // The store knows which of its four clusters is current.
-    run(host, "check")?;
-    assert_eq!(host.run(&format!("{AGENT} keys"))?.matches(&all[7]).count(), 1);
+    run(host, "backup check")?;
+    assert_eq!(host.run(&format!("quorate backup keys"))?.matches(&all[7]).count(), 1);
     host.check_quiet()
 }
 
@@ -79,7 +77,7 @@ fn a_backup_is_not_served_beside_its_running_cluster() -> Result<()> {
     let lab = start(Layout::Systemd)?;
     let host = &lab.hosts[0];
     replicated_keys(&lab, 1)?;
-    host.run(&format!("quoratectl --local snapshot save old.db; systemctl stop etcd; rm -r /var/lib/etcd/default/member
+    host.run(&format!("quorate ctl --local snapshot save old.db; systemctl stop etcd; rm -r /var/lib/etcd/default/member
          echo ETCD_INITIAL_CLUSTER=node1={} >> /etc/default/etcd; systemctl start etcd", host.peer_url()))?;
     lab.write_keys(0, 3)?;
     lab.write_keys(1, 1)?;

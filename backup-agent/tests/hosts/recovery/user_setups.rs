@@ -11,8 +11,8 @@ use testbed::hosts::{Host, Lab, Layout, Plan};
 use testbed::{Process, Version, programs, wait_for};
 
 use super::operator::{
-    AGENT, NONE, confirm_script, etcd, fails, power_off, printed_undo, rejoin_with_edits,
-    replicated_keys, run, wait_for_no_quorum,
+    NONE, confirm_script, etcd, fails, power_off, printed_undo, rejoin_with_edits, replicated_keys,
+    run, wait_for_no_quorum,
 };
 
 const LOST: [usize; 2] = [0, 1];
@@ -92,7 +92,7 @@ impl Site {
         let (settings, earlier) = (self.settings()?, backups(self.survivor())?);
         let script = format!(
             "cd /home/admin
-             setpriv --reuid admin --regid admin --init-groups {TIMEOUT} sudo {AGENT} recover"
+             setpriv --reuid admin --regid admin --init-groups {TIMEOUT} sudo quorate recover"
         );
         let shown = confirm_script(self.survivor(), COLUMNS.try_into()?, &script, &[])?;
         ensure!(printed_undo(&shown)? == "recover --undo");
@@ -134,7 +134,7 @@ impl Site {
     /// Returns the output.
     fn rejoin(&self, host: usize) -> Result<String> {
         let (host, url) = (&self.lab.hosts[host], self.survivor().client_url());
-        let command = format!("{AGENT} rejoin --endpoints {url} --yes");
+        let command = format!("quorate rejoin --endpoints {url} --yes");
         let needs_edit = self.layout == Layout::DockerScript;
         rejoin_with_edits(&self.lab, host, &format!("{TIMEOUT} {command}"), needs_edit)
     }
@@ -148,14 +148,17 @@ fn set_up_backups(lab: &Lab, index: usize, keys: &[String]) -> Result<()> {
          --s3-access-key-id-file key-id --s3-secret-access-key-file secret-key"
     );
     let answer = if lab.has_v2_api() { "--ignore-v2-keys" } else { "" };
-    run(host, &format!("setup --yes {store} {answer}"))?;
-    host.run(&format!("systemctl is-enabled {AGENT}; systemctl is-active {AGENT}"))?;
+    run(host, &format!("backup setup --yes {store} {answer}"))?;
+    host.run(
+        "systemctl is-enabled quorate-backup-agent; systemctl is-active quorate-backup-agent",
+    )?;
     check_new_backup(lab, index, &[], keys)
 }
 
 /// The manifests in the service's store.
 fn backups(host: &Host) -> Result<Vec<Value>> {
-    let listing: Value = serde_json::from_str(&host.run(&format!("{AGENT} list --output json"))?)?;
+    let listing: Value =
+        serde_json::from_str(&host.run(&format!("quorate backup list --output json"))?)?;
     listing["backups"].as_array().cloned().context("no list of backups")
 }
 
@@ -266,10 +269,10 @@ fn a_recovery_inside_the_container_is_sent_to_the_host() -> Result<()> {
     site.lose(&LOST)?;
     // Other tests hard-link the program, which tar takes for a change of the file.
     let plan = site.survivor().run(&format!(
-        "libraries=$(ldd /usr/bin/{AGENT} | grep -o '/[^ ]*' || true)
-         mkdir copy; cp --parents --dereference /usr/bin/{AGENT} $libraries copy
+        "libraries=$(ldd /usr/bin/quorate | grep -o '/[^ ]*' || true)
+         mkdir copy; cp --parents --dereference /usr/bin/quorate $libraries copy
          (cd copy; find * -type f | tar --create --files-from -) | docker cp - etcd:/
-         docker exec etcd /usr/bin/{AGENT} recover --dry-run 2>&1"
+         docker exec etcd /usr/bin/quorate recover --dry-run 2>&1"
     ))?;
     ensure!(plan.contains("this is a container. If stopping node3"), "{plan}");
     ensure!(!site.recover()?.contains("this is a container"));
@@ -306,7 +309,7 @@ fn a_member_under_nohup_is_recovered() -> Result<()> {
     site.lose(&LOST)?;
 
     let (host, log) = (site.survivor(), site.lab.dir().join("recover.log"));
-    let mut recover = host.command(&format!("exec {TIMEOUT} {AGENT} recover --yes 2>&1"));
+    let mut recover = host.command(&format!("exec {TIMEOUT} quorate recover --yes 2>&1"));
     let mut child = recover.stdin(Stdio::null()).stdout(File::create(&log)?).spawn()?;
     for (session, request) in (2..).zip(["whatever would restart it: ", "as before:\n"]) {
         let command = wait_for(request, || {

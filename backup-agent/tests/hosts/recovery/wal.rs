@@ -18,7 +18,7 @@ fn a_backup_with_the_wal_is_undone_and_resumed() -> Result<()> {
     let (host, mut keys) = (&lab.hosts[0], lab.write_keys(0, 2)?);
     let save = |file: &str| {
         run(host, &format!("backup now {STORE}"))?;
-        run(host, &format!("fetch latest {file} {STORE}"))
+        run(host, &format!("backup fetch latest {file} {STORE}"))
     };
     save("other.db")?;
     // After a recovery, the IDs are new, and the WAL lacks the first keys.

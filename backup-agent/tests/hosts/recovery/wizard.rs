@@ -8,8 +8,8 @@ use testbed::hosts::{Host, Lab, Layout, Plan};
 use testbed::{LEAVE, MENU, Version, programs, wait_for};
 
 use super::operator::{
-    AGENT, NONE, STORE, WAIT, confirm_script, converse, dialogue, etcd, fails, power_off,
-    replicated_keys, run, start,
+    NONE, STORE, WAIT, confirm_script, converse, dialogue, etcd, fails, power_off, replicated_keys,
+    run, start,
 };
 
 const DATA: &str = "/var/lib/etcd/default/member";
@@ -19,7 +19,7 @@ pub const CONFIGURE_STORE: &str =
 
 /// Returns the screen as one line. There is never a second confirmation.
 pub fn wizard(host: &Host, answers: &[(&str, &str)], code: i32) -> Result<String> {
-    let dialogue = dialogue(host, 80, &format!("{AGENT} recover"), answers, code)?;
+    let dialogue = dialogue(host, 80, &format!("quorate recover"), answers, code)?;
     ensure!(dialogue.n_confirmations <= 1);
     Ok(Vec::from_iter(dialogue.screen.split_whitespace()).join(" "))
 }
@@ -29,11 +29,12 @@ pub fn record_a_moment(lab: &Lab) -> Result<(Vec<String>, String, Vec<String>)> 
     let host = &lab.hosts[0];
     run(host, &format!("backup now {STORE}"))?;
     host.run(&format!(
-        "systemd-run --unit deltas {AGENT} run --schedule @yearly --delta-every 1s {STORE}"
+        "systemd-run --unit deltas quorate backup run --schedule @yearly --delta-every 1s {STORE}"
     ))?;
     let recorded = || {
         let keys = replicated_keys(lab, 1)?;
-        wait_for("a delta", || host.run(&format!("{AGENT} get {} {STORE}", keys[0]))).map(|_| keys)
+        wait_for("a delta", || host.run(&format!("quorate backup get {} {STORE}", keys[0])))
+            .map(|_| keys)
     };
     let (before, moment, after) = (recorded()?, Timestamp::now().to_string(), recorded()?);
     host.run("systemctl stop deltas")?;
@@ -107,7 +108,7 @@ fn every_source(server: PathBuf) -> Result<()> {
         ("Snapshot file", "/root/typo"),
         ("Snapshot file", " '/root/last night.db' "),
     ];
-    let save = || host.run("quoratectl --local snapshot save '/root/last night.db'");
+    let save = || host.run("quorate ctl --local snapshot save '/root/last night.db'");
     save()?;
     lose_the_data(host)?;
     ensure!(wizard(host, &[(MENU, LEAVE)], 7)?.contains("or --from-file FILE"));
@@ -147,7 +148,7 @@ fn every_source(server: PathBuf) -> Result<()> {
 
     lose_the_data(host)?;
     let answers = [("A number", "9"), ("A number", "")];
-    let shown = dialogue(host, 80, &format!("TERM=dumb {AGENT} recover"), &answers, 0)?.screen;
+    let shown = dialogue(host, 80, &format!("TERM=dumb quorate recover"), &answers, 0)?.screen;
     // Only this menu stays on the screen. The time since the newest state may be all downtime.
     ensure!(shown.contains("loses any later writes"), "{shown}");
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
@@ -177,7 +178,7 @@ fn gentler_remedies_come_first() -> Result<()> {
     lose_the_data(host)?;
     ensure!(wizard(host, &[], 0)?.contains("one of 3 voting members"));
 
-    host.run(&format!("{CONFIGURE_STORE}; {AGENT} backup now"))?;
+    host.run(&format!("{CONFIGURE_STORE}; quorate backup now"))?;
     lab.etcdctl(0, &["del", &keys[0]])?;
     let later = lab.write_keys(0, 1)?;
     wizard(host, &[(MENU, "Bring back some"), (MENU, "A backup"), ("Key or prefix", &keys[0])], 0)?;
@@ -218,13 +219,13 @@ fn a_member_that_does_not_stop_is_killed() -> Result<()> {
     let (lab, keys) = sole_member(etcd(Version::V3_5_37))?;
     let host = &lab.hosts[0];
     host.run(
-        "quoratectl --local snapshot save old.db
+        "quorate ctl --local snapshot save old.db
          printf '[Service]\\nKillSignal=SIGWINCH\\nTimeoutStopSec=infinity\\n' |
              install -D /dev/stdin /run/systemd/system/etcd.service.d/deaf.conf",
     )?;
     let later = lab.write_keys(0, 1)?;
     let interrupted = host.run(&format!(
-        "! timeout -s INT 12 {AGENT} recover --roll-back --from-file old.db --yes 2>&1"
+        "! timeout -s INT 12 quorate recover --roll-back --from-file old.db --yes 2>&1"
     ))?;
     // The signal reaches `systemctl` too, whose failure may be reported first.
     let advice = ["until you run `recover` again", "Run `quorate recover` to resume it"];

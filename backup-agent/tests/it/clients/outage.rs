@@ -75,7 +75,7 @@ impl Outage {
             .with("--initial-cluster", &members)
             .with("--initial-advertise-peer-urls", &first.peer_url)
             .with("--bump-revision", "1000000000");
-        agent.run(&["restore", "latest", "--mark-compacted"]).await.ok();
+        agent.backup(&["restore", "latest", "--mark-compacted"]).await.ok();
         self.hook.start(&first.name, &first.client_url, &first.peer_url, &members);
     }
 

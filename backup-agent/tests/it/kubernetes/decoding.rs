@@ -34,7 +34,8 @@ async fn every_served_kind_is_decoded_as_the_api_server_returns_it() {
 
 async fn compare_json(plane: &ControlPlane) {
     // Compared with the empty first revision, every key is added.
-    let line = "diff --live --revision 1 --values --reveal --show-managed-fields --output json";
+    let line =
+        "backup diff --live --revision 1 --values --reveal --show-managed-fields --output json";
     let changes = plane.run(line).await.ok().json()["changes"].take();
     let mut decoded: BTreeMap<(String, String), Vec<Value>> = BTreeMap::new();
     for stored in changes.as_array().expect("changes").iter().map(|change| &change["new"]) {
@@ -104,24 +105,29 @@ async fn compare_yaml(plane: &ControlPlane) {
         ["deployment/web", "service/web", "configmap/settings", "rolebinding/reader", "widget/blue"]
     {
         let expected = plane.kubectl(&format!("get {name} --namespace=shop --output=yaml"));
-        let shown = plane.run(&format!("get {name} --namespace shop --live")).await.ok().stdout;
+        let shown =
+            plane.run(&format!("backup get {name} --namespace shop --live")).await.ok().stdout;
         let folded = "  # managedFields folded: kubectl-client-side-apply\n";
         assert!(shown.contains(folded), "{shown}");
         // YAML has two spellings of the escape character.
         assert_eq!(shown.replace(folded, "").replace("\\u001B", "\\e"), expected);
     }
     let expected = plane.kubectl("get namespace shop --output=yaml --show-managed-fields");
-    assert_eq!(plane.run("get -n shop --live --show-managed-fields").await.ok().stdout, expected);
+    assert_eq!(
+        plane.run("backup get -n shop --live --show-managed-fields").await.ok().stdout,
+        expected
+    );
 }
 
 async fn check_masking(plane: &ControlPlane) {
     let before =
-        plane.run("keys --live --output json").await.ok().json()["source"]["revision"].take();
+        plane.run("backup keys --live --output json").await.ok().json()["source"]["revision"]
+            .take();
     plane.kubectl(
         r#"patch secret db --namespace=shop --patch={"stringData":{"password":"changed"}}"#,
     );
-    let get = format!("get /registry/secrets/shop/db --live --revision {before}");
-    let diff = format!("diff --namespace shop --values --live --revision {before}");
+    let get = format!("backup get /registry/secrets/shop/db --live --revision {before}");
+    let diff = format!("backup diff --namespace shop --values --live --revision {before}");
     for line in [&get, &diff] {
         for output in ["table", "json"] {
             let masked = plane.run(&format!("{line} --output {output}")).await.ok().stdout;
@@ -141,7 +147,7 @@ async fn check_masking(plane: &ControlPlane) {
     let expected =
         "  -   password: '*** (before)'\n  +   password: '*** (after)'\n      user: '***'\n";
     assert!(changes.contains(expected), "{changes}");
-    for line in [format!("{get} --raw").as_str(), "export --namespace shop --live"] {
+    for line in [format!("{get} --raw").as_str(), "backup export --namespace shop --live"] {
         let refused = plane.run(line).await.fails(7);
         assert!(
             refused.stdout.is_empty() && refused.stderr.contains("--reveal"),
@@ -149,7 +155,8 @@ async fn check_masking(plane: &ControlPlane) {
             refused.stderr
         );
     }
-    let exported = plane.run("export --namespace shop --live --skip-secrets").await.ok().stdout;
+    let exported =
+        plane.run("backup export --namespace shop --live --skip-secrets").await.ok().stdout;
     assert!(exported.contains("kind: ConfigMap") && !exported.contains("kind: Secret"));
 }
 
@@ -170,14 +177,14 @@ async fn check_unknown_fields(plane: &ControlPlane, config_map: &[u8]) {
     let put = quorate_client::proto::etcdserverpb::PutRequest { key, value, ..Default::default() };
     client(&plane.etcd.endpoints()).await.kv().put(put).await.expect("a put");
 
-    let shown = plane.run("get configmap/settings --namespace shop --live").await.ok();
+    let shown = plane.run("backup get configmap/settings --namespace shop --live").await.ok();
     assert!(
         shown.stdout.contains("<unknown field 15>: 0") && shown.stderr.contains("does not know")
     );
-    let refused = plane.run("export --namespace shop --live --reveal").await.fails(7);
+    let refused = plane.run("backup export --namespace shop --live --reveal").await.fails(7);
     assert!(refused.stdout.is_empty() && refused.stderr.contains("ConfigMap/settings has fields"));
     let partial =
-        plane.run("export --namespace shop --live --reveal --allow-incomplete").await.ok();
+        plane.run("backup export --namespace shop --live --reveal --allow-incomplete").await.ok();
     assert!(partial.stdout.contains("# INCOMPLETE: <unknown field 15> is missing"));
     assert!(partial.stderr.contains("<unknown field 15>"), "{}", partial.stderr);
 }

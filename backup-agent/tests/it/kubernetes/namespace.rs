@@ -122,7 +122,7 @@ async fn check_encryption(plane: &ControlPlane, config: &str) {
         ("serviceaccount/web", "aesgcm"),
         ("rolebinding/reader", "secretbox"),
     ] {
-        let get = format!("get {name} --namespace shop");
+        let get = format!("backup get {name} --namespace shop");
         let named = plane.run(&get).await.ok().stdout;
         assert!(named.starts_with(&format!("(encrypted with {provider}, key k1: ")), "{named}");
         let expected = plane
@@ -130,9 +130,10 @@ async fn check_encryption(plane: &ControlPlane, config: &str) {
         let decrypted = plane.run(&format!("{get} {config} --reveal --show-managed-fields")).await;
         assert_eq!(decrypted.ok().stdout, expected);
     }
-    let masked = plane.run(&format!("get secret/db --namespace shop {config}")).await.ok().stdout;
+    let masked =
+        plane.run(&format!("backup get secret/db --namespace shop {config}")).await.ok().stdout;
     assert!(masked.contains("password: '***'") && !masked.contains("hunter2"), "{masked}");
-    let refused = plane.run("export --namespace shop --reveal").await.fails(7);
+    let refused = plane.run("backup export --namespace shop --reveal").await.fails(7);
     assert!(refused.stderr.contains("OLD"), "{}", refused.stderr);
     assert!(
         refused.stderr.contains("/registry/secrets/shop/db is encrypted with aescbc"),
@@ -161,8 +162,8 @@ async fn delete_namespace(plane: &ControlPlane, config: &str) -> [String; 2] {
     })
     .expect("a deleted namespace");
     plane.store.wait_recorded(get_all(&etcd).await.1).await;
-    assert!(plane.run("keys --namespace shop --live").await.ok().stdout.is_empty());
-    for command in ["restore-keys --dry-run", "export --reveal"] {
+    assert!(plane.run("backup keys --namespace shop --live").await.ok().stdout.is_empty());
+    for command in ["restore-keys --dry-run", "backup export --reveal"] {
         let late = plane.run(&format!("{command} --namespace shop --revision {terminating}")).await;
         assert!(late.fails(7).stderr.contains("is terminating in this state"));
     }

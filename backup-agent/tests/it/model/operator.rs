@@ -189,8 +189,12 @@ impl<'a> Operator<'a> {
         let (status_file, log) = (self.path("status.json"), self.path("agent.log"));
         self.pause(false);
         if self.daemon.is_none() {
-            let mut run =
-                self.agent.command(&["run", "--schedule=0 0 1 1 *", "--delta-every=200ms"]);
+            let mut run = self.agent.command(&[
+                "backup",
+                "run",
+                "--schedule=0 0 1 1 *",
+                "--delta-every=200ms",
+            ]);
             run.args(["--endpoints", &self.server.cluster.endpoints()]);
             run.args(["--status-file", text(&status_file)]).stdout(Stdio::null());
             run.stderr(
@@ -240,7 +244,7 @@ impl<'a> Operator<'a> {
     async fn recover(&mut self) -> Verdict {
         let (data_dir, flags) = (self.path("restored"), self.server.member_flags());
         let mut arguments =
-            vec!["restore", "latest", "--bump-revision=0", "--data-dir", text(&data_dir)];
+            vec!["backup", "restore", "latest", "--bump-revision=0", "--data-dir", text(&data_dir)];
         arguments.extend(flags.iter().map(String::as_str));
         match self.agent.run(&arguments).await.code {
             0 => self.restart(Some(data_dir)).await,
@@ -282,7 +286,7 @@ impl<'a> Operator<'a> {
         let age = SCRIPT_SECOND * keep_deltas_seconds as i32;
         let agent = self.agent.clone().with("--keep-last", &keep_last.to_string());
         let agent = agent.with("--keep-deltas", &format!("{}ms", age.as_millis()));
-        let output = agent.run(&["prune", "--yes"]).await;
+        let output = agent.backup(&["prune", "--yes"]).await;
         (output.code == 0).then_some(()).ok_or(output.stderr)?;
         self.note_backups().await?;
         let kept: Vec<_> =
@@ -308,7 +312,7 @@ impl<'a> Operator<'a> {
             Goal::Time(time) => format!("--time={time}"),
         };
         let fetch = async |goal: &str| {
-            let mut arguments = vec!["fetch", goal, text(&file), "--output=json"];
+            let mut arguments = vec!["backup", "fetch", goal, text(&file), "--output=json"];
             arguments.extend(question.scope.iter().flat_map(|scope| ["--cluster-id", scope]));
             self.agent.run(&arguments).await
         };

@@ -81,6 +81,7 @@ impl Fixture {
             format!("[\"127.0.0.1:{machine}\"]"),
         ];
         let agent = [
+            "backup".to_owned(),
             "run".to_owned(),
             format!("--endpoints={}", ours.client_urls().join(",")),
             format!("--store=file://{}", path.join("store").display()),
@@ -96,7 +97,7 @@ impl Fixture {
             "--collector.disable-defaults".to_owned(),
             "--collector.filesystem".to_owned(),
         ];
-        let program = programs::agent();
+        let program = programs::quorate();
         let parts = vec![
             start_process("agent", path, program, &[&agent[..], &root].concat()),
             start_process("machine", path, &prometheus("prometheus-node-exporter"), &machine),
@@ -229,13 +230,14 @@ fn a_ca_that_ends_is_reported_for_both_servers() {
     let _ours = start(QUORATE, &[format!("--listen-metrics-urls=http://127.0.0.1:{member}")]);
     let theirs = start("3.7.4", &[]);
     let mut flags = vec![
+        "backup".to_owned(),
         "run".to_owned(),
         format!("--endpoints={}", theirs.client_urls().join(",")),
         format!("--store=file://{}", path.join("store").display()),
         format!("--metrics-address=127.0.0.1:{agent}"),
     ];
     flags.extend(pki.client("root").expect("a certificate").client_flags(&pki));
-    let program = programs::agent();
+    let program = programs::quorate();
     let _agent = start_process("agent", path, program, &flags);
     let job = |name, port| {
         format!("{{job_name: {name}, static_configs: [{{targets: ['127.0.0.1:{port}']}}]}}")

@@ -1,4 +1,4 @@
-//! Runs the agent's binary to completion.
+//! Runs `quorate` to completion.
 
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
@@ -61,7 +61,7 @@ impl Agent {
     /// Waits until the store has `n` backups.
     pub async fn wait_for_backups(&self, n: usize) {
         until(&format!("{n} backups"), Polling::secs(40).every_ms(100), async || {
-            let listed = self.run(&["list", "--output", "json"]).await.ok().json();
+            let listed = self.backup(&["list", "--output", "json"]).await.ok().json();
             require(listed["backups"].as_array().expect("backups").len() >= n, listed)
         })
         .await;
@@ -69,9 +69,9 @@ impl Agent {
 
     /// The command, not started yet.
     pub fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(programs::agent());
+        let mut command = Command::new(programs::quorate());
         // The agent must not find the member or the backup service of the host that runs the tests.
-        command.env("QUORATE_HOST_ROOT", "/nonexistent");
+        command.env("QUORATE_HOST_ROOT", "/nonexistent").env("PATH", programs::path());
         command.args(arguments).args(&self.arguments).envs(self.environment.clone());
         command
     }
@@ -82,11 +82,15 @@ impl Agent {
         Self::finish(self.command(arguments)).await
     }
 
+    /// Runs `quorate backup` with these arguments.
+    pub async fn backup(&self, arguments: &[&str]) -> RunOutput {
+        self.run(&[&["backup"], arguments].concat()).await
+    }
+
     /// Runs a command that the agent printed, in a shell that has none of its settings.
     pub async fn shell(line: &str) -> RunOutput {
-        let binary = programs::agent();
         let mut command = Command::new("/bin/sh");
-        command.args(["-c", line]).env_clear().env("PATH", binary.parent().expect("a directory"));
+        command.args(["-c", line]).env_clear().env("PATH", programs::dir());
         Self::finish(command).await
     }
 
@@ -112,7 +116,7 @@ impl Agent {
         let line = format!("stty cols {COLUMNS}; {}", quoted.collect::<Vec<_>>().join(" "));
         let mut script = Command::new("script");
         script.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
-        script.env("QUORATE_HOST_ROOT", "/nonexistent");
+        script.env("QUORATE_HOST_ROOT", "/nonexistent").env("PATH", programs::path());
         script.envs(self.environment.clone()).env("TERM", "xterm");
         script.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut running = script.spawn().expect("script runs");

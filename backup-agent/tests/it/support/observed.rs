@@ -29,7 +29,7 @@ impl Observed {
         let (directory, [port]) = (tempfile::tempdir().expect("a directory"), free_ports());
         let agent = agent.clone().with("--status-file", text(&directory.path().join("status")));
         let agent = agent.with("--metrics-address", &format!("127.0.0.1:{port}"));
-        let process = agent.command(&[&["run"], arguments].concat()).spawn();
+        let process = agent.command(&[&["backup", "run"], arguments].concat()).spawn();
         Self { process: process.expect("the agent starts"), port, directory }
     }
 

@@ -47,7 +47,7 @@ impl Pod {
         let script = repository().join("backup-agent/tests/it/support/pod.py");
         let store = self.path("store");
         let mut words = vec!["--net", "--pid", "--fork", "--kill-child", "--mount-proc"];
-        words.extend(["python3", text(&script), text(self.dir.path()), text(programs::agent())]);
+        words.extend(["python3", text(&script), text(self.dir.path()), text(programs::quorate())]);
         words.extend(arguments);
         words.extend(["--store", text(&store)]);
         let words: Vec<_> = words.into_iter().map(str::to_owned).collect();
@@ -67,7 +67,7 @@ impl Pod {
 
     /// Runs the init container until it logs `message`, and returns that line. It must not let a server start.
     pub async fn wait_for_refusal(&self, flags: &[&str], message: &str) -> String {
-        let process = self.start(&[&["pod", "prepare"], flags].concat());
+        let process = self.start(&[&["backup", "pod", "prepare"], flags].concat());
         until(message, COMMAND_TIMEOUT, async || process.has_logged(message)).await;
         assert!(!self.data_dir().join("member").exists());
         assert!(!self.path("volume/member.yaml").exists());

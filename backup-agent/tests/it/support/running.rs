@@ -28,7 +28,12 @@ impl Running {
     }
 
     pub fn start(agent: &Agent, arguments: &[&str]) -> Self {
-        Self(agent.command(&[&["run"], arguments].concat()).spawn().expect("the agent starts"))
+        Self(
+            agent
+                .command(&[&["backup", "run"], arguments].concat())
+                .spawn()
+                .expect("the agent starts"),
+        )
     }
 
     /// An agent that takes only the first backup and records deltas.
@@ -55,7 +60,7 @@ impl Agent {
     pub async fn wait_recording(&self) {
         let since = jiff::Timestamp::now();
         until("the recording", POLLING, async || {
-            let checked = self.run(&["check", "--output", "json"]).await.json();
+            let checked = self.backup(&["check", "--output", "json"]).await.json();
             let at =
                 checked["recorded_at"].as_str().and_then(|at| at.parse::<jiff::Timestamp>().ok());
             require(at.is_some_and(|at| at >= since), checked)
@@ -71,7 +76,7 @@ impl Agent {
     /// The same, for the cluster whose ID ends with `id_end`.
     pub async fn wait_recorded_of(&self, id_end: &str, last: i64) {
         until(&format!("revision {last} of {id_end:?}"), POLLING, async || {
-            let listed = self.run(&["list", "--output", "json"]).await.ok().json();
+            let listed = self.backup(&["list", "--output", "json"]).await.ok().json();
             let recorded = listed["recorded"].as_array().expect("stretches").iter();
             let mut own = recorded.filter(|stretch| {
                 stretch["cluster_id"].as_str().is_some_and(|id| id.ends_with(id_end))

@@ -199,11 +199,18 @@ impl Site {
 
     fn ctl(&self, at: usize, timeout: &str, words: &[&str]) -> Output {
         let url = self.members[at].client_url();
-        let mut arguments =
-            vec!["--endpoints", &url, "--command-timeout", timeout, "--dial-timeout", timeout];
+        let mut arguments = vec![
+            "ctl",
+            "--endpoints",
+            &url,
+            "--command-timeout",
+            timeout,
+            "--dial-timeout",
+            timeout,
+        ];
         arguments.extend(self.has_users.then_some("--user=root:secret"));
         arguments.extend(self.tls_flags.iter().map(String::as_str));
-        self.router.run(programs::ctl(), &[&arguments, words].concat())
+        self.router.run(programs::quorate(), &[&arguments, words].concat())
     }
 
     /// Writes through one member, from the router, which no fault separates from a running member.
@@ -255,8 +262,10 @@ impl Site {
     /// `root` hides the processes of the other hosts, and of other sites.
     fn doctor(&self, host: usize, root: &Path, flags: &[&str]) -> Value {
         let (root, program) =
-            (format!("QUORATE_HOST_ROOT={}", root.display()), programs::ctl().to_owned());
-        let words = [&root, program.to_str().unwrap(), "doctor", "-w", "json", "--skip-hashes"];
+            (format!("QUORATE_HOST_ROOT={}", root.display()), programs::quorate().to_owned());
+        let path = format!("PATH={}", programs::path());
+        let words =
+            [&root, &path, program.to_str().unwrap(), "doctor", "-w", "json", "--skip-hashes"];
         let output = self.hosts[host].run(Path::new("env"), &[&words, flags].concat());
         serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
     }

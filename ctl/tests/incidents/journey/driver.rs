@@ -12,7 +12,7 @@ const ROUNDS_MAX: usize = 4;
 const NOISE: [&str; 2] = ["slow ", "frequent leader changes"];
 
 /// As the advice spells it on a test host, and on loopback, where `quorate` is not on the `PATH`.
-const DOCTOR: [&str; 2] = ["sudo quorate doctor", "sudo quoratectl doctor"];
+const DOCTOR: &str = "sudo quorate doctor";
 
 const OVER_SSH: &str = "sudo quorate doctor --ssh";
 
@@ -182,7 +182,7 @@ impl<S: Site> Journey<'_, S> {
                 }
             } else if step.commands == [OVER_SSH] {
                 self.is_over_ssh = true;
-            } else if DOCTOR.iter().any(|it| step.commands == [*it]) {
+            } else if step.commands == [DOCTOR] {
                 return place;
             } else {
                 self.site.run(&place, &step.commands);

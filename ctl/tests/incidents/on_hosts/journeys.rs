@@ -37,7 +37,7 @@ fn only_one_host_survives_a_power_cut() {
 fn a_recovery_is_interrupted() {
     let mut site = Hosts::start(TunedUnit, programs::server().to_owned(), 3);
     site.lose_two();
-    site.on(0, "sleep 5; quorate-backup-agent recover --yes &
+    site.on(0, "sleep 5; quorate recover --yes &
          until grep -qs '\"step\":\"rescue\"' /var/lib/quorate-recovery/work/journal.jsonl; do kill -0 $!; sleep 0.01; done; kill -9 $!");
     site.travel(Person::default());
 }
@@ -60,13 +60,7 @@ fn one_member_of_two_has_lost_its_data() {
 
 fn add_member(site: &mut Hosts) {
     let new = site.lab.add_replacement().unwrap();
-    site.on(
-        new,
-        &format!(
-            "quorate-backup-agent rejoin --yes --endpoints {}",
-            site.lab.hosts[0].client_url()
-        ),
-    );
+    site.on(new, &format!("quorate rejoin --yes --endpoints {}", site.lab.hosts[0].client_url()));
 }
 
 /// Starts these members once with the defaults, as their package does, and then with their settings.
@@ -128,7 +122,7 @@ fn the_missing_voter_was_started_as_a_new_cluster() {
     let mut site = Hosts::start(Systemd, reference(V3_5_37, "etcd"), 1);
     site.lab.add_replacement().unwrap();
     let [first, second] = [0, 1].map(|at| site.lab.hosts[at].peer_url());
-    site.on(0, &format!("quoratectl --local member add node2 --peer-urls {second}"));
+    site.on(0, &format!("quorate ctl --local member add node2 --peer-urls {second}"));
     site.on(1, &format!("echo ETCD_INITIAL_CLUSTER=node1={first},node2={second} >> /etc/default/etcd; systemctl start --no-block etcd"));
     let mut person = by_hand("move /var/lib/etcd/default/member aside", |site| {
         site.on(1, "systemctl stop etcd; mv /var/lib/etcd/default/member .; echo ETCD_INITIAL_CLUSTER_STATE=existing >> /etc/default/etcd");
@@ -170,7 +164,7 @@ fn the_data_is_deleted_under_one_member_of_three() {
 #[ignore = "long"]
 fn the_only_members_database_is_damaged() {
     let mut site = Hosts::start(PlainUnit, reference(V3_6_18, "etcd"), 1);
-    site.on(0, "quorate-backup-agent setup --yes --store file:///mnt/shared/etcd; systemctl stop etcd
+    site.on(0, "quorate backup setup --yes --store file:///mnt/shared/etcd; systemctl stop etcd
          dd if=/dev/zero of=/opt/etcd/member/snap/db bs=4096 count=2 conv=notrunc; ! systemctl start etcd");
     site.travel(Person::default());
     site.on(0, "systemctl stop quorate-backup-agent");
@@ -261,7 +255,7 @@ fn a_firewall_blocks_the_peer_port() {
 fn an_offline_defragmentation_keeps_the_owner() {
     for server in [reference(V3_5_37, "etcd"), programs::server().to_owned()] {
         let site = Hosts::start(Systemd, server, 1);
-        site.on(0, "systemctl stop etcd; quoratectl defrag --data-dir /var/lib/etcd/default");
+        site.on(0, "systemctl stop etcd; quorate ctl defrag --data-dir /var/lib/etcd/default");
         assert_eq!(site.on(0, "find /var/lib/etcd ! -user etcd; systemctl start etcd"), "");
         assert_eq!(site.lab.missing_keys(0, &site.keys).unwrap(), [""; 0]);
     }

@@ -40,7 +40,7 @@ fn the_only_members_disk_is_slow() {
     let _tracer = site.lab.delay_syncs(0, 3000).unwrap();
     site.on(
         0,
-        "systemd-run --unit writer sh -c 'while :; do quoratectl put key value; done'
+        "systemd-run --unit writer sh -c 'while :; do quorate ctl put key value; done'
          until [ $(journalctl -u etcd | grep -c 'slow fdatasync') -ge 3 ]; do sleep 1; done",
     );
     for _ in 0..3 {
@@ -56,8 +56,10 @@ fn the_initial_cluster_has_a_space() {
     let mut site = Hosts::start(Systemd, reference(V3_5_37, "etcd"), 2);
     site.lab.add_replacement().unwrap();
     let urls = [0, 1, 2].map(|at| format!("node{}={}", at + 1, site.lab.hosts[at].peer_url()));
-    let add =
-        format!("quoratectl --local member add node3 --peer-urls {}", site.lab.hosts[2].peer_url());
+    let add = format!(
+        "quorate ctl --local member add node3 --peer-urls {}",
+        site.lab.hosts[2].peer_url()
+    );
     wait_for("the new member", || site.lab.hosts[0].run(&add)).unwrap();
     site.on(
         2,
@@ -85,8 +87,8 @@ fn a_member_has_started_before_its_settings_were_written() {
     assert!(!site.assert_shows(0, &["node1"]).contains("--peer-urls=http://localhost"));
     site.travel(Person::default());
 
-    let update = "id=$(quoratectl --local member list | grep node1 | cut -d, -f1)
-        ! quoratectl --local member update $id --peer-urls=http://localhost:2380 --guarded 2>&1";
+    let update = "id=$(quorate ctl --local member list | grep node1 | cut -d, -f1)
+        ! quorate ctl --local member update $id --peer-urls=http://localhost:2380 --guarded 2>&1";
     assert!(one_line(&site.on(0, update)).contains("the URL is a loopback address"));
 }
 

@@ -10,7 +10,7 @@ use crate::journey::{Person, Site, TERMINAL, travel};
 
 /// Notes each key whose write was acknowledged.
 const CLIENT: &str = "for n in $(seq 600); do
-    timeout 5 quoratectl --local put /retried/$n/ yes && echo /retried/$n/ >> /root/acknowledged; sleep 2; done";
+    timeout 5 quorate ctl --local put /retried/$n/ yes && echo /retried/$n/ >> /root/acknowledged; sleep 2; done";
 
 pub struct Hosts {
     pub lab: Lab,

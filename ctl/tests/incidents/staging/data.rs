@@ -13,7 +13,7 @@ fn restore_unequally(lab: &mut Lab, flags: &[&str]) {
         flags.push("--feature-gates=InitialCorruptCheck=false");
     }
     lab.lay_out(3, "http", &flags);
-    let tool = if lab.server == Server::Quorate { "quoratectl" } else { "etcdutl" };
+    let tool = if lab.server == Server::Quorate { "quorate ctl" } else { "etcdutl" };
     for (member, file) in lab.members.iter().zip(["new.db", "new.db", "old.db"]) {
         let (name, initial, peer_url) = (&member.name, lab.initial_cluster(), &member.peer_url);
         lab.shell(&format!(
@@ -27,7 +27,7 @@ fn restore_unequally(lab: &mut Lab, flags: &[&str]) {
 fn save(lab: &Lab, colour: &str, file: &str) {
     lab.put("/colour", colour.into()).unwrap();
     lab.shell(&format!(
-        "quoratectl --endpoints {} snapshot save {file}",
+        "quorate ctl --endpoints {} snapshot save {file}",
         lab.members[0].client_url
     ));
 }
@@ -48,7 +48,7 @@ pub fn older_snapshot_under_load(lab: &mut Lab) {
     let kv = lab.client(0).kv();
     let puts = (0..1000).map(|_| kv.put(put_request("/colour", Vec::new())));
     lab.runtime.block_on(futures::future::try_join_all(puts)).unwrap();
-    lab.shell(&format!("quoratectl --endpoints {} compaction 1000", lab.members[0].client_url));
+    lab.shell(&format!("quorate ctl --endpoints {} compaction 1000", lab.members[0].client_url));
     save(lab, "green", "new.db");
     restore_unequally(lab, &[]);
     lab.elect(0);

@@ -102,12 +102,13 @@ pub fn start_backup_agent(lab: &mut Lab) {
 fn backup_agent(lab: &Lab, variables: &[(String, String)]) -> Process {
     let (dir, url) = (lab.dir().display(), &lab.members[0].client_url);
     let arguments = [
+        "backup".to_owned(),
         "run".to_owned(),
         format!("--endpoints={url}"),
         format!("--store=file://{dir}/backups"),
         format!("--status-file={dir}/status.json"),
     ];
-    let agent = Process::new("agent", lab.dir(), programs::agent(), &arguments);
+    let agent = Process::new("agent", lab.dir(), programs::quorate(), &arguments);
     let mut agent =
         variables.iter().fold(agent, |agent, (name, value)| agent.with_variable(name, value));
     agent.start().unwrap();

@@ -128,7 +128,8 @@ pub fn abandoned_leases_before_a_restart(lab: &mut Lab) {
 pub fn slow_watcher(lab: &mut Lab) {
     lab.cluster(1, &[]);
     let url = lab.members[0].client_url.clone();
-    let watcher = lab.spawn("watcher", programs::ctl(), &["--endpoints", &url, "watch", "/hot"]);
+    let watcher =
+        lab.spawn("watcher", programs::quorate(), &["ctl", "--endpoints", &url, "watch", "/hot"]);
     while !watcher.log_text().contains("PUT") {
         lab.put("/hot", Vec::new()).unwrap();
     }

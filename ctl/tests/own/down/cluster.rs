@@ -78,8 +78,8 @@ const PRELUDE: &str = "data=/var/lib/etcd/member
 stop() { systemctl stop etcd; }
 start() { systemctl start --no-block etcd; while systemctl -q is-failed etcd || [ $(systemctl is-active etcd) = inactive ]; do sleep 0.1; done; }
 remove() {
-    id=$(quoratectl --local member list | grep node1 | cut -d, -f1) pid=$(pidof etcd)
-    for _ in {1..30}; do quoratectl --local member remove $id || ! kill -0 $pid && break; sleep 1; done
+    id=$(quorate ctl --local member list | grep node1 | cut -d, -f1) pid=$(pidof etcd)
+    for _ in {1..30}; do quorate ctl --local member remove $id || ! kill -0 $pid && break; sleep 1; done
     timeout 60 tail --pid $pid -f /dev/null
 }";
 

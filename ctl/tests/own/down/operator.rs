@@ -24,7 +24,7 @@ pub struct SetUp<'a> {
     pub prelude: &'a str,
     pub before: &'a str,
     pub after: &'a str,
-    /// The flags with which `quoratectl` reaches the member.
+    /// The flags with which `quorate ctl` reaches the member.
     pub connection: &'a str,
 }
 
@@ -70,7 +70,7 @@ impl SetUp<'_> {
         println!("== {}", case.report);
         run(&format!("{before}\n{}\n{after}", case.stage))?;
         // There is no second try, because a wrong first answer is the fault to find.
-        let report = printed(host, "quoratectl doctor");
+        let report = printed(host, "quorate doctor");
         let mut parts = report.split("\n\n");
         let (headline, first) =
             (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
@@ -78,7 +78,7 @@ impl SetUp<'_> {
         let commands = Vec::from_iter(commands).join("\n");
         let asks = ["quorate recover", "quorate rejoin"].iter().any(|it| commands.contains(it));
         let consent = if asks { " --yes --wait 120" } else { "" };
-        let is_serving = format!("quoratectl {connection} --command-timeout 2s put a b");
+        let is_serving = format!("quorate ctl {connection} --command-timeout 2s put a b");
         let fixed = run(&format!(
             "{}\n{{\n:\n{commands}{consent}\n}} || exit
              for _ in {{1..100}}; do {is_serving} 2> /dev/null && exit; sleep 0.3; done; {is_serving}",

@@ -12,7 +12,7 @@ fn a_unit_is_explained_until_it_is_stopped_on_purpose() {
     let wrong_address = Case {
         report: "https://github.com/etcd-io/etcd/issues/7989",
         stage: "sed -i 's|listen-peer-urls [^ ]*|listen-peer-urls http://192.0.2.1:2380|; /^User/a Environment=ETCD_ROOT_PASSWORD=planted' $unit
-                systemctl daemon-reload; systemctl restart etcd || true; quoratectl doctor --bundle support.tar.gz || true",
+                systemctl daemon-reload; systemctl restart etcd || true; quorate doctor --bundle support.tar.gz || true",
         shows: &["node1 is down: it listens on 192.0.2.1", "systemd/system/etcd.service", "cannot assign requested address"],
         edit: "sed -i s/192.0.2.1/$ip/ $unit",
     };
@@ -26,13 +26,13 @@ fn a_unit_is_explained_until_it_is_stopped_on_purpose() {
     assert!(!archived.contains("planted"), "{archived}");
 
     host.run("systemctl stop etcd").unwrap();
-    let report = printed(host, "quoratectl doctor");
+    let report = printed(host, "quorate doctor");
     assert_shows(
         &report,
         &["node1 is stopped, and has not failed", "sudo systemctl restart etcd.service"],
     );
     assert!(!report.contains("CRITICAL") && !report.contains("192.0.2.1"), "{report}");
-    let report = printed(host, "runuser -u admin quoratectl doctor");
+    let report = printed(host, "runuser -u admin quorate doctor");
     assert_shows(
         &report,
         &["Not checked: the journal of etcd.service (permission denied; run this with sudo)"],
@@ -107,9 +107,9 @@ fn containers_in_a_crash_loop() {
     let (host, prelude) = (&lab.hosts[0], &format!("image={}", lab.image()));
     host.run(&format!("{prelude}\n{COMPOSE}")).unwrap();
     let connection = "--endpoints 127.0.0.1:22379";
-    wait_for("the cluster", || host.run(&format!("quoratectl {connection} put a b"))).unwrap();
+    wait_for("the cluster", || host.run(&format!("quorate ctl {connection} put a b"))).unwrap();
     SetUp { prelude, connection, ..PLAIN }.check(host, IN_COMPOSE);
-    let report = printed(host, "quoratectl doctor");
+    let report = printed(host, "quorate doctor");
     assert!(report.contains("3 of 3 alive") && !report.contains("is down"), "{report}");
     SetUp { prelude, connection: "", ..PLAIN }.check(host, [&IN_A_UNIT, &WITHOUT_A_VOLUME]);
 }
@@ -141,7 +141,7 @@ fn a_static_pod() {
         "the client certificate of kube-apiserver has expired",
         renew,
     ];
-    assert_shows(&printed(host, "quoratectl doctor"), &parts);
+    assert_shows(&printed(host, "quorate doctor"), &parts);
 }
 
 /// The unit has `--flag=value` lines, and plain HTTP on loopback.

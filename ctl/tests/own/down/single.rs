@@ -250,7 +250,7 @@ fn etcd_3_5_in_a_container_with_a_script() {
            -v /etc/default/etcd:/start.sh -v /etc/etcd/pki:/etc/etcd/pki -v /var/lib/etcd:/var/lib/etcd etcd:3.5.37 /start.sh",
     )
     .unwrap();
-    testbed::wait_for("the member", || host.run("quoratectl --local put a b")).unwrap();
+    testbed::wait_for("the member", || host.run("quorate ctl --local put a b")).unwrap();
     SetUp { before: "docker stop -t 0 etcd; restore", after: "docker start etcd", ..UNIT }
         .check(host, CASES);
 
@@ -262,5 +262,5 @@ fn etcd_3_5_in_a_container_with_a_script() {
     .unwrap();
     let parts =
         ["node1 is stopped, and has not failed", "the client certificate of k3s has expired"];
-    assert_shows(&printed(host, "quoratectl doctor"), &parts);
+    assert_shows(&printed(host, "quorate doctor"), &parts);
 }

@@ -17,7 +17,7 @@ backup_disks() {
         -o) printf '# public key: $public\nAGE-SECRET-KEY-17KZ6X4JPZPAVPYX6SD2A89JA0C99RZGUUUETJKRJ33CW3U4094VS3C9UXQ\n' > \$2 ;;
         -y) echo $public ;;
     esac"
-    # The packaged unit calls the agent by its released name.
+    # The packaged unit runs this link.
     ln -s ../built/quorate "$BIN/quorate-backup-agent"
     stub journalctl 'exit 0'
     stub systemctl '[ "$*" = "enable --now quorate-backup-agent" ] && exec /tmp/agent'

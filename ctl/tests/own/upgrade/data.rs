@@ -123,8 +123,10 @@ fn promotions_that_3_5_1_did_not_store_stop_3_6() {
         let id = added.split_whitespace().nth(1).unwrap();
         site.members[at].set(&initial);
         site.members[at].restart();
-        wait_for("the promotion", || output(&mut command(&[&endpoint, "member", "promote", id])))
-            .unwrap();
+        wait_for("the promotion", || {
+            output(&mut command(&["ctl", &endpoint, "member", "promote", id]))
+        })
+        .unwrap();
     }
     let report = site.check("3.6").expect(2, &["version", "members"]);
     assert_contains(report.last("evidence"), "m2 is still a learner; m3 is still a learner");
@@ -217,7 +219,7 @@ fn quorate_needs_to_rename_the_directory_and_room_for_a_copy() {
     std::fs::write(&value, vec![b'x'; 1 << 20]).unwrap();
     for key in 0..50 {
         let mut put =
-            command(&["--endpoints", &site.members[0].client_url, "--command-timeout=60s"]);
+            command(&["ctl", "--endpoints", &site.members[0].client_url, "--command-timeout=60s"]);
         put.args(["put", &key.to_string()]).stdin(std::fs::File::open(&value).unwrap());
         assert!(put.output().unwrap().status.success());
     }

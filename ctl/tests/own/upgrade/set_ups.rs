@@ -20,7 +20,7 @@ fn lab(layout: Layout) -> Lab {
 /// Waits for a verdict, and returns the report without its line breaks.
 fn check(lab: &Lab, target: &str, verdict: &str) -> String {
     let report = wait_for(verdict, || {
-        let text = lab.hosts[0].run(&format!("quoratectl doctor --upgrade-to {target} || true"))?;
+        let text = lab.hosts[0].run(&format!("quorate doctor --upgrade-to {target} || true"))?;
         let fits = text.starts_with(verdict) && !text.contains("not healthy");
         Ok(if fits { Ok(text) } else { Err(std::io::Error::other(text)) }?)
     });
@@ -33,7 +33,7 @@ fn a_unit_without_initial_flags_whose_applications_use_v2() {
     let (lab, unit) = (lab(Layout::PlainUnit), "/usr/lib/systemd/system/etcd.service");
     let run = |script: &str| lab.hosts[0].run(script).unwrap();
     let restart = "systemctl daemon-reload; systemctl restart etcd";
-    run("ETCDCTL_API=2 quoratectl set /network/config 1");
+    run("ETCDCTL_API=2 quorate ctl set /network/config 1");
     assert_contains(&check(&lab, "quorate", "NOT READY"), "does not migrate v2 keys");
     let report = check(&lab, "3.6", "NOT READY");
     assert_contains(&report, &format!("--enable-v2 is set in {unit}; v2 keys in /network"));
@@ -56,7 +56,7 @@ fn units_with_mutual_tls_or_an_empty_wal_dir() {
         check(&lab, "3.6", "READY  the cluster");
         check(&lab, "quorate", "READY  the cluster");
         if layout == Layout::TunedUnit {
-            let script = "runuser -u admin -- quoratectl doctor --upgrade-to 3.6 || true";
+            let script = "runuser -u admin -- quorate doctor --upgrade-to 3.6 || true";
             let report = lab.hosts[0].run(script).unwrap();
             assert!(!report.starts_with("READY") && report.contains("denied"), "{report}");
         }

@@ -193,7 +193,8 @@ impl Site {
     }
 
     pub fn v2(&self, arguments: &[&str]) {
-        let mut v2 = command(&[&["--endpoints", &self.members[0].client_url], arguments].concat());
+        let mut v2 =
+            command(&[&["ctl", "--endpoints", &self.members[0].client_url], arguments].concat());
         output(v2.env("ETCDCTL_API", "2")).unwrap();
     }
 

@@ -179,8 +179,9 @@ impl Bench {
     /// The verdict of the agent's S3 client. etcd stands in for the store, and responds with 404 after a handshake.
     fn as_store(&self, case: &Path, host: &str) -> Verdict {
         let mut agent = Command::new("unshare");
-        agent.args(&self.unshare).arg(programs::agent());
+        agent.args(&self.unshare).arg(programs::quorate());
         agent.args([
+            "backup",
             "list",
             "--store=s3://b/p",
             "--s3-region=r",
@@ -194,10 +195,11 @@ impl Bench {
         if error.contains("HTTP 404") { Ok(()) } else { Err(error) }
     }
 
-    /// The verdicts of `etcdctl` with etcd, `etcdctl` with Quorate, and `quoratectl` with each.
+    /// The verdicts of `etcdctl` with etcd, `etcdctl` with Quorate, and `quorate ctl` with each.
     fn connect(&self, servers: &[Member], host: &str, flags: &[String]) -> Vec<Verdict> {
-        let quoratectl = programs::ctl().to_owned();
-        let tools = [(reference(Version::V3_7_4, "etcdctl"), GO_CAUSES), (quoratectl, &[])];
+        let etcdctl = vec![reference(Version::V3_7_4, "etcdctl").display().to_string()];
+        let ours = vec![programs::quorate().display().to_string(), "ctl".to_owned()];
+        let tools = [(etcdctl, GO_CAUSES), (ours, &[])];
         let pairs = tools.iter().flat_map(|tool| servers.iter().map(move |server| (tool, server)));
         let verdicts = pairs.map(|((tool, own_causes), server)| {
             let endpoint = format!("--endpoints={}", server.client_url.replace("127.0.0.1", host));
@@ -208,8 +210,7 @@ impl Bench {
                 let line =
                     format!("--dial-timeout={millis}ms --command-timeout={millis}ms put a b");
                 let mut words =
-                    [&self.unshare, &[tool.display().to_string(), endpoint.clone()][..], flags]
-                        .concat();
+                    [&self.unshare[..], &tool[..], std::slice::from_ref(&endpoint), flags].concat();
                 words.extend(line.split(' ').map(str::to_owned));
                 let result = run(Path::new("unshare"), &words);
                 let has_cause = CAUSES.iter().chain(*own_causes).any(|it| result.err.contains(it));

@@ -46,7 +46,7 @@ fn a_silent_first_server_does_not_outlast_the_dial_timeout() {
     let set_up = SetUp { name: "m.dc", servers, resolv_conf, ..SetUp::default() };
     start_name_servers(&set_up);
     let (address, log) =
-        run(&set_up, programs::ctl(), "--endpoints=URL --command-timeout=20s get a");
+        run(&set_up, programs::quorate(), "ctl --endpoints=URL --command-timeout=20s get a");
     assert_eq!(address, Some(ip), "{log}");
 }
 
@@ -55,7 +55,7 @@ fn doctor_names_a_failed_lookup() {
     for server in [Some(NameServer::default()), None, serving([Reply::Silence; 2])] {
         let set_up = SetUp { name: "m.dc", servers: vec![server], ..SetUp::default() };
         start_name_servers(&set_up);
-        let (_, report) = run(&set_up, programs::ctl(), "--endpoints=URL doctor");
+        let (_, report) = run(&set_up, programs::quorate(), "doctor --endpoints=URL");
         assert!(report.contains("host name does not resolve"), "{set_up:?}\n{report}");
         assert!(report.contains("lookup m.dc"), "{report}");
     }
@@ -72,10 +72,13 @@ fn compare(set_up: &SetUp) -> Option<IpAddr> {
     assert!(expected.is_some() || log.contains("dial tcp: lookup"), "{log}");
     // The tools retry until their timeout.
     let limit = if expected.is_some() { 60 } else { 1 };
-    let ctl = format!("--endpoints=URL --dial-timeout={limit}s --command-timeout={limit}s get a");
-    let agent =
-        format!("list --store=s3://b/p --s3-region=r --s3-endpoint=URL --store-timeout={limit}");
-    let ours = [(programs::server(), JOIN), (programs::ctl(), &ctl), (programs::agent(), &agent)];
+    let ctl =
+        format!("ctl --endpoints=URL --dial-timeout={limit}s --command-timeout={limit}s get a");
+    let agent = format!(
+        "backup list --store=s3://b/p --s3-region=r --s3-endpoint=URL --store-timeout={limit}"
+    );
+    let ours =
+        [(programs::server(), JOIN), (programs::quorate(), &ctl), (programs::quorate(), &agent)];
     for (program, line) in ours {
         let (address, log) = run(set_up, program, line);
         assert_eq!(address, expected, "{} with {set_up:?}\n{log}", program.display());

@@ -85,9 +85,10 @@ impl Trial<'_> {
         };
         let expected =
             Vec::from_iter([&self.written].into_iter().chain(&self.equivalent).map(by_etcdutl));
-        let ctl = programs::ctl();
-        let tools: [(&Path, &[&str]); 2] =
-            [(ctl, &["snapshot", "restore"]), (programs::server(), &["restore"])];
+        let tools: [(&Path, &[&str]); 2] = [
+            (programs::quorate(), &["ctl", "snapshot", "restore"]),
+            (programs::server(), &["restore"]),
+        ];
         for (tool, command) in tools {
             let ours = self.restore(tool, command, programs::server(), &self.written);
             agree(&command.join(" "), &ours, &Vec::from_iter(&expected), 0)?;
@@ -256,7 +257,7 @@ fn doctor_predicts_which_paths_are_migrated() {
         lab.run(&etcd("etcd"), &settings, Form::Flags);
         let mut running = lab.start(&etcd("etcd"), &settings, Form::Flags).unwrap();
         let doctor = ["doctor", "--upgrade-to=quorate", "--write-out=json"];
-        let report = lab.run_tool(programs::ctl(), &doctor).stdout;
+        let report = lab.run_tool(programs::quorate(), &doctor).stdout;
         let report: serde_json::Value = serde_json::from_slice(&report).unwrap();
         let has_rule = |list: &str| report[list].to_string().contains("upgrade-migration");
         assert!(
@@ -284,7 +285,7 @@ fn doctor_predicts_that_a_value_must_be_utf_8() {
     };
     let mut running = with_latin_1(&etcd("etcd")).unwrap();
     let doctor = ["doctor", "--upgrade-to=quorate"];
-    let report = lab.run_tool(programs::ctl(), &doctor).stdout;
+    let report = lab.run_tool(programs::quorate(), &doctor).stdout;
     let report = String::from_utf8(report).unwrap();
     assert!(report.contains("--log-outputs is not UTF-8"), "{report}");
     running.stop(TIMEOUT).unwrap();

@@ -1,4 +1,4 @@
-//! The endpoints and paths that `quoratectl` takes, compared with `etcdctl` and `etcdutl`. `docs/quoratectl.md` explains
+//! The endpoints and paths that `quorate ctl` takes, compared with `etcdctl` and `etcdutl`. `docs/quoratectl.md` explains
 //! the differences.
 
 use super::cases::{PATHS, usual_settings};
@@ -27,7 +27,7 @@ const SECURE_ENDPOINTS: &[&str] = &[
     "127.0.0.1:2379", "unixs://localhost:2",
 ];
 
-/// Endpoints that work with only one of the two, as (endpoint, has certificates, works with `quoratectl`).
+/// Endpoints that work with only one of the two, as (endpoint, has certificates, works with `quorate ctl`).
 const DIFFERENCES: &[(&str, bool, bool)] = &[
     ("http://127.0.0.1", false, true),
     ("127.0.0.1:2379/", false, true),
@@ -61,12 +61,21 @@ fn endpoints_match_etcdctl() {
         let endpoints = format!("--endpoints={text}");
         let flags = CERTIFICATES.into_iter().filter(|_| has_tls).chain([endpoints.as_str()]);
         let flags = Vec::from_iter(flags.map(|flag| lab.expand(flag)));
-        let spawn = |program: PathBuf| {
+        let spawn = |(program, prefix): (PathBuf, Option<&str>)| {
             let mut command = Command::new(program);
-            command.args(&flags).args(["--dial-timeout=20s", "--command-timeout=20s", "get", "k"]);
+            command.args(prefix).args(&flags).args([
+                "--dial-timeout=20s",
+                "--command-timeout=20s",
+                "get",
+                "k",
+            ]);
             command.current_dir(&lab.work).stderr(std::process::Stdio::piped()).spawn().unwrap()
         };
-        (text, works, [etcd("etcdctl"), programs::ctl().to_owned()].map(spawn))
+        (
+            text,
+            works,
+            [(etcd("etcdctl"), None), (programs::quorate().to_owned(), Some("ctl"))].map(spawn),
+        )
     });
     let mut failures = Vec::new();
     for (text, works, children) in Vec::from_iter(started) {
@@ -105,13 +114,14 @@ fn paths_match_etcdctl_and_etcdutl() {
             let flags = CERTIFICATES.iter().filter(|_| tool == "etcdctl").copied();
             let words = flags.chain(line.split(' ')).map(|word| word.replace("PATH", path));
             let words = Vec::from_iter(words);
-            let run = |program: &Path| {
+            let run = |program: &Path, words: &[String]| {
                 lab.reset(x.as_deref());
-                let is_done = lab.run_tool(program, &words).status.success();
+                let is_done = lab.run_tool(program, words).status.success();
                 let files = walk(&lab.work).into_iter().filter(|path| is_done && path.is_file());
                 (is_done, BTreeSet::from_iter(files))
             };
-            let (theirs, ours) = (run(&etcd(tool)), run(programs::ctl()));
+            let theirs = run(&etcd(tool), &words);
+            let ours = run(programs::quorate(), &[&["ctl".to_owned()], &words[..]].concat());
             if theirs != ours {
                 let files = Vec::from_iter(theirs.1.symmetric_difference(&ours.1).take(3));
                 failures.push(format!("{line} {path:?}: {:?} {files:?}", (theirs.0, ours.0)));

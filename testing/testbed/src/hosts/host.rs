@@ -170,13 +170,13 @@ impl Host {
 
     /// Makes this a host on which no tool was ever installed.
     pub fn remove_tools(&self) -> Result<()> {
-        let links = programs::RELEASED_NAMES.join(" ");
+        let links = programs::LINKS.join(" ");
         let files = AGENT_FILES.map(|(_, path)| format!("/{path}")).join(" ");
         let script = format!("cd /usr/bin; rm quorate {links} {files}; systemctl daemon-reload");
         self.run(&script).map(drop)
     }
 
-    /// Makes this a host to which someone has only copied the file `quorate`. It has no released name, and no unit.
+    /// Makes this a host to which someone has only copied the file `quorate`. It has no link, and no unit.
     pub fn keep_only_quorate(&self) -> Result<()> {
         self.run("cp /usr/bin/quorate /usr/local/bin")?;
         self.remove_tools()

@@ -44,7 +44,7 @@ pub(super) fn create_layer(layer: &Path, network: &Network, server: &Path) -> Re
 
     let bin = layer.join("usr/bin");
     link(&programs::quorate().canonicalize()?, &bin.join(programs::QUORATE))?;
-    programs::link_released_names(&bin)?;
+    programs::add_links(&bin)?;
     for (name, path) in AGENT_FILES {
         link(&repository().join("packaging/agent").join(name), &layer.join(path))?;
     }

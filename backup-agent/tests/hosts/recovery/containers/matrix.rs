@@ -13,7 +13,7 @@ use testbed::{Version, programs, wait_for};
 
 use super::cells::{Cell, Network, Owner, Storage, sample};
 use super::deployment::Deployment;
-use crate::recovery::operator::{AGENT, etcd, fails, printed_rejoin, rejoin_with_edits, run};
+use crate::recovery::operator::{etcd, fails, printed_rejoin, rejoin_with_edits, run};
 
 const WAIT: &str = "--wait 60";
 const KEPT: &str = "{{.Config.Healthcheck.Test}} {{.HostConfig.GroupAdd}} {{.HostConfig.RestartPolicy}} \
@@ -125,7 +125,7 @@ impl<'a> Trial<'a> {
                 "docker stop etcd"
             })?;
         }
-        let command = format!("{AGENT} {rejoin} --yes {WAIT} {}", self.login);
+        let command = format!("quorate {rejoin} --yes {WAIT} {}", self.login);
         rejoin_with_edits(self.lab, replacement.host, &command, self.cell.owner != Owner::Engine)?;
         assert_eq!(words(replacement.inspect(KEPT)?), kept);
         replacement.restart()?;

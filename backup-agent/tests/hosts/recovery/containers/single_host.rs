@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use testbed::hosts::{Host, Lab, Layout, Plan};
 use testbed::{Version, wait_for};
 
-use crate::recovery::operator::{AGENT, WAIT, etcd, fails, rejoin_with_edits, run};
+use crate::recovery::operator::{WAIT, etcd, fails, rejoin_with_edits, run};
 
 fn start() -> Result<Lab> {
     let plan = Plan::new(Layout::Engines, etcd(Version::V3_6_18));
@@ -42,8 +42,8 @@ fn compose_up(lab: &Lab, n_members: usize, is_published: bool) -> Result<()> {
     lab.hosts[0].run(&script).map(drop)
 }
 
-fn quoratectl(host: &Host, arguments: &str) -> Result<String> {
-    wait_for("a response", || host.run(&format!("quoratectl {arguments}")))
+fn ctl(host: &Host, arguments: &str) -> Result<String> {
+    wait_for("a response", || host.run(&format!("quorate ctl {arguments}")))
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn three_services_are_recovered_only_once_they_are_lost() -> Result<()> {
     let lab = start()?;
     let host = &lab.hosts[0];
     compose_up(&lab, 3, true)?;
-    quoratectl(host, "--endpoints 127.0.0.1:32379 put key value")?;
+    ctl(host, "--endpoints 127.0.0.1:32379 put key value")?;
     let recover = format!("recover --yes {WAIT} --member etcd3");
     fails(host, &recover, 7, "the cluster is not lost: etcd3 has a quorum")?;
     host.run("docker compose pause")?;
@@ -61,7 +61,7 @@ fn three_services_are_recovered_only_once_they_are_lost() -> Result<()> {
     host.run("docker compose unpause")?;
     unasked?;
     host.run("docker compose stop -t 1 etcd3")?;
-    quoratectl(host, "--endpoints 127.0.0.1:12379 get key")?;
+    ctl(host, "--endpoints 127.0.0.1:12379 get key")?;
     fails(host, &recover, 7, "the cluster is not lost: etcd1 has a quorum")?;
 
     host.run("docker compose kill; docker compose rm -f etcd1 etcd2; rm -r data1 data2")?;
@@ -86,11 +86,8 @@ fn three_services_are_recovered_only_once_they_are_lost() -> Result<()> {
         rejoin_with_edits(&lab, host, &format!("{} --yes {WAIT}", pair[1]), true)?;
     }
     host.run("docker compose down -t 1; docker compose up -d")?;
-    assert_eq!(quoratectl(host, "--endpoints 127.0.0.1:22379 get key")?, "key\nvalue\n");
-    assert_eq!(
-        quoratectl(host, "--endpoints 127.0.0.1:12379 member list")?.matches("false").count(),
-        3
-    );
+    assert_eq!(ctl(host, "--endpoints 127.0.0.1:22379 get key")?, "key\nvalue\n");
+    assert_eq!(ctl(host, "--endpoints 127.0.0.1:12379 member list")?.matches("false").count(), 3);
     Ok(())
 }
 
@@ -101,21 +98,21 @@ fn doctor_tells_the_recovered_cluster_from_an_empty_majority() -> Result<()> {
     let lab = start()?;
     let host = &lab.hosts[0];
     compose_up(&lab, 3, true)?;
-    quoratectl(host, "--endpoints 127.0.0.1:32379 put key value")?;
+    ctl(host, "--endpoints 127.0.0.1:32379 put key value")?;
     host.run(
         "docker compose kill etcd1 etcd2; docker compose rm -f etcd1 etcd2; rm -r data1 data2",
     )?;
     run(host, &format!("recover --yes {WAIT}"))?;
     host.run("docker compose up -d")?;
-    quoratectl(host, "--endpoints 127.0.0.1:12379 put stray value")?;
+    ctl(host, "--endpoints 127.0.0.1:12379 put stray value")?;
     let endpoints = "127.0.0.1:12379,127.0.0.1:22379,127.0.0.1:32379";
-    let printed = host.run(&format!("quoratectl doctor --endpoints {endpoints} || true"))?;
+    let printed = host.run(&format!("quorate doctor --endpoints {endpoints} || true"))?;
     let current = printed.lines().find(|line| line.contains("the current one is"));
     ensure!(current.is_some_and(|line| line.ends_with("127.0.0.1:32379")), "{printed}");
     ensure!(!printed.contains("move its data directory aside"), "{printed}");
     host.run("docker compose stop -t 1 etcd1 etcd2")?;
-    rejoin_with_edits(&lab, host, &format!("{AGENT} rejoin --member etcd1 --yes {WAIT}"), true)?;
-    assert_eq!(quoratectl(host, "--endpoints 127.0.0.1:12379 get a --from-key")?, "key\nvalue\n");
+    rejoin_with_edits(&lab, host, &format!("quorate rejoin --member etcd1 --yes {WAIT}"), true)?;
+    assert_eq!(ctl(host, "--endpoints 127.0.0.1:12379 get a --from-key")?, "key\nvalue\n");
     Ok(())
 }
 
@@ -127,17 +124,17 @@ fn doctor_sees_all_services_without_flags() -> Result<()> {
     let host = &lab.hosts[0];
     let shows = |wanted: &[&str]| {
         wait_for("the report", || {
-            let printed = host.run("quoratectl doctor || true")?;
+            let printed = host.run("quorate doctor || true")?;
             ensure!(wanted.iter().all(|text| printed.contains(text)), "{printed}");
             Ok(())
         })
     };
     compose_up(&lab, 3, true)?;
     shows(&["HEALTHY  3 of 3 alive, can lose 1"])?;
-    quoratectl(host, "--endpoints 127.0.0.1:32379 user add root:secret")?;
+    ctl(host, "--endpoints 127.0.0.1:32379 user add root:secret")?;
     host.run("docker compose kill etcd1")?;
     shows(&["2 of 3 alive, can lose 0", "etcd1 is stopped", "docker restart"])?;
-    quoratectl(host, "--endpoints 127.0.0.1:32379 auth enable")?;
+    ctl(host, "--endpoints 127.0.0.1:32379 auth enable")?;
     host.run("docker compose kill etcd2")?;
     shows(&["CRITICAL  1 of 3 alive", "quorum lost: etcd1, etcd2 down"])
 }
@@ -149,12 +146,12 @@ fn a_single_member_without_published_ports_is_restored() -> Result<()> {
     let lab = start()?;
     let host = &lab.hosts[0];
     compose_up(&lab, 1, false)?;
-    quoratectl(host, "--local put key value")?;
+    ctl(host, "--local put key value")?;
     fails(host, "recover --yes", 7, "the cluster is not lost: etcd1 has a quorum")?;
-    quoratectl(host, "--local snapshot save saved.db")?;
-    host.run("quoratectl --local del key; docker compose stop")?;
+    ctl(host, "--local snapshot save saved.db")?;
+    host.run("quorate ctl --local del key; docker compose stop")?;
     run(host, &format!("recover --yes {WAIT} --in-place --from-file saved.db"))?;
-    assert_eq!(quoratectl(host, "--local get key")?, "key\nvalue\n");
+    assert_eq!(ctl(host, "--local get key")?, "key\nvalue\n");
     Ok(())
 }
 
@@ -164,7 +161,7 @@ fn data_is_not_moved_while_something_unknown_restarts_the_member() -> Result<()>
     let lab = start()?;
     let host = &lab.hosts[0];
     compose_up(&lab, 2, true)?;
-    quoratectl(host, "--endpoints 127.0.0.1:12379 put key value")?;
+    ctl(host, "--endpoints 127.0.0.1:12379 put key value")?;
     host.run("docker compose kill etcd2; docker compose rm -f etcd2")?;
     let recover = format!("recover --yes {WAIT}");
     host.run("systemd-run --unit attached docker start --attach root-etcd1-1")?;
@@ -176,6 +173,6 @@ fn data_is_not_moved_while_something_unknown_restarts_the_member() -> Result<()>
     fails(host, &recover, 7, "etcd1 does not stay stopped")?;
     host.run("test -d data1/member; test ! -e data1.before-*; touch enough")?;
     run(host, &recover)?;
-    assert_eq!(quoratectl(host, "--endpoints 127.0.0.1:12379 get key")?, "key\nvalue\n");
+    assert_eq!(ctl(host, "--endpoints 127.0.0.1:12379 get key")?, "key\nvalue\n");
     Ok(())
 }

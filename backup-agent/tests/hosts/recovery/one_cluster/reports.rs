@@ -5,8 +5,7 @@ use testbed::hosts::{Host, Layout};
 use testbed::wait_for;
 
 use crate::recovery::operator::{
-    AGENT, STORE, WAIT, bring_back, fails, power_off, replicated_keys, run, start,
-    wait_for_no_quorum,
+    STORE, WAIT, bring_back, fails, power_off, replicated_keys, run, start, wait_for_no_quorum,
 };
 
 const ALARM: &str = "two clusters are running";
@@ -14,7 +13,7 @@ const ALARM: &str = "two clusters are running";
 fn start_agent(host: &Host) -> Result<()> {
     host.run(&format!(
         "mkdir -p /run/quorate-backup-agent
-        systemd-run --setenv=AWS_EC2_METADATA_DISABLED=true {AGENT} run --schedule @yearly {STORE} \
+        systemd-run --setenv=AWS_EC2_METADATA_DISABLED=true quorate backup run --schedule @yearly {STORE} \
             --overdue-after 5s --lease-duration 6s --status-file /run/quorate-backup-agent/status.json \
             --on-failure 'printenv QUORATE_NOTIFY_TEXT >> /mnt/shared/{}.log'",
         host.name
@@ -55,11 +54,11 @@ fn doctor(host: &Host) -> Result<String> {
 fn check_quiet(host: &Host) -> Result<()> {
     wait_for_agent(host, false)?;
     wait_for("a good status", || {
-        let status = host.run(&format!("{AGENT} status {STORE}"))?;
+        let status = host.run(&format!("quorate backup status {STORE}"))?;
         ensure!(status.starts_with("OK"), "{status}");
         Ok(())
     })?;
-    run(host, &format!("check {STORE}"))?;
+    run(host, &format!("backup check {STORE}"))?;
     let report = doctor(host)?;
     ensure!(!report.contains("CRITICAL") && !report.contains(ALARM), "{report}");
     Ok(())
@@ -68,10 +67,11 @@ fn check_quiet(host: &Host) -> Result<()> {
 /// Returns `doctor`'s report.
 fn check_alarm(host: &Host, current_url: &str) -> Result<String> {
     wait_for_agent(host, true)?;
-    let status = wait_for("the alarm", || fails(host, &format!("status {STORE}"), 7, ALARM))?;
+    let status =
+        wait_for("the alarm", || fails(host, &format!("backup status {STORE}"), 7, ALARM))?;
     println!("{status}");
     ensure!(status.starts_with("CRITICAL") && status.contains(current_url), "{status}");
-    fails(host, &format!("check {STORE}"), 7, ALARM)?;
+    fails(host, &format!("backup check {STORE}"), 7, ALARM)?;
     doctor(host)
 }
 
@@ -119,7 +119,7 @@ fn the_old_majority_is_reported_on_both_sides_until_it_has_rejoined() -> Result<
         })?;
     }
     fails(&lab.hosts[1], &format!("backup now {STORE}"), 7, "different clusters")?;
-    let latest = run(&lab.hosts[1], &format!("keys /acknowledged/ {STORE}"))?;
+    let latest = run(&lab.hosts[1], &format!("backup keys /acknowledged/ {STORE}"))?;
     ensure!(current_keys.iter().all(|key| latest.contains(key)), "{latest}");
 
     for host in &lab.hosts[1..] {

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use testbed::hosts::{Host, Lab, Layout, Plan};
 use testbed::{Process, wait_for};
 
-use crate::recovery::operator::{AGENT, WAIT, replicated_keys};
+use crate::recovery::operator::{WAIT, replicated_keys};
 
 pub const STOPPED: &str = "stopped the writes of cluster";
 const STATUS: &str = "/run/quorate-backup-agent/status.json";
@@ -88,7 +88,7 @@ impl Site {
             return Ok(());
         }
         let script = format!(
-            "mkdir -p /run/quorate-backup-agent; {} exec {AGENT} run --schedule @yearly --overdue-after 5s \
+            "mkdir -p /run/quorate-backup-agent; {} exec quorate backup run --schedule @yearly --overdue-after 5s \
              --lease-duration 6s --status-file {STATUS} --on-failure 'printenv QUORATE_NOTIFY_TEXT >> /mnt/shared/sent'",
             self.variables()
         );

@@ -138,7 +138,7 @@ async fn a_full_learner_is_promoted_only_once_it_has_room() {
 
     cluster.stop(1);
     let dir = cluster.dir().join("n4");
-    shell(&format!("{} defrag --data-dir {}", programs::ctl().display(), dir.display()));
+    shell(&format!("quorate ctl defrag --data-dir {}", dir.display()));
     cluster.restart(1);
     let learner = finding(&*until_allowed(&client, &promote).await, "learner");
     change_membership(&commands(&learner, "promote"));

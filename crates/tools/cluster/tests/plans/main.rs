@@ -131,7 +131,7 @@ async fn done(client: &Client, act: &Operation) -> AuditRecord {
 fn shell(line: &str) -> String {
     let etcdctl = reference(Version::V3_7_4, "etcdctl");
     let dir = etcdctl.parent().expect("a directory").display().to_string();
-    let built = programs::released_dir().display();
+    let built = programs::dir().display();
     let path = format!("{dir}:{built}:{}", std::env::var("PATH").unwrap_or_default());
     let output = Command::new("bash").args(["-c", line]).env("PATH", path).output();
     let output = output.expect("bash runs");

@@ -37,7 +37,7 @@ fn commands(cluster: ClusterSnapshot, pod: DownPod) -> Vec<String> {
 #[test]
 fn each_workload_has_its_replacement() {
     let remove = &*format!("member remove {} --guarded", samples::IDS[2]);
-    let on_node = "sudo quoratectl doctor";
+    let on_node = "sudo quorate doctor";
     let cases: [(Joining, &[&str], &[&str]); 5] = [
         (Joining::Chart, &[DISCARD], &["delete pod/n3"]),
         (Joining::Bitnami, &[remove, DISCARD], &[DISCARD]),
