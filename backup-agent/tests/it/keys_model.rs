@@ -121,7 +121,8 @@ async fn check_reads(model: &mut Model, agent: &Agent, source: &[&str], first: u
     let (revision, to_revision) = (format!("--revision={from}"), format!("--to-revision={to}"));
     let prefix = *PREFIXES.choose(&mut model.random).expect("a prefix");
 
-    let listed = json(agent, &["backup", "keys", "--hex", &hex::encode(prefix), &revision], source).await;
+    let listed =
+        json(agent, &["backup", "keys", "--hex", &hex::encode(prefix), &revision], source).await;
     let row = |entry: &Value| {
         (
             decoded(&entry["key_base64"]),
@@ -140,7 +141,8 @@ async fn check_reads(model: &mut Model, agent: &Agent, source: &[&str], first: u
     if let Some((key, (value, _))) =
         model.states[from].iter().max_by_key(|(_, (value, _))| value.len())
     {
-        let read = json(agent, &["backup", "get", "--hex", &hex::encode(key), &revision], source).await;
+        let read =
+            json(agent, &["backup", "get", "--hex", &hex::encode(key), &revision], source).await;
         assert!(decoded(&read["value_base64"]) == *value, "{source:?}");
     }
 
