@@ -62,12 +62,11 @@ pub fn of_screen(screen: &mut dyn Screen, world: &World) -> Vec<Request> {
 
 /// Writes the listing to a new file in the working directory. `why_partial` has the reasons for missing rows.
 pub fn file(listing: Listing, why_partial: &[String], world: &World) -> Vec<Request> {
-    let listing = &listing.exported();
     if listing.rows.is_empty() {
         return vec![Request::ShowMessage("nothing to export".into())];
     }
     let path = format!("quorate-{}-{}.csv", listing.title, stamp(world.now)).into();
-    let content = csv(listing).into_bytes();
+    let content = csv(&listing).into_bytes();
     vec![Request::Do(match why_partial {
         [] => Effect::Write { path, content },
         reasons => Effect::WritePartial { path, content, reason: reasons.join(", ") },

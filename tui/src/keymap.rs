@@ -207,20 +207,6 @@ const TABLE: &[DefaultBinding] = &[
     ("suspend", Action::Suspend, &[control('z')], "suspend to the shell (resume with fg)"),
 ];
 
-/// Actions that were added after the config file format was released. If a config file binds the default key of one of
-/// them to another action, the config file wins, so that existing files stay valid.
-const ADDED_LATER: &[&str] = &[
-    "load",
-    "not-checked",
-    "backups",
-    "open-time",
-    "changes",
-    "recover",
-    "log",
-    "lease",
-    "search-values",
-];
-
 /// Keys that delete or kill in other tools. They can never be bound.
 const RESERVED: [Key; 8] = [
     plain(Char('d')),
@@ -268,7 +254,8 @@ impl Default for Keymap {
 }
 
 impl Keymap {
-    /// The default table with some actions rebound. Ctrl-C always quits.
+    /// The default table with some actions rebound. A rebound key is taken from its default action, unless that is
+    /// `quit`. Ctrl-C always quits.
     ///
     /// # Errors
     /// An unknown action or key, or a key that is bound twice.
@@ -285,7 +272,7 @@ impl Keymap {
         let rebound = keymap.bindings.iter().filter(|binding| changes.contains_key(binding.name));
         let taken: Vec<Key> = rebound.flat_map(|binding| binding.keys.clone()).collect();
         for binding in &mut keymap.bindings {
-            if ADDED_LATER.contains(&binding.name) && !changes.contains_key(binding.name) {
+            if binding.action != Action::Quit && !changes.contains_key(binding.name) {
                 binding.keys.retain(|key| !taken.contains(key));
             }
         }
@@ -393,7 +380,7 @@ mod tests {
         }
     }
 
-    /// The config file can rebind keys, but not to a key that is already used or reserved.
+    /// The config file can rebind keys, but not to a key that quits or is reserved.
     #[test]
     fn a_file_binds_other_keys() {
         let with = |name: &str, keys: &str| Keymap::with(&[(name.into(), keys.into())].into());
@@ -405,6 +392,11 @@ mod tests {
         assert_eq!(with("menu", "d").unwrap_err(), KeymapError::Reserved("d".into()));
         assert_eq!(with("fly", "f").unwrap_err(), KeymapError::UnknownAction("fly".into()));
         assert_eq!(with("menu", "u").unwrap().action(press('u')), Some(Action::Menu));
+        let taken = with("menu", "?").unwrap();
+        assert_eq!(taken.action(press('?')), Some(Action::Menu));
+        assert_eq!(taken.label(Action::Help, true), "F1");
+        let twice = [("menu".into(), "o".into()), ("help".into(), "o".into())].into();
+        assert_eq!(Keymap::with(&twice).unwrap_err(), KeymapError::BoundTwice("menu", "help"));
         let quit = with("quit", "Q").unwrap();
         assert_eq!(quit.label(Action::Quit, true), "Q Ctrl-C", "Ctrl-C always quits");
     }

@@ -67,14 +67,14 @@ pub fn json(world: &World) -> serde_json::Result<String> {
 
 /// The member table, as it is exported.
 pub fn members(world: &World) -> Listing {
-    screens::create(&Location::Members).listing(world).exported()
+    screens::create(&Location::Members).listing(world)
 }
 
 /// One status line for monitoring, and its exit code: 0 healthy, 1 warning, 2 critical, 3 unknown.
 pub fn check(world: &World) -> (String, u8) {
     let titles = world.report.findings.iter().filter(|finding| finding.severity != Severity::Info);
     let titles: Vec<&str> = titles.map(|finding| finding.title.as_str()).collect();
-    let mut line = format!("{}: {}", world.name(), verdict(world).check_label);
+    let mut line = format!("{}: {}", world.name(), verdict(world).label);
     for part in votes(&world.cluster).into_iter().chain(titles.into_iter().map(str::to_owned)) {
         line = line + "; " + &part;
     }

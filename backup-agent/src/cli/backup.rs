@@ -103,7 +103,7 @@ impl NowCommand {
         };
         let manifest = within_deadline(deadline, backup).await?;
         match ui.format() {
-            Output::Json => ui.json(&manifest.for_output()),
+            Output::Json => ui.json(&manifest),
             Output::Table => print_manifest(ui, &manifest, self.pin),
         }
         if let Ok(catalogue) = Catalogue::read(store.as_ref()).await {

@@ -70,7 +70,7 @@ impl ListCommand {
                 listing: Listing {
                     undone: undone(&backups, &catalogue),
                     invalid,
-                    backups: backups.into_iter().map(Manifest::for_output).collect(),
+                    backups: backups.into_iter().cloned().collect(),
                     damaged: damaged
                         .map(|(object, reason)| DamagedObject { object, reason })
                         .collect(),

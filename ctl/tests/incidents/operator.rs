@@ -35,7 +35,7 @@ impl Diagnosis {
             |it: &Value| it["rule"] == "local-member" && it["severity"] == "critical";
         match (self.json["cluster_id"].get("value"), has("critical"), has("warning")) {
             _ if self.findings().iter().any(is_seen_here) => 2,
-            (None, ..) if self.json["state"] == "out_of_sight" => 3,
+            (None, ..) if self.json["state"] == "no_contact" => 3,
             (_, true, _) => 2,
             (_, _, has_warning) => has_warning.into(),
         }

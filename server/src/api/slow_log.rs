@@ -89,9 +89,6 @@ impl Drop for RequestStats {
             "response count" = self.response.0,
             "response size" = self.response.1,
             "request content" = self.content.as_str(),
-            // The names that earlier releases used for `response type` and `time spent`. Scripts may depend on them.
-            response_type = rpc.path,
-            took_ms = took.as_millis() as u64,
             "request stats"
         );
     }

@@ -176,9 +176,5 @@ async fn a_slow_sync_is_logged_once() {
     for record in &records {
         assert_fields(record, &json!({"level": "warn", "expected-duration": "1s"}));
         assert_duration(record, "took");
-        // The field name of earlier Quorate releases. etcd does not log it.
-        if std::env::var_os("FAULT_SERVER").is_none() {
-            assert!(record["took-ms"].as_u64().is_some_and(|took| took >= 1000), "{record}");
-        }
     }
 }

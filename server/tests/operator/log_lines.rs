@@ -25,8 +25,7 @@ async fn wait_for(process: &Process, message: &str, peer: &str, count: usize) ->
     until(message, POLLING, async || find()).await
 }
 
-/// A peer that stops and comes back is logged with etcd's messages and fields. Quorate also logs a `peer` field, as
-/// earlier releases did.
+/// A peer that stops and comes back is logged with etcd's messages and fields.
 #[tokio::test]
 async fn peer_outages_are_logged_as_by_etcd() {
     for (_, program) in both_servers() {
@@ -42,9 +41,6 @@ async fn peer_outages_are_logged_as_by_etcd() {
         let inactive = "peer became inactive (message send to peer failed)";
         let line = wait_for(observer, inactive, &id, 1).await;
         assert!(line["level"] == "warn" && line["error"].is_string(), "{line}");
-        if program == programs::server() {
-            assert!(active["peer"] == id && line["peer"] == id, "{active}\n{line}");
-        }
         peer.start().unwrap();
         wait_for(observer, "peer became active", &id, 2).await;
     }

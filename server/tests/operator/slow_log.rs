@@ -94,22 +94,12 @@ fn lines(log: &str, message: &str) -> Vec<Value> {
     lines
 }
 
-/// Checks and removes the fields that Quorate logs in addition to etcd's, under the names of earlier releases.
-fn take_released_fields(line: &mut Value) {
-    let fields = line.as_object_mut().unwrap();
-    assert_eq!(fields.remove("response-type").as_ref(), Some(&fields["response type"]));
-    assert!(fields.remove("took-ms").is_some_and(|took| took.is_u64()), "{fields:?}");
-}
-
 #[tokio::test]
 async fn slow_requests_are_logged_with_etcds_fields() {
     let ours = log_of(programs::server()).await;
     let theirs = log_of(&reference(Version::V3_7_4, "etcd")).await;
     for message in MESSAGES {
-        let (mut ours, theirs) = (lines(&ours, message), lines(&theirs, message));
-        if message == "request stats" {
-            ours.iter_mut().for_each(take_released_fields);
-        }
+        let (ours, theirs) = (lines(&ours, message), lines(&theirs, message));
         assert_eq!((ours.len(), theirs.len()), (REQUESTS, REQUESTS), "{ours:#?}\n{theirs:#?}");
         for (ours, theirs) in ours.iter().zip(&theirs) {
             assert_eq!(ours, theirs);

@@ -11,18 +11,16 @@ use super::World;
 pub struct Verdict {
     pub sign: &'static str,
     pub label: &'static str,
-    /// The label that `--check` prints. Scripts match it, so it keeps its released wording.
-    pub check_label: &'static str,
     pub style: Style,
 }
 
 pub fn verdict(world: &World) -> Verdict {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
-    let of = |sign, label, style| Verdict { sign, label, check_label: label, style };
+    let of = |sign, label, style| Verdict { sign, label, style };
     let (cluster, state) = (&world.cluster, world.report.state);
     let is_connecting = cluster.members.is_empty() && world.report.findings.is_empty();
     if cluster.round == 0 || is_connecting {
-        return Verdict { check_label: "asking", ..of(symbols.waiting, "connecting", theme.quiet) };
+        return of(symbols.waiting, "connecting", theme.quiet);
     }
     let critical = |label| of(symbols.critical, label, theme.critical);
     let is_critical = |finding: &Finding| finding.severity == Severity::Critical;
@@ -33,16 +31,11 @@ pub fn verdict(world: &World) -> Verdict {
             critical("critical")
         }
         ClusterState::Degraded => of(symbols.warning, state.label(), theme.warning),
-        ClusterState::NoQuorum => critical(state.label()),
-        ClusterState::NoLeaderInSight => {
-            Verdict { check_label: "no leader in sight", ..critical(state.label()) }
+        ClusterState::NoQuorum | ClusterState::NoLeaderVisible => critical(state.label()),
+        ClusterState::NoContact if cluster.denies_access() => {
+            of(symbols.warning, "no access", theme.warning)
         }
-        ClusterState::OutOfSight if cluster.denies_access() => {
-            Verdict { check_label: "refuses us", ..of(symbols.warning, "no access", theme.warning) }
-        }
-        ClusterState::OutOfSight => {
-            Verdict { check_label: "out of sight", ..of(symbols.unsure, state.label(), theme.info) }
-        }
+        ClusterState::NoContact => of(symbols.unsure, state.label(), theme.info),
     }
 }
 

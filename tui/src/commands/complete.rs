@@ -8,7 +8,7 @@ use super::table::{Argument, COMMANDS, FILE_COMMANDS};
 use crate::app::World;
 use crate::past::Origin;
 use crate::query::{Entry, Query};
-use crate::style::{ThemeName, heading, measure_title, printable, several};
+use crate::style::{ThemeName, measure_title, printable, several};
 
 /// One completion candidate.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,7 +69,7 @@ fn candidates(argument: Argument, world: &World) -> Vec<(String, String)> {
             members.map(|member| (member.label(), member.id.to_string())).collect()
         }
         Argument::Measure => {
-            let title = |measure| heading(measure_title(measure)).to_lowercase();
+            let title = |measure| measure_title(measure).to_lowercase();
             Measure::ALL.map(|measure| (measure.label().to_owned(), title(measure))).into()
         }
         Argument::Theme => {

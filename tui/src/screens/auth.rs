@@ -12,8 +12,6 @@ use crate::style::{Align, printable};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 const TABS: [&str; 3] = ["permissions", "users", "roles"];
-/// Each tab's part of the exported file's name.
-const EXPORT_TITLES: [&str; 3] = ["who-may-what", "users", "roles"];
 
 const ROOT_ACCESS: &str = "read, write, admin";
 
@@ -21,11 +19,11 @@ const PERMISSION_COLUMNS: [Column; 4] = [
     Column::text("USER", 16, 0),
     Column::text("ROLE", 14, 1),
     Column::growing("KEYS", 18),
-    Column::text("MAY", 20, 0),
+    Column::text("ACCESS", 20, 0),
 ];
 const USER_COLUMNS: [Column; 2] = [Column::text("USER", 24, 0), Column::growing("ROLES", 24)];
 const ROLE_COLUMNS: [Column; 3] =
-    [Column::text("ROLE", 24, 0), Column::growing("KEYS", 24), Column::text("MAY", 20, 0)];
+    [Column::text("ROLE", 24, 0), Column::growing("KEYS", 24), Column::text("ACCESS", 20, 0)];
 
 #[derive(Debug, Default)]
 pub struct Access {
@@ -59,7 +57,7 @@ fn access(grant: &Grant, style: Style) -> Cell {
         (true, true) => Cell::text("read, write", style),
         (true, false) => Cell::text("read", style),
         (false, true) => Cell::text("write", style),
-        (false, false) => Cell::text("none", style).exported_as("nothing"),
+        (false, false) => Cell::text("none", style),
     }
 }
 
@@ -104,7 +102,7 @@ fn permission_rows(auth: &Auth, world: &World) -> Vec<Row> {
             rows.push(row(&[&user.name, role, keys], Some(access), world));
         };
         if user.roles.is_empty() {
-            push("", "", Cell::text("none (no role)", style).exported_as("nothing: no role"));
+            push("", "", Cell::text("none (no role)", style));
         }
         for name in &user.roles {
             if name == "root" {
@@ -114,8 +112,7 @@ fn permission_rows(auth: &Auth, world: &World) -> Vec<Row> {
             let role = auth.roles.iter().find(|role| role.name == *name);
             let grants = role.map_or(&[][..], |role| &role.grants);
             if grants.is_empty() {
-                let none = Cell::text("none (empty role)", style);
-                push(name, "", none.exported_as("nothing: an empty role"));
+                push(name, "", Cell::text("none (empty role)", style));
             }
             grants.iter().for_each(|grant| push(name, &key_range(grant), access(grant, style)));
         }
@@ -131,7 +128,7 @@ fn role_rows(auth: &Auth, world: &World) -> Vec<Row> {
         if role.name == "root" {
             push("all", Cell::text(ROOT_ACCESS, style));
         } else if role.grants.is_empty() {
-            push("", Cell::text("none", style).exported_as("nothing"));
+            push("", Cell::text("none", style));
         }
         role.grants.iter().for_each(|grant| push(&key_range(grant), access(grant, style)));
     }
@@ -197,7 +194,7 @@ impl Screen for Access {
 
     fn listing(&self, world: &World) -> Listing {
         let list = &self.lists[self.tab];
-        Listing::of(EXPORT_TITLES[self.tab], self.columns(), &self.rows(world), list)
+        Listing::of(TABS[self.tab], self.columns(), &self.rows(world), list)
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {

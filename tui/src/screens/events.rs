@@ -13,7 +13,7 @@ use crate::style::{Align, wrap_line};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table, place_columns};
 
 const COLUMNS: [Column; 3] =
-    [Column::text("TIME", 9, 0), Column::text("FROM", 8, 1), Column::growing("EVENT", 30)];
+    [Column::text("TIME", 9, 0), Column::text("SOURCE", 8, 1), Column::growing("EVENT", 30)];
 
 #[derive(Debug, Default)]
 pub struct Events {
@@ -35,9 +35,9 @@ pub(super) fn time(event: &Event, world: &World) -> String {
 
 fn source_cell(source: Source, style: Style) -> Cell {
     match source {
-        Source::Seen => Cell::text("observed", style).exported_as("seen"),
+        Source::Seen => Cell::text("observed", style),
         Source::Metrics => Cell::text("metrics", style),
-        Source::Here => Cell::text("action", style).exported_as("here"),
+        Source::Here => Cell::text("action", style),
     }
 }
 

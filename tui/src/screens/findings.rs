@@ -16,7 +16,7 @@ use crate::commands::recover;
 use crate::keymap::Action;
 use crate::overlays::{PlanDialog, paragraph};
 use crate::style::{
-    Appearance, Area, heading, highlighted, measure_title, printable, short_age, wrap, wrap_line,
+    Appearance, Area, highlighted, measure_title, printable, short_age, wrap, wrap_line,
 };
 use crate::widgets::{
     Cell, Column, List, Listing, Panel, Plot, Row, Scroll, draw_table, split_left, split_top,
@@ -317,7 +317,7 @@ fn link_text(location: &Location, world: &World) -> String {
     match location {
         Location::Member(id) => world.cluster.label_of(*id),
         Location::Charts(Some(measure)) => {
-            format!("chart: {}", heading(measure_title(*measure)).to_lowercase())
+            format!("chart: {}", measure_title(*measure).to_lowercase())
         }
         Location::Keys(prefix) if prefix.is_empty() => "space usage by prefix".into(),
         Location::Keys(prefix) => format!("keys {}", printable(prefix)),

@@ -21,8 +21,8 @@ const POLLS_PER_RELOAD: u64 = 10;
 
 const COLUMNS: [Column; 5] = [
     Column::text("LEASE", 16, 0),
-    Column::numeric("LEFT", 6, 0),
-    Column::numeric("OF", 7, 3),
+    Column::numeric("TTL", 6, 0),
+    Column::numeric("GRANTED", 7, 3),
     Column::numeric("KEYS", 6, 1),
     Column::growing("FIRST KEY", 20),
 ];

@@ -55,7 +55,7 @@ impl MemberScreen {
             }
             lines
         };
-        let details = Details { world, member, is_exported: false };
+        let details = Details { world, member };
         let (identity, metrics) = (details.identity(), details.metrics());
         let mut lines = Vec::new();
         if width >= usize::from(TWO_COLUMNS_WIDTH) {
@@ -145,23 +145,17 @@ impl Screen for MemberScreen {
     fn listing(&self, world: &World) -> Listing {
         let Some(member) = world.cluster.member(self.id) else { return Listing::default() };
         let text = world.look.theme.text;
-        let fields = |is_exported| {
-            let details = Details { world, member, is_exported };
-            [vec![Field::new("member", member.label())], details.identity(), details.metrics()]
-                .concat()
-        };
-        let row = |(shown, exported): (Field, Field)| Row {
-            id: shown.label.into(),
-            sign: None,
-            cells: vec![
-                Cell::text(shown.value, text).exported_as(exported.value),
-                Cell::text(shown.label, text).exported_as(exported.label),
-            ],
+        let details = Details { world, member };
+        let name = vec![Field::new("member", member.label())];
+        let fields = [name, details.identity(), details.metrics()].concat();
+        let row = |field: Field| {
+            let cells = vec![Cell::text(field.value, text), Cell::text(field.label, text)];
+            Row::new(field.label.into(), cells)
         };
         Listing {
             title: "member".into(),
-            headings: vec!["VALUE".into(), "FIGURE".into()],
-            rows: fields(false).into_iter().zip(fields(true)).map(row).collect(),
+            headings: vec!["VALUE".into(), "FIELD".into()],
+            rows: fields.into_iter().map(row).collect(),
             at: Some(0),
         }
     }

@@ -29,8 +29,6 @@ impl Field {
 pub struct Details<'a> {
     pub world: &'a World,
     pub member: &'a MemberSnapshot,
-    /// Whether the fields are for an export instead of the screen.
-    pub is_exported: bool,
 }
 
 impl Details<'_> {
@@ -40,14 +38,13 @@ impl Details<'_> {
         // Peers report only while the member does not respond.
         fields.extend(member.peer_reports.iter().map(|report| self.peer(report)));
         fields.extend(member.addresses.iter().map(|address| self.address(address)));
-        let voter =
-            if member.is_learner { self.wording("no (learner)", "no, a learner") } else { "yes" };
+        let voter = if member.is_learner { "no (learner)" } else { "yes" };
         let started =
             self.value(&member.started, |at| format!("{} ago", self.world.short_age(*at)));
         fields.extend([
             Field::new("role", self.value(&member.role, |role| role.label().into())),
             Field::new("id", member.id.to_string()),
-            Field::new(self.wording("voter", "votes"), voter),
+            Field::new("voter", voter),
             Field::new("client URLs", joined(&member.client_urls)),
             Field::new("peer URLs", joined(&member.peer_urls)),
             Field::new("version", self.value(&member.version, String::clone)),
@@ -68,8 +65,8 @@ impl Details<'_> {
             Field { label, value, mark: severity.map(|severity| look.severity_sign(severity)) }
         };
         let leader = self.value(&member.leader, |leader| match leader {
-            None => self.wording("none", "nobody").into(),
-            Some(id) if *id == member.id => self.wording("this member", "nobody, it leads").into(),
+            None => "none".into(),
+            Some(id) if *id == member.id => "this member".into(),
             Some(id) => self.world.cluster.label_of(*id),
         });
         let alarms = self.value(&member.alarms, |alarms| {
@@ -78,11 +75,9 @@ impl Details<'_> {
         let window = percentile_window(std::iter::once(member));
         let writes = self.value(&member.puts_per_second, |n| format!("{} puts/s", rate(*n)));
         let files = format!("{} of {}", number(&member.open_files), number(&member.files_limit));
-        let fsync = self.wording("WAL fsync p99", "log fsync p99");
-        let read = self.wording("linearizable read", "majority read");
         vec![
             Field::new("term", number(&member.term)),
-            Field::new(self.wording("leader", "follows"), leader),
+            Field::new("leader", leader),
             Field::new("commit index", number(&member.commit_index)),
             Field::new("applied index", number(&member.applied_index)),
             rated(Measure::Lag, "lag", self.value(&member.lag, |n| behind(*n))),
@@ -91,7 +86,7 @@ impl Details<'_> {
             Field::new("database file", size(&member.db_size)),
             Field::new("quota", size(&member.db_quota)),
             Field::new("alarms", alarms),
-            rated(Measure::Fsync, fsync, time(&member.fsync_p99)),
+            rated(Measure::Fsync, "WAL fsync p99", time(&member.fsync_p99)),
             rated(Measure::Commit, "commit p99", time(&member.commit_p99)),
             Field::new("p99 window", window.as_deref().unwrap_or("none")),
             Field::new("writes", writes),
@@ -99,13 +94,8 @@ impl Details<'_> {
             rated(Measure::OpenFiles, "open files", files),
             Field::new("slow applies", number(&member.slow_applies)),
             Field::new("round trip", time(&member.round_trip)),
-            rated(Measure::Read, read, time(&member.linearizable_read)),
+            rated(Measure::Read, "linearizable read", time(&member.linearizable_read)),
         ]
-    }
-
-    /// Chooses between the two wordings of a text. Exports keep their released wording, because scripts match it.
-    fn wording<'a>(&self, on_screen: &'a str, exported: &'a str) -> &'a str {
-        if self.is_exported { exported } else { on_screen }
     }
 
     /// Formats a value, with its age if it is stale.
@@ -113,22 +103,19 @@ impl Details<'_> {
         match value {
             Value::Known(known) => text(known),
             Value::Stale { value, age } => format!("{}  ({} ago)", text(value), short_age(*age)),
-            Value::Unknown(reason) => format!("{}: {reason}", self.wording("unknown", "not known")),
+            Value::Unknown(reason) => format!("unknown: {reason}"),
         }
     }
 
     fn state(&self) -> Field {
         let state = &self.member.state;
         let mut value = match state {
-            MemberState::Healthy => self.wording("healthy", "answers, reads get through").into(),
-            MemberState::NotPolled => self.wording(state.label(), "not asked").into(),
-            MemberState::Silent { .. } => self.wording(state.label(), "silent").into(),
+            MemberState::Healthy => "healthy".into(),
             MemberState::Impaired { fault } => {
-                format!("{}: {}", self.wording("degraded", "answers, but"), fault.label())
+                format!("degraded: {}", fault.label())
             }
             MemberState::AccessDenied { refusal, reason } => {
-                let label = self.wording(state.label(), "refuses us");
-                format!("{label}: {} ({reason}). {}", refusal.label(), refusal.advice())
+                format!("{}: {} ({reason}). {}", state.label(), refusal.label(), refusal.advice())
             }
             state => state.label().to_owned(),
         };
@@ -139,13 +126,13 @@ impl Details<'_> {
 
     fn address(&self, address: &Address) -> Field {
         let origin = match address.origin {
-            Origin::Given => self.wording("configured", "given"),
+            Origin::Given => "configured",
             Origin::Advertised => "advertised",
-            Origin::PeerHost => self.wording("derived from peer URL", "from the peers"),
+            Origin::PeerHost => "derived from peer URL",
         };
         let contact = match &address.contact {
-            Contact::Answers => self.wording("responding", "answers"),
-            Contact::NotPolled => self.wording("not polled", "not asked"),
+            Contact::Answers => "responding",
+            Contact::NotPolled => "not polled",
             Contact::Fails { reason, .. } => reason,
         };
         Field::new("address", format!("{} ({origin}): {contact}", address.url))
@@ -153,22 +140,20 @@ impl Details<'_> {
 
     fn peer(&self, report: &PeerReport) -> Field {
         let contact = match report.contact {
-            PeerContact::InContact => {
-                self.wording("in contact with this member", "hears it now").into()
-            }
+            PeerContact::InContact => "in contact with this member".into(),
             PeerContact::HasLost { since } => {
-                format!("{} {} ago", self.wording("lost contact", "lost it"), short_age(since))
+                format!("lost contact {} ago", short_age(since))
             }
-            PeerContact::CannotTell => self.wording("unknown", "cannot tell").into(),
+            PeerContact::CannotTell => "unknown".into(),
         };
         Field::new("peer", format!("{}: {contact}", self.world.cluster.label_of(report.peer)))
     }
 
     fn expiry(&self, at: Timestamp) -> String {
         match at > self.world.now {
-            true => format!("{} in {}", self.wording("expires", "ends"), self.world.short_age(at)),
+            true => format!("expires in {}", self.world.short_age(at)),
             false => {
-                format!("{} {} ago", self.wording("expired", "ended"), self.world.short_age(at))
+                format!("expired {} ago", self.world.short_age(at))
             }
         }
     }

@@ -19,7 +19,7 @@ const CHANGES_MAX: usize = 2000;
 /// On a narrow terminal, the numbers give way to the key.
 const COLUMNS: [Column; 5] = [
     Column::numeric("REVISION", 8, 1),
-    Column::text("WHAT", 6, 0),
+    Column::text("TYPE", 6, 0),
     Column::keys("KEY", 44),
     Column::numeric("SIZE", 7, 2),
     Column::numeric("VERSION", 10, 3),
@@ -108,8 +108,7 @@ impl Watch {
                 cells: vec![
                     Cell::text(count(from.unsigned_abs()), theme.quiet),
                     Cell::text("missed", theme.warning),
-                    Cell::text("compacted before it could be read", theme.text)
-                        .exported_as("compacted before it was seen"),
+                    Cell::text("compacted before it could be read", theme.text),
                     Cell::text("", theme.quiet),
                     Cell::text("", theme.quiet),
                 ],

@@ -15,7 +15,7 @@ pub fn measure_title(measure: Measure) -> &'static str {
         Measure::Fsync => "FSYNC P99",
         Measure::Commit => "COMMIT P99",
         Measure::Read => "READ",
-        Measure::RoundTrip => "TRIP",
+        Measure::RoundTrip => "RTT",
         Measure::Lag => "LAG",
         Measure::Memory => "MEMORY",
         Measure::OpenFiles => "FILES",

@@ -2,7 +2,6 @@
 
 mod appearance;
 mod draw;
-mod heading;
 mod measure;
 mod names;
 mod quantity;
@@ -15,7 +14,6 @@ pub use quorate_advice::text::{bytes, is_printable, milliseconds, printable, sho
 
 pub use appearance::Appearance;
 pub use draw::{Align, Area, highlighted, joined, prefix_name, printable_path, progress_bar};
-pub use heading::heading;
 pub use measure::{measure_of, measure_text, measure_title, measure_unit};
 pub use names::distinct;
 pub use quantity::{count, percent, rate, several};

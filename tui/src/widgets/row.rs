@@ -11,13 +11,11 @@ pub struct Cell {
     pub style: Style,
     /// The sort key. Without one, the cell sorts as text.
     pub number: Option<f64>,
-    /// The text in exports, if it is not `text`. Scripts match exports, so they keep their released wording.
-    pub exported: Option<String>,
 }
 
 impl Cell {
     pub fn text(text: impl Into<String>, style: Style) -> Self {
-        Self { text: text.into(), style, number: None, exported: None }
+        Self { text: text.into(), style, number: None }
     }
 
     pub fn number(number: f64, text: impl Into<String>, style: Style) -> Self {
@@ -26,10 +24,6 @@ impl Cell {
 
     pub fn count(number: u64, style: Style) -> Self {
         Self::number(number as f64, count(number), style)
-    }
-
-    pub fn exported_as(self, text: impl Into<String>) -> Self {
-        Self { exported: Some(text.into()), ..self }
     }
 }
 
@@ -58,7 +52,6 @@ impl Row {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Column {
-    /// The CSV header. [`crate::style::heading`] maps it to the on-screen heading.
     pub heading: &'static str,
     /// The width, or the minimum width of a growing column.
     pub width: usize,
@@ -120,15 +113,5 @@ impl Listing {
             at: Some(list.at(&shown)),
             rows: shown.into_iter().cloned().collect(),
         }
-    }
-
-    /// The same listing with the [exported](Cell::exported) texts.
-    pub fn exported(mut self) -> Self {
-        for cell in self.rows.iter_mut().flat_map(|row| &mut row.cells) {
-            if let Some(text) = cell.exported.take() {
-                cell.text = text;
-            }
-        }
-        self
     }
 }

@@ -56,7 +56,7 @@ pub fn draw_table(
         let column = columns[at];
         let is_ordered = list.order.column == Some(at);
         let style = if is_ordered { look.theme.strong } else { look.theme.quiet };
-        area.cell(x, width, column.align, crate::style::heading(column.heading), style);
+        area.cell(x, width, column.align, column.heading, style);
     }
     area.skip();
     let shown = list.shown(rows);

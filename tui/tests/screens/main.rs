@@ -7,6 +7,7 @@
 mod announcements;
 mod browse;
 mod editing;
+mod exports;
 mod golden_file;
 mod keys;
 mod leases;
@@ -22,7 +23,6 @@ mod past;
 #[path = "../../../xtask/demo/src/picture.rs"]
 mod picture;
 mod recover;
-mod released;
 mod scenes;
 mod search;
 mod session;

@@ -362,7 +362,7 @@ fn non_interactive_output() {
     let (_, json) = run(&["--output", "json", "--endpoints", &endpoint]);
     let json: serde_json::Value = serde_json::from_str(&json).expect("one JSON object");
     assert_eq!(json["members"][0]["name"], "n1");
-    assert_eq!(json["members"][0]["health"]["state"], "up");
+    assert_eq!(json["members"][0]["state"]["is"], "healthy");
     assert_eq!(json["quorum"]["value"]["voters"], 1);
     assert_eq!(json["findings"][0]["rule"], "quorum");
     let (_, csv) = run(&["--output", "csv", "--endpoints", &endpoint]);

@@ -9,7 +9,7 @@ use super::observation::{
     ListedMember, MemberListReply, Observation, ProbeError, ProbeKind, ProbeResponse, StatusReply,
 };
 use super::{
-    Access, Alarm, AlarmKind, ClusterId, ClusterSnapshot, Failure, Health, MemberId, Origin,
+    Access, Alarm, AlarmKind, ClusterId, ClusterSnapshot, Failure, MemberId, MemberState, Origin,
     Quorum, Refusal, Scrape, UnmatchedState, Value, samples,
 };
 
@@ -122,8 +122,10 @@ fn values_become_stale() {
     scene.fails(1, 6, Failure::ConnectionRefused);
     let snapshot = scene.snapshot(8);
     let since = Duration::from_secs(2);
-    let reason = "connection refused".to_owned();
-    assert_eq!(snapshot.members[1].health, Health::Down { reason, since });
+    assert_eq!(snapshot.members[1].state.silence(), Some(since));
+    let (failure, reason) = (Failure::ConnectionRefused, "connection refused".to_owned());
+    let contact = &snapshot.members[1].addresses[0].contact;
+    assert_eq!(*contact, crate::Contact::Fails { failure, reason, since });
     assert!(snapshot.members[1].db_size.is_stale());
     assert_eq!(snapshot.members[1].lag.known(), None);
     assert_eq!(snapshot.term, Value::Known(3), "others' fresh answers count");
@@ -221,10 +223,10 @@ fn serving() {
     let refused = |failure| Err(ProbeError { failure, reason: "user name is empty".into() });
     scene.note(0, 1, ProbeKind::Read, refused(DENIED));
     assert_eq!(scene.snapshot(1).is_serving, Value::unknown("user name is empty"));
-    assert_eq!(scene.snapshot(1).members[0].health, Health::Up);
+    assert_eq!(scene.snapshot(1).members[0].state, MemberState::Healthy);
     scene.note(0, 2, ProbeKind::Read, refused(Failure::ConnectionRefused));
     assert_eq!(scene.snapshot(2).is_serving, Value::Known(false));
-    assert!(matches!(scene.snapshot(2).members[0].health, Health::Impaired { .. }));
+    assert!(matches!(scene.snapshot(2).members[0].state, MemberState::Impaired { .. }));
 }
 
 /// The size after defragmenting a compacted database is the live size. Earlier defragmentations are ignored.

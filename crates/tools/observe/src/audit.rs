@@ -83,7 +83,7 @@ impl Gap {
 #[serde(rename_all = "snake_case")]
 pub enum GapKind {
     #[default]
-    #[serde(rename = "open")]
+    #[serde(alias = "open")]
     MayHideWarning,
     /// It could hide a warning, and follows from a member that does not respond.
     SilentMember,

@@ -47,7 +47,8 @@ pub struct HostMember {
     pub sighting: Sighting,
     /// Its peer port is at the URL in its settings, and not at the address that it is registered with.
     pub has_moved: bool,
-    pub strangers: Vec<Stranger>,
+    #[serde(alias = "strangers")]
+    pub foreign_peers: Vec<Stranger>,
     /// Asked only while it does not serve, or the cluster has no quorum.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub peers: Vec<PeerAnswer>,

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::assemble::ClusterContext;
 use super::endpoint_cache::EndpointCache;
-use super::liveness::{Liveness, legacy_health, member_liveness, misdirected};
+use super::liveness::{Liveness, member_liveness, misdirected};
 use super::observation::{ListedMember, StatusReply};
 use super::peer_report::{inactive_peers, is_heard_by_leader};
 use super::{
@@ -32,7 +32,6 @@ pub(super) fn member_snapshot(
         client_urls: entry.client_urls.clone(),
         endpoint: endpoint.map(|e| e.endpoint.clone()),
         misdirected: misdirected(entry, context),
-        health: legacy_health(&state, &addresses),
         state,
         addresses,
         peer_reports,

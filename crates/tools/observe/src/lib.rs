@@ -88,7 +88,7 @@ pub use replay::{Played, Replay, ReplayError};
 pub use route::{Route, connect_member};
 pub use series::{Measure, Series};
 pub use snapshot::{
-    Access, Alarm, AlarmKind, ClusterSnapshot, Health, LeaderChanges, MemberSnapshot, Role,
+    Access, Alarm, AlarmKind, ClusterSnapshot, LeaderChanges, MemberSnapshot, Role,
     UnmatchedEndpoint, UnmatchedState, runs_quorate,
 };
 pub use state::{

@@ -7,8 +7,8 @@ use super::endpoint_cache::EndpointCache;
 use super::health::{FailureEvidence, PeerVerdict, classify};
 use super::observation::ListedMember;
 use super::{
-    Address, Contact, Fault, Health, MemberId, MemberState, Misdirected, Origin, PeerContact,
-    PeerReport, address, is_loopback, peer_report,
+    Address, Contact, Fault, MemberId, MemberState, Misdirected, Origin, PeerContact, PeerReport,
+    address, is_loopback, peer_report,
 };
 
 /// A member's state and the evidence for it.
@@ -187,37 +187,5 @@ fn fault(
             Some(Fault::ReadsFail { reason: error.reason.clone() })
         }
         Some(_) | None => None,
-    }
-}
-
-/// Maps the state to the `health` field that earlier releases reported.
-pub(super) fn legacy_health(state: &MemberState, addresses: &[Address]) -> Health {
-    let reason = || {
-        let mut failures = addresses.iter().filter_map(|address| match &address.contact {
-            Contact::Fails { reason, .. } => Some(reason.clone()),
-            Contact::NotPolled | Contact::Answers => None,
-        });
-        failures.next().unwrap_or_else(|| "no response".into())
-    };
-    match state {
-        MemberState::NotPolled => Health::Checking,
-        MemberState::NeverStarted => Health::NotStarted,
-        MemberState::Healthy => Health::Up,
-        MemberState::Impaired { fault } => Health::Impaired {
-            reason: match fault {
-                Fault::NoLeader => "has no leader".into(),
-                Fault::Alarm { alarm } => format!("alarm {}", alarm.label()),
-                Fault::ReadsFail { reason } => format!("linearizable read: {reason}"),
-            },
-        },
-        MemberState::AccessDenied { reason, .. } => Health::Impaired { reason: reason.clone() },
-        MemberState::Silent { since }
-        | MemberState::Dead { since }
-        | MemberState::Hung { since }
-        | MemberState::NotReady { since }
-        | MemberState::Lost { since }
-        | MemberState::Unreachable { since, .. } => {
-            Health::Down { reason: reason(), since: *since }
-        }
     }
 }

@@ -65,7 +65,7 @@ pub struct Scrape {
     /// How long the scrape took. Its values can be that much older than its arrival.
     pub took: Duration,
     /// Whether the page has metrics that only `quorate-server` exports.
-    #[serde(rename = "is_quorate")]
+    #[serde(alias = "is_quorate")]
     pub runs_quorate: bool,
     /// `None` in the recordings of earlier releases.
     pub load: Option<Box<LoadCounters>>,

@@ -2,7 +2,7 @@
 //! raw responses are stored, not conclusions, so improved rules also apply to old incidents.
 //!
 //! The format is gzipped JSON lines, with one gzip member per minute. The first line is
-//! `{"format":"quorate-record","version":1,…}`. Each minute starts with the full known state, followed by changes. A
+//! `{"format":"quorate-record","version":2,…}`. Each minute starts with the full known state, followed by changes. A
 //! response is stored as a JSON merge patch (RFC 7396) against the previous one.
 //!
 //! A *part* is one such gzip member. The word "member" otherwise means a cluster member.
@@ -29,7 +29,7 @@ use super::{Access, Audit, AuditRecord, Origin};
 pub(super) const FORMAT: &str = "quorate-record";
 
 /// The format version written. Every release reads its own version and all earlier ones.
-pub const RECORD_VERSION: u32 = 1;
+pub const RECORD_VERSION: u32 = 2;
 
 const MINUTES_MAX: usize = 60;
 
@@ -64,7 +64,7 @@ pub(super) enum Line {
     /// A patch against the previous response to the same probe.
     Change { endpoint: String, question: ProbeKind, patch: Json },
     /// A snapshot was published from the responses so far.
-    #[serde(rename = "picture")]
+    #[serde(alias = "picture")]
     Snapshot { round: u64, now: Duration, fresh_for: Duration, at: Timestamp },
     /// The latest results of the audit.
     Audit { audit: Box<Audit> },

@@ -8,9 +8,9 @@ pub use super::load::sample::load;
 use super::{
     Access, Address, Alarm, AlarmKind, AnonymousAccess, Audit, BackupStatus, Certificate,
     CertificateRole, Certificates, ClusterId, ClusterSnapshot, Comparison, Contact, Dated, Failure,
-    Fault, Health, InactivePeer, LeaderChanges, MemberHash, MemberId, MemberSnapshot, MemberState,
-    Origin, PeerContact, PeerReport, Progress, Quorum, Role, Totals, UnmatchedEndpoint,
-    UnmatchedState, Value,
+    Fault, InactivePeer, LeaderChanges, MemberHash, MemberId, MemberSnapshot, MemberState, Origin,
+    PeerContact, PeerReport, Progress, Quorum, Role, Totals, UnmatchedEndpoint, UnmatchedState,
+    Value,
 };
 
 const MIB: u64 = 1 << 20;
@@ -127,7 +127,6 @@ pub fn member(at: usize) -> MemberSnapshot {
         n_sending_peers: 0,
         has_other_data: false,
         has_tunnels: false,
-        health: Health::Up,
         role: Value::Known(if at == 0 { Role::Leader } else { Role::Follower }),
         leader: Value::Known(Some(IDS[0])),
         version: Value::Known("3.7.4".into()),
@@ -183,7 +182,6 @@ pub fn mark_dead(member: &mut MemberSnapshot, age: Duration) {
             *value = Value::Stale { value: old, age };
         }
     }
-    member.health = Health::Down { reason: "connection refused".into(), since: age };
     member.state = MemberState::Dead { since: age };
     for address in &mut member.addresses {
         let (failure, reason) = (Failure::ConnectionRefused, "connection refused".into());
@@ -260,7 +258,6 @@ pub fn unreachable() -> ClusterSnapshot {
     let (age, member) = (Duration::from_secs(12), &mut snapshot.members[2]);
     mark_dead(member, age);
     let reason = "no response within 2.0 s";
-    member.health = Health::Down { reason: reason.into(), since: age };
     member.state = MemberState::Unreachable { since: age, has_peer_contact: true };
     for address in &mut member.addresses {
         let failure = Failure::NoConnection;
@@ -276,7 +273,6 @@ pub fn never_started() -> ClusterSnapshot {
     let member = &mut snapshot.members[2];
     mark_dead(member, Duration::from_secs(600));
     member.state = MemberState::NeverStarted;
-    member.health = Health::NotStarted;
     (member.endpoint, member.client_urls, member.addresses) = (None, Vec::new(), Vec::new());
     member.peer_reports = Vec::new();
     snapshot.quorum = Value::Known(Quorum { voters: 3, up: 2 });
@@ -289,7 +285,6 @@ pub fn no_quorum() -> ClusterSnapshot {
     mark_dead(&mut snapshot.members[0], Duration::from_secs(75));
     mark_dead(&mut snapshot.members[1], Duration::from_secs(34));
     let survivor = &mut snapshot.members[2];
-    survivor.health = Health::Impaired { reason: "has no leader".into() };
     survivor.state = MemberState::Impaired { fault: Fault::NoLeader };
     survivor.role = Value::Known(Role::Leaderless);
     survivor.leader = Value::Known(None);
@@ -313,7 +308,6 @@ pub fn nospace() -> ClusterSnapshot {
     full.db_size = Value::Known(2049 * MIB);
     full.db_in_use = Value::Known(890 * MIB);
     full.alarms = Value::Known(vec![AlarmKind::Nospace]);
-    full.health = Health::Impaired { reason: "alarm NOSPACE".into() };
     full.state = MemberState::Impaired { fault: Fault::Alarm { alarm: AlarmKind::Nospace } };
     snapshot.alarms = Value::Known(vec![Alarm { member: IDS[1], kind: AlarmKind::Nospace }]);
     snapshot.puts_per_second = Value::Known(0.0);

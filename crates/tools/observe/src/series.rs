@@ -72,7 +72,7 @@ impl Measure {
             Self::Puts => "puts",
             Self::Fsync => "fsync",
             Self::Commit => "commit",
-            Self::RoundTrip => "trip",
+            Self::RoundTrip => "rtt",
             Self::Read => "read",
             Self::DbSize => "database",
             Self::DbInUse => "in-use",

@@ -49,7 +49,6 @@ pub struct ClusterSnapshot {
     /// Sorted by name.
     pub members: Vec<MemberSnapshot>,
     /// Endpoints that match no member, because they are unreachable or belong to another cluster.
-    #[serde(rename = "strangers")]
     pub unmatched_endpoints: Vec<UnmatchedEndpoint>,
     /// Endpoints whose member list differs from the one shown.
     pub dissenting_member_lists: Vec<String>,
@@ -181,8 +180,6 @@ pub struct MemberSnapshot {
     /// It is a Quorate server that can use the connections that its peers have opened.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_tunnels: bool,
-    /// The state as earlier releases reported it. [`MemberSnapshot::state`] is more precise.
-    pub health: Health,
     pub role: Value<Role>,
     /// The leader this member follows; `Known(None)` when it has none.
     pub leader: Value<Option<MemberId>>,
@@ -305,30 +302,6 @@ impl MemberSnapshot {
     }
 }
 
-/// A coarse summary of [`MemberState`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "state", rename_all = "snake_case")]
-pub enum Health {
-    /// Polled, with no response yet.
-    Checking,
-    /// Responds, has a leader and serves reads.
-    Up,
-    /// Responds, but has a problem.
-    Impaired {
-        /// A lower-case description of the problem.
-        reason: String,
-    },
-    Down {
-        /// A lower-case description of the problem.
-        reason: String,
-        /// The time since the first failed attempt.
-        #[serde(rename = "seconds", with = "span")]
-        since: Duration,
-    },
-    /// In the member list, never started: no name and no client URL.
-    NotStarted,
-}
-
 /// The Raft role, as far as Status reveals it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -398,11 +371,13 @@ pub struct UnmatchedEndpoint {
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum UnmatchedState {
     /// It does not respond, so its member is unknown.
+    #[serde(rename = "no_response")]
     Silent {
         /// A lower-case description of the problem.
         reason: String,
     },
     /// It responds but denies access.
+    #[serde(rename = "no_access")]
     Refused {
         /// A lower-case description of the problem.
         reason: String,

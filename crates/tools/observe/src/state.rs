@@ -15,23 +15,22 @@ use super::{AlarmKind, MemberId};
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum MemberState {
     /// No address is known, or the first round has not finished.
-    #[serde(rename = "not_asked")]
     NotPolled,
     /// Added to the member list but never started, so it has no name.
     NeverStarted,
     /// Healthy: it responds and has a leader.
-    #[serde(rename = "well")]
     Healthy,
     /// Responds, but is not fully functional.
     Impaired { fault: Fault },
     /// Responds, but rejects our connection or credentials.
-    #[serde(rename = "refuses_us")]
+    #[serde(rename = "no_access")]
     AccessDenied {
         refusal: Refusal,
         /// A lower-case description of the problem.
         reason: String,
     },
     /// Just stopped responding, and no peer has been polled since. Undecided.
+    #[serde(rename = "no_response")]
     Silent {
         /// The time since the first failure.
         #[serde(rename = "seconds", with = "span")]
@@ -68,7 +67,6 @@ pub enum MemberState {
         #[serde(rename = "seconds", with = "span")]
         since: Duration,
         /// Whether a peer is in contact with it.
-        #[serde(rename = "is_heard")]
         has_peer_contact: bool,
     },
 }
@@ -194,25 +192,6 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// The `subject` of a finding in JSON output. Scripts match these values, so they must not change.
-    pub fn subject(self) -> &'static str {
-        match self {
-            Self::CertificateExpired => "its certificate has expired",
-            Self::CertificateUntrusted => "its certificate is not trusted",
-            Self::CertificateName => "its certificate is for another name",
-            Self::OurCertificateExpired => "our certificate has expired",
-            Self::OurCertificateRefused => "our certificate is refused",
-            Self::SpeaksTls => "speaks TLS",
-            Self::SpeaksPlain => "speaks no TLS",
-            Self::WrongPassword => "wrong user or password",
-            Self::LoginNeeded => "login needed",
-            Self::NotAllowed => "the user may not ask",
-            Self::PeerPort => "peer port",
-            Self::NotEtcd => "no etcd",
-            Self::Other => "error",
-        }
-    }
-
     /// A short description for display.
     pub fn label(self) -> &'static str {
         match self {
@@ -286,6 +265,7 @@ pub struct Misdirected {
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
     /// Configured by the operator. It may be a tunnel or a load balancer.
+    #[serde(rename = "configured", alias = "given")]
     Given,
     /// One of the member's advertised client URLs.
     Advertised,
@@ -297,8 +277,8 @@ pub enum Origin {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "contact", rename_all = "snake_case")]
 pub enum Contact {
-    #[serde(rename = "not_asked")]
     NotPolled,
+    #[serde(rename = "responding")]
     Answers,
     /// The member does not respond there, or denies access.
     Fails {
@@ -338,7 +318,6 @@ pub enum Failure {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerReport {
     pub peer: MemberId,
-    #[serde(rename = "says")]
     pub contact: PeerContact,
 }
 
@@ -353,11 +332,11 @@ pub struct InactivePeer {
 
 /// Whether a peer is in contact with a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(tag = "hearing", rename_all = "snake_case")]
+#[serde(tag = "is", rename_all = "snake_case")]
 pub enum PeerContact {
-    #[serde(rename = "hears")]
     InContact,
     /// The peer should be receiving messages from it, but is not.
+    #[serde(rename = "lost_contact")]
     HasLost {
         /// A lower bound.
         #[serde(rename = "seconds", with = "span")]
@@ -365,5 +344,6 @@ pub enum PeerContact {
     },
     /// The peer and the member exchange no messages, or the peer has not been polled since the member stopped
     /// responding.
+    #[serde(rename = "unknown")]
     CannotTell,
 }

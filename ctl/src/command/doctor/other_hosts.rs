@@ -122,7 +122,7 @@ fn addresses(view: &ClusterSnapshot) -> Vec<Address> {
             .examined
             .initial_cluster
             .iter()
-            .filter(|(name, _)| local.strangers.iter().any(|it| it.name == *name));
+            .filter(|(name, _)| local.foreign_peers.iter().any(|it| it.name == *name));
         all.extend(
             strangers.map(|(name, url)| address(name, vec![url.clone()], ListedBy::Settings)),
         );

@@ -12,7 +12,7 @@ use quorate_observe::{Measure, MemberId, MemberSnapshot};
 use crate::app::World;
 use crate::screens::members::{percentile_window, rated};
 use crate::style::{
-    bytes, distinct, heading, highlighted, measure_text, measure_title, measure_unit, milliseconds,
+    bytes, distinct, highlighted, measure_text, measure_title, measure_unit, milliseconds,
     short_age,
 };
 use crate::widgets::{Panel, Plot, Shape, TimeAxis, Trace};
@@ -47,7 +47,7 @@ impl MeasureChart {
 
     pub fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
-        let mut panel = Panel::new(heading(measure_title(self.measure)), look);
+        let mut panel = Panel::new(measure_title(self.measure), look);
         if self.is_selected {
             let marker = Span::styled(format!("{} ", look.symbols.selected), theme.title);
             panel.title.spans.insert(0, marker);

@@ -20,23 +20,6 @@ pub fn state_label(member: &MemberSnapshot, width: usize) -> String {
         MemberState::NeverStarted if width < STATE_WIDTH => "not started",
         state => state.label(),
     };
-    with_duration(label, state, width)
-}
-
-/// The STATE cell in exports.
-pub fn exported_state(member: &MemberSnapshot) -> String {
-    let label = match &member.state {
-        MemberState::Healthy => member.role.last().map_or("answers", |role| role.label()),
-        MemberState::Unreachable { .. } | MemberState::NotReady { .. } => "unreachable",
-        MemberState::NotPolled => "not asked",
-        MemberState::AccessDenied { .. } => "refuses us",
-        MemberState::Silent { .. } => "silent",
-        state => state.label(),
-    };
-    with_duration(label, &member.state, STATE_WIDTH)
-}
-
-fn with_duration(label: &str, state: &MemberState, width: usize) -> String {
     match state.silence().map(|since| format!("{label} {}", short_age(since))) {
         // In a narrow column, drop the duration.
         Some(text) if text.len() <= width => text,

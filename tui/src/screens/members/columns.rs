@@ -107,7 +107,7 @@ impl Column {
             Self::Quota => "QUOTA",
             Self::Alarms => "ALARMS",
             Self::Fsync => "FSYNC",
-            Self::RoundTrip => "TRIP",
+            Self::RoundTrip => "RTT",
             Self::Read => "READ",
             Self::Endpoint => "ENDPOINT",
         }

@@ -37,8 +37,7 @@ pub(super) fn rows(world: &World) -> Vec<Row> {
 
 fn cell(column: Column, member: &MemberSnapshot, world: &World) -> Cell {
     let (text, style) = cells::text(column, member, world);
-    let exported = (column == Column::State).then(|| cells::exported_state(member));
-    Cell { text, style, number: cells::number(column, member), exported }
+    Cell { text, style, number: cells::number(column, member) }
 }
 
 pub(super) fn id_of(row: &Row) -> Option<MemberId> {

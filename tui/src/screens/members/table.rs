@@ -13,7 +13,7 @@ use super::gauge;
 use super::rating::{mark, percentile_window, severity};
 use super::screen::{Members, id_of, rows};
 use crate::app::World;
-use crate::style::{Align, Appearance, Area, bytes, distinct, heading, joined};
+use crate::style::{Align, Appearance, Area, bytes, distinct, joined};
 use crate::widgets::{Drawn, Panel};
 
 /// The height with every row visible, including the borders.
@@ -36,7 +36,7 @@ pub fn draw(screen: &Members, world: &World, buffer: &mut Buffer, rect: Rect) {
         notes.push(Span::styled(format!("filter: {}", screen.list.filter.text()), theme.key));
     }
     if let Some(column) = screen.list.order.column.and_then(|at| Column::DISPLAY_ORDER.get(at)) {
-        notes.push(Span::styled(format!("sorted by {}", heading(column.heading())), theme.key));
+        notes.push(Span::styled(format!("sorted by {}", column.heading()), theme.key));
     }
     let window = percentile_window(world.cluster.members.iter());
     notes.extend(window.map(|window| Span::styled(format!("fsync: p99 {window}"), theme.quiet)));
@@ -89,7 +89,7 @@ pub fn draw_rows(
     let mut drawn = click_targets(&columns, rect.width, area.position());
     if !members.is_empty() {
         for Placed { column, x, width } in &columns {
-            area.cell(*x, *width, column.align(), heading(column.heading()), look.theme.quiet);
+            area.cell(*x, *width, column.align(), column.heading(), look.theme.quiet);
         }
         area.skip();
     } else if unmatched_endpoints.is_empty() {

@@ -75,14 +75,13 @@ fn check_lanes(peer: &PeerLink) -> Result<(), PeerError> {
 }
 
 fn record(peer: &PeerLink, error: Option<&PeerError>) {
-    // `peer` duplicates `peer_id`. It is kept because earlier releases logged it.
     let id = || format!("{:x}", peer.id);
     match error {
         None if peer.record_ping_response() => {
-            tracing::info!(peer_id = id(), peer = id(), "peer became active");
+            tracing::info!(peer_id = id(), "peer became active");
         }
         Some(error) if peer.record_no_response(error) => tracing::warn!(
-            peer_id = id(), peer = id(),
+            peer_id = id(),
             %error,
             "peer became inactive (message send to peer failed)"
         ),

@@ -125,9 +125,7 @@ impl GroupWriter {
             self.synced.reach(last);
         }
         if took > SYNC_SLOW {
-            // `took_ms` duplicates `took`. It is kept because earlier releases logged it.
-            let took_ms = took.as_millis() as u64;
-            tracing::warn!(?took, took_ms, expected_duration = ?SYNC_SLOW, "slow fdatasync");
+            tracing::warn!(?took, expected_duration = ?SYNC_SLOW, "slow fdatasync");
         }
         Ok(Some(start.elapsed()))
     }

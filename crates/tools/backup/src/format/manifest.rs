@@ -301,15 +301,6 @@ impl Manifest {
         self.new_timeline().filter(|origin| origin.is_break())
     }
 
-    /// For a command's JSON output, in which scripts find the digest under its released name. This must not be stored.
-    pub fn for_output(&self) -> Self {
-        let mut manifest = self.clone();
-        if let Some(lineage) = &mut manifest.lineage {
-            lineage.state = lineage.state.or(lineage.live_keys.take());
-        }
-        manifest
-    }
-
     /// The number of keys without a lease. Older releases did not record it.
     pub fn permanent_keys(&self) -> Option<u64> {
         Some(self.lineage.as_ref()?.digest()?.1.permanent_keys)

@@ -244,5 +244,5 @@ async fn probe(cluster: &ClusterSnapshot, config: &Config, local: &mut HostMembe
     };
     let absent = found.initial_cluster.iter().filter(|entry| !is_listed(entry)).take(STRANGERS_MAX);
     let answers = join_all(absent.map(|(name, url)| ask_stranger(config, name, url))).await;
-    local.strangers = answers.into_iter().flatten().collect();
+    local.foreign_peers = answers.into_iter().flatten().collect();
 }

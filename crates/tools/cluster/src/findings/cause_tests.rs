@@ -140,7 +140,7 @@ fn a_server_that_never_joined_knows_nothing_about_the_quorum() {
     let states = [Port::Open, Port::Unreachable, Port::Refused].map(|port| report(port).state);
     assert_eq!(
         states,
-        [ClusterState::NoLeaderInSight, ClusterState::NoLeaderInSight, ClusterState::NoQuorum]
+        [ClusterState::NoLeaderVisible, ClusterState::NoLeaderVisible, ClusterState::NoQuorum]
     );
     assert!(
         report(Port::Open).findings[0].advice.starts_with("First, n3 belongs to another cluster")

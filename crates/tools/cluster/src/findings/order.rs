@@ -249,7 +249,7 @@ impl Report {
             return;
         }
         for finding in self.findings.iter_mut().filter(|it| it.rule == Rule::Reachable) {
-            if severity <= finding.severity || self.state == ClusterState::OutOfSight {
+            if severity <= finding.severity || self.state == ClusterState::NoContact {
                 finding.explained_by = Some(id.clone());
             }
         }

@@ -46,12 +46,13 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         let is_every_endpoint = none_responded && refusing.is_empty();
         (!endpoints.is_empty()).then(|| no_response(snapshot, &endpoints, is_every_endpoint))
     });
-    findings
-        .extend(found.map(|found| found.subject("silent").evidence(evidence(snapshot, &lines))));
+    findings.extend(
+        found.map(|found| found.subject("no response").evidence(evidence(snapshot, &lines))),
+    );
     findings.extend(reached_only_otherwise(snapshot));
     for (refusal, lines) in refusing {
         let title = format!("cannot access the cluster: {}", refusal.label());
-        let finding = Finding::new(Rule::Reachable, severity, title).subject(refusal.subject());
+        let finding = Finding::new(Rule::Reachable, severity, title).subject(refusal.label());
         findings.push(finding.evidence(lines.join(", ")).advice(refusal.advice()));
     }
     Verdict::Checked(findings)

@@ -158,10 +158,10 @@ pub enum ClusterState {
     /// The members that are down and the broken links rule out a quorum.
     NoQuorum,
     /// The reachable members have no leader. The unreachable ones may still form a quorum.
-    NoLeaderInSight,
+    NoLeaderVisible,
     /// No member is reachable or grants access, so the state is unknown.
     #[default]
-    OutOfSight,
+    NoContact,
 }
 
 impl ClusterState {
@@ -171,8 +171,8 @@ impl ClusterState {
             Self::Unconfirmed => "writes unconfirmed",
             Self::Degraded => "degraded",
             Self::NoQuorum => "no quorum",
-            Self::NoLeaderInSight => "no leader visible",
-            Self::OutOfSight => "no contact",
+            Self::NoLeaderVisible => "no leader visible",
+            Self::NoContact => "no contact",
         }
     }
 
@@ -183,9 +183,9 @@ impl ClusterState {
         match quorum {
             Reach::Broken if is_reached || cluster.members.is_empty() => Self::NoQuorum,
             _ if cluster.members.is_empty() && cluster.has_leader() == Some(false) => {
-                Self::NoLeaderInSight
+                Self::NoLeaderVisible
             }
-            _ if !is_reached => Self::OutOfSight,
+            _ if !is_reached => Self::NoContact,
             Reach::Working => match cluster.is_committing.known() {
                 _ if has_warnings => Self::Degraded,
                 Some(true) => Self::Healthy,
@@ -193,8 +193,8 @@ impl ClusterState {
             },
             _ if has_leader => Self::Degraded,
             // A member that denies access does not reveal whether it has a leader.
-            _ if cluster.denies_access() => Self::OutOfSight,
-            _ => Self::NoLeaderInSight,
+            _ if cluster.denies_access() => Self::NoContact,
+            _ => Self::NoLeaderVisible,
         }
     }
 }
@@ -254,7 +254,7 @@ impl Report {
             |it: &Finding| (it.rule, it.severity) == (Rule::LocalMember, Severity::Critical);
         match self.findings.iter().map(|finding| finding.severity).min() {
             _ if self.findings.iter().any(is_seen_here) => 2,
-            _ if cluster.cluster_id.last().is_none() && self.state == ClusterState::OutOfSight => 3,
+            _ if cluster.cluster_id.last().is_none() && self.state == ClusterState::NoContact => 3,
             Some(Severity::Critical) => 2,
             Some(Severity::Warning) => 1,
             _ if self.state == ClusterState::Unconfirmed => 3,

@@ -365,7 +365,7 @@ fn one_unreachable_voter_of_three_cannot_be_serving() {
     let mut cluster = samples::no_quorum();
     let may_be_serving = |cluster: &ClusterSnapshot| {
         let report = evaluate(cluster, &Thresholds::default());
-        assert_eq!(report.state, ClusterState::NoLeaderInSight);
+        assert_eq!(report.state, ClusterState::NoLeaderVisible);
         format!("{report:?}").contains("may still be serving")
     };
     let lost = MemberState::Lost { since: Duration::from_secs(60) };
@@ -384,7 +384,7 @@ fn unreachable_majority_is_not_quorum_loss() {
         member.state = MemberState::Lost { since };
     }
     let report = evaluate(&cluster, &Thresholds::default());
-    assert_eq!(report.state, ClusterState::NoLeaderInSight);
+    assert_eq!(report.state, ClusterState::NoLeaderVisible);
     let quorum = &report.findings[0];
     assert!(quorum.title.starts_with("no leader visible"), "{report:?}");
     let step = quorum.next_step().unwrap();
@@ -436,7 +436,7 @@ fn denied_access_is_not_a_missing_leader() {
     cluster.leader = Value::unknown("user name is empty");
     cluster.is_serving = Value::unknown("user name is empty");
     let report = evaluate(&cluster, &Thresholds::default());
-    assert_eq!(report.state, ClusterState::OutOfSight);
+    assert_eq!(report.state, ClusterState::NoContact);
 }
 
 #[test]

@@ -26,7 +26,6 @@ pub enum Operation {
         revision: Option<i64>,
     },
     /// Recovers from NOSPACE: compact, defragment, disarm, then verify a write.
-    #[serde(rename = "make_room")]
     RecoverNospace,
     /// Disarms alarms whose cause has been fixed.
     Disarm {
@@ -34,7 +33,6 @@ pub enum Operation {
         member: Option<MemberId>,
     },
     /// Repairs a divergent member: compare hashes, replace it, compare again, then disarm any CORRUPT alarm.
-    #[serde(rename = "cure_corruption")]
     RepairMember {
         /// The member whose data differs from the majority's.
         member: MemberId,

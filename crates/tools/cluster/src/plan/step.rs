@@ -181,7 +181,6 @@ pub enum Action {
         wait_for: Vec<Target>,
     },
     /// Waits until every voter's database is below 90% of its quota.
-    #[serde(rename = "expect_room")]
     VerifyBelowQuota,
     /// Maintenance.Alarm with DEACTIVATE.
     Disarm { member: MemberId, alarm: AlarmKind },
@@ -189,7 +188,6 @@ pub enum Action {
     DisarmCorrupt,
     /// Grants and revokes a lease, which exercises the write path without touching a key. Disarms the NOSPACE alarms
     /// that have been raised since the plan was made, if there is room.
-    #[serde(rename = "prove_write")]
     VerifyWrite,
     /// Maintenance.HashKV at every voter, all at one revision.
     CompareContents {

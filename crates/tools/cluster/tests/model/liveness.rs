@@ -171,7 +171,7 @@ async fn partition_from_client_does_not_mean_dead() {
         assert!(removal(&snapshot).is_blocked(), "{:#?}", removal(&snapshot));
         ways.iter().for_each(|way| way.set(ForwardMode::Silent));
         let snapshot = wait_for(&collector, "no member reachable", |snapshot| {
-            report(snapshot).state == ClusterState::OutOfSight
+            report(snapshot).state == ClusterState::NoContact
         })
         .await;
         assert!(!destroys(&report(&snapshot)), "{:#?}", report(&snapshot));

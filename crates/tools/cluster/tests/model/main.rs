@@ -18,8 +18,8 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, Credentials};
 use quorate_cluster::findings::{self, Thresholds};
 use quorate_observe::{
-    AlarmKind, ClusterSnapshot, Collector, CollectorOptions, Health, MemberSnapshot, Quorum, Role,
-    UnmatchedState, Value,
+    AlarmKind, ClusterSnapshot, Collector, CollectorOptions, Contact, MemberSnapshot, MemberState,
+    Quorum, Role, UnmatchedState, Value,
 };
 
 use testbed::temporary::{Cluster, Setup};
@@ -59,7 +59,7 @@ async fn wait_for(
 
 fn is_healthy(snapshot: &ClusterSnapshot) -> bool {
     !snapshot.members.is_empty()
-        && snapshot.members.iter().all(|member| member.health == Health::Up)
+        && snapshot.members.iter().all(|member| member.state == MemberState::Healthy)
 }
 
 fn named<'a>(snapshot: &'a ClusterSnapshot, name: &str) -> &'a MemberSnapshot {
@@ -133,7 +133,7 @@ async fn killed_member_is_down_and_comes_back() {
     wait_for(&collector, "three members up", |snapshot| is_healthy(snapshot)).await;
     cluster.kill(2);
     let snapshot = wait_for(&collector, "n3 down", |snapshot| {
-        matches!(named(snapshot, "n3").health, Health::Down { .. })
+        named(snapshot, "n3").state.silence().is_some()
             && snapshot.leader.known().copied().flatten().is_some()
             && snapshot.is_serving == Value::Known(true)
             // An unresponsive member counts toward quorum until a peer reports on it.
@@ -179,7 +179,11 @@ async fn hung_member_does_not_delay_others() {
     cluster.pause(follower);
     wait_for_fresh_values(&patient, &name).await;
     wait_for(&collector, "the hung member down", |snapshot| {
-        matches!(&named(snapshot, &name).health, Health::Down { reason, .. } if reason.contains("no response within"))
+        let member = named(snapshot, &name);
+        let has_timed_out = member.addresses.iter().any(|address| {
+            matches!(&address.contact, Contact::Fails { reason, .. } if reason.contains("no response within"))
+        });
+        member.state.silence().is_some() && has_timed_out
     })
     .await;
     wait_for_fresh_values(&collector, &name).await;
@@ -320,10 +324,10 @@ async fn unstarted_learner() {
     client.cluster().member_add_learner(urls).await.expect("a learner");
     let collector = watch(cluster.endpoints());
     let snapshot = wait_for(&collector, "two members", |snapshot| {
-        snapshot.members.len() == 2 && snapshot.members[0].health == Health::Up
+        snapshot.members.len() == 2 && snapshot.members[0].state == MemberState::Healthy
     })
     .await;
-    assert_eq!(snapshot.members[1].health, Health::NotStarted);
+    assert_eq!(snapshot.members[1].state, MemberState::NeverStarted);
     assert_eq!(snapshot.quorum, Value::Known(Quorum { voters: 1, up: 1 }));
     assert_eq!(rules(&snapshot), ["member-started", "quorum"]);
 }

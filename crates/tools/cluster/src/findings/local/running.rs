@@ -228,8 +228,9 @@ fn separate(cluster: &ClusterSnapshot, local: &HostMember) -> Option<Finding> {
     // A member that a recovery has left behind also runs, but still lists its peers.
     let is_default =
         registration.is_some() && cluster.members[0].peer_urls.iter().all(|url| is_loopback(url));
-    let strangers =
-        Vec::from_iter(local.strangers.iter().filter(|it| is_default || it.n_members == Some(1)));
+    let strangers = Vec::from_iter(
+        local.foreign_peers.iter().filter(|it| is_default || it.n_members == Some(1)),
+    );
     let first = strangers.first()?;
     // Otherwise, the host of a removed member may have been given a cluster of its own.
     let is_accident = is_default || first.is_default;

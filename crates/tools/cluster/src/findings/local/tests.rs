@@ -58,7 +58,8 @@ fn a_removed_members_host_may_have_a_cluster_of_its_own() {
         let stranger =
             Stranger { name: "n4".into(), n_members: Some(1), is_default, client_url: None };
         assert_eq!(
-            about_n1(samples::healthy(), |local| local.strangers = vec![stranger.clone()]).severity,
+            about_n1(samples::healthy(), |local| local.foreign_peers = vec![stranger.clone()])
+                .severity,
             severity
         );
     }

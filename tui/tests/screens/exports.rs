@@ -1,4 +1,4 @@
-//! Checks that the exports and the `--check` status keep the wording of release f015747, which scripts match.
+//! Checks that the exports and the `--check` status have the wording of the screens.
 
 use std::time::Duration;
 
@@ -20,21 +20,21 @@ fn assert_has_rows(csv: &str, rows: &[&str]) {
 
 #[test]
 fn file_names_and_headers() {
-    let members = "MEMBER,STATE,ID,VERSION,TERM,INDEX,LAG,DATABASE,IN USE,SIZE,QUOTA,ALARMS,FSYNC,TRIP,READ,ENDPOINT";
-    let charts = "MEMBER,DATABASE,WRITES,FSYNC P99,COMMIT P99,READ,TRIP,LAG,MEMORY,FILES";
+    let members = "MEMBER,STATE,ID,VERSION,TERM,INDEX,LAG,DATABASE,IN USE,SIZE,QUOTA,ALARMS,FSYNC,RTT,READ,ENDPOINT";
+    let charts = "MEMBER,DATABASE,WRITES,FSYNC P99,COMMIT P99,READ,RTT,LAG,MEMORY,FILES";
     let screens = [
         ("", "members", members),
-        ("\n", "member", "VALUE,FIGURE"),
+        ("\n", "member", "VALUE,FIELD"),
         ("2", "findings", "TITLE,SEVERITY,RULE,EVIDENCE,ADVICE"),
         ("3", "charts", charts),
         ("4\t\n", "keys", "PREFIX,KEYS,SIZE,SHARE,WRITES"),
-        ("5", "watch", "REVISION,WHAT,KEY,SIZE,VERSION"),
-        ("6", "leases", "LEASE,LEFT,OF,KEYS,FIRST KEY"),
-        ("7", "who-may-what", "USER,ROLE,KEYS,MAY"),
+        ("5", "watch", "REVISION,TYPE,KEY,SIZE,VERSION"),
+        ("6", "leases", "LEASE,TTL,GRANTED,KEYS,FIRST KEY"),
+        ("7", "permissions", "USER,ROLE,KEYS,ACCESS"),
         ("7\t", "users", "USER,ROLES"),
-        ("7\t\t", "roles", "ROLE,KEYS,MAY"),
+        ("7\t\t", "roles", "ROLE,KEYS,ACCESS"),
         ("8", "alarms", "ALARM,MEMBER,ID"),
-        ("9", "events", "TIME,FROM,EVENT"),
+        ("9", "events", "TIME,SOURCE,EVENT"),
     ];
     for (keys, name, header) in screens {
         let (file, csv) = exported(samples::nospace(), keys);
@@ -48,19 +48,16 @@ fn member_states() {
     let since = Duration::from_secs(3);
     let states = [
         (MemberState::Healthy, "follower"),
-        (MemberState::NotPolled, "not asked"),
+        (MemberState::NotPolled, "not polled"),
         (MemberState::NeverStarted, "never started"),
         (MemberState::Impaired { fault: Fault::NoLeader }, "no leader"),
-        (
-            MemberState::AccessDenied { refusal: Refusal::PeerPort, reason: "x".into() },
-            "refuses us",
-        ),
-        (MemberState::Silent { since }, "silent 3s"),
+        (MemberState::AccessDenied { refusal: Refusal::PeerPort, reason: "x".into() }, "no access"),
+        (MemberState::Silent { since }, "no response"),
         (MemberState::Dead { since }, "dead 3s"),
         (MemberState::Hung { since }, "hung 3s"),
         (MemberState::Lost { since }, "lost 3s"),
         (MemberState::Unreachable { since, has_peer_contact: true }, "unreachable"),
-        (MemberState::NotReady { since }, "unreachable"),
+        (MemberState::NotReady { since }, "not ready 3s"),
     ];
     for (state, word) in states {
         let mut cluster = samples::healthy();
@@ -68,9 +65,25 @@ fn member_states() {
         cluster.members[1].role = Value::<Role>::unknown("not reported");
         let session = Session::new(cluster, 80, 24).press("e");
         let csv = &session.written[0].1;
-        assert!(csv.contains(&format!("\nn3,{word},")) && csv.contains("\nn2,answers,"), "{csv}");
+        assert!(csv.contains(&format!("\nn3,{word},")) && csv.contains("\nn2,up,"), "{csv}");
         assert_eq!(*csv, export::csv(&once::members(&session.app.world)), "--output csv");
     }
+}
+
+#[test]
+fn json_states() {
+    let json = |cluster| {
+        let text = once::json(&Session::new(cluster, 80, 24).app.world).expect("JSON");
+        serde_json::from_str::<serde_json::Value>(&text).expect("one object")
+    };
+    let one_down = json(samples::one_down());
+    let (healthy, dead) = (&one_down["members"][0], &one_down["members"][2]);
+    assert_eq!(healthy["state"]["is"], "healthy");
+    assert_eq!(healthy["addresses"][0]["contact"]["contact"], "responding");
+    assert_eq!(dead["peer_reports"][0]["contact"]["is"], "lost_contact");
+    let nobody = json(samples::nobody());
+    assert_eq!(nobody["state"], "no_contact");
+    assert_eq!(nobody["unmatched_endpoints"][0]["state"]["state"], "no_response");
 }
 
 #[test]
@@ -80,21 +93,21 @@ fn cells() {
     let row = "n1,leader,8211f1d0f64f3269,3.7.4,4,\"1,310,022\",0,20%,298 MiB,412 MiB,2.0 GiB,none,620 ms,<1 ms,1 ms,\
                http://127.0.0.1:23790";
     assert_has_rows(&exported(slow, "").1, &[row]);
-    assert_has_rows(&exported(samples::healthy(), "7").1, &["old-ci,–,–,nothing: no role"]);
-    assert!(exported(samples::one_down(), "9").1.contains(",seen,"));
+    assert_has_rows(&exported(samples::healthy(), "7").1, &["old-ci,–,–,none (no role)"]);
+    assert!(exported(samples::one_down(), "9").1.contains(",observed,"));
     let space = exported(samples::healthy(), "4\t\n").1;
     assert!(space.contains("\n/registry/pods/,"), "prefixes are whole: {space}");
     let details = [
-        "\"answers, reads get through\",state",
-        "http://127.0.0.1:23790 (advertised): answers,address",
-        "yes,votes",
-        "ends in 200d,certificate",
-        "\"nobody, it leads\",follows",
-        "1.9 ms,log fsync p99",
-        "1.3 ms,majority read",
+        "healthy,state",
+        "http://127.0.0.1:23790 (advertised): responding,address",
+        "yes,voter",
+        "expires in 200d,certificate",
+        "this member,leader",
+        "1.9 ms,WAL fsync p99",
+        "1.3 ms,linearizable read",
     ];
     assert_has_rows(&exported(samples::healthy(), "\n").1, &details);
-    let details = ["n1: lost it 12s ago,peer", "not known: member not responding,lag"];
+    let details = ["n1: lost contact 12s ago,peer", "unknown: member not responding,lag"];
     assert_has_rows(&exported(samples::one_down(), "G\n").1, &details);
 }
 
@@ -122,14 +135,14 @@ fn check_status() {
             MemberState::AccessDenied { refusal: Refusal::LoginNeeded, reason: "x".into() };
     }
     let clusters = [
-        (ClusterSnapshot::empty(), "asking"),
+        (ClusterSnapshot::empty(), "connecting"),
         (samples::healthy(), "healthy; 3 of 3 alive, can lose 1"),
         (samples::one_down(), "degraded; 2 of 3 alive, can lose 0"),
         (samples::nospace(), "critical; 3 of 3 alive, can lose 1"),
         (samples::no_quorum(), "no quorum; 1 of 3 alive, 2 needed"),
-        (cut_off, "no leader in sight"),
-        (denied, "refuses us"),
-        (samples::nobody(), "out of sight"),
+        (cut_off, "no leader visible"),
+        (denied, "no access"),
+        (samples::nobody(), "no contact"),
     ];
     for (cluster, status) in clusters {
         let (line, _) = once::check(&Session::new(cluster, 80, 24).app.world);
