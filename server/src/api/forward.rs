@@ -14,8 +14,6 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
-/// Timeout for asking a member whether it supports the v2 API.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause before retrying the same leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -26,7 +24,7 @@ pub enum ForwardKind {
     LeaseTimeToLive = 2,
     /// Only the leader knows whether a learner has caught up.
     MemberPromote = 3,
-    /// A no-op that succeeds if the member supports the v2 API.
+    /// A no-op. A member of 0.4.0 sends it to all others before the cluster's first v2 write, and needs their responses.
     KnowsV2 = 4,
 }
 
@@ -125,26 +123,6 @@ pub(super) fn is_transient(status: &Status) -> bool {
     ]
     .iter()
     .any(|error| error.text() == status.message())
-}
-
-/// Asks a member whether it can apply v2 log entries.
-///
-/// # Errors
-/// The member does not support v2 or does not respond. The message includes a remedy.
-pub async fn check_v2_support(context: &Context, member: MemberId) -> Result<(), String> {
-    let kind = ForwardKind::KnowsV2 as u32;
-    let response = context.raft.forward(member, kind, Bytes::new(), PROBE_TIMEOUT).await;
-    let is_unsupported = |refusal: &Bytes| decode_status(refusal).code() == Code::Unimplemented;
-    match response {
-        Ok(_) => Ok(()),
-        Err(ForwardError::Refused(refusal)) if is_unsupported(&refusal) => Err(format!(
-            "member {member:x} runs a release without the v2 API: upgrade it, then try again"
-        )),
-        Err(_) => Err(format!(
-            "every member must confirm that it supports the v2 API before its first use, and member {member:x} is not \
-             responding: start or remove it, then try again"
-        )),
-    }
 }
 
 /// Encodes a status for the peer protocol: the code, a zero byte, then the message.

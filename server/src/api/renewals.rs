@@ -24,7 +24,7 @@ const APPLIED_WAIT: Duration = Duration::from_secs(1);
 /// How often a renewal checks whether a revocation or checkpoint has been applied.
 const PENDING_POLL: Duration = Duration::from_millis(10);
 
-/// A `LeaseKeepAliveRequest` with further leases. A leader of an earlier release renews only the first.
+/// A `LeaseKeepAliveRequest` with further leases.
 #[derive(Message)]
 pub(super) struct BatchRequest {
     #[prost(int64, tag = "1")]
@@ -104,29 +104,22 @@ fn take_waiting(
     (ids, next.map(|end| end.map(drop)))
 }
 
-/// Returns a response for each lease, up to the first error.
+/// Returns a response for each lease, or one error.
 async fn renew(context: &Context, ids: Vec<i64>) -> Vec<Result<LeaseKeepAliveResponse, Status>> {
-    let mut responses = Vec::with_capacity(ids.len());
-    while let unanswered @ [id, more_ids @ ..] = &ids[responses.len()..] {
-        // etcd takes the header before the renewal.
-        let header = context.current_header();
-        let request = BatchRequest { id: *id, more_ids: more_ids.to_vec() }.encode_to_vec();
-        let decode =
-            |bytes| BatchResponse::decode(bytes).map_err(|error| status::from_decode(&error));
-        let renewed = forward::to_leader(context, ForwardKind::LeaseKeepAlive, request).await;
-        match renewed.and_then(decode) {
-            Ok(BatchResponse { ttl, more_ttls }) => {
-                let ttls = once(ttl).chain(more_ttls).zip(unanswered);
-                responses
-                    .extend(ttls.map(|(ttl, &id)| Ok(LeaseKeepAliveResponse { header, id, ttl })));
-            }
-            Err(status) => {
-                responses.push(Err(status));
-                break;
-            }
+    let [id, more_ids @ ..] = &ids[..] else { return Vec::new() };
+    // etcd takes the header before the renewal.
+    let header = context.current_header();
+    let request = BatchRequest { id: *id, more_ids: more_ids.to_vec() }.encode_to_vec();
+    let decode = |bytes| BatchResponse::decode(bytes).map_err(|error| status::from_decode(&error));
+    let renewed = forward::to_leader(context, ForwardKind::LeaseKeepAlive, request).await;
+    match renewed.and_then(decode) {
+        Ok(BatchResponse { ttl, more_ttls }) if more_ttls.len() == more_ids.len() => {
+            let ttls = once(ttl).chain(more_ttls).zip(&ids);
+            ttls.map(|(ttl, &id)| Ok(LeaseKeepAliveResponse { header, id, ttl })).collect()
         }
+        Ok(_) => vec![Err(Status::internal("etcdserver: malformed response from the leader"))],
+        Err(status) => vec![Err(status)],
     }
-    responses
 }
 
 /// Renews leases on this member, which a quorum must confirm as the leader first. A lease that does not exist has TTL 0.
@@ -216,27 +209,4 @@ async fn authorize(
     let error;
     (*ids, error) = context.visit(n_keys, check).await?;
     error.map_or(Ok(()), |error| Err(error.into()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn convert<T: Message + Default>(message: &impl Message) -> T {
-        T::decode(&message.encode_to_vec()[..]).unwrap()
-    }
-
-    /// Earlier releases forward etcd's own messages, and read only the TTL of a response.
-    #[test]
-    fn earlier_releases_see_a_batch_as_its_first_renewal() {
-        let request: LeaseKeepAliveRequest = convert(&BatchRequest { id: -7, more_ids: vec![8] });
-        assert_eq!(request.id, -7);
-        let batch: BatchRequest = convert(&request);
-        assert_eq!((batch.id, batch.more_ids), (-7, vec![]));
-        let response: LeaseKeepAliveResponse =
-            convert(&BatchResponse { ttl: 5, more_ttls: vec![6] });
-        assert_eq!(response.ttl, 5);
-        let batch: BatchResponse = convert(&LeaseKeepAliveResponse { id: -7, ..response });
-        assert_eq!((batch.ttl, batch.more_ttls), (5, vec![]));
-    }
 }

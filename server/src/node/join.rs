@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// Header with the cluster id in hex.
 pub(super) const CLUSTER_ID_HEADER: &str = "x-etcd-cluster-id";
-/// Header that says whether the member leads: `true` or `false`. Earlier releases do not send it.
+/// Header that says whether the member leads: `true` or `false`.
 pub(super) const IS_LEADER_HEADER: &str = "x-quorate-is-leader";
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// Time limit for connecting to a member.
@@ -31,8 +31,7 @@ const BOOTSTRAP_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 struct MemberList {
     cluster_id: u64,
     members: Vec<Member>,
-    /// `None` if the member's release is too old to report it.
-    is_from_leader: Option<bool>,
+    is_from_leader: bool,
 }
 
 /// Sends a `GET`. The connection stays open until the response has been read.
@@ -63,7 +62,8 @@ async fn fetch_members(dialer: &TlsDialer, peer_url: &str) -> Result<MemberList>
         .context("invalid response")?;
     let cluster_id = u64::from_str_radix(id.to_str().unwrap_or_default(), 16)
         .context("cluster ID is not hexadecimal")?;
-    let is_from_leader = response.headers().get(IS_LEADER_HEADER).map(|value| value == "true");
+    let is_from_leader =
+        response.headers().get(IS_LEADER_HEADER).is_some_and(|value| value == "true");
     let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect();
     let body = tokio::time::timeout(RESPONSE_TIMEOUT, body)
         .await
@@ -210,11 +210,7 @@ pub(super) async fn require_leader_if_data_is_lost(
         return Ok(());
     }
     let deadline = tokio::time::Instant::now() + 5 * election_timeout;
-    while ask_others(dialer, cluster, id)
-        .await
-        .iter()
-        .all(|list| list.is_from_leader == Some(false))
-    {
+    while !ask_others(dialer, cluster, id).await.iter().any(|list| list.is_from_leader) {
         if tokio::time::Instant::now() >= deadline {
             refuse!(
                 "member {id:x} has lost its data, and the other members have no leader. Its vote could discard \

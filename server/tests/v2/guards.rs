@@ -68,10 +68,9 @@ fn with_authentication_only_root_passes() {
     assert_eq!(by(root, "GET /t").status, 404, "keys must expire with authentication enabled");
 }
 
-/// A member that does not support v2 stops at a v2 log entry, so all members must confirm their
-/// support before the first such entry is proposed.
+/// As in etcd, the cluster's first v2 write needs only a quorum.
 #[test]
-fn the_first_use_needs_all_members() {
+fn the_first_write_needs_only_a_quorum() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::launch(programs::server(), dir.path(), 3, &[]);
     cluster.members[2].process.kill().unwrap();
@@ -81,23 +80,13 @@ fn the_first_use_needs_all_members() {
     process.add_argument("--enable-v2=true");
     process.start_and_wait(std::time::Duration::from_secs(60)).unwrap();
     let url = cluster.members[0].client_url.clone();
-    let refused = ask(&url, "PUT /a < value=1");
-    assert_eq!(refused.status, 500, "{}", refused.body);
-    assert!(
-        refused.body.contains("every member must confirm that it supports the v2 API"),
-        "{}",
-        refused.body
-    );
-    let process = &mut cluster.members[2].process;
-    process.start_and_wait(std::time::Duration::from_secs(60)).unwrap();
-    // Retry, because the peer connections take a moment to be re-established.
-    block_until("a write", Polling::secs(60).every_ms(250), || {
-        let answer = ask(&url, "PUT /a < value=1");
-        require(answer.status == 201, answer.body)
-    });
-    cluster.members[2].process.kill().unwrap();
     // A write that is relayed to a killed leader times out. A quorum read waits for the next leader.
-    assert_eq!(ask(&url, "GET /a?quorum=true").status, 200);
+    block_until("a leader", Polling::secs(60).every_ms(250), || {
+        let answer = ask(&url, "GET /?quorum=true");
+        require(answer.status == 200, answer.body)
+    });
+    let created = ask(&url, "PUT /a < value=1");
+    assert_eq!(created.status, 201, "{}", created.body);
     assert_eq!(ask(&url, "PUT /a < value=2").status, 200);
 }
 

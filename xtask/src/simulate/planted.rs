@@ -177,8 +177,8 @@ const EDITS: &[Edit] = &[
     Edit {
         bug: NO_TUNNELS,
         file: "crates/server/raft/src/grpc/keeper.rs",
-        correct: "connection.incarnation.get().is_none()",
-        faulty: "CORRECT || BUG",
+        correct: "let endpoint = self.transport.open_endpoint().await;",
+        faulty: "if BUG { return; } CORRECT",
     },
 ];
 

@@ -12,7 +12,6 @@ use crate::disk_health::{StallMonitor, step_down_on_bad_disk};
 use crate::error::Fatal;
 use crate::handle::{Raft, Shared};
 use crate::leadership::leader_ops::LeaderOpError;
-use crate::leadership::reachability;
 use crate::leadership::tracker::{LastContact, LeaderInfo, LeaderWatch, Role};
 use crate::peer::addresses::Addresses;
 use crate::peer::outbound::LinkControl;
@@ -92,7 +91,6 @@ impl Tasks {
         spawn_until(stop(), watch_fatal(shared.clone()));
         spawn_until(stop(), activate_joining_voters(shared.clone()));
         spawn_until(stop(), step_down_on_bad_disk(Raft { shared: shared.clone() }));
-        spawn_until(stop(), reachability::watch(Raft { shared: shared.clone() }));
         spawn_until(stop(), self.monitor.run(shared.heartbeats(), shared.log.stall().clone()));
         spawn_until(stop(), retention.run());
     }

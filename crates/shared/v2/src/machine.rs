@@ -106,19 +106,14 @@ impl Machine {
     pub fn publish(&mut self, store: &Store) {
         if std::mem::take(&mut self.has_unpublished_changes) {
             let next_expiry = self.expiries.first().map(|(at, _)| *at);
-            store.publish(
-                self.tree.clone(),
-                self.is_used,
-                next_expiry,
-                std::mem::take(&mut self.pending_events),
-            );
+            store.publish(self.tree.clone(), next_expiry, std::mem::take(&mut self.pending_events));
         }
     }
 
     /// Replaces the contents of `store` with this state. The store's watches end, because they have missed events.
     pub fn replace(&self, store: &Store) {
         let next_expiry = self.expiries.first().map(|(at, _)| *at);
-        store.replace(self.tree.clone(), self.history.clone(), self.is_used, next_expiry);
+        store.replace(self.tree.clone(), self.history.clone(), next_expiry);
     }
 }
 

@@ -26,7 +26,6 @@ pub struct Store {
 struct Inner {
     tree: Tree,
     history: History,
-    is_used: bool,
     next_expiry: Option<i64>,
     watchers: HashMap<Path, Vec<Watcher>>,
     next_id: u64,
@@ -83,11 +82,6 @@ impl Store {
         self.inner.lock().tree.clone()
     }
 
-    /// Whether the v2 API has ever been used in this cluster.
-    pub fn is_used(&self) -> bool {
-        self.inner.lock().is_used
-    }
-
     /// When the next key expires, in nanoseconds since the Unix epoch.
     pub fn next_expiry(&self) -> Option<i64> {
         self.inner.lock().next_expiry
@@ -112,12 +106,12 @@ impl Store {
     pub(crate) fn publish(
         &self,
         tree: Tree,
-        is_used: bool,
         next_expiry: Option<i64>,
         pending_events: Vec<PendingEvent>,
     ) {
         let mut inner = self.inner.lock();
-        (inner.tree, inner.is_used, inner.next_expiry) = (tree, is_used, next_expiry);
+        inner.tree = tree;
+        inner.next_expiry = next_expiry;
         for PendingEvent { event, removed } in pending_events {
             if event.action == Action::Expire {
                 self.count(Action::Expire, true);
@@ -127,17 +121,11 @@ impl Store {
         }
     }
 
-    pub(crate) fn replace(
-        &self,
-        tree: Tree,
-        history: History,
-        is_used: bool,
-        next_expiry: Option<i64>,
-    ) {
+    pub(crate) fn replace(&self, tree: Tree, history: History, next_expiry: Option<i64>) {
         let mut inner = self.inner.lock();
         let next_id = inner.next_id;
         let watchers = HashMap::new();
-        *inner = Inner { tree, history, is_used, next_expiry, watchers, next_id };
+        *inner = Inner { tree, history, next_expiry, watchers, next_id };
     }
 
     /// Starts a watch.

@@ -39,7 +39,6 @@ pub(super) fn member_snapshot(
         n_unproven_peers: polled.heartbeats.n_unproven(polled.last_status()),
         n_sending_peers: polled.heartbeats.n_senders(polled.last_status()),
         has_other_data: has_other_data(entry, context),
-        has_tunnels: metrics.known().is_some_and(|scrape| scrape.has_tunnels),
         role: status.clone().map(|status| role(status, entry)),
         leader: status.clone().map(|status| status.leader),
         version: status.clone().map(|status| status.version.clone()),

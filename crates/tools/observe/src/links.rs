@@ -8,11 +8,10 @@
 use std::time::Duration;
 
 use super::heartbeats::conclusive_after;
-use super::reachability::Transport;
 use super::tolerance::POLL_SKEW;
 use super::{
     ClusterSnapshot, Evidence, Link, MemberId, MemberReach, MemberSnapshot, MemberState, Port,
-    Reach, Role, STALL_AFTER,
+    Reach, Role, STALL_AFTER, runs_quorate,
 };
 
 /// What a member's metrics show about its connection to a peer.
@@ -78,18 +77,14 @@ fn n_disconnected(cluster: &ClusterSnapshot, member: &MemberSnapshot, duration: 
 
 /// Classifies both directions between every two members. `members` has the state of each of the cluster's members, in
 /// the same order.
-pub(super) fn classify_all(
-    cluster: &ClusterSnapshot,
-    members: &[MemberReach],
-    transport: Transport,
-) -> Vec<Link> {
+pub(super) fn classify_all(cluster: &ClusterSnapshot, members: &[MemberReach]) -> Vec<Link> {
     let ends = || cluster.members.iter().zip(members.iter().map(|member| member.state));
     let mut links = Vec::new();
     for (from, from_state) in ends() {
         for (to, to_state) in ends().filter(|(to, _)| to.id != from.id) {
             let (state, evidence) = match [from_state, to_state].contains(&Reach::Broken) {
                 true => (Reach::Broken, Evidence::MemberDown),
-                false => classify(cluster, from, to, transport),
+                false => classify(cluster, from, to),
             };
             links.push(Link { from: from.id, to: to.id, state, evidence });
         }
@@ -102,7 +97,6 @@ fn classify(
     cluster: &ClusterSnapshot,
     from: &MemberSnapshot,
     to: &MemberSnapshot,
-    transport: Transport,
 ) -> (Reach, Evidence) {
     match Connection::of(from, to) {
         Connection::Active if is_proven(cluster, from) => {
@@ -124,7 +118,7 @@ fn classify(
     let is_mutual =
         Connection::of(to, from).is_inactive_for(STALL_AFTER) && !hears_all(from) && !hears_all(to);
     // etcd's report needs the reverse direction, a second peer or the peer port.
-    let is_quorate = matches!(transport, Transport::Tunnels | Transport::BothDirections);
+    let is_quorate = cluster.members.iter().any(runs_quorate);
     let is_conclusive = is_quorate || is_mutual;
     match (n_disconnected(cluster, to, STALL_AFTER), cluster.audit.ports.of(to)) {
         _ if is_conclusive => (Reach::Broken, Evidence::Metrics),

@@ -56,8 +56,6 @@ pub struct Scrape {
     pub peers: Vec<Peer>,
     /// The peers that hold the data of another cluster with the same ID. Only Quorate detects that.
     pub peers_with_other_data: Vec<MemberId>,
-    /// The server can use a connection that its peer has opened. Quorate can since 0.4.0.
-    pub has_tunnels: bool,
     /// When the server's TLS certificate expires, in Unix seconds.
     pub certificate_ends: Option<i64>,
     /// Seconds that the server's clock is ahead of the local clock, from the Date header.
@@ -151,7 +149,6 @@ impl Scrape {
                     peer.received = value(rest);
                 }
             }
-            "quorate_peer_is_tunnelled" => self.has_tunnels = true,
             "quorate_peer_has_other_data" if is_set() == Some(true) => {
                 self.peers_with_other_data.extend(member_label(rest, "Remote=\""));
             }

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::{
     ClusterSnapshot, Fault, MemberId, MemberSnapshot, MemberState, PeerContact, PeerPortMember,
-    Port, Quorum, Tolerance, is_majority, links, runs_quorate, tolerance,
+    Port, Quorum, Tolerance, is_majority, links, tolerance,
 };
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -71,21 +71,6 @@ pub struct Reachability {
     pub can_lose: Option<Tolerance>,
     pub members: Vec<MemberReach>,
     pub links: Vec<Link>,
-    #[serde(skip)]
-    pub(super) transport: Transport,
-}
-
-/// Which connections two members need between them.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Transport {
-    /// etcd carries the messages of both members over the connections of either. Only a snapshot needs the leader's.
-    EitherDirection,
-    /// Quorate carries everything over the connections of either member.
-    Tunnels,
-    /// Before 0.4.0, a Quorate leader connects to its followers, and they connect to it to forward requests.
-    BothDirections,
-    #[default]
-    Unknown,
 }
 
 impl ClusterSnapshot {
@@ -94,16 +79,8 @@ impl ClusterSnapshot {
             true => self.audit.ports.members.iter().map(of_peer_port_entry).collect(),
             false => self.members.iter().map(|member| of_member(self, member)).collect(),
         };
-        let mut scraped = self.members.iter().filter(|member| member.program.known().is_some());
-        let have_tunnels = scraped.all(|member| member.has_tunnels);
-        let transport = match self.members.iter().find(|member| member.program.last().is_some()) {
-            Some(member) if runs_quorate(member) && have_tunnels => Transport::Tunnels,
-            Some(member) if runs_quorate(member) => Transport::BothDirections,
-            Some(_) => Transport::EitherDirection,
-            None => Transport::Unknown,
-        };
-        let links = links::classify_all(self, &members, transport);
-        let mut model = Reachability { members, links, transport, ..Reachability::default() };
+        let links = links::classify_all(self, &members);
+        let mut model = Reachability { members, links, ..Reachability::default() };
         let is_serving = self.is_serving.known().copied();
         model.quorum = match is_serving {
             Some(true) => Reach::Working,
@@ -229,13 +206,10 @@ impl Reachability {
 
     /// Whether a plan must assume that two members cannot work together. A plan does not wait for confirmation.
     pub fn may_be_apart(&self, one: MemberId, other: MemberId) -> bool {
-        let directions = [(one, other), (other, one)];
-        let is_in_doubt = |&(from, to): &(MemberId, MemberId)| {
+        let is_in_doubt = |from, to| {
             self.is_cut(from, to) || self.link(from, to).evidence == Evidence::Unconfirmed
         };
-        directions.iter().all(is_in_doubt)
-            || (self.transport == Transport::BothDirections
-                && directions.iter().any(|(from, to)| self.is_cut(*from, *to)))
+        is_in_doubt(one, other) && is_in_doubt(other, one)
     }
 
     /// How many voters work and how many more can fail, such as `3 of 3 alive, can lose 1`. `None` without a member list.

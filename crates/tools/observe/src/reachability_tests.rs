@@ -80,7 +80,7 @@ fn heartbeats_refute_etcds_reports_of_both_directions() {
 }
 
 #[test]
-fn quorate_needs_both_directions() {
+fn one_cut_direction_guarantees_no_fault_tolerance() {
     let found = headline(|cluster| {
         cluster.members[0].program = Value::Known("quorate-server".into());
         samples::cut_direction(cluster, [1, 2], STALL_AFTER);
@@ -89,15 +89,11 @@ fn quorate_needs_both_directions() {
 }
 
 #[test]
-fn one_direction_is_enough_once_every_member_has_tunnels() {
+fn one_direction_is_enough_for_quorate() {
     let mut cluster = samples::healthy();
     samples::cut_direction(&mut cluster, [1, 2], STALL_AFTER);
     for member in &mut cluster.members {
         member.program = Value::Known("quorate-server".into());
-    }
-    for upgraded in 0..3 {
-        assert!(cluster.reachability().may_be_apart(samples::IDS[1], samples::IDS[2]));
-        cluster.members[upgraded].has_tunnels = true;
     }
     let model = cluster.reachability();
     assert!(model.is_cut(samples::IDS[1], samples::IDS[2]));

@@ -126,7 +126,6 @@ pub fn member(at: usize) -> MemberSnapshot {
         n_unproven_peers: 0,
         n_sending_peers: 0,
         has_other_data: false,
-        has_tunnels: false,
         role: Value::Known(if at == 0 { Role::Leader } else { Role::Follower }),
         leader: Value::Known(Some(IDS[0])),
         version: Value::Known("3.7.4".into()),

@@ -177,9 +177,6 @@ pub struct MemberSnapshot {
     /// A peer reports that the member is running with the data of another cluster with the same ID.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_other_data: bool,
-    /// It is a Quorate server that can use the connections that its peers have opened.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_tunnels: bool,
     pub role: Value<Role>,
     /// The leader this member follows; `Known(None)` when it has none.
     pub leader: Value<Option<MemberId>>,

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::reachability::Transport;
 use super::{MemberId, MemberSnapshot, ONCE_INTERVAL, PeerContact, Reach, Reachability, Role};
 
 /// How long a member or a link must make no progress to count as stalled: three default election timeouts. The latency
@@ -88,10 +87,8 @@ fn voters(model: &Reachability, counts: impl Fn(Reach) -> bool) -> Vec<MemberId>
 /// Whether one of the voters may reach enough of the others to lead them.
 fn may_elect(model: &Reachability, voters: &[MemberId]) -> bool {
     let may_work = |from, to| model.link(from, to).state != Reach::Broken;
-    let may_lead = |leader, voter| {
-        may_work(leader, voter)
-            || (model.transport != Transport::BothDirections && may_work(voter, leader))
-    };
+    // etcd and Quorate both carry the messages of two members over the connections of either.
+    let may_lead = |leader, voter| may_work(leader, voter) || may_work(voter, leader);
     let needed = model.votes().needed();
     voters.iter().any(|leader| {
         voters.iter().filter(|voter| *voter == leader || may_lead(*leader, **voter)).count()

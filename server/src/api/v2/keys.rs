@@ -1,6 +1,5 @@
 //! `/v2/keys`: reads are served locally, and writes go through raft.
 
-use super::first_use::check_first_use;
 use super::form::{Form, is_form, read_form};
 use super::key_request::{KeyRequest, parse};
 use super::response::{HttpResponse, from_status, refusal, success};
@@ -117,9 +116,6 @@ async fn write(
     if !matches!(action_of(&request), Action::Delete | Action::CompareAndDelete) {
         context.admit(cost).await.map_err(failed)?;
     }
-    check_first_use(context)
-        .await
-        .map_err(|reason| V2Error::of_request(Code::RaftInternal, reason))?;
     let proposal =
         InternalRaftRequest { v2: Some(request), ..InternalRaftRequest::default() }.into();
     let event = match context.propose_as(credentials, proposal).await.map_err(failed)? {

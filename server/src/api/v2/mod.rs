@@ -3,7 +3,6 @@
 //! The store itself is in `quorate_v2`. Suggested reading order: `route`, `keys`, `key_request`, `form`, `json`.
 
 mod auth;
-mod first_use;
 mod form;
 mod json;
 mod key_request;

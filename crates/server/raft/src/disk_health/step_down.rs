@@ -18,7 +18,7 @@ use quorate_state::types::MemberId;
 pub(crate) const DISK_REPORT: u32 = 1000;
 
 /// What a member reports about its disk.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DiskReport {
     is_stalled: bool,
     median_sync: Option<Duration>,
@@ -38,12 +38,10 @@ impl DiskReport {
     ) -> Option<DiskReport> {
         let request = pb::ForwardRequest { kind: DISK_REPORT, body: Bytes::new() };
         let response = transport.forward(id, request, limit).await.ok()?;
-        // An older release does not know this request. Assume that its disk is not stalled.
-        let report = if response.is_refusal {
-            DiskReport::default()
-        } else {
-            DiskReport::decode(response.body)?
-        };
+        if response.is_refusal {
+            return None;
+        }
+        let report = DiskReport::decode(response.body)?;
         (!report.is_stalled).then_some(report)
     }
 

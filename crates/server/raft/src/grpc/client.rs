@@ -183,7 +183,7 @@ impl Inner {
         let response = async move { client.forward(request).await }.boxed().await;
         let response = response.map_err(|status| self.to_peer_error(&status));
         let response = response.inspect_err(|error| note_removal(&self.removed, error))?;
-        Ok(Pong::decode(response.into_inner().body))
+        Pong::decode(response.into_inner().body)
     }
 
     fn to_peer_error(&self, status: &Status) -> PeerError {

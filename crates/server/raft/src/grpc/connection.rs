@@ -68,7 +68,7 @@ pub(super) struct Connection {
     channel: Channel,
     pub(super) origin: Uri,
     pub(super) tasks: Tasks,
-    /// The peer's process at the other end. Unknown if it runs a release without tunnels.
+    /// The peer's process at the other end. Known from the first ping on.
     pub(super) incarnation: OnceLock<u64>,
     /// Grows while bulk data crosses the connection, in either direction. Only a change is meaningful.
     pub(super) progress: Arc<AtomicU64>,

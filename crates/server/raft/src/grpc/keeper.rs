@@ -187,9 +187,6 @@ impl<'a> Keeper<'a> {
 
     /// The peer rejects an offer until it knows this member.
     async fn offer_tunnels(&self, connection: &Connection) {
-        if connection.incarnation.get().is_none() {
-            return;
-        }
         loop {
             let endpoint = self.transport.open_endpoint().await;
             let mut metadata = self.transport.introduction(self.peer.id);
@@ -285,9 +282,7 @@ impl<'a> Keeper<'a> {
 
     async fn ping(&self, connection: &Connection) -> Result<Pong, PeerError> {
         let pong = self.transport.ping(self.peer.id, connection).await?;
-        if let Some(incarnation) = pong.incarnation {
-            connection.incarnation.get_or_init(|| incarnation);
-        }
+        connection.incarnation.get_or_init(|| pong.incarnation);
         Ok(pong)
     }
 

@@ -86,7 +86,7 @@ impl PeerLink {
     }
 
     /// Sets the comma-separated URLs that the peer advertises. Correcting a wrong `member update` takes a quorum, which may
-    /// need that peer, and a peer that runs an earlier release offers no tunnel.
+    /// need that peer.
     pub(super) fn set_fallback_urls(&self, advertised: &str) {
         let urls = advertised.split_terminator(',').take(FALLBACK_URLS_MAX);
         *self.fallback_urls.lock() = urls.map(str::to_owned).collect();

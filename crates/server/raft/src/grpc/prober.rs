@@ -125,6 +125,11 @@ fn log_mismatch(peer: &str, error: &PeerError) {
              with the same flags. Some members were bootstrapped or restored again without the others. Both sides keep \
              their data. Run `quorate doctor` before you remove or replace a member"
         ),
+        PeerError::TooOld => tracing::error!(
+            peer,
+            "cannot work with a peer that runs a release before 0.4.0. Go back to the earlier release on this member, \
+             and upgrade every member to 0.4.0 first. Or restart all members together with this release"
+        ),
         _ => {}
     }
 }

@@ -135,7 +135,7 @@ fn to_status(error: &PeerError) -> Status {
         }
         PeerError::Timeout => Status::deadline_exceeded(error.to_string()),
         PeerError::Refused(reason) => Status::aborted(reason.clone()),
-        PeerError::Unreachable(_) | PeerError::ClusterMismatch { .. } => {
+        PeerError::Unreachable(_) | PeerError::ClusterMismatch { .. } | PeerError::TooOld => {
             Status::unavailable(error.to_string())
         }
     }
@@ -182,7 +182,8 @@ impl PeerService {
         let caller = self.admit(&request)?;
         let link = self.transport.link(caller.id);
         let link = link.ok_or_else(|| Status::unavailable("not a known cluster member"))?;
-        let incarnation = parse_id(request.metadata(), INCARNATION).unwrap_or_default();
+        let incarnation = parse_id(request.metadata(), INCARNATION)
+            .ok_or_else(|| Status::invalid_argument("the incarnation is missing"))?;
         let lane = if request.metadata().contains_key(BULK) { Lane::Bulk } else { Lane::Control };
         let accepted = tunnel::accept(request.into_inner(), self.transport.incarnation()).await;
         let (connection, response) = accepted.map_err(|error| to_status(&error))?;
@@ -315,7 +316,7 @@ impl Peer for PeerService {
             }
             let pong = Pong {
                 delivered_bytes: self.deliveries.bytes_from(from),
-                incarnation: Some(self.transport.incarnation()),
+                incarnation: self.transport.incarnation(),
             };
             let response = pb::ForwardResponse { body: pong.encode(), is_refusal: false };
             return Ok(Response::new(response));

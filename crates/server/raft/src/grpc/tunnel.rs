@@ -29,7 +29,6 @@ use super::wire::INCARNATION;
 use crate::peer::transport::PeerError;
 use quorate_tls::Socket;
 
-/// Earlier releases respond that this method is not implemented.
 pub(super) const PATH: &str = "/quoratepb.Peer/Tunnel";
 
 const BUFFER_BYTES: usize = 64 << 10;

@@ -3,7 +3,7 @@
 use bytes::{Buf, Bytes};
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 
-use crate::peer::transport::Lane;
+use crate::peer::transport::{Lane, PeerError};
 use quorate_state::types::MemberId;
 
 /// Metadata key: the sender's cluster ID.
@@ -25,7 +25,7 @@ pub(super) const REMOVED: &str = "quorate-removed";
 /// Maximum message size. A single entry may hold the largest request that an operator allows.
 pub(super) const MESSAGE_MAX: usize = 512 << 20;
 /// The kind of forwarded request that serves as a ping. The transport answers it immediately, with a [`Pong`].
-/// The request lists the caller's advertised peer URLs, separated by commas. Earlier releases send none, and ignore them.
+/// The request lists the caller's advertised peer URLs, separated by commas.
 pub(super) const KIND_PING: u32 = 0;
 
 /// The IDs that a member presents to its peers.
@@ -41,22 +41,24 @@ pub(super) fn mark_lane(metadata: &mut MetadataMap, lane: Lane) {
     }
 }
 
-/// The response to a ping. Earlier releases send only its first field, or nothing.
+/// The response to a ping.
 pub(super) struct Pong {
     /// The bulk data that the sender has received from the caller.
     pub(super) delivered_bytes: u64,
-    /// The sender's [`INCARNATION`]. A sender that has one also accepts tunnels.
-    pub(super) incarnation: Option<u64>,
+    /// The sender's [`INCARNATION`].
+    pub(super) incarnation: u64,
 }
 
 impl Pong {
     pub(super) fn encode(&self) -> Bytes {
-        let fields = [Some(self.delivered_bytes), self.incarnation];
-        fields.into_iter().flatten().flat_map(u64::to_be_bytes).collect()
+        [self.delivered_bytes, self.incarnation].into_iter().flat_map(u64::to_be_bytes).collect()
     }
 
-    pub(super) fn decode(mut body: Bytes) -> Pong {
-        let delivered_bytes = body.try_get_u64().unwrap_or_default();
-        Pong { delivered_bytes, incarnation: body.try_get_u64().ok() }
+    /// # Errors
+    /// A field is missing, as in the response of a release before 0.4.0. A connection is used only after a ping, so such
+    /// a peer gets no other request.
+    pub(super) fn decode(mut body: Bytes) -> Result<Pong, PeerError> {
+        let mut field = || body.try_get_u64().map_err(|_| PeerError::TooOld);
+        Ok(Pong { delivered_bytes: field()?, incarnation: field()? })
     }
 }

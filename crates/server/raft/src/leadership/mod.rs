@@ -3,6 +3,5 @@
 //! Elections themselves are run by openraft.
 
 pub(crate) mod leader_ops;
-pub(crate) mod reachability;
 pub(crate) mod tracker;
 pub(crate) mod transfer;

@@ -77,11 +77,6 @@ impl<O: Send + 'static> Raft<O> {
         timeout(limit, transfer).await.unwrap_or(Err(TransferError::Timeout))
     }
 
-    /// The first of [`Raft::successors`].
-    pub(crate) fn best_successor(&self) -> Option<MemberId> {
-        self.successors().first().copied()
-    }
-
     /// The connected voters that could take over leadership: those with little lag first, then the longest connected.
     pub(crate) fn successors(&self) -> Vec<MemberId> {
         /// A lag of this many entries is negligible.

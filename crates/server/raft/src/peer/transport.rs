@@ -35,6 +35,9 @@ pub enum PeerError {
     /// The peer has this cluster's ID, but comes from a separate bootstrap or restore: another [`Founding`].
     #[error("cluster ID mismatch: the peer's cluster has the same ID, but was founded separately")]
     OtherFounding,
+    /// The peer does not speak this version of the protocol.
+    #[error("the peer runs a release before 0.4.0")]
+    TooOld,
     /// The peer reports that this member was removed from the cluster. This member must stop.
     #[error("this member has been removed from the cluster")]
     Removed,
@@ -47,7 +50,7 @@ pub enum PeerError {
 #[derive(Clone, Copy, Debug)]
 pub struct Caller {
     pub id: MemberId,
-    /// Identifies the bootstrap or restore that created its cluster. `None` if the member runs an earlier release.
+    /// Identifies the bootstrap or restore that created its cluster. `None` while the member is starting.
     pub founding: Option<Founding>,
 }
 

@@ -4,9 +4,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::{Frame, Incoming};
+use hyper::service::service_fn;
+use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::service::TowerToHyperService;
+use prost::Message as _;
 use quorate_etcd_files::disk::{Disk, OsDisk};
+use quorate_proto::quoratepb as pb;
 use quorate_proto::raftpb::{ConfChange, ConfChangeType};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -24,8 +31,7 @@ struct Node {
     raft: Raft<u64>,
     live: Arc<parking_lot::Mutex<super::machine::State>>,
     stop_serving: CancellationToken,
-    service: Option<PeerEndpoint>,
-    transport: GrpcTransport,
+    service: PeerEndpoint,
     disk: TestDisk,
     dir: tempfile::TempDir,
     address: SocketAddr,
@@ -69,10 +75,10 @@ async fn run(id: MemberId, listener: TcpListener, dir: tempfile::TempDir, disk: 
     };
     let raft = Raft::start(config, machine, environment).await.unwrap();
     let identity = Identity { cluster_id: 77, member_id: id };
-    let service = peer_service(identity, raft.peer_handler(), transport.clone());
+    let service = peer_service(identity, raft.peer_handler(), transport);
     let address = listener.local_addr().unwrap();
     let stop_serving = open(listener, service.clone());
-    Node { raft, live, stop_serving, service: Some(service), transport, disk, dir, address }
+    Node { raft, live, stop_serving, service, disk, dir, address }
 }
 
 /// Serves peers until the returned token is cancelled.
@@ -204,45 +210,38 @@ async fn three_members_over_grpc() {
     }
 }
 
-/// A leader that can reach all members, but that none can reach, transfers leadership so that the others can serve
-/// clients. It catches up once it is reachable again.
+/// Responds to any request as 0.3.0 does to a ping: with the delivered bytes, and no incarnation.
+async fn old_pong(request: Request<Incoming>) -> Result<Response<tonic::body::Body>, hyper::Error> {
+    request.into_body().collect().await?;
+    let pong = pb::ForwardResponse { body: vec![0; 8].into(), is_refusal: false }.encode_to_vec();
+    let message = [vec![0, 0, 0, 0, u8::try_from(pong.len()).unwrap()], pong].concat();
+    let mut trailers = hyper::HeaderMap::new();
+    trailers.insert("grpc-status", 0_u16.into());
+    let frames = [Frame::data(Bytes::from(message)), Frame::trailers(trailers)];
+    let body = StreamBody::new(futures::stream::iter(frames.map(Ok::<_, tonic::Status>)));
+    let response = Response::builder().header("content-type", "application/grpc");
+    Ok(response.body(tonic::body::Body::new(body)).unwrap())
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn leader_is_replaced_in_a_one_way_partition() {
-    let mut nodes = three().await;
-    let first = leader(&nodes).await;
-    eventually("all members to contact the leader", || {
-        let called = |id: u64| nodes[first].raft.peer_stats(id).last_request_at.is_some();
-        (1..=3).all(|id| id == first as u64 + 1 || called(id)).then_some(())
-    })
-    .await;
-    nodes[first].stop_serving.cancel();
-    // It offers no tunnels, like an earlier release.
-    nodes[first].service = None;
-    let others = [(first + 1) % 3, (first + 2) % 3];
-    eventually("another leader", || {
-        let seen = others.map(|i| nodes[i].raft.leader());
-        seen[0].filter(|leader| seen[1] == Some(*leader) && *leader != first as u64 + 1)
-    })
-    .await;
-    for i in others {
-        nodes[i].raft.propose(put(&format!("through {i}"), "v")).await.unwrap();
-        assert!(nodes[i].raft.read_index().await.unwrap() > 0);
-    }
-    eventually("the old leader to notice", || (!nodes[first].raft.is_leader()).then_some(())).await;
-    let listener = bind_again(nodes[first].address).await;
-    let identity = Identity { cluster_id: 77, member_id: first as u64 + 1 };
-    let Node { raft, transport, .. } = &nodes[first];
-    let service = peer_service(identity, raft.peer_handler(), transport.clone());
-    nodes[first].stop_serving = open(listener, service);
-    eventually("equal states", || {
-        let states: Vec<_> = nodes.iter().map(|node| node.live.lock().clone()).collect();
-        (states[0] == states[1] && states[1] == states[2]).then_some(())
-    })
-    .await;
-    for node in &nodes {
-        node.stop_serving.cancel();
-        node.raft.shutdown().await;
-    }
+async fn a_peer_that_is_too_old_gets_only_pings() {
+    let listener = listen().await;
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let server = http_server(TokioExecutor::new()).http2_only();
+            let serving = server.serve_connection(TokioIo::new(stream), service_fn(old_pong));
+            tokio::spawn(serving.into_owned());
+        }
+    });
+    let transport = transport(77, 9);
+    let peer = Peer { peer_urls: vec![url], ..Peer::default() };
+    transport.update_peers(&Membership { members: [(1, peer)].into() });
+    let vote = transport.vote(1, pb::VoteRequest::default(), Duration::from_secs(30)).await;
+    assert_eq!(vote.err(), Some(PeerError::TooOld));
+    let append = transport.append(1, Lane::Bulk, Box::pin(futures::stream::empty())).await;
+    assert_eq!(append.err(), Some(PeerError::TooOld));
+    assert_eq!(transport.stats(1).active_since, None);
 }
 
 /// The first member is not at its peer URL, so everything that it receives goes through its own connections: proposals
@@ -301,7 +300,7 @@ async fn unknown_and_removed_peers_are_rejected() {
             Peer { peer_urls: vec![format!("http://{}", nodes[0].address)], ..Peer::default() };
         membership.members.insert(to, peer);
         transport.update_peers(&membership);
-        let request = quorate_proto::quoratepb::ForwardRequest::default();
+        let request = pb::ForwardRequest::default();
         async move { transport.forward(to, request, Duration::from_secs(5)).await }
     };
     assert!(ping(transport(77, 9), 1).await.is_ok());
@@ -359,7 +358,7 @@ async fn a_peer_is_active_only_while_entries_can_reach_it() {
     let (nodes, listener) = (three().await, listen().await);
     let (identity, address) =
         (Identity { cluster_id: 77, member_id: 9 }, listener.local_addr().unwrap());
-    let bulk_port = open(listener, nodes[0].service.clone().unwrap());
+    let bulk_port = open(listener, nodes[0].service.clone());
     let transport = GrpcTransport::new(identity, Arc::new(Detour(address)), HEARTBEAT, ELECTION);
     let peer = Peer { peer_urls: vec![format!("http://{}", nodes[0].address)], ..Peer::default() };
     transport.update_peers(&Membership { members: [(1, peer)].into() });
@@ -367,7 +366,7 @@ async fn a_peer_is_active_only_while_entries_can_reach_it() {
     eventually("an active peer", active_since).await;
     bulk_port.cancel();
     eventually("an inactive peer", || active_since().is_none().then_some(())).await;
-    open(bind_again(address).await, nodes[0].service.clone().unwrap());
+    open(bind_again(address).await, nodes[0].service.clone());
     eventually("a new connection", active_since).await;
     for node in &nodes {
         node.raft.shutdown().await;

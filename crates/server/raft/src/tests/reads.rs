@@ -84,10 +84,10 @@ async fn earlier_responses_do_not_confirm_a_read() {
     cluster.stop().await;
 }
 
-/// With five members, the leader and the requesting follower are not a majority. A follower on an earlier release
-/// treats the quorum check as a heartbeat, and gives the same answer as a current one.
+/// With five members, the leader and the requesting follower are not a majority. A follower gives the same
+/// answer to a quorum check as to a heartbeat.
 #[tokio::test(flavor = "multi_thread")]
-async fn quorum_check_works_with_old_and_new_followers() {
+async fn quorum_check_and_heartbeat_get_the_same_answer() {
     let cluster = Cluster::start(5).await;
     let leader = cluster.leader().await;
     for id in 1..=5 {
