@@ -65,7 +65,7 @@ async fn start_with_default_retention() -> StrictS3 {
     server
 }
 
-/// Without versioning, the lease stays where 0.2.0 looks for it.
+/// Without versioning, the lease keeps its original name.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn an_overwritten_object_moves_on_only_in_a_versioned_bucket() {

@@ -83,7 +83,7 @@ pub const FLAGS: &[Flag] = &[
     flag("Member", "raft-write-timeout", Kind::Time, "5s", Support::Ignored, "Write timeout of peer connections. Quorate uses pings instead."),
     flag("Member", "feature-gates", Kind::Text, "", Support::Honoured, "Comma-separated Name=true or Name=false pairs that enable or disable features."),
     flag("Member", "storage-engine", Kind::Text, "redb", Support::Honoured, "Storage engine: redb or sled. Quorate only."),
-    flag("Member", "storage-layout", Kind::Text, "auto", Support::Honoured, "Converts a redb database at startup: to value-log, which is faster, or to inline, which release 0.1.2 can read. With auto, a database keeps its layout, and a new one gets value-log. Quorate only."),
+    flag("Member", "storage-layout", Kind::Text, "auto", Support::Honoured, "Converts a redb database at startup to value-log, which is faster. With auto, a database keeps its layout, and a new one gets value-log. Quorate only."),
     flag("Clustering", "initial-advertise-peer-urls", Kind::Text, "http://localhost:2380", Support::Honoured, "Comma-separated peer URLs to advertise to the other members."),
     flag("Clustering", "initial-cluster", Kind::Text, "", Support::Honoured, "Initial members, as comma-separated name=url pairs. If empty, the cluster consists of this member."),
     flag("Clustering", "initial-cluster-state", Kind::Text, "new", Support::Honoured, "Set to new to bootstrap a cluster, or to existing to join one. Ignored if the data directory is initialized."),

@@ -256,7 +256,7 @@ fn quota(read: &Reader<'_>) -> Result<i64, ConfigError> {
 }
 
 fn storage_layout(read: &Reader<'_>) -> Result<String, ConfigError> {
-    let layout = one_of(read, "storage-layout", ["auto", "value-log", "inline"])?;
+    let layout = one_of(read, "storage-layout", ["auto", "value-log"])?;
     if layout != "auto" && !read.text("storage-engine").eq_ignore_ascii_case("redb") {
         let text = format!("--storage-layout={layout} requires --storage-engine=redb");
         return Err(ConfigError::Invalid(text));

@@ -26,8 +26,7 @@ pub fn backend_options(config: &Config) -> Result<BackendOptions> {
 
 /// `None` for `auto`.
 fn requested_layout(config: &Config) -> Option<ValueLayout> {
-    let layouts = [ValueLayout::Log, ValueLayout::Inline];
-    layouts.into_iter().find(|layout| layout.to_string() == config.storage_layout)
+    (config.storage_layout == "value-log").then_some(ValueLayout::Log)
 }
 
 /// Opens the database, or creates an empty one.
@@ -82,8 +81,8 @@ fn convert_layout(config: &Config, backend: &Backend) -> Result<()> {
             tracing::info!(took = ?report.elapsed, "converted the database's layout");
         }
         (ValueLayout::Inline, None) => tracing::info!(
-            "the database has the inline layout. Once you no longer need to downgrade, restart with \
-             --storage-layout=value-log to reduce disk writes and CPU time"
+            "the database has the inline layout. Restart with --storage-layout=value-log to \
+             reduce disk writes and CPU time"
         ),
         _ => {}
     }

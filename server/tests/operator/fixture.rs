@@ -5,6 +5,7 @@ use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
 use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use quorate_storage::{Backend, BackendOptions, ValueLayout};
 use std::path::Path;
 use std::time::Duration;
 use testbed::wait::{Polling, until};
@@ -17,6 +18,21 @@ pub const POLLING: Polling = Polling::new(TIMEOUT).every_ms(50);
 
 pub fn ours(dir: &Path, members: usize, extra: &[&str]) -> Cluster {
     Cluster::launch(programs::server(), dir, members, extra)
+}
+
+/// One member whose database has this layout. A server creates no inline database, but may inherit one.
+pub fn with_layout(dir: &Path, layout: ValueLayout, extra: &[&str]) -> Cluster {
+    let mut cluster = ours(dir, 1, extra);
+    if layout == ValueLayout::Inline {
+        let member = &mut cluster.members[0];
+        member.process.stop(TIMEOUT).unwrap();
+        let options = BackendOptions { value_layout: Some(layout), ..BackendOptions::default() };
+        let backend = Backend::open(&member.data_dir.join("member/snap/state"), options).unwrap();
+        backend.defragment().unwrap();
+        drop(backend);
+        member.process.start_and_wait(TIMEOUT).unwrap();
+    }
+    cluster
 }
 
 /// A manually configured member, with every flag except those for bootstrap.

@@ -1,8 +1,9 @@
 //! A quota holds as much data as in etcd, for any value size, and the database sizes mean the same.
 
-use super::fixture::{Caller, POLLING, TIMEOUT, configure_member, ours};
+use super::fixture::{Caller, POLLING, TIMEOUT, configure_member, ours, with_layout};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
+use quorate_storage::ValueLayout;
 use std::io::Write as _;
 use std::process::Command;
 use testbed::wait::until;
@@ -45,18 +46,17 @@ async fn large_values_fill_the_quota_as_in_etcd() {
     let etcd = reference(Version::V3_7_4, "etcd");
     // The layout, the value size, the values per flush, and the percentage of etcd's capacity.
     let all = [
-        ("value-log", 35_000, 1, 95),
-        ("value-log", 1_100_000, 1, 95),
-        ("value-log", 267_000, 1, 95),
-        ("value-log", 10_000, 4, 95),
+        (ValueLayout::Log, 35_000, 1, 95),
+        (ValueLayout::Log, 1_100_000, 1, 95),
+        (ValueLayout::Log, 267_000, 1, 95),
+        (ValueLayout::Log, 10_000, 4, 95),
         // The value log pads each flush to whole pages, so this value takes 12 KiB.
-        ("value-log", 10_000, 1, 80),
-        ("inline", 10_000, 1, 95),
+        (ValueLayout::Log, 10_000, 1, 80),
+        (ValueLayout::Inline, 10_000, 1, 95),
     ];
     for &(layout, value, batch, percent) in thorough(&all[..2], &all) {
         let dir_for = |who: &str| dir.path().join(format!("{who}-{layout}-{value}-{batch}"));
-        let layout = format!("--storage-layout={layout}");
-        let quorate = ours(&dir_for("quorate"), 1, &[QUOTA, FLUSH_EVERY_WRITE, &layout]);
+        let quorate = with_layout(&dir_for("quorate"), layout, &[QUOTA, FLUSH_EVERY_WRITE]);
         let etcd = Cluster::launch(&etcd, &dir_for("etcd"), 1, &[QUOTA, FLUSH_EVERY_WRITE]);
         let ours = capacity(&quorate.client_urls()[0], value, batch).await;
         let theirs = capacity(&etcd.client_urls()[0], value, batch).await;
@@ -117,7 +117,7 @@ async fn fill(caller: &Caller, n_txns: usize, value: &[u8]) -> pb::StatusRespons
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_size_survives_copying() {
     let dir = tempfile::tempdir().unwrap();
-    let mut cluster = ours(dir.path(), 1, &[QUOTA, FLUSH_EVERY_WRITE, "--storage-layout=inline"]);
+    let mut cluster = with_layout(dir.path(), ValueLayout::Inline, &[QUOTA, FLUSH_EVERY_WRITE]);
     let url = cluster.client_urls()[0].clone();
     let before = fill(&Caller::to(&url).await, 13, &[0; 7900]).await.db_size;
     let (data, old) = (dir.path().join("m1"), dir.path().join("old"));
@@ -141,9 +141,9 @@ async fn the_size_survives_copying() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn the_size_in_use_is_what_a_defragmentation_leaves() {
-    for (layout, n_txns, value) in [("inline", 8, 4200), ("value-log", 150, 10)] {
+    for (layout, n_txns, value) in [(ValueLayout::Inline, 8, 4200), (ValueLayout::Log, 150, 10)] {
         let dir = tempfile::tempdir().unwrap();
-        let cluster = ours(dir.path(), 1, &[&format!("--storage-layout={layout}")]);
+        let cluster = with_layout(dir.path(), layout, &[]);
         let caller = Caller::to(&cluster.client_urls()[0]).await;
         fill(&caller, n_txns, &vec![b'x'; value]).await;
         let full = fill(&caller, n_txns, &vec![b'y'; value]).await;

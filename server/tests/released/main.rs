@@ -125,14 +125,14 @@ fn unpack(release: &Path, name: &str) -> (Written, tempfile::TempDir) {
 }
 
 /// Asserts that every key with its revisions, the v2 keys, the KV hash, the lease, the cluster ID and any founding ID are
-/// unchanged: as the release left them, after a conversion to a value log, and after converting back.
+/// unchanged: as the release left them, and after a conversion to a value log.
 async fn assert_opens_intact(release: &Path, name: &str) {
     let (written, dir) = unpack(release, name);
     let dir = dir.path().join(name);
     // Releases before 70fe3ee6 wrote no founding ID.
     let founding_id = fs::read_to_string(founding_file(&dir, 1)).ok();
     let layouts: &[_] = match &*written.engine {
-        "redb" => &["auto", "value-log", "inline"],
+        "redb" => &["auto", "value-log"],
         _ => &["auto"],
     };
     for layout in layouts {
@@ -148,7 +148,7 @@ async fn assert_opens_intact(release: &Path, name: &str) {
         for url in &written.client_urls {
             written.compare(url).await;
         }
-        let expected = if *layout == "auto" { had_value_log } else { *layout == "value-log" };
+        let expected = had_value_log || *layout == "value-log";
         assert_eq!(has_value_log(&dir.join("m1")), expected, "{name}, {layout}");
         members.iter_mut().for_each(|member| member.kill().unwrap());
         if let Some(id) = &founding_id {

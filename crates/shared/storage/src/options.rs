@@ -94,8 +94,8 @@ pub type CommitObserver = Arc<dyn Fn(Duration) + Send + Sync>;
 pub struct BackendOptions {
     /// The engine for a new database. An existing database must already use it.
     pub engine: EngineKind,
-    /// The layout of each redb database that is created or rewritten. With `None`, a rewrite keeps the layout, so that the
-    /// release that wrote the database can still open it.
+    /// The layout of each redb database that is created or rewritten. With `None`, a rewrite keeps the layout, because a
+    /// conversion can enlarge the database.
     pub value_layout: Option<ValueLayout>,
     /// Maximum time before written rows are flushed (etcd's `--backend-batch-interval`).
     pub flush_interval: Duration,

@@ -19,7 +19,7 @@ use super::pods::upgrade_request;
 use super::request::{Mode, RecoverRequest};
 use crate::error::{RecoveryError, Result};
 
-/// A journal has the lowest version that knows its mode, so that an older release resumes only what it understands.
+/// The format version that is written, and the newest that is read.
 const FORMAT_VERSION: u32 = 4;
 
 /// The steps' names are stored, so they never change.
@@ -237,13 +237,7 @@ impl Journal {
     /// When the journal is read, the last header wins.
     fn append_header(&mut self) -> Result<()> {
         let (at, request) = (self.started_at, Box::new(self.request.clone()));
-        let format_version = match request.mode() {
-            _ if request.rollback.is_some() || request.source.base().is_some() => FORMAT_VERSION,
-            Mode::Manual => 1,
-            Mode::InPlace(_) | Mode::Embedded(_) => 2,
-            Mode::Pods(_) => 3,
-        };
-        self.append(&Line::Header { format_version, at, request })
+        self.append(&Line::Header { format_version: FORMAT_VERSION, at, request })
     }
 
     /// Opens an existing journal. A last line truncated by a crash is ignored.

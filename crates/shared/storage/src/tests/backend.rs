@@ -338,7 +338,7 @@ fn failed_replacement_leaves_the_old_state() {
     assert_eq!(names, ["000001.redb", "000001.values", "CURRENT", "LOCK"]);
 }
 
-/// Only an explicit option changes the layout, so that a defragmentation or a leader's snapshot never prevents a downgrade.
+/// Only an explicit option changes the layout, so that a defragmentation or a leader's snapshot never enlarges the database.
 #[test]
 fn rewrites_keep_the_layout_unless_told_otherwise() {
     use crate::ValueLayout::{Inline, Log};
@@ -352,6 +352,22 @@ fn rewrites_keep_the_layout_unless_told_otherwise() {
         backend.replace_all([], mark(1)).unwrap();
         assert_eq!(backend.value_layout(), expected);
     }
+}
+
+#[test]
+fn a_conversion_that_exceeds_its_limit_keeps_the_old_database() {
+    let directory = tempfile::tempdir().unwrap();
+    let open = |layout| {
+        let options = BackendOptions { value_layout: Some(layout), ..BackendOptions::default() };
+        Backend::open(directory.path(), options).unwrap()
+    };
+    drop(open(ValueLayout::Inline));
+    let backend = open(ValueLayout::Log);
+    put(&backend, 1);
+    assert!(matches!(backend.defragment_within(1), Err(StorageError::TooLarge { .. })));
+    assert_eq!(backend.value_layout(), ValueLayout::Inline);
+    backend.defragment_within(u64::MAX).unwrap();
+    assert_eq!(backend.value_layout(), ValueLayout::Log);
 }
 
 /// A closed backend fails every call with a clear error.

@@ -20,7 +20,7 @@ use crate::system::space::Sizes;
 
 /// Marks the file as ours.
 const FORMAT: &str = "quorate-backup-manifest";
-/// The newest format version that this release reads. Version 2 adds compressed and encrypted snapshots.
+/// The format version that is written, and the newest that is read. Version 2 adds compressed and encrypted snapshots.
 const FORMAT_VERSION: u32 = 2;
 /// Largest manifest accepted, in bytes; a real one has about 2 KiB.
 pub const MANIFEST_SIZE_MAX: u64 = 1 << 20;
@@ -323,8 +323,7 @@ impl Manifest {
         let inner = serde_json::value::to_raw_value(self).expect("a manifest is plain data");
         let envelope = Envelope {
             format: FORMAT.to_owned(),
-            // Use the oldest version that can describe the backup, so that older releases can read it.
-            format_version: if self.snapshot.stored.is_some() { 2 } else { 1 },
+            format_version: FORMAT_VERSION,
             sha256: hex::encode(Sha256::digest(inner.get())),
             manifest: &inner,
         };
@@ -462,7 +461,9 @@ pub(crate) mod tests {
     #[test]
     fn a_newer_format_is_rejected() {
         let text = String::from_utf8(sample(ID).encode()).expect("text");
-        let newer = text.replacen("\"format_version\":1", "\"format_version\":3", 1);
+        let older = text.replacen("\"format_version\":2", "\"format_version\":1", 1);
+        assert!(older != text && Manifest::decode("m", older.as_bytes()).is_ok());
+        let newer = text.replacen("\"format_version\":2", "\"format_version\":3", 1);
         let error = Manifest::decode("m", newer.as_bytes()).expect_err("refused");
         let hint = error.hint().unwrap().render(&quorate_advice::Place::default());
         assert!(hint.contains("newer"), "{error}");

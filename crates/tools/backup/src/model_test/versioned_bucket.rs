@@ -85,7 +85,7 @@ async fn deltas_that_cannot_be_deleted_are_merged_once() {
     assert_eq!(most_versions(&world.store, "/deltas/"), 1);
 }
 
-/// Processes take turns, some after many generations. 0.2.0 uses the bucket directly.
+/// Processes take turns, some after many generations.
 #[tokio::test(start_paused = true)]
 async fn every_process_reads_the_last_write() {
     for seed in seeds(8) {
@@ -106,10 +106,6 @@ async fn every_process_reads_the_last_write() {
             match rng.random_range(0..8) {
                 0 => *store = reopen(&first),
                 1 => drop(store.sweep_unfinished(jiff::Timestamp::MIN).await.unwrap()),
-                2 => {
-                    last = "0.2.0".into();
-                    first.bucket().put_bytes(LEASE, last.clone()).await.unwrap();
-                }
                 _ => {}
             }
             let listed = reopen(&first).list().await.unwrap();
@@ -142,6 +138,30 @@ async fn the_stores_own_limit_ends_a_generation() {
     let standby = reopen(&active);
     assert!(!renew(&standby, "taken").await, "the original only looks expired");
     assert_eq!(standby.get_bytes(LEASE, 100).await.unwrap(), "49");
+}
+
+/// A process that has just started knows no generation, and the store accepts its write to the original.
+#[tokio::test(start_paused = true)]
+async fn an_original_that_is_not_full_can_become_current_again() {
+    let active = versioned_world(|versioning| versioning.limit = 12).store;
+    for n in 0..20 {
+        assert!(renew(&active, n).await);
+    }
+    active.contents().versioning.as_mut().unwrap().limit = u32::MAX;
+    assert!(renew(&reopen(&active), "taken").await);
+    assert_eq!(active.get_bytes(LEASE, 100).await.unwrap(), "taken");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_original_is_read_only_once() {
+    let store = versioned_world(|_| {}).store;
+    for n in 0..=VERSIONS_MAX {
+        assert!(renew(&store, n).await);
+    }
+    assert!(renew(&store, "last").await);
+    // No agent does this. Another read of the original would find it newer than the generation.
+    store.bucket().put_bytes(LEASE, "unseen".into()).await.unwrap();
+    assert_eq!(store.get_bytes(LEASE, 100).await.unwrap(), "last");
 }
 
 #[tokio::test(start_paused = true)]

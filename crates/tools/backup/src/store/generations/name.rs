@@ -1,4 +1,4 @@
-//! Names of generations. Generation 0 is the original, such as `ID/lease.json`, and the only one that 0.2.0 knows.
+//! Names of generations. Generation 0 is the original, such as `ID/lease.json`.
 //! Generation 1 is `ID/state/lease.json.0000000001`.
 
 /// The subdirectory of a timeline that holds the later generations.

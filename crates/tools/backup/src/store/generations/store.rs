@@ -1,16 +1,16 @@
 //! Presents the generations of an overwritten object as one object under its original name.
 //!
-//! The highest generation is current, unless the original was written since. An agent of 0.2.0 does that, and all others
-//! then follow it there.
+//! The highest generation is current, unless the original was written since. A process that has listed no generation
+//! does that if the original is not full, as after a rejected write or in a copy of the bucket. All others then follow it
+//! there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::future::try_join;
 use jiff::Timestamp;
 use tokio::sync::mpsc;
 
@@ -34,6 +34,8 @@ pub struct GenerationalStore<B> {
     /// The highest generation seen, by original name. An outdated entry leads to a generation that is full or deleted,
     /// or that rejects writes.
     highest: Arc<Mutex<BTreeMap<String, u64>>>,
+    /// The originals that were full and superseded. Nobody writes them again, so they need no further read.
+    retired: Arc<Mutex<BTreeSet<String>>>,
 }
 
 /// The current generation of an object.
@@ -71,7 +73,7 @@ fn supersedes(generation: &StoredObject, original: Option<&StoredObject>) -> boo
 
 impl<B: Bucket> GenerationalStore<B> {
     pub fn new(bucket: B) -> Self {
-        Self { bucket, highest: Arc::default() }
+        Self { bucket, highest: Arc::default(), retired: Arc::default() }
     }
 
     #[cfg(test)]
@@ -81,6 +83,10 @@ impl<B: Bucket> GenerationalStore<B> {
 
     fn highest(&self) -> MutexGuard<'_, BTreeMap<String, u64>> {
         self.highest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn retired(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.retired.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn note_generation(&self, name: &str, generation: u64) {
@@ -110,6 +116,7 @@ impl<B: Bucket> GenerationalStore<B> {
         let mut highest = self.list_highest(name, known).await?;
         if highest < known {
             // The store has been emptied, and the generations may have started again.
+            self.retired().remove(name);
             highest = self.list_highest(name, 0).await?;
         }
         if highest == known {
@@ -133,14 +140,32 @@ impl<B: Bucket> GenerationalStore<B> {
         let next = highest + 1;
         if highest > 0 {
             let later = generation_name(name, highest);
-            let (version, original) =
-                try_join(self.bucket.read_version(&later, detail), self.bucket.stat(name)).await?;
-            if version.as_ref().is_none_or(|it| supersedes(&it.object, original.as_ref())) {
+            let version = self.bucket.read_version(&later, detail).await?;
+            let is_current = match &version {
+                Some(version) => self.is_superseded(name, &version.object).await?,
+                None => true,
+            };
+            if is_current {
                 return Ok(Current { name: later, version, next });
             }
         }
         let version = self.bucket.read_version(name, detail).await?;
         Ok(Current { name: name.to_owned(), version, next })
+    }
+
+    /// Whether `generation` is newer than the original `name`.
+    async fn is_superseded(&self, name: &str, generation: &StoredObject) -> Result<bool> {
+        if self.retired().contains(name) {
+            return Ok(true);
+        }
+        let Some(original) = self.bucket.read_version(name, Detail::Metadata).await? else {
+            return Ok(true);
+        };
+        let is_superseded = supersedes(generation, Some(&original.object));
+        if is_superseded && original.number >= VERSIONS_MAX {
+            self.retired().insert(name.to_owned());
+        }
+        Ok(is_superseded)
     }
 
     async fn current_name(&self, name: &str) -> Result<String> {
@@ -183,7 +208,7 @@ impl<B: Bucket> GenerationalStore<B> {
         Ok(is_written)
     }
 
-    /// Keeps the originals, which 0.2.0 reads.
+    /// Keeps the originals, because a process that has just started reads them first.
     async fn delete_old_generations(&self) -> Result<()> {
         if self.highest().values().all(|highest| *highest <= 1) {
             return Ok(());
