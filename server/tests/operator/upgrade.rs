@@ -8,6 +8,7 @@ use quorate_proto::etcdserverpb::watch_client::WatchClient;
 use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use testbed::wait::until;
@@ -15,7 +16,7 @@ use testbed::{Cluster, programs};
 use tonic::transport::Channel;
 
 /// A member that misses a few dozen entries needs a snapshot.
-const FLAGS: [&str; 2] = ["--snapshot-count=20", "--snapshot-catchup-entries=5"];
+const FLAGS: [&str; 3] = ["--snapshot-count=20", "--snapshot-catchup-entries=5", "--enable-v2"];
 /// Long enough for the leader to stop keeping its log for a stopped member.
 const DOWN: Duration = Duration::from_secs(3);
 const RETRY: Duration = Duration::from_millis(10);
@@ -66,6 +67,14 @@ async fn watch(callers: Vec<Caller>, seen: Writes) {
             }
         }
     }
+}
+
+async fn write_v2(url: &str) {
+    let arguments = ["-sf", "-XPUT", "-dvalue=1", &format!("{url}/v2/keys/a")];
+    until("a v2 write", POLLING, async || {
+        Command::new("curl").args(arguments).output().unwrap().status.success()
+    })
+    .await;
 }
 
 async fn make_leader(callers: &[Caller], n: usize) {
@@ -129,6 +138,8 @@ async fn a_cluster_upgrades_one_member_at_a_time_under_load() {
 
     // From an old leader to a new follower, and then the other way.
     restart_with_snapshot(&mut cluster, (2, 0), new, &acknowledged).await;
+    // 0.4.0 accepts the first v2 write only once the new member has confirmed that it knows the API.
+    write_v2(&cluster.client_urls()[2]).await;
     restart_with_snapshot(&mut cluster, (0, 1), old, &acknowledged).await;
     restart(&mut cluster, 1, new, &acknowledged).await;
     // The last old member hands over its leadership as it stops.
