@@ -13,10 +13,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate_backup::backup::Survey;
 use quorate_backup::format::manifest::MemberFacts;
-use quorate_backup::system::config_file::remove;
 use quorate_backup::system::durable::{create_private_dir, write_atomic};
 use quorate_client::proto::etcdserverpb::Member;
 use quorate_client::{Client, Config};
+use quorate_control::config_file::remove;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
@@ -84,10 +84,10 @@ impl MembersFile {
 
     fn write(&self, known: &Known) -> quorate_backup::error::Result<()> {
         if known.others.is_empty() {
-            return remove(&self.path);
+            return Ok(remove(&self.path)?);
         }
         self.path.parent().map(create_private_dir).transpose()?;
-        write_atomic(&self.path, serde_json::json!(known).to_string().as_bytes())
+        Ok(write_atomic(&self.path, serde_json::json!(known).to_string().as_bytes())?)
     }
 }
 

@@ -88,9 +88,9 @@ const RESTRICTIONS: &[Restriction] = &[
     },
     Restriction {
         word: "clap",
-        within: &["crates/tools/recovery/src/"],
+        within: &["crates/tools/recovery/src/", "crates/tools/control/src/"],
         except: &[],
-        why: "recovery is a library; its flags belong in cli/recover",
+        why: "recovery and control are libraries; their flags belong in cli/recover",
     },
     Restriction {
         word: "tonic",

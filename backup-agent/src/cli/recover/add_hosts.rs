@@ -7,12 +7,12 @@ use quorate_advice::text::is_printable;
 use quorate_advice::{Call, Hint, Place};
 use quorate_backup::system::progress::{Progress, print_line};
 use quorate_client::Credentials;
+use quorate_control::ssh::Destination;
+use quorate_control::{Host, Hosts};
 use quorate_net::is_loopback;
 use quorate_recovery::Operator;
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::host::{
-    CommandError, CommandOutput, Destination, Host, Hosts, Operation, OwnCommand, Survey,
-};
+use quorate_recovery::host::{CommandError, CommandOutput, Operation, OwnCommand, Survey};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

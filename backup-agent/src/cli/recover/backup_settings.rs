@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use quorate_backup::store::StoreList;
-use quorate_backup::system::program;
 use quorate_backup::system::secret::read_text;
+use quorate_control::ssh::Destination;
+use quorate_control::{Host, program};
 use quorate_host::installation::{cluster_files, detect};
 use quorate_input::split_list;
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::host::{Destination, Host, OwnCommand, has_backup_service};
+use quorate_recovery::host::{OwnCommand, has_backup_service};
 use serde::{Deserialize, Serialize};
 
 use super::add_hosts::run;

@@ -7,8 +7,8 @@ use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 use quorate_advice::Place;
 use quorate_backup::catalogue::BackupSelector;
+use quorate_control::ssh::Destination;
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::host::Destination;
 use quorate_recovery::{
     Goal, HostOptions, ManualOptions, Options, StoreChoice, TargetOptions, Wanted, data_dir_of,
 };

@@ -2,8 +2,9 @@
 
 use clap::Args;
 use quorate_context::Context;
+use quorate_control::protocol::protocol;
 use quorate_recovery::error::Result;
-use quorate_recovery::host::{protocol, serve};
+use quorate_recovery::host::serve;
 
 use super::backup_settings::BackupSettings;
 use crate::cli::print;

@@ -1,12 +1,12 @@
 //! The wizard's questions about a survey: which hosts to examine, and whether something gentler than a recovery will do.
 
+use quorate_control::ssh::{Destination, operator_name};
+use quorate_observe::member_address::ListedBy;
 use quorate_recovery::decision::{Better, Decision};
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::host::Destination;
+use quorate_recovery::facts::{Data, Host, Serving};
 use quorate_recovery::situation::{Growth, Situation, connections, visit};
 use quorate_recovery::{Task, list, rejoin};
-use quorate_survey::ssh::operator_name;
-use quorate_survey::{Data, Host, ListedBy, Serving};
 
 use super::add_hosts::{Target, add_hosts};
 use super::rejoin::Rejoining;
@@ -207,7 +207,7 @@ impl Wizard<'_> {
             growth = Some(Growth {
                 endpoint: cluster.url.clone(),
                 cluster_id: cluster.cluster_id.clone(),
-                returned: hosts.filter_map(|host| host.address.destination()).collect(),
+                returned: hosts.filter_map(|host| host.address.login_host().parse().ok()).collect(),
             });
         }
         self.ask_purpose(&cluster.cluster_id, growth.as_ref().map(|growth| (ADD_HOSTS, growth)))

@@ -1,9 +1,10 @@
 //! Shows a survey: the verdict, and a line for each host and for the backups.
 
 use quorate_advice::text::printable;
+use quorate_observe::member_address::ListedBy;
 use quorate_recovery::decision::{Better, Decision};
+use quorate_recovery::facts::{Data, Host, Log, Presence, Serving, Survey};
 use quorate_recovery::situation::Situation;
-use quorate_survey::{Data, Host, ListedBy, Log, Presence, Serving, Survey};
 
 use crate::cli::print::{time, wrap};
 

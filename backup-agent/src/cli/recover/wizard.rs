@@ -10,11 +10,11 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::Manifest;
 use quorate_recovery::decision::Decision;
 use quorate_recovery::error::{Question, RecoveryError, Result};
+use quorate_recovery::facts::Survey;
 use quorate_recovery::{
     Comparison, Goal, Operator, Options, Origin, Recovery, StoreChoice, Task, prepare,
     prepare_in_pods,
 };
-use quorate_survey::Survey;
 
 use super::answers::flags_of;
 use super::hosts::{ask_hosts, better_hosts};

@@ -5,9 +5,9 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::system::config_file;
 use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::secret::read_text;
+use quorate_control::config_file;
 use serde::Serialize;
 
 use super::environment::redact;
@@ -164,12 +164,13 @@ fn diff(old: &str, new: &str) -> Vec<String> {
     let settings = |text: &str| Vec::from_iter(text.lines().filter(is_setting).map(str::to_owned));
     let (old, new) = (settings(old), settings(new));
     config_file::changed_lines(&old, &new)
+        .into_iter()
         .map(|(sign, line)| format!("{sign} {}", redact(&line)))
         .collect()
 }
 
 fn write_or_remove(path: &Path, text: Option<&str>, mode: u32) -> Result<()> {
-    text.map_or_else(|| config_file::remove(path), |text| write(path, text.as_bytes(), mode))
+    text.map_or_else(|| Ok(config_file::remove(path)?), |text| write(path, text.as_bytes(), mode))
 }
 
 fn write(path: &Path, content: &[u8], mode: u32) -> Result<()> {
@@ -177,5 +178,5 @@ fn write(path: &Path, content: &[u8], mode: u32) -> Result<()> {
     let created = fs::DirBuilder::new().recursive(true).mode(0o755).create(dir);
     created.map_err(BackupError::io("create", dir))?;
     write_atomic(path, content)?;
-    config_file::set_mode(path, mode)
+    Ok(quorate_files::durable::set_mode(path, mode)?)
 }

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use quorate_advice::own_command;
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::system::config_file::{remove, set_mode};
 use quorate_backup::system::durable::write_atomic;
+use quorate_control::config_file::remove;
+use quorate_files::durable::set_mode;
 use quorate_net::ServiceManager;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -169,5 +170,5 @@ fn read_json<T: DeserializeOwned>(file: &str) -> Option<T> {
 }
 
 fn write_json(file: &str, value: &impl Serialize) -> Result<()> {
-    write_atomic(Path::new(file), serde_json::json!(value).to_string().as_bytes())
+    Ok(write_atomic(Path::new(file), serde_json::json!(value).to_string().as_bytes())?)
 }

@@ -8,9 +8,9 @@ use std::os::unix::fs::chown;
 use std::path::Path;
 
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::system::config_file::set_mode;
 use quorate_backup::system::durable::{create_private_dir, write_atomic};
-use quorate_backup::system::program;
+use quorate_control::program;
+use quorate_files::durable::set_mode;
 
 use super::systemd::{self, account_ids};
 use crate::cli::service::{self, OLD_CREDENTIALS_DIR, SERVICE_SPOOL_DIR, on_host};
@@ -46,7 +46,7 @@ pub fn prepare_service() -> Result<()> {
     let (_, group) = account_ids()?;
     let share = |path: &Path, mode| {
         chown(path, None, Some(group)).map_err(BackupError::io("chown", path))?;
-        set_mode(path, mode)
+        Ok(set_mode(path, mode)?)
     };
     let dir = on_host(OLD_CREDENTIALS_DIR);
     if dir.exists() {

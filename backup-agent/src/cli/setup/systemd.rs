@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::{ObjectKind, object_kind};
-use quorate_backup::system::program;
+use quorate_control::program;
 use quorate_host::installation::host_root;
 
 use crate::cli::service::{self, UNIT, on_host};
@@ -67,7 +67,9 @@ pub(super) fn create_account(directories: &[PathBuf]) -> Result<()> {
     let uid = uid.map(|uid| format!("--uid={uid}"));
     let mut arguments = vec!["--root", &root];
     arguments.extend(options.into_iter().chain(uid.as_deref()).chain([ACCOUNT]));
-    program::run("useradd", &arguments).map(drop)
+    program::run("useradd", &arguments)
+        .map(drop)
+        .map_err(|error| BackupError::system(error.to_string(), program::HINT))
 }
 
 pub(super) fn is_service_directory(directory: &Path) -> bool {

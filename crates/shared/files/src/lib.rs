@@ -1,5 +1,7 @@
 //! File operations for Linux and macOS: owner-only permissions, positioned I/O and directory syncs.
 
+pub mod durable;
+mod error;
 mod replace;
 mod xdg;
 
@@ -15,6 +17,7 @@ use rustix::fs::{FileType, Mode, SeekFrom, fchmod, fstat, seek};
 use rustix::io::Errno;
 use tempfile::TempDir;
 
+pub use error::FileError;
 pub use replace::{Replacement, rename_durably};
 pub use xdg::{user_config_dir, user_state_dir};
 

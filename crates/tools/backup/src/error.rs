@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_advice::{Call, Hint, Tip, shell};
 use quorate_client::{ClientError, EtcdError, Obstacle};
+use quorate_files::FileError;
 use quorate_net::is_lookup_failure;
 use quorate_observe::Refusal;
 use rustix::io::Errno;
@@ -310,6 +311,12 @@ impl BackupError {
             | Self::Io { .. }
             | Self::Cancelled => false,
         }
+    }
+}
+
+impl From<FileError> for BackupError {
+    fn from(FileError { action, path, source }: FileError) -> Self {
+        Self::Io { action, path, source }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Durable changes to files that the agent does not own. The owner, the mode and the SELinux label are preserved.
+//! Durable changes to files that Quorate does not own. The owner, the mode and the SELinux label are preserved.
 
 use std::fs::{self, File, Permissions};
 use std::io::{ErrorKind, Write};
@@ -6,12 +6,12 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use quorate_etcd_files::datadir::resolve;
-use quorate_files::Replacement;
-use quorate_keyspace::diff::{Change, difference};
+use quorate_files::durable::{set_mode, sync_parent};
+use quorate_files::{FileError, Replacement};
 use rustix::fs::{XattrFlags, getxattr, lsetxattr};
+use similar::{Algorithm, ChangeTag, capture_diff_slices};
 
-use crate::error::{BackupError, Result};
-use crate::system::durable::sync_parent;
+type Result<T> = std::result::Result<T, FileError>;
 
 const SELINUX_LABEL: &str = "security.selinux";
 const LABEL_BYTES_MAX: usize = 4096;
@@ -46,8 +46,8 @@ impl Attributes {
 
     /// Applies the owner and the label to everything under `root`. The mode is applied only to directories.
     pub fn apply_to_tree(&self, root: &Path) -> Result<()> {
-        for entry in fs::read_dir(root).map_err(BackupError::io("read", root))? {
-            let path = entry.map_err(BackupError::io("read", root))?.path();
+        for entry in fs::read_dir(root).map_err(FileError::of("read", root))? {
+            let path = entry.map_err(FileError::of("read", root))?.path();
             match path.symlink_metadata().is_ok_and(|metadata| metadata.is_dir()) {
                 true => self.apply_to_tree(&path)?,
                 false => self.apply_owner(&path)?,
@@ -58,16 +58,11 @@ impl Attributes {
 
     fn apply_owner(&self, path: &Path) -> Result<()> {
         lchown(path, Some(self.uid), Some(self.gid))
-            .map_err(BackupError::io("set the owner of", path))?;
+            .map_err(FileError::of("set the owner of", path))?;
         let Some(label) = &self.label else { return Ok(()) };
         lsetxattr(path, SELINUX_LABEL, label, XattrFlags::empty())
-            .map_err(|errno| BackupError::io("set the SELinux label of", path)(errno.into()))
+            .map_err(|errno| FileError::of("set the SELinux label of", path)(errno.into()))
     }
-}
-
-pub fn set_mode(path: &Path, mode: u32) -> Result<()> {
-    fs::set_permissions(path, Permissions::from_mode(mode))
-        .map_err(BackupError::io("set the mode of", path))
 }
 
 /// `None` if the file does not exist.
@@ -75,7 +70,7 @@ pub fn read(path: &Path) -> Result<Option<String>> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(BackupError::io("read", path)(error)),
+        Err(error) => Err(FileError::of("read", path)(error)),
     }
 }
 
@@ -97,15 +92,15 @@ fn write_with(path: &Path, text: &str, attributes: Option<Attributes>) -> Result
         }
     };
     let replacement = Replacement { part: &part, mode: 0o600, is_durable: true };
-    replacement.write(path, fill).map_err(BackupError::io("write", path))
+    replacement.write(path, fill).map_err(FileError::of("write", path))
 }
 
 /// Moves a config file, also to another file system.
 pub fn move_file(from: &Path, to: &Path) -> Result<()> {
     create_parent(to)?;
     match rename(from, to) {
-        Err(BackupError::Io { source, .. }) if source.kind() == ErrorKind::CrossesDevices => {
-            let text = fs::read_to_string(from).map_err(BackupError::io("read", from))?;
+        Err(FileError { source, .. }) if source.kind() == ErrorKind::CrossesDevices => {
+            let text = fs::read_to_string(from).map_err(FileError::of("read", from))?;
             write_with(to, &text, Attributes::of(from))?;
             remove(from)
         }
@@ -114,7 +109,7 @@ pub fn move_file(from: &Path, to: &Path) -> Result<()> {
 }
 
 pub fn rename(from: &Path, to: &Path) -> Result<()> {
-    fs::rename(from, to).map_err(BackupError::io("rename", from))?;
+    fs::rename(from, to).map_err(FileError::of("rename", from))?;
     sync_parent(to)?;
     sync_parent(from)
 }
@@ -124,7 +119,7 @@ pub fn remove(path: &Path) -> Result<()> {
     match fs::remove_file(path) {
         Ok(()) => sync_parent(path),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(BackupError::io("remove", path)(error)),
+        Err(error) => Err(FileError::of("remove", path)(error)),
     }
 }
 
@@ -132,7 +127,7 @@ pub fn create_parent(path: &Path) -> Result<()> {
     let parent = path.parent().unwrap_or(Path::new("/"));
     // Under a permissive umask, others could otherwise replace the config file.
     let created = fs::DirBuilder::new().recursive(true).mode(0o755).create(parent);
-    created.map_err(BackupError::io("create", parent))
+    created.map_err(FileError::of("create", parent))
 }
 
 /// Appends `suffix` to the last component of `path`.
@@ -144,10 +139,13 @@ pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 
 /// The removed (`-`) and added (`+`) lines. A line that both texts have is never shown, even if it has moved, because it may
 /// hold a secret.
-pub fn changed_lines(old: &[String], new: &[String]) -> impl Iterator<Item = (char, String)> {
-    difference(old, new).into_iter().filter_map(|change| match change {
-        Change::Removed(line) if !new.contains(&line) => Some(('-', line)),
-        Change::Added(line) if !old.contains(&line) => Some(('+', line)),
+pub fn changed_lines(old: &[String], new: &[String]) -> Vec<(char, String)> {
+    let hunks = capture_diff_slices(Algorithm::Myers, old, new);
+    let lines = hunks.iter().flat_map(|hunk| hunk.iter_changes(old, new));
+    let changed = lines.filter_map(|line| match (line.tag(), line.value()) {
+        (ChangeTag::Delete, line) if !new.contains(&line) => Some(('-', line)),
+        (ChangeTag::Insert, line) if !old.contains(&line) => Some(('+', line)),
         _ => None,
-    })
+    });
+    changed.collect()
 }

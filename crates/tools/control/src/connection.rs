@@ -4,14 +4,23 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_advice::STATE_DIR;
-use quorate_backup::system::progress::print_line;
-use quorate_survey::ssh::{Destination, Release, Remote, Remotes, SshOptions};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
-use super::operation::Operation;
-use super::serve::protocol;
-use super::ssh;
-use crate::error::{RecoveryError, Result};
+use crate::error::ControlError;
+use crate::protocol::{Kind, Output, call, protocol};
+use crate::ssh::{Destination, Release, Remote, Remotes, SshOptions};
+use crate::supervisor::Tell;
+
+/// Work on a host. It must be idempotent, because it is repeated after a crash or a lost connection.
+pub trait Operation: Serialize + Send + Sync + 'static {
+    const KIND: Kind;
+    type Error: From<ControlError> + Send;
+
+    /// Runs on this host, and may block.
+    fn perform(self, output: Option<&Path>) -> Result<Value, Self::Error>;
+}
 
 #[derive(Clone)]
 pub enum Host {
@@ -23,14 +32,16 @@ pub enum Host {
 #[derive(Clone)]
 pub struct Hosts(Arc<Remotes>);
 
+/// For a run that stays on this host.
 impl Default for Hosts {
     fn default() -> Self {
-        Self::new(SshOptions::default())
+        Self::new(SshOptions::default(), |_| {})
     }
 }
 
 impl Hosts {
-    pub fn new(options: SshOptions) -> Self {
+    /// `tell` announces a copy of this program to another host.
+    pub fn new(options: SshOptions, tell: Tell) -> Self {
         let version = quorate_version::RELEASE;
         let release = Release {
             version,
@@ -38,7 +49,7 @@ impl Hosts {
             protocol: protocol(),
             state_dir: STATE_DIR,
         };
-        Self(Arc::new(Remotes::new(options, release, print_line)))
+        Self(Arc::new(Remotes::new(options, release, tell)))
     }
 
     pub fn ssh_config(&self) -> Option<&Path> {
@@ -52,25 +63,32 @@ impl Hosts {
 }
 
 impl Host {
-    pub async fn run<T: DeserializeOwned>(&self, operation: Operation) -> Result<T> {
+    pub async fn run<T: DeserializeOwned, O: Operation>(
+        &self,
+        operation: O,
+    ) -> Result<T, O::Error> {
         self.run_with_output(operation, None).await
     }
 
-    /// `output` is a file on this host.
-    pub async fn run_with_output<T: DeserializeOwned>(
+    pub async fn run_with_output<T: DeserializeOwned, O: Operation>(
         &self,
-        operation: Operation,
-        output: Option<&Path>,
-    ) -> Result<T> {
+        operation: O,
+        output: Option<Output<'_>>,
+    ) -> Result<T, O::Error> {
         let reply = match self {
-            Self::Local => Box::pin(operation.perform(output)).await?,
-            Self::Remote(remote) => Box::pin(ssh::run(remote, &operation, output)).await?,
+            Self::Local => {
+                let path = output.map(|output| output.path.to_owned());
+                let performed =
+                    tokio::task::spawn_blocking(move || operation.perform(path.as_deref()));
+                performed.await.map_err(|_| ControlError::Cancelled)??
+            }
+            Self::Remote(remote) => Box::pin(call(remote, O::KIND, &operation, output)).await?,
         };
-        serde_json::from_value(reply).map_err(|error| {
-            RecoveryError::host(
+        Ok(serde_json::from_value(reply).map_err(|error| {
+            ControlError::host(
                 format!("cannot parse a host's reply: {error}"),
                 "Install the same release of Quorate on all hosts.",
             )
-        })
+        })?)
     }
 }

@@ -8,9 +8,8 @@ use quorate_client::{Config, Tls, http_get};
 use quorate_host::installation::{Control, Installation};
 use serde::{Deserialize, Serialize};
 
-use super::supervisor::Commands;
-use super::{static_pod, systemd};
 use crate::error::Result;
+use crate::supervisor::{Commands, static_pod, systemd};
 
 const MANIFESTS: &str = "/etc/kubernetes/manifests";
 const API_SERVER: &str = "kube-apiserver.yaml";
@@ -35,7 +34,7 @@ pub enum ControlPlaneAction {
 }
 
 impl ControlPlane {
-    pub(super) fn find(installation: Option<&Installation>) -> Result<Option<Self>> {
+    pub fn find(installation: Option<&Installation>) -> Result<Option<Self>> {
         let directory = match installation.map(|installation| &installation.control) {
             Some(Control::StaticPod { manifest }) => manifest.parent(),
             _ => None,
@@ -65,7 +64,7 @@ impl ControlPlane {
 
     /// `Ok(Some(_))` describes a non-fatal problem: the API server is not ready, or the kubelet
     /// could not be restarted.
-    pub(super) fn perform(&self, action: ControlPlaneAction) -> Result<Option<String>> {
+    pub(crate) fn perform(&self, action: ControlPlaneAction) -> Result<Option<String>> {
         match action {
             ControlPlaneAction::Stop => static_pod::stop(&self.manifests()).map(|()| None),
             ControlPlaneAction::StartApiServer => {

@@ -7,8 +7,10 @@ use quorate_advice::shell::shell_word;
 use quorate_advice::text::is_printable;
 use quorate_input::environment;
 
-use crate::error::{BackupError, Result};
+use crate::error::{ControlError, Result};
 
+/// The hint of a program that has failed.
+pub const HINT: &str = "Fix the cause, then run this command again.";
 /// Lines of a program's error output that are reported.
 const LINES_SHOWN: usize = 3;
 
@@ -25,9 +27,9 @@ pub fn run<S: AsRef<OsStr>>(program: &str, arguments: &[S]) -> Result<String> {
     };
     // Show only the first arguments, because the rest may be a container's whole command line.
     let words = arguments.iter().take(3).map(|word| shell_word(word.as_ref().as_encoded_bytes()));
-    Err(BackupError::system(
+    Err(ControlError::host(
         format!("`{program} {}` failed: {reason}", words.collect::<Vec<_>>().join(" ")),
-        "Fix the cause, then run this command again.",
+        HINT,
     ))
 }
 

@@ -2,14 +2,15 @@
 
 use std::path::PathBuf;
 
-use quorate_backup::system::config_file;
-use quorate_backup::system::durable::{create_private_dir, write_atomic};
+use quorate_files::durable::{create_private_dir, write_atomic};
 
-use super::engine::Engine;
-use super::{compose, detect_members, state};
+use crate::config_file;
 use crate::edit::{Change, FileEdit, Reconfiguration};
-use crate::error::{RecoveryError, Result};
+use crate::error::{ControlError, Result};
 use crate::member::MemberSetup;
+use crate::state::{self, detect_members};
+use crate::supervisor::compose;
+use crate::supervisor::engine::Engine;
 
 pub fn configure(id: &str, member: &MemberSetup, changes: &Reconfiguration) -> Result<String> {
     for edit in &changes.files {
@@ -17,7 +18,7 @@ pub fn configure(id: &str, member: &MemberSetup, changes: &Reconfiguration) -> R
         let current = config_file::read(&path)?;
         if !backup.exists() {
             if current != edit.before {
-                return Err(RecoveryError::refused(
+                return Err(ControlError::refused(
                     format!("{} has changed since the plan was made", path.display()),
                     "Revert that change and run this command again, or roll back with --undo and start over.",
                 ));
@@ -95,7 +96,7 @@ fn read_again(member: &MemberSetup) -> Result<MemberSetup> {
     let found = found.find(|found| member.is_installation(found));
     let setup = MemberSetup::read(found.unwrap_or_else(|| (*member.installation).clone()))?;
     if setup.real_data_dir != member.real_data_dir && !setup.installation.has_unknown_settings {
-        return Err(RecoveryError::refused(
+        return Err(ControlError::refused(
             format!(
                 "the data directory of {} has changed to {}",
                 member.name(),

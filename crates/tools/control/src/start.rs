@@ -5,19 +5,21 @@ use std::time::{Duration, Instant};
 use quorate_advice::{Hint, Step};
 use quorate_host::examination::Fault;
 
-use super::{Action, Host, Managed, Operation};
-use crate::error::{RecoveryError, Result};
+use crate::connection::Host;
+use crate::error::{ControlError, Result};
+use crate::managed::Managed;
 use crate::member::MemberSetup;
+use crate::operation::{Action, ControlOperation};
 
 /// Most members serve before the first look at their log.
 const EXAMINE_EVERY: Duration = Duration::from_secs(3);
 
 /// Fails if the member would not start, whatever data it gets.
 pub async fn check_start(host: &Host, member: &MemberSetup) -> Result<()> {
-    let obstacle: Option<Fault> = host.run(Operation::Obstacle(member.clone())).await?;
+    let obstacle: Option<Fault> = host.run(ControlOperation::Obstacle(member.clone())).await?;
     let Some(fault) = obstacle else { return Ok(()) };
     let (what, fix) = describe(&fault);
-    Err(RecoveryError::refused(
+    Err(ControlError::refused(
         format!("{} could not start: {what}", member.name()),
         fix.then("Then start it, and run this command again if the cluster is still down."),
     ))
@@ -57,26 +59,29 @@ impl Started<'_> {
     }
 
     /// Ends `wait` as soon as the start has failed.
-    pub async fn unless_it_fails<T>(&self, wait: impl Future<Output = Result<T>>) -> Result<T> {
+    pub async fn unless_it_fails<T, E: From<ControlError>>(
+        &self,
+        wait: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
         let Some((managed, since)) = &self.examined else { return wait.await };
         tokio::select! {
             result = wait => result,
-            error = Box::pin(failure(managed, *since)) => Err(error),
+            error = Box::pin(failure(managed, *since)) => Err(error.into()),
         }
     }
 }
 
-async fn failure(Managed { host, member, .. }: &Managed<'_>, since: Instant) -> RecoveryError {
+async fn failure(Managed { host, member, .. }: &Managed<'_>, since: Instant) -> ControlError {
     loop {
         tokio::time::sleep(EXAMINE_EVERY).await;
         // A host that cannot be examined may still have a member that starts.
         if let Ok(Some(fault)) =
-            host.run(Operation::FailedStart((*member).clone(), since.elapsed())).await
+            host.run(ControlOperation::FailedStart((*member).clone(), since.elapsed())).await
         {
             let ((what, fix), log) = (describe(&fault), member.supervisor().commands().log);
             let or_else =
                 if matches!(host, Host::Local) { "" } else { ", or add --leave-out HOST" };
-            return RecoveryError::host(
+            return ControlError::host(
                 format!("{} has failed to start: {what}", member.name()),
                 fix.then(format!(
                     "`{log}` on its host shows more. Fix it and run this command again{or_else}."

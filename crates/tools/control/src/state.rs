@@ -5,12 +5,13 @@ use std::path::PathBuf;
 
 use quorate_advice::STATE_DIR;
 use quorate_advice::{Call, Hint};
-use quorate_backup::system::config_file::remove;
-use quorate_backup::system::durable::{create_private_dir, write_atomic};
-use quorate_host::installation::{Installation, configured_user_recovery_dir, user_recovery_dir};
+use quorate_files::durable::{create_private_dir, write_atomic};
+use quorate_host::installation::{
+    Control, Detection, Installation, configured_user_recovery_dir, user_recovery_dir,
+};
 
-use super::survey::detect_members;
-use crate::error::{RecoveryError, Result};
+use crate::config_file::remove;
+use crate::error::{ControlError, Result};
 
 /// Holds the ID of the recovery that keeps this host's member stopped.
 pub const HELD_BY: &str = "held-by";
@@ -19,8 +20,29 @@ const HELD_MEMBER: &str = "held-member.json";
 /// How to start the process that a user recovery has stopped.
 pub const LAUNCH: &str = "launch.json";
 
+/// Part of the name of a container that has been replaced.
+pub const OLD_INFIX: &str = "-before-recovery-";
+
 pub fn state_dir() -> PathBuf {
     user_recovery_dir().unwrap_or_else(|| STATE_DIR.into())
+}
+
+/// The members on this host, including one that a recovery keeps stopped, and excluding containers that a recovery has replaced.
+pub fn detect_members() -> Detection {
+    let mut detection = quorate_host::installation::detect();
+    let found = &mut detection.installations;
+    found.retain(|member| match &member.control {
+        Control::Container { name, .. } => !name.contains(OLD_INFIX),
+        _ => true,
+    });
+    // Plain processes differ only in their data.
+    let is_same = |own: &Installation, held: &Installation| {
+        own.control == held.control
+            && (own.control != Control::Unmanaged || own.data_dir == held.data_dir)
+    };
+    let is_missing = |held: &Installation| !found.iter().any(|own| is_same(own, held));
+    found.extend(held_member().filter(is_missing));
+    detection
 }
 
 /// Root may change any member, and a user only their own processes. Without `member`, any member may be selected later.
@@ -37,12 +59,12 @@ pub fn require_permission(command: &str, member: Option<&str>) -> Result<()> {
         return Ok(());
     }
     if is_limited {
-        return Err(RecoveryError::refused(
+        return Err(ControlError::refused(
             "QUORATE_USER_RECOVERY_DIR limits this command to a member that you run as a plain process",
             "Select such a member with --member NAME, or unset the variable.",
         ));
     }
-    Err(RecoveryError::refused(
+    Err(ControlError::refused(
         "stopping and reconfiguring this host's member requires root",
         Hint::from("Run ").code(Call::new([command]).as_root()).then("."),
     ))
@@ -56,8 +78,8 @@ pub fn path(name: &str) -> PathBuf {
 pub fn lock() -> Result<File> {
     create_private_dir(&state_dir())?;
     let path = path("lock");
-    let file = File::create(&path).map_err(RecoveryError::io("create", &path))?;
-    file.lock().map_err(RecoveryError::io("lock", &path))?;
+    let file = File::create(&path).map_err(ControlError::io("create", &path))?;
+    file.lock().map_err(ControlError::io("lock", &path))?;
     Ok(file)
 }
 

@@ -30,6 +30,7 @@ mod links;
 mod listed_alarms;
 mod liveness;
 mod load;
+pub mod member_address;
 mod member_view;
 mod metrics;
 mod observation;

@@ -1,9 +1,8 @@
 //! Where a member is expected, and who says so.
 
 use quorate_net::{host_of, is_loopback, is_wildcard, lookup_host_blocking};
-use quorate_observe::client_addresses;
 
-use crate::ssh::Destination;
+use crate::address::client_addresses;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
@@ -54,13 +53,12 @@ impl Address {
 
     /// People log in by name, and their ssh config and known hosts follow that. So a member's name is preferred if it leads to
     /// the member's address. Blocks.
-    pub fn destination(&self) -> Option<Destination> {
+    pub fn login_host(&self) -> &str {
         let lookup = |name: &str| lookup_host_blocking(name, 0).unwrap_or_default();
         let own = lookup(self.host());
         let is_host_name =
             !self.name.is_empty() && lookup(&self.name).iter().any(|found| own.contains(found));
-        let name = if is_host_name { &self.name } else { self.host() };
-        name.parse().ok()
+        if is_host_name { &self.name } else { self.host() }
     }
 
     pub fn label(&self) -> &str {

@@ -6,9 +6,9 @@ use quorate_client::{Client, ClientError, Config, Credentials, Tls};
 use quorate_cluster::connection::with_detected_tls;
 use quorate_host::installation::Installation;
 use quorate_observe::{MemberPorts, MemberView};
-use quorate_survey::{Prober, Reply};
 
 use crate::error::{RecoveryError, Result};
+use crate::prober::{Prober, Reply};
 
 #[derive(Clone, Debug)]
 pub struct Access {

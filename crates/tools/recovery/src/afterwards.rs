@@ -5,14 +5,15 @@ use std::path::Path;
 
 use quorate_advice::{Call, Hint, Place, Step};
 use quorate_backup::format::manifest::MemberFacts;
+use quorate_control::MemberSetup;
+use quorate_control::edit::{Reconfiguration, has_service};
+use quorate_control::state::OLD_INFIX;
 use quorate_host::installation::{Control, LocalClient};
 use quorate_net::{MemberUrl, is_local};
 
-use super::edit::{Reconfiguration, has_service};
-use super::host::{OLD_INFIX, kept_path};
+use super::host::kept_path;
 use super::in_place::SetAside;
 use super::k3s::reset_procedure;
-use super::member::MemberSetup;
 use super::steps::prepared_snapshot;
 use super::text::list;
 use super::{InPlace, MemberTarget, Mode, Succession, Workspace};

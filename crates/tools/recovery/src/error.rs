@@ -8,8 +8,10 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::resolve::Refusal;
 use quorate_client::ClientError;
-use quorate_survey::Survey;
+use quorate_control::ControlError;
+use quorate_files::FileError;
 
+use crate::facts::Survey;
 use crate::options::Directory;
 use crate::situation::Situation;
 
@@ -82,6 +84,24 @@ impl From<BackupError> for RecoveryError {
             BackupError::Refused { what, hint } => Self::Refused { what, hint },
             BackupError::System { what, hint } => Self::Host { what, hint },
             other => Self::Backup(other),
+        }
+    }
+}
+
+impl From<FileError> for RecoveryError {
+    fn from(error: FileError) -> Self {
+        Self::Backup(error.into())
+    }
+}
+
+impl From<ControlError> for RecoveryError {
+    fn from(error: ControlError) -> Self {
+        match error {
+            ControlError::Refused { what, hint } => Self::Refused { what, hint },
+            ControlError::Host { what, hint } => Self::Host { what, hint },
+            ControlError::Damaged { what, hint } => BackupError::Integrity { what, hint }.into(),
+            ControlError::File(error) => error.into(),
+            ControlError::Cancelled => BackupError::Cancelled.into(),
         }
     }
 }

@@ -1,8 +1,7 @@
 //! The result of a survey. Cluster IDs are hexadecimal.
 
 use jiff::Timestamp;
-
-use crate::address::{Address, ListedBy};
+use quorate_observe::member_address::{Address, ListedBy};
 
 #[derive(Clone, Debug, Default)]
 pub struct Survey {

@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_cluster::membership::is_majority;
+use quorate_control::ssh::Destination;
+use quorate_control::{ControlPlane, MemberSetup};
 use quorate_host::installation::LocalClient;
 use quorate_net::host_of;
 use serde::{Deserialize, Serialize};
 
-use super::host::{ControlPlane, Destination};
 use super::inventory::count_voters;
-use super::member::MemberSetup;
 use super::text::list;
 use super::{Inventory, MemberTarget};
 

@@ -13,7 +13,7 @@
 //!   recovery resumes, and `undo` reverses them.
 //! - A `rollback` returns a working cluster to an earlier state, with the same steps.
 //! - Where a person could decide, an error has a [`error::Question`]. A `situation` has the gentler remedies.
-//! - In place, the steps stop, `edit` and start each `member` through `host`.
+//! - In place, the steps stop, edit and start each member through `quorate_control`. `host` reads and moves its data.
 //! - In a release of the Helm chart, `pods` finds the pod that recovers, and controls the others.
 //! - `rejoin` adds one host to a running cluster, with the same parts.
 //!
@@ -23,8 +23,8 @@ mod access;
 mod afterwards;
 pub mod chart;
 pub mod decision;
-mod edit;
 pub mod error;
+pub mod facts;
 mod hook_processes;
 pub mod host;
 mod in_place;
@@ -39,6 +39,7 @@ mod plan;
 mod planner;
 pub mod pods;
 mod preflight;
+mod prober;
 mod recovery;
 pub mod rejoin;
 mod report;

@@ -9,10 +9,11 @@ use quorate_advice::Flag;
 use quorate_backup::catalogue::lease_watch::LeaseWatch;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::store::SnapshotStore;
+use quorate_control::ssh::Destination;
+use quorate_control::{Host, Hosts, MemberSetup};
 
 use super::Access;
-use super::host::{Destination, Host, Hosts};
-use super::member::{Administrators, MemberSetup};
+use super::member::Administrators;
 use crate::error::{Question, Result};
 
 /// The backup store, or `None` if the recovery runs without a store.

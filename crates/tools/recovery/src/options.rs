@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use quorate_advice::Place;
 use quorate_backup::catalogue::BackupSelector;
-use quorate_survey::Data;
+use quorate_control::ssh::Destination;
 
 use super::Tail;
-use super::host::Destination;
 use crate::error::{RecoveryError, Result};
+use crate::facts::Data;
 
 /// The help of `recover` describes the fields that have a flag's name.
 #[derive(Clone, Debug)]

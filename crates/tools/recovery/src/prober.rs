@@ -12,10 +12,9 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use quorate_client::Config;
 use quorate_net::{MemberUrl, connect_any, lookup_host_within};
+use quorate_observe::member_address::Address;
 use quorate_observe::{MemberPorts, MemberView};
 use tokio::task::JoinHandle;
-
-use crate::address::Address;
 
 /// A host is silent once it has not answered for this long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

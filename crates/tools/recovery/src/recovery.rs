@@ -6,9 +6,9 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_advice::Call;
 use quorate_backup::store::SnapshotStore;
-use quorate_backup::system::config_file::{remove, with_suffix};
 use quorate_backup::system::durable::create_private_dir;
 use quorate_backup::system::progress::print_line;
+use quorate_control::config_file::{remove, with_suffix};
 
 use super::plan::Plan;
 use super::report::RecoveryReport;

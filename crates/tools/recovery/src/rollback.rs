@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use quorate_backup::system::config_file::remove;
+use quorate_control::config_file::remove;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Question, RecoveryError, Result};

@@ -6,16 +6,19 @@ use futures::future::try_join_all;
 use quorate_advice::{Call, Hint};
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
-use quorate_survey::{Data, Host, ListedBy, Reply, Serving, Survey};
+use quorate_control::ssh::Destination;
+use quorate_control::{Hosts, MemberSetup, check_start};
+use quorate_observe::member_address::ListedBy;
 
 use crate::decision::{Better, Decision};
 use crate::error::{Question, RecoveryError, Result};
-use crate::host::{self, Destination, Hosts, Managed, Operation, check_start};
+use crate::facts::{Data, Host, Serving, Survey};
+use crate::host::{self, Operation, manage};
 use crate::in_place::new_id;
-use crate::member::MemberSetup;
 use crate::options::absolute;
 use crate::planner::{SurveyedHost, member_of};
 use crate::preflight::{find_old_members, not_lost};
+use crate::prober::Reply;
 use crate::survey::address_of;
 use crate::text::list;
 use crate::{Mode, Operator, Options, Succession, Workspace};
@@ -55,7 +58,7 @@ impl Growth {
         Some(Self {
             endpoint: plan.first().client_url()?.clone(),
             cluster_id: workspace.request.cluster_id().ok()?.to_string(),
-            returned: addresses.filter_map(|address| address.destination()).collect(),
+            returned: addresses.filter_map(|address| address.login_host().parse().ok()).collect(),
         })
     }
 }
@@ -99,7 +102,7 @@ impl Situation {
     pub fn destination(&self, index: usize) -> Option<Destination> {
         match self.examined.get(index) {
             Some((ssh, _)) => ssh.clone(),
-            None => self.survey.hosts[index].address.destination(),
+            None => self.survey.hosts[index].address.login_host().parse().ok(),
         }
     }
 
@@ -140,7 +143,7 @@ impl Situation {
         }
         // None has a quorum before a majority runs, so they start together.
         let starts = self.members(hosts).map(async |(ssh, member)| {
-            let started = Managed { host: connections.get(ssh), id, member }.start().await?;
+            let started = manage(connections.get(ssh), id, member).start().await?;
             let goal = started.goal(&format!("{} to serve", member.name()));
             let serving = async {
                 let mut waiting = Waiting::new(goal, START_TIMEOUT, print_line);

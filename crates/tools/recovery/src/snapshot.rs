@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use quorate_backup::snapshot::{
     SnapshotContent, file_error, inspect, inspect_and_seal, inspect_database,
 };
-use quorate_backup::system::config_file::remove;
 use quorate_backup::system::durable::{seal_file, write_atomic};
 use quorate_backup::system::spool::Spool;
+use quorate_control::config_file::remove;
+use quorate_control::{Host, MemberSetup};
 use quorate_etcd_files::snapfile::SnapshotFile;
 
 use crate::error::{RecoveryError, Result};
-use crate::host::{Host, Operation, has_room_to_export_later, kept_data_dir};
-use crate::member::MemberSetup;
+use crate::host::{Operation, export_to, has_room_to_export_later, kept_data_dir};
 use crate::sources::Examined;
 use crate::{Exported, Tail, Workspace};
 
@@ -130,7 +130,7 @@ impl Workspace {
         };
         let spool = Spool::open(&self.directory)?;
         let file = spool.path().join("snapshot.db");
-        let exported: Exported = Host::Local.run_with_output(operation, Some(&file)).await?;
+        let exported: Exported = export_to(&Host::Local, operation, &file).await?;
         let restored = self.saved_content()?;
         let is_same = |it: &SnapshotContent| {
             (it.revision, it.hash_kv) == (restored.revision, restored.hash_kv)

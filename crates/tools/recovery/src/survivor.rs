@@ -172,11 +172,6 @@ pub fn is_log_intact(data_dir: &DataDir) -> bool {
     LOG_CACHE.contains(&data_dir.wal())
 }
 
-/// Whether a server holds the lock on the data.
-pub fn is_in_use(data_dir: &DataDir) -> bool {
-    stopped(data_dir).is_in_use()
-}
-
 /// Reads the files of a member that may be running, for the plan. A member without a quorum applies no entries, so its
 /// files do not change. The API is not an alternative, because etcd serves no clients after a restart without a quorum.
 /// Once the member is stopped, the data is read again under its lock.

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use quorate_backup::system::progress::print_line;
 
-use super::host::{Action, data, undone_path};
+use super::host::{DataAction, change_data, data, undone_path};
 use super::preflight::responds;
 use super::steps::{StepId, record_rollback, reject_running, steps_of, undo};
 use super::survivor::read_live;
@@ -121,8 +121,8 @@ async fn check_kept(workspace: &Workspace, in_place: &InPlace, journal: &Journal
     for (index, (host, member)) in in_place.members().enumerate() {
         let step = if index == 0 { StepId::SetAside } else { StepId::join(member.name()) };
         if journal.is_done(&step) {
-            let check = Action::CheckKept { had_data: host.log_end.is_some() };
-            workspace.member(in_place, index).change(check).await?;
+            let check = DataAction::CheckKept { had_data: host.log_end.is_some() };
+            change_data(&workspace.member(in_place, index), check).await?;
         }
     }
     Ok(())

@@ -15,17 +15,18 @@ use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_backup::timeline::timeline_of_survivor;
 use quorate_client::Client;
+use quorate_control::edit::Reconfiguration;
+use quorate_control::{Host, Hosts, Managed};
 use quorate_observe::MemberView;
-use quorate_survey::Prober;
 
-use super::edit::Reconfiguration;
 use super::hook_processes::HookProcesses;
-use super::host::{Host, Hosts, Managed};
+use super::host::manage;
 use super::sources::Inspected;
 use super::{
     Access, HostPlan, InPlace, Inventory, MemberTarget, RecoverRequest, Store, Succession,
 };
 use crate::error::{RecoveryError, Result};
+use crate::prober::Prober;
 
 /// Name of an in-place recovery's work directory, in the state directory.
 pub const WORK_DIR: &str = "work";
@@ -100,7 +101,7 @@ impl Workspace {
 
     pub fn member<'a>(&self, in_place: &'a InPlace, index: usize) -> Managed<'a> {
         let (host, member) = in_place.member(index);
-        Managed { host: self.host(host), id: &in_place.id, member }
+        manage(self.host(host), &in_place.id, member)
     }
 
     /// The configuration edits for the member at `index`.
@@ -110,10 +111,10 @@ impl Workspace {
             return Ok(Reconfiguration::default());
         }
         let (cluster, quota) = (self.request.initial_cluster(index + 1), self.request.quota_bytes);
-        match index {
-            0 => member.reconfiguration_in_place(cluster, quota),
-            _ => member.reconfiguration(cluster, quota),
-        }
+        Ok(match index {
+            0 => member.reconfiguration_in_place(cluster, quota)?,
+            _ => member.reconfiguration(cluster, quota)?,
+        })
     }
 
     pub fn waiting(&self, what: String) -> Waiting {

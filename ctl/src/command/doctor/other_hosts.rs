@@ -11,12 +11,12 @@ use quorate_advice::text::printable;
 use quorate_advice::{Place, STATE_DIR};
 use quorate_cluster::audit::{Gap, combine_views};
 use quorate_context::Ui;
-use quorate_net::{is_local, is_on_every_host};
-use quorate_observe::{ClusterSnapshot, OtherHost};
-use quorate_survey::ssh::{
+use quorate_control::ssh::{
     Destination, Person, Process, Release, Remote, Remotes, SshError, SshOptions,
 };
-use quorate_survey::{Address, ListedBy};
+use quorate_net::{is_local, is_on_every_host};
+use quorate_observe::member_address::{Address, ListedBy};
+use quorate_observe::{ClusterSnapshot, OtherHost};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
 
 use super::remote::{ARGUMENTS, PROBE, REPLY_PREFIX, Reply, Request, protocol};
@@ -159,7 +159,7 @@ fn unseen(addresses: Vec<Address>, seen: &mut BTreeSet<String>) -> Vec<Visit> {
         seen.extend(address.peer_urls.iter().cloned());
         let name = Some(address.name.clone()).filter(|name| !name.is_empty());
         let host = Some(address.host().to_owned());
-        visits.extend(address.destination().map(|destination| Visit {
+        visits.extend(address.login_host().parse().ok().map(|destination| Visit {
             destination,
             address: host,
             name,

@@ -156,7 +156,7 @@ impl<'a> Attempts<'a> {
 
     pub fn plan(&mut self) -> Result<Plan> {
         match resolve(&self.catalogue, self.request.scope, self.request.target) {
-            Ok(plan) => create_private_dir(&self.scratch_dir).map(|()| plan),
+            Ok(plan) => create_private_dir(&self.scratch_dir).map(|()| plan).map_err(Into::into),
             Err(refusal) if self.skipped.is_empty() => Err(refusal.into()),
             Err(_) => Err(self.skipped.swap_remove(0)),
         }

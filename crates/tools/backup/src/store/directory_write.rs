@@ -33,7 +33,9 @@ pub(super) fn write_object(
     let filled = fill(&mut file, &part);
     drop(file);
     // Remove the partial file on failure, so that it does not use up the space that the next backup needs.
-    filled.and_then(|()| seal_file(&part, target)).inspect_err(|_| drop(fs::remove_file(&part)))
+    filled
+        .and_then(|()| Ok(seal_file(&part, target)?))
+        .inspect_err(|_| drop(fs::remove_file(&part)))
 }
 
 /// When running as root, the owner for a new file: that of the nearest directory, up to the store's, that root does not

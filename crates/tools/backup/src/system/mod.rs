@@ -1,6 +1,5 @@
 //! Helpers for files, HTTP and the terminal. They know nothing about backups.
 
-pub mod config_file;
 pub mod durable;
 pub mod file_hash;
 pub(crate) mod growing_file;
@@ -8,7 +7,6 @@ mod host_name;
 pub mod http;
 pub mod mount_point;
 mod no_proxy;
-pub mod program;
 pub mod progress;
 pub mod secret;
 pub mod space;

@@ -5,7 +5,6 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use quorate_etcd_files::datadir::DataDir;
@@ -21,15 +20,6 @@ pub const UNDONE_PREFIX: &str = "member.undone-";
 /// Recognizes the root of a file system by its `lost+found` directory.
 pub fn is_volume_root(path: &Path) -> bool {
     path.join(LOST_AND_FOUND).is_dir()
-}
-
-pub fn is_mount_point(path: &Path) -> bool {
-    let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
-    // A bind mount can have its parent's device, so check the mount table too. Its fifth field is the mount point.
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let escaped = path.to_string_lossy().replace('\\', "\\134").replace(' ', "\\040");
-    let is_listed = mounts.lines().any(|line| line.split(' ').nth(4) == Some(&escaped));
-    is_listed || (path.exists() && device(path) != path.parent().and_then(device))
 }
 
 /// True for a volume root without a member and without anyone else's files.
@@ -81,7 +71,7 @@ impl Staging {
     pub fn publish(self) -> Result<()> {
         let built = self.data_dir.member();
         fs::rename(&built, &self.member).map_err(BackupError::io("rename", &built))?;
-        sync_parent(&self.member)
+        Ok(sync_parent(&self.member)?)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use quorate_backup::policy::quota::QUOTA_DEFAULT;
+use quorate_host::examination::QUOTA_DEFAULT;
 use quorate_host::installation::SettingSource;
 use quorate_host::installation::syntax::variable_name;
 use quorate_input::split_list;
@@ -39,7 +39,7 @@ impl Change {
         changes.extend((!advertised.is_in_settings(member)).then_some(advertised));
         let configured = member.installation.quota_bytes.filter(|bytes| *bytes != 0);
         // A negative quota disables the limit.
-        let configured = configured.map_or(QUOTA_DEFAULT, i64::cast_unsigned);
+        let configured = configured.unwrap_or(QUOTA_DEFAULT).cast_unsigned();
         let raised = quota.filter(|quota| *quota > configured);
         changes.extend(raised.map(|bytes| change(QUOTA, Some(bytes.to_string()))));
         let removed =

@@ -7,7 +7,7 @@ use serde_yaml_ng::Value;
 use super::change::Change;
 use super::lines::newline;
 use super::{flags, yaml};
-use crate::error::{RecoveryError, Result};
+use crate::error::{ControlError, Result};
 
 /// The container fields that together form its command line.
 const LISTS: [&str; 2] = ["command", "args"];
@@ -17,7 +17,7 @@ pub struct PodManifest(Value);
 impl PodManifest {
     pub fn parse(path: &Path, text: &str) -> Result<Self> {
         yaml::parse(text).map(Self).map_err(|reason| {
-            RecoveryError::refused(
+            ControlError::refused(
                 format!("{} is not a valid manifest: {reason}", path.display()),
                 "Correct it, then run this command again.",
             )

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use quorate_advice::text::is_printable;
-use quorate_backup::system::config_file;
 use quorate_host::installation::SettingSource;
 use serde::{Deserialize, Serialize};
 
 use super::change::{Change, QUOTA};
 use super::{owner_file, script, yaml};
-use crate::error::{RecoveryError, Result};
+use crate::config_file;
+use crate::error::{ControlError, Result};
 use crate::member::{ContainerSpec, MemberSetup};
 
 /// Each file's content, by path.
@@ -65,7 +65,7 @@ impl Reconfiguration {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-+=:,./@[]".contains(c);
         let mut values = changes.iter().filter_map(|change| change.value.as_ref());
         if let Some(value) = values.find(|value| !value.chars().all(is_plain)) {
-            return Err(RecoveryError::refused(
+            return Err(ControlError::refused(
                 format!("a member name or URL in {value:?} has special characters"),
                 "Correct that, or recover with --from-data-dir and --data-dir and start the members yourself.",
             ));
@@ -178,5 +178,8 @@ fn config_file(member: &MemberSetup) -> Option<&Path> {
 }
 
 fn changed_lines(before: &[String], after: &[String]) -> Vec<String> {
-    config_file::changed_lines(before, after).map(|(sign, line)| format!("{sign}{line}")).collect()
+    config_file::changed_lines(before, after)
+        .into_iter()
+        .map(|(sign, line)| format!("{sign}{line}"))
+        .collect()
 }

@@ -122,7 +122,7 @@ fn the_summary_names_a_raised_quota() {
 fn a_name_cannot_inject_a_line() {
     let member = MemberSetup::example(Control::Systemd { unit: "etcd".into() }, &[]);
     let edits = member.reconfiguration("m1\nUser=root=http://a:1".to_owned(), None);
-    assert_eq!(edits.expect_err("refused").exit_code(), 7);
+    assert!(matches!(edits, Err(crate::ControlError::Refused { .. })));
 }
 
 #[test]

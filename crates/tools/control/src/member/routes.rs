@@ -10,7 +10,7 @@ use quorate_net::{
 use quorate_observe::MemberPorts;
 
 use super::MemberSetup;
-use crate::host::detect_members;
+use crate::state::detect_members;
 
 impl MemberSetup {
     /// The URL for other hosts. If the member has none, one for its own host.

@@ -5,13 +5,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_advice::shell::quote;
-use quorate_backup::system::progress::print_line;
 use quorate_host::installation::Server;
 
-use super::supervisor::{Commands, Observed, SETTLE_TIME, Supervisor};
+use super::interface::{Commands, Observed, SETTLE_TIME, Supervisor, Tell};
 use crate::error::Result;
-use crate::member::MemberSetup;
-use crate::survivor::is_in_use;
+use crate::member::{MemberSetup, is_in_use};
 
 pub struct ByHand<'a>(pub &'a MemberSetup);
 
@@ -53,21 +51,18 @@ impl Supervisor for ByHand<'_> {
         Ok(Observed { was_started: true, launcher, ..Observed::default() })
     }
 
-    fn stop(&self, _id: &str) -> Result<()> {
+    fn stop(&self, _id: &str, tell: Tell) -> Result<()> {
         if is_in_use(&self.0.data_dir()) {
             let how = self.pid().map_or(".".to_owned(), |_| format!(": {}", self.commands().stop));
-            print_line(&format!(
-                "  Stop {} now, and whatever would restart it{how}",
-                self.0.name()
-            ));
+            tell(&format!("  Stop {} now, and whatever would restart it{how}", self.0.name()));
         }
         Ok(())
     }
 
-    fn unblock(&self, should_start: bool) -> Result<()> {
+    fn unblock(&self, should_start: bool, tell: Tell) -> Result<()> {
         if should_start {
             let (name, start) = (self.0.name(), self.commands().start);
-            print_line(&format!("  Start {name} now, as the same user as before:\n    {start}"));
+            tell(&format!("  Start {name} now, as the same user as before:\n    {start}"));
         }
         Ok(())
     }

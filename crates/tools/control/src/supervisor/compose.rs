@@ -2,11 +2,11 @@
 
 use std::process::{Command, Stdio};
 
-use quorate_backup::system::program::last_lines;
 use quorate_host::installation::Compose;
 use quorate_input::environment;
 
 use super::engine::Engine;
+use crate::program::last_lines;
 
 /// Compose leaves a container alone if its settings have not changed. The error says why it failed.
 pub fn recreate(engine: Engine<'_>, compose: &Compose) -> Result<(), String> {

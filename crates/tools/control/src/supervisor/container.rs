@@ -10,17 +10,16 @@
 use std::time::Duration;
 
 use quorate_advice::shell::quote;
-use quorate_backup::system::config_file;
 
 use super::engine::Engine;
-use super::supervisor::{Commands, Observed, SETTLE_TIME, Supervisor};
-use super::{state, systemd};
+use super::interface::{Commands, Observed, SETTLE_TIME, Supervisor, Tell};
+use super::systemd;
+use crate::config_file;
 use crate::edit::{Change, Draft, edit_container};
-use crate::error::{RecoveryError, Result};
+use crate::error::{ControlError, Result};
 use crate::member::{ContainerSpec, MemberSetup};
+use crate::state::{self, OLD_INFIX};
 
-/// Part of the name of a container that has been replaced.
-pub const OLD_INFIX: &str = "-before-recovery-";
 /// Starts Podman's containers with the policy `always` at boot.
 const PODMAN_RESTART: &str = "podman-restart.service";
 
@@ -59,7 +58,7 @@ impl Supervisor for Container<'_> {
         };
         let found = self.engine.inspect(&name)?;
         if found["HostConfig"]["AutoRemove"] == true {
-            return Err(RecoveryError::refused(
+            return Err(ControlError::refused(
                 format!(
                     "the container {name} has --rm and no unit, so nothing could start it again"
                 ),
@@ -73,7 +72,7 @@ impl Supervisor for Container<'_> {
         Ok(Observed { was_started, container, ..Observed::default() })
     }
 
-    fn stop(&self, _id: &str) -> Result<()> {
+    fn stop(&self, _id: &str, _tell: Tell) -> Result<()> {
         if !self.engine.exists(self.name)? {
             return Ok(());
         }
@@ -86,7 +85,7 @@ impl Supervisor for Container<'_> {
         self.engine.stop(self.name)
     }
 
-    fn unblock(&self, should_start: bool) -> Result<()> {
+    fn unblock(&self, should_start: bool, _tell: Tell) -> Result<()> {
         self.engine.create(self.name, self.spec())?;
         self.allow_restarts()?;
         if should_start { self.engine.run(&["start", self.name]).map(drop) } else { Ok(()) }

@@ -7,17 +7,15 @@ use std::time::Duration;
 use futures::TryFutureExt;
 use http_body_util::BodyExt;
 use hyper::{Request, StatusCode, header};
-use quorate_backup::system::durable::write_atomic;
-use quorate_backup::system::http::root_cause;
-use quorate_backup::system::{config_file, program};
-use quorate_net::{BoxError, HttpClient, HttpConnection, block_on, http_client};
+use quorate_files::durable::write_atomic;
+use quorate_net::{BoxError, HttpClient, HttpConnection, block_on, causes, http_client};
 use serde_json::Value;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-use super::state;
-use crate::error::{RecoveryError, Result};
+use crate::error::{ControlError, Result};
 use crate::member::ContainerSpec;
+use crate::{config_file, program, state};
 
 /// The engine that detection has asked, whatever `DOCKER_HOST` or a context says.
 const DOCKER_SOCKET: &str = "/run/docker.sock";
@@ -43,7 +41,7 @@ impl Engine<'_> {
     pub fn run<S: AsRef<str>>(self, arguments: &[S]) -> Result<String> {
         let mut all = self.address();
         all.extend(arguments.iter().map(|word| word.as_ref().to_owned()));
-        Ok(program::run(self.0, &all)?)
+        program::run(self.0, &all)
     }
 
     pub fn exists(self, name: &str) -> Result<bool> {
@@ -102,7 +100,7 @@ impl Engine<'_> {
             return Ok(());
         }
         if let Some(obstacle) = &spec.obstacle {
-            return Err(RecoveryError::host(
+            return Err(ControlError::host(
                 format!("cannot create the container {name}: {obstacle}"),
                 "Create it yourself, but do not start it. Then run this command again.",
             ));
@@ -139,15 +137,17 @@ fn create_through_api(name: &str, request: &Value) -> Result<()> {
         Ok::<_, BoxError>((response.status(), response.collect().await?.to_bytes()))
     };
     let exchanged = block_on(async {
-        timeout(API_TIMEOUT, exchange).await?.map_err(|error| io::Error::other(root_cause(&*error)))
+        timeout(API_TIMEOUT, exchange).await?.map_err(|error| {
+            io::Error::other(causes(&*error).last().unwrap_or(&*error).to_string())
+        })
     });
     let (status, body) =
-        exchanged.map_err(RecoveryError::io("send a request to", Path::new(DOCKER_SOCKET)))?;
+        exchanged.map_err(ControlError::io("send a request to", Path::new(DOCKER_SOCKET)))?;
     if status == StatusCode::CREATED {
         return Ok(());
     }
     let reason = program::last_lines(&body);
-    Err(RecoveryError::host(
+    Err(ControlError::host(
         format!("Docker cannot create the container {name}: {reason}"),
         "Fix the cause, then run this command again.",
     ))

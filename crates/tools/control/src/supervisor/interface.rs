@@ -1,5 +1,5 @@
 //! The interface to whatever runs a member. A new kind of installation implements [`Supervisor`],
-//! and gets a line in `control.rs`.
+//! and gets a line in `select.rs`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,6 +11,9 @@ use crate::member::ContainerSpec;
 /// Longer than the default restart delays of systemd and supervisord.
 pub const SETTLE_TIME: Duration = Duration::from_millis(1500);
 
+/// Shows a line to the operator.
+pub type Tell = fn(&str);
+
 /// Every method that changes the host must be safe to repeat.
 pub trait Supervisor {
     /// What runs the member, as the plan names it after the word "stop".
@@ -19,9 +22,9 @@ pub trait Supervisor {
     fn observe(&self) -> Result<Observed>;
     /// Stops the member, so that neither its supervisor nor a reboot starts it again. `id`
     /// identifies the recovery.
-    fn stop(&self, id: &str) -> Result<()>;
+    fn stop(&self, id: &str, tell: Tell) -> Result<()>;
     /// Reverses [`Self::stop`]: the member may run again, and starts now if `should_start` is set.
-    fn unblock(&self, should_start: bool) -> Result<()>;
+    fn unblock(&self, should_start: bool, tell: Tell) -> Result<()>;
 
     /// Edits the settings in `draft`, or returns why only the operator can.
     fn edit(&self, _changes: &[Change], _draft: &mut Draft) -> Result<(), String> {

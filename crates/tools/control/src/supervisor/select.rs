@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use quorate_backup::system::config_file;
-use quorate_backup::system::mount_point::is_mount_point;
 use quorate_etcd_files::datadir::resolve;
 use quorate_host::installation::{Control, Installation};
 
@@ -12,16 +10,16 @@ use super::by_hand::ByHand;
 use super::container::Container;
 use super::embedded::Embedded;
 use super::engine::Engine;
-use super::state;
+use super::interface::{Supervisor, Tell};
 use super::static_pod::{self, StaticPod};
-use super::supervisor::Supervisor;
 use super::systemd::Unit;
 use super::user_process::UserProcess;
 use super::wrapped::Wrapped;
 use crate::edit::{Change, Reconfiguration};
-use crate::error::{RecoveryError, Result};
-use crate::member::MemberSetup;
-use crate::survivor::is_in_use;
+use crate::error::{ControlError, Result};
+use crate::member::{MemberSetup, is_in_use};
+use crate::mount_point::is_mount_point;
+use crate::{config_file, state};
 
 const POLL: Duration = Duration::from_millis(100);
 
@@ -50,7 +48,7 @@ impl MemberSetup {
         }
     }
 
-    pub(super) fn read(installation: Installation) -> Result<Self> {
+    pub fn read(installation: Installation) -> Result<Self> {
         let real_data_dir = resolve(&installation.data_dir);
         let mut setup = Self {
             is_mount_point: is_mount_point(&real_data_dir),
@@ -109,14 +107,14 @@ impl MemberSetup {
     }
 }
 
-pub fn stop(id: &str, member: &MemberSetup) -> Result<String> {
+pub fn stop(id: &str, member: &MemberSetup, tell: Tell) -> Result<String> {
     // The operator restarts k3s and RKE2, so nothing would remove their marker.
     if !member.is_embedded() {
         state::hold(id, &member.installation)?;
     }
     let (supervisor, data_dir) = (member.supervisor(), member.data_dir());
     let was_running = is_in_use(&data_dir) || supervisor.has_restarted()?;
-    supervisor.stop(id)?;
+    supervisor.stop(id, tell)?;
     // The member has stopped only once its database lock is released, whatever the supervisor reports.
     let began = Instant::now();
     while is_in_use(&data_dir) {
@@ -125,7 +123,7 @@ pub fn stop(id: &str, member: &MemberSetup) -> Result<String> {
             check_stopped(member)?;
         }
         if began.elapsed() >= supervisor.stop_timeout() {
-            return Err(RecoveryError::host(
+            return Err(ControlError::host(
                 format!("a process still has {} open", data_dir.root().display()),
                 "Stop that process, then run this command again.",
             ));
@@ -145,7 +143,7 @@ pub fn check_stopped(member: &MemberSetup) -> Result<()> {
     if !member.supervisor().has_restarted()? {
         return Ok(());
     }
-    Err(RecoveryError::refused(
+    Err(ControlError::refused(
         format!("{} does not stay stopped: something has started it again", member.name()),
         "Its data has not been touched. Stop whatever starts it, such as a supervisor or a loop in \
          a script, and then the member. Then run this command again.",
@@ -153,8 +151,8 @@ pub fn check_stopped(member: &MemberSetup) -> Result<()> {
 }
 
 /// Reverses `stop`: lets the member run again, and starts it if `should_start` is set.
-pub fn unblock(member: &MemberSetup, should_start: bool) -> Result<String> {
-    member.supervisor().unblock(should_start)?;
+pub fn unblock(member: &MemberSetup, should_start: bool, tell: Tell) -> Result<String> {
+    member.supervisor().unblock(should_start, tell)?;
     state::clear_hold()?;
     let state = match (should_start, member.is_managed()) {
         (false, _) => "stays stopped",

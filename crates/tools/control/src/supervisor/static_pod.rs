@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorate_advice::RESTART_KUBELET;
-use quorate_backup::system::config_file;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::supervisor::{Commands, Observed, Supervisor};
+use super::interface::{Commands, Observed, Supervisor, Tell};
 use super::systemd;
+use crate::config_file;
 use crate::edit::{Change, Draft, PodManifest, edit_manifest};
-use crate::error::{RecoveryError, Result};
+use crate::error::{ControlError, Result};
 use crate::member::MemberSetup;
 
 pub const KUBELET: &str = "kubelet.service";
@@ -50,7 +50,7 @@ impl Supervisor for StaticPod<'_> {
     /// Also makes the kubelet forget the pod. A kubelet that is busy, or has never reached an API
     /// server, can restart the container seconds after its manifest is gone. If the member's data
     /// has been moved by then, that container bootstraps a new cluster.
-    fn stop(&self, _id: &str) -> Result<()> {
+    fn stop(&self, _id: &str, _tell: Tell) -> Result<()> {
         // A manifest that the operator has moved is parked in the usual place.
         let current = self.location(self.manifest);
         if current != active_or_parked_path(self.manifest) {
@@ -64,7 +64,7 @@ impl Supervisor for StaticPod<'_> {
         end_processes(&manifests)
     }
 
-    fn unblock(&self, should_start: bool) -> Result<()> {
+    fn unblock(&self, should_start: bool, _tell: Tell) -> Result<()> {
         // If the operator had stopped the member by moving its manifest, the manifest returns there.
         let moved = self.member.installation.parked_manifest.as_deref().filter(|_| !should_start);
         unpark(self.manifest, moved.unwrap_or(self.manifest))?;
@@ -110,7 +110,7 @@ pub fn active_or_parked_path(manifest: &Path) -> PathBuf {
 
 pub fn read(manifest: &Path) -> Result<PodManifest> {
     let path = active_or_parked_path(manifest);
-    let text = fs::read_to_string(&path).map_err(RecoveryError::io("read", &path))?;
+    let text = fs::read_to_string(&path).map_err(ControlError::io("read", &path))?;
     PodManifest::parse(&path, &text)
 }
 
@@ -151,7 +151,7 @@ pub fn end_processes(manifests: &[PathBuf]) -> Result<()> {
             None if last_seen.elapsed() >= SETTLE => return Ok(()),
             None => {}
             Some(pid) if began.elapsed() >= STOP_TIMEOUT => {
-                return Err(RecoveryError::host(
+                return Err(ControlError::host(
                     format!("process {} of a static pod does not exit", pid.as_raw_nonzero()),
                     "Check the kubelet, the container runtime and the disk, then run this command again.",
                 ));

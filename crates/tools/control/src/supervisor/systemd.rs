@@ -4,13 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-use quorate_backup::system::{config_file, program};
-
-use super::supervisor::{Commands, Observed, Supervisor};
+use super::interface::{Commands, Observed, Supervisor, Tell};
 use crate::edit::{Change, Draft, edit_unit};
-use crate::error::{RecoveryError, Result};
-use crate::member::MemberSetup;
-use crate::survivor::is_in_use;
+use crate::error::{ControlError, Result};
+use crate::member::{MemberSetup, is_in_use};
+use crate::{config_file, program};
 
 /// The drop-in that keeps the unit stopped. Drop-ins are applied in name order, so the `zz-` prefix puts it last.
 const HOLD: &str = "zz-quorate-stopped.conf";
@@ -37,11 +35,11 @@ pub fn remove_hold(unit: &str) -> Result<()> {
 }
 
 pub fn systemctl(arguments: &[&str], unit: &str) -> Result<String> {
-    Ok(program::run("systemctl", &[arguments, &["--", unit]].concat())?)
+    program::run("systemctl", &[arguments, &["--", unit]].concat())
 }
 
 fn reload() -> Result<()> {
-    Ok(program::run("systemctl", &["daemon-reload"]).map(drop)?)
+    program::run("systemctl", &["daemon-reload"]).map(drop)
 }
 
 /// False only for a unit that was stopped or never started. A failed unit counts as started, because it was meant to be running.
@@ -77,7 +75,7 @@ impl Supervisor for Unit<'_> {
 
     fn observe(&self) -> Result<Observed> {
         if systemctl(&["show", "--property=Transient"], self.unit)?.trim() == "Transient=yes" {
-            return Err(RecoveryError::refused(
+            return Err(ControlError::refused(
                 format!("{} is a transient unit, so nothing could start it again", self.unit),
                 "Save the output of `systemctl cat` for it in /etc/systemd/system. Stop the unit, \
                  run `systemctl daemon-reload`, and start it. Then run this command again.",
@@ -97,7 +95,7 @@ impl Supervisor for Unit<'_> {
         })
     }
 
-    fn stop(&self, _id: &str) -> Result<()> {
+    fn stop(&self, _id: &str, _tell: Tell) -> Result<()> {
         let path = hold_path(self.unit);
         let text = format!(
             "# quorate-backup-agent keeps this unit stopped during a recovery, and then removes this file.\n\
@@ -117,7 +115,7 @@ impl Supervisor for Unit<'_> {
         })
     }
 
-    fn unblock(&self, should_start: bool) -> Result<()> {
+    fn unblock(&self, should_start: bool, _tell: Tell) -> Result<()> {
         remove_hold(self.unit)?;
         reload()?;
         if should_start {

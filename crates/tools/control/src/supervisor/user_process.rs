@@ -11,18 +11,17 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use quorate_advice::shell::quote;
-use quorate_backup::system::config_file::remove;
-use quorate_backup::system::durable::write_atomic;
 use quorate_files::OwnerOnly;
+use quorate_files::durable::write_atomic;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 
 use super::by_hand::ByHand;
-use super::state::{self, LAUNCH};
-use super::supervisor::{Commands, Observed, SETTLE_TIME, Supervisor};
-use crate::error::{RecoveryError, Result};
-use crate::member::MemberSetup;
-use crate::survivor::is_in_use;
+use super::interface::{Commands, Observed, SETTLE_TIME, Supervisor, Tell};
+use crate::config_file::remove;
+use crate::error::{ControlError, Result};
+use crate::member::{MemberSetup, is_in_use};
+use crate::state::{self, LAUNCH};
 
 pub struct UserProcess<'a>(pub &'a MemberSetup);
 
@@ -58,24 +57,24 @@ impl Supervisor for UserProcess<'_> {
         ByHand(self.0).observe()
     }
 
-    fn stop(&self, id: &str) -> Result<()> {
-        let Some(pid) = self.pid() else { return ByHand(self.0).stop(id) };
+    fn stop(&self, id: &str, tell: Tell) -> Result<()> {
+        let Some(pid) = self.pid() else { return ByHand(self.0).stop(id, tell) };
         let launch = Launch::read(pid, &self.0.real_data_dir);
         let Some(json) = launch.and_then(|launch| serde_json::to_vec(&launch).ok()) else {
             remove(&state::path(LAUNCH))?;
-            return ByHand(self.0).stop(id);
+            return ByHand(self.0).stop(id, tell);
         };
         write_atomic(&state::path(LAUNCH), &json)?;
-        kill_process(pid, Signal::TERM).or_else(|_| ByHand(self.0).stop(id))
+        kill_process(pid, Signal::TERM).or_else(|_| ByHand(self.0).stop(id, tell))
     }
 
-    fn unblock(&self, should_start: bool) -> Result<()> {
+    fn unblock(&self, should_start: bool, tell: Tell) -> Result<()> {
         if !should_start || is_in_use(&self.0.data_dir()) || self.pid().is_some() {
             return Ok(());
         }
         match self.saved_launch() {
-            Some(launch) => launch.start().map_err(RecoveryError::io("start", &launch.program)),
-            None => ByHand(self.0).unblock(true),
+            Some(launch) => launch.start().map_err(ControlError::io("start", &launch.program)),
+            None => ByHand(self.0).unblock(true, tell),
         }
     }
 

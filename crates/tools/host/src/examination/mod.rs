@@ -48,7 +48,7 @@ pub use log::Level;
 pub use log_reader::{LogEntry, LogReader, MemberLog};
 pub use member::{Examined, Peer, Quote, State, Symptom, examine, examine_serving, examine_with};
 pub use open_files::Deleted;
-pub use outlook::VOLATILE_DATA;
+pub use outlook::{QUOTA_DEFAULT, VOLATILE_DATA};
 pub use reasons::{NO_PEERS, NOT_ACCEPTED, Next, PEER_CERTIFICATE, START_TIMEOUT};
 pub use redact::archived_log;
 pub use start::{failed_start, obstacle};

@@ -18,7 +18,7 @@ use crate::examination::{addresses, data, edits, files, settings, system};
 pub const VOLATILE_DATA: &str = "volatile-data";
 
 /// The quota that the server takes for none, and for 0.
-const QUOTA_DEFAULT: i64 = 2 << 30;
+pub const QUOTA_DEFAULT: i64 = 2 << 30;
 
 pub(crate) struct Outlook {
     pub faults: Vec<Fault>,

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_advice::Via;
-use quorate_backup::system::config_file::{remove, rename, with_suffix};
 use quorate_backup::system::durable::write_atomic;
+use quorate_control::config_file::{remove, rename, with_suffix};
 use quorate_etcd_files::datadir::DataDir;
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::wal;

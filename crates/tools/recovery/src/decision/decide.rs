@@ -1,9 +1,10 @@
 //! The decision. It depends on what the hosts have, and not on which of them the operator is logged in to.
 
 use quorate_advice::{self as advice, Choice, Others, choose};
-use quorate_survey::{Backup, Data, Host, ListedBy, Log, Presence, Serving, Survey};
+use quorate_observe::member_address::ListedBy;
 
 use super::survivors::{Sorted, is_raised, sort};
+use crate::facts::{Backup, Data, Host, Log, Presence, Serving, Survey};
 
 /// What the operator has decided so far. The default is a person who has not been asked yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

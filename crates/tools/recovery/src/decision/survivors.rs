@@ -5,7 +5,8 @@
 
 use quorate_backup::restore::data_dir::BUMP;
 use quorate_cluster::membership::is_majority;
-use quorate_survey::{Log, Survey};
+
+use crate::facts::{Log, Survey};
 
 /// Indexes of hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,11 +1,10 @@
 //! Plays every combination of hosts to its end, from every host, with the answers that the wizard selects.
 
 use jiff::Timestamp;
-use quorate_survey::{
-    Address, Backup, Data, Host, ListedBy, Log, Presence, Replacement, Serving, Survey,
-};
+use quorate_observe::member_address::{Address, ListedBy};
 
 use super::*;
+use crate::facts::{Backup, Data, Host, Log, Presence, Replacement, Serving, Survey};
 use crate::sources::{Comparison, Origin, Source, Trust};
 
 const NEWEST: i64 = 366;

@@ -6,13 +6,13 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_backup::system::config_file::{Attributes, create_parent, remove, rename, with_suffix};
 use quorate_backup::system::durable::{create_private_dir, write_atomic};
+use quorate_control::MemberSetup;
+use quorate_control::config_file::{Attributes, create_parent, remove, rename, with_suffix};
 use quorate_etcd_files::datadir::DataDir;
 use quorate_host::installation::Owner;
 
 use crate::error::{RecoveryError, Result};
-use crate::member::MemberSetup;
 use crate::survivor::read_log_end;
 
 /// Written after the old data has been moved. If the marker exists, the move is
@@ -298,8 +298,7 @@ mod tests {
             member.installation.wal_dir = has_separate_wal.then(|| root.path().join("wal"));
             let data_dir = member.data_dir();
             fill(&data_dir, "old");
-            quorate_backup::system::config_file::set_mode(&data_dir.member(), 0o750)
-                .expect("a mode");
+            quorate_files::durable::set_mode(&data_dir.member(), 0o750).expect("a mode");
 
             set_aside("1", &member, None).expect("moved");
             assert_eq!(kept_path("1", &member).starts_with(data_dir.root()), is_mount_point);

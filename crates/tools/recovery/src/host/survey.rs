@@ -5,26 +5,25 @@ use std::path::{Path, PathBuf};
 
 use quorate_advice::{Call, Hint};
 use quorate_backup::system::durable::free_bytes;
-use quorate_backup::system::mount_point::is_mount_point;
+use quorate_control::state::{self, detect_members};
+use quorate_control::supervisor::is_unit_started;
+use quorate_control::{ControlPlane, MemberSetup, is_in_use, is_mount_point};
 use quorate_etcd_files::datadir::DataDir;
 use quorate_host::examination::tls::Certificates;
 use quorate_host::examination::{
     BACKUP_UNIT, BackupService, Next, Symptom, examine_with, missing_address, settings,
 };
 use quorate_host::installation::{
-    Control, Detection, Installation, LocalClient, Problem, ProblemKind, cluster_files,
-    local_clients, untrusted_listener,
+    Detection, Installation, LocalClient, Problem, ProblemKind, cluster_files, local_clients,
+    untrusted_listener,
 };
 use serde::{Deserialize, Serialize};
 
-use super::container::OLD_INFIX;
-use super::kubernetes::ControlPlane;
-use super::{state, systemd};
 use crate::error::{Question, RecoveryError, Result};
 use crate::inventory::SurvivorFacts;
 use crate::member::certificates;
-use crate::member::{Administrators, MemberSetup};
-use crate::survivor::{is_empty, is_in_use, is_log_intact, read_live};
+use crate::member::{Administrators, identify};
+use crate::survivor::{is_empty, is_log_intact, read_live};
 
 /// The most that etcd allocates for a database without keys.
 const NEW_DATABASE_BYTES: u64 = 32 << 10;
@@ -71,24 +70,6 @@ impl MemberSurvey {
             Data::None | Data::Unreadable(_) => None,
         }
     }
-}
-
-/// The members on this host, including one that a recovery keeps stopped, and excluding containers that a recovery has replaced.
-pub fn detect_members() -> Detection {
-    let mut detection = quorate_host::installation::detect();
-    let found = &mut detection.installations;
-    found.retain(|member| match &member.control {
-        Control::Container { name, .. } => !name.contains(OLD_INFIX),
-        _ => true,
-    });
-    // Plain processes differ only in their data.
-    let is_same = |own: &Installation, held: &Installation| {
-        own.control == held.control
-            && (own.control != Control::Unmanaged || own.data_dir == held.data_dir)
-    };
-    let is_missing = |held: &Installation| !found.iter().any(|own| is_same(own, held));
-    found.extend(state::held_member().filter(is_missing));
-    detection
 }
 
 pub fn survey(name: Option<&str>) -> Result<Survey> {
@@ -166,8 +147,7 @@ fn newest_first(members: &[Installation]) -> Vec<String> {
 }
 
 pub fn has_backup_service() -> bool {
-    systemd::is_started(BACKUP_UNIT).unwrap_or(false)
-        || BackupService::find() == BackupService::Running
+    is_unit_started(BACKUP_UNIT).unwrap_or(false) || BackupService::find() == BackupService::Running
 }
 
 /// Identifies the host by boot ID, network namespace and host name. Host names and machine IDs are often cloned with a
@@ -253,7 +233,7 @@ fn survey_member(installation: Installation) -> Result<MemberSurvey> {
     let data = match data_dir.member().exists().then(|| read_live(&data_dir)) {
         None => Data::None,
         Some(Ok((mut facts, administrators))) => {
-            setup.identify(&mut facts);
+            identify(&mut setup, &mut facts);
             Data::Readable(Box::new(facts), administrators)
         }
         Some(Err(_)) if is_only_begun(&data_dir) => Data::None,

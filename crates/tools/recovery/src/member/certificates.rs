@@ -2,11 +2,11 @@
 
 use quorate_advice::Tip;
 use quorate_client::Tls;
+use quorate_control::MemberSetup;
 use quorate_host::examination::tls::{Certificates, Chain, Files, Unusable, is_needed_to_start};
 use quorate_host::installation::Kind;
 use rustls::pki_types::CertificateDer;
 
-use super::MemberSetup;
 use crate::access::Access;
 use crate::error::{RecoveryError, Result};
 

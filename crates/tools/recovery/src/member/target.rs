@@ -1,9 +1,9 @@
 //! A member of the new cluster.
 
+use quorate_control::MemberSetup;
 use quorate_net::is_loopback;
 use serde::{Deserialize, Serialize};
 
-use super::MemberSetup;
 use crate::error::RecoveryError;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,14 +7,17 @@ use quorate_advice::{Call, Hint};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::policy::quota::QUOTA_DEFAULT;
 use quorate_backup::system::durable::existing_ancestor;
-use quorate_survey::{Host, Survey, resolves};
+use quorate_control::ssh::Destination;
+use quorate_control::{Hosts, check_start};
 
 use super::context::Planner;
 use super::hosts::{SurveyedHost, WithData};
 use crate::error::{Question, RecoveryError, Result};
-use crate::host::{Destination, Hosts, check_data_space, check_scratch_space, check_start};
+use crate::facts::{Host, Survey};
+use crate::host::{check_data_space, check_scratch_space};
 use crate::in_place::Unexamined;
 use crate::preflight::{check_certificates, check_storage, separate_cluster};
+use crate::prober::resolves;
 use crate::rollback::Rollback;
 use crate::text::list;
 use crate::{Access, InPlace, Options, Workspace};
@@ -32,7 +35,7 @@ pub fn reject_uncontrolled(survey: &Survey, named: &[Destination]) -> Result<()>
     let all = named
         .iter()
         .cloned()
-        .chain(hosts.into_iter().filter_map(|host| host.address.destination()));
+        .chain(hosts.into_iter().filter_map(|host| host.address.login_host().parse().ok()));
     let error = RecoveryError::refused(
         format!("a cluster without the lost data serves on {names}, and must be stopped too"),
         "Add their hosts to --ssh, or stop their members.",

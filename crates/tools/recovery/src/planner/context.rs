@@ -4,12 +4,13 @@ use std::cell::{OnceCell, RefCell};
 use std::path::{Path, PathBuf};
 
 use quorate_advice::Flag;
-use quorate_survey::Prober;
+use quorate_control::Hosts;
+use quorate_control::ssh::Destination;
 
 use crate::error::{RecoveryError, Result};
-use crate::host::{Destination, Hosts};
 use crate::operator::{Operator, Store};
 use crate::options::{Options, StoreChoice};
+use crate::prober::Prober;
 use crate::workspace::{JOURNAL, Workspace};
 use crate::{Access, Inventory, RecoverRequest, Recovery, Succession};
 

@@ -3,13 +3,14 @@
 use futures::future::join_all;
 use quorate_advice::{Call, Hint};
 use quorate_backup::format::manifest::MemberFacts;
+use quorate_control::ssh::Destination;
+use quorate_control::state::{HELD_BY, state_dir};
+use quorate_control::{ControlPlane, Hosts};
 use quorate_host::installation::{Kind, ProblemKind};
 
 use crate::afterwards::add_by_hand;
 use crate::error::{RecoveryError, Result};
-use crate::host::{
-    ControlPlane, Data, Destination, HELD_BY, Hosts, MemberSurvey, Operation, Survey, state_dir,
-};
+use crate::host::{Data, MemberSurvey, Operation, Survey};
 use crate::k3s;
 use crate::sources::{Candidates, Survivor, Unreadable, Wal};
 use crate::{MemberTarget, Options, SurvivorFacts};

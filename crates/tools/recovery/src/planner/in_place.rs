@@ -7,7 +7,7 @@ use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::policy::quota::{QUOTA_DEFAULT, quota_for};
 use quorate_cluster::membership::is_majority;
-use quorate_survey::Survey;
+use quorate_control::{Hosts, check_start};
 
 use super::checks::{
     check_hosts, check_quota, check_starts, reject_accidental_cluster, reject_guess,
@@ -24,7 +24,8 @@ use super::store::{OpenStore, settle_succession};
 use super::target::{new_request, reject_inside};
 use crate::decision::{Answers, Decision, Sorted, decide, sort};
 use crate::error::{Question, Result};
-use crate::host::{Data, Hosts, MemberSurvey, check_start};
+use crate::facts::Survey;
+use crate::host::{Data, MemberSurvey};
 use crate::in_place::{HostPlan, InPlace, LossEvidence, new_id};
 use crate::inventory::count_voters;
 use crate::options::{Goal, absolute};
@@ -68,7 +69,7 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
         options.place.flags.store = borrowed;
     }
     // The store's newest backup may be of an empty cluster, or of another one.
-    let has_damage = matches!(survey.hosts[0].data, quorate_survey::Data::Damaged(_));
+    let has_damage = matches!(survey.hosts[0].data, crate::facts::Data::Damaged(_));
     if !has_survivor && !has_damage && !options.names_backup() {
         let stored = survey.backup.as_ref().map(|backup| backup.scope.clone());
         options.cluster_id = options.cluster_id.or(stored);

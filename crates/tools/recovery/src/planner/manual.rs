@@ -7,6 +7,8 @@ use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::import_facts::IMPORTED;
 use quorate_backup::system::mount_point::is_vacant_volume;
+use quorate_control::state::detect_members;
+use quorate_control::{Host, Hosts};
 use quorate_etcd_files::datadir::{DataDir, has_only_unfinished, resolve};
 use quorate_host::installation::Installation;
 
@@ -16,7 +18,6 @@ use super::source::check_key_of;
 use super::store::settle_succession;
 use super::target::{is_same_source, new_request, reject_inside};
 use crate::error::{Question, RecoveryError, Result};
-use crate::host::{Host, Hosts, detect_members};
 use crate::options::{Directory, Options, absolute};
 use crate::sources::{
     Candidates, History, Origin, Survivor, Unreadable, Wal, choose, inventory_of, unusable_store,

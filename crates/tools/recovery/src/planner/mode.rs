@@ -6,12 +6,12 @@
 use std::path::PathBuf;
 
 use quorate_advice::{Hint, Tip};
+use quorate_control::state::{detect_members, require_permission, state_dir};
 use quorate_host::installation::Control;
 
 use super::context::{Planner, Task};
 use super::{manual, resume};
 use crate::error::{Question, RecoveryError, Result};
-use crate::host::{detect_members, require_permission, state_dir};
 use crate::operator::Operator;
 use crate::options::{Options, absolute};
 use crate::rollback::Undoing;

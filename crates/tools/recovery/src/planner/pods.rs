@@ -6,6 +6,7 @@
 
 use quorate_backup::catalogue::BackupSelector;
 use quorate_backup::format::timeline_name::cluster_of;
+use quorate_control::Hosts;
 
 use super::context::Planner;
 use super::resume::{adopt_flags, partly_rolled_back};
@@ -14,7 +15,7 @@ use super::store::{OpenStore, settle_succession};
 use super::target::{is_same_request, new_request};
 use crate::chart::{Foreign, Pod};
 use crate::error::{Question, RecoveryError, Result};
-use crate::host::{Hosts, check_restore_space};
+use crate::host::check_restore_space;
 use crate::in_place::new_id;
 use crate::member::Administrators;
 use crate::pods::{

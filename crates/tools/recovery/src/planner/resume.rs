@@ -2,12 +2,12 @@
 //! the work directory.
 
 use quorate_advice::{Call, Hint};
+use quorate_control::ssh::Destination;
 
 use super::context::{Planner, Task};
 use super::in_place::plan;
 use super::target::is_same_request;
 use crate::error::{Question, RecoveryError, Result};
-use crate::host::Destination;
 use crate::member::Administrators;
 use crate::operator::Store;
 use crate::options::{Goal, Options, absolute};

@@ -2,14 +2,15 @@
 
 use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::restore::data_dir::BUMP;
+use quorate_control::MemberSetup;
+use quorate_control::state::detect_members;
 use quorate_etcd_files::datadir::DataDir;
 use quorate_host::installation::Installation;
 
 use super::hosts::WithData;
 use crate::decision::is_raised;
-use crate::host::{detect_members, kept_path};
+use crate::host::kept_path;
 use crate::in_place::SetAside;
-use crate::member::MemberSetup;
 use crate::sources::Choice;
 use crate::survivor::read_live;
 

@@ -10,13 +10,13 @@ use jiff::Timestamp;
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_cluster::connection::EtcdctlVariables;
+use quorate_control::is_in_use;
 use quorate_observe::{ClusterId, MemberView};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::access::accepts_connections;
 use crate::chart::{CONFIG_FILE, Kubernetes, Pod, Record};
 use crate::error::{RecoveryError, Result};
-use crate::survivor::is_in_use;
 use crate::{Access, MemberTarget};
 
 /// How long the members may take to stop. Covers a sidecar's polling interval and its pod's grace period.

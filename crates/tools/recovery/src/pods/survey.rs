@@ -5,13 +5,13 @@
 
 use quorate_backup::error::BackupError;
 use quorate_backup::format::timeline_name::cluster_of;
+use quorate_control::Host;
 use quorate_etcd_files::rescue::MemberLog;
 use serde::{Deserialize, Serialize};
 
 use super::{Sidecar, Unfinished, is_current_rollback, state_dir};
 use crate::chart::{Foreign, Pod, Volume};
 use crate::error::{RecoveryError, Result};
-use crate::host::Host;
 use crate::member::Administrators;
 use crate::sources::{Source, Survivor};
 use crate::survivor::read_live;

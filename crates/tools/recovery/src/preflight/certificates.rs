@@ -6,12 +6,12 @@ use quorate_advice::{Hint, Tip};
 use quorate_client::{Config, Tls, http_get};
 use quorate_host::examination::tls::{CLIENT_CA, Chain, PEER, PEER_CA, PEER_CLIENT, SERVER};
 use quorate_net::{Role, TrustedCas, host_of};
-use quorate_survey::resolves;
 
 use crate::access::Access;
 use crate::error::{RecoveryError, Result};
 use crate::host::MemberSurvey;
 use crate::member::certificates::{advice_for, own, rejected};
+use crate::prober::resolves;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -4,8 +4,9 @@
 use futures::future::join_all;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_observe::MemberView;
-use quorate_survey::{ListedBy, Prober, Reply};
+use quorate_observe::member_address::ListedBy;
 
+use crate::prober::{Prober, Reply};
 use crate::survey::{address_of, locate};
 use crate::{Access, InPlace};
 

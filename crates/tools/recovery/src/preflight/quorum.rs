@@ -8,17 +8,18 @@ use quorate_advice::{Call, Hint};
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::format::timeline_name::cluster_of;
 use quorate_cluster::membership::is_majority;
+use quorate_control::{ControlOperation, Hosts};
 use quorate_net::{host_of, is_local};
 use quorate_observe::{MemberView, Standing};
-use quorate_survey::{Prober, Reply};
 use tokio::time::sleep;
 
 use super::certificates::check_certificates;
 use super::old_members::{OldMember, find_old_members};
 use crate::error::{Question, RecoveryError, Result};
-use crate::host::{Hosts, MemberSurvey, Operation};
+use crate::host::MemberSurvey;
 use crate::in_place::LossEvidence;
 use crate::inventory::count_voters;
+use crate::prober::{Prober, Reply};
 use crate::{Access, HostPlan, InPlace};
 
 /// An interrupted recovery may have begun to stop a member. Container engines kill it after 10 s.
@@ -100,7 +101,8 @@ async fn ask(
 ) -> Result<Option<(String, String, Standing)>> {
     let Some(member) = &host.member else { return Ok(None) };
     let connection = hosts.get(host.ssh.as_ref());
-    let is_running = async || connection.run::<bool>(Operation::IsRunning(member.clone())).await;
+    let is_running =
+        async || connection.run::<bool, _>(ControlOperation::IsRunning(member.clone())).await;
     if !is_running().await? {
         return Ok(None);
     }

@@ -3,12 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use quorate_advice::shell::quote;
-use quorate_backup::system::config_file::with_suffix;
-use quorate_backup::system::mount_point::is_mount_point;
+use quorate_control::config_file::with_suffix;
+use quorate_control::{MemberSetup, is_mount_point};
 use quorate_host::examination::{is_ephemeral, mount_of};
 
 use crate::error::{RecoveryError, Result};
-use crate::member::MemberSetup;
 
 /// Fails if the data is in a container's own file system, or in a volume that does not outlast it.
 pub fn check_storage(member: &MemberSetup) -> Result<()> {

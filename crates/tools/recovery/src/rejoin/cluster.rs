@@ -6,14 +6,15 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_client::EtcdError;
 use quorate_cluster::membership::{Membership, is_majority};
+use quorate_control::state::detect_members;
 use quorate_net::is_wildcard;
+use quorate_observe::member_address::Address;
 use quorate_observe::{ClusterId, MemberState, MemberView, Refusal, Standing};
-use quorate_survey::Address;
 
 use crate::access::cannot;
 use crate::decision::is_raised;
 use crate::error::{RecoveryError, Result};
-use crate::host::{MemberSurvey, detect_members};
+use crate::host::MemberSurvey;
 use crate::inventory::count_voters;
 use crate::steps::member_list;
 use crate::survey::known_to;

@@ -5,11 +5,12 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use quorate_backup::system::spool::Spool;
+use quorate_control::Host;
 use quorate_keyspace::{Entry, FileView, LiveView, Pacer, Progress, Selection, View};
 
 use super::cluster::LiveCluster;
 use crate::error::{RecoveryError, Result};
-use crate::host::{Host, MemberSurvey, Operation};
+use crate::host::{MemberSurvey, Operation, export_to};
 use crate::{Access, Exported, Tail};
 
 /// The writes to the member's own cluster that never reached the other.
@@ -58,7 +59,7 @@ pub async fn count_lacking(
         backup: None,
         omits_digest: false,
     };
-    let exported: Exported = Host::Local.run_with_output(export, Some(&file)).await?;
+    let exported: Exported = export_to(&Host::Local, export, &file).await?;
     let view = View::File(FileView::open_file(&file).map_err(failed)?);
     let all = Selection::Prefix(Vec::new().into());
     let keys = view.entries(&all, &Progress::new(|_, _, _| {})).await.map_err(failed)?;

@@ -10,6 +10,8 @@ use quorate_backup::system::durable::create_private_dir;
 use quorate_cluster::audit::compare_voters;
 use quorate_cluster::findings::Agreement;
 use quorate_cluster::plan::Feature;
+use quorate_control::Host;
+use quorate_control::state::{require_permission, state_dir};
 use quorate_net::is_loopback;
 use quorate_observe::Collector;
 
@@ -18,10 +20,7 @@ use super::losses::count_lacking;
 use super::steps::Rejoin;
 use crate::access::{Access, cannot};
 use crate::error::{Question, RecoveryError, Result};
-use crate::host::{
-    Host, MemberSurvey, Operation, Survey, check_data_space, kept_path, require_permission,
-    state_dir,
-};
+use crate::host::{MemberSurvey, Operation, Survey, check_data_space, kept_path};
 use crate::in_place::new_id;
 use crate::inventory::count_voters;
 use crate::planner::{control_plane_of, describe_member, local_member, warnings};

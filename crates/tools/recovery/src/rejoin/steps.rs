@@ -11,19 +11,20 @@ use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_cluster::membership::Membership;
+use quorate_control::edit::Reconfiguration;
+use quorate_control::state::{held_by, state_dir};
+use quorate_control::{Action, ControlPlane, Host, Managed, MemberSetup};
 use quorate_observe::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{container_endpoints, describe};
 use crate::afterwards::{enable_at_boot, leftovers_of, list_old_keys};
-use crate::edit::Reconfiguration;
 use crate::error::{RecoveryError, Result};
 use crate::host::{
-    Action, ControlPlane, Host, Managed, discard_if_empty, has_backup_service, held_by, kept_path,
-    state_dir,
+    DataAction, change_data, discard_if_empty, has_backup_service, kept_path, manage,
+    revert_member, start_control_plane, stop_control_plane, wait_for_edits,
 };
 use crate::inventory::count_voters;
-use crate::member::MemberSetup;
 use crate::steps::{Step, StepId, execute, member_list, retry};
 use crate::{Access, MemberTarget};
 
@@ -66,7 +67,7 @@ impl Rejoin {
 
     /// Discards an unfinished rejoin, whose cluster a recovery has replaced.
     pub fn forget() -> Result<()> {
-        Ok(quorate_backup::system::config_file::remove(&plan_file())?)
+        Ok(quorate_control::config_file::remove(&plan_file())?)
     }
 
     pub fn cluster_id(&self) -> ClusterId {
@@ -192,23 +193,23 @@ impl Rejoin {
                 Hint::from("Run ").code(Call::new(["rejoin"])).then(" to finish."),
             ));
         }
-        print_line(&self.apply(Action::Revert(self.reconfiguration(&self.remaining)?)).await?);
+        print_line(&revert_member(&self.managed(), self.reconfiguration(&self.remaining)?).await?);
         if let Some(learner) = &added {
             print_line(&Run { rejoin: self, access, wait }.remove(learner).await?);
         }
         print_line(&self.apply(Action::Release).await?);
         if let Some(control_plane) = &self.control_plane {
-            control_plane.start(&Host::Local, None).await?;
+            start_control_plane(control_plane, &Host::Local, None).await?;
         }
         std::fs::remove_file(plan_file()).map_err(RecoveryError::io("remove", &plan_file()))
     }
 
     fn managed(&self) -> Managed<'_> {
-        Managed { host: Host::Local, id: &self.id, member: &self.member }
+        manage(Host::Local, &self.id, &self.member)
     }
 
     async fn apply(&self, action: Action) -> Result<String> {
-        self.managed().change(action).await
+        Ok(self.managed().change(action).await?)
     }
 
     /// A joining member must list exactly the cluster's members.
@@ -220,7 +221,7 @@ impl Rejoin {
         let all = others.chain([(&own.name, &own.peer_urls)]);
         let pairs =
             all.flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
-        self.member.reconfiguration(pairs.collect::<Vec<_>>().join(","), self.quota_bytes)
+        Ok(self.member.reconfiguration(pairs.collect::<Vec<_>>().join(","), self.quota_bytes)?)
     }
 
     async fn members(&self, access: &Access) -> Result<Vec<MemberFacts>> {
@@ -251,7 +252,12 @@ impl<'a> Run<'a> {
         let (name, commands) = (member.name(), member.supervisor().commands());
         let mut steps = Vec::from_iter(control_plane.iter().map(|control_plane| {
             let title = "stop the Kubernetes control plane on this host";
-            Step::new(StepId::StopKubernetes, title, "", control_plane.stop(&Host::Local))
+            Step::new(
+                StepId::StopKubernetes,
+                title,
+                "",
+                stop_control_plane(control_plane, &Host::Local),
+            )
         }));
         let (title, stop) =
             (format!("stop {name}: {}", commands.stop), self.rejoin.apply(Action::Stop));
@@ -268,7 +274,8 @@ impl<'a> Run<'a> {
                 .brief("{}")
         }));
         let title = format!("move the old data to {}", kept_path(id, member).display());
-        let set_aside = self.rejoin.apply(Action::SetAside(None));
+        let set_aside =
+            async move { change_data(&self.rejoin.managed(), DataAction::SetAside(None)).await };
         steps.push(Step::new(StepId::SetAside, title, "", set_aside));
         steps
     }
@@ -287,7 +294,11 @@ impl<'a> Run<'a> {
         ];
         steps.extend(control_plane.iter().map(|control_plane| {
             let title = "start the API server, then the controllers, and restart the kubelet";
-            let run = control_plane.start(&Host::Local, Some(self.waiting("the API server")));
+            let run = start_control_plane(
+                control_plane,
+                &Host::Local,
+                Some(self.waiting("the API server")),
+            );
             Step::new(StepId::StartKubernetes, title, "", run).brief("started the control plane")
         }));
         steps
@@ -318,7 +329,7 @@ impl<'a> Run<'a> {
     /// Computes the member's edits, and waits until the operator has made the manual ones.
     async fn wait_for_edits(self, others: &[MemberFacts]) -> Result<Reconfiguration> {
         let edits = self.rejoin.reconfiguration(others)?;
-        self.rejoin.managed().wait_for_edits(&edits, self.waiting("your edits")).await?;
+        wait_for_edits(&self.rejoin.managed(), &edits, self.waiting("your edits")).await?;
         Ok(edits)
     }
 

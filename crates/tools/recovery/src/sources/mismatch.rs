@@ -2,11 +2,12 @@
 //! the WAL gives alone or on a backup. Nothing shows which file was replaced, so only the
 //! operator can choose.
 
+use quorate_control::Host;
+
 use super::examine::Survivor;
 use super::ranking::Comparison;
 use super::source::{Source, Trust};
 use crate::error::RecoveryError;
-use crate::host::Host;
 
 /// The error for a script that has not said which state it wants. `None` if `chosen` is another
 /// member's data, whose WAL continues its database.

@@ -9,10 +9,10 @@ use quorate_advice::{Call, Hint};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::MemberFacts;
-use quorate_backup::system::config_file;
 use quorate_backup::system::progress::print_line;
 use quorate_client::proto::etcdserverpb::StatusResponse;
 use quorate_cluster::membership::is_majority;
+use quorate_control::config_file;
 use quorate_host::installation::FormerCluster;
 use quorate_observe::{Alarm, client_addresses};
 

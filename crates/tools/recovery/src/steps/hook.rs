@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_backup::error::BackupError;
 use quorate_backup::system::progress::print_line;
+use quorate_control::Started;
 use quorate_input::environment;
 use quorate_net::{host_of, listen_urls};
 use tokio::process::Command;
@@ -13,7 +14,6 @@ use super::serving::{self, is_running};
 use super::{Step, join};
 use crate::error::{RecoveryError, Result};
 use crate::hook_processes::HookProcesses;
-use crate::host::Started;
 use crate::{RecoverRequest, Workspace};
 
 const HOOK_TIMEOUT: Duration = Duration::from_secs(300);

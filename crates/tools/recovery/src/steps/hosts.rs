@@ -11,12 +11,15 @@ use quorate_advice::{Call, Hint};
 use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
+use quorate_control::Action;
 
 use super::fence::{record_old_cluster, reject_old_quorum};
 use super::{Step, StepId, join, serving, source};
 use crate::access::accepts_connections;
 use crate::error::{RecoveryError, Result};
-use crate::host::{Action, Managed, Operation, kept_path};
+use crate::host::{
+    DataAction, Operation, change_data, kept_path, manage, revert_member, wait_for_edits,
+};
 use crate::{InPlace, Workspace};
 
 /// Where each survivor's log ended once it was stopped.
@@ -41,7 +44,7 @@ pub fn stop<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
         for (host, member) in in_place.members() {
             // A member that had founded a separate cluster would accept writes from the clients.
             let member = &if host.is_standalone { member.kept_stopped() } else { member.clone() };
-            let managed = Managed { host: workspace.host(host), id: &in_place.id, member };
+            let managed = manage(workspace.host(host), &in_place.id, member);
             done.push(managed.change(Action::Release).await?);
         }
         Ok(done.join(", "))
@@ -136,10 +139,12 @@ pub fn start_first<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<
         let first = workspace.member(in_place, 0);
         record_old_cluster(workspace, in_place)?;
         first.change(Action::Configure(workspace.edits(in_place, 0)?)).await?;
-        first.start().await
+        Ok(first.start().await?)
     });
     let step = step.equivalent([start_command(in_place, 0)]).recheck(wait_for_quorum(workspace));
-    step.undo("it is stopped", async { workspace.member(in_place, 0).change(Action::Stop).await })
+    step.undo("it is stopped", async {
+        Ok(workspace.member(in_place, 0).change(Action::Stop).await?)
+    })
 }
 
 pub fn join<'a>(workspace: &'a Workspace, in_place: &'a InPlace, index: usize) -> Step<'a> {
@@ -150,10 +155,10 @@ pub fn join<'a>(workspace: &'a Workspace, in_place: &'a InPlace, index: usize) -
         if !has_started {
             move_data(workspace, in_place, index).await?;
             let edits = workspace.edits(in_place, index)?;
-            managed.wait_for_edits(&edits, workspace.waiting("your edits".into())).await?;
+            wait_for_edits(&managed, &edits, workspace.waiting("your edits".into())).await?;
             managed.change(Action::Configure(edits)).await?;
         }
-        managed.start().await
+        Ok(managed.start().await?)
     });
     // A rollback abandons the whole new cluster, so the member need not be removed from it.
     step.undo(REVERT, revert(workspace, in_place, index))
@@ -162,12 +167,16 @@ pub fn join<'a>(workspace: &'a Workspace, in_place: &'a InPlace, index: usize) -
 async fn move_data(workspace: &Workspace, in_place: &InPlace, index: usize) -> Result<String> {
     let managed = workspace.member(in_place, index);
     let log_end = saved_log_ends(workspace).remove(managed.member.name());
-    managed.change(Action::SetAside(log_end.filter(|_| !workspace.request.is_later_lost))).await
+    change_data(
+        &managed,
+        DataAction::SetAside(log_end.filter(|_| !workspace.request.is_later_lost)),
+    )
+    .await
 }
 
 async fn revert(workspace: &Workspace, in_place: &InPlace, index: usize) -> Result<String> {
     let edits = workspace.edits(in_place, index)?;
-    workspace.member(in_place, index).change(Action::Revert(edits)).await
+    revert_member(&workspace.member(in_place, index), edits).await
 }
 
 fn move_command(in_place: &InPlace, index: usize) -> String {

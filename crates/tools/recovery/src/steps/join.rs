@@ -9,13 +9,13 @@ use quorate_backup::system::waiting::Waiting;
 use quorate_client::proto::etcdserverpb::StatusResponse;
 use quorate_client::{Client, EtcdError};
 use quorate_cluster::membership::{Attempt, Membership, MembershipError};
+use quorate_control::Started;
 use quorate_observe::{ClusterId, MemberId};
 
 use super::serving::{is_running, wait_for};
 use super::{Step, StepId};
 use crate::access::cannot;
 use crate::error::{RecoveryError, Result};
-use crate::host::Started;
 use crate::inventory::count_voters;
 use crate::preflight::responds;
 use crate::{MemberTarget, Mode, Workspace};

@@ -2,12 +2,14 @@
 //! from its cache, and the controllers would act on it.
 
 use futures::future::join_all;
+use quorate_control::ControlPlane;
+use quorate_control::supervisor::Commands;
 
 use quorate_advice::RESTART_RUNNING_KUBELET;
 
 use super::{Step, StepId};
 use crate::error::Result;
-use crate::host::{Commands, ControlPlane};
+use crate::host::{start_control_plane, stop_control_plane};
 use crate::{HostPlan, InPlace, Workspace};
 
 pub fn stop<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Option<Step<'a>> {
@@ -15,7 +17,9 @@ pub fn stop<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Option<Step<
     let check = "the API servers, controller managers and schedulers have exited";
     let step = Step::new(StepId::StopKubernetes, title, check, stop_all(workspace, in_place));
     let step = step.equivalent(commands(in_place, |commands| commands.stop));
-    let undo = on_all(in_place, async |host, plane| plane.start(&workspace.host(host), None).await);
+    let undo = on_all(in_place, async |host, plane| {
+        start_control_plane(plane, &workspace.host(host), None).await
+    });
     Some(step.brief("stopped the control plane").undo("the manifests are moved back", undo))
 }
 
@@ -27,7 +31,7 @@ pub fn start<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Option<Step
         "every API server passes /readyz",
         on_all(in_place, async |host, plane| {
             let waiting = workspace.waiting(format!("the API server on {}", host.label()));
-            plane.start(&workspace.host(host), Some(waiting)).await
+            start_control_plane(plane, &workspace.host(host), Some(waiting)).await
         }),
     );
     let kubelets = in_place.control_planes();
@@ -38,7 +42,8 @@ pub fn start<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Option<Step
 }
 
 async fn stop_all(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
-    on_all(in_place, async |host, plane| plane.stop(&workspace.host(host)).await).await
+    on_all(in_place, async |host, plane| stop_control_plane(plane, &workspace.host(host)).await)
+        .await
 }
 
 /// Runs `action` on all control planes concurrently. Returns the first error, or else the last host's message.

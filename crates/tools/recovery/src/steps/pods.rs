@@ -3,12 +3,13 @@
 
 use quorate_advice::PodAction;
 use quorate_backup::system::progress::print_line;
+use quorate_control::Started;
 
 use super::fence::{reject_live_lease, reject_new_writes};
 use super::hosts::{save_log_ends, saved_log_ends, written_since_plan};
 use super::join::{compare_hashes, member_list};
 use super::{Step, StepId, serving, source};
-use crate::host::{Started, data};
+use crate::host::data;
 use crate::member::Administrators;
 use crate::pods::{InPods, Sidecar, not_lost};
 use crate::survivor::read_log_end;

@@ -4,12 +4,13 @@ use quorate_backup::error::BackupError;
 use quorate_backup::snapshot::inspect;
 use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::spool::Spool;
+use quorate_control::Host;
 use quorate_etcd_files::datadir::DataDir;
 
 use super::hosts::saved_log_ends;
 use super::{Step, StepId};
 use crate::error::{RecoveryError, Result};
-use crate::host::{Host, Operation};
+use crate::host::{Operation, export_to};
 use crate::rollback::Rollback;
 use crate::{Exported, Tail, Workspace};
 
@@ -46,8 +47,7 @@ async fn export(
         backup: None,
         omits_digest: false,
     };
-    let Exported { revision, missing, damage, .. } =
-        host.run_with_output(operation, Some(&file)).await?;
+    let Exported { revision, missing, damage, .. } = export_to(&host, operation, &file).await?;
     if !missing.is_empty() {
         return Err(RecoveryError::damaged(damage.join("; ")));
     }

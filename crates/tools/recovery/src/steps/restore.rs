@@ -10,6 +10,7 @@ use quorate_backup::snapshot::file_error;
 use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::mount_point::{UNDONE_PREFIX, is_volume_root};
 use quorate_backup::system::spool::Spool;
+use quorate_control::state::state_dir;
 use quorate_etcd_files::datadir::{DataDir, FreePages, Verified};
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::snapfile::append_digest;
@@ -18,7 +19,7 @@ use quorate_etcd_files::wal::{Reader, Replay};
 use super::store::record_new_cluster;
 use super::{Step, StepId};
 use crate::error::{RecoveryError, Result};
-use crate::host::{MemberData, StagedRestore, state_dir};
+use crate::host::{MemberData, StagedRestore};
 use crate::{InPlace, Inventory, RecoverRequest, Workspace};
 
 /// For a manual recovery: restores into `--data-dir`, which is absent or empty.

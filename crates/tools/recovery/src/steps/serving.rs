@@ -5,12 +5,12 @@ use quorate_backup::restore::loopback_server::{auth_refused, is_auth_error};
 use quorate_backup::system::progress::print_line;
 use quorate_client::proto::etcdserverpb::{AlarmType, StatusResponse};
 use quorate_client::{ClientError, EtcdError};
+use quorate_control::Started;
 
 use super::fence::lift_replaced_alarm;
 use super::{Step, StepId};
 use crate::access::cannot;
 use crate::error::{RecoveryError, Result};
-use crate::host::Started;
 use crate::{MemberTarget, Mode, Workspace};
 
 pub fn start_first<'a>(

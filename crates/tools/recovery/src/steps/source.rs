@@ -13,13 +13,13 @@ use quorate_backup::snapshot::{SnapshotContent, compare};
 use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::spool::Spool;
+use quorate_control::{Host, MemberSetup};
 use quorate_etcd_files::datadir::DataDir;
 
 use super::{Step, StepId};
 use crate::error::{RecoveryError, Result};
-use crate::host::{Host, Operation};
+use crate::host::{Operation, export_to};
 use crate::inventory::Base;
-use crate::member::MemberSetup;
 use crate::sources::{History, export_on_base};
 use crate::{BackupFacts, Exported, HostPlan, Inventory, SourceRequest, Tail, Workspace};
 
@@ -142,7 +142,7 @@ pub fn export_survivor<'a>(
     };
     let export = async move |file: &Path| match base {
         Some(base) => Box::pin(join_again(workspace, base, (&data_dir, *tail), file)).await,
-        None => host.run_with_output(operation, Some(file)).await,
+        None => export_to(&host, operation, file).await,
     };
     let step = Step::new(
         StepId::Rescue,

@@ -1,12 +1,14 @@
 //! The addresses at which members may be found.
 
 use quorate_backup::format::manifest::MemberFacts;
+use quorate_control::MemberSetup;
+use quorate_control::state::detect_members;
 use quorate_host::installation::FormerCluster;
 use quorate_net::moved_client_url;
-use quorate_survey::{Address, ListedBy, Prober, Reply};
+use quorate_observe::member_address::{Address, ListedBy};
 
-use crate::host::{MemberSurvey, detect_members};
-use crate::member::MemberSetup;
+use crate::host::MemberSurvey;
+use crate::prober::{Prober, Reply};
 
 pub fn address_of(member: &MemberFacts, listed_by: ListedBy) -> Address {
     let MemberFacts { name, peer_urls, client_urls, .. } = member.clone();

@@ -6,9 +6,10 @@ use quorate_backup::catalogue::succession::live_clusters;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::{cluster_of, selector};
 use quorate_backup::resolve::select_timeline;
-use quorate_survey::{Backup, Host, ListedBy, Replacement};
+use quorate_observe::member_address::ListedBy;
 
 use super::addresses::address_of;
+use crate::facts::{Backup, Host, Replacement};
 use crate::sources::stored_revision;
 
 /// The newest backup of the best state, and what the survey says of it. `scope` is the value of `--cluster-id`.

@@ -8,18 +8,18 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::Manifest;
 use quorate_host::installation::FormerCluster;
 use quorate_net::{is_local, is_on_every_host};
+use quorate_observe::member_address::{Address, ListedBy};
 use quorate_observe::{MemberPorts, MemberView};
-use quorate_survey::{
-    Address, Data, Host, ListedBy, Log, Presence, Replacement, Reply, Serving, Survey,
-};
 
 use super::addresses::{address_of, known_to, left_behind, locate, own_address};
 use super::backups::{best_backup, replacements};
 use crate::decision::drop_unrelated;
 use crate::error::{RecoveryError, Result};
+use crate::facts::{Data, Host, Log, Presence, Replacement, Serving, Survey};
 use crate::host::{self, MemberSurvey};
 use crate::inventory::count_voters;
 use crate::planner::{OpenStore, Planner, SurveyedHost};
+use crate::prober::Reply;
 use crate::{Access, Options};
 
 /// A store that is down must not hold back the verdict on a cluster that serves.

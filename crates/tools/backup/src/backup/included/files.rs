@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Component, Path, PathBuf};
 
+use quorate_files::durable::set_mode;
 use quorate_host::installation::{Accounts, Owner};
 use tar::EntryType;
 
@@ -14,7 +15,6 @@ use crate::error::{BackupError, Result};
 use crate::format::encryption::Keys;
 use crate::format::manifest::Manifest;
 use crate::store::SnapshotStore;
-use crate::system::config_file::set_mode;
 use crate::system::durable::{create_private_dir, write_atomic};
 use crate::system::spool::Spool;
 
@@ -123,7 +123,7 @@ fn set_attributes(path: &Path, Owner { uid, gid }: Owner, mode: u32) -> Result<(
     if rustix::process::geteuid().is_root() {
         chown(path, Some(uid), Some(gid)).map_err(BackupError::io("set the owner of", path))?;
     }
-    set_mode(path, mode)
+    Ok(set_mode(path, mode)?)
 }
 
 #[cfg(test)]

@@ -1,0 +1,13 @@
+//! The one protocol over `ssh`. The caller starts `quorate host-operation` on another host, and sends it one line of JSON.
+//! The reply is one line too, which a file may follow.
+//!
+//! `message` has the format, `call` is the caller's end, and `serve` is the other.
+
+mod call;
+mod message;
+mod serve;
+
+pub use call::Output;
+pub(crate) use call::call;
+pub use message::{Failed, Kind, Request, protocol};
+pub use serve::{receive, write_reply};
