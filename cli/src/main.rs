@@ -14,7 +14,10 @@ mod route;
 mod tree;
 
 use std::process::ExitCode;
+use std::sync::Arc;
 
+use quorate_advice::Place;
+use quorate_backup_agent::cli::StoreReader;
 use route::{Route, Tool};
 
 // musl's allocator takes one lock for all threads.
@@ -29,7 +32,10 @@ fn main() -> ExitCode {
     match Route::of(std::env::args_os()) {
         Ok(Route::Tool(tool, invocation)) => match tool {
             Tool::Ctl => quorate_ctl::run(&invocation),
-            Tool::Dashboard => quorate_tui::launch::run(&invocation),
+            Tool::Dashboard => {
+                let reader = StoreReader { place: Place::detect() };
+                quorate_tui::launch::run(&invocation, Arc::new(reader))
+            }
             Tool::Agent => quorate_backup_agent::cli::run(&invocation),
             Tool::Plugin => kubectl_quorate::run(&invocation),
         },

@@ -5,11 +5,13 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use futures::StreamExt;
 use jiff::Timestamp;
+use quorate_cluster::backups::BackupReader;
 use tokio::sync::mpsc;
 
 use crate::app::{App, Effect, Message, World, update};
@@ -25,12 +27,13 @@ const TICK: Duration = Duration::from_secs(1);
 pub async fn run(
     path: &Path,
     world: World,
+    backup_reader: Arc<dyn BackupReader>,
     screen: &mut Screen,
     signals: &mut mpsc::Receiver<u8>,
 ) -> io::Result<ExitCode> {
     let mut app = App::new(world);
     let (sender, mut answers) = mpsc::channel(ANSWERS_MAX);
-    let mut worker = PastWorker::new(None, sender.clone());
+    let mut worker = PastWorker::new(None, backup_reader, sender.clone());
     let (width, height) = crossterm::terminal::size()?;
     let mut waiting =
         VecDeque::from([Message::Resized(width, height), Message::OpenFile(path.into())]);

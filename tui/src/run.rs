@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
@@ -15,6 +16,7 @@ use futures::StreamExt;
 use jiff::Timestamp;
 use quorate_client::{Client, Credentials};
 use quorate_cluster::audit::{AuditOptions, Auditor};
+use quorate_cluster::backups::BackupReader;
 use quorate_cluster::timeline::Timeline;
 use quorate_observe::{CollectorOptions, Recorder};
 use tokio::sync::mpsc;
@@ -46,6 +48,7 @@ pub struct Session {
     pub audit: AuditOptions,
     /// The client for everything other than polling.
     pub client: Client,
+    pub backup_reader: Arc<dyn BackupReader>,
     /// The recording file and its size limit in bytes.
     pub record: Option<(PathBuf, u64)>,
     /// The `--notes` file.
@@ -94,7 +97,8 @@ pub async fn run(
     screen: &mut Screen,
     signals: &mut mpsc::Receiver<u8>,
 ) -> io::Result<End> {
-    let Session { world, options, audit, client, record, notes, status_message } = session;
+    let Session { world, options, audit, client, backup_reader, record, notes, status_message } =
+        session;
     let mut app = App::new(world).with_notice(status_message);
     if let Some(dir) = Audit::of_environment().journal_dir() {
         app.world.interrupted = Interrupted::all_in(&dir);
@@ -108,7 +112,7 @@ pub async fn run(
     }
     let mut snapshots = auditor.collector().snapshots();
     let (sender, mut answers) = mpsc::channel(ANSWERS_MAX);
-    let mut effect_runner = EffectRunner::new(client, sender, auditor, screen);
+    let mut effect_runner = EffectRunner::new(client, backup_reader, sender, auditor, screen);
     effect_runner.screen.draw_app(&mut app)?;
     panic_for_tests();
     let (mut drawn_at, mut is_draw_deferred) = (Instant::now(), false);
@@ -190,6 +194,7 @@ struct EffectRunner<'a> {
 impl<'a> EffectRunner<'a> {
     fn new(
         client: Client,
+        backup_reader: Arc<dyn BackupReader>,
         answers: mpsc::Sender<Message>,
         auditor: Auditor,
         screen: &'a mut Screen,
@@ -203,7 +208,7 @@ impl<'a> EffectRunner<'a> {
         let metrics_urls = collector.options().metrics_urls.clone();
         Self {
             plans: Runner::new(client.clone(), metrics_urls, answers.clone(), recorder.clone()),
-            past: PastWorker::new(Some(client.config().clone()), answers.clone()),
+            past: PastWorker::new(Some(client.config().clone()), backup_reader, answers.clone()),
             queries: QueryWorker::new(client, answers.clone(), recorder.clone()),
             answers,
             screen,

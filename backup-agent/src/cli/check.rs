@@ -22,6 +22,8 @@ use super::variables::variable;
 use super::{print, service};
 use crate::daemon::{ActiveAgent, Status};
 
+const EXIT_NO_BACKUP: u8 = 4;
+
 #[derive(Args, Debug)]
 pub struct CheckCommand {
     #[command(flatten)]
@@ -34,7 +36,7 @@ pub struct HealthFlags {
     pub store: StoreFlags,
     /// Cluster ID (hex), if several clusters share the store
     #[arg(long)]
-    cluster_id: Option<String>,
+    pub cluster_id: Option<String>,
     #[command(flatten)]
     limits: Limits,
 }
@@ -136,6 +138,40 @@ impl HealthFlags {
         let warning = health.warning().map(|warning| warning.render(place));
         Ok(Assessment { catalogue, health, offer, agent: agent.ok().flatten(), warning })
     }
+
+    /// What `check` reports, or `None` if the store has no backup. Only invalid settings are an error.
+    pub async fn verdict(&self, place: &Place) -> Result<Option<Checked>> {
+        let assessed =
+            self.assess(place).await.and_then(|Assessment { health, warning, .. }| {
+                match health.taken_at {
+                    Some(taken_at) => Ok(checked(&health, taken_at, warning)),
+                    None => health.into_result().map(|()| Checked::default()),
+                }
+            });
+        match assessed {
+            Ok(checked) => Ok(Some(checked)),
+            Err(error @ BackupError::Configuration { .. }) => Err(error),
+            Err(error) if error.exit_code() == EXIT_NO_BACKUP => Ok(None),
+            Err(error) => Ok(Some(failed(&error))),
+        }
+    }
+}
+
+fn checked(health: &Health, taken_at: Timestamp, warning: Option<String>) -> Checked {
+    let newest = &health.newest;
+    Checked {
+        problem: health.problem(),
+        warning,
+        id: newest.id.to_string(),
+        cluster_id: newest.cluster_id.clone(),
+        revision: newest.snapshot.revision,
+        age_seconds: Some(Timestamp::now().duration_since(taken_at).as_secs()),
+        two_clusters: health.two_clusters.clone(),
+    }
+}
+
+fn failed(error: &BackupError) -> Checked {
+    Checked { problem: Some(error.to_string()), ..Checked::default() }
 }
 
 /// The cluster that the agent beside this process backs up, as in the chart's backup pod.
@@ -156,17 +192,8 @@ impl CheckCommand {
         let Some(taken_at) = health.taken_at else {
             return health.into_result().inspect_err(|error| print_failure(error, ui));
         };
-        let newest = &health.newest;
-        let checked = Checked {
-            problem: health.problem(),
-            warning,
-            id: newest.id.to_string(),
-            cluster_id: newest.cluster_id.clone(),
-            revision: newest.snapshot.revision,
-            age_seconds: Some(Timestamp::now().duration_since(taken_at).as_secs()),
-            two_clusters: health.two_clusters.clone(),
-        };
-        let from_future = catalogue.from_future(Some(&newest.cluster_id));
+        let checked = checked(&health, taken_at, warning);
+        let from_future = catalogue.from_future(Some(&health.newest.cluster_id));
         let report = Report {
             checked,
             max_age_seconds: health.max_age.as_secs(),
@@ -188,7 +215,7 @@ impl CheckCommand {
 /// For `doctor`, which must tell a store that fails from a command that could not run.
 fn print_failure(error: &BackupError, ui: &Ui) {
     if ui.is_json() && !matches!(error, BackupError::Configuration { .. }) {
-        ui.json(&Checked { problem: Some(error.to_string()), ..Checked::default() });
+        ui.json(&failed(error));
     }
 }
 

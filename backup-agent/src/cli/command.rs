@@ -242,7 +242,7 @@ pub fn read_command_line(invocation: &Invocation) -> Result<CommandLine> {
     Ok(CommandLine { config_warnings, repeated, asks_for_logs, global, command })
 }
 
-fn lacks_store(error: &clap::Error) -> bool {
+pub(super) fn lacks_store(error: &clap::Error) -> bool {
     let Some(ContextValue::Strings(flags)) = error.get(ContextKind::InvalidArg) else {
         return false;
     };
@@ -253,7 +253,7 @@ fn lacks_store(error: &clap::Error) -> bool {
 /// The exit code does not tell this error from other invalid settings, so JSON output names it.
 fn no_store(settings: &Settings) -> BackupError {
     if settings.values("output").iter().any(|format| format == "json") {
-        Ui::default().json(&Rejected { error: Rejection::NoStore });
+        Ui::default().json(&Rejected { error: Rejection::NoStore, message: None, hint: None });
     }
     let hint = Hint::from("Pass --store. To schedule backups on this host, run ")
         .code(Call::new(["backup", "setup"]).as_root());

@@ -8,7 +8,7 @@ use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::timeline_name::selector;
-use quorate_backup::resolve::Purpose;
+use quorate_backup::resolve::{Materialized, Purpose};
 use quorate_backup::restore::data_dir::default_bump;
 use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::spool::Spool;
@@ -45,6 +45,11 @@ struct FetchedFiles<'a> {
 
 impl FetchCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
+        let result = Box::pin(self.fetch(context)).await;
+        result.inspect_err(|error| print::failure_as_json(context, error))
+    }
+
+    async fn fetch(self, context: &Context) -> Result<()> {
         let ui = &context.ui;
         ui.survive_closed_stdout();
         let place = &context.place;
@@ -56,9 +61,7 @@ impl FetchCommand {
         }
         let store = self.store.open().await?;
         let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
-        // Next to the target, so that the result can be renamed into place.
-        let parent = self.file.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let spool = Spool::open(parent.unwrap_or(Path::new(".")))?;
+        let spool = spool_beside(&self.file)?;
         let keys = self.store.keys()?;
         if self.included {
             let (backup, archive) =
@@ -86,25 +89,35 @@ impl FetchCommand {
                 place,
             )
             .await?;
-        seal_file(&state.file, &self.file)?;
-        let metadata =
-            std::fs::metadata(&self.file).map_err(BackupError::io("read", &self.file))?;
-        let fetched = Fetched {
-            id: state.base.id.to_string(),
-            file: self.file.clone(),
-            size_bytes: metadata.len(),
-            revision: state.content.revision,
-            timeline: selector(&state.base.cluster_id),
-            as_of: state.as_of,
-            may_be_outdated: state.may_be_outdated,
-            warnings: state.render_warnings(place),
-        };
+        let fetched = save(&state, &self.file, place)?;
         match ui.format() {
             Output::Json => ui.json(&fetched),
             Output::Table => print_fetched(ui, &fetched, state.base.snapshot.revision, &catalogue),
         }
         Ok(())
     }
+}
+
+/// A spool from which the result can be renamed into place.
+pub fn spool_beside(file: &Path) -> Result<Spool> {
+    let parent = file.parent().filter(|parent| !parent.as_os_str().is_empty());
+    Spool::open(parent.unwrap_or(Path::new(".")))
+}
+
+/// Moves the state's snapshot to `file`.
+pub fn save(state: &Materialized, file: &Path, place: &Place) -> Result<Fetched> {
+    seal_file(&state.file, file)?;
+    let metadata = std::fs::metadata(file).map_err(BackupError::io("read", file))?;
+    Ok(Fetched {
+        id: state.base.id.to_string(),
+        file: file.to_owned(),
+        size_bytes: metadata.len(),
+        revision: state.content.revision,
+        timeline: selector(&state.base.cluster_id),
+        as_of: state.as_of,
+        may_be_outdated: state.may_be_outdated,
+        warnings: state.render_warnings(place),
+    })
 }
 
 fn print_fetched(ui: &Ui, fetched: &Fetched, backup_revision: i64, catalogue: &Catalogue) {

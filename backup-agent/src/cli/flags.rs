@@ -16,7 +16,7 @@ use quorate_backup::store::{
     S3Options, STORE_TIMEOUT, SnapshotStore, StoreList, StoreLocation, StoreSpec, open_store,
 };
 use quorate_backup::system::secret::{first_line, systemd_credential};
-use quorate_input::environment;
+use quorate_input::environment::{self, Environment};
 
 pub use super::cluster_flags::{AccessFlags, ClusterFlags};
 use super::saved_access::SavedAccess;
@@ -72,6 +72,10 @@ pub struct ServiceAccess {
 impl StoreFlags {
     pub fn keys(&self) -> Result<Keys> {
         self.s3.keys()
+    }
+
+    pub fn set_environment(&mut self, environment: Environment) {
+        self.s3.environment = Some(environment);
     }
 
     /// The stores' URLs without their options.
@@ -307,6 +311,9 @@ struct S3Flags {
     s3_secret_access_key_file: Option<PathBuf>,
     #[arg(skip)]
     typed_keys: Option<AccessKeys>,
+    /// Replaces the variables of the process.
+    #[arg(skip)]
+    environment: Option<Environment>,
 }
 
 impl S3Flags {
@@ -374,6 +381,7 @@ impl S3Flags {
             ca_file: self.s3_cacert.clone(),
             key_files: id_file.zip(self.s3_secret_access_key_file.clone()),
             typed_keys: self.typed_keys.clone(),
+            environment: self.environment.clone().unwrap_or_else(Environment::current),
             lock,
             timeout: Duration::from_secs(self.store_timeout),
             ..S3Options::default()

@@ -1,5 +1,7 @@
 //! `list`: prints a store's backups and timelines, and its damaged or unfinished objects.
 
+use std::sync::Arc;
+
 use clap::Args;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::pins::KeyLoss;
@@ -11,6 +13,7 @@ use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::origin::Origin;
 use quorate_backup::format::timeline_name::in_scope;
 use quorate_backup::health::store_summaries;
+use quorate_backup::store::SnapshotStore;
 use quorate_context::{Context, Output, Ui};
 use quorate_observe::agent_json::{DamagedObject, Listing, Timeline};
 use serde::Serialize;
@@ -19,10 +22,12 @@ use super::backup::verdict;
 use super::flags::StoreFlags;
 use super::{print, timelines};
 
+pub type FullListing = Listing<Manifest, KeyLoss, Origin>;
+
 #[derive(Serialize)]
 struct Report {
     #[serde(flatten)]
-    listing: Listing<Manifest, KeyLoss, Origin>,
+    listing: FullListing,
     /// The IDs of the backups that must be retrieved from an archive before a restore.
     archived: Vec<String>,
     /// The URLs of nearby stores with backups, if this one has none.
@@ -40,58 +45,33 @@ pub struct ListCommand {
 
 impl ListCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
+        let result = Box::pin(self.list(context)).await;
+        result.inspect_err(|error| print::failure_as_json(context, error))
+    }
+
+    async fn list(self, context: &Context) -> Result<()> {
         let ui = &context.ui;
         let place = &context.place;
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
-        let is_selected = |id: &str| in_scope(id, self.cluster_id.as_deref());
-        let backups = catalogue.backups.iter().filter(|backup| is_selected(&backup.cluster_id));
-        let backups: Vec<_> = backups.collect();
-        let timelines = timelines::summaries(&catalogue, is_selected);
-        let windows = timelines.iter().flat_map(|timeline| &timeline.windows);
-        let ids_where = |is_wanted: &dyn Fn(&Manifest) -> bool| -> Vec<String> {
-            let wanted = backups.iter().filter(|backup| is_wanted(backup));
-            wanted.map(|backup| backup.id.to_string()).collect()
-        };
-        let pinned = ids_where(&|backup| catalogue.pins(&backup.id).next().is_some());
-        let invalid = ids_where(&|backup| !catalogue.is_valid(backup));
-        let archived =
-            ids_where(&|backup| catalogue.archive_class(&backup.snapshot.object).is_some());
-        let live = live_clusters(&catalogue).into_iter().filter(|timeline| is_selected(timeline));
-        let key_losses: Vec<_> = live.filter_map(|timeline| catalogue.key_loss(timeline)).collect();
-        let stores = store_summaries(&store, &catalogue, self.cluster_id.as_deref()).await;
-        let damaged = catalogue.damaged.iter().cloned();
+        let listing = listing(&store, &catalogue, self.cluster_id.as_deref()).await;
+        let backups = Vec::from_iter(&listing.backups);
         let other_stores =
             if catalogue.is_empty() { store.nearby_stores().await } else { Vec::new() };
         match ui.format() {
-            Output::Json => ui.json(&Report {
-                archived,
-                other_stores,
-                listing: Listing {
-                    undone: undone(&backups, &catalogue),
-                    invalid,
-                    backups: backups.into_iter().cloned().collect(),
-                    damaged: damaged
-                        .map(|(object, reason)| DamagedObject { object, reason })
-                        .collect(),
-                    unfinished: catalogue
-                        .unfinished
-                        .iter()
-                        .map(|object| object.name.clone())
-                        .collect(),
-                    recorded: windows.filter(|window| window.has_deltas).cloned().collect(),
-                    timelines,
-                    pinned,
-                    key_losses,
-                    stores,
-                },
-            }),
+            Output::Json => {
+                let archived = ids_where(&backups, |backup| {
+                    catalogue.archive_class(&backup.snapshot.object).is_some()
+                });
+                ui.json(&Report { listing, archived, other_stores });
+            }
             Output::Table if backups.is_empty() && catalogue.is_empty() => {
                 ui.print(format!("no backups in {}", store.describe()));
                 print::other_stores(ui, &other_stores);
             }
             Output::Table => {
-                print_listing(ui, &backups, &timelines, &catalogue);
+                let Listing { timelines, pinned, key_losses, stores, .. } = &listing;
+                print_listing(ui, &backups, timelines, &catalogue);
                 pinned.iter().for_each(|id| ui.print(format!("pinned: {id}")));
                 key_losses.iter().for_each(|loss| {
                     ui.print(format!("alert: {}", loss.with_hint().render(place)))
@@ -101,6 +81,39 @@ impl ListCommand {
         }
         Ok(())
     }
+}
+
+/// `scope` selects one cluster.
+pub async fn listing(
+    store: &Arc<dyn SnapshotStore>,
+    catalogue: &Catalogue,
+    scope: Option<&str>,
+) -> FullListing {
+    let is_selected = |id: &str| in_scope(id, scope);
+    let backups = catalogue.backups.iter().filter(|backup| is_selected(&backup.cluster_id));
+    let backups: Vec<_> = backups.collect();
+    let timelines = timelines::summaries(catalogue, is_selected);
+    let windows = timelines.iter().flat_map(|timeline| &timeline.windows);
+    let recorded = windows.filter(|window| window.has_deltas).cloned().collect();
+    let live = live_clusters(catalogue).into_iter().filter(|timeline| is_selected(timeline));
+    let damaged = catalogue.damaged.iter().cloned();
+    Listing {
+        undone: undone(&backups, catalogue),
+        invalid: ids_where(&backups, |backup| !catalogue.is_valid(backup)),
+        pinned: ids_where(&backups, |backup| catalogue.pins(&backup.id).next().is_some()),
+        backups: backups.into_iter().cloned().collect(),
+        damaged: damaged.map(|(object, reason)| DamagedObject { object, reason }).collect(),
+        unfinished: catalogue.unfinished.iter().map(|object| object.name.clone()).collect(),
+        recorded,
+        timelines,
+        key_losses: live.filter_map(|timeline| catalogue.key_loss(timeline)).collect(),
+        stores: store_summaries(store, catalogue, scope).await,
+    }
+}
+
+fn ids_where(backups: &[&Manifest], is_wanted: impl Fn(&Manifest) -> bool) -> Vec<String> {
+    let wanted = backups.iter().filter(|backup| is_wanted(backup));
+    wanted.map(|backup| backup.id.to_string()).collect()
 }
 
 /// The listed clusters that `recover --undo` has rolled back. Their backups may be the newest.

@@ -8,8 +8,9 @@ use jiff::tz::TimeZone;
 use quorate_advice::Place;
 pub use quorate_advice::text::bytes;
 use quorate_advice::text::is_printable;
-use quorate_backup::error::other_stores_hint;
-use quorate_context::Ui;
+use quorate_backup::error::{BackupError, other_stores_hint};
+use quorate_context::{Context, Ui};
+use quorate_observe::agent_json::{Rejected, Rejection};
 use serde::Serialize;
 
 const WIDTH_MAX: usize = 100;
@@ -124,6 +125,22 @@ pub fn time(at: Timestamp) -> String {
 pub fn time_after(at: Timestamp) -> String {
     let second = at.as_second() + i64::from(at.subsec_nanosecond() > 0);
     time(Timestamp::from_second(second).unwrap_or(at))
+}
+
+/// For a dashboard that runs `list` or `fetch` through `ssh` or another wrapper.
+pub fn failure_as_json(context: &Context, error: &BackupError) {
+    if context.ui.is_json() {
+        context.ui.json(&rejected(error, &context.place));
+    }
+}
+
+pub fn rejected(error: &BackupError, place: &Place) -> Rejected {
+    let is_setting = matches!(error, BackupError::Configuration { .. });
+    Rejected {
+        error: if is_setting { Rejection::InvalidSettings } else { Rejection::Failed },
+        message: Some(error.to_string()),
+        hint: error.hint().map(|hint| hint.render(place)),
+    }
 }
 
 #[cfg(test)]

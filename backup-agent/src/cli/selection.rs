@@ -14,6 +14,7 @@ use quorate_backup::resolve::{
     Materialized, Plan, Purpose, Request, Target, materialize_best, resolve,
 };
 use quorate_backup::store::SnapshotStore;
+use quorate_cluster::backups::StateChoice;
 use quorate_context::Ui;
 
 use super::flags::OptionalStoreFlags;
@@ -36,6 +37,16 @@ pub struct StateFlags {
 }
 
 impl StateFlags {
+    pub fn of_choice(choice: StateChoice) -> std::result::Result<Self, String> {
+        let id = choice.backup.map(|id| id.parse::<BackupSelector>()).transpose();
+        Ok(Self {
+            id: id.map_err(|error| error.to_string())?,
+            revision: choice.revision,
+            time: choice.time.as_deref().map(parse_time).transpose()?,
+            cluster_id: choice.cluster,
+        })
+    }
+
     pub fn target(&self) -> Target {
         match (self.id.clone(), self.revision, self.time) {
             (_, _, Some(time)) => Target::Time(time),
@@ -55,25 +66,36 @@ impl StateFlags {
         Ok(resolve(catalogue, self.cluster_id.as_deref(), &self.target())?)
     }
 
-    /// Builds the state as a file in `directory`. If it is not what the operator asked for, asks on a terminal, and
-    /// fails otherwise.
+    /// Builds the state as a file in `directory`. If it is not what the operator asked for, also returns why.
+    pub async fn build(
+        &self,
+        store: &dyn SnapshotStore,
+        catalogue: &Catalogue,
+        keys: &Keys,
+        (directory, purpose): (&Path, Purpose),
+    ) -> Result<(Materialized, Option<BackupError>)> {
+        let (scope, target) = (self.cluster_id.as_deref(), &self.target());
+        let request = Request { store, keys, scope, target, directory, may_mark: true };
+        let (mut state, objection) =
+            Box::pin(materialize_best(&request, catalogue, purpose)).await?;
+        state.warnings.extend(state.base.import_warning().map(Into::into));
+        Ok((state, objection))
+    }
+
+    /// Like [`Self::build`]. After an objection, it asks on a terminal, and fails otherwise.
     pub async fn materialize(
         &self,
         ui: &Ui,
         store: &dyn SnapshotStore,
         catalogue: &Catalogue,
         keys: &Keys,
-        (directory, purpose): (&Path, Purpose),
+        target: (&Path, Purpose),
         place: &Place,
     ) -> Result<Materialized> {
-        let (scope, target) = (self.cluster_id.as_deref(), &self.target());
-        let request = Request { store, keys, scope, target, directory, may_mark: true };
-        let (mut state, objection) =
-            Box::pin(materialize_best(&request, catalogue, purpose)).await?;
+        let (state, objection) = self.build(store, catalogue, keys, target).await?;
         if let Some(objection) = objection {
             ask_to_overrule(ui, objection, &state, place)?;
         }
-        state.warnings.extend(state.base.import_warning().map(Into::into));
         state.render_warnings(place).iter().for_each(|warning| tracing::warn!("{warning}"));
         Ok(state)
     }

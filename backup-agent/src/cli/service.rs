@@ -33,6 +33,7 @@ pub const UNIT: &str = "quorate-backup-agent.service";
 pub const UNIT_TEXT: &str = include_str!("../../../packaging/agent/quorate-backup-agent.service");
 pub const SETTINGS_FILE: &str = "/etc/default/quorate-backup-agent";
 
+const STORE_FLAGS: [&str; 2] = ["store", "config"];
 /// Each systemd credential, with the flag that names the same file.
 const CREDENTIALS: [(&str, &str); 10] = [
     ("tls-ca", "cacert"),
@@ -194,10 +195,7 @@ pub fn own_variables(service: &ServiceSettings) -> Result<BTreeMap<String, Strin
 
 /// Adopts the service's variables, if they apply. The caller's own variables and flags still win.
 pub fn adopt_settings(command: &Command, settings: &mut Settings) -> Result<()> {
-    let store_flags = ["store", "config"];
-    if store_flags.iter().any(|flag| settings.is_given(flag) || is_set(&variable(flag)))
-        || !uses_settings(command, settings)
-    {
+    if names_store(settings) || !uses_settings(command, settings) {
         return Ok(());
     }
     let (name, service) = match read_any() {
@@ -207,11 +205,39 @@ pub fn adopt_settings(command: &Command, settings: &mut Settings) -> Result<()> 
             return Ok(());
         }
     };
-    let mut variables = variables(&service)?;
+    let Some((mut variables, is_other_cluster)) = applicable_variables(&service, settings)? else {
+        return Ok(());
+    };
+    // The service's log settings are for its journal, and do not ask for log lines on a terminal.
+    if Ui::default().is_stderr_terminal() && settings.subcommand.as_deref() != Some("run") {
+        for flag in logs::FLAGS {
+            variables.remove(&variable(flag));
+        }
+    }
+    let exception = if is_other_cluster { ", except for its endpoints and login" } else { "" };
+    if !settings.values("log-level").iter().any(|level| level == "warn" || level == "error") {
+        Ui::default().note(format!("using the settings of {name}{exception}"));
+    }
+    environment::adopt(variables);
+    settings.add_variables(&Environment::current())
+}
+
+/// Whether the caller names a store or a config file, which turns the service's settings off.
+pub fn names_store(settings: &Settings) -> bool {
+    STORE_FLAGS.iter().any(|flag| settings.is_given(flag) || is_set(&variable(flag)))
+}
+
+/// The service's variables that a caller with `settings` may use, and whether it names another cluster. `None` if the
+/// service has no store.
+pub fn applicable_variables(
+    service: &ServiceSettings,
+    settings: &Settings,
+) -> Result<Option<(BTreeMap<String, String>, bool)>> {
+    let mut variables = variables(service)?;
     let named = named_endpoints(settings);
     let is_other_cluster = remove_cluster_settings_if_other(&mut variables, &named)?;
-    if !store_flags.iter().any(|flag| variables.contains_key(&variable(flag))) {
-        return Ok(());
+    if !STORE_FLAGS.iter().any(|flag| variables.contains_key(&variable(flag))) {
+        return Ok(None);
     }
     let endpoint = settings.values("s3-endpoint").last().map(|url| url.display().to_string());
     if endpoint.is_some()
@@ -228,18 +254,7 @@ pub fn adopt_settings(command: &Command, settings: &mut Settings) -> Result<()> 
     if is_set(&variable("password")) {
         variables.remove(&variable("password-file"));
     }
-    // The service's log settings are for its journal, and do not ask for log lines on a terminal.
-    if Ui::default().is_stderr_terminal() && settings.subcommand.as_deref() != Some("run") {
-        for flag in logs::FLAGS {
-            variables.remove(&variable(flag));
-        }
-    }
-    let exception = if is_other_cluster { ", except for its endpoints and login" } else { "" };
-    if !settings.values("log-level").iter().any(|level| level == "warn" || level == "error") {
-        Ui::default().note(format!("using the settings of {name}{exception}"));
-    }
-    environment::adopt(variables);
-    settings.add_variables(&Environment::current())
+    Ok(Some((variables, is_other_cluster)))
 }
 
 fn is_set(name: &str) -> bool {

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use quorate_advice::Call;
+use quorate_cluster::backups::StateChoice;
 use quorate_keyspace::restore::{LeasePolicy, Safeguards};
 
 use super::flags::{self, Arguments, file, text};
@@ -61,30 +62,29 @@ pub(super) fn open(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Reque
             "the profile runs the agent through {wrapper}, so the dashboard cannot read its downloads. Run its `fetch` yourself, then use :open --from-file FILE"
         ));
     }
-    let (name, mut words) = fetch_target(&arguments, world)?;
+    let (name, mut state) = fetch_target(&arguments, world)?;
     // A backup's ID is unique. A time or a revision must not select another cluster that shares the store.
     let live_id = world.newest().cluster_id.last().filter(|_| !arguments.has("--from-backup"));
-    let scope =
+    state.cluster =
         arguments.value("--cluster-id").map(str::to_owned).or(live_id.map(ToString::to_string));
-    words.extend(scope.map(|scope| format!("--cluster-id={scope}")));
-    let query = PastQuery::Fetch { agent: world.agent.clone(), arguments: words };
+    let query = PastQuery::Fetch { agent: world.agent.clone(), state };
     Ok(ProgressDialog::open(&printable(name.as_bytes()), query, world))
 }
 
-/// The name of the state to open, and the arguments of the agent's `fetch` that select it.
-fn fetch_target(arguments: &Arguments, world: &World) -> Result<(String, Vec<String>), String> {
+/// The name of the state to open, and what selects it.
+fn fetch_target(arguments: &Arguments, world: &World) -> Result<(String, StateChoice), String> {
     let words = arguments.words.iter().map(|word| text(word)).collect::<Result<Vec<_>, _>>()?;
     let time = Vec::from_iter(arguments.value("--time").into_iter().chain(words)).join(" ");
-    let revision =
-        revision(arguments)?.map(|at| (format!("revision {at}"), format!("--revision={at}")));
-    match (time.trim(), arguments.value("--from-backup"), revision) {
-        ("", Some(id), revision) if !id.starts_with('-') => {
-            let words = [id.to_owned()].into_iter().chain(revision.map(|(_, flag)| flag));
-            Ok((format!("backup {id}"), words.collect()))
+    let mut state = StateChoice { revision: revision(arguments)?, ..StateChoice::default() };
+    match (time.trim(), arguments.value("--from-backup"), state.revision) {
+        ("", Some(id), _) if !id.starts_with('-') => {
+            state.backup = Some(id.to_owned());
+            Ok((format!("backup {id}"), state))
         }
-        ("", None, Some((name, flag))) => Ok((name, vec![flag])),
+        ("", None, Some(revision)) => Ok((format!("revision {revision}"), state)),
         (time, None, None) if time.starts_with(|first: char| first.is_ascii_digit()) => {
-            Ok((time.to_owned(), vec![format!("--time={}", with_zone(time, world))]))
+            state.time = Some(with_zone(time, world));
+            Ok((time.to_owned(), state))
         }
         _ => {
             Err(format!("{TIME_EXAMPLES}. Or use one of --revision, --from-backup and --from-file"))
@@ -93,7 +93,7 @@ fn fetch_target(arguments: &Arguments, world: &World) -> Result<(String, Vec<Str
 }
 
 /// Converts a time of day to its latest occurrence in the operator's zone, in which the dashboard also shows times.
-/// Any other form is returned unchanged, for the agent to parse.
+/// Any other form is returned unchanged, for the store's reader to parse.
 fn with_zone(time: &str, world: &World) -> String {
     let is_time_of_day =
         time.contains(':') && time.chars().all(|letter| letter.is_ascii_digit() || letter == ':');

@@ -2,9 +2,11 @@
 
 use std::io::Write;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use clap::{Command, CommandFactory, FromArgMatches};
 use quorate_advice::Invocation;
+use quorate_cluster::backups::BackupReader;
 
 use super::help::quorate_definition;
 use super::launcher::Launcher;
@@ -12,7 +14,7 @@ use super::print::UNKNOWN_EXIT_CODE;
 use crate::cli::Flags;
 
 /// Runs one command line.
-pub fn run(invocation: &Invocation) -> ExitCode {
+pub fn run(invocation: &Invocation, backup_reader: Arc<dyn BackupReader>) -> ExitCode {
     let is_check = invocation.arguments.iter().any(|word| word == "--check");
     let matches = match definition(invocation).try_get_matches_from(invocation.command_line()) {
         Ok(matches) => matches,
@@ -23,7 +25,7 @@ pub fn run(invocation: &Invocation) -> ExitCode {
         Err(error) => error.exit(),
     };
     let flags = Flags::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    match Launcher::new(invocation, matches, flags).run() {
+    match Launcher::new(invocation, matches, flags, backup_reader).run() {
         Ok(code) => code,
         Err(error) => {
             // Standard error may have closed along with the terminal.

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ArgMatches;
@@ -12,6 +13,7 @@ use jiff::tz::TimeZone;
 use quorate_advice::{Invocation, Place, own_path};
 use quorate_client::{Client, Config, Credentials, EtcdError};
 use quorate_cluster::audit::{AuditOptions, HostScope};
+use quorate_cluster::backups::{BackupReader, BackupStore};
 use quorate_cluster::connection::{Target, discover};
 use quorate_kubernetes::EncryptionConfig;
 use quorate_observe::CollectorOptions;
@@ -41,14 +43,20 @@ pub(super) struct Launcher<'a> {
     matches: ArgMatches,
     flags: Flags,
     place: Place,
+    backup_reader: Arc<dyn BackupReader>,
     /// The detected cluster, if the flags name none. It is chosen once, so that `:login` cannot change the cluster.
     target: OnceCell<Target>,
 }
 
 impl<'a> Launcher<'a> {
-    pub(super) fn new(invocation: &'a Invocation, matches: ArgMatches, flags: Flags) -> Self {
+    pub(super) fn new(
+        invocation: &'a Invocation,
+        matches: ArgMatches,
+        flags: Flags,
+        backup_reader: Arc<dyn BackupReader>,
+    ) -> Self {
         let place = Place::detect();
-        Self { invocation, matches, flags, place, target: OnceCell::new() }
+        Self { invocation, matches, flags, place, backup_reader, target: OnceCell::new() }
     }
 
     /// Whether the flag is on the command line, rather than from a variable or a default.
@@ -160,7 +168,8 @@ impl<'a> Launcher<'a> {
         let world = self.offline_world(file)?;
         let mut signals = run::signals()?;
         let mut screen = Screen::take()?;
-        Ok(file_browser::run(path, world, &mut screen, &mut signals).await?)
+        let reader = Arc::clone(&self.backup_reader);
+        Ok(file_browser::run(path, world, reader, &mut screen, &mut signals).await?)
     }
 
     /// Replays a recording interactively, or prints one snapshot from it.
@@ -296,7 +305,9 @@ impl<'a> Launcher<'a> {
             encryption: EncryptionConfig::load(flags.encryption_config.as_deref())?,
             backup: profile.map_or_else(Vec::new, |profile| profile.backup.clone()),
             backup_source: profile.and_then(|profile| {
-                BackupSource::of(profile.backup_status.as_deref(), &profile.backup)
+                let store = BackupStore::of(&profile.backup, &self.backup_reader);
+                let named = profile.backup_status.as_deref().map(BackupSource::named);
+                named.or(store.map(BackupSource::Store))
             }),
             is_protected: profile.is_some_and(|profile| profile.protected),
             has_profiles: !file.profiles.is_empty(),
@@ -329,7 +340,17 @@ impl<'a> Launcher<'a> {
         let limit = flags.record_limit.saturating_mul(1 << 20);
         let record = flags.record.clone().map(|path| (path, limit));
         let notes = flags.notes.clone();
-        Ok(Session { world, options, audit, client, record, notes, status_message: None })
+        let backup_reader = Arc::clone(&self.backup_reader);
+        Ok(Session {
+            world,
+            options,
+            audit,
+            client,
+            backup_reader,
+            record,
+            notes,
+            status_message: None,
+        })
     }
 }
 

@@ -21,7 +21,7 @@ const TEXT_WIDTH: u16 = 120;
 
 pub(super) async fn print_once(mut session: Session, flags: &Flags) -> Result<ExitCode> {
     // Monitoring runs this every minute, which is too often to list an object store.
-    session.audit.backup.take_if(|source| matches!(source, BackupSource::Agent(_)));
+    session.audit.backup.take_if(|source| matches!(source, BackupSource::Store(_)));
     let thresholds = &session.world.settings.thresholds;
     let state = quorate_files::user_state_dir().filter(|_| flags.check);
     let examination = examine_for_monitoring(

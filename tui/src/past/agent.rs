@@ -1,9 +1,9 @@
-//! Builds the backup agent's commands for one store. The dashboard has no store code, and runs the agent instead.
+//! Builds the backup agent's commands for one store.
 
 use std::path::{Path, PathBuf};
 
 use quorate_advice::{Alias, Place, QUORATE, Workload};
-use quorate_cluster::audit::agent_for;
+use quorate_cluster::backups::agent_for;
 
 /// These wrappers run the agent on another host or as another user, where the dashboard cannot read the files that it
 /// writes.
@@ -71,6 +71,11 @@ impl Agent {
     fn program(&self) -> &[String] {
         let at = self.backup.windows(2).position(|words| words == ["backup", "now"]);
         &self.backup[..at.unwrap_or(0)]
+    }
+
+    /// The `backup now` command that names the store.
+    pub fn backup_command(&self) -> Vec<String> {
+        if self.is_in_pod() { self.runnable(&self.backup) } else { self.backup.clone() }
     }
 
     /// The agent's command with these words after `quorate`.

@@ -1,40 +1,12 @@
-//! The parts of the JSON output of `quorate backup list` that the backups screen needs, and the alerts derived
-//! from them.
+//! Selects the backups of a timeline, and derives the alerts of the backups screen.
 //!
 //! A timeline is one unbroken history of a cluster. Its ID is the cluster ID and a number, such as `ID.1`.
 
 use std::cmp::Reverse;
 
-use jiff::Timestamp;
-use quorate_observe::agent_json::{Listing, StoreSummary, Timeline};
-use serde::Deserialize;
+use quorate_observe::agent_json::{Backup, Backups, StoreSummary, Timeline};
 
 use crate::style::{count, printable, several};
-
-pub type Backups = Listing<Backup, KeyLoss>;
-
-/// The fields of a full backup's manifest that the dashboard uses.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-pub struct Backup {
-    pub id: String,
-    /// The timeline's ID. A cluster's first timeline has no number here.
-    cluster_id: String,
-    pub started_at: Timestamp,
-    pub snapshot: Contents,
-}
-
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-pub struct Contents {
-    pub revision: i64,
-    pub total_keys: u64,
-    pub size_bytes: u64,
-}
-
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-pub struct KeyLoss {
-    keys_before: u64,
-    keys_now: u64,
-}
 
 /// The backups of a timeline, newest first.
 pub fn backups_of<'a>(timeline: &Timeline, all: &'a Backups) -> Vec<&'a Backup> {

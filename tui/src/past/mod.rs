@@ -1,6 +1,6 @@
 //! Earlier states of the keys: what a backup store offers, the point in time or file that is open, and restores from it.
 //!
-//! This module is pure data. `workers::past` runs the backup agent, reads the files and writes the keys.
+//! This module is pure data. `workers::past` reads the stores and the files, and writes the keys.
 
 mod agent;
 mod backups;
@@ -12,9 +12,10 @@ mod state;
 mod transfer;
 
 pub use agent::{Agent, is_agent, pastable};
-pub use backups::{Backup, Backups, alerts, backups_of};
+pub use backups::{alerts, backups_of};
 pub use export::{Export, HiddenValues};
 pub use query::{Activity, Comparison, DifferenceKind, KeyDifference, PastQuery, PastReply};
+pub use quorate_observe::agent_json::{Backup, Backups};
 pub use restore::{Impact, KeyRestore, KeySample, KeySelection, NOTHING_WRITTEN, Restore};
 pub use restore_plan::{PreparedRestore, resume_command};
 pub use state::{Origin, PastState, Source};

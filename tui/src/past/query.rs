@@ -5,8 +5,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use quorate_cluster::backups::StateChoice;
 use quorate_keyspace::Unit;
-
 use quorate_keyspace::restore::Safeguards;
 
 use super::{Agent, Backups, Export, Impact, PastState, Restore};
@@ -21,8 +21,7 @@ pub enum PastQuery {
     /// Downloads a state from the store, and opens it.
     Fetch {
         agent: Agent,
-        /// The arguments of the agent's `fetch` that select the state.
-        arguments: Vec<String>,
+        state: StateChoice,
     },
     /// Opens a snapshot, a database, a key file or the data directory of a stopped member.
     OpenFile(PathBuf),
@@ -50,7 +49,7 @@ pub enum PastReply {
     /// Any number of these can precede the result.
     Busy(Activity),
     Backups(Arc<Backups>),
-    /// The agent is missing or has no store. Holds the reason.
+    /// No store is configured, or its settings are invalid. Holds the reason.
     NoStore(String),
     Opened(Box<PastState>),
     Compared(Arc<Comparison>),

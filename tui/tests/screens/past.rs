@@ -233,8 +233,8 @@ fn times_reach_the_agent() {
     ] {
         let session = live((80, 24)).press(keys);
         let fetched = session.effects.iter().find_map(|effect| match effect {
-            Effect::AskPast { query: PastQuery::Fetch { arguments, .. }, .. } => {
-                Some(arguments.join(" "))
+            Effect::AskPast { query: PastQuery::Fetch { state, .. }, .. } => {
+                Some(state.arguments().join(" "))
             }
             _ => None,
         });

@@ -343,18 +343,15 @@ fn a_missing_or_hung_store_blocks_nothing() {
         "listing the store",
     );
     let pid = scene.terminal.child();
-    let n_agents = || {
+    let n_readers = || {
         let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("it runs").flatten();
-        let children = threads
-            .filter_map(|thread| std::fs::read_to_string(thread.path().join("children")).ok());
-        let is_running = |pid: &&str| {
-            std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| !line.is_empty())
-        };
-        children.map(|pids| pids.split_whitespace().filter(is_running).count()).sum::<usize>()
+        let names =
+            threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("comm")).ok());
+        names.filter(|name| name.trim() == "backup-reader").count()
     };
-    block_until("the agent", POLLING, || n_agents() == 1);
+    block_until("the reader", POLLING, || n_readers() == 1);
     scene.press("Escape", "MEMBERS");
-    block_until("the agent to stop", POLLING, || n_agents() == 0);
+    block_until("the reader to stop", POLLING, || n_readers() == 0);
     for (key, afterwards) in [("Escape", "? help"), ("q", "ended-with=0")] {
         scene.enter("t5 minutes ago", "reading the store");
         block_until("the download", POLLING, || scene.n_temporary_files() == 1);

@@ -27,6 +27,7 @@
 #![recursion_limit = "256"]
 
 pub mod audit;
+pub mod backups;
 pub mod connection;
 pub mod findings;
 pub mod membership;

@@ -36,6 +36,32 @@ pub struct Listing<Backup, KeyLoss, Origin = IgnoredAny> {
     pub stores: Vec<StoreSummary>,
 }
 
+/// What the dashboard uses of a [`Listing`].
+pub type Backups = Listing<Backup, KeyLoss>;
+
+/// Some fields of a full backup's manifest.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+pub struct Backup {
+    pub id: String,
+    /// The timeline's ID. A cluster's first timeline has no number here.
+    pub cluster_id: String,
+    pub started_at: Timestamp,
+    pub snapshot: Contents,
+}
+
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+pub struct Contents {
+    pub revision: i64,
+    pub total_keys: u64,
+    pub size_bytes: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+pub struct KeyLoss {
+    pub keys_before: u64,
+    pub keys_now: u64,
+}
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DamagedObject {
     pub object: String,
@@ -154,16 +180,22 @@ impl fmt::Display for TwoClusters {
     }
 }
 
-/// The output of a command that did not run, where its exit code does not say why.
+/// The output of a `list` or `fetch` that has failed, and of any command that lacks a store.
 #[derive(Serialize, Deserialize)]
 pub struct Rejected {
     pub error: Rejection,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Rejection {
     NoStore,
+    InvalidSettings,
+    Failed,
 }
 
 /// The output of `fetch`.

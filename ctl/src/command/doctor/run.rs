@@ -231,7 +231,7 @@ async fn observe(
     };
     let audit = AuditOptions {
         hashing: Hashing::Never,
-        backup: BackupSource::of(args.backup_status.as_deref(), &[]),
+        backup: args.backup_status.as_deref().map(BackupSource::named),
         state_dir: None,
         host,
     };

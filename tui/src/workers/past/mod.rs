@@ -1,6 +1,5 @@
 //! Answers the queries about backups and earlier states, and executes restores.
 
-mod agent;
 mod export;
 mod index;
 mod leftovers;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_client::{Client, Config};
+use quorate_cluster::backups::{BackupReader, BackupStore, ReadError, StateChoice};
 use quorate_host::installation::api_server_encryption_file;
 use quorate_keyspace::restore::{Journal, Safeguards};
 use quorate_keyspace::{LiveView, Progress, View};
@@ -15,7 +16,6 @@ use quorate_observe::agent_json::Fetched;
 use tokio::sync::mpsc;
 
 use super::PlannedWrites;
-use super::agent::{self, AgentError};
 use super::export;
 use super::index::Index;
 use super::leftovers::Leftovers;
@@ -64,14 +64,19 @@ impl Resources {
 pub struct PastWorker {
     /// `None` if only a file is browsed.
     config: Option<Config>,
+    reader: Arc<dyn BackupReader>,
     answers: mpsc::Sender<Message>,
     tasks: Tasks,
     resources: Resources,
 }
 
 impl PastWorker {
-    pub fn new(config: Option<Config>, answers: mpsc::Sender<Message>) -> Self {
-        Self { config, answers, tasks: Tasks::default(), resources: Resources::default() }
+    pub fn new(
+        config: Option<Config>,
+        reader: Arc<dyn BackupReader>,
+        answers: mpsc::Sender<Message>,
+    ) -> Self {
+        Self { config, reader, answers, tasks: Tasks::default(), resources: Resources::default() }
     }
 
     /// Starts a query. Does not block.
@@ -85,6 +90,7 @@ impl PastWorker {
         let task = Task {
             query_id,
             config: self.config.clone().map(|config| Config { endpoints, ..config }),
+            reader: Arc::clone(&self.reader),
             resources: self.resources.clone(),
             reporter: Reporter(Replier { query_id, answers: self.answers.clone() }),
         };
@@ -138,6 +144,7 @@ impl Reporter {
 struct Task {
     query_id: u64,
     config: Option<Config>,
+    reader: Arc<dyn BackupReader>,
     resources: Resources,
     reporter: Reporter,
 }
@@ -145,11 +152,11 @@ struct Task {
 impl Task {
     async fn answer(&self, query: PastQuery) -> Response {
         let reply = match query {
-            PastQuery::ListBackups(agent) => match agent::list(&agent).await {
+            PastQuery::ListBackups(agent) => match self.store(&agent)?.list().await {
                 Ok(backups) => PastReply::Backups(Arc::new(backups)),
-                Err(error) => agent_failure(error)?,
+                Err(error) => store_failure(error)?,
             },
-            PastQuery::Fetch { agent, arguments } => self.fetch(agent, &arguments).await?,
+            PastQuery::Fetch { agent, state } => self.fetch(agent, &state).await?,
             PastQuery::OpenFile(path) => {
                 let index = Index::open(&path, Scratch::new()?, &self.reporter).await?;
                 let path = absolute(&path)?;
@@ -202,10 +209,16 @@ impl Task {
         export::run(export, &view, &progress).await
     }
 
-    async fn fetch(&self, agent: Agent, arguments: &[String]) -> Result<PastReply, String> {
+    fn store(&self, agent: &Agent) -> Result<BackupStore, String> {
+        let store = BackupStore::of(&agent.backup_command(), &self.reader);
+        store.ok_or_else(|| ReadError::NoStore.to_string())
+    }
+
+    async fn fetch(&self, agent: Agent, state: &StateChoice) -> Result<PastReply, String> {
+        let store = self.store(&agent)?;
         let scratch = Scratch::new()?;
         let file = scratch.path().join("snapshot.db");
-        // The agent has no machine-readable progress output, so report the size of the files that it has written.
+        // A child process reports no progress, so the size of the files stands in for it.
         let report_size = async {
             loop {
                 tokio::time::sleep(REPORT_EVERY).await;
@@ -216,12 +229,12 @@ impl Task {
             }
         };
         let fetched = tokio::select! {
-            fetched = agent::fetch(&agent, arguments, &file) => fetched,
+            fetched = store.fetch(state, &file) => fetched,
             never = report_size => never,
         };
         let fetched = match fetched {
             Ok(fetched) => fetched,
-            Err(error) => return agent_failure(error),
+            Err(error) => return store_failure(error),
         };
         let index = Index::open(&file, scratch, &self.reporter).await?;
         let Fetched { id: backup, timeline, as_of, may_be_outdated, warnings, .. } = fetched;
@@ -274,10 +287,12 @@ impl Task {
     }
 }
 
-fn agent_failure(error: AgentError) -> Result<PastReply, String> {
+fn store_failure(error: ReadError) -> Result<PastReply, String> {
+    let text = error.to_string();
+    let text = Vec::from_iter(text.lines().map(|line| printable(line.as_bytes()))).join("\n");
     match error {
-        AgentError::NoStore(reason) => Ok(PastReply::NoStore(reason)),
-        AgentError::InvalidSettings(text) | AgentError::Failed(text) => Err(text),
+        ReadError::Failed(_) => Err(text),
+        _ => Ok(PastReply::NoStore(text)),
     }
 }
 

@@ -1,23 +1,21 @@
-//! Looks up the last backup in the backup agent's status file, in its metrics, or with its `check` command.
+//! Looks up the last backup in the backup agent's status file, in its metrics, or in the store.
 
-use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use quorate_advice::{Place, Step, command_for};
+use quorate_advice::{Place, Step};
 use quorate_client::{Config, http_get};
 use quorate_host::installation::AgentPod;
-use tokio::process::Command;
 
 use super::{BackupStatus, Gap, GapKind};
+use crate::backups::BackupStore;
 use quorate_advice::text::printable;
 use quorate_observe::agent_json::{Checked, StatusSummary, cluster_of};
 use quorate_observe::{ClusterId, without_user};
 
 /// Generous, because the store may be remote.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+const STORE_TIMEOUT: Duration = Duration::from_secs(30);
 
 const METRICS_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -37,30 +35,26 @@ const CHART_FAILURE_VARIABLE: &str = "QUORATE_KUBECTL_BACKUP_FAILURE";
 /// A running agent rewrites its status file every 10 s.
 const STATUS_STALE_AFTER: SignedDuration = SignedDuration::from_mins(2);
 
-/// The agent's exit code for a store without a backup.
-const EXIT_NO_BACKUP: i32 = 4;
-
 const PASS_BACKUP_STATUS: &str = "Pass the status file or metrics URL of this cluster's backup agent: \
     --backup-status for `doctor`, or backup-status in a dashboard profile.";
 
 /// Where to get the time of the last backup.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub enum BackupSource {
     /// The file of the agent's `--status-file`.
     File(PathBuf),
     /// The URL of the agent's `--metrics-address`.
     Page(String),
-    /// An agent command that inspects the store.
-    Agent(Vec<String>),
+    Store(BackupStore),
 }
 
 impl BackupSource {
-    /// Uses the profile's `backup-status`, or else the store that its `backup` command writes to.
-    pub fn of(status: Option<&str>, backup: &[String]) -> Option<Self> {
-        match status {
-            Some(url) if url.contains("://") => Some(Self::Page(url.to_owned())),
-            Some(path) => Some(Self::File(path.into())),
-            None => agent_for(backup, &["backup", "check", "--output", "json"]).map(Self::Agent),
+    /// `status` is the value of `--backup-status`, or of a profile's `backup-status`.
+    pub fn named(status: &str) -> Self {
+        if status.contains("://") {
+            Self::Page(status.to_owned())
+        } else {
+            Self::File(status.into())
         }
     }
 
@@ -82,10 +76,8 @@ impl BackupSource {
                 add_reasons(&mut status, url).await;
                 Ok((status, None))
             }
-            Self::Agent(command) => {
-                let mut command = command.clone();
-                command.extend(cluster.map(|id| format!("--cluster-id={id}")));
-                Ok((run_check(self.label(), &command, COMMAND_TIMEOUT).await?, None))
+            Self::Store(store) => {
+                Ok((check(self.label(), store, cluster, STORE_TIMEOUT).await?, None))
             }
         }
     }
@@ -94,7 +86,7 @@ impl BackupSource {
         match self {
             Self::File(path) => path.display().to_string(),
             Self::Page(url) => without_user(url),
-            Self::Agent(_) => "the backup store".into(),
+            Self::Store(_) => "the backup store".into(),
         }
     }
 }
@@ -193,28 +185,6 @@ fn metrics_page(address: &str) -> Option<BackupSource> {
     Some(BackupSource::Page(format!("http://{address}")))
 }
 
-/// Derives another agent command for the same store from the profile's backup command: `quorate backup now --store X …`
-/// becomes `quorate WORDS --store X`. Returns `None` if the command is not the agent's.
-pub fn agent_for(backup: &[String], words: &[&str]) -> Option<Vec<String>> {
-    let at = backup.windows(2).position(|pair| pair == ["backup", "now"])?;
-    let mut command = backup[..at].to_vec();
-    command.extend(words.iter().map(|word| (*word).to_owned()));
-    let names_store = |flag: &str| {
-        let names = ["--store", "--s3-", "--config", "--identity-file"];
-        names.iter().any(|name| flag.starts_with(name))
-    };
-    let mut flags = backup[at + 2..].iter().peekable();
-    while let Some(flag) = flags.next() {
-        if names_store(flag) {
-            command.push(flag.clone());
-            // The flag's value may be a separate argument.
-            let value = flags.next_if(|next| !flag.contains('=') && !next.starts_with("--"));
-            command.extend(value.cloned());
-        }
-    }
-    Some(command)
-}
-
 /// Parses the status file, and returns the ID of the backed-up cluster too. A stale file means that the agent has
 /// stopped.
 fn parse_status(
@@ -269,27 +239,15 @@ fn parse_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
     })
 }
 
-/// Builds a command that does not interfere with the terminal. It has no stdin, and is killed when its future is
-/// dropped.
-pub fn background_command(program: impl AsRef<OsStr>, arguments: &[String]) -> Command {
-    let mut command = Command::from(command_for(program.as_ref()));
-    command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
-    // A separate process group keeps the terminal's signals away from the agent.
-    command.process_group(0);
-    command
-}
-
-/// Runs the agent's `check`, and reads its report.
-async fn run_check(
+async fn check(
     source: String,
-    command: &[String],
+    store: &BackupStore,
+    cluster: Option<ClusterId>,
     timeout: Duration,
 ) -> Result<BackupStatus, String> {
-    let Some((program, arguments)) = command.split_first() else { return Err("no command".into()) };
-    let mut command = background_command(program, arguments);
     let no_backup = BackupStatus { source, ..BackupStatus::default() };
-    // `check` keeps retrying a store that is down for longer than this, and then fails.
-    let Ok(output) = tokio::time::timeout(timeout, command.output()).await else {
+    // A check keeps retrying a store that is down for longer than this, and then fails.
+    let Ok(checked) = tokio::time::timeout(timeout, store.check(cluster)).await else {
         let problem = format!("the store could not be read within {} s", timeout.as_secs());
         return Ok(BackupStatus {
             is_agent_healthy: Some(false),
@@ -297,59 +255,40 @@ async fn run_check(
             ..no_backup
         });
     };
-    let output = output.map_err(|error| format!("{program}: {error}"))?;
-    if output.status.code() == Some(EXIT_NO_BACKUP) {
+    let checked = checked.map_err(|error| error.to_string().replace('\n', " "))?;
+    let Some(Checked { age_seconds, problem, warning, two_clusters, .. }) = checked else {
         return Ok(no_backup);
-    }
-    match serde_json::from_slice::<Checked>(&output.stdout) {
-        Ok(Checked { age_seconds, problem, warning, two_clusters, .. }) => {
-            let taken_at =
-                |seconds| Timestamp::now().checked_sub(SignedDuration::from_secs(seconds));
-            let last_success = age_seconds.map(taken_at).transpose();
-            Ok(BackupStatus {
-                last_success: last_success.map_err(|error| error.to_string())?,
-                // A store without problems does not prove that an agent is running.
-                is_agent_healthy: problem.as_ref().map(|_| false),
-                problem: problem.map(|problem| printable(problem.as_bytes())),
-                warning: warning.map(|warning| printable(warning.as_bytes())),
-                two_clusters,
-                ..no_backup
-            })
-        }
-        Err(_) => {
-            let errors = String::from_utf8_lossy(&output.stderr);
-            let last = errors.lines().rfind(|line| !line.trim().is_empty());
-            Err(last.unwrap_or("the backup agent printed no output").to_owned())
-        }
-    }
+    };
+    let taken_at = |seconds| Timestamp::now().checked_sub(SignedDuration::from_secs(seconds));
+    Ok(BackupStatus {
+        last_success: age_seconds.map(taken_at).transpose().map_err(|error| error.to_string())?,
+        // A store without problems does not prove that an agent is running.
+        is_agent_healthy: problem.as_ref().map(|_| false),
+        problem: problem.map(|problem| printable(problem.as_bytes())),
+        warning: warning.map(|warning| printable(warning.as_bytes())),
+        two_clusters,
+        ..no_backup
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn words(line: &str) -> Vec<String> {
-        line.split(' ').map(str::to_owned).collect()
-    }
-
     #[tokio::test]
     async fn a_check_that_hangs_is_a_problem() {
-        let command = words("sleep 60");
-        let status = run_check(String::new(), &command, Duration::from_millis(50)).await.unwrap();
+        let store = BackupStore::of_script("exec sleep 60");
+        let status = check(String::new(), &store, None, Duration::from_millis(50)).await.unwrap();
         assert_eq!(status.is_agent_healthy, Some(false));
         assert!(status.problem.unwrap().contains("could not be read"));
     }
 
-    /// The check command targets the backup's store, and omits the flags that it does not accept.
     #[test]
-    fn check_command_targets_the_backup_store() {
-        let backup = "ssh b agent --config c backup now --endpoints x:1 --store s3://b/p --s3-region=eu --yes";
-        let asked = "ssh b agent --config c check --output json --store s3://b/p --s3-region=eu";
-        assert_eq!(BackupSource::of(None, &words(backup)), Some(BackupSource::Agent(words(asked))));
-        assert_eq!(BackupSource::of(None, &words("make backup")), None);
-        let named = |status| BackupSource::of(Some(status), &words(backup));
-        assert_eq!(named("/run/a.json"), Some(BackupSource::File("/run/a.json".into())));
-        assert_eq!(named("http://a:9379"), Some(BackupSource::Page("http://a:9379".into())));
+    fn a_status_is_a_file_or_a_page() {
+        let file = BackupSource::named("/run/a.json");
+        assert!(matches!(file, BackupSource::File(path) if path == Path::new("/run/a.json")));
+        let page = BackupSource::named("http://a:9379");
+        assert!(matches!(page, BackupSource::Page(url) if url == "http://a:9379"));
     }
 
     #[test]
@@ -386,7 +325,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_failed_check_is_unhealthy_despite_a_recent_backup() {
-        let source = BackupSource::Agent(words(r#"echo {"age_seconds":1,"problem":"gap"}"#));
+        let source = BackupSource::Store(BackupStore::of_script(
+            r#"echo '{"age_seconds":1,"problem":"gap"}'"#,
+        ));
         let status = look_up(Some(&source), None, &Place::default()).await.unwrap();
         assert_eq!(
             (status.is_agent_healthy, status.problem.as_deref()),

@@ -22,7 +22,7 @@ mod schedule;
 mod stored_hashes;
 mod voters;
 
-pub use backup::{BackupSource, agent_for, background_command};
+pub use backup::BackupSource;
 pub use certificates::ca_expiry;
 pub(crate) use hashes::hash_data;
 pub use hashes::{HASH_TIMEOUT, compare_hashes};

@@ -217,7 +217,7 @@ impl Task {
                 let found = backup::look_up(self.options.backup.as_ref(), cluster_id, &place).await;
                 self.results.send_modify(|audit| audit.backup = dated(found));
                 match self.options.backup {
-                    Some(BackupSource::Agent(_)) => STORE_PAUSE,
+                    Some(BackupSource::Store(_)) => STORE_PAUSE,
                     _ => AGENT_STATUS_PAUSE,
                 }
             }

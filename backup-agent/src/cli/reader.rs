@@ -1,0 +1,185 @@
+//! Reads backup stores inside the dashboard's process, with the code of `list`, `fetch` and `check`.
+
+use std::io;
+use std::path::PathBuf;
+
+use quorate_advice::Place;
+use quorate_backup::catalogue::Catalogue;
+use quorate_backup::error::BackupError;
+use quorate_backup::format::manifest::Manifest;
+use quorate_backup::resolve::Purpose;
+use quorate_cluster::backups::{BackupReader, ReadError, Reading, StateChoice};
+use quorate_observe::ClusterId;
+use quorate_observe::agent_json::{
+    Backup, Backups, Checked, Contents, Fetched, KeyLoss, Listing, Timeline,
+};
+use tokio::sync::oneshot;
+use tracing::Dispatch;
+
+use super::check::HealthFlags;
+use super::named_store::{NamedStore, store_of};
+use super::selection::StateFlags;
+use super::{fetch, list, print};
+
+/// As much as the main thread has, which runs the same code for the commands.
+const STACK_BYTES: usize = 8 << 20;
+
+#[derive(Debug)]
+pub struct StoreReader {
+    /// Where the commands in hints are typed.
+    pub place: Place,
+}
+
+impl StoreReader {
+    /// Runs `work` on a dedicated thread. It reads files and decrypts without yielding, which would delay the caller's tasks.
+    fn read<T: Send + 'static>(
+        &self,
+        words: Vec<String>,
+        work: impl AsyncFnOnce(HealthFlags, &Place) -> Result<T, BackupError> + Send + 'static,
+    ) -> Reading<T> {
+        let place = self.place.clone();
+        let (mut sender, receiver) = oneshot::channel();
+        let run = move || {
+            silence_this_thread();
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            let runtime = match runtime.enable_all().on_thread_start(silence_this_thread).build() {
+                Ok(runtime) => runtime,
+                Err(error) => return drop(sender.send(Err(no_thread(error)))),
+            };
+            runtime.block_on(async {
+                let result = tokio::select! {
+                    result = Box::pin(with_store(&words, place, work)) => result,
+                    () = sender.closed() => return,
+                };
+                _ = sender.send(result);
+            });
+        };
+        Box::pin(async move {
+            let thread = std::thread::Builder::new().name("backup-reader".into());
+            thread.stack_size(STACK_BYTES).spawn(run).map_err(no_thread)?;
+            receiver
+                .await
+                .map_err(|_| ReadError::Failed("reading the store has panicked".into()))?
+        })
+    }
+}
+
+async fn with_store<T>(
+    words: &[String],
+    place: Place,
+    work: impl AsyncFnOnce(HealthFlags, &Place) -> Result<T, BackupError>,
+) -> Result<T, ReadError> {
+    let store = store_of(words)
+        .map_err(|error| ReadError::InvalidSettings(error.explain().render(&place)))?;
+    let NamedStore { flags, repeated } = store.ok_or(ReadError::NoStore)?;
+    let place = Place { flags: repeated, ..place };
+    work(flags, &place).await.map_err(|error| print::rejected(&error, &place).into())
+}
+
+/// The dashboard owns the terminal.
+fn silence_this_thread() {
+    // The guard would restore the process's logger.
+    std::mem::forget(tracing::dispatcher::set_default(&Dispatch::none()));
+}
+
+fn no_thread(error: io::Error) -> ReadError {
+    ReadError::Failed(format!("cannot start a thread: {error}"))
+}
+
+impl BackupReader for StoreReader {
+    fn list(&self, store: Vec<String>) -> Reading<Backups> {
+        self.read(store, async |flags: HealthFlags, _: &Place| {
+            let store = flags.store.open().await?;
+            let catalogue = Catalogue::read(store.as_ref()).await?;
+            Ok(summary(list::listing(&store, &catalogue, None).await))
+        })
+    }
+
+    fn fetch(&self, store: Vec<String>, state: StateChoice, file: PathBuf) -> Reading<Fetched> {
+        let state = match StateFlags::of_choice(state) {
+            Ok(state) => state,
+            Err(text) => return Box::pin(async { Err(ReadError::Failed(text)) }),
+        };
+        self.read(store, async move |flags: HealthFlags, place: &Place| {
+            let store = flags.store.open().await?;
+            let catalogue = Catalogue::read_expecting_backups(store.as_ref()).await?;
+            let spool = fetch::spool_beside(&file)?;
+            let keys = flags.store.keys()?;
+            let target = (spool.path(), Purpose::SnapshotFile);
+            match state.build(store.as_ref(), &catalogue, &keys, target).await? {
+                (_, Some(objection)) => Err(objection),
+                (built, None) => fetch::save(&built, &file, place),
+            }
+        })
+    }
+
+    fn check(&self, store: Vec<String>, cluster: Option<ClusterId>) -> Reading<Option<Checked>> {
+        self.read(store, async move |mut flags: HealthFlags, place: &Place| {
+            flags.cluster_id = cluster.map(|id| id.to_string());
+            flags.verdict(place).await
+        })
+    }
+}
+
+/// Keeps the fields that the dashboard uses.
+fn summary(listing: list::FullListing) -> Backups {
+    let backup = |backup: Manifest| Backup {
+        id: backup.id.to_string(),
+        cluster_id: backup.cluster_id,
+        started_at: backup.started_at,
+        snapshot: Contents {
+            revision: backup.snapshot.revision,
+            total_keys: backup.snapshot.total_keys,
+            size_bytes: backup.snapshot.size_bytes,
+        },
+    };
+    let timelines = listing.timelines.into_iter().map(|timeline| Timeline {
+        id: timeline.id,
+        is_current: timeline.is_current,
+        origin: timeline.origin.map(|_| serde::de::IgnoredAny),
+        origin_text: timeline.origin_text,
+        began_at: timeline.began_at,
+        n_backups: timeline.n_backups,
+        total_keys: timeline.total_keys,
+        last_drill: timeline.last_drill,
+        windows: timeline.windows,
+    });
+    let key_losses = listing.key_losses.into_iter();
+    Listing {
+        backups: listing.backups.into_iter().map(backup).collect(),
+        invalid: listing.invalid,
+        damaged: listing.damaged,
+        unfinished: listing.unfinished,
+        undone: listing.undone,
+        recorded: listing.recorded,
+        timelines: timelines.collect(),
+        pinned: listing.pinned,
+        key_losses: key_losses
+            .map(|loss| KeyLoss { keys_before: loss.keys_before, keys_now: loss.keys_now })
+            .collect(),
+        stores: listing.stores,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn results_and_errors_are_typed() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let store = || vec![format!("--store={}", directory.path().display())];
+        let reader = StoreReader { place: Place::default() };
+
+        assert!(reader.list(store()).await.expect("a listing").backups.is_empty());
+        assert!(reader.check(store(), None).await.expect("a verdict").is_none());
+        let latest = StateChoice { backup: Some("latest".into()), ..StateChoice::default() };
+        let fetched = reader.fetch(store(), latest, directory.path().join("snapshot.db")).await;
+        assert!(matches!(fetched, Err(ReadError::Failed(_))));
+
+        let invalid = reader.list(vec!["--store=ftp://host/path".into()]).await;
+        assert!(
+            matches!(&invalid, Err(ReadError::InvalidSettings(text)) if !text.contains("Usage"))
+        );
+    }
+}
