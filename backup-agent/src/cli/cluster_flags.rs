@@ -71,6 +71,11 @@ pub struct AccessFlags {
 }
 
 impl ClusterFlags {
+    /// Without endpoints, the cluster is chosen on first use.
+    pub fn new(endpoints: Vec<String>, access: AccessFlags) -> Self {
+        Self { endpoints, target: Arc::default(), spool_dir: None, access }
+    }
+
     pub fn is_configured(&self) -> bool {
         !self.endpoints.is_empty()
     }

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use quorate_advice::Place;
 use quorate_backup::backup::included;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::{BackupError, Result};

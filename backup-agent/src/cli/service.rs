@@ -263,7 +263,7 @@ fn is_set(name: &str) -> bool {
 
 /// Replaces this process with another command. `words` are what follows `quorate`.
 pub fn continue_as(words: &[String], variables: &[(String, String)]) -> BackupError {
-    exec(own_command().args(words).envs(environment::adopted()).envs(variables.iter().cloned()))
+    exec(own_command().args(words).envs(variables.iter().cloned()))
 }
 
 fn exec(program: &mut std::process::Command) -> BackupError {

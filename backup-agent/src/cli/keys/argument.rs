@@ -10,7 +10,7 @@ use quorate_keyspace::Selection;
 
 use super::namespace::NamespaceFlags;
 
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 pub struct KeyArgument {
     /// Select the keys that start with this prefix. With --namespace, it narrows the selection
     #[arg(value_name = "PREFIX")]
@@ -26,6 +26,10 @@ pub struct KeyArgument {
 }
 
 impl KeyArgument {
+    pub fn of_prefix(prefix: String) -> Self {
+        Self { prefix: Some(prefix.into()), ..Self::default() }
+    }
+
     /// Replaces the argument with a key or a prefix within the selection.
     pub fn narrow(&mut self, key: &[u8], is_exact: bool) {
         self.prefix = Some(hex::encode(key).into());

@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use quorate_advice::Place;
 use quorate_backup::error::Result;
+use quorate_context::Context;
 
 use super::argument::KeyArgument;
 use super::history::HistoryCommand;
 use super::restore::RestoreKeysCommand;
 use super::source::{Point, SourceFlags};
-use crate::cli::flags::{ClusterFlags, OptionalStoreFlags, Output};
+use crate::cli::flags::{ClusterFlags, OptionalStoreFlags};
 
 pub struct BringBack {
     pub prefix: String,
@@ -24,16 +24,16 @@ pub struct BringBack {
 impl BringBack {
     /// For the live cluster, `history` finds the mistake, and prints the command that undoes it. For an earlier state,
     /// `restore-keys` runs.
-    pub async fn run(self, place: &Place) -> Result<()> {
+    pub async fn run(self, context: &Context) -> Result<()> {
         let Self { prefix, includes_changed, point, store, cluster, spool_dir } = self;
         let keys = KeyArgument::of_prefix(prefix);
         let source = SourceFlags { encryption_config: None, point, spool_dir, store, cluster };
         if source.point.live {
             let history = HistoryCommand::new(keys, !includes_changed, source);
-            Box::pin(history.run(Output::Table, place)).await
+            Box::pin(history.run(context)).await
         } else {
             let restore = RestoreKeysCommand::new(keys, includes_changed, source);
-            Box::pin(restore.run(Output::Table, place)).await
+            Box::pin(restore.run(context)).await
         }
     }
 }

@@ -26,6 +26,8 @@ use crate::cli::selection::parse_time;
 /// How far back the deltas are read without `--since`.
 pub const DEFAULT_REACH: SignedDuration = SignedDuration::from_hours(24);
 
+const DEFAULT_LIMIT: usize = 20;
+
 #[derive(Args, Debug)]
 #[command(mut_arg("prefix", |prefix| prefix.required_unless_present("namespace").value_name("KEY-OR-PREFIX")))]
 pub struct HistoryCommand {
@@ -35,7 +37,7 @@ pub struct HistoryCommand {
     #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with_all = ["from_backup", "from_file", "from_data_dir", "live"])]
     since: Option<Timestamp>,
     /// Show only the newest N events
-    #[arg(long, value_name = "N", default_value_t = 20)]
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_LIMIT)]
     limit: usize,
     /// Show only deletions
     #[arg(long)]
@@ -81,6 +83,17 @@ impl Listing {
 }
 
 impl HistoryCommand {
+    pub(super) fn new(keys: KeyArgument, deletions: bool, source_flags: SourceFlags) -> Self {
+        Self {
+            keys,
+            since: None,
+            limit: DEFAULT_LIMIT,
+            deletions,
+            by_revision: false,
+            source_flags,
+        }
+    }
+
     pub async fn run(self, context: &Context) -> Result<()> {
         let ui = &context.ui;
         let place = &context.place;

@@ -5,6 +5,7 @@
 
 mod api_server;
 mod argument;
+mod bring_back;
 mod controllers;
 mod diff;
 mod display;
@@ -19,8 +20,10 @@ mod source;
 mod undo;
 mod value;
 
+pub use bring_back::BringBack;
 pub use diff::DiffCommand;
 pub use export::ExportCommand;
 pub use history::HistoryCommand;
 pub use list::{GetCommand, KeysCommand};
 pub use restore::RestoreKeysCommand;
+pub use source::Point;

@@ -11,7 +11,7 @@ use quorate_keyspace::restore::Finding;
 use quorate_keyspace::{Change, Namespace, Progress, Selection, View};
 use quorate_kubernetes::{EncryptionConfig, Object, Resource};
 
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 pub struct NamespaceFlags {
     /// Select a Kubernetes namespace and all objects in it, including custom resources
     #[arg(long, short, value_name = "NS", value_parser = parse_name)]

@@ -112,6 +112,26 @@ struct Work {
 }
 
 impl RestoreKeysCommand {
+    pub(super) fn new(keys: KeyArgument, overwrite: bool, source: SourceFlags) -> Self {
+        Self {
+            keys,
+            all_keys: false,
+            deleted_until: None,
+            overwrite,
+            delete_extra: false,
+            leases: Leases::default(),
+            allow_other_cluster: false,
+            controllers_restarted: false,
+            watch_seconds: None,
+            dry_run: false,
+            yes: false,
+            undo_file: None,
+            resume: None,
+            undo: None,
+            source,
+        }
+    }
+
     pub async fn run(mut self, context: &Context) -> Result<()> {
         let ui = &context.ui;
         ui.survive_closed_stdout();

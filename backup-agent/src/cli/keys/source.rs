@@ -39,9 +39,9 @@ pub struct SourceFlags {
     pub point: Point,
     /// Directory for the local copy of the snapshot
     #[arg(long, env = "QUORATE_BACKUP_SPOOL_DIR", default_value_os_t = std::env::temp_dir())]
-    spool_dir: PathBuf,
+    pub spool_dir: PathBuf,
     #[command(flatten)]
-    store: OptionalStoreFlags,
+    pub store: OptionalStoreFlags,
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }

@@ -19,7 +19,7 @@ pub fn flags_of(options: &Options) -> Vec<String> {
 }
 
 /// `restore-keys` has these flags too.
-pub fn source_flags(options: &Options) -> impl Iterator<Item = String> {
+fn source_flags(options: &Options) -> impl Iterator<Item = String> {
     let backup = options.backup().map(|backup| match backup {
         BackupSelector::Latest => "latest".to_owned(),
         BackupSelector::Id(id) => id.to_string(),

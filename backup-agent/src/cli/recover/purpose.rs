@@ -1,16 +1,19 @@
 //! The wizard's questions about a cluster that needs no recovery: the operator may want some keys back, or an earlier state.
 
-use quorate_advice::{Host, Repeat};
+use quorate_advice::{Flag, Scratch};
+use quorate_context::Context;
+use quorate_input::{environment, split_list, tidy};
 use quorate_recovery::chart::{Pod, VOLUME};
 use quorate_recovery::error::RecoveryError;
 use quorate_recovery::situation::Growth;
-use quorate_recovery::{Goal, Task};
+use quorate_recovery::{Goal, Options, Task};
 
-use super::answers::source_flags;
 use super::states::{self, Occasion};
 use super::wizard::{Round, UNCHANGED, WHAT_NEXT, Wizard, left};
+use crate::cli::keys::{BringBack, Point};
 use crate::cli::menu::Menu;
 use crate::cli::prompt::ask_or_leave;
+use crate::cli::variables::variable;
 
 enum Purpose<'a> {
     Quit,
@@ -71,45 +74,59 @@ impl Wizard<'_> {
         Ok(None)
     }
 
-    /// Continues as another command. Without a state, `history` finds the mistake in the live cluster, and prints the
-    /// command that undoes it.
+    /// Continues with `history` or `restore-keys`.
     async fn restore_keys(&self) -> Round {
         let prefix = ask_or_leave("Key or prefix (such as /app/; Enter to quit)", None)
             .ok_or_else(no_keys)?;
         let mut menu = Menu::new();
         menu.add("Only the deleted ones", false);
         menu.add("The changed ones too", true);
-        let (command, flags): (_, &[&str]) =
-            match (self.options.names_backup(), menu.ask("Which keys?").ok_or_else(no_keys)?) {
-                (false, false) => ("history", &["--live", "--deletions"]),
-                (false, true) => ("history", &["--live"]),
-                (true, false) => ("restore-keys", &[]),
-                (true, true) => ("restore-keys", &["--overwrite"]),
-            };
-        let place = &self.flags.place;
-        let mut arguments = vec![command.to_owned()];
-        arguments.extend(place.flags.arguments(Repeat::Access, Host::This));
-        arguments.extend(flags.iter().map(ToString::to_string).chain(source_flags(&self.options)));
+        let includes_changed = menu.ask("Which keys?").ok_or_else(no_keys)?;
+
+        let options = &self.options;
+        let store = self.terminal.store_flags(options.typed_store())?;
+        let mut place = options.place.clone();
+        place.flags.scratch = Scratch::SpoolDir;
+        // `recover` has no flags for these two.
+        let setting = |flag| environment::var(&variable(flag)).unwrap_or_default();
+        let mut endpoints = Vec::from_iter(split_list(&setting("endpoints")).map(str::to_owned));
+        let mut spool_dir = match tidy(&setting("spool-dir")).value {
+            "" => std::env::temp_dir(),
+            directory => directory.into(),
+        };
         // In a pod, only the volume has room, and outlasts the command.
         if let Some(pod) = Pod::from_env()? {
             std::env::set_current_dir(VOLUME)
                 .map_err(RecoveryError::io("enter", VOLUME.as_ref()))?;
-            arguments.extend([
-                format!("--endpoints={}", pod.client_url()),
-                format!("--spool-dir={VOLUME}"),
-            ]);
+            endpoints = vec![pod.client_url()];
+            spool_dir = VOLUME.into();
+            let name = "endpoints".to_owned();
+            place.flags.cluster.push(Flag { name, value: pod.client_url(), is_supplied: false });
         }
-        if self.options.typed_store().is_none() {
-            arguments.extend(place.flags.arguments(Repeat::Store, Host::This));
-        }
-        // Typed keys have no flag.
-        let is_typed =
-            self.options.typed_store().is_some() || !self.terminal.store_answers().is_empty();
-        let variables = if is_typed { self.terminal.store_variables().await } else { Vec::new() };
-        arguments.extend(["--".into(), prefix]);
-        let words = Vec::from_iter(arguments.iter().map(String::as_str));
-        eprintln!("Running {}", place.program.command(&words));
-        Err(crate::cli::service::continue_as(&arguments, &variables).into())
+        let keys = BringBack {
+            prefix,
+            includes_changed,
+            point: point(options),
+            store: store.ok_or_else(RecoveryError::no_store)?,
+            cluster: self.terminal.cluster_flags(endpoints),
+            spool_dir,
+        };
+        keys.run(&Context { ui: self.terminal.ui.clone(), place }).await?;
+        Ok(Some(Task::Nothing(String::new())))
+    }
+}
+
+/// The state that the operator has chosen, or else the live cluster.
+fn point(options: &Options) -> Point {
+    let live = !options.names_backup();
+    Point {
+        time: options.time(),
+        revision: options.revision,
+        from_backup: options.backup().cloned(),
+        from_file: options.file().cloned(),
+        from_data_dir: None,
+        live,
+        cluster_id: options.cluster_id.clone().filter(|_| !live && options.file().is_none()),
     }
 }
 

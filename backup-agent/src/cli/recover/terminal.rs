@@ -25,7 +25,7 @@ use quorate_recovery::{Access, Operator, Store};
 
 use super::backup_settings::BackupSettings;
 use super::borrowed_store::BorrowedStore;
-use crate::cli::flags::{AccessFlags, OptionalStoreFlags};
+use crate::cli::flags::{AccessFlags, ClusterFlags, OptionalStoreFlags};
 use crate::cli::prompt::{
     ask, ask_or_leave, ask_secret, await_operator, is_interactive, time_waited,
 };
@@ -111,6 +111,10 @@ impl<'a> Terminal<'a> {
             store.set_identity_file(path);
         }
         Ok(())
+    }
+
+    pub fn cluster_flags(&self, endpoints: Vec<String>) -> ClusterFlags {
+        ClusterFlags::new(endpoints, self.access.clone())
     }
 
     /// The store's flags with the answers so far. `url` replaces the configured store.
