@@ -25,10 +25,11 @@ use super::controllers::{self, Restart};
 use super::display::count_keys;
 use super::recent::Search;
 use super::restore_report::{
-    outcome_json, plan_json, print_outcome, print_plan, report_unverifiable, report_warnings,
+    finish_unchanged, outcome_json, plan_json, print_outcome, print_plan, report_unverifiable,
+    report_warnings,
 };
 use super::source::{Point, Source, SourceFlags};
-use super::undo::Keys;
+use super::undo::{Keys, undo_file_name};
 use crate::cli::plugin::Plugin;
 
 /// The arguments that describe a new restore, and so conflict with `--resume` and `--undo`.
@@ -466,12 +467,6 @@ fn reject_outdated_time(plan: &Plan, source: &Source) -> Result<()> {
     Ok(())
 }
 
-/// Like a backup ID, the name has a random part, because two restores can start at the same time.
-fn undo_file_name(now: Timestamp) -> PathBuf {
-    let time = now.strftime("%Y%m%dT%H%M%SZ");
-    format!("restore-keys-{time}-{:08x}.undo", rand::random::<u32>()).into()
-}
-
 /// Fails with the review's first blocker, or adds its warnings to the plan.
 fn enforce_review(
     review: Review,
@@ -490,23 +485,4 @@ fn enforce_review(
         (Some(_), Output::Table) => ui.print(format!("\n{}", controllers::PLAN)),
     }
     Ok(())
-}
-
-fn finish_unchanged(ui: &Ui, document: &Value, text: &str) {
-    match ui.format() {
-        Output::Json => ui.json(document),
-        Output::Table => ui.print(format!("\n{text}")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn simultaneous_restores_have_different_undo_files() {
-        let [first, second] = [Timestamp::UNIX_EPOCH; 2].map(undo_file_name);
-        assert_ne!(first, second);
-        assert!(first.to_string_lossy().starts_with("restore-keys-19700101T000000Z-"), "{first:?}");
-    }
 }

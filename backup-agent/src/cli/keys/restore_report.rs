@@ -167,3 +167,10 @@ pub fn outcome_json(outcome: &Outcome, undo_file: &Path, undo: &str) -> Value {
 fn skipped_json(skipped: &[(Bytes, SkipReason)]) -> Value {
     skipped.iter().map(|(key, reason)| with_key(key, json!({"reason": reason}))).collect()
 }
+
+pub fn finish_unchanged(ui: &Ui, document: &Value, text: &str) {
+    match ui.format() {
+        Output::Json => ui.json(document),
+        Output::Table => ui.print(format!("\n{text}")),
+    }
+}

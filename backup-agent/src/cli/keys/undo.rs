@@ -1,8 +1,10 @@
 //! What `restore-keys` must do to undo a change. `history` prints it as a command, and `restore-keys` offers it in a list.
 
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 
 use bytes::Bytes;
+use jiff::Timestamp;
 use quorate_backup::catalogue::BackupSelector;
 use quorate_keyspace::ChangeKind;
 use quorate_keyspace::history::Event;
@@ -108,4 +110,22 @@ impl Point {
 
 pub fn absolute(path: &std::path::Path) -> String {
     std::path::absolute(path).as_deref().unwrap_or(path).to_string_lossy().into_owned()
+}
+
+/// Like a backup ID, the name has a random part, because two restores can start at the same time.
+pub fn undo_file_name(now: Timestamp) -> PathBuf {
+    let time = now.strftime("%Y%m%dT%H%M%SZ");
+    format!("restore-keys-{time}-{:08x}.undo", rand::random::<u32>()).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn simultaneous_restores_have_different_undo_files() {
+        let [first, second] = [Timestamp::UNIX_EPOCH; 2].map(undo_file_name);
+        assert_ne!(first, second);
+        assert!(first.to_string_lossy().starts_with("restore-keys-19700101T000000Z-"), "{first:?}");
+    }
 }
