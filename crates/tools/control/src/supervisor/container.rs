@@ -173,7 +173,7 @@ impl Container<'_> {
     /// For a Podman that cannot change the restart policy. The other containers still start.
     fn skip_at_boot(&self) -> Result<()> {
         let text = format!(
-            "# quorate-backup-agent keeps one container stopped during a recovery, and then removes this file.\n\
+            "# quorate keeps one container stopped during a recovery, and then removes this file.\n\
              [Service]\nExecStart=\nExecStart=/bin/sh -c 'podman ps --all --filter restart-policy=always \
              --format {{{{.Names}}}} | grep -vxF {} | xargs -r podman start'\n",
             self.name

@@ -98,7 +98,7 @@ impl Supervisor for Unit<'_> {
     fn stop(&self, _id: &str, _tell: Tell) -> Result<()> {
         let path = hold_path(self.unit);
         let text = format!(
-            "# quorate-backup-agent keeps this unit stopped during a recovery, and then removes this file.\n\
+            "# quorate keeps this unit stopped during a recovery, and then removes this file.\n\
              [Unit]\nConditionPathExists=!{}\n",
             path.display()
         );

@@ -18,7 +18,7 @@ use crate::survivor::read_log_end;
 /// Written after the old data has been moved. If the marker exists, the move is
 /// complete, and any `member/` in the data directory holds new data.
 const MARKER: &str = "README";
-const MARKER_TEXT: &str = "quorate-backup-agent moved this member's previous data here.\n\
+const MARKER_TEXT: &str = "quorate moved this member's previous data here.\n\
     Delete this directory once a backup of the recovered cluster has passed a drill.\n";
 const STAGING: &str = "restore.tmp";
 const BEFORE: &str = "before";
