@@ -6,8 +6,8 @@ use quorate_recovery::Options;
 pub fn flags_of(options: &Options) -> Vec<String> {
     let switches = [
         ("--roll-back", options.is_rollback()),
-        ("--with-wal", options.with_wal),
-        ("--without-wal", options.without_wal),
+        ("--with-wal", options.with_wal()),
+        ("--without-wal", options.without_wal()),
         ("--without-other-hosts", options.hosts.skips_hosts),
         ("--no-store", options.ignores_store()),
     ];

@@ -9,17 +9,19 @@ use quorate_backup::system::progress::print_line;
 use quorate_context::Context;
 use quorate_host::installation::{configured_user_recovery_dir, user_recovery_dir};
 use quorate_recovery::chart::Pod;
-use quorate_recovery::error::{Question, RecoveryError, Result};
+use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::pods::{discard_upload, with_chart_hint};
 use quorate_recovery::{
-    Comparison, Options, Outcome, Plan, RecoveryReport, Task, Undone, may_use_service_store,
+    Comparison, OpenQuestion, Options, Outcome, Plan, Question, RecoveryReport, Task, Undone,
+    may_use_service_store,
 };
 use serde::Serialize;
 
+use super::dialogue::{Dialogue, Reply};
 use super::flags::RecoverCommand;
 use super::screen::{command_line, comparison_text, next_text, plan_text, warnings};
 use super::terminal::Terminal;
-use super::wizard::Wizard;
+use super::wizard;
 use crate::cli::flags::Output;
 use crate::cli::print;
 
@@ -67,12 +69,17 @@ impl RecoverCommand {
         terminal: &Terminal<'_>,
         output: Output,
     ) -> Result<()> {
-        let mut wizard = Wizard::new(options, terminal);
+        let mut dialogue = Dialogue::new(options, terminal);
         loop {
-            match Box::pin(self.recover(&mut wizard, terminal, output)).await {
+            match Box::pin(self.recover(&mut dialogue, terminal, output)).await {
                 // A backup's users are known only once it is downloaded. Nothing has been stopped by then.
-                Err(error @ RecoveryError::Undecided { question: Question::Credentials, .. }) => {
-                    Box::pin(wizard.resolve(error)).await?;
+                Err(RecoveryError::Credentials(refusal)) => {
+                    let open = OpenQuestion { question: Question::Credentials, refusal: *refusal };
+                    if let Reply::Answer(answer) =
+                        Box::pin(wizard::ask(&mut dialogue, open)).await?
+                    {
+                        dialogue.apply(answer);
+                    }
                 }
                 result => return result,
             }
@@ -81,11 +88,12 @@ impl RecoverCommand {
 
     async fn recover(
         &self,
-        wizard: &mut Wizard<'_>,
+        dialogue: &mut Dialogue<'_>,
         terminal: &Terminal<'_>,
         output: Output,
     ) -> Result<()> {
-        let recovery = match wizard.plan().await.map_err(|error| wizard.with_answers(error))? {
+        let planned = wizard::plan(dialogue).await;
+        let recovery = match planned.map_err(|error| dialogue.with_answers(error))? {
             Task::Recovery(recovery) => recovery,
             Task::Nothing(reason) => {
                 if !reason.is_empty() {
@@ -101,12 +109,12 @@ impl RecoverCommand {
             Output::Json if self.yes || self.dry_run => {}
             Output::Json => eprintln!("{}", text.trim_end()),
         };
-        let is_undo =
-            wizard.options.is_undo() && (wizard.options.abandon || !recovery.undoes_rollback());
+        let options = dialogue.options();
+        let is_undo = options.is_undo() && (options.abandon || !recovery.undoes_rollback());
         if is_undo {
             show(&undo_text(&plan));
         } else {
-            show(&self.plan_text(&plan, sources.as_ref(), &wizard.answers()));
+            show(&self.plan_text(&plan, sources.as_ref(), &dialogue.answers()));
         }
         let mut printed =
             Printed { sources: sources.as_ref(), plan: &plan, done: None, report: None };
@@ -134,7 +142,7 @@ impl RecoverCommand {
             is_finished.store(true, Ordering::Relaxed);
             failure = outcome.failure.take();
             (printed.done, printed.report) = (Some(&outcome.done[..]), Some(&outcome.report));
-            show(&self.outcome_text(&plan, &outcome, &wizard.options.place));
+            show(&self.outcome_text(&plan, &outcome, &options.place));
             growth = outcome.growth.as_ref().map(|growth| (growth, outcome.is_survivor));
         }
         if output == Output::Json {
@@ -142,7 +150,7 @@ impl RecoverCommand {
         }
         failure.map_or(Ok(()), Err)?;
         let Some((growth, is_survivor)) = growth else { return Ok(()) };
-        Box::pin(wizard.offer_growth(growth, is_survivor)).await
+        Box::pin(dialogue.offer_growth(growth, is_survivor)).await
     }
 
     /// Whether the installed backup service's settings, such as its store, may apply to this recovery.

@@ -10,7 +10,8 @@ use quorate_backup::catalogue::BackupSelector;
 use quorate_control::ssh::Destination;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::{
-    Goal, HostOptions, ManualOptions, Options, StoreChoice, TargetOptions, Wanted, data_dir_of,
+    Goal, HostOptions, ManualOptions, Options, StoreChoice, TargetOptions, WalChoice, Wanted,
+    data_dir_of,
 };
 
 use crate::cli::flags::{AccessFlags, OptionalStoreFlags};
@@ -180,12 +181,14 @@ impl RecoverCommand {
         let backup = self.from_backup.clone().or(self.revision.map(|_| BackupSelector::Latest));
         let backup = backup.map(Wanted::Backup);
         let file = self.from_file.clone().map(Wanted::File);
+        // A script that runs on a terminal confirms with --yes, only looks, or reads the output.
+        let is_guided =
+            is_interactive() && std::io::stdout().is_terminal() && !self.yes && !self.dry_run;
         Options {
             goal,
-            source: backup.or(file).or(self.time.map(Wanted::Time)).unwrap_or(Wanted::Best),
+            source: backup.or(file).or(self.time.map(Wanted::Time)).unwrap_or(Wanted::Open),
             revision: self.revision,
-            with_wal: self.with_wal,
-            without_wal: self.without_wal,
+            wal: self.wal_choice(is_guided),
             tail: match self.tail {
                 Tail::Keep => quorate_recovery::Tail::Keep,
                 Tail::CommittedOnly => quorate_recovery::Tail::CommittedOnly,
@@ -217,12 +220,20 @@ impl RecoverCommand {
             wait_seconds: self.wait,
             dry_run: self.dry_run,
             yes: self.yes,
-            // A script that runs on a terminal confirms with --yes, only looks, or reads the output.
-            is_guided: is_interactive()
-                && std::io::stdout().is_terminal()
-                && !self.yes
-                && !self.dry_run,
+            is_guided,
             place,
+        }
+    }
+
+    fn wal_choice(&self, is_guided: bool) -> WalChoice {
+        if self.with_wal {
+            WalChoice::With
+        } else if self.without_wal {
+            WalChoice::Without
+        } else if is_guided && !self.undo {
+            WalChoice::Open
+        } else {
+            WalChoice::Automatic
         }
     }
 

@@ -11,18 +11,19 @@ use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::resolve::select_timeline;
 use quorate_host::installation::{ClusterFile, FileRole, cluster_files, detect};
 use quorate_recovery::error::Result;
-use quorate_recovery::{Operator, backups};
+use quorate_recovery::{Answer, Operator, Origin, Task, backups};
 
-use super::wizard::{Wizard, say};
+use super::dialogue::Dialogue;
+use super::screen::say;
 use crate::cli::menu::Menu;
 use crate::cli::print::{paths_by_directory, summarize_paths, time, wrap};
 
 /// A backup from this member's own host is preferred if it is this close to the restored one.
 const SAME_KEYS_WITHIN: SignedDuration = SignedDuration::from_hours(24);
 
-impl Wizard<'_> {
+impl Dialogue<'_> {
     /// For a host without a member. kubeadm and k3s need the files before they are installed, or they make new ones.
-    pub(super) async fn offer_files_to_blank_host(&mut self, backup: &Manifest) {
+    pub async fn offer_files_to_blank_host(&mut self, backup: &Manifest) {
         let is_missing = |path: &String| !Path::new(path).exists();
         let lacks_files = |paths: &[String]| paths.is_empty() || paths.iter().any(is_missing);
         let Some((from, files)) = self.read_files(Some(&backup.id.to_string()), lacks_files).await
@@ -36,7 +37,7 @@ impl Wizard<'_> {
     }
 
     /// For a plan that has failed. Returns whether files were put back.
-    pub(super) async fn offer_missing_files(&mut self) -> bool {
+    pub async fn offer_missing_files(&mut self) -> bool {
         if !self.may_offer_files() {
             return false;
         }
@@ -50,8 +51,19 @@ impl Wizard<'_> {
         })
     }
 
-    /// For a plan that restores a backup. Returns whether files were put back.
-    pub(super) async fn check_files(&mut self, backup_id: &str) -> bool {
+    /// For a plan, if it restores a backup. Returns whether files were put back.
+    pub async fn puts_files_back(&mut self, task: &Task) -> bool {
+        let Task::Recovery(recovery) = task else { return false };
+        let Some(source) = recovery.sources.as_ref().and_then(|all| all.sources.first()) else {
+            return false;
+        };
+        match &source.origin {
+            Origin::Backup { id } | Origin::Recorded { id, .. } => self.check_files(id).await,
+            Origin::DataDir { .. } | Origin::File { .. } => false,
+        }
+    }
+
+    async fn check_files(&mut self, backup_id: &str) -> bool {
         let Some((from, files)) = self.read_files(Some(backup_id), |_| true).await else {
             return false;
         };
@@ -72,10 +84,14 @@ impl Wizard<'_> {
     }
 
     fn may_offer_files(&self) -> bool {
-        let options = &self.options;
+        let options = self.options();
         let is_local = !options.place.is_exec() && !options.is_manual();
         let is_recovery = !options.is_rollback() && !options.is_undo();
-        is_local && is_recovery && options.is_guided && !options.dry_run && !self.has_offered_files
+        is_local
+            && is_recovery
+            && options.is_guided
+            && !options.dry_run
+            && !options.hosts.skips_included_files
     }
 
     /// The files for the backup with this ID, and the backup that has them. `is_worthwhile` gets their paths, if the
@@ -92,28 +108,30 @@ impl Wizard<'_> {
         let restored = match backup_id {
             Some(id) => catalogue.backups.iter().find(|backup| backup.id.as_str() == id)?,
             // This fails if the store has several clusters, and none is selected.
-            None => catalogue
-                .newest_of(select_timeline(&catalogue, self.options.cluster_id.as_deref()).ok()?)?,
+            None => catalogue.newest_of(
+                select_timeline(&catalogue, self.options().cluster_id.as_deref()).ok()?,
+            )?,
         };
         let backup = nearest_with_files(&catalogue, restored)?;
         backup.included.as_ref().filter(|included| is_worthwhile(&included.paths))?;
         if !self.terminal.keys().ok()?.decrypts() {
             say("The backup includes certificates or keys, which are encrypted.");
-            if self.ask_identity().is_none() {
-                self.has_offered_files = true;
+            let Some(identity) = self.ask_identity() else {
+                self.apply(Answer::WithoutIncludedFiles);
                 return None;
-            }
+            };
+            self.apply(identity);
         }
         let files = self.fetch_files(backup).await.unwrap_or_else(|error| {
             say(&format!("Cannot read the files that the backup includes: {error}."));
-            self.has_offered_files = true;
+            self.apply(Answer::WithoutIncludedFiles);
             None
         });
         Some((backup.clone(), files?))
     }
 
     async fn fetch_files(&self, backup: &Manifest) -> Result<Option<IncludedFiles>> {
-        let store = self.terminal.open_store(self.options.typed_store(), true).await?;
+        let store = self.terminal.open_store(self.options().typed_store(), true).await?;
         let Some(store) = store else { return Ok(None) };
         Ok(Some(IncludedFiles::read(store.as_ref(), backup, &self.terminal.keys()?).await?))
     }
@@ -144,8 +162,11 @@ impl Wizard<'_> {
             Some(Err(error)) => say(&format!("Cannot put them back: {error}.")),
             None => {}
         }
-        self.has_offered_files = !matches!(written, Some(Ok(())));
-        !self.has_offered_files
+        let is_put_back = matches!(written, Some(Ok(())));
+        if !is_put_back {
+            self.apply(Answer::WithoutIncludedFiles);
+        }
+        is_put_back
     }
 
     /// They are not replaced, because this host's other certificates depend on them.
@@ -166,7 +187,7 @@ impl Wizard<'_> {
             "this host has other keys in {} than the backup. Unless you have rotated them, the cluster's clients, \
              tokens and encrypted Secrets need the old ones: `{}` saves those.",
             summarize_paths(&paths),
-            fetch.line(&self.options.place)
+            fetch.line(&self.options().place)
         );
         self.terminal.notify(wrap("Warning: ", &text).trim_end());
     }
@@ -194,11 +215,11 @@ fn lacks_used_file(files: &IncludedFiles, used: &[ClusterFile]) -> bool {
     files.files().iter().any(|file| file.is_missing() && is_used(&file.path))
 }
 
-pub(super) fn is_encryption_config(content: &[u8]) -> bool {
+pub fn is_encryption_config(content: &[u8]) -> bool {
     String::from_utf8_lossy(content).contains("EncryptionConfiguration")
 }
 
-pub(super) fn encryption_advice(file: &Path) -> String {
+pub fn encryption_advice(file: &Path) -> String {
     format!(
         "Secrets are encrypted, so the API server needs --encryption-provider-config={}, and that file mounted in its pod.",
         file.display()

@@ -4,12 +4,12 @@ use quorate_advice::{Flag, Scratch};
 use quorate_context::Context;
 use quorate_input::{environment, split_list, tidy};
 use quorate_recovery::chart::{Pod, VOLUME};
-use quorate_recovery::error::RecoveryError;
+use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::situation::Growth;
-use quorate_recovery::{Goal, Options, Task};
+use quorate_recovery::{Answer, Options, Task};
 
+use super::dialogue::{Dialogue, Reply, UNCHANGED, WHAT_NEXT, left};
 use super::states::{self, Occasion};
-use super::wizard::{Round, UNCHANGED, WHAT_NEXT, Wizard, left};
 use crate::cli::keys::{BringBack, Point};
 use crate::cli::menu::Menu;
 use crate::cli::prompt::ask_or_leave;
@@ -22,13 +22,13 @@ enum Purpose<'a> {
     Grow(&'a Growth),
 }
 
-impl Wizard<'_> {
+impl Dialogue<'_> {
     /// `growth` has the menu's line for adding hosts, if the cluster has too few.
-    pub(super) async fn ask_purpose(
+    pub async fn ask_purpose(
         &mut self,
         cluster_id: &str,
         growth: Option<(&str, &Growth)>,
-    ) -> Round {
+    ) -> Result<Reply> {
         let mut entries = vec![
             ("Quit", Purpose::Quit),
             ("Bring back some deleted or changed keys (the cluster keeps running)", Purpose::Keys),
@@ -44,18 +44,18 @@ impl Wizard<'_> {
         let mut menu = Menu::new();
         entries.into_iter().for_each(|(label, purpose)| menu.add(label, purpose));
         match menu.ask(WHAT_NEXT) {
-            None | Some(Purpose::Quit) => Ok(Some(Task::Nothing(format!(
+            None | Some(Purpose::Quit) => Ok(Reply::Done(Task::Nothing(format!(
                 "{UNCHANGED} If the cluster has another problem, `doctor` names it."
             )))),
             Some(Purpose::Grow(growth)) => {
-                self.grow(growth).await.map(|()| Some(Task::Nothing(String::new())))
+                self.grow(growth).await.map(|()| Reply::Done(Task::Nothing(String::new())))
             }
             Some(Purpose::RollBack) => {
-                self.options.goal = Goal::RollBack;
+                self.apply(Answer::RollBack);
                 self.ask_state(cluster_id, Occasion::Earlier, "recover --roll-back").await
             }
             Some(Purpose::Keys) => {
-                if !self.options.names_backup() && ask_for_backup().ok_or_else(no_keys)? {
+                if !self.options().names_backup() && ask_for_backup().ok_or_else(no_keys)? {
                     self.ask_state(cluster_id, Occasion::Keys, "restore-keys PREFIX").await?;
                 }
                 self.restore_keys().await
@@ -63,19 +63,24 @@ impl Wizard<'_> {
         }
     }
 
-    async fn ask_state(&mut self, cluster_id: &str, occasion: Occasion, command: &str) -> Round {
-        while !self.options.names_backup() {
+    async fn ask_state(
+        &mut self,
+        cluster_id: &str,
+        occasion: Occasion,
+        command: &str,
+    ) -> Result<Reply> {
+        while !self.options().names_backup() {
             let catalogue = self.catalogue().await;
-            let place = &self.options.place;
+            let place = &self.options().place;
             let state = states::ask_any(catalogue.as_ref(), Some(cluster_id), occasion, place);
             let hint = format!("`{command}` takes --time, --from-backup or --from-file.");
-            self.set(state.ok_or_else(|| left(hint))?).await;
+            self.answer(Answer::State(state.ok_or_else(|| left(hint))?)).await;
         }
-        Ok(None)
+        Ok(Reply::Retry)
     }
 
     /// Continues with `history` or `restore-keys`.
-    async fn restore_keys(&self) -> Round {
+    async fn restore_keys(&self) -> Result<Reply> {
         let prefix = ask_or_leave("Key or prefix (such as /app/; Enter to quit)", None)
             .ok_or_else(no_keys)?;
         let mut menu = Menu::new();
@@ -83,7 +88,7 @@ impl Wizard<'_> {
         menu.add("The changed ones too", true);
         let includes_changed = menu.ask("Which keys?").ok_or_else(no_keys)?;
 
-        let options = &self.options;
+        let options = self.options();
         let store = self.terminal.store_flags(options.typed_store())?;
         let mut place = options.place.clone();
         place.flags.scratch = Scratch::SpoolDir;
@@ -112,7 +117,7 @@ impl Wizard<'_> {
             spool_dir,
         };
         keys.run(&Context { ui: self.terminal.ui.clone(), place }).await?;
-        Ok(Some(Task::Nothing(String::new())))
+        Ok(Reply::Done(Task::Nothing(String::new())))
     }
 }
 

@@ -6,14 +6,13 @@ use clap::Args;
 use jiff::Timestamp;
 use quorate_advice::{Call, Place};
 use quorate_context::Context;
-use quorate_recovery::error::{Question, RecoveryError, Result};
-use quorate_recovery::rejoin::{Findings, Options, Prepared, Rejoin, prepare};
+use quorate_recovery::error::{RecoveryError, Result};
+use quorate_recovery::rejoin::{Findings, Next, Options, Prepared, Question, Rejoin, prepare};
 use quorate_recovery::{Operator, id_at, section};
 use serde::Serialize;
 
-use super::screen::{next_text, plan_text, warnings};
+use super::screen::{next_text, plan_text, say, warnings};
 use super::terminal::Terminal;
-use super::wizard::say;
 use crate::cli::flags::{AccessFlags, Output};
 use crate::cli::print;
 use crate::cli::prompt::ask_or_leave;
@@ -91,22 +90,29 @@ impl Rejoining {
     /// Asks for what the plan lacks.
     async fn prepare(&mut self, terminal: &Terminal<'_>) -> Result<Prepared> {
         loop {
-            let error = match Box::pin(prepare(&self.options, terminal)).await {
-                Err(error) if terminal.is_present() => error,
-                prepared => return prepared,
-            };
-            let answered = match &error {
-                RecoveryError::Undecided { question: Question::Credentials, .. } => {
-                    say(&error.to_string());
-                    terminal.ask_for_credentials()
+            match Box::pin(prepare(&self.options, terminal)).await? {
+                Next::Plan(prepared) => return Ok(*prepared),
+                Next::Ask { question, refusal } => {
+                    self.ask(question, &refusal, terminal).ok_or(refusal)?;
                 }
-                RecoveryError::Undecided { question: Question::Endpoints, .. } => {
-                    say(&error.to_string());
-                    self.ask_endpoints()
-                }
-                _ => None,
-            };
-            answered.ok_or(error)?;
+            }
+        }
+    }
+
+    /// `None` if nobody can answer, or if the operator leaves.
+    fn ask(
+        &mut self,
+        question: Question,
+        reason: &RecoveryError,
+        terminal: &Terminal<'_>,
+    ) -> Option<()> {
+        if !terminal.is_present() {
+            return None;
+        }
+        say(&reason.to_string());
+        match question {
+            Question::Credentials => terminal.ask_for_credentials(),
+            Question::Endpoints => self.ask_endpoints(),
         }
     }
 

@@ -65,3 +65,7 @@ pub fn comparison_text(compared: &Comparison) -> String {
 pub fn command_line(arguments: &[String]) -> String {
     Vec::from_iter(arguments.iter().map(|word| shell_word(word.as_bytes()))).join(" ")
 }
+
+pub fn say(text: &str) {
+    eprint!("{}", wrap("", text));
+}

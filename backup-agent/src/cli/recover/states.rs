@@ -10,7 +10,7 @@ use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::format::import_facts::DateSource;
 use quorate_backup::format::timeline_name::{cluster_of, selector};
 use quorate_backup::resolve::windows;
-use quorate_recovery::{Comparison, Options, Origin, Source, StoreChoice, Trust, Wanted, backups};
+use quorate_recovery::{Comparison, Origin, Source, State, Trust, backups};
 
 use crate::cli::menu::Menu;
 use crate::cli::print::{time, wrap};
@@ -21,53 +21,16 @@ const NO_DELTAS: &str = "The store has no deltas, so a time selects the last bac
     cluster, `history --live` may still undo a recent mistake exactly.";
 const QUESTION: &str = "Which state do you want back?";
 
-#[derive(Clone)]
-pub enum State {
-    /// With the value for `--cluster-id`.
-    Backup(BackupSelector, String),
-    Time(Timestamp),
-    File(PathBuf),
-    /// The best that this other store has.
-    Store(String),
-    /// The members' own data, whatever the store has.
-    Survivor,
-    /// The two states of a member whose WAL does not continue its database.
-    Database,
-    Wal,
-}
-
-impl State {
-    pub fn apply(self, options: &mut Options) {
-        options.source = Wanted::Best;
-        options.hosts.in_place = true;
-        options.revision = None;
-        options.with_wal = false;
-        options.without_wal = false;
-        match self {
-            Self::Backup(id, scope) => {
-                options.source = Wanted::Backup(id);
-                options.cluster_id = Some(scope);
-            }
-            Self::Time(time) => options.source = Wanted::Time(time),
-            Self::File(path) => options.source = Wanted::File(path),
-            Self::Store(url) => options.store = StoreChoice::Typed(url),
-            Self::Survivor => options.store = StoreChoice::Ignored,
-            Self::Database => options.without_wal = true,
-            Self::Wal => options.with_wal = true,
-        }
-    }
-
-    fn of(source: &Source) -> Option<Self> {
-        let scope = selector(&source.cluster_id);
-        Some(match &source.origin {
-            Origin::DataDir { .. } if source.trust == Trust::Mismatched => Self::Database,
-            Origin::DataDir { .. } if source.base.is_some() => Self::Wal,
-            Origin::DataDir { .. } => Self::Survivor,
-            Origin::Backup { id } => Self::Backup(id.parse().ok()?, scope),
-            Origin::Recorded { .. } => Self::Backup(BackupSelector::Latest, scope),
-            Origin::File { path, .. } => Self::File(path.clone()),
-        })
-    }
+fn state_of(source: &Source) -> Option<State> {
+    let scope = selector(&source.cluster_id);
+    Some(match &source.origin {
+        Origin::DataDir { .. } if source.trust == Trust::Mismatched => State::Database,
+        Origin::DataDir { .. } if source.base.is_some() => State::Wal,
+        Origin::DataDir { .. } => State::Survivor,
+        Origin::Backup { id } => State::Backup(id.parse().ok()?, scope),
+        Origin::Recorded { .. } => State::Backup(BackupSelector::Latest, scope),
+        Origin::File { path, .. } => State::File(path.clone()),
+    })
 }
 
 pub enum Pick {
@@ -75,11 +38,6 @@ pub enum Pick {
     Best,
     Other(State),
     Earlier,
-}
-
-/// With an intact survivor that has the newest data, there is nothing to ask.
-pub fn has_real_choice(compared: &Comparison) -> bool {
-    compared.sources.first().is_some_and(|best| best.trust != Trust::Read || best.base.is_some())
 }
 
 /// Offers the best source of each kind.
@@ -92,7 +50,7 @@ pub fn ask_among_best(compared: &Comparison, place: &Place) -> Option<Pick> {
         if kinds.is_empty() {
             menu.add(row(source, compared), Some(Pick::Best));
         } else if !kinds.contains(&kind) && is_offered {
-            menu.add(row(source, compared), Some(Pick::Other(State::of(source)?)));
+            menu.add(row(source, compared), Some(Pick::Other(state_of(source)?)));
         } else {
             continue;
         }

@@ -7,11 +7,11 @@ use quorate_backup::store::{RequiredSetting, S3Options, SnapshotStore};
 use quorate_context::Ui;
 use quorate_recovery::error::RecoveryError;
 
+use super::screen::say;
 use super::states::typed_path;
 use super::terminal::Terminal;
 use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::menu::Menu;
-use crate::cli::print::wrap;
 use crate::cli::saved_access::SavedAccess;
 use crate::cli::setup::s3_access::{self, CA_FILE, ENDPOINT, KeyAnswer, REGION};
 
@@ -20,11 +20,7 @@ pub const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether another endpoint, region, CA or pair of keys may fix the error. False for an outage.
 pub fn needs_store_access(error: &RecoveryError) -> bool {
-    match error {
-        RecoveryError::Undecided { error, .. } => needs_store_access(error),
-        RecoveryError::Backup(error) => is_about_access(error),
-        _ => false,
-    }
+    matches!(error, RecoveryError::Backup(error) if is_about_access(error))
 }
 
 fn is_about_access(error: &BackupError) -> bool {
@@ -43,7 +39,6 @@ fn is_about_access(error: &BackupError) -> bool {
 /// The nearby stores with backups, if the error is that the store has none.
 pub fn other_stores(error: &RecoveryError) -> Option<&[String]> {
     match error {
-        RecoveryError::Undecided { error, .. } => other_stores(error),
         RecoveryError::Backup(BackupError::EmptyStore { others }) if !others.is_empty() => {
             Some(others)
         }
@@ -166,10 +161,6 @@ async fn check(flags: &mut OptionalStoreFlags, options: &mut S3Options) -> Resul
         }
         adopted.extend(required);
     }
-}
-
-fn say(text: &str) {
-    eprint!("{}", wrap("", text));
 }
 
 #[cfg(test)]

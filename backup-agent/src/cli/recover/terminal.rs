@@ -51,6 +51,7 @@ pub struct Terminal<'a> {
     /// Set by `--yes`.
     is_confirmed: bool,
     typed_credentials: RefCell<Option<Credentials>>,
+    typed_identity: RefCell<Option<String>>,
     hosts: RefCell<Option<Hosts>>,
     leases: LeaseWatch,
     /// What has been said, so that a new round of planning does not repeat it.
@@ -74,6 +75,7 @@ impl<'a> Terminal<'a> {
             borrowed: RefCell::default(),
             is_confirmed: yes,
             typed_credentials: RefCell::default(),
+            typed_identity: RefCell::default(),
             hosts: RefCell::default(),
             leases: LeaseWatch::default(),
             notified: RefCell::default(),
@@ -106,6 +108,7 @@ impl<'a> Terminal<'a> {
 
     /// Fails unless the file has a private key.
     pub fn use_identity_file(&self, path: PathBuf) -> Result<()> {
+        self.typed_identity.replace(Some(path.display().to_string()));
         Keys::new(Vec::new(), Some(&path))?;
         if let Some(store) = &mut *self.store.borrow_mut() {
             store.set_identity_file(path);
@@ -115,6 +118,11 @@ impl<'a> Terminal<'a> {
 
     pub fn cluster_flags(&self, endpoints: Vec<String>) -> ClusterFlags {
         ClusterFlags::new(endpoints, self.access.clone())
+    }
+
+    /// The identity file that was typed last.
+    pub fn typed_identity(&self) -> Option<String> {
+        self.typed_identity.borrow().clone()
     }
 
     /// The store's flags with the answers so far. `url` replaces the configured store.

@@ -2,18 +2,12 @@
 
 use std::path::Path;
 
-use jiff::Timestamp;
 use quorate_advice::{Hint, Tip};
 use quorate_backup::error::BackupError;
-use quorate_backup::format::manifest::Manifest;
 use quorate_backup::resolve::Refusal;
 use quorate_client::ClientError;
 use quorate_control::ControlError;
 use quorate_files::FileError;
-
-use crate::facts::Survey;
-use crate::options::Directory;
-use crate::situation::Situation;
 
 pub type Result<T, E = RecoveryError> = std::result::Result<T, E>;
 
@@ -31,50 +25,9 @@ pub enum RecoveryError {
     /// A store, a file or a request to the cluster failed, as it could during a backup.
     #[error(transparent)]
     Backup(BackupError),
-    /// An error that a person can resolve by answering a question. For a script, it is just `error`.
-    #[error("{error}")]
-    Undecided { error: Box<Self>, question: Question },
-}
-
-/// What a plan lacks. Every answer is a change of the options or the credentials.
-#[derive(Clone, Debug)]
-pub enum Question {
-    /// Which of this host's members is meant. The first has the most data.
-    Member(Vec<String>),
-    /// How to reach these hosts with ssh.
-    Hosts(Vec<String>),
-    /// Which state to bring back.
-    Source {
-        cluster_id: Option<String>,
-        has_survivor: bool,
-    },
-    /// Where the key to the backups is.
-    Identity,
-    Credentials,
-    /// The survey calls for something else than a recovery, or for more knowledge.
-    Situation(Box<Situation>),
-    /// Whether to resume or to undo the recovery that began then.
-    Interrupted {
-        began: Timestamp,
-        is_rollback: bool,
-        undoes_rollback: bool,
-        was_undoing: bool,
-    },
-    /// This host has no member. The survey is of the backup's members.
-    NotInstalled {
-        survey: Box<Survey>,
-        backup: Option<Box<Manifest>>,
-    },
-    /// The survivors of a manual recovery. This host's data directory is the default.
-    Survivors(Option<Directory>),
-    /// Where a manual recovery writes its data, outside these survivors.
-    NewDataDir(Vec<Directory>),
-    /// A client URL of the cluster to rejoin.
-    Endpoints,
-    /// What to do with this cluster, which has a quorum.
-    Purpose {
-        cluster_id: String,
-    },
+    /// A step has found that the credentials are not those of a root user in the data that it restores.
+    #[error(transparent)]
+    Credentials(Box<Self>),
 }
 
 impl From<BackupError> for RecoveryError {
@@ -154,14 +107,6 @@ impl RecoveryError {
         BackupError::damaged(what).into()
     }
 
-    /// Attaches a question, unless there is one already.
-    pub fn asking(self, question: Question) -> Self {
-        match self {
-            Self::Undecided { .. } => self,
-            error => Self::Undecided { error: Box::new(error), question },
-        }
-    }
-
     /// Keeps the message and the exit code.
     pub fn with_hint(self, hint: impl Into<Hint>) -> Self {
         match self {
@@ -169,7 +114,7 @@ impl RecoveryError {
             Self::Refused { what, .. } => Self::refused(what, hint),
             Self::Host { what, .. } => Self::host(what, hint),
             Self::Backup(error) => Self::Backup(error.with_hint(hint)),
-            Self::Undecided { error, question } => error.with_hint(hint).asking(question),
+            Self::Credentials(error) => Self::Credentials(Box::new(error.with_hint(hint))),
         }
     }
 
@@ -185,7 +130,7 @@ impl RecoveryError {
             Self::Refused { .. } => 7,
             Self::Host { .. } => 8,
             Self::Backup(error) => error.exit_code(),
-            Self::Undecided { error, .. } => error.exit_code(),
+            Self::Credentials(error) => error.exit_code(),
         }
     }
 
@@ -196,7 +141,7 @@ impl RecoveryError {
             | Self::Refused { hint, .. }
             | Self::Host { hint, .. } => Some(hint.clone()),
             Self::Backup(error) => error.hint(),
-            Self::Undecided { error, .. } => error.hint(),
+            Self::Credentials(error) => error.hint(),
         }
     }
 }

@@ -2,7 +2,9 @@
 //! a backup. This is a library; the crate `quorate-backup-agent` parses the flags and prints.
 //!
 //! ```text
-//! Options ──prepare──► Recovery ──plan──► Plan ──(the operator confirms)──► run ──► Outcome
+//! Options ──plan──► Next ─┬─► Recovery ──(the operator confirms its Plan)──► run ──► Outcome
+//!    ▲                    └─► Question or Offer ─┐
+//!    └──────────────── Answer ◄──────────────────┘
 //! ```
 //!
 //! - The `planner` takes a `survey` of the hosts and the store, from which a pure `decision` follows. If that
@@ -12,7 +14,7 @@
 //! - `steps` has one list for each mode. The `journal` records their progress, so that an interrupted
 //!   recovery resumes, and `undo` reverses them.
 //! - A `rollback` returns a working cluster to an earlier state, with the same steps.
-//! - Where a person could decide, an error has a [`error::Question`]. A `situation` has the gentler remedies.
+//! - Where a person could decide, the planner returns a [`Question`] or an [`Offer`]. A `situation` has the gentler remedies.
 //! - In place, the steps stop, edit and start each member through `quorate_control`. `host` reads and moves its data.
 //! - In a release of the Helm chart, `pods` finds the pod that recovers, and controls the others.
 //! - `rejoin` adds one host to a running cluster, with the same parts.
@@ -21,6 +23,7 @@
 
 mod access;
 mod afterwards;
+mod answer;
 pub mod chart;
 pub mod decision;
 pub mod error;
@@ -69,14 +72,17 @@ use survivor::Exported;
 use workspace::Workspace;
 
 pub use access::Access;
+pub use answer::{Answer, State};
 pub use in_place::id_at;
 pub use operator::{Operator, Store};
 pub use options::{
-    Directory, Goal, HostOptions, ManualOptions, Options, StoreChoice, TargetOptions, Wanted,
+    Directory, Goal, HostOptions, ManualOptions, Options, StoreChoice, TargetOptions, WalChoice,
+    Wanted,
 };
 pub use plan::Plan;
 pub use planner::{
-    Task, backups, check_data_dir, data_dir_of, may_use_service_store, prepare, prepare_in_pods,
+    Next, Offer, OpenQuestion, Question, Task, backups, check_data_dir, data_dir_of,
+    may_use_service_store, plan,
 };
 pub use recovery::{Outcome, Recovery};
 pub use report::RecoveryReport;

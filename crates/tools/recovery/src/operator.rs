@@ -1,5 +1,5 @@
 //! What a recovery needs from the command that runs it: credentials, encryption keys, the backup store and
-//! connections. It asks nothing here. A plan that lacks an answer fails with a [`Question`](crate::error::Question).
+//! connections. It asks nothing here: the planner returns its questions.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,8 +13,7 @@ use quorate_control::ssh::Destination;
 use quorate_control::{Host, Hosts, MemberSetup};
 
 use super::Access;
-use super::member::Administrators;
-use crate::error::{Question, Result};
+use crate::error::Result;
 
 /// The backup store, or `None` if the recovery runs without a store.
 pub type Store = Option<Arc<dyn SnapshotStore>>;
@@ -31,13 +30,6 @@ pub trait Operator {
     fn access_to(&self, member: &MemberSetup) -> Result<Access> {
         let given = self.access(Vec::from_iter(member.local_url().cloned()))?;
         Ok(given.with_detected(&member.installation))
-    }
-
-    /// [`Self::access_to`], if its credentials are those of one of `users`.
-    fn access_as(&self, member: &MemberSetup, users: &Administrators) -> Result<Access> {
-        let access = self.access_to(member)?;
-        users.check(&access).map_err(|error| error.asking(Question::Credentials))?;
-        Ok(access)
     }
 
     /// The connections to other hosts. They outlast a plan, so that nobody logs in twice.

@@ -19,8 +19,7 @@ pub struct Options {
     pub source: Wanted,
     /// Where the deltas of [`Wanted::Backup`] stop.
     pub revision: Option<i64>,
-    pub with_wal: bool,
-    pub without_wal: bool,
+    pub wal: WalChoice,
     pub tail: Tail,
     pub cluster_id: Option<String>,
     pub store: StoreChoice,
@@ -57,11 +56,25 @@ pub enum Goal {
 /// The state to bring back.
 #[derive(Clone, Debug)]
 pub enum Wanted {
+    /// As [`Self::Best`], but a person is offered any real alternatives first.
+    Open,
     /// The newest that any source has.
     Best,
     Backup(BackupSelector),
     Time(Timestamp),
     File(PathBuf),
+}
+
+/// What to do with the member's WAL, if its database cannot use it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WalChoice {
+    /// As [`Self::Automatic`], but a person who names a snapshot file is offered the WAL first.
+    Open,
+    Automatic,
+    /// `--with-wal`.
+    With,
+    /// `--without-wal`.
+    Without,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,6 +103,10 @@ pub struct HostOptions {
     pub skips_repair: bool,
     /// The operator gives up a cluster that serves, for better data.
     pub replaces_cluster: bool,
+    /// The operator has declined the files that the backup includes, or they cannot be read.
+    pub skips_included_files: bool,
+    /// The names of the members that the operator has started in place of a recovery.
+    pub started: Option<String>,
 }
 
 /// For a recovery that changes no installation.
@@ -139,7 +156,15 @@ impl Options {
     }
 
     pub fn names_backup(&self) -> bool {
-        !matches!(self.source, Wanted::Best)
+        !matches!(self.source, Wanted::Open | Wanted::Best)
+    }
+
+    pub fn with_wal(&self) -> bool {
+        self.wal == WalChoice::With
+    }
+
+    pub fn without_wal(&self) -> bool {
+        self.wal == WalChoice::Without
     }
 
     pub fn backup(&self) -> Option<&BackupSelector> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate_control::config_file::remove;
 use serde::{Deserialize, Serialize};
 
-use crate::error::{Question, RecoveryError, Result};
+use crate::error::{RecoveryError, Result};
 use crate::host::check_scratch_space;
 use crate::options::{Goal, HostOptions, StoreChoice, Wanted};
 use crate::{Journal, Mode, Options, Phase, SourceRequest, SurvivorFacts};
@@ -26,39 +26,20 @@ pub struct Rollback {
 }
 
 impl Rollback {
-    /// `None` unless the options ask for one. `present` is a member's data, and `id` the recovery's ID.
+    /// `present` is a member's data, and `id` the recovery's ID.
     pub fn plan(
         options: &Options,
-        present: Option<&SurvivorFacts>,
+        present: &SurvivorFacts,
         directory: &Path,
         id: &str,
-    ) -> Result<Option<Self>> {
-        if !options.is_rollback() {
-            return Ok(None);
-        }
-        let Some(present) = present.filter(|facts| !facts.cluster_id.is_empty()) else {
-            return Err(RecoveryError::refused(
-                "cannot roll back: the member has no readable data",
-                "If the cluster is lost, run `recover` without flags. Otherwise use a healthy member.",
-            ));
-        };
-        let (cluster_id, size_bytes) = (present.cluster_id.clone(), present.size_bytes);
-        if !options.names_backup() {
-            let error = RecoveryError::configuration(
-                "a rollback needs a state to return to",
-                "Pass --roll-back with --time, --from-backup or --from-file.",
-            );
-            return Err(error
-                .asking(Question::Source { cluster_id: Some(cluster_id), has_survivor: false }));
-        }
-        check_scratch_space(directory, size_bytes)?;
-        let saved_state = directory.join(format!("{PREFIX}{id}.db"));
-        Ok(Some(Self {
-            cluster_id,
-            saved_state,
-            size_bytes,
+    ) -> Result<Self> {
+        check_scratch_space(directory, present.size_bytes)?;
+        Ok(Self {
+            cluster_id: present.cluster_id.clone(),
+            saved_state: directory.join(format!("{PREFIX}{id}.db")),
+            size_bytes: present.size_bytes,
             is_undo: options.goal == Goal::UndoRollback,
-        }))
+        })
     }
 }
 

@@ -11,7 +11,7 @@ use quorate_control::{Hosts, MemberSetup, check_start};
 use quorate_observe::member_address::ListedBy;
 
 use crate::decision::{Better, Decision};
-use crate::error::{Question, RecoveryError, Result};
+use crate::error::{RecoveryError, Result};
 use crate::facts::{Data, Host, Serving, Survey};
 use crate::host::{self, Operation, manage};
 use crate::in_place::new_id;
@@ -166,9 +166,9 @@ impl Situation {
     }
 
     /// What a script gets, and whoever leaves the question.
-    pub(crate) fn into_error(self) -> RecoveryError {
+    pub(crate) fn refusal(&self) -> RecoveryError {
         let recover = || Hint::default().code(Call::new(["recover"]).as_root());
-        let error = match &self.decision {
+        match &self.decision {
             Decision::Examine(hosts) => {
                 let ssh = hosts.iter().filter_map(|index| self.destination(*index));
                 let ssh = Vec::from_iter(ssh.map(|host| host.to_string())).join(",");
@@ -194,8 +194,7 @@ impl Situation {
                 "nothing was changed",
                 Hint::default().code(Call::new(["doctor"]).as_root()).then(" shows more."),
             ),
-        };
-        error.asking(Question::Situation(Box::new(self)))
+        }
     }
 
     fn serves(&self, cluster: &Serving) -> RecoveryError {

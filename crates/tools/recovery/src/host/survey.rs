@@ -19,7 +19,7 @@ use quorate_host::installation::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::error::{Question, RecoveryError, Result};
+use crate::error::{RecoveryError, Result};
 use crate::inventory::SurvivorFacts;
 use crate::member::certificates;
 use crate::member::{Administrators, identify};
@@ -72,6 +72,15 @@ impl MemberSurvey {
     }
 }
 
+/// The names of this host's members, if `name` does not select one of them. The first has the most data.
+pub fn ambiguous_members(name: Option<&str>) -> Option<Vec<String>> {
+    let mut detection = detect_members();
+    if let Some(name) = name {
+        select_member(&mut detection, name);
+    }
+    (detection.installations.len() > 1).then(|| newest_first(&detection.installations))
+}
+
 pub fn survey(name: Option<&str>) -> Result<Survey> {
     let mut detection = detect_members();
     let all = Vec::from_iter(detection.installations.iter().map(|member| member.name.clone()));
@@ -91,8 +100,7 @@ pub fn survey(name: Option<&str>) -> Result<Survey> {
         return Err(RecoveryError::refused(
             format!("this host has several members: {}", names.collect::<Vec<_>>().join(", ")),
             "Run the command on that host, and select one with --member NAME.",
-        )
-        .asking(Question::Member(newest_first(&detection.installations))));
+        ));
     }
     let is_conflict = |problem: &&Problem| problem.kind == ProblemKind::Conflict;
     if let Some(conflict) = detection.problems.iter().find(is_conflict) {

@@ -12,7 +12,8 @@ use quorate_control::{Hosts, check_start};
 
 use super::context::Planner;
 use super::hosts::{SurveyedHost, WithData};
-use crate::error::{Question, RecoveryError, Result};
+use super::question::{Planning, Question, ask};
+use crate::error::{RecoveryError, Result};
 use crate::facts::{Host, Survey};
 use crate::host::{check_data_space, check_scratch_space};
 use crate::in_place::Unexamined;
@@ -23,7 +24,7 @@ use crate::text::list;
 use crate::{Access, InPlace, Options, Workspace};
 
 /// Fails unless the recovery can stop every member of the cluster that it replaces.
-pub fn reject_uncontrolled(survey: &Survey, named: &[Destination]) -> Result<()> {
+pub fn reject_uncontrolled(survey: &Survey, named: &[Destination]) -> Planning<()> {
     let is_out_of_reach = |host: &&Host| {
         !host.is_examined() && host.serving().is_some_and(|serving| serving.n_members > 1)
     };
@@ -40,7 +41,7 @@ pub fn reject_uncontrolled(survey: &Survey, named: &[Destination]) -> Result<()>
         format!("a cluster without the lost data serves on {names}, and must be stopped too"),
         "Add their hosts to --ssh, or stop their members.",
     );
-    Err(error.asking(Question::Hosts(all.map(|host| host.to_string()).collect())))
+    Err(ask(Question::Hosts(all.map(|host| host.to_string()).collect()), error))
 }
 
 /// Fails if a one-member cluster with data serves on a host that the recovery does not control. The source need not list that

@@ -4,10 +4,12 @@ use std::cell::{OnceCell, RefCell};
 use std::path::{Path, PathBuf};
 
 use quorate_advice::Flag;
-use quorate_control::Hosts;
 use quorate_control::ssh::Destination;
+use quorate_control::{Hosts, MemberSetup};
 
+use super::question::{Planning, Question, ask};
 use crate::error::{RecoveryError, Result};
+use crate::member::Administrators;
 use crate::operator::{Operator, Store};
 use crate::options::{Options, StoreChoice};
 use crate::prober::Prober;
@@ -32,6 +34,13 @@ pub struct Planner<'a> {
 impl<'a> Planner<'a> {
     pub fn new(options: &'a Options, operator: &'a dyn Operator, work_dir: PathBuf) -> Self {
         Self { options, operator, work_dir, prober: Prober::default() }
+    }
+
+    /// [`Operator::access_to`], if its credentials are those of one of `users`.
+    pub fn access_as(&self, member: &MemberSetup, users: &Administrators) -> Planning<Access> {
+        let access = self.operator.access_to(member)?;
+        users.check(&access).map_err(|error| ask(Question::Credentials, error))?;
+        Ok(access)
     }
 
     /// Lets a host without a store, such as one that was wiped, use that of the first of `lenders` that it can read. Returns the

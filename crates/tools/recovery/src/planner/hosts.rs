@@ -8,9 +8,10 @@ use quorate_control::state::{HELD_BY, state_dir};
 use quorate_control::{ControlPlane, Hosts};
 use quorate_host::installation::{Kind, ProblemKind};
 
+use super::question::{Planning, Question, Stop, ask};
 use crate::afterwards::add_by_hand;
 use crate::error::{RecoveryError, Result};
-use crate::host::{Data, MemberSurvey, Operation, Survey};
+use crate::host::{Data, MemberSurvey, Operation, Survey, ambiguous_members};
 use crate::k3s;
 use crate::sources::{Candidates, Survivor, Unreadable, Wal};
 use crate::{MemberTarget, Options, SurvivorFacts};
@@ -34,15 +35,11 @@ pub async fn survey_hosts(
     connections: &Hosts,
     options: &Options,
     abandoned: Option<&str>,
-) -> Result<Vec<SurveyedHost>> {
+) -> Planning<Vec<SurveyedHost>> {
     let all = [None].into_iter().chain(options.hosts.ssh.iter().map(Some));
-    let surveys = all.map(|ssh| async move {
-        let operation = Operation::Survey(options.hosts.member.clone().filter(|_| ssh.is_none()));
-        let survey = connections.get(ssh).run(operation).await.map_err(with_leave_out_hint)?;
-        Ok(SurveyedHost { ssh: ssh.cloned(), survey })
-    });
+    let surveys = all.map(|ssh| survey_host(connections, ssh, options));
     let mut hosts: Vec<SurveyedHost> = Vec::new();
-    for host in join_all(surveys).await.into_iter().collect::<Result<Vec<_>>>()? {
+    for host in join_all(surveys).await.into_iter().collect::<Planning<Vec<_>>>()? {
         // The list may name a host twice, or include this one.
         let is_same = |known: &SurveyedHost| known.survey.identity == host.survey.identity;
         if !hosts.iter().any(is_same) {
@@ -51,6 +48,24 @@ pub async fn survey_hosts(
         }
     }
     Ok(hosts)
+}
+
+async fn survey_host(
+    connections: &Hosts,
+    ssh: Option<&Destination>,
+    options: &Options,
+) -> Planning<SurveyedHost> {
+    let name = options.hosts.member.as_deref().filter(|_| ssh.is_none());
+    let error = match connections.get(ssh).run(Operation::Survey(name.map(str::to_owned))).await {
+        Ok(survey) => return Ok(SurveyedHost { ssh: ssh.cloned(), survey }),
+        Err(error) => with_leave_out_hint(error),
+    };
+    if ssh.is_none()
+        && let Some(names) = ambiguous_members(name)
+    {
+        return Err(ask(Question::Member(names), error));
+    }
+    Err(Stop::Fail(error))
 }
 
 /// Suggests leaving the host out of `--ssh`. That is safe at this point, because nothing has been changed yet.

@@ -18,12 +18,13 @@ use super::hosts::{
     SurveyedHost, WithData, candidates, control_plane_of, describe_member, different_clusters,
     local_member, survey_hosts, warnings, with_data,
 };
+use super::question::{Planning, Question, ask};
 use super::set_aside::{newer_siblings, set_aside};
-use super::source::{select, which_source};
+use super::source::{plan_rollback, select, which_source};
 use super::store::{OpenStore, settle_succession};
 use super::target::{new_request, reject_inside};
 use crate::decision::{Answers, Decision, Sorted, decide, sort};
-use crate::error::{Question, Result};
+use crate::error::Result;
 use crate::facts::Survey;
 use crate::host::{Data, MemberSurvey};
 use crate::in_place::{HostPlan, InPlace, LossEvidence, new_id};
@@ -42,14 +43,14 @@ use crate::{Access, Inventory, Journal, MemberTarget, Options, Phase, RecoverReq
 const CONTAINER_MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 
 /// Surveys, decides, and plans a recovery if that is the decision.
-pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recovery> {
+pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Planning<Recovery> {
     let options = planner.options;
     let connections = connections(options, planner.operator)?;
     let earlier_plan = earlier.as_ref().and_then(|journal| journal.request().in_place.as_ref());
     let examined = survey_hosts(&connections, options, earlier_plan.map(|old| &*old.id)).await;
-    let examined = examined.map_err(|error| match &options.hosts.ssh[..] {
-        [] => error,
-        named => error.asking(Question::Hosts(named.iter().map(ToString::to_string).collect())),
+    let examined = examined.map_err(|stop| match &options.hosts.ssh[..] {
+        [] => stop,
+        named => stop.or_ask(Question::Hosts(named.iter().map(ToString::to_string).collect())),
     })?;
     let local = &local_member(&examined[0].survey, true)?.setup;
     reject_inside(&planner.work_dir, &local.data_dir(), "--work-dir")?;
@@ -63,7 +64,7 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
     // Starting or rejoining a member needs no store.
     let has_survivor = !sorted.survivors.is_empty();
     let borrowed = borrowed
-        .map_err(|error| error.asking(Question::Source { cluster_id: None, has_survivor }))?;
+        .map_err(|error| ask(Question::Source { cluster_id: None, has_survivor }, error))?;
     let mut options = options.clone();
     if !borrowed.is_empty() {
         options.place.flags.store = borrowed;
@@ -84,13 +85,13 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
         .await
 }
 
-/// The hosts of a recovery. Any other decision is an error with a question.
+/// The hosts of a recovery. Any other decision is a question.
 async fn recovery_or_question(
     planner: &Planner<'_>,
     survey: &Survey,
     examined: &[SurveyedHost],
     connections: &Hosts,
-) -> Result<Sorted> {
+) -> Planning<Sorted> {
     let options = planner.options;
     if options.is_rollback() {
         return Ok(present_members(options, survey));
@@ -103,7 +104,7 @@ async fn recovery_or_question(
         skips_hosts: options.hosts.skips_hosts || !options.is_guided,
         skips_repair: wants_recovery || !options.is_guided || !is_repairable,
         replaces_cluster: options.hosts.replaces_cluster,
-        has_named_source: options.names_backup() && !options.with_wal,
+        has_named_source: options.names_backup() && !options.with_wal(),
         is_script: !options.is_guided,
     };
     if !answers.skips_repair && !survey.hosts[0].is_running() {
@@ -117,7 +118,11 @@ async fn recovery_or_question(
             reject_uncontrolled(survey, &options.hosts.ssh)?;
             Ok(sorted)
         }
-        other => Err(Situation::new(survey.clone(), other, examined).into_error()),
+        other => {
+            let situation = Situation::new(survey.clone(), other, examined);
+            let refusal = situation.refusal();
+            Err(ask(Question::Situation(Box::new(situation)), refusal))
+        }
     }
 }
 
@@ -143,10 +148,10 @@ async fn plan_recovery(
     (survey, sorted): (&Survey, &Sorted),
     store: Result<OpenStore>,
     earlier: Option<Journal>,
-) -> Result<Recovery> {
+) -> Planning<Recovery> {
     let options = planner.options;
     if let Some((one, other)) = sorted.conflict {
-        return Err(different_clusters([&surveyed[one], &surveyed[other]]));
+        return Err(different_clusters([&surveyed[one], &surveyed[other]]).into());
     }
     let [survivors, strays] = [&sorted.survivors, &sorted.strays].map(|indexes| {
         Vec::from_iter(indexes.iter().filter_map(|index| WithData::of(&surveyed[*index])))
@@ -154,7 +159,7 @@ async fn plan_recovery(
     let present = survivors.iter().copied().chain(with_data(surveyed)).next().map(|it| it.facts);
     let id = new_id();
     let state_dir = planner.work_dir.parent().unwrap_or(&planner.work_dir);
-    let rollback = Rollback::plan(options, present, state_dir, &id)?;
+    let rollback = plan_rollback(options, present, state_dir, &id)?;
     if let Some(rollback) = rollback.as_ref().filter(|rollback| !rollback.is_undo) {
         reject_serving_successor(survey, rollback)?;
     }
@@ -202,7 +207,7 @@ async fn plan_recovery(
     let controlled =
         Vec::from_iter(controlled.filter_map(|host| Some(&*host.serving()?.cluster_id)));
     Box::pin(settle_succession(planner, &mut workspace, catalogue.as_ref(), &controlled)).await?;
-    Recovery::new(options, workspace, choice, earlier)
+    Ok(Recovery::new(options, workspace, choice, earlier)?)
 }
 
 /// Checks that the cluster is lost and that the hosts are fit. Returns the means to connect to the
@@ -211,7 +216,7 @@ async fn check(
     planner: &Planner<'_>,
     (surveyed, connections): (&[SurveyedHost], &Hosts),
     in_place: &mut InPlace,
-) -> Result<Access> {
+) -> Planning<Access> {
     let (operator, is_fenced) = (planner.operator, planner.options.others_are_off);
     let mut access = operator.access_to(in_place.first())?;
     let members: Vec<_> = surveyed.iter().filter_map(|host| host.survey.member.as_ref()).collect();
@@ -225,7 +230,7 @@ async fn check(
     if let Some(Data::Readable(_, users)) =
         with_data(surveyed).find(is_source).map(|data| &data.member.data)
     {
-        access = operator.access_as(in_place.first(), users)?;
+        access = planner.access_as(in_place.first(), users)?;
     }
     // A backup's users are known only after the confirmation, and are probably the same as today's.
     if let Data::Readable(_, users) = &members[0].data
@@ -233,7 +238,7 @@ async fn check(
         && access.credentials.is_none()
         && in_place.source_member.is_none()
     {
-        access = operator.access_as(in_place.first(), users)?;
+        access = planner.access_as(in_place.first(), users)?;
     }
     check_starts(connections, surveyed).await?;
     check_hosts(planner, &access, surveyed, in_place).await?;
@@ -284,18 +289,18 @@ async fn find_source(
     store: Result<OpenStore>,
     earlier: Option<&Journal>,
     rollback: Option<&Rollback>,
-) -> Result<(OpenStore, Choice)> {
+) -> Planning<(OpenStore, Choice)> {
     let question = which_source(&found, rollback);
     let open = OpenStore::accept(planner, store, &found).await;
-    let open = open.map_err(|error| error.asking(question.clone()))?;
+    let open = open.map_err(|error| ask(question.clone(), error))?;
     let is_abandoned = earlier.is_some_and(|journal| journal.phase() == Phase::Serving);
     let is_cluster_chosen = is_abandoned || planner.options.names_backup();
     if let Some(catalogue) = open.catalogue.as_ref().filter(|_| !is_cluster_chosen) {
         let checked = reject_accidental_cluster(catalogue, survivors);
-        checked.map_err(|error| error.asking(question.clone()))?;
+        checked.map_err(|error| ask(question.clone(), error))?;
     }
     let choice = select(planner, found, open.history(&planner.operator.keys()?), rollback).await?;
-    choice.reject_empty().map_err(|error| error.asking(question))?;
+    choice.reject_empty().map_err(|error| ask(question, error))?;
     Ok((open, choice))
 }
 

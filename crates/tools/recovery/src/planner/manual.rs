@@ -14,10 +14,11 @@ use quorate_host::installation::Installation;
 
 use super::context::Planner;
 use super::members::members;
+use super::question::{Planning, Question, ask};
 use super::source::check_key_of;
 use super::store::settle_succession;
 use super::target::{is_same_source, new_request, reject_inside};
-use crate::error::{Question, RecoveryError, Result};
+use crate::error::{RecoveryError, Result};
 use crate::options::{Directory, Options, absolute};
 use crate::sources::{
     Candidates, History, Origin, Survivor, Unreadable, Wal, choose, inventory_of, unusable_store,
@@ -26,26 +27,26 @@ use crate::survivor::{read_stopped, reread_joined};
 use crate::{Access, Inventory, Journal, Phase, RecoverRequest, Recovery, SourceRequest};
 
 /// Resumes the `earlier` recovery, or plans a new one if there is none or it has nothing left to resume.
-pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recovery> {
+pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Planning<Recovery> {
     let Some(journal) = earlier else { return plan(planner, None).await };
     let (options, request) = (planner.options, journal.request());
     // `latest` or the same file name may now refer to different data.
     let source_may_have_changed = options.names_backup() && !journal.has_source();
     let is_same = is_same_source(options, &request.source)?;
     let why_not_resumed = match journal.phase() {
-        _ if options.is_undo() => return resume(planner, request).await,
+        _ if options.is_undo() => return Ok(resume(planner, request).await?),
         Phase::RolledBack => "was rolled back",
         Phase::Preparing if source_may_have_changed || !is_same => "has not changed anything",
         Phase::Finished if !responds(planner, request).await? => {
             reject_old_source(options, request)?;
             "is finished, and its cluster does not respond"
         }
-        _ if is_same => return resume(planner, request).await,
+        _ if is_same => return Ok(resume(planner, request).await?),
         _ => {
             return Err(RecoveryError::refused(
                 format!("the recovery in {} has another source", planner.work_dir.display()),
                 "Omit the source to resume it, add --undo to roll it back, or use another --work-dir.",
-            ));
+            ).into());
         }
     };
     journal.lock()?;
@@ -56,7 +57,7 @@ pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<
     plan(planner, Some(journal)).await
 }
 
-async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recovery> {
+async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Planning<Recovery> {
     let (options, operator) = (planner.options, planner.operator);
     let (store, keys) = (planner.store(None, false).await?, operator.keys()?);
     let directories = directories(planner)?;
@@ -68,7 +69,7 @@ async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recover
     let catalogue = match store.as_deref() {
         Some(store) if needs_backup => Some(Catalogue::read_expecting_backups(store).await?),
         Some(store) => Some(Catalogue::read(store).await.map_err(unusable_store)?),
-        None if options.backup().is_some() => return Err(RecoveryError::no_store()),
+        None if options.backup().is_some() => return Err(RecoveryError::no_store().into()),
         None => None,
     };
     let history = store.as_deref().zip(catalogue.as_ref());
@@ -91,7 +92,7 @@ async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recover
     let connections = (store, access(planner, &request)?, Hosts::default());
     let mut workspace = planner.workspace(request, choice.inventory.clone(), connections)?;
     Box::pin(settle_succession(planner, &mut workspace, catalogue.as_ref(), &[])).await?;
-    Recovery::new(options, workspace, choice, earlier)
+    Ok(Recovery::new(options, workspace, choice, earlier)?)
 }
 
 /// The flags override the earlier run's values. The journal rejects those that may not change.
@@ -200,7 +201,7 @@ fn reject_old_source(options: &Options, earlier: &RecoverRequest) -> Result<()> 
 }
 
 /// The survivors' directories: as they were named, or else from detection.
-fn directories(planner: &Planner<'_>) -> Result<Vec<Directory>> {
+fn directories(planner: &Planner<'_>) -> Planning<Vec<Directory>> {
     let options = planner.options;
     if options.manual.survivors.is_some() || options.names_backup() {
         return Ok(options.manual.survivors.clone().unwrap_or_default());
@@ -216,7 +217,7 @@ fn directories(planner: &Planner<'_>) -> Result<Vec<Directory>> {
                 hint += " Name the new directory with --data-dir.";
             }
             let error = RecoveryError::configuration("no recovery source was specified", hint);
-            Err(error.asking(Question::Survivors(own)))
+            Err(ask(Question::Survivors(own), error))
         }
     }
 }
@@ -263,15 +264,15 @@ async fn read_all(directories: &[Directory]) -> Result<Candidates> {
     Ok(found)
 }
 
-fn new_data_dir(options: &Options, survivors: &[Directory]) -> Result<PathBuf> {
+fn new_data_dir(options: &Options, survivors: &[Directory]) -> Planning<PathBuf> {
     if let Some(path) = &options.manual.data_dir {
-        return check_data_dir(absolute(path)?, survivors);
+        return Ok(check_data_dir(absolute(path)?, survivors)?);
     }
     let error = RecoveryError::configuration(
         "no target data directory was specified",
         "Add --data-dir DIR. The directory must be empty or not exist.",
     );
-    Err(error.asking(Question::NewDataDir(survivors.to_vec())))
+    Err(ask(Question::NewDataDir(survivors.to_vec()), error))
 }
 
 pub fn check_data_dir(path: PathBuf, survivors: &[Directory]) -> Result<PathBuf> {

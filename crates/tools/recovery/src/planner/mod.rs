@@ -1,5 +1,7 @@
-//! Turns the options into a recovery request: `mode` decides between `manual` and `in_place`, and each of those
-//! starts a new recovery or resumes the one in the work directory. `pods` does both for a Helm release.
+//! Turns the options into a plan, or into the `next` question.
+//!
+//! `mode` decides between `manual` and `in_place`, and each of those starts a new recovery or resumes the one in the
+//! work directory. `pods` does both for a Helm release.
 
 mod checks;
 mod context;
@@ -8,7 +10,9 @@ mod in_place;
 mod manual;
 mod members;
 mod mode;
+mod next;
 mod pods;
+mod question;
 mod resume;
 mod set_aside;
 mod source;
@@ -20,7 +24,8 @@ pub use hosts::{
     SurveyedHost, control_plane_of, describe_member, local_member, member_of, warnings,
 };
 pub use manual::{check_data_dir, data_dir_of};
-pub use mode::{may_use_service_store, prepare};
-pub use pods::prepare as prepare_in_pods;
+pub use mode::may_use_service_store;
+pub use next::{Next, Offer, plan};
+pub use question::{OpenQuestion, Question};
 pub use source::backups;
 pub use store::OpenStore;

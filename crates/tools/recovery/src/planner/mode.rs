@@ -10,8 +10,9 @@ use quorate_control::state::{detect_members, require_permission, state_dir};
 use quorate_host::installation::Control;
 
 use super::context::{Planner, Task};
+use super::question::{Planning, Question, ask};
 use super::{manual, resume};
-use crate::error::{Question, RecoveryError, Result};
+use crate::error::RecoveryError;
 use crate::operator::Operator;
 use crate::options::{Options, absolute};
 use crate::rollback::Undoing;
@@ -22,8 +23,7 @@ use crate::{Journal, Phase, RecoverRequest, SourceRequest};
 const MANUAL_WORK_DIR: &str = "quorate-recovery";
 const OR_MANUALLY: &str = " To only write a data directory, add --data-dir DIR and a source, such as --from-backup latest.";
 
-/// Plans the recovery. Changes nothing.
-pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Task> {
+pub async fn prepare(options: &Options, operator: &dyn Operator) -> Planning<Task> {
     let is_in_place = match selects_in_place(options) {
         Some(is_in_place) => is_in_place,
         None => Box::pin(is_installed(options, operator)).await?,
@@ -43,13 +43,15 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Task>
         None if options.is_undo() => Err(RecoveryError::refused(
             format!("there is no recovery in {shown}"),
             "Set --work-dir to the directory that holds its journal.",
-        )),
+        )
+        .into()),
         Some(journal) if journal.request().in_place.is_some() != is_in_place => {
             let mode = if is_in_place { "a manual" } else { "an in-place" };
             Err(RecoveryError::refused(
                 format!("{shown} belongs to {mode} recovery"),
                 "Omit the flags that select a mode to continue it, or use another --work-dir.",
-            ))
+            )
+            .into())
         }
         _ if is_in_place => Box::pin(resume::prepare(&planner, earlier)).await,
         _ => Ok(Task::Recovery(Box::new(Box::pin(manual::prepare(&planner, earlier)).await?))),
@@ -64,7 +66,7 @@ fn selects_in_place(options: &Options) -> Option<bool> {
     }
     let has_hosts = !options.hosts.ssh.is_empty() || !options.hosts.leave_out.is_empty();
     let is_asked_for = options.hosts.in_place
-        || options.with_wal
+        || options.with_wal()
         || options.abandon
         || options.hosts.member.is_some();
     if is_asked_for || has_hosts || options.is_rollback() || options.time().is_some() {
@@ -99,7 +101,7 @@ pub fn may_use_service_store(options: &Options) -> bool {
 }
 
 /// Whether this host has a member that can be recovered in place. Fails if it has no member at all.
-async fn is_installed(options: &Options, operator: &dyn Operator) -> Result<bool> {
+async fn is_installed(options: &Options, operator: &dyn Operator) -> Planning<bool> {
     let detection = detect_members();
     let is_root = rustix::process::geteuid().is_root();
     if detection.installations.iter().any(|found| is_root || found.control != Control::Unmanaged) {
@@ -117,18 +119,18 @@ async fn is_installed(options: &Options, operator: &dyn Operator) -> Result<bool
         return Ok(false);
     }
     if !options.is_guided {
-        return Err(no_member(options.is_rehearsal, Tip::RunWhereDataIs));
+        return Err(no_member(options.is_rehearsal, Tip::RunWhereDataIs).into());
     }
     let planner = Planner::new(options, operator, work_dir(options, true));
     let surveyed = Box::pin(survey_backups(&planner)).await;
     let question = Question::Source { cluster_id: None, has_survivor: false };
-    let (survey, backup) = surveyed.map_err(|error| error.asking(question))?;
+    let (survey, backup) = surveyed.map_err(|error| ask(question, error))?;
     let is_another_up = survey.hosts.iter().any(|host| host.is_up() && !host.is_here);
     let tip = if is_another_up { Tip::RunWhereDataIs } else { Tip::InstallMember };
     let error = no_member(options.is_rehearsal, tip);
     let question =
         Question::NotInstalled { survey: Box::new(survey), backup: backup.map(Box::new) };
-    Err(error.asking(question))
+    Err(ask(question, error))
 }
 
 /// A rehearsal belongs on this host, whatever the cluster's hosts have.

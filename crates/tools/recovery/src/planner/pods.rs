@@ -9,12 +9,13 @@ use quorate_backup::format::timeline_name::cluster_of;
 use quorate_control::Hosts;
 
 use super::context::Planner;
+use super::question::{Planning, Question, ask};
 use super::resume::{adopt_flags, partly_rolled_back};
-use super::source::select;
+use super::source::{plan_rollback, select};
 use super::store::{OpenStore, settle_succession};
 use super::target::{is_same_request, new_request};
 use crate::chart::{Foreign, Pod};
-use crate::error::{Question, RecoveryError, Result};
+use crate::error::{RecoveryError, Result};
 use crate::host::check_restore_space;
 use crate::in_place::new_id;
 use crate::member::Administrators;
@@ -22,14 +23,14 @@ use crate::pods::{
     InPods, Sidecar, Unfinished, is_current_rollback, is_wanted, not_lost, own_survivor, state_dir,
 };
 use crate::preflight::check_shared_certificate;
-use crate::rollback::{Rollback, Undoing};
+use crate::rollback::Undoing;
 use crate::sources::{Candidates, Unreadable, Wal};
 use crate::workspace::{JOURNAL, WORK_DIR};
 use crate::{Journal, MemberTarget, Operator, Options, Phase, Recovery, Task};
 
 /// Changes nothing. Asks nothing either, because the other pods could not use a password or a store
 /// that is typed here.
-pub async fn prepare(flags: &Options, operator: &dyn Operator) -> Result<Task> {
+pub async fn prepare(flags: &Options, operator: &dyn Operator) -> Planning<Task> {
     let sidecar = &Sidecar::current()?;
     let (record, work_dir) = (sidecar.api.record().await?, state_dir().join(WORK_DIR));
     let earlier = Journal::load(&work_dir.join(JOURNAL)).ok();
@@ -52,7 +53,7 @@ pub async fn prepare(flags: &Options, operator: &dyn Operator) -> Result<Task> {
         && operator.is_present()
         && sidecar.has_quorum().await?
     {
-        return Err(not_lost().asking(Question::Purpose { cluster_id: id.to_string() }));
+        return Err(ask(Question::Purpose { cluster_id: id.to_string() }, not_lost()));
     }
     let mut others = sidecar.other_pods().await?;
     others.retain(|other| flags.hosts.leave_out.iter().all(|left| left.host() != other.name));
@@ -126,7 +127,7 @@ async fn plan(
     pod: &Pod,
     others: Vec<MemberTarget>,
     earlier: Option<Journal>,
-) -> Result<Recovery> {
+) -> Planning<Recovery> {
     let (options, data_dir) = (planner.options, pod.data_dir().root().to_owned());
     let access = planner.operator.access(vec![pod.client_url()])?;
     check_shared_certificate(&access, &pod.client_url())?;
@@ -138,7 +139,7 @@ async fn plan(
     let is_copy = foreign.as_ref().is_some_and(|foreign| foreign.is_copy(&pod.release));
 
     let (id, present) = (new_id(), found.survivors.first().map(|own| &own.facts));
-    let rollback = Rollback::plan(options, present, &state_dir(), &id)?;
+    let rollback = plan_rollback(options, present, &state_dir(), &id)?;
     let (open, keys) = (
         OpenStore::accept(planner, OpenStore::read(planner).await, &found).await?,
         planner.operator.keys()?,
@@ -179,7 +180,7 @@ async fn plan(
     }));
     let mut workspace = planner.workspace(request, inventory, (store, access, Hosts::default()))?;
     Box::pin(settle_succession(planner, &mut workspace, catalogue.as_ref(), &[])).await?;
-    Recovery::new(options, workspace, choice, earlier)
+    Ok(Recovery::new(options, workspace, choice, earlier)?)
 }
 
 const SHARED_STORE: &str = "backup.store has the original's backups. They are left alone, but with \

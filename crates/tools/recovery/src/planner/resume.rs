@@ -6,8 +6,9 @@ use quorate_control::ssh::Destination;
 
 use super::context::{Planner, Task};
 use super::in_place::plan;
+use super::question::{Planning, Question, ask};
 use super::target::is_same_request;
-use crate::error::{Question, RecoveryError, Result};
+use crate::error::{RecoveryError, Result};
 use crate::member::Administrators;
 use crate::operator::Store;
 use crate::options::{Goal, Options, absolute};
@@ -18,7 +19,7 @@ use crate::{
     InPlace, Journal, MemberTarget, Phase, RecoverRequest, Recovery, Succession, Workspace,
 };
 
-pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Task> {
+pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Planning<Task> {
     let options = planner.options;
     let start_over =
         async |earlier| Ok(Task::Recovery(Box::new(Box::pin(plan(planner, earlier)).await?)));
@@ -49,9 +50,10 @@ pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<
             return Err(RecoveryError::refused(
                 "cannot abandon the unfinished recovery: its cluster has not started",
                 "Run this command without --abandon to resume it, or roll it back with --undo.",
-            ));
+            )
+            .into());
         }
-        Phase::RollingBack => return Err(partly_rolled_back(&journal)),
+        Phase::RollingBack => return Err(partly_rolled_back(&journal).into()),
         Phase::Restoring | Phase::Serving => {
             let is_known = |host| hosts_of(&request).named_hosts.contains(host);
             if !is_same_request(options, &request)? || !options.hosts.ssh.iter().all(is_known) {
@@ -63,7 +65,7 @@ pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<
                         " without them to resume it, and add hosts afterwards with `rejoin`. Or roll it \
                          back with --undo. If its cluster has accepted writes and is lost now, add \
                          --abandon to recover those."),
-                ));
+                ).into());
             }
             adopt_flags(planner, &journal, &mut request);
             leave_out(planner, &mut request, journal.has_source())?;
@@ -86,7 +88,7 @@ async fn borrow_store_again(planner: &Planner<'_>, request: &RecoverRequest) -> 
 }
 
 /// A person who has named nothing may not know of the unfinished recovery, and so is asked.
-fn reject_unasked(options: &Options, journal: &Journal) -> Result<()> {
+fn reject_unasked(options: &Options, journal: &Journal) -> Planning<()> {
     let is_pending =
         matches!(journal.phase(), Phase::Restoring | Phase::Serving | Phase::RollingBack);
     let is_decided = options.goal != Goal::Recover
@@ -102,12 +104,13 @@ fn reject_unasked(options: &Options, journal: &Journal) -> Result<()> {
         format!("the recovery of {began:.0} is not finished"),
         "Its members may stay stopped until you resume or undo it.",
     );
-    Err(error.asking(Question::Interrupted {
+    let question = Question::Interrupted {
         began,
         is_rollback: rollback.is_some(),
         undoes_rollback: rollback.is_some_and(|rollback| rollback.is_undo),
         was_undoing: journal.phase() == Phase::RollingBack,
-    }))
+    };
+    Err(ask(question, error))
 }
 
 pub fn partly_rolled_back(journal: &Journal) -> RecoveryError {
@@ -133,7 +136,7 @@ fn hosts_of(request: &RecoverRequest) -> &InPlace {
     request.in_place.as_deref().expect("`mode::prepare` has checked the journal's mode")
 }
 
-fn workspace(planner: &Planner<'_>, request: RecoverRequest, store: Store) -> Result<Workspace> {
+fn workspace(planner: &Planner<'_>, request: RecoverRequest, store: Store) -> Planning<Workspace> {
     let in_place = hosts_of(&request);
     let access = planner.operator.access_to(in_place.first())?;
     let hosts = planner.operator.hosts(in_place.ssh_config.clone());
@@ -150,7 +153,7 @@ fn workspace(planner: &Planner<'_>, request: RecoverRequest, store: Store) -> Re
         let first = hosts_of(&workspace.request).first();
         let users = Administrators::of_snapshot(&workspace.snapshot());
         if let Ok(users) = users.or_else(|_| read_live(&first.data_dir()).map(|(_, users)| users)) {
-            workspace.access = operator.access_as(first, &users)?;
+            workspace.access = planner.access_as(first, &users)?;
         }
     }
     Ok(workspace)

@@ -1,5 +1,7 @@
 //! Turns a time or a rollback's `latest` into a backup, and has the source chosen.
 
+use std::path::Path;
+
 use jiff::Timestamp;
 use quorate_backup::catalogue::succession::{lineage, relatives};
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
@@ -10,8 +12,9 @@ use quorate_backup::resolve::{Purpose, Request, Target, materialize, resolve, se
 use quorate_backup::system::spool::Spool;
 
 use super::context::Planner;
-use crate::error::{Question, RecoveryError, Result};
-use crate::inventory::RecordedFacts;
+use super::question::{Planning, Question, Stop, ask};
+use crate::error::RecoveryError;
+use crate::inventory::{RecordedFacts, SurvivorFacts};
 use crate::rollback::Rollback;
 use crate::sources::{Candidates, Choice, History, Origin, choose};
 use crate::{Inventory, Options, Wanted};
@@ -29,6 +32,33 @@ pub fn backups<'a>(catalogue: &'a Catalogue, cluster_id: Option<&str>) -> Vec<&'
     all
 }
 
+/// `None` unless the options ask for one. `present` is a member's data, and `id` the recovery's ID.
+pub fn plan_rollback(
+    options: &Options,
+    present: Option<&SurvivorFacts>,
+    directory: &Path,
+    id: &str,
+) -> Planning<Option<Rollback>> {
+    if !options.is_rollback() {
+        return Ok(None);
+    }
+    let Some(present) = present.filter(|facts| !facts.cluster_id.is_empty()) else {
+        return Err(Stop::Fail(RecoveryError::refused(
+            "cannot roll back: the member has no readable data",
+            "If the cluster is lost, run `recover` without flags. Otherwise use a healthy member.",
+        )));
+    };
+    if !options.names_backup() {
+        let error = RecoveryError::configuration(
+            "a rollback needs a state to return to",
+            "Pass --roll-back with --time, --from-backup or --from-file.",
+        );
+        let cluster_id = Some(present.cluster_id.clone());
+        return Err(ask(Question::Source { cluster_id, has_survivor: false }, error));
+    }
+    Ok(Some(Rollback::plan(options, present, directory, id)?))
+}
+
 /// The question for a person when no source can be chosen among these.
 pub fn which_source(found: &Candidates, rollback: Option<&Rollback>) -> Question {
     let own = found.survivors.first().map(|own| &own.facts.cluster_id).filter(|id| !id.is_empty());
@@ -41,7 +71,7 @@ pub async fn select(
     found: Candidates,
     history: Option<History<'_>>,
     rollback: Option<&Rollback>,
-) -> Result<Choice> {
+) -> Planning<Choice> {
     let (options, question) = (planner.options, which_source(&found, rollback));
     let is_earlier_state =
         options.time().is_some() || (options.is_rollback() && options.backup().is_some());
@@ -54,15 +84,17 @@ pub async fn select(
         Some(history) if is_earlier_state => {
             Box::pin(earlier_state(planner, found, history, own)).await
         }
-        _ => Box::pin(choose(options, found, (history, planner.scratch_dir()), 0)).await,
+        _ => Box::pin(choose(options, found, (history, planner.scratch_dir()), 0))
+            .await
+            .map_err(Stop::from),
     };
-    let choice = choice.map_err(|error| error.asking(question))?;
+    let choice = choice.map_err(|stop| stop.or_ask(question))?;
     check_key_of(&choice, history)?;
     Ok(choice)
 }
 
 /// Fails if the chosen source is a backup that cannot be decrypted.
-pub(super) fn check_key_of(choice: &Choice, history: Option<History<'_>>) -> Result<()> {
+pub fn check_key_of(choice: &Choice, history: Option<History<'_>>) -> Planning<()> {
     match (&choice.inventory, history) {
         (Inventory::Backup(backup), Some(history)) => check_key(&backup.manifest, history),
         _ => Ok(()),
@@ -75,7 +107,7 @@ async fn earlier_state(
     found: Candidates,
     history: History<'_>,
     own: Option<String>,
-) -> Result<Choice> {
+) -> Planning<Choice> {
     let (options, History { store, catalogue, keys }) = (planner.options, history);
     let named = options.backup().cloned().map_or(Target::LatestRecorded, Target::from);
     let target = &options.time().map_or(named, Target::Time);
@@ -131,11 +163,11 @@ fn cluster_at(catalogue: &Catalogue, cluster_id: &str, time: Timestamp) -> Strin
     began.filter(|(at, _)| *at <= time).max().map_or(cluster_id, |(_, id)| id).to_owned()
 }
 
-fn check_key(backup: &Manifest, history: History<'_>) -> Result<()> {
+fn check_key(backup: &Manifest, history: History<'_>) -> Planning<()> {
     if backup.snapshot.recipients().is_none() || history.keys.decrypts() {
         return Ok(());
     }
     let hint = "Set --identity-file to the file with its private key, as written by `age-keygen`.";
-    Err(RecoveryError::refused(format!("backup {} is encrypted", backup.id), hint)
-        .asking(Question::Identity))
+    let error = RecoveryError::refused(format!("backup {} is encrypted", backup.id), hint);
+    Err(ask(Question::Identity, error))
 }

@@ -6,7 +6,8 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
 
 use super::context::Planner;
-use crate::error::{Question, RecoveryError, Result};
+use super::question::{Planning, Question, ask};
+use crate::error::{RecoveryError, Result};
 use crate::sources::{Candidates, History, unusable_store};
 use crate::{Inventory, SourceRequest, Store, Succession, Workspace};
 
@@ -68,7 +69,7 @@ pub async fn settle_succession(
     workspace: &mut Workspace,
     catalogue: Option<&Catalogue>,
     controlled: &[&str],
-) -> Result<()> {
+) -> Planning<()> {
     workspace.request.succession = Succession::find(workspace, catalogue, controlled).await?;
     // A backup cannot do without its store, and its credentials may only read.
     let is_optional = !matches!(workspace.request.source, SourceRequest::Backup { .. });
@@ -80,7 +81,7 @@ pub async fn settle_succession(
     if let Err(error) = store.put_bytes(PROBE, "written by quorate recover\n".into()).await {
         let cluster_id = Some(workspace.old_cluster_id().to_owned());
         let has_survivor = matches!(workspace.inventory, Inventory::Survivor(_));
-        return Err(unusable_store(error).asking(Question::Source { cluster_id, has_survivor }));
+        return Err(ask(Question::Source { cluster_id, has_survivor }, unusable_store(error)));
     }
     // Credentials that cannot delete are enough for a recovery.
     let _ = store.delete(PROBE).await;

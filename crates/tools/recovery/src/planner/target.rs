@@ -137,10 +137,10 @@ pub fn is_same_source(options: &Options, earlier: &SourceRequest) -> Result<bool
             return Ok(false);
         }
     }
-    if options.without_wal && earlier.base().is_some() {
+    if options.without_wal() && earlier.base().is_some() {
         return Ok(false);
     }
-    if options.with_wal {
+    if options.with_wal() {
         let file = options.file().map(|path| absolute(path)).transpose()?;
         return Ok(earlier.base().is_some_and(|base| match (&base.origin, options.backup()) {
             (BaseOrigin::Backup(id), Some(Id(named))) => id == named,

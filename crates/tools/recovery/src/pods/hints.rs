@@ -9,9 +9,6 @@ const WAITING: &str = "The pods' events say what they wait for. Run this command
 
 pub fn with_chart_hint(error: RecoveryError) -> RecoveryError {
     use quorate_backup::error::BackupError::{Cluster, Denied, Io, NoQuorum, NotFound};
-    if let RecoveryError::Undecided { error, .. } = error {
-        return with_chart_hint(*error);
-    }
     let (RecoveryError::Backup(cause), Some(hint)) = (&error, error.hint()) else { return error };
     let hint = match cause {
         Cluster { .. } | Denied { .. } | NoQuorum => WAITING.into(),

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::certificates::check_certificates;
 use super::old_members::{OldMember, find_old_members};
-use crate::error::{Question, RecoveryError, Result};
+use crate::error::{RecoveryError, Result};
 use crate::host::MemberSurvey;
 use crate::in_place::LossEvidence;
 use crate::inventory::count_voters;
@@ -27,6 +27,36 @@ const EXIT_WAIT: Duration = Duration::from_secs(15);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const OTHER_SERVICE: &str = "If the ports belong to another service, pass --others-are-off.";
 
+/// Why the cluster cannot be taken for lost.
+pub enum NotLost {
+    /// One of the members that the recovery controls is in this cluster's quorum.
+    HasQuorum {
+        cluster_id: String,
+        refusal: RecoveryError,
+    },
+    /// Members run on hosts that the recovery does not control. `hosts` is what `--ssh` needs to be.
+    RunsOn {
+        hosts: Vec<String>,
+        refusal: RecoveryError,
+    },
+    Other(RecoveryError),
+}
+
+impl NotLost {
+    pub fn into_error(self) -> RecoveryError {
+        match self {
+            Self::HasQuorum { refusal, .. } | Self::RunsOn { refusal, .. } => refusal,
+            Self::Other(error) => error,
+        }
+    }
+}
+
+impl<E: Into<RecoveryError>> From<E> for NotLost {
+    fn from(error: E) -> Self {
+        Self::Other(error.into())
+    }
+}
+
 /// Fails if the cluster has a quorum, if a running member cannot be asked, or if an old member runs
 /// that the recovery cannot stop. `is_fenced` (`--others-are-off`) waives all but the first.
 /// A rollback accepts a quorum of the members that it controls.
@@ -37,7 +67,7 @@ pub async fn check_lost(
     in_place: &InPlace,
     is_fenced: bool,
     surveys: Option<&[&MemberSurvey]>,
-) -> Result<LossEvidence> {
+) -> Result<LossEvidence, NotLost> {
     let is_confirmed = surveys.is_none();
     let mut evidence = LossEvidence::default();
     let controlled = in_place.hosts.iter().filter(|host| !host.is_standalone);
@@ -65,12 +95,12 @@ pub async fn check_lost(
             }
             Standing::InQuorum => {
                 let cluster_id = cluster_of(in_place.inventory.cluster_id()).to_owned();
-                return Err(not_lost(&name).asking(Question::Purpose { cluster_id }));
+                return Err(NotLost::HasQuorum { cluster_id, refusal: not_lost(&name) });
             }
             Standing::Unknown(reason) if !is_fenced => {
                 // Wrong certificates are the usual cause, and their check names the file.
                 surveys.into_iter().try_for_each(|members| check_certificates(members, access))?;
-                return Err(cannot_ask(&name, &endpoint, &reason));
+                return Err(cannot_ask(&name, &endpoint, &reason).into());
             }
             Standing::Leaderless { is_restarted } => {
                 evidence.restarted.extend(is_restarted.then(|| name.clone()));
@@ -138,13 +168,13 @@ fn cannot_ask(name: &str, endpoint: &str, reason: &str) -> RecoveryError {
     )
 }
 
-fn reject_running(others: &[OldMember<'_>], in_place: &InPlace) -> Result<()> {
+fn reject_running(others: &[OldMember<'_>], in_place: &InPlace) -> Result<(), NotLost> {
     let running: Vec<_> =
         others.iter().filter_map(|other| Some((other, other.view.as_ref()?))).collect();
     if let Some((OldMember { member, .. }, view)) =
         running.iter().find(|(other, view)| view.has_quorum() && !in_place.is_present(other.member))
     {
-        return Err(match view.n_members {
+        return Err(NotLost::Other(match view.n_members {
             1 => separate_cluster(&member.name, view.revision, in_place.inventory.revision_max()),
             _ if in_place.may_serve() => RecoveryError::refused(
                 format!(
@@ -156,7 +186,7 @@ fn reject_running(others: &[OldMember<'_>], in_place: &InPlace) -> Result<()> {
                     .then(" on this host, or roll back on one of that cluster's hosts."),
             ),
             _ => not_lost(&member.name),
-        });
+        }));
     }
     let members = Vec::from_iter(running.iter().map(|(other, _)| other.member));
     match running.iter().all(|(other, _)| other.is_local) {
@@ -167,13 +197,13 @@ fn reject_running(others: &[OldMember<'_>], in_place: &InPlace) -> Result<()> {
                 names(&members)
             ),
             "Stop them, and run this command with --roll-back. It then shows how to add them again.",
-        )),
+        ).into()),
         true => Err(RecoveryError::refused(
             format!("old members are still running on this host: {}", names(&members)),
             format!(
                 "Stop them, and select the one with the newest data with --member. {OTHER_SERVICE}"
             ),
-        )),
+        ).into()),
         false => Err(uncontrolled(&members, in_place)),
     }
 }
@@ -182,14 +212,14 @@ fn names(members: &[&MemberFacts]) -> String {
     Vec::from_iter(members.iter().map(|member| member.name.as_str())).join(", ")
 }
 
-fn uncontrolled(members: &[&MemberFacts], in_place: &InPlace) -> RecoveryError {
+fn uncontrolled(members: &[&MemberFacts], in_place: &InPlace) -> NotLost {
     let urls = members.iter().filter_map(|member| member.peer_urls.first());
     let hosts = in_place
         .named_hosts
         .iter()
         .map(ToString::to_string)
         .chain(urls.map(|url| host_of(url).to_owned()));
-    let error = match in_place.may_serve() {
+    let refusal = match in_place.may_serve() {
         true => RecoveryError::refused(
             format!("a rollback must also stop the members on other hosts: {}", names(members)),
             "Add their hosts to --ssh. Without ssh, stop those members yourself, run this command \
@@ -202,7 +232,7 @@ fn uncontrolled(members: &[&MemberFacts], in_place: &InPlace) -> RecoveryError {
             ),
         ),
     };
-    error.asking(Question::Hosts(hosts.collect()))
+    NotLost::RunsOn { hosts: hosts.collect(), refusal }
 }
 
 pub fn not_lost(name: &str) -> RecoveryError {

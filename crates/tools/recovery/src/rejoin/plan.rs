@@ -19,7 +19,7 @@ use super::cluster::{LiveCluster, find_cluster, known_members, list_as_root, spl
 use super::losses::count_lacking;
 use super::steps::Rejoin;
 use crate::access::{Access, cannot};
-use crate::error::{Question, RecoveryError, Result};
+use crate::error::{RecoveryError, Result};
 use crate::host::{MemberSurvey, Operation, Survey, check_data_space, kept_path};
 use crate::in_place::new_id;
 use crate::inventory::count_voters;
@@ -63,8 +63,23 @@ pub struct Prepared {
     _lock: Option<File>,
 }
 
+pub enum Next {
+    Plan(Box<Prepared>),
+    /// There is no plan without an answer. The command fails with `refusal` unless somebody gives one.
+    Ask {
+        question: Question,
+        refusal: RecoveryError,
+    },
+}
+
+pub enum Question {
+    Credentials,
+    /// A client URL of the cluster to join.
+    Endpoints,
+}
+
 /// Takes the saved plan of an unfinished rejoin, or makes a new one. Changes nothing.
-pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Prepared> {
+pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Next> {
     require_permission("rejoin", options.member.as_deref())?;
     let (_lock, mut findings) = ((!options.dry_run).then(lock).transpose()?, Findings::default());
     let matches_endpoints = |saved: &Rejoin| {
@@ -76,11 +91,15 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Prepa
             && let Err(denied) = list_as_root(&access, &saved.endpoint).await
             && denied.needs_credentials()
         {
-            return Err(denied.asking(Question::Credentials));
+            return Ok(Next::Ask { question: Question::Credentials, refusal: denied });
         }
         if options.undo || !saved.is_stale(&access).await {
             operator.notify(&format!("Found the unfinished rejoin of {}.", saved.id));
-            return Ok(Prepared { rejoin: Some((saved, access)), findings, _lock });
+            return Ok(Next::Plan(Box::new(Prepared {
+                rejoin: Some((saved, access)),
+                findings,
+                _lock,
+            })));
         }
     }
     if options.undo {
@@ -101,7 +120,22 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Prepa
         ));
     }
     let access = operator.access_to(&member.setup)?;
-    let cluster = Box::pin(cluster_to_join(options, &access, member)).await?;
+    let urls = if options.endpoints.is_empty() {
+        known_members(member)
+    } else {
+        options.endpoints.clone()
+    };
+    let cluster = match Box::pin(find_cluster(&access, &urls)).await {
+        Ok(cluster) => cluster,
+        Err(refusal) => {
+            let question = if refusal.needs_credentials() {
+                Question::Credentials
+            } else {
+                Question::Endpoints
+            };
+            return Ok(Next::Ask { question, refusal });
+        }
+    };
     let names: Vec<_> = cluster.members.iter().map(|member| member.name.as_str()).collect();
     let (id, endpoint, names) = (cluster.id, &cluster.endpoint, names.join(", "));
     findings.found = vec![
@@ -111,21 +145,8 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Prepa
     findings.warnings = warnings(None, &survey);
     findings.n_voters = count_voters(&cluster.members);
     let rejoin = Box::pin(plan(options, &access, &survey, cluster, &mut findings)).await?;
-    Ok(Prepared { rejoin: rejoin.map(|rejoin| (rejoin, access)), findings, _lock })
-}
-
-async fn cluster_to_join(
-    options: &Options,
-    access: &Access,
-    member: &MemberSurvey,
-) -> Result<LiveCluster> {
-    let known = || known_members(member);
-    let urls = if options.endpoints.is_empty() { known() } else { options.endpoints.clone() };
-    find_cluster(access, &urls).await.map_err(|error| {
-        let question =
-            if error.needs_credentials() { Question::Credentials } else { Question::Endpoints };
-        error.asking(question)
-    })
+    let rejoin = rejoin.map(|rejoin| (rejoin, access));
+    Ok(Next::Plan(Box::new(Prepared { rejoin, findings, _lock })))
 }
 
 async fn plan(

@@ -77,7 +77,7 @@ pub async fn choose(
     pick: usize,
 ) -> Result<Choice> {
     let mut warnings = Vec::new();
-    if let Some(path) = options.file().filter(|_| !options.with_wal) {
+    if let Some(path) = options.file().filter(|_| !options.with_wal()) {
         let source = file_source(path, &options.temp_dir).await?;
         let (inventory, examined, compared) = (inventory_of(&source.origin, None)?, None, None);
         return Ok(Choice { source, inventory, examined, compared, warnings, objection: None });
@@ -88,7 +88,7 @@ pub async fn choose(
     if !options.names_backup() {
         examine_best(options.tail, &mut candidates, &corrupt, history, scratch).await?;
     }
-    if options.backup().is_none() || options.with_wal {
+    if options.backup().is_none() || options.with_wal() {
         warnings =
             Box::pin(BaseSearch { options, history, scratch }.join_all(&mut candidates)).await?;
     }
@@ -115,7 +115,7 @@ pub async fn choose(
     if matches!(source.trust, Trust::Contradicted | Trust::Damaged) {
         warnings.push(format!("the data of {source} is {}, so it may be wrong", source.trust));
     }
-    if !options.with_wal && !options.without_wal {
+    if !options.with_wal() && !options.without_wal() {
         objection = mismatch::objection(&source, &survivors, &compared).or(objection);
     }
 
@@ -326,13 +326,13 @@ fn selected_backups(
 fn select<'a>(options: &Options, compared: &'a Comparison, pick: usize) -> Result<&'a Source> {
     let mut sources = compared.sources.iter();
     let found = match options.backup() {
-        _ if options.with_wal => sources.find(|source| source.base.is_some()),
+        _ if options.with_wal() => sources.find(|source| source.base.is_some()),
         // The sources are ranked, so `latest` is the first one that is not a survivor.
         Some(BackupSelector::Latest) => sources.find(|source| source.log_end.is_none()),
         Some(BackupSelector::Id(id)) => {
             sources.find(|source| source.origin == Origin::Backup { id: id.to_string() })
         }
-        None if options.without_wal => {
+        None if options.without_wal() => {
             sources.find(|source| source.trust == Trust::Mismatched).or(compared.sources.first())
         }
         None => sources.nth(pick),

@@ -92,7 +92,7 @@ impl BaseSearch<'_> {
     /// Replaces unreadable and salvaged data by a base and the WAL, and returns a warning for each
     /// WAL that has no base. With `--with-wal`, it replaces intact data too, and fails instead.
     pub async fn join_all(&self, found: &mut Candidates) -> Result<Vec<String>> {
-        let is_forced = self.options.with_wal;
+        let is_forced = self.options.with_wal();
         let is_replaced =
             |own: &&Survivor| is_forced || own.examined.as_ref().is_some_and(is_damaged);
         let mut wals = std::mem::take(&mut found.wals);
@@ -124,7 +124,7 @@ impl BaseSearch<'_> {
     }
 
     async fn join(&self, wal: &Wal, found: &mut Candidates) -> Result<()> {
-        let (data_dir, is_forced) = (wal.data_dir(), self.options.with_wal);
+        let (data_dir, is_forced) = (wal.data_dir(), self.options.with_wal());
         let log = match MemberLog::read(&data_dir) {
             Ok(log) => log,
             Err(error) if is_forced => return Err(unusable(&data_dir, error)),

@@ -19,10 +19,10 @@ use quorate_observe::{Alarm, client_addresses};
 use super::{Step, StepId};
 use crate::access::cannot;
 use crate::afterwards::rejoin_command;
-use crate::error::{Question, RecoveryError, Result};
+use crate::error::{RecoveryError, Result};
 use crate::inventory::count_voters;
 use crate::member::Administrators;
-use crate::preflight::{check_lost, find_old_members, responds};
+use crate::preflight::{NotLost, check_lost, find_old_members, responds};
 use crate::sources::stored_revision;
 use crate::succession::require_no_life;
 use crate::{InPlace, Inventory, Succession, Workspace};
@@ -82,11 +82,14 @@ pub fn check_no_quorum<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> S
         let is_joined = workspace.inventory.joined().is_some() && workspace.snapshot().exists();
         if (in_place.source_member.is_none() || is_joined) && !in_place.first().is_embedded() {
             let users = Administrators::of_snapshot(&workspace.snapshot())?;
-            users.check(&workspace.access).map_err(|error| error.asking(Question::Credentials))?;
+            users
+                .check(&workspace.access)
+                .map_err(|error| RecoveryError::Credentials(Box::new(error)))?;
         }
         let (connections, is_fenced) =
             ((&workspace.access, &workspace.hosts, &workspace.prober), workspace.request.is_fenced);
-        let evidence = Box::pin(check_lost(connections, in_place, is_fenced, None)).await?;
+        let checked = Box::pin(check_lost(connections, in_place, is_fenced, None)).await;
+        let evidence = checked.map_err(NotLost::into_error)?;
         reject_live_lease(workspace).await?;
         let place = if in_place.may_serve() { " elsewhere" } else { "" };
         Ok(format!("no quorum{place}; {}", describe_silence(workspace, evidence.unresolved.len())))

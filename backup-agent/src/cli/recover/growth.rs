@@ -1,0 +1,64 @@
+//! The wizard's offer to add hosts to a cluster that has too few members.
+
+use quorate_control::ssh::Destination;
+use quorate_recovery::error::Result;
+use quorate_recovery::situation::{Growth, connections};
+
+use super::add_hosts::{Target, add_hosts};
+use super::dialogue::Dialogue;
+use super::screen::say;
+use crate::cli::menu::Menu;
+use crate::cli::prompt::ask_or_leave;
+
+pub const ADD_HOSTS: &str = "Add hosts over ssh, with their backups…";
+
+impl Dialogue<'_> {
+    /// After a recovery. A survivor whose peers are all off is not kept waiting for an answer.
+    pub async fn offer_growth(&self, growth: &Growth, is_survivor: bool) -> Result<()> {
+        if !self.options().is_guided || (is_survivor && growth.returned.is_empty()) {
+            return Ok(());
+        }
+        let hosts = &self.options().hosts;
+        let is_ready =
+            !growth.returned.is_empty() && !hosts.skips_hosts && hosts.visited.is_empty();
+        let mut entries = [("Finish", false), (ADD_HOSTS, true)];
+        if is_ready {
+            entries.reverse();
+        }
+        let mut menu = Menu::new();
+        entries.into_iter().for_each(|(label, adds)| menu.add(label, adds));
+        eprintln!();
+        if menu.ask("The cluster is not whole yet.") == Some(true) {
+            self.grow(growth).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn grow(&self, growth: &Growth) -> Result<()> {
+        say(
+            "Each host needs its member installed, with its own name and addresses, and not started.",
+        );
+        let Some(hosts) = ask_hosts("Hosts to add", &growth.returned) else { return Ok(()) };
+        let Growth { endpoint, cluster_id, .. } = growth;
+        self.add(&hosts, Target { endpoint, cluster_id, is_current: false }).await
+    }
+
+    pub async fn add(&self, hosts: &[Destination], target: Target<'_>) -> Result<()> {
+        let connections = &connections(self.options(), self.terminal)?;
+        let place = &self.options().place;
+        Box::pin(add_hosts(self.terminal, connections, hosts, target, place)).await
+    }
+}
+
+/// `None` if the operator leaves.
+pub fn ask_hosts(subject: &str, default: &[impl ToString]) -> Option<Vec<Destination>> {
+    let default = Vec::from_iter(default.iter().map(ToString::to_string)).join(",");
+    let question = format!("{subject} (as [USER@]HOST, or q to quit)");
+    loop {
+        let answer = ask_or_leave(&question, Some(default.as_str()).filter(|it| !it.is_empty()))?;
+        match answer.split([',', ' ']).filter(|word| !word.is_empty()).map(str::parse).collect() {
+            Ok(hosts) => return Some(hosts),
+            Err(reason) => eprintln!("Invalid host: {reason}"),
+        }
+    }
+}

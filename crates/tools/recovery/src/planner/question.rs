@@ -1,0 +1,96 @@
+//! The questions that leave the planner without a plan.
+
+use jiff::Timestamp;
+use quorate_backup::format::manifest::Manifest;
+
+use crate::error::RecoveryError;
+use crate::facts::Survey;
+use crate::options::Directory;
+use crate::preflight::NotLost;
+use crate::situation::Situation;
+
+/// What a plan lacks.
+#[derive(Clone, Debug)]
+pub enum Question {
+    /// Which of this host's members is meant. The first has the most data.
+    Member(Vec<String>),
+    /// How to reach these hosts with ssh.
+    Hosts(Vec<String>),
+    /// Which state to bring back.
+    Source {
+        cluster_id: Option<String>,
+        has_survivor: bool,
+    },
+    /// Where the key to the backups is.
+    Identity,
+    Credentials,
+    /// The survey calls for something else than a recovery, or for more knowledge.
+    Situation(Box<Situation>),
+    /// Whether to resume or to undo the recovery that began then.
+    Interrupted {
+        began: Timestamp,
+        is_rollback: bool,
+        undoes_rollback: bool,
+        was_undoing: bool,
+    },
+    /// This host has no member. The survey is of the backup's members.
+    NotInstalled {
+        survey: Box<Survey>,
+        backup: Option<Box<Manifest>>,
+    },
+    /// The survivors of a manual recovery. This host's data directory is the default.
+    Survivors(Option<Directory>),
+    /// Where a manual recovery writes its data, outside these survivors.
+    NewDataDir(Vec<Directory>),
+    /// What to do with this cluster, which has a quorum.
+    Purpose {
+        cluster_id: String,
+    },
+}
+
+#[derive(Debug)]
+pub struct OpenQuestion {
+    pub question: Question,
+    /// Why there is no plan. The command fails with it unless somebody answers.
+    pub refusal: RecoveryError,
+}
+
+/// Why a stage of planning returns early. It never leaves the planner.
+pub enum Stop {
+    Ask(Box<OpenQuestion>),
+    Fail(RecoveryError),
+}
+
+pub type Planning<T> = Result<T, Stop>;
+
+pub fn ask(question: Question, refusal: RecoveryError) -> Stop {
+    Stop::Ask(Box::new(OpenQuestion { question, refusal }))
+}
+
+impl Stop {
+    /// Turns a failure into a question. A more specific question is kept.
+    pub fn or_ask(self, question: Question) -> Self {
+        match self {
+            Self::Ask(_) => self,
+            Self::Fail(refusal) => ask(question, refusal),
+        }
+    }
+}
+
+impl<E: Into<RecoveryError>> From<E> for Stop {
+    fn from(error: E) -> Self {
+        Self::Fail(error.into())
+    }
+}
+
+impl From<NotLost> for Stop {
+    fn from(finding: NotLost) -> Self {
+        match finding {
+            NotLost::HasQuorum { cluster_id, refusal } => {
+                ask(Question::Purpose { cluster_id }, refusal)
+            }
+            NotLost::RunsOn { hosts, refusal } => ask(Question::Hosts(hosts), refusal),
+            NotLost::Other(error) => Self::Fail(error),
+        }
+    }
+}
