@@ -11,13 +11,16 @@ use quorate_control::state::OLD_INFIX;
 use quorate_host::installation::{Control, LocalClient};
 use quorate_net::{MemberUrl, is_local};
 
-use super::host::kept_path;
-use super::in_place::SetAside;
-use super::k3s::reset_procedure;
-use super::steps::prepared_snapshot;
-use super::text::list;
-use super::{InPlace, MemberTarget, Mode, Succession, Workspace};
 use crate::error::Result;
+use crate::host::kept_path;
+use crate::in_place::{InPlace, SetAside};
+use crate::k3s::reset_procedure;
+use crate::member::MemberTarget;
+use crate::request::Mode;
+use crate::steps::prepared_snapshot;
+use crate::succession::Succession;
+use crate::text::list;
+use crate::workspace::Workspace;
 
 const RESTART_KUBERNETES: &str = "Restart the kubelet on every worker, and the control plane on every host \
     that was not reached. Remove the nodes that are gone with `kubectl delete node`.";

@@ -10,9 +10,9 @@ use quorate_host::installation::LocalClient;
 use quorate_net::host_of;
 use serde::{Deserialize, Serialize};
 
-use super::inventory::count_voters;
-use super::text::list;
-use super::{Inventory, MemberTarget};
+use crate::inventory::{Inventory, count_voters};
+use crate::member::MemberTarget;
+use crate::text::list;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InPlace {

@@ -14,10 +14,10 @@ use quorate_files::OwnerOnly;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::member::MemberTarget;
-use super::pods::upgrade_request;
-use super::request::{Mode, RecoverRequest};
 use crate::error::{RecoveryError, Result};
+use crate::member::MemberTarget;
+use crate::pods::upgrade_request;
+use crate::request::{Mode, RecoverRequest};
 
 /// The format version that is written, and the newest that is read.
 const FORMAT_VERSION: u32 = 4;

@@ -61,16 +61,6 @@ mod undo;
 mod workspace;
 mod write_test;
 
-use in_place::{HostPlan, InPlace};
-use inventory::{BackupFacts, Inventory, ServerKind, SurvivorFacts};
-use journal::{Journal, Phase, Progress};
-use member::MemberTarget;
-use pods::InPods;
-use request::{Mode, RecoverRequest, SourceRequest};
-use succession::Succession;
-use survivor::Exported;
-use workspace::Workspace;
-
 pub use access::Access;
 pub use answer::{Answer, State};
 pub use in_place::id_at;

@@ -5,9 +5,10 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_advice::text::ago;
 use quorate_backup::format::import_facts::DateSource;
 
-use super::in_place::{SetAside, Unexamined};
-use super::text::time;
-use super::{Inventory, Workspace};
+use crate::in_place::{SetAside, Unexamined};
+use crate::inventory::Inventory;
+use crate::text::time;
+use crate::workspace::Workspace;
 
 /// An operator reaches a terminal within this time, so an older log may have ended before the outage.
 const RECENT: SignedDuration = SignedDuration::from_hours(1);

@@ -12,7 +12,7 @@ use quorate_backup::store::SnapshotStore;
 use quorate_control::ssh::Destination;
 use quorate_control::{Host, Hosts, MemberSetup};
 
-use super::Access;
+use crate::access::Access;
 use crate::error::Result;
 
 /// The backup store, or `None` if the recovery runs without a store.

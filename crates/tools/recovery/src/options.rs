@@ -8,9 +8,9 @@ use quorate_advice::Place;
 use quorate_backup::catalogue::BackupSelector;
 use quorate_control::ssh::Destination;
 
-use super::Tail;
 use crate::error::{RecoveryError, Result};
 use crate::facts::Data;
+use crate::survivor::Tail;
 
 /// The help of `recover` describes the fields that have a flag's name.
 #[derive(Clone, Debug)]

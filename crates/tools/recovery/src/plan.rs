@@ -5,15 +5,15 @@ use std::fmt;
 use quorate_backup::format::manifest::{SnapshotFacts, Verdict};
 use serde::Serialize;
 
-use super::afterwards::{leftovers, next_steps};
-use super::inventory::id_text;
-use super::losses::{known_losses, side_effects};
-use super::sources::Comparison;
-use super::steps::{PlannedStep, steps_of};
-use super::summary::Summary;
-use super::text::{section, time};
-use super::{Inventory, Workspace};
+use crate::afterwards::{leftovers, next_steps};
 use crate::error::Result;
+use crate::inventory::{Inventory, id_text};
+use crate::losses::{known_losses, side_effects};
+use crate::sources::Comparison;
+use crate::steps::{PlannedStep, steps_of};
+use crate::summary::Summary;
+use crate::text::{section, time};
+use crate::workspace::Workspace;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Plan {

@@ -10,16 +10,20 @@ use quorate_backup::system::durable::create_private_dir;
 use quorate_backup::system::progress::print_line;
 use quorate_control::config_file::{remove, with_suffix};
 
-use super::plan::Plan;
-use super::report::RecoveryReport;
-use super::rollback::prune_saved_states;
-use super::situation::Growth;
-use super::sources::{Choice, Comparison, Examined};
-use super::steps::{StepId, check_dropped, execute, steps_of};
-use super::workspace::{JOURNAL, Workspace};
-use super::write_test::{WriteProblem, write_problem};
-use super::{Journal, Mode, Options, Phase, Progress};
 use crate::error::{RecoveryError, Result};
+use crate::journal::{Journal, Phase, Progress, StepId};
+use crate::options::Options;
+use crate::plan::Plan;
+use crate::pods::state_dir;
+use crate::rejoin::Rejoin;
+use crate::report::RecoveryReport;
+use crate::request::Mode;
+use crate::rollback::prune_saved_states;
+use crate::situation::Growth;
+use crate::sources::{Choice, Comparison, Examined};
+use crate::steps::{check_dropped, execute, steps_of};
+use crate::workspace::{JOURNAL, Workspace};
+use crate::write_test::{WriteProblem, write_problem};
 
 pub struct Recovery {
     pub(super) workspace: Workspace,
@@ -114,7 +118,7 @@ impl Recovery {
             (mode, _) if result.is_ok() => {
                 journal.note(&StepId::Finish, Progress::Checked, "")?;
                 if !matches!(mode, Mode::Pods(_)) {
-                    super::rejoin::Rejoin::forget()?;
+                    Rejoin::forget()?;
                 }
             }
             (Mode::Pods(_), Phase::Restoring | Phase::Serving) => {
@@ -140,7 +144,7 @@ impl Recovery {
         let report = RecoveryReport::make(workspace, (&journal, began), plan, problem)?;
         if !is_on_host {
             remove(&workspace.snapshot())?;
-            prune_saved_states(&super::pods::state_dir())?;
+            prune_saved_states(&state_dir())?;
         }
         let report_file = Some(report.write(workspace, plan)?).filter(|_| is_on_host);
         let growth = Growth::after(workspace).await;

@@ -9,14 +9,15 @@ use quorate_advice::Call;
 use quorate_backup::system::durable::write_atomic;
 use serde::Serialize;
 
-use super::losses::{known_losses, possible_loss, revision_change};
-use super::plan::Plan;
-use super::steps::StepId;
-use super::summary::source_name;
-use super::text::section;
-use super::write_test::WriteProblem;
-use super::{Journal, Mode, Workspace};
 use crate::error::Result;
+use crate::journal::{Journal, StepId};
+use crate::losses::{known_losses, possible_loss, revision_change};
+use crate::plan::Plan;
+use crate::request::Mode;
+use crate::summary::source_name;
+use crate::text::section;
+use crate::workspace::Workspace;
+use crate::write_test::WriteProblem;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct RecoveryReport {

@@ -8,10 +8,14 @@ use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
 use quorate_observe::ClusterId;
 use serde::{Deserialize, Serialize};
 
-use super::{Exported, InPlace, InPods, Inventory, MemberTarget, ServerKind, Succession, Tail};
 use crate::error::Result;
-use crate::inventory::{Base, SurvivorFacts};
+use crate::in_place::InPlace;
+use crate::inventory::{Base, Inventory, ServerKind, SurvivorFacts};
+use crate::member::MemberTarget;
+use crate::pods::InPods;
 use crate::rollback::Rollback;
+use crate::succession::Succession;
+use crate::survivor::{Exported, Tail};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

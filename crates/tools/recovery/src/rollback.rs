@@ -9,8 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{RecoveryError, Result};
 use crate::host::check_scratch_space;
-use crate::options::{Goal, HostOptions, StoreChoice, Wanted};
-use crate::{Journal, Mode, Options, Phase, SourceRequest, SurvivorFacts};
+use crate::inventory::SurvivorFacts;
+use crate::journal::{Journal, Phase};
+use crate::options::{Goal, HostOptions, Options, StoreChoice, Wanted};
+use crate::request::{Mode, SourceRequest};
 
 const PREFIX: &str = "state-";
 

@@ -15,13 +15,16 @@ use crate::error::{RecoveryError, Result};
 use crate::facts::{Data, Host, Serving, Survey};
 use crate::host::{self, Operation, manage};
 use crate::in_place::new_id;
-use crate::options::absolute;
+use crate::operator::Operator;
+use crate::options::{Options, absolute};
 use crate::planner::{SurveyedHost, member_of};
 use crate::preflight::{find_old_members, not_lost};
 use crate::prober::Reply;
+use crate::request::Mode;
+use crate::succession::Succession;
 use crate::survey::address_of;
 use crate::text::list;
-use crate::{Mode, Operator, Options, Succession, Workspace};
+use crate::workspace::Workspace;
 
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 

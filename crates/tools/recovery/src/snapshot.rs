@@ -18,7 +18,8 @@ use quorate_etcd_files::snapfile::SnapshotFile;
 use crate::error::{RecoveryError, Result};
 use crate::host::{Operation, export_to, has_room_to_export_later, kept_data_dir};
 use crate::sources::Examined;
-use crate::{Exported, Tail, Workspace};
+use crate::survivor::{Exported, Tail};
+use crate::workspace::Workspace;
 
 /// What a snapshot without a digest must contain.
 const CONTENT: &str = "snapshot.json";

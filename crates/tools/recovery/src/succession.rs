@@ -21,9 +21,11 @@ use quorate_net::is_local;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{RecoveryError, Result};
+use crate::inventory::Inventory;
 use crate::preflight::responds;
+use crate::request::Mode;
 use crate::text::list;
-use crate::{Inventory, Mode, Workspace};
+use crate::workspace::Workspace;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -6,12 +6,17 @@ use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_net::{host_of, is_loopback};
 
-use super::host::{MemberData, kept_path};
-use super::losses::{known_losses, possible_loss, staleness, unexamined};
-use super::sources::Comparison;
-use super::text::{list, time};
-use super::{InPlace, InPods, Inventory, Mode, SourceRequest, Succession, Workspace};
 use crate::error::Result;
+use crate::host::{MemberData, kept_path};
+use crate::in_place::InPlace;
+use crate::inventory::Inventory;
+use crate::losses::{known_losses, possible_loss, staleness, unexamined};
+use crate::pods::InPods;
+use crate::request::{Mode, SourceRequest};
+use crate::sources::Comparison;
+use crate::succession::Succession;
+use crate::text::{list, time};
+use crate::workspace::Workspace;
 
 /// The maximum number of loss lines, because a damaged database can lack thousands of keys.
 const LOSSES_SHOWN: usize = 4;

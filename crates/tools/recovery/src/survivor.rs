@@ -22,9 +22,9 @@ use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_storage::{SalvagedMember, StoppedError, StoppedMember};
 use serde::{Deserialize, Serialize};
 
-use super::inventory::{ServerKind, SurvivorFacts, TailEntry, id_text};
-use super::member::Administrators;
 use crate::error::{RecoveryError, Result};
+use crate::inventory::{ServerKind, SurvivorFacts, TailEntry, id_text};
+use crate::member::Administrators;
 
 /// Tail entries that are described one by one; further ones are only counted.
 const TAIL_SHOWN_MAX: usize = 20;

@@ -7,13 +7,18 @@ use std::path::PathBuf;
 
 use quorate_backup::system::progress::print_line;
 
-use super::host::{DataAction, change_data, data, undone_path};
-use super::preflight::responds;
-use super::steps::{StepId, record_rollback, reject_running, steps_of, undo};
-use super::survivor::read_live;
-use super::workspace::{JOURNAL, Workspace};
-use super::{InPlace, Journal, MemberTarget, Mode, Phase, Progress, Recovery, Succession};
 use crate::error::{RecoveryError, Result};
+use crate::host::{DataAction, change_data, data, undone_path};
+use crate::in_place::InPlace;
+use crate::journal::{Journal, Phase, Progress, StepId};
+use crate::member::MemberTarget;
+use crate::preflight::responds;
+use crate::recovery::Recovery;
+use crate::request::Mode;
+use crate::steps::{record_rollback, reject_running, steps_of, undo};
+use crate::succession::Succession;
+use crate::survivor::read_live;
+use crate::workspace::{JOURNAL, Workspace};
 
 const UNDONE: &str = "The recovery is rolled back. The old cluster is as it was: run `doctor` to see \
     whether it still needs a recovery. Restart the clients that have used the recovered cluster.";

@@ -19,14 +19,18 @@ use quorate_control::edit::Reconfiguration;
 use quorate_control::{Host, Hosts, Managed};
 use quorate_observe::MemberView;
 
-use super::hook_processes::HookProcesses;
-use super::host::manage;
-use super::sources::Inspected;
-use super::{
-    Access, HostPlan, InPlace, Inventory, MemberTarget, RecoverRequest, Store, Succession,
-};
+use crate::access::Access;
 use crate::error::{RecoveryError, Result};
+use crate::hook_processes::HookProcesses;
+use crate::host::manage;
+use crate::in_place::{HostPlan, InPlace};
+use crate::inventory::Inventory;
+use crate::member::MemberTarget;
+use crate::operator::Store;
 use crate::prober::Prober;
+use crate::request::RecoverRequest;
+use crate::sources::Inspected;
+use crate::succession::Succession;
 
 /// Name of an in-place recovery's work directory, in the state directory.
 pub const WORK_DIR: &str = "work";

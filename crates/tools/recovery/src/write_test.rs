@@ -11,9 +11,9 @@ use quorate_client::proto::etcdserverpb::{Compare, PutRequest, RequestOp, TxnReq
 use quorate_client::{Client, ClientError};
 use quorate_net::{MemberUrl, is_loopback, is_wildcard};
 
-use crate::Workspace;
 use crate::access::accepts_connections;
 use crate::error::RecoveryError;
+use crate::workspace::Workspace;
 
 const KEY: &str = "quorate-recover";
 /// A write can fail while the members that have just joined hold an election.

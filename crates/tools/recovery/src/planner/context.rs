@@ -8,13 +8,17 @@ use quorate_control::ssh::Destination;
 use quorate_control::{Hosts, MemberSetup};
 
 use super::question::{Planning, Question, ask};
+use crate::access::Access;
 use crate::error::{RecoveryError, Result};
+use crate::inventory::Inventory;
 use crate::member::Administrators;
 use crate::operator::{Operator, Store};
 use crate::options::{Options, StoreChoice};
 use crate::prober::Prober;
+use crate::recovery::Recovery;
+use crate::request::RecoverRequest;
+use crate::succession::Succession;
 use crate::workspace::{JOURNAL, Workspace};
-use crate::{Access, Inventory, RecoverRequest, Recovery, Succession};
 
 pub enum Task {
     /// A planned recovery, which the caller runs or, with `--undo`, rolls back.

@@ -12,9 +12,11 @@ use super::question::{Planning, Question, Stop, ask};
 use crate::afterwards::add_by_hand;
 use crate::error::{RecoveryError, Result};
 use crate::host::{Data, MemberSurvey, Operation, Survey, ambiguous_members};
+use crate::inventory::SurvivorFacts;
 use crate::k3s;
+use crate::member::MemberTarget;
+use crate::options::Options;
 use crate::sources::{Candidates, Survivor, Unreadable, Wal};
-use crate::{MemberTarget, Options, SurvivorFacts};
 
 pub struct SurveyedHost {
     pub ssh: Option<Destination>,

@@ -23,21 +23,25 @@ use super::set_aside::{newer_siblings, set_aside};
 use super::source::{plan_rollback, select, which_source};
 use super::store::{OpenStore, settle_succession};
 use super::target::{new_request, reject_inside};
+use crate::access::Access;
 use crate::decision::{Answers, Decision, Sorted, decide, sort};
 use crate::error::Result;
 use crate::facts::Survey;
 use crate::host::{Data, MemberSurvey};
 use crate::in_place::{HostPlan, InPlace, LossEvidence, new_id};
-use crate::inventory::count_voters;
-use crate::options::{Goal, absolute};
+use crate::inventory::{Inventory, count_voters};
+use crate::journal::{Journal, Phase};
+use crate::member::MemberTarget;
+use crate::options::{Goal, Options, absolute};
 use crate::preflight::{check_lost, uncovered_address};
+use crate::recovery::Recovery;
+use crate::request::RecoverRequest;
 use crate::rollback::Rollback;
 use crate::situation::{Situation, connections};
 use crate::sources::{Candidates, Choice};
 use crate::survey::{Surveyed, survey};
 use crate::text::list;
 use crate::undo::undone_writes;
-use crate::{Access, Inventory, Journal, MemberTarget, Options, Phase, RecoverRequest, Recovery};
 
 /// The files that Docker and Podman create in a container.
 const CONTAINER_MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];

@@ -18,13 +18,17 @@ use super::question::{Planning, Question, ask};
 use super::source::check_key_of;
 use super::store::settle_succession;
 use super::target::{is_same_source, new_request, reject_inside};
+use crate::access::Access;
 use crate::error::{RecoveryError, Result};
+use crate::inventory::Inventory;
+use crate::journal::{Journal, Phase};
 use crate::options::{Directory, Options, absolute};
+use crate::recovery::Recovery;
+use crate::request::{RecoverRequest, SourceRequest};
 use crate::sources::{
     Candidates, History, Origin, Survivor, Unreadable, Wal, choose, inventory_of, unusable_store,
 };
 use crate::survivor::{read_stopped, reread_joined};
-use crate::{Access, Inventory, Journal, Phase, RecoverRequest, Recovery, SourceRequest};
 
 /// Resumes the `earlier` recovery, or plans a new one if there is none or it has nothing left to resume.
 pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Planning<Recovery> {

@@ -6,7 +6,10 @@ use quorate_etcd_files::datadir::InitialUrls;
 use quorate_net::moved_client_url;
 
 use crate::error::{RecoveryError, Result};
-use crate::{Inventory, MemberTarget, Options, RecoverRequest};
+use crate::inventory::Inventory;
+use crate::member::MemberTarget;
+use crate::options::Options;
+use crate::request::RecoverRequest;
 
 /// The member that is restored comes first. The others keep the order of the earlier run, so that those that have
 /// joined precede the rest.

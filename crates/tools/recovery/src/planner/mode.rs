@@ -13,12 +13,13 @@ use super::context::{Planner, Task};
 use super::question::{Planning, Question, ask};
 use super::{manual, resume};
 use crate::error::RecoveryError;
+use crate::journal::{Journal, Phase};
 use crate::operator::Operator;
 use crate::options::{Options, absolute};
+use crate::request::{RecoverRequest, SourceRequest};
 use crate::rollback::Undoing;
 use crate::survey::survey_backups;
 use crate::workspace::{JOURNAL, WORK_DIR};
-use crate::{Journal, Phase, RecoverRequest, SourceRequest};
 
 const MANUAL_WORK_DIR: &str = "quorate-recovery";
 const OR_MANUALLY: &str = " To only write a data directory, add --data-dir DIR and a source, such as --from-backup latest.";

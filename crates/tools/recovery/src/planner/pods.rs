@@ -18,15 +18,19 @@ use crate::chart::{Foreign, Pod};
 use crate::error::{RecoveryError, Result};
 use crate::host::check_restore_space;
 use crate::in_place::new_id;
-use crate::member::Administrators;
+use crate::journal::{Journal, Phase};
+use crate::member::{Administrators, MemberTarget};
+use crate::operator::Operator;
+use crate::options::Options;
+use crate::planner::Task;
 use crate::pods::{
     InPods, Sidecar, Unfinished, is_current_rollback, is_wanted, not_lost, own_survivor, state_dir,
 };
 use crate::preflight::check_shared_certificate;
+use crate::recovery::Recovery;
 use crate::rollback::Undoing;
 use crate::sources::{Candidates, Unreadable, Wal};
 use crate::workspace::{JOURNAL, WORK_DIR};
-use crate::{Journal, MemberTarget, Operator, Options, Phase, Recovery, Task};
 
 /// Changes nothing. Asks nothing either, because the other pods could not use a password or a store
 /// that is typed here.

@@ -9,15 +9,18 @@ use super::in_place::plan;
 use super::question::{Planning, Question, ask};
 use super::target::is_same_request;
 use crate::error::{RecoveryError, Result};
-use crate::member::Administrators;
+use crate::in_place::InPlace;
+use crate::journal::{Journal, Phase};
+use crate::member::{Administrators, MemberTarget};
 use crate::operator::Store;
 use crate::options::{Goal, Options, absolute};
+use crate::recovery::Recovery;
+use crate::request::RecoverRequest;
 use crate::steps::check_old_members;
+use crate::succession::Succession;
 use crate::survivor::read_live;
+use crate::workspace::Workspace;
 use crate::write_test::alarm;
-use crate::{
-    InPlace, Journal, MemberTarget, Phase, RecoverRequest, Recovery, Succession, Workspace,
-};
 
 pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Planning<Task> {
     let options = planner.options;

@@ -14,10 +14,10 @@ use quorate_backup::system::spool::Spool;
 use super::context::Planner;
 use super::question::{Planning, Question, Stop, ask};
 use crate::error::RecoveryError;
-use crate::inventory::{RecordedFacts, SurvivorFacts};
+use crate::inventory::{Inventory, RecordedFacts, SurvivorFacts};
+use crate::options::{Options, Wanted};
 use crate::rollback::Rollback;
 use crate::sources::{Candidates, Choice, History, Origin, choose};
-use crate::{Inventory, Options, Wanted};
 
 /// The valid backups that a person may choose from, newest first: those of the cluster and its
 /// relatives or, if there are none, all of them.

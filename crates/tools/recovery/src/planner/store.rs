@@ -8,8 +8,12 @@ use quorate_backup::format::encryption::Keys;
 use super::context::Planner;
 use super::question::{Planning, Question, ask};
 use crate::error::{RecoveryError, Result};
+use crate::inventory::Inventory;
+use crate::operator::Store;
+use crate::request::SourceRequest;
 use crate::sources::{Candidates, History, unusable_store};
-use crate::{Inventory, SourceRequest, Store, Succession, Workspace};
+use crate::succession::Succession;
+use crate::workspace::Workspace;
 
 /// The name of the object that is written to test write access to the store.
 const PROBE: &str = "recover-check";

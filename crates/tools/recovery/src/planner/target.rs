@@ -12,10 +12,12 @@ use quorate_backup::restore::rehearsal;
 use quorate_etcd_files::datadir::{DataDir, resolve};
 
 use crate::error::{RecoveryError, Result};
-use crate::inventory::BaseOrigin;
+use crate::inventory::{BaseOrigin, Inventory, ServerKind};
+use crate::member::MemberTarget;
 use crate::options::{Options, absolute};
+use crate::request::{RecoverRequest, SourceRequest};
 use crate::sources::{Choice, Origin};
-use crate::{Inventory, MemberTarget, RecoverRequest, ServerKind, SourceRequest, Succession};
+use crate::succession::Succession;
 
 /// `members` and `data_dir` describe the new cluster. `host_revision_max` is the highest revision in any old member's
 /// data.

@@ -14,10 +14,10 @@ use quorate_control::is_in_use;
 use quorate_observe::{ClusterId, MemberView};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::access::accepts_connections;
+use crate::access::{Access, accepts_connections};
 use crate::chart::{CONFIG_FILE, Kubernetes, Pod, Record};
 use crate::error::{RecoveryError, Result};
-use crate::{Access, MemberTarget};
+use crate::member::MemberTarget;
 
 /// How long the members may take to stop. Covers a sidecar's polling interval and its pod's grace period.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);

@@ -8,7 +8,8 @@ use serde_json::Value;
 
 use crate::chart::VOLUME;
 use crate::host::MemberData;
-use crate::{Inventory, MemberTarget};
+use crate::inventory::Inventory;
+use crate::member::MemberTarget;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InPods {

@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use super::{Sidecar, Unfinished, is_current_rollback, state_dir};
 use crate::chart::{Foreign, Pod, Volume};
 use crate::error::{RecoveryError, Result};
+use crate::journal::Journal;
 use crate::member::Administrators;
 use crate::sources::{Source, Survivor};
-use crate::survivor::read_live;
+use crate::survivor::{Tail, read_live};
 use crate::workspace::{JOURNAL, WORK_DIR};
-use crate::{Journal, Tail};
 
 /// The plugin reads only `has_quorum`, and passes the rest on.
 #[derive(Debug, Default, Serialize, Deserialize)]

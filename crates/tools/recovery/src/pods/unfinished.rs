@@ -10,8 +10,8 @@ use super::Sidecar;
 use crate::chart::Record;
 use crate::error::Result;
 use crate::host::kept_path;
+use crate::journal::{Journal, Phase};
 use crate::survivor::read_live;
-use crate::{Journal, Phase};
 
 /// How far an unfinished recovery got, in order. Among several pods, the furthest is resumed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

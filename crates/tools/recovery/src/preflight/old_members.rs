@@ -6,9 +6,10 @@ use quorate_backup::format::manifest::MemberFacts;
 use quorate_observe::MemberView;
 use quorate_observe::member_address::ListedBy;
 
+use crate::access::Access;
+use crate::in_place::InPlace;
 use crate::prober::{Prober, Reply};
 use crate::survey::{address_of, locate};
-use crate::{Access, InPlace};
 
 pub struct OldMember<'a> {
     pub member: &'a MemberFacts,

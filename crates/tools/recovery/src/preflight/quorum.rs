@@ -15,12 +15,12 @@ use tokio::time::sleep;
 
 use super::certificates::check_certificates;
 use super::old_members::{OldMember, find_old_members};
+use crate::access::Access;
 use crate::error::{RecoveryError, Result};
 use crate::host::MemberSurvey;
-use crate::in_place::LossEvidence;
+use crate::in_place::{HostPlan, InPlace, LossEvidence};
 use crate::inventory::count_voters;
 use crate::prober::{Prober, Reply};
-use crate::{Access, HostPlan, InPlace};
 
 /// An interrupted recovery may have begun to stop a member. Container engines kill it after 10 s.
 const EXIT_WAIT: Duration = Duration::from_secs(15);

@@ -11,14 +11,14 @@ use quorate_net::is_wildcard;
 use quorate_observe::member_address::Address;
 use quorate_observe::{ClusterId, MemberState, MemberView, Refusal, Standing};
 
-use crate::access::cannot;
+use crate::access::{Access, cannot};
 use crate::decision::is_raised;
 use crate::error::{RecoveryError, Result};
 use crate::host::MemberSurvey;
 use crate::inventory::count_voters;
+use crate::member::MemberTarget;
 use crate::steps::member_list;
 use crate::survey::known_to;
-use crate::{Access, MemberTarget};
 
 /// A cluster that has just confirmed its member list with a quorum.
 pub struct LiveCluster {

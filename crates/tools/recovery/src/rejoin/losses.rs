@@ -9,9 +9,10 @@ use quorate_control::Host;
 use quorate_keyspace::{Entry, FileView, LiveView, Pacer, Progress, Selection, View};
 
 use super::cluster::LiveCluster;
+use crate::access::Access;
 use crate::error::{RecoveryError, Result};
 use crate::host::{MemberSurvey, Operation, export_to};
-use crate::{Access, Exported, Tail};
+use crate::survivor::{Exported, Tail};
 
 /// The writes to the member's own cluster that never reached the other.
 #[derive(Debug, Default, PartialEq, Eq)]

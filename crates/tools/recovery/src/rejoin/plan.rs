@@ -22,10 +22,11 @@ use crate::access::{Access, cannot};
 use crate::error::{RecoveryError, Result};
 use crate::host::{MemberSurvey, Operation, Survey, check_data_space, kept_path};
 use crate::in_place::new_id;
-use crate::inventory::count_voters;
+use crate::inventory::{SurvivorFacts, count_voters};
+use crate::member::MemberTarget;
+use crate::operator::Operator;
 use crate::planner::{control_plane_of, describe_member, local_member, warnings};
 use crate::preflight::{check_certificates, check_peer_connection, check_storage};
-use crate::{MemberTarget, Operator, SurvivorFacts};
 
 /// How long a member may take to respond while the voters are compared.
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(3);

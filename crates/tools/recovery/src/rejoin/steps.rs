@@ -18,6 +18,7 @@ use quorate_observe::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{container_endpoints, describe};
+use crate::access::Access;
 use crate::afterwards::{enable_at_boot, leftovers_of, list_old_keys};
 use crate::error::{RecoveryError, Result};
 use crate::host::{
@@ -25,8 +26,9 @@ use crate::host::{
     revert_member, start_control_plane, stop_control_plane, wait_for_edits,
 };
 use crate::inventory::count_voters;
-use crate::steps::{Step, StepId, execute, member_list, retry};
-use crate::{Access, MemberTarget};
+use crate::journal::StepId;
+use crate::member::MemberTarget;
+use crate::steps::{Step, execute, member_list, retry};
 
 /// A confirmed plan. It is saved from before the first change until the rejoin is finished or undone.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -26,10 +26,10 @@ use super::ranking::{Comparison, Unreadable};
 use super::source::{Origin, Source, Trust, in_store, recorded_at, stored_revision};
 use super::wal::{BaseSearch, Wal};
 use super::{latest, mismatch};
-use crate::Tail;
 use crate::error::{RecoveryError, Result};
 use crate::inventory::{BackupFacts, Inventory, RecordedFacts, ServerKind};
 use crate::options::{Options, absolute};
+use crate::survivor::Tail;
 
 /// The possible sources on the hosts, as opposed to those in the store.
 #[derive(Default)]

@@ -20,7 +20,8 @@ use super::history::{History, classify_download_error, unusable_store};
 use super::source::{Origin, Source, Trust, stored_revision};
 use crate::error::{RecoveryError, Result};
 use crate::host::{Operation, check_scratch_space, export_to};
-use crate::{Exported, SurvivorFacts, Tail};
+use crate::inventory::SurvivorFacts;
+use crate::survivor::{Exported, Tail};
 
 pub(super) const EXPORT: &str = "snapshot.db";
 

@@ -25,12 +25,11 @@ use super::examine::{EXPORT, Examined, Survivor, open_spool};
 use super::history::{History, classify_download_error, unusable_store, use_the_store};
 use super::source::{Source, Trust};
 use crate::error::{RecoveryError, Result};
-use crate::inventory::{Base, BaseOrigin};
+use crate::inventory::{Base, BaseOrigin, SurvivorFacts};
 use crate::options::{Options, absolute};
 use crate::pods::is_wanted;
-use crate::survivor::export_joined;
+use crate::survivor::{Tail, export_joined};
 use crate::text::time;
-use crate::{SurvivorFacts, Tail};
 
 const WITHOUT_WAL: &str = "Choose another backup or file. To restore this one without the later \
                            writes, omit --with-wal.";

@@ -16,16 +16,18 @@ use quorate_control::config_file;
 use quorate_host::installation::FormerCluster;
 use quorate_observe::{Alarm, client_addresses};
 
-use super::{Step, StepId};
+use super::Step;
 use crate::access::cannot;
 use crate::afterwards::rejoin_command;
 use crate::error::{RecoveryError, Result};
-use crate::inventory::count_voters;
+use crate::in_place::InPlace;
+use crate::inventory::{Inventory, count_voters};
+use crate::journal::StepId;
 use crate::member::Administrators;
 use crate::preflight::{NotLost, check_lost, find_old_members, responds};
 use crate::sources::stored_revision;
-use crate::succession::require_no_life;
-use crate::{InPlace, Inventory, Succession, Workspace};
+use crate::succession::{Succession, require_no_life};
+use crate::workspace::Workspace;
 
 const HEALTH_COMMAND: [&str; 1] = ["etcdctl endpoint health --cluster   # must fail everywhere"];
 

@@ -14,7 +14,8 @@ use super::serving::{self, is_running};
 use super::{Step, join};
 use crate::error::{RecoveryError, Result};
 use crate::hook_processes::HookProcesses;
-use crate::{RecoverRequest, Workspace};
+use crate::request::RecoverRequest;
+use crate::workspace::Workspace;
 
 const HOOK_TIMEOUT: Duration = Duration::from_secs(300);
 

@@ -14,13 +14,15 @@ use quorate_backup::system::waiting::Waiting;
 use quorate_control::Action;
 
 use super::fence::{record_old_cluster, reject_old_quorum};
-use super::{Step, StepId, join, serving, source};
+use super::{Step, join, serving, source};
 use crate::access::accepts_connections;
 use crate::error::{RecoveryError, Result};
 use crate::host::{
     DataAction, Operation, change_data, kept_path, manage, revert_member, wait_for_edits,
 };
-use crate::{InPlace, Workspace};
+use crate::in_place::InPlace;
+use crate::journal::StepId;
+use crate::workspace::Workspace;
 
 /// Where each survivor's log ended once it was stopped.
 const LOG_ENDS: &str = "log-ends.json";

@@ -12,13 +12,16 @@ use quorate_cluster::membership::{Attempt, Membership, MembershipError};
 use quorate_control::Started;
 use quorate_observe::{ClusterId, MemberId};
 
+use super::Step;
 use super::serving::{is_running, wait_for};
-use super::{Step, StepId};
 use crate::access::cannot;
 use crate::error::{RecoveryError, Result};
 use crate::inventory::count_voters;
+use crate::journal::StepId;
+use crate::member::MemberTarget;
 use crate::preflight::responds;
-use crate::{MemberTarget, Mode, Workspace};
+use crate::request::Mode;
+use crate::workspace::Workspace;
 
 impl From<MembershipError> for RecoveryError {
     fn from(error: MembershipError) -> Self {

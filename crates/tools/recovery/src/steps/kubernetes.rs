@@ -2,15 +2,16 @@
 //! from its cache, and the controllers would act on it.
 
 use futures::future::join_all;
+use quorate_advice::RESTART_RUNNING_KUBELET;
 use quorate_control::ControlPlane;
 use quorate_control::supervisor::Commands;
 
-use quorate_advice::RESTART_RUNNING_KUBELET;
-
-use super::{Step, StepId};
+use super::Step;
 use crate::error::Result;
 use crate::host::{start_control_plane, stop_control_plane};
-use crate::{HostPlan, InPlace, Workspace};
+use crate::in_place::{HostPlan, InPlace};
+use crate::journal::StepId;
+use crate::workspace::Workspace;
 
 pub fn stop<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Option<Step<'a>> {
     let title = format!("stop the Kubernetes control plane on {}", labels(in_place)?);

@@ -1,7 +1,10 @@
 //! The steps of each mode, in order. A step that does not apply to a request is `None`.
 
 use super::{Step, fence, hook, hosts, join, kubernetes, pods, present, restore, source, store};
-use crate::{InPlace, InPods, Mode, Workspace};
+use crate::in_place::InPlace;
+use crate::pods::InPods;
+use crate::request::Mode;
+use crate::workspace::Workspace;
 
 pub fn steps_of(workspace: &Workspace) -> Vec<Step<'_>> {
     let steps = match workspace.request.mode() {

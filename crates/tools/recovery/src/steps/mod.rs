@@ -15,7 +15,6 @@ mod source;
 mod step;
 mod store;
 
-pub use super::journal::StepId;
 pub use execute::{execute, undo};
 pub use fence::check_old_members;
 pub use hook::reject_running;

@@ -8,13 +8,15 @@ use quorate_control::Started;
 use super::fence::{reject_live_lease, reject_new_writes};
 use super::hosts::{save_log_ends, saved_log_ends, written_since_plan};
 use super::join::{compare_hashes, member_list};
-use super::{Step, StepId, serving, source};
+use super::{Step, serving, source};
 use crate::host::data;
+use crate::inventory::Inventory;
+use crate::journal::StepId;
 use crate::member::Administrators;
 use crate::pods::{InPods, Sidecar, not_lost};
 use crate::survivor::read_log_end;
 use crate::text::list;
-use crate::{Inventory, Workspace};
+use crate::workspace::Workspace;
 
 pub fn check_no_quorum(workspace: &Workspace) -> Step<'_> {
     let title = "check again that the cluster may be stopped";

@@ -7,12 +7,14 @@ use quorate_backup::system::spool::Spool;
 use quorate_control::Host;
 use quorate_etcd_files::datadir::DataDir;
 
+use super::Step;
 use super::hosts::saved_log_ends;
-use super::{Step, StepId};
 use crate::error::{RecoveryError, Result};
 use crate::host::{Operation, export_to};
+use crate::journal::StepId;
 use crate::rollback::Rollback;
-use crate::{Exported, Tail, Workspace};
+use crate::survivor::{Exported, Tail};
+use crate::workspace::Workspace;
 
 pub fn save(workspace: &Workspace) -> Option<Step<'_>> {
     let rollback = workspace.request.rollback.as_ref()?;

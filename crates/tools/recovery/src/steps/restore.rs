@@ -16,11 +16,15 @@ use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::snapfile::append_digest;
 use quorate_etcd_files::wal::{Reader, Replay};
 
+use super::Step;
 use super::store::record_new_cluster;
-use super::{Step, StepId};
 use crate::error::{RecoveryError, Result};
 use crate::host::{MemberData, StagedRestore};
-use crate::{InPlace, Inventory, RecoverRequest, Workspace};
+use crate::in_place::InPlace;
+use crate::inventory::Inventory;
+use crate::journal::StepId;
+use crate::request::RecoverRequest;
+use crate::workspace::Workspace;
 
 /// For a manual recovery: restores into `--data-dir`, which is absent or empty.
 pub fn into_new_directory(workspace: &Workspace) -> Step<'_> {

@@ -7,11 +7,14 @@ use quorate_client::proto::etcdserverpb::{AlarmType, StatusResponse};
 use quorate_client::{ClientError, EtcdError};
 use quorate_control::Started;
 
+use super::Step;
 use super::fence::lift_replaced_alarm;
-use super::{Step, StepId};
 use crate::access::cannot;
 use crate::error::{RecoveryError, Result};
-use crate::{MemberTarget, Mode, Workspace};
+use crate::journal::StepId;
+use crate::member::MemberTarget;
+use crate::request::Mode;
+use crate::workspace::Workspace;
 
 pub fn start_first<'a>(
     workspace: &'a Workspace,

@@ -16,12 +16,16 @@ use quorate_backup::system::spool::Spool;
 use quorate_control::{Host, MemberSetup};
 use quorate_etcd_files::datadir::DataDir;
 
-use super::{Step, StepId};
+use super::Step;
 use crate::error::{RecoveryError, Result};
 use crate::host::{Operation, export_to};
-use crate::inventory::Base;
+use crate::in_place::HostPlan;
+use crate::inventory::{BackupFacts, Base, Inventory};
+use crate::journal::StepId;
+use crate::request::SourceRequest;
 use crate::sources::{History, export_on_base};
-use crate::{BackupFacts, Exported, HostPlan, Inventory, SourceRequest, Tail, Workspace};
+use crate::survivor::{Exported, Tail};
+use crate::workspace::Workspace;
 
 /// Fetches a backup, or copies a snapshot file.
 pub fn download(workspace: &Workspace) -> Option<Step<'_>> {

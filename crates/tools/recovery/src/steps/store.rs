@@ -19,11 +19,13 @@ use quorate_backup::resolve::select_timeline;
 use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::progress::print_line;
 
-use super::{Step, StepId};
+use super::Step;
 use crate::error::{RecoveryError, Result};
-use crate::inventory::id_text;
+use crate::inventory::{Inventory, SurvivorFacts, id_text};
+use crate::journal::StepId;
 use crate::sources::{History, stored_revision, use_the_store};
-use crate::{Inventory, Succession, SurvivorFacts, Workspace};
+use crate::succession::Succession;
+use crate::workspace::Workspace;
 
 const RETAINED: &str = "the backup is kept until retention deletes it";
 

@@ -13,14 +13,15 @@ use quorate_observe::{MemberPorts, MemberView};
 
 use super::addresses::{address_of, known_to, left_behind, locate, own_address};
 use super::backups::{best_backup, replacements};
+use crate::access::Access;
 use crate::decision::drop_unrelated;
 use crate::error::{RecoveryError, Result};
 use crate::facts::{Data, Host, Log, Presence, Replacement, Serving, Survey};
 use crate::host::{self, MemberSurvey};
 use crate::inventory::count_voters;
+use crate::options::Options;
 use crate::planner::{OpenStore, Planner, SurveyedHost};
 use crate::prober::Reply;
-use crate::{Access, Options};
 
 /// A store that is down must not hold back the verdict on a cluster that serves.
 const STORE_PATIENCE: Duration = Duration::from_secs(10);
