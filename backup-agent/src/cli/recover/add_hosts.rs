@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use quorate_advice::text::is_printable;
-use quorate_advice::{Call, Hint, Place};
+use quorate_advice::{Call, Place};
 use quorate_backup::system::progress::{Progress, print_line};
 use quorate_client::Credentials;
 use quorate_control::ssh::Destination;
@@ -12,11 +11,11 @@ use quorate_control::{Host, Hosts};
 use quorate_net::is_loopback;
 use quorate_recovery::Operator;
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::host::{CommandError, CommandOutput, Operation, OwnCommand, Survey};
+use quorate_recovery::host::{Operation, OwnCommand, Survey};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 
 use super::backup_settings::{BackupSettings, retry_failed_backup};
+use super::remote_command::run;
 use super::screen::{next_text, plan_text, warnings};
 use super::terminal::Terminal;
 use crate::cli::print::wrap;
@@ -100,7 +99,7 @@ pub async fn add_hosts(
         ));
     }
     let credentials = credential_variables(terminal, endpoint)?;
-    let backups = BackupSettings::find(terminal).await?;
+    let backups = terminal.backup_settings().await?;
     let id = format!("--id={}", jiff::Timestamp::now());
     let addition = Addition { connections, target, credentials, backups, place, id };
     let progress = Progress::work("examining the hosts");
@@ -298,31 +297,4 @@ fn credential_variables(
         }
         Some(Credentials::Token(_)) | None => BTreeMap::new(),
     })
-}
-
-/// Runs a command that prints JSON. If it fails, returns its error and its hint.
-pub(super) async fn run<T: DeserializeOwned>(
-    host: &Host,
-    destination: &Destination,
-    command: OwnCommand,
-) -> Result<T> {
-    let output: CommandOutput = host.run(Operation::Run(command)).await?;
-    if output.exit_code != Some(0) {
-        let (what, hint) = error_and_hint(&output);
-        return Err(RecoveryError::host(format!("{destination}: {what}"), hint));
-    }
-    serde_json::from_str(&output.stdout).map_err(|error| {
-        let what = format!("{destination}: cannot parse the command's output: {error}");
-        RecoveryError::host(what, "Install the same release of Quorate on all hosts.")
-    })
-}
-
-fn error_and_hint(output: &CommandOutput) -> (String, Hint) {
-    let printable =
-        |text: &str| String::from_iter(text.chars().filter(|it| *it == '\n' || is_printable(*it)));
-    let Some(CommandError { what, hint }) = &output.error else {
-        let last = output.stderr.trim_end().lines().last().unwrap_or_default();
-        return (format!("the command ended unexpectedly. {}", printable(last)), Hint::default());
-    };
-    (printable(what), printable(hint.as_deref().unwrap_or_default()).into())
 }

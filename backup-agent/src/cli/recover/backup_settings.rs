@@ -13,8 +13,7 @@ use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::host::{OwnCommand, has_backup_service};
 use serde::{Deserialize, Serialize};
 
-use super::add_hosts::run;
-use super::terminal::Terminal;
+use super::remote_command::run;
 use crate::cli::service::{self, CLUSTER_SETTINGS, UNIT};
 use crate::cli::setup::require_usable_directory;
 use crate::cli::variables::variable;
@@ -41,13 +40,8 @@ pub struct BackupSettings {
 }
 
 impl BackupSettings {
-    /// Those of this host's service, or else of this command's store. `None` if there is neither, or if `setup` would
-    /// reject that store.
-    pub async fn find(terminal: &Terminal<'_>) -> Result<Option<Self>> {
-        if let Some(settings) = Self::of_this_host()?.or_else(|| terminal.borrowed_settings()) {
-            return Ok(Some(settings));
-        }
-        let variables = BTreeMap::from_iter(terminal.store_variables().await);
+    /// Those of a command's store, from its environment. `None` without a store, or if `setup` would reject it.
+    pub fn of_store(variables: BTreeMap<String, String>) -> Result<Option<Self>> {
         if variables.get(&variable("store")).is_some_and(|urls| has_unusable_directory(urls)) {
             return Ok(None);
         }

@@ -2,6 +2,8 @@
 //!
 //! Its S3 keys and its private key stay in memory.
 
+use std::time::Duration;
+
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
@@ -11,10 +13,12 @@ use quorate_backup::system::spool::Spool;
 use quorate_recovery::error::Result;
 
 use super::backup_settings::BackupSettings;
-use super::store::CHECK_TIMEOUT;
 use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::setup::Settings;
 use crate::cli::variables::variable;
+
+/// A mistyped endpoint, or a missing metadata service, must not cost the whole of `--store-timeout`.
+pub const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub struct BorrowedStore {
     pub settings: BackupSettings,

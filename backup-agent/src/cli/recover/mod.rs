@@ -18,6 +18,7 @@ mod pod_operation;
 mod purpose;
 mod questions;
 mod rejoin;
+mod remote_command;
 mod screen;
 mod states;
 mod store;

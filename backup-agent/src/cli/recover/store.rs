@@ -1,12 +1,11 @@
 //! The wizard's questions about a bucket that it cannot read yet. The answers stay in memory, and last for one command.
 
-use std::time::Duration;
-
 use quorate_backup::error::{BackupError, Result, StoreCause, StoreFault};
 use quorate_backup::store::{RequiredSetting, S3Options, SnapshotStore};
 use quorate_context::Ui;
 use quorate_recovery::error::RecoveryError;
 
+use super::borrowed_store::CHECK_TIMEOUT;
 use super::screen::say;
 use super::states::typed_path;
 use super::terminal::Terminal;
@@ -14,9 +13,6 @@ use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::menu::Menu;
 use crate::cli::saved_access::SavedAccess;
 use crate::cli::setup::s3_access::{self, CA_FILE, ENDPOINT, KeyAnswer, REGION};
-
-/// A mistyped endpoint, or a missing metadata service, must not cost the whole of `--store-timeout`.
-pub const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether another endpoint, region, CA or pair of keys may fix the error. False for an outage.
 pub fn needs_store_access(error: &RecoveryError) -> bool {

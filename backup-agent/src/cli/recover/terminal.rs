@@ -144,9 +144,13 @@ impl<'a> Terminal<'a> {
         }
     }
 
-    /// The settings of the host whose store this command uses.
-    pub fn borrowed_settings(&self) -> Option<BackupSettings> {
-        self.borrowed.borrow().as_ref().map(|borrowed| borrowed.settings.clone())
+    /// Those of this host's service, of the host whose store this command uses, or else of this command's store.
+    pub async fn backup_settings(&self) -> Result<Option<BackupSettings>> {
+        let borrowed = || self.borrowed.borrow().as_ref().map(|borrowed| borrowed.settings.clone());
+        if let Some(settings) = BackupSettings::of_this_host()?.or_else(borrowed) {
+            return Ok(Some(settings));
+        }
+        BackupSettings::of_store(self.store_variables().await.into_iter().collect())
     }
 
     /// The URL that was typed in this run, or in the run that it resumes.

@@ -13,12 +13,10 @@ use quorate_net::{MemberUrl, is_local};
 
 use crate::error::Result;
 use crate::host::kept_path;
-use crate::in_place::{InPlace, SetAside};
+use crate::in_place::{InPlace, SetAside, prepared_snapshot};
 use crate::k3s::reset_procedure;
 use crate::member::MemberTarget;
-use crate::request::Mode;
-use crate::steps::prepared_snapshot;
-use crate::succession::Succession;
+use crate::request::{Mode, Succession};
 use crate::text::list;
 use crate::workspace::Workspace;
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_cluster::membership::is_majority;
 use quorate_control::ssh::Destination;
+use quorate_control::state::state_dir;
 use quorate_control::{ControlPlane, MemberSetup};
 use quorate_host::installation::LocalClient;
 use quorate_net::host_of;
@@ -201,4 +202,8 @@ impl InPlace {
     pub fn is_majority<'a>(&self, members: impl IntoIterator<Item = &'a MemberFacts>) -> bool {
         is_majority(count_voters(members), count_voters(&self.old_members))
     }
+}
+
+pub fn prepared_snapshot(in_place: &InPlace) -> PathBuf {
+    state_dir().join(format!("snapshot-{}", in_place.id))
 }

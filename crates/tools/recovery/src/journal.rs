@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::error::{RecoveryError, Result};
+use crate::in_pods::upgrade_request;
 use crate::member::MemberTarget;
-use crate::pods::upgrade_request;
 use crate::request::{Mode, RecoverRequest};
 
 /// The format version that is written, and the newest that is read.

@@ -22,15 +22,18 @@
 //! A survivor's data is never modified or deleted. Nothing changes before the plan is confirmed.
 
 mod access;
+mod addresses;
 mod afterwards;
 mod answer;
 pub mod chart;
 pub mod decision;
 pub mod error;
+mod examined;
 pub mod facts;
 mod hook_processes;
 pub mod host;
 mod in_place;
+mod in_pods;
 mod inventory;
 mod journal;
 mod k3s;
@@ -54,7 +57,6 @@ mod sources;
 mod steps;
 mod succession;
 mod summary;
-mod survey;
 mod survivor;
 mod text;
 mod undo;

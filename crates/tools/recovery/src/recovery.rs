@@ -11,10 +11,10 @@ use quorate_backup::system::progress::print_line;
 use quorate_control::config_file::{remove, with_suffix};
 
 use crate::error::{RecoveryError, Result};
+use crate::in_pods::state_dir;
 use crate::journal::{Journal, Phase, Progress, StepId};
 use crate::options::Options;
 use crate::plan::Plan;
-use crate::pods::state_dir;
 use crate::rejoin::Rejoin;
 use crate::report::RecoveryReport;
 use crate::request::Mode;

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use jiff::Timestamp;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::snapshot::file_error;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
@@ -10,11 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Result;
 use crate::in_place::InPlace;
+use crate::in_pods::InPods;
 use crate::inventory::{Base, Inventory, ServerKind, SurvivorFacts};
 use crate::member::MemberTarget;
-use crate::pods::InPods;
-use crate::rollback::Rollback;
-use crate::succession::Succession;
 use crate::survivor::{Exported, Tail};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,7 +82,7 @@ pub struct RecoverRequest {
     /// Where the writes to the cluster of an undone recovery are. No source has them.
     pub undone_writes: Option<String>,
     /// The value of `--time`.
-    pub time: Option<jiff::Timestamp>,
+    pub time: Option<Timestamp>,
     /// The source's keys, if the planner has counted them.
     pub n_keys: Option<u64>,
     /// What the operator must know before confirming.
@@ -104,6 +103,57 @@ pub struct RecoverRequest {
     /// Present if the cluster is not lost, and returns to an earlier state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback: Option<Rollback>,
+}
+
+/// A return of a working cluster to an earlier state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rollback {
+    /// The running cluster. The source may be a backup of one of its predecessors, or a file.
+    pub cluster_id: String,
+    /// A snapshot file with every write until the members were stopped.
+    pub saved_state: PathBuf,
+    pub size_bytes: u64,
+    /// The source is the state that the previous rollback saved.
+    pub is_undo: bool,
+}
+
+/// Whether the new cluster takes the old one's place.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Succession {
+    Replaces(Replaced),
+    /// Nothing shows that the old cluster is down, so this may be a rehearsal.
+    Unproved {
+        silent: Vec<String>,
+    },
+    Rehearsal,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replaced {
+    /// The IDs of the clusters in the store whose place the new one takes.
+    pub clusters: Vec<String>,
+    /// Those that must show no life until the new one starts. The recovery stops the others itself.
+    pub silent: Vec<String>,
+    /// The IDs of the old members whose data or addresses the new cluster has.
+    pub taken_members: Vec<String>,
+    pub at: Timestamp,
+}
+
+impl Default for Succession {
+    fn default() -> Self {
+        Self::Replaces(Replaced::default())
+    }
+}
+
+impl Succession {
+    /// The IDs of the clusters that must show no life until the new one starts.
+    pub fn silent(&self) -> &[String] {
+        match self {
+            Self::Replaces(Replaced { silent, .. }) | Self::Unproved { silent } => silent,
+            Self::Rehearsal => &[],
+        }
+    }
 }
 
 /// Each mode has its own list of steps.

@@ -2,30 +2,18 @@
 //! may stop a quorum, and that saves the state which it replaces.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use quorate_control::config_file::remove;
-use serde::{Deserialize, Serialize};
 
 use crate::error::{RecoveryError, Result};
 use crate::host::check_scratch_space;
 use crate::inventory::SurvivorFacts;
 use crate::journal::{Journal, Phase};
 use crate::options::{Goal, HostOptions, Options, StoreChoice, Wanted};
-use crate::request::{Mode, SourceRequest};
+use crate::request::{Mode, Rollback, SourceRequest};
 
 const PREFIX: &str = "state-";
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rollback {
-    /// The running cluster. The source may be a backup of one of its predecessors, or a file.
-    pub cluster_id: String,
-    /// A snapshot file with every write until the members were stopped.
-    pub saved_state: PathBuf,
-    pub size_bytes: u64,
-    /// The source is the state that the previous rollback saved.
-    pub is_undo: bool,
-}
 
 impl Rollback {
     /// `present` is a member's data, and `id` the recovery's ID.

@@ -10,19 +10,18 @@ use quorate_control::ssh::Destination;
 use quorate_control::{Hosts, MemberSetup, check_start};
 use quorate_observe::member_address::ListedBy;
 
+use crate::addresses::address_of;
 use crate::decision::{Better, Decision};
 use crate::error::{RecoveryError, Result};
+use crate::examined::{SurveyedHost, member_of};
 use crate::facts::{Data, Host, Serving, Survey};
 use crate::host::{self, Operation, manage};
 use crate::in_place::new_id;
 use crate::operator::Operator;
 use crate::options::{Options, absolute};
-use crate::planner::{SurveyedHost, member_of};
 use crate::preflight::{find_old_members, not_lost};
 use crate::prober::Reply;
-use crate::request::Mode;
-use crate::succession::Succession;
-use crate::survey::address_of;
+use crate::request::{Mode, Succession};
 use crate::text::list;
 use crate::workspace::Workspace;
 

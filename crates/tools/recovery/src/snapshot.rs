@@ -6,17 +6,20 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use quorate_backup::catalogue::Catalogue;
 use quorate_backup::snapshot::{
-    SnapshotContent, file_error, inspect, inspect_and_seal, inspect_database,
+    SnapshotContent, SnapshotHistory, file_error, inspect, inspect_and_seal, inspect_database,
 };
 use quorate_backup::system::durable::{seal_file, write_atomic};
 use quorate_backup::system::spool::Spool;
+use quorate_backup::timeline::timeline_of_survivor;
 use quorate_control::config_file::remove;
 use quorate_control::{Host, MemberSetup};
 use quorate_etcd_files::snapfile::SnapshotFile;
 
 use crate::error::{RecoveryError, Result};
 use crate::host::{Operation, export_to, has_room_to_export_later, kept_data_dir};
+use crate::inventory::Inventory;
 use crate::sources::Examined;
 use crate::survivor::{Exported, Tail};
 use crate::workspace::Workspace;
@@ -27,6 +30,25 @@ const CONTENT: &str = "snapshot.json";
 impl Workspace {
     pub fn snapshot(&self) -> PathBuf {
         self.directory.join("snapshot.db")
+    }
+
+    /// The timeline that the snapshot belongs to. `None` if it matches none of several.
+    pub async fn source_timeline(&self, catalogue: &Catalogue) -> Result<Option<String>> {
+        let cluster_id = self.inventory.cluster_id();
+        if matches!(self.inventory, Inventory::Backup(_))
+            || catalogue.timelines_of(cluster_id).is_empty()
+        {
+            return Ok(Some(cluster_id.to_owned()));
+        }
+        let content = self.content().await?;
+        let planned = self.planned.as_ref().filter(|planned| planned.content == *content);
+        if let Some(timeline) = planned.and_then(|planned| planned.timeline.clone()) {
+            return Ok(Some(timeline));
+        }
+        let content = self.ensure_snapshot().await?;
+        let history = SnapshotHistory::open(&self.snapshot(), &content)?;
+        let found = timeline_of_survivor(catalogue, cluster_id, &history)?;
+        Ok(found.filter(|found| found.is_matched).map(|found| found.timeline.to_owned()))
     }
 
     /// Makes the planner's export the snapshot. If it is on another file system, `StepId::Rescue` exports the data again.

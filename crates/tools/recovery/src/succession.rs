@@ -18,42 +18,13 @@ use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::host_name;
 use quorate_backup::system::progress::Progress;
 use quorate_net::is_local;
-use serde::{Deserialize, Serialize};
 
 use crate::error::{RecoveryError, Result};
 use crate::inventory::Inventory;
 use crate::preflight::responds;
-use crate::request::Mode;
+use crate::request::{Mode, Replaced, Succession};
 use crate::text::list;
 use crate::workspace::Workspace;
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Succession {
-    Replaces(Replaced),
-    /// Nothing shows that the old cluster is down, so this may be a rehearsal.
-    Unproved {
-        silent: Vec<String>,
-    },
-    Rehearsal,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Replaced {
-    /// The IDs of the clusters in the store whose place the new one takes.
-    pub clusters: Vec<String>,
-    /// Those that must show no life until the new one starts. The recovery stops the others itself.
-    pub silent: Vec<String>,
-    /// The IDs of the old members whose data or addresses the new cluster has.
-    pub taken_members: Vec<String>,
-    pub at: Timestamp,
-}
-
-impl Default for Succession {
-    fn default() -> Self {
-        Self::Replaces(Replaced::default())
-    }
-}
 
 impl Succession {
     /// Fails if the old cluster's lease shows that it serves. `controlled` are the IDs of the clusters that serve on hosts
@@ -96,14 +67,6 @@ impl Succession {
         }
         let taken_members = Vec::from_iter(taken_members);
         Ok(Self::Replaces(Replaced { clusters, silent, taken_members, at: Timestamp::now() }))
-    }
-
-    /// The IDs of the clusters that must show no life until the new one starts.
-    pub fn silent(&self) -> &[String] {
-        match self {
-            Self::Replaces(Replaced { silent, .. }) | Self::Unproved { silent } => silent,
-            Self::Rehearsal => &[],
-        }
     }
 }
 

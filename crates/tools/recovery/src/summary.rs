@@ -9,12 +9,11 @@ use quorate_net::{host_of, is_loopback};
 use crate::error::Result;
 use crate::host::{MemberData, kept_path};
 use crate::in_place::InPlace;
+use crate::in_pods::InPods;
 use crate::inventory::Inventory;
 use crate::losses::{known_losses, possible_loss, staleness, unexamined};
-use crate::pods::InPods;
-use crate::request::{Mode, SourceRequest};
+use crate::request::{Mode, SourceRequest, Succession};
 use crate::sources::Comparison;
-use crate::succession::Succession;
 use crate::text::{list, time};
 use crate::workspace::Workspace;
 

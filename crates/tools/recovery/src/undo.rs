@@ -14,9 +14,8 @@ use crate::journal::{Journal, Phase, Progress, StepId};
 use crate::member::MemberTarget;
 use crate::preflight::responds;
 use crate::recovery::Recovery;
-use crate::request::Mode;
+use crate::request::{Mode, Succession};
 use crate::steps::{record_rollback, reject_running, steps_of, undo};
-use crate::succession::Succession;
 use crate::survivor::read_live;
 use crate::workspace::{JOURNAL, Workspace};
 

@@ -5,15 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_advice::Place;
-use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::lease_watch::LeaseWatch;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::timeline_name::cluster_of;
-use quorate_backup::snapshot::{SnapshotContent, SnapshotHistory};
+use quorate_backup::snapshot::SnapshotContent;
 use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
-use quorate_backup::timeline::timeline_of_survivor;
 use quorate_client::Client;
 use quorate_control::edit::Reconfiguration;
 use quorate_control::{Host, Hosts, Managed};
@@ -28,9 +26,8 @@ use crate::inventory::Inventory;
 use crate::member::MemberTarget;
 use crate::operator::Store;
 use crate::prober::Prober;
-use crate::request::RecoverRequest;
+use crate::request::{RecoverRequest, Succession};
 use crate::sources::Inspected;
-use crate::succession::Succession;
 
 /// Name of an in-place recovery's work directory, in the state directory.
 pub const WORK_DIR: &str = "work";
@@ -78,25 +75,6 @@ impl Workspace {
     pub fn revision(&self) -> i64 {
         let exported = self.request.exported.as_ref();
         exported.map_or(self.inventory.revision_max(), |exported| exported.revision)
-    }
-
-    /// The timeline that the snapshot belongs to. `None` if it matches none of several.
-    pub async fn source_timeline(&self, catalogue: &Catalogue) -> Result<Option<String>> {
-        let cluster_id = self.inventory.cluster_id();
-        if matches!(self.inventory, Inventory::Backup(_))
-            || catalogue.timelines_of(cluster_id).is_empty()
-        {
-            return Ok(Some(cluster_id.to_owned()));
-        }
-        let content = self.content().await?;
-        let planned = self.planned.as_ref().filter(|planned| planned.content == *content);
-        if let Some(timeline) = planned.and_then(|planned| planned.timeline.clone()) {
-            return Ok(Some(timeline));
-        }
-        let content = self.ensure_snapshot().await?;
-        let history = SnapshotHistory::open(&self.snapshot(), &content)?;
-        let found = timeline_of_survivor(catalogue, cluster_id, &history)?;
-        Ok(found.filter(|found| found.is_matched).map(|found| found.timeline.to_owned()))
     }
 
     pub fn host(&self, host: &HostPlan) -> Host {

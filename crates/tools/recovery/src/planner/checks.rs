@@ -11,17 +11,17 @@ use quorate_control::ssh::Destination;
 use quorate_control::{Hosts, check_start};
 
 use super::context::Planner;
-use super::hosts::{SurveyedHost, WithData};
 use super::question::{Planning, Question, ask};
 use crate::access::Access;
 use crate::error::{RecoveryError, Result};
+use crate::examined::{SurveyedHost, WithData};
 use crate::facts::{Host, Survey};
 use crate::host::{check_data_space, check_scratch_space};
 use crate::in_place::{InPlace, Unexamined};
 use crate::options::Options;
 use crate::preflight::{check_certificates, check_storage, separate_cluster};
 use crate::prober::resolves;
-use crate::rollback::Rollback;
+use crate::request::Rollback;
 use crate::text::list;
 use crate::workspace::Workspace;
 

@@ -16,8 +16,7 @@ use crate::operator::{Operator, Store};
 use crate::options::{Options, StoreChoice};
 use crate::prober::Prober;
 use crate::recovery::Recovery;
-use crate::request::RecoverRequest;
-use crate::succession::Succession;
+use crate::request::{RecoverRequest, Succession};
 use crate::workspace::{JOURNAL, Workspace};
 
 pub enum Task {

@@ -14,18 +14,19 @@ use super::checks::{
     reject_separate, reject_serving_successor, reject_uncontrolled, reject_unexamined,
 };
 use super::context::Planner;
-use super::hosts::{
-    SurveyedHost, WithData, candidates, control_plane_of, describe_member, different_clusters,
-    local_member, survey_hosts, warnings, with_data,
-};
+use super::hosts::{candidates, different_clusters, survey_hosts};
 use super::question::{Planning, Question, ask};
 use super::set_aside::{newer_siblings, set_aside};
 use super::source::{plan_rollback, select, which_source};
 use super::store::{OpenStore, settle_succession};
+use super::survey::{Surveyed, survey};
 use super::target::{new_request, reject_inside};
 use crate::access::Access;
 use crate::decision::{Answers, Decision, Sorted, decide, sort};
 use crate::error::Result;
+use crate::examined::{
+    SurveyedHost, WithData, control_plane_of, describe_member, local_member, warnings, with_data,
+};
 use crate::facts::Survey;
 use crate::host::{Data, MemberSurvey};
 use crate::in_place::{HostPlan, InPlace, LossEvidence, new_id};
@@ -35,11 +36,9 @@ use crate::member::MemberTarget;
 use crate::options::{Goal, Options, absolute};
 use crate::preflight::{check_lost, uncovered_address};
 use crate::recovery::Recovery;
-use crate::request::RecoverRequest;
-use crate::rollback::Rollback;
+use crate::request::{RecoverRequest, Rollback};
 use crate::situation::{Situation, connections};
 use crate::sources::{Candidates, Choice};
-use crate::survey::{Surveyed, survey};
 use crate::text::list;
 use crate::undo::undone_writes;
 

@@ -17,15 +17,12 @@ mod resume;
 mod set_aside;
 mod source;
 mod store;
+mod survey;
 mod target;
 
-pub use context::{Planner, Task};
-pub use hosts::{
-    SurveyedHost, control_plane_of, describe_member, local_member, member_of, warnings,
-};
+pub use context::Task;
 pub use manual::{check_data_dir, data_dir_of};
 pub use mode::may_use_service_store;
 pub use next::{Next, Offer, plan};
 pub use question::{OpenQuestion, Question};
 pub use source::backups;
-pub use store::OpenStore;

@@ -11,6 +11,7 @@ use quorate_host::installation::Control;
 
 use super::context::{Planner, Task};
 use super::question::{Planning, Question, ask};
+use super::survey::survey_backups;
 use super::{manual, resume};
 use crate::error::RecoveryError;
 use crate::journal::{Journal, Phase};
@@ -18,7 +19,6 @@ use crate::operator::Operator;
 use crate::options::{Options, absolute};
 use crate::request::{RecoverRequest, SourceRequest};
 use crate::rollback::Undoing;
-use crate::survey::survey_backups;
 use crate::workspace::{JOURNAL, WORK_DIR};
 
 const MANUAL_WORK_DIR: &str = "quorate-recovery";

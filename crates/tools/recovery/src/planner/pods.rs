@@ -8,7 +8,7 @@ use quorate_backup::catalogue::BackupSelector;
 use quorate_backup::format::timeline_name::cluster_of;
 use quorate_control::Hosts;
 
-use super::context::Planner;
+use super::context::{Planner, Task};
 use super::question::{Planning, Question, ask};
 use super::resume::{adopt_flags, partly_rolled_back};
 use super::source::{plan_rollback, select};
@@ -18,18 +18,16 @@ use crate::chart::{Foreign, Pod};
 use crate::error::{RecoveryError, Result};
 use crate::host::check_restore_space;
 use crate::in_place::new_id;
+use crate::in_pods::{InPods, state_dir};
 use crate::journal::{Journal, Phase};
 use crate::member::{Administrators, MemberTarget};
 use crate::operator::Operator;
 use crate::options::Options;
-use crate::planner::Task;
-use crate::pods::{
-    InPods, Sidecar, Unfinished, is_current_rollback, is_wanted, not_lost, own_survivor, state_dir,
-};
+use crate::pods::{Sidecar, Unfinished, is_current_rollback, not_lost, own_survivor};
 use crate::preflight::check_shared_certificate;
 use crate::recovery::Recovery;
 use crate::rollback::Undoing;
-use crate::sources::{Candidates, Unreadable, Wal};
+use crate::sources::{Candidates, Unreadable, Wal, is_wanted};
 use crate::workspace::{JOURNAL, WORK_DIR};
 
 /// Changes nothing. Asks nothing either, because the other pods could not use a password or a store

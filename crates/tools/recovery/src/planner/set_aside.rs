@@ -7,8 +7,8 @@ use quorate_control::state::detect_members;
 use quorate_etcd_files::datadir::DataDir;
 use quorate_host::installation::Installation;
 
-use super::hosts::WithData;
 use crate::decision::is_raised;
+use crate::examined::WithData;
 use crate::host::kept_path;
 use crate::in_place::SetAside;
 use crate::sources::Choice;

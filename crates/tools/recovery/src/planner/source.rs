@@ -16,7 +16,7 @@ use super::question::{Planning, Question, Stop, ask};
 use crate::error::RecoveryError;
 use crate::inventory::{Inventory, RecordedFacts, SurvivorFacts};
 use crate::options::{Options, Wanted};
-use crate::rollback::Rollback;
+use crate::request::Rollback;
 use crate::sources::{Candidates, Choice, History, Origin, choose};
 
 /// The valid backups that a person may choose from, newest first: those of the cluster and its

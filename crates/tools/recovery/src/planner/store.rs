@@ -10,9 +10,8 @@ use super::question::{Planning, Question, ask};
 use crate::error::{RecoveryError, Result};
 use crate::inventory::Inventory;
 use crate::operator::Store;
-use crate::request::SourceRequest;
+use crate::request::{SourceRequest, Succession};
 use crate::sources::{Candidates, History, unusable_store};
-use crate::succession::Succession;
 use crate::workspace::Workspace;
 
 /// The name of the object that is written to test write access to the store.

@@ -15,9 +15,8 @@ use crate::error::{RecoveryError, Result};
 use crate::inventory::{BaseOrigin, Inventory, ServerKind};
 use crate::member::MemberTarget;
 use crate::options::{Options, absolute};
-use crate::request::{RecoverRequest, SourceRequest};
+use crate::request::{RecoverRequest, SourceRequest, Succession};
 use crate::sources::{Choice, Origin};
-use crate::succession::Succession;
 
 /// `members` and `data_dir` describe the new cluster. `host_revision_max` is the highest revision in any old member's
 /// data.

@@ -6,10 +6,10 @@ use quorate_cluster::membership::is_majority;
 use serde::Deserialize;
 
 use super::not_lost;
-use super::survey::{PodSurvey, is_wanted};
+use super::survey::PodSurvey;
 use super::unfinished::Unfinished;
 use crate::error::{RecoveryError, Result};
-use crate::sources::{Comparison, Source, Trust};
+use crate::sources::{Comparison, Source, Trust, is_wanted};
 use crate::text::list;
 
 /// What `kubectl quorate` has found, and the flags that affect the choice.

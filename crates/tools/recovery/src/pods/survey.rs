@@ -4,14 +4,14 @@
 //! `RELEASE-cluster`.
 
 use quorate_backup::error::BackupError;
-use quorate_backup::format::timeline_name::cluster_of;
 use quorate_control::Host;
 use quorate_etcd_files::rescue::MemberLog;
 use serde::{Deserialize, Serialize};
 
-use super::{Sidecar, Unfinished, is_current_rollback, state_dir};
+use super::{Sidecar, Unfinished, is_current_rollback};
 use crate::chart::{Foreign, Pod, Volume};
 use crate::error::{RecoveryError, Result};
+use crate::in_pods::state_dir;
 use crate::journal::Journal;
 use crate::member::Administrators;
 use crate::sources::{Source, Survivor};
@@ -108,11 +108,4 @@ async fn survivor(pod: &Pod) -> Result<Survivor> {
         // A lack of space must not exclude the best data. The recovery reports it.
         examined => Ok(Survivor { examined: examined.ok(), ..own }),
     }
-}
-
-/// Whether data may belong to the cluster in `scope`, a value such as that of `--cluster-id`. Data
-/// that has lost its WAL has an empty `cluster_id`, and always matches.
-pub fn is_wanted(cluster_id: &str, scope: Option<&str>) -> bool {
-    cluster_id.is_empty()
-        || scope.is_none_or(|scope| cluster_of(scope.trim()).eq_ignore_ascii_case(cluster_id))
 }

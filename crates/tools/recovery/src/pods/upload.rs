@@ -5,9 +5,9 @@ use std::time::SystemTime;
 
 use quorate_backup::system::durable::{create_private_dir, create_private_file};
 
-use super::state_dir;
 use crate::error::{RecoveryError, Result};
 use crate::host::check_scratch_space;
+use crate::in_pods::state_dir;
 
 /// Copies standard input to the volume. The name and the time are kept, because they date the data.
 pub fn receive(name: &Path, size: u64, modified: SystemTime) -> Result<PathBuf> {

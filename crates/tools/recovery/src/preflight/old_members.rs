@@ -7,9 +7,9 @@ use quorate_observe::MemberView;
 use quorate_observe::member_address::ListedBy;
 
 use crate::access::Access;
+use crate::addresses::{address_of, locate};
 use crate::in_place::InPlace;
 use crate::prober::{Prober, Reply};
-use crate::survey::{address_of, locate};
 
 pub struct OldMember<'a> {
     pub member: &'a MemberFacts,

@@ -12,13 +12,13 @@ use quorate_observe::member_address::Address;
 use quorate_observe::{ClusterId, MemberState, MemberView, Refusal, Standing};
 
 use crate::access::{Access, cannot};
+use crate::addresses::known_to;
 use crate::decision::is_raised;
 use crate::error::{RecoveryError, Result};
 use crate::host::MemberSurvey;
 use crate::inventory::count_voters;
 use crate::member::MemberTarget;
 use crate::steps::member_list;
-use crate::survey::known_to;
 
 /// A cluster that has just confirmed its member list with a quorum.
 pub struct LiveCluster {

@@ -20,12 +20,12 @@ use super::losses::count_lacking;
 use super::steps::Rejoin;
 use crate::access::{Access, cannot};
 use crate::error::{RecoveryError, Result};
+use crate::examined::{control_plane_of, describe_member, local_member, warnings};
 use crate::host::{MemberSurvey, Operation, Survey, check_data_space, kept_path};
 use crate::in_place::new_id;
 use crate::inventory::{SurvivorFacts, count_voters};
 use crate::member::MemberTarget;
 use crate::operator::Operator;
-use crate::planner::{control_plane_of, describe_member, local_member, warnings};
 use crate::preflight::{check_certificates, check_peer_connection, check_storage};
 
 /// How long a member may take to respond while the voters are compared.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use jiff::Timestamp;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::manifest::{Manifest, Verdict};
-use quorate_backup::format::timeline_name::selector;
+use quorate_backup::format::timeline_name::{cluster_of, selector};
 use quorate_backup::resolve::{Target, resolve, windows};
 use serde::{Deserialize, Serialize};
 
@@ -206,4 +206,11 @@ pub fn recorded_at(catalogue: &Catalogue, timeline: &str, revision: i64) -> Opti
     let window = windows(catalogue, timeline).into_iter().find(|window| window.to == revision);
     let delta = catalogue.deltas_of(timeline).find(|delta| delta.last >= revision);
     window.map(|window| window.until).or(delta.map(|delta| delta.until))
+}
+
+/// Whether data may belong to the cluster in `scope`, a value such as that of `--cluster-id`. Data
+/// that has lost its WAL has an empty `cluster_id`, and always matches.
+pub fn is_wanted(cluster_id: &str, scope: Option<&str>) -> bool {
+    cluster_id.is_empty()
+        || scope.is_none_or(|scope| cluster_of(scope.trim()).eq_ignore_ascii_case(cluster_id))
 }

@@ -23,11 +23,10 @@ use quorate_observe::ClusterId;
 use super::choose::Candidates;
 use super::examine::{EXPORT, Examined, Survivor, open_spool};
 use super::history::{History, classify_download_error, unusable_store, use_the_store};
-use super::source::{Source, Trust};
+use super::source::{Source, Trust, is_wanted};
 use crate::error::{RecoveryError, Result};
 use crate::inventory::{Base, BaseOrigin, SurvivorFacts};
 use crate::options::{Options, absolute};
-use crate::pods::is_wanted;
 use crate::survivor::{Tail, export_joined};
 use crate::text::time;
 

@@ -25,8 +25,9 @@ use crate::inventory::{Inventory, count_voters};
 use crate::journal::StepId;
 use crate::member::Administrators;
 use crate::preflight::{NotLost, check_lost, find_old_members, responds};
+use crate::request::Succession;
 use crate::sources::stored_revision;
-use crate::succession::{Succession, require_no_life};
+use crate::succession::require_no_life;
 use crate::workspace::Workspace;
 
 const HEALTH_COMMAND: [&str; 1] = ["etcdctl endpoint health --cluster   # must fail everywhere"];

@@ -2,7 +2,7 @@
 
 use super::{Step, fence, hook, hosts, join, kubernetes, pods, present, restore, source, store};
 use crate::in_place::InPlace;
-use crate::pods::InPods;
+use crate::in_pods::InPods;
 use crate::request::Mode;
 use crate::workspace::Workspace;
 

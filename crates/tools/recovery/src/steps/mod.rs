@@ -20,6 +20,5 @@ pub use fence::check_old_members;
 pub use hook::reject_running;
 pub use join::{check_dropped, member_list, retry};
 pub use lists::steps_of;
-pub use restore::prepared_snapshot;
 pub use step::{PlannedStep, Step};
 pub use store::record_rollback;

@@ -12,7 +12,7 @@ use super::hosts::saved_log_ends;
 use crate::error::{RecoveryError, Result};
 use crate::host::{Operation, export_to};
 use crate::journal::StepId;
-use crate::rollback::Rollback;
+use crate::request::Rollback;
 use crate::survivor::{Exported, Tail};
 use crate::workspace::Workspace;
 

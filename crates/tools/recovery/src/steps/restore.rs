@@ -1,6 +1,5 @@
 //! The steps that turn the snapshot into the data of a one-member cluster with new IDs.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_advice::shell::quote;
@@ -20,7 +19,7 @@ use super::Step;
 use super::store::record_new_cluster;
 use crate::error::{RecoveryError, Result};
 use crate::host::{MemberData, StagedRestore};
-use crate::in_place::InPlace;
+use crate::in_place::{InPlace, prepared_snapshot};
 use crate::inventory::Inventory;
 use crate::journal::StepId;
 use crate::request::RecoverRequest;
@@ -123,10 +122,6 @@ async fn rename_aside(request: &RecoverRequest) -> Result<String> {
     };
     std::fs::rename(&from, &to).map_err(RecoveryError::io("rename", &from))?;
     Ok(format!("renamed to {}; it contains any writes made since the recovery", to.display()))
-}
-
-pub fn prepared_snapshot(in_place: &InPlace) -> PathBuf {
-    state_dir().join(format!("snapshot-{}", in_place.id))
 }
 
 /// k3s and RKE2 manage their etcd's membership and keep their own state in it, so their reset

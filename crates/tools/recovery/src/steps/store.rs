@@ -23,8 +23,8 @@ use super::Step;
 use crate::error::{RecoveryError, Result};
 use crate::inventory::{Inventory, SurvivorFacts, id_text};
 use crate::journal::StepId;
+use crate::request::Succession;
 use crate::sources::{History, stored_revision, use_the_store};
-use crate::succession::Succession;
 use crate::workspace::Workspace;
 
 const RETAINED: &str = "the backup is kept until retention deletes it";

@@ -3,9 +3,7 @@
 //! `collect` examines this host and those in `--ssh`, takes further `addresses` from their data, their settings and the
 //! `backups`, and probes all of them.
 
-mod addresses;
 mod backups;
 mod collect;
 
-pub use addresses::{address_of, known_to, locate};
 pub use collect::{Surveyed, survey, survey_backups};

@@ -11,16 +11,18 @@ use quorate_net::{is_local, is_on_every_host};
 use quorate_observe::member_address::{Address, ListedBy};
 use quorate_observe::{MemberPorts, MemberView};
 
-use super::addresses::{address_of, known_to, left_behind, locate, own_address};
 use super::backups::{best_backup, replacements};
 use crate::access::Access;
+use crate::addresses::{address_of, known_to, left_behind, locate, own_address};
 use crate::decision::drop_unrelated;
 use crate::error::{RecoveryError, Result};
+use crate::examined::SurveyedHost;
 use crate::facts::{Data, Host, Log, Presence, Replacement, Serving, Survey};
 use crate::host::{self, MemberSurvey};
 use crate::inventory::count_voters;
 use crate::options::Options;
-use crate::planner::{OpenStore, Planner, SurveyedHost};
+use crate::planner::context::Planner;
+use crate::planner::store::OpenStore;
 use crate::prober::Reply;
 
 /// A store that is down must not hold back the verdict on a cluster that serves.

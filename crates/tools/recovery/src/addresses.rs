@@ -15,7 +15,7 @@ pub fn address_of(member: &MemberFacts, listed_by: ListedBy) -> Address {
     Address { name, peer_urls, client_urls, listed_by }
 }
 
-pub(super) fn own_address(member: &MemberSetup) -> Address {
+pub fn own_address(member: &MemberSetup) -> Address {
     let own = &member.installation;
     let client_urls = member.client_url().into_iter().chain(&own.advertised_client_urls);
     Address {
@@ -52,7 +52,7 @@ pub fn known_to(member: &MemberSurvey) -> Vec<Address> {
 }
 
 /// The members that the last recovery on this host did not reach.
-pub(super) fn left_behind(former: &FormerCluster) -> impl Iterator<Item = Address> {
+pub fn left_behind(former: &FormerCluster) -> impl Iterator<Item = Address> {
     former.endpoints.iter().map(|url| Address {
         name: former.names.get(url).cloned().unwrap_or_default(),
         peer_urls: Vec::new(),

@@ -8,7 +8,7 @@ use quorate_backup::format::timeline_name::{cluster_of, selector};
 use quorate_backup::resolve::select_timeline;
 use quorate_observe::member_address::ListedBy;
 
-use super::addresses::address_of;
+use crate::addresses::address_of;
 use crate::facts::{Backup, Host, Replacement};
 use crate::sources::stored_revision;
 
