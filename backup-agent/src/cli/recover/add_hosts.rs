@@ -11,7 +11,7 @@ use quorate_control::{Host, Hosts};
 use quorate_net::is_loopback;
 use quorate_recovery::Operator;
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::host::{Operation, OwnCommand, Survey};
+use quorate_recovery::host::{HostSurvey, Operation, OwnCommand};
 use serde::Deserialize;
 
 use super::backup_settings::{BackupSettings, retry_failed_backup};
@@ -158,7 +158,7 @@ impl<'a> Addition<'a> {
     ) -> Result<HostPlan<'a>, Box<Unfinished<'a>>> {
         let failed = |error| self.not_joined(destination, &error, "fix this, and run");
         let host = self.connections.get(Some(destination));
-        let survey: Survey = host.run(Operation::Survey(None)).await.map_err(failed)?;
+        let survey: HostSurvey = host.run(Operation::Survey(None)).await.map_err(failed)?;
         let Some(member) = &survey.member else {
             let what = format!("{destination}: no member is installed");
             let task = "install the member, but do NOT start it: it would form a new, empty cluster. Then run";

@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_recovery::{Comparison, Directory, Origin, Source, check_data_dir, data_dir_of};
+use quorate_recovery::{
+    Comparison, Directory, Origin, RecoverySource, check_data_dir, data_dir_of,
+};
 
 use super::screen::comparison_text;
 use super::states::typed_path;
@@ -44,8 +46,7 @@ pub fn pick_source(compared: &Comparison) -> Option<usize> {
     eprint!("{}", comparison_text(compared));
     loop {
         let answer = ask_or_leave("Source (a number or a backup ID)", Some("1"))?;
-        let is_named =
-            |source: &Source| matches!(&source.origin, Origin::Backup { id } if *id == answer);
+        let is_named = |source: &RecoverySource| matches!(&source.origin, Origin::Backup { id } if *id == answer);
         let number = answer.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
         match number.or(compared.sources.iter().position(is_named)) {
             Some(index) if index < compared.sources.len() => return Some(index),

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use quorate_backup::format::manifest::Manifest;
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::facts::Survey;
+use quorate_recovery::facts::ClusterSurvey;
 use quorate_recovery::{Answer, Goal, Question};
 
 use super::dialogue::{Dialogue, Reply, WHAT_NEXT};
@@ -105,7 +105,7 @@ impl Dialogue<'_> {
     /// The backups say what to install, so they come first.
     async fn ask_without_member(
         &mut self,
-        survey: &Survey,
+        survey: &ClusterSurvey,
         backup: Option<&Manifest>,
     ) -> Option<Reply> {
         const MANUAL: &str = "Only write a data directory, and start the member myself";

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use quorate_advice::text::ago;
 use quorate_cluster::plan::shell_word;
-use quorate_recovery::{Comparison, Source};
+use quorate_recovery::{Comparison, RecoverySource};
 
 use crate::cli::print::{table_text, wrap};
 
@@ -38,7 +38,7 @@ pub fn next_text(next: &[String]) -> String {
 /// The sources as a table, and the recommendation.
 pub fn comparison_text(compared: &Comparison) -> String {
     let now = Timestamp::now();
-    let row = |(index, source): (usize, &Source)| {
+    let row = |(index, source): (usize, &RecoverySource)| {
         let revision = match source.revision_max - source.revision {
             0 => source.revision.to_string(),
             _ => format!("{} to {}", source.revision, source.revision_max),

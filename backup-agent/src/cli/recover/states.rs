@@ -10,7 +10,7 @@ use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::format::import_facts::DateSource;
 use quorate_backup::format::timeline_name::{cluster_of, selector};
 use quorate_backup::resolve::windows;
-use quorate_recovery::{Comparison, Origin, Source, State, Trust, backups};
+use quorate_recovery::{Comparison, Origin, RecoverySource, State, Trust, backups};
 
 use crate::cli::menu::Menu;
 use crate::cli::print::{time, wrap};
@@ -21,7 +21,7 @@ const NO_DELTAS: &str = "The store has no deltas, so a time selects the last bac
     cluster, `history --live` may still undo a recent mistake exactly.";
 const QUESTION: &str = "Which state do you want back?";
 
-fn state_of(source: &Source) -> Option<State> {
+fn state_of(source: &RecoverySource) -> Option<State> {
     let scope = selector(&source.cluster_id);
     Some(match &source.origin {
         Origin::DataDir { .. } if source.trust == Trust::Mismatched => State::Database,
@@ -63,7 +63,7 @@ pub fn ask_among_best(compared: &Comparison, place: &Place) -> Option<Pick> {
     menu.ask(QUESTION)?.or_else(|| ask_file().map(Pick::Other))
 }
 
-fn row(source: &Source, compared: &Comparison) -> String {
+fn row(source: &RecoverySource, compared: &Comparison) -> String {
     let name = match source.origin {
         Origin::DataDir { .. } if source.trust == Trust::Mismatched => "Database",
         Origin::DataDir { .. } if source.is_wal_alone() => "WAL",
@@ -92,14 +92,14 @@ fn row(source: &Source, compared: &Comparison) -> String {
         },
     };
     // Only a download would count the keys after the deltas, so those are described by their writes.
-    let is_base = |other: &&Source| matches!((&source.origin, &other.origin), (Origin::Recorded { id, .. }, Origin::Backup { id: base }) if id == base);
+    let is_base = |other: &&RecoverySource| matches!((&source.origin, &other.origin), (Origin::Recorded { id, .. }, Origin::Backup { id: base }) if id == base);
     let base = compared.sources.iter().find(is_base);
     let writes = base.map(|base| format!("+{} writes", source.revision - base.revision));
     let size = source.n_keys.map(|n| format!("{n} keys")).or(writes).unwrap_or("? keys".into());
     columns(name, compared.time_of(source), &size, &loss)
 }
 
-fn is_dated_by_copy(source: &Source) -> bool {
+fn is_dated_by_copy(source: &RecoverySource) -> bool {
     let Origin::File { manifest, .. } = &source.origin else { return false };
     manifest.import.iter().any(|file| file.dated_by == DateSource::ModificationTime)
 }

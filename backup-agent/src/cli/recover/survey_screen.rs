@@ -3,7 +3,7 @@
 use quorate_advice::text::printable;
 use quorate_observe::member_address::ListedBy;
 use quorate_recovery::decision::{Better, Decision};
-use quorate_recovery::facts::{Data, Host, Log, Presence, Serving, Survey};
+use quorate_recovery::facts::{ClusterSurvey, Data, Host, Log, Presence, Serving};
 use quorate_recovery::situation::Situation;
 
 use crate::cli::print::{time, wrap};
@@ -27,7 +27,7 @@ pub fn situation_text(situation: &Situation) -> String {
     text
 }
 
-pub fn hosts_text(survey: &Survey) -> String {
+pub fn hosts_text(survey: &ClusterSurvey) -> String {
     // A working cluster has left these behind. Those that a recovery has lost are missed until it is whole again.
     let is_former = |host: &Host| {
         let Some(cluster) = survey.hosts[0].serving() else { return false };
@@ -48,7 +48,7 @@ pub fn hosts_text(survey: &Survey) -> String {
     rows.iter().map(line).collect()
 }
 
-fn label(survey: &Survey, host: &Host) -> String {
+fn label(survey: &ClusterSurvey, host: &Host) -> String {
     let address = &host.address;
     let n_named = survey.hosts.iter().filter(|it| it.address.label() == address.label()).count();
     match address.label() {
@@ -58,7 +58,7 @@ fn label(survey: &Survey, host: &Host) -> String {
     }
 }
 
-fn describe(survey: &Survey, host: &Host) -> String {
+fn describe(survey: &ClusterSurvey, host: &Host) -> String {
     let presence = match &host.presence {
         Presence::Serves(serving) => return describe_serving(survey, serving),
         Presence::Runs => "running without a quorum",
@@ -83,7 +83,7 @@ fn describe(survey: &Survey, host: &Host) -> String {
     format!("{presence}; {data}")
 }
 
-fn describe_serving(survey: &Survey, serving: &Serving) -> String {
+fn describe_serving(survey: &ClusterSurvey, serving: &Serving) -> String {
     match serving.revision {
         None => "serves".to_owned(),
         Some(_) if survey.is_empty(serving) => {
@@ -114,7 +114,7 @@ fn verdict(situation: &Situation) -> String {
     }
 }
 
-fn cluster_name(survey: &Survey) -> String {
+fn cluster_name(survey: &ClusterSurvey) -> String {
     let stored = survey.hosts.iter().filter_map(|host| Some(&host.log()?.cluster_id));
     let mut ids = stored.chain(survey.backup.iter().map(|backup| &backup.cluster_id));
     let id = ids.find(|id| u64::from_str_radix(id, 16).is_ok());

@@ -8,12 +8,12 @@ use quorate_host::installation::{Kind, ProblemKind};
 
 use crate::afterwards::add_by_hand;
 use crate::error::{RecoveryError, Result};
-use crate::host::{Data, MemberSurvey, Survey};
+use crate::host::{Data, HostSurvey, MemberSurvey};
 use crate::inventory::SurvivorFacts;
 
 pub struct SurveyedHost {
     pub ssh: Option<Destination>,
-    pub survey: Survey,
+    pub survey: HostSurvey,
 }
 
 /// A surveyed host whose member has readable data.
@@ -28,13 +28,17 @@ pub fn label(ssh: Option<&Destination>) -> String {
     ssh.map_or_else(|| "this host".to_owned(), |ssh| ssh.host().to_owned())
 }
 
-pub fn local_member(survey: &Survey, by_hand: bool) -> Result<&MemberSurvey> {
+pub fn local_member(survey: &HostSurvey, by_hand: bool) -> Result<&MemberSurvey> {
     member_of(survey, &label(None), by_hand)
 }
 
 /// The host's member, if a recovery can use it. `by_hand` also accepts a member that the operator
 /// has to stop and start manually, which is possible only on this host.
-pub fn member_of<'a>(survey: &'a Survey, label: &str, by_hand: bool) -> Result<&'a MemberSurvey> {
+pub fn member_of<'a>(
+    survey: &'a HostSurvey,
+    label: &str,
+    by_hand: bool,
+) -> Result<&'a MemberSurvey> {
     let member = survey.member.as_ref().filter(|member| member.setup.client_url().is_some());
     let member = member.filter(|member| by_hand || member.setup.is_managed());
     let member = member.filter(|member| !member.setup.installation.peer_urls.is_empty());
@@ -56,7 +60,7 @@ pub fn member_of<'a>(survey: &'a Survey, label: &str, by_hand: bool) -> Result<&
 }
 
 /// The host's control plane, if it uses the host's member or one of `others`.
-pub fn control_plane_of(survey: &Survey, others: &[MemberFacts]) -> Option<ControlPlane> {
+pub fn control_plane_of(survey: &HostSurvey, others: &[MemberFacts]) -> Option<ControlPlane> {
     let own = survey.member.as_ref().map(|member| &*member.setup.installation);
     let own_urls =
         own.iter().flat_map(|own| own.endpoints.iter().chain(&own.advertised_client_urls));
@@ -69,7 +73,7 @@ pub fn control_plane_of(survey: &Survey, others: &[MemberFacts]) -> Option<Contr
 }
 
 /// Warnings about the problems found while detecting the host's member.
-pub fn warnings(ssh: Option<&Destination>, survey: &Survey) -> Vec<String> {
+pub fn warnings(ssh: Option<&Destination>, survey: &HostSurvey) -> Vec<String> {
     let problems = survey.problems.iter().filter(|problem| problem.kind != ProblemKind::Ignored);
     problems.map(|problem| format!("on {}: {problem}", label(ssh))).collect()
 }

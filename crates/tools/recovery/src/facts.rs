@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use quorate_observe::member_address::{Address, ListedBy};
 
 #[derive(Clone, Debug, Default)]
-pub struct Survey {
+pub struct ClusterSurvey {
     /// This host comes first.
     pub hosts: Vec<Host>,
     /// The best state that the store has of this cluster.
@@ -100,7 +100,7 @@ pub struct Backup {
     pub precedes_wipe: bool,
 }
 
-impl Survey {
+impl ClusterSurvey {
     /// Whether nothing shows that a key was ever written to this cluster.
     pub fn may_be_empty(&self, cluster: &Serving) -> bool {
         cluster.revision == Some(1) && self.logs_of(cluster).all(|log| log.is_empty)

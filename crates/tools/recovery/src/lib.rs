@@ -78,7 +78,7 @@ pub use planner::{
 };
 pub use recovery::{Outcome, Recovery};
 pub use report::RecoveryReport;
-pub use sources::{Comparison, Origin, Source, Trust};
+pub use sources::{Comparison, Origin, RecoverySource, Trust};
 pub use survivor::Tail;
 pub use text::{list, section};
 pub use undo::Undone;

@@ -14,8 +14,8 @@ use crate::addresses::address_of;
 use crate::decision::{Better, Decision};
 use crate::error::{RecoveryError, Result};
 use crate::examined::{SurveyedHost, member_of};
-use crate::facts::{Data, Host, Serving, Survey};
-use crate::host::{self, Operation, manage};
+use crate::facts::{ClusterSurvey, Data, Host, Serving};
+use crate::host::{HostSurvey, Operation, manage};
 use crate::in_place::new_id;
 use crate::operator::Operator;
 use crate::options::{Options, absolute};
@@ -29,7 +29,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Debug)]
 pub struct Situation {
-    pub survey: Survey,
+    pub survey: ClusterSurvey,
     pub decision: Decision,
     /// How to reach and control the examined hosts, which come first in the survey.
     examined: Vec<(Option<Destination>, Option<MemberSetup>)>,
@@ -66,7 +66,11 @@ impl Growth {
 }
 
 impl Situation {
-    pub(crate) fn new(survey: Survey, decision: Decision, examined: &[SurveyedHost]) -> Self {
+    pub(crate) fn new(
+        survey: ClusterSurvey,
+        decision: Decision,
+        examined: &[SurveyedHost],
+    ) -> Self {
         let examined = examined.iter().map(|host| {
             (host.ssh.clone(), host.survey.member.as_ref().map(|member| member.setup.clone()))
         });
@@ -79,7 +83,7 @@ impl Situation {
 
     /// Why these hosts should be examined, as a sentence without its full stop.
     pub fn reason_to_examine(&self, hosts: &[usize]) -> String {
-        let Survey { hosts: all, replacements, .. } = &self.survey;
+        let ClusterSurvey { hosts: all, replacements, .. } = &self.survey;
         let names = self.names(hosts);
         // The recovery has given up their data. A rejoin's plan reports any writes that only they have.
         let is_recovered = all[0].serving().is_some_and(|cluster| {
@@ -245,7 +249,7 @@ pub async fn visit(
 ) -> Result<(), (Data, Option<Hint>)> {
     let unavailable = |error: RecoveryError| (Data::Unavailable(error.to_string()), error.hint());
     let found = connections.get(Some(destination)).run(Operation::Survey(None)).await;
-    let found: host::Survey = found.map_err(unavailable)?;
+    let found: HostSurvey = found.map_err(unavailable)?;
     if found.member.is_none() && found.problems.is_empty() {
         return Err((Data::NotInstalled, None));
     }

@@ -4,7 +4,7 @@ use quorate_advice::{self as advice, Choice, Others, choose};
 use quorate_observe::member_address::ListedBy;
 
 use super::survivors::{Sorted, is_raised, sort};
-use crate::facts::{Backup, Data, Host, Log, Presence, Serving, Survey};
+use crate::facts::{Backup, ClusterSurvey, Data, Host, Log, Presence, Serving};
 
 /// What the operator has decided so far. The default is a person who has not been asked yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,7 +50,7 @@ struct Live<'a> {
     may_be_empty: bool,
 }
 
-pub fn decide(survey: &Survey, answers: Answers) -> Decision {
+pub fn decide(survey: &ClusterSurvey, answers: Answers) -> Decision {
     let Some(live) = current_cluster(survey, answers) else {
         return without_quorum(survey, answers);
     };
@@ -76,18 +76,18 @@ pub fn decide(survey: &Survey, answers: Answers) -> Decision {
         .unwrap_or_else(|| Decision::Recover(sort(survey, &running, answers.has_named_source)))
 }
 
-fn indexes(survey: &Survey, test: impl Fn(&Host) -> bool) -> Vec<usize> {
+fn indexes(survey: &ClusterSurvey, test: impl Fn(&Host) -> bool) -> Vec<usize> {
     (0..survey.hosts.len()).filter(|index| test(&survey.hosts[*index])).collect()
 }
 
-fn examine(survey: &Survey, answers: Answers, hosts: &[usize]) -> Option<Decision> {
+fn examine(survey: &ClusterSurvey, answers: Answers, hosts: &[usize]) -> Option<Decision> {
     let mut hosts = hosts.to_vec();
     hosts.retain(|index| survey.hosts[*index].is_examinable());
     (!answers.skips_hosts && !hosts.is_empty()).then_some(Decision::Examine(hosts))
 }
 
 /// Of several clusters with a quorum, the current one is the result of a recovery, or else has the highest revision.
-fn current_cluster(survey: &Survey, answers: Answers) -> Option<Live<'_>> {
+fn current_cluster(survey: &ClusterSurvey, answers: Answers) -> Option<Live<'_>> {
     let all = || survey.hosts.iter().filter_map(Host::serving);
     let live = |serving| {
         let is_member = |host: &Host| host.serving().is_some_and(|it| it.is_same_cluster(serving));
@@ -114,7 +114,7 @@ fn current_cluster(survey: &Survey, answers: Answers) -> Option<Live<'_>> {
 
 /// Removes the hosts of other clusters. An address that this host's data no longer lists may have been given to one, which
 /// must be neither joined nor replaced.
-pub fn drop_unrelated(survey: &mut Survey) {
+pub fn drop_unrelated(survey: &mut ClusterSurvey) {
     let Some(own) = survey.hosts.first().cloned() else { return };
     // An empty member knows nothing better.
     let Some(log) = own.log().filter(|log| !log.is_empty) else { return };
@@ -137,7 +137,7 @@ pub fn drop_unrelated(survey: &mut Survey) {
 
 /// A cluster never goes back in its revisions. So one that is behind committed data has begun a new history, or has
 /// been replaced.
-fn better_than(survey: &Survey, live: &Live<'_>) -> Option<Better> {
+fn better_than(survey: &ClusterSurvey, live: &Live<'_>) -> Option<Better> {
     let Serving { cluster_id, revision, .. } = live.serving;
     let revision = (*revision)?;
     let is_empty = survey.is_empty(live.serving);
@@ -158,7 +158,7 @@ fn better_than(survey: &Survey, live: &Live<'_>) -> Option<Better> {
 }
 
 /// A member whose data would show whether the cluster is empty, if another host has data that it would then lack.
-fn witness(survey: &Survey, live: &Live<'_>) -> Vec<usize> {
+fn witness(survey: &ClusterSurvey, live: &Live<'_>) -> Vec<usize> {
     let has_data = |host: &Host| match &host.data {
         Data::Readable(log) => !log.is_empty,
         data => matches!(data, Data::Damaged(_)),
@@ -169,7 +169,7 @@ fn witness(survey: &Survey, live: &Live<'_>) -> Vec<usize> {
 }
 
 /// The hosts that are up and do not serve in the current cluster, as far as they concern it.
-fn outside(survey: &Survey, live: &Live<'_>, is_trusted: bool) -> Vec<usize> {
+fn outside(survey: &ClusterSurvey, live: &Live<'_>, is_trusted: bool) -> Vec<usize> {
     let is_whole = live.hosts.len() >= live.serving.n_members;
     let is_member_here = live.hosts.contains(&0);
     let matters = |host: &Host| match host.address.listed_by {
@@ -188,7 +188,12 @@ fn outside(survey: &Survey, live: &Live<'_>, is_trusted: bool) -> Vec<usize> {
 
 /// Brings the `outside` hosts into a cluster that is current. Starts come first, because no member can join while another
 /// is down.
-fn repair(survey: &Survey, answers: Answers, cluster: Serving, outside: &[usize]) -> Decision {
+fn repair(
+    survey: &ClusterSurvey,
+    answers: Answers,
+    cluster: Serving,
+    outside: &[usize],
+) -> Decision {
     let mut stopped = Vec::new();
     let mut unusable = Vec::new();
     for index in outside.iter().copied().filter(|index| survey.hosts[*index].is_examined()) {
@@ -218,7 +223,7 @@ fn repair(survey: &Survey, answers: Answers, cluster: Serving, outside: &[usize]
     }
 }
 
-fn without_quorum(survey: &Survey, answers: Answers) -> Decision {
+fn without_quorum(survey: &ClusterSurvey, answers: Answers) -> Decision {
     if let Some(question) = examine(survey, answers, &indexes(survey, |_| true)) {
         return question;
     }
@@ -230,7 +235,7 @@ fn without_quorum(survey: &Survey, answers: Answers) -> Decision {
 }
 
 /// The stopped members, if starting them brings back a quorum with all the data that is known.
-fn startable(survey: &Survey, sorted: &Sorted) -> Option<Vec<usize>> {
+fn startable(survey: &ClusterSurvey, sorted: &Sorted) -> Option<Vec<usize>> {
     let logs =
         sorted.survivors.iter().filter_map(|index| Some((*index, survey.hosts[*index].log()?)));
     let (intact, damaged): (Vec<_>, Vec<_>) = logs.partition(|(_, log)| log.problem.is_none());

@@ -6,7 +6,7 @@
 use quorate_backup::restore::data_dir::BUMP;
 use quorate_cluster::membership::is_majority;
 
-use crate::facts::{Log, Survey};
+use crate::facts::{ClusterSurvey, Log};
 
 /// Indexes of hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct Sorted {
 }
 
 /// `condemned` hosts are strays in any case. With `has_named_source`, a one-member cluster is no survivor.
-pub fn sort(survey: &Survey, condemned: &[usize], has_named_source: bool) -> Sorted {
+pub fn sort(survey: &ClusterSurvey, condemned: &[usize], has_named_source: bool) -> Sorted {
     let all = survey.hosts.iter().enumerate();
     let logs = Vec::from_iter(all.filter_map(|(index, host)| Some((index, host.log()?))));
     let (mut kept, mut strays): (Vec<_>, Vec<_>) =
@@ -59,7 +59,7 @@ pub fn is_raised(revision: i64, old: i64) -> bool {
 }
 
 /// Whether a recovery has made the cluster of `new` from that of `old`.
-fn is_replaced(survey: &Survey, old: &Log, new: &Log) -> bool {
+fn is_replaced(survey: &ClusterSurvey, old: &Log, new: &Log) -> bool {
     let is_recorded = survey.is_replaced(&old.cluster_id, &new.cluster_id);
     differ(old, new) && (is_recorded || is_raised(new.revision, old.reach()))
 }

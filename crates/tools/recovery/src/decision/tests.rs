@@ -4,8 +4,8 @@ use jiff::Timestamp;
 use quorate_observe::member_address::{Address, ListedBy};
 
 use super::*;
-use crate::facts::{Backup, Data, Host, Log, Presence, Replacement, Serving, Survey};
-use crate::sources::{Comparison, Origin, Source, Trust};
+use crate::facts::{Backup, ClusterSurvey, Data, Host, Log, Presence, Replacement, Serving};
+use crate::sources::{Comparison, Origin, RecoverySource, Trust};
 
 const NEWEST: i64 = 366;
 const BEHIND: i64 = 300;
@@ -79,9 +79,13 @@ impl World {
         revisions.chain(self.backup).max().unwrap_or(EMPTY)
     }
 
-    fn survey(&self, examined: &[usize]) -> Survey {
+    fn survey(&self, examined: &[usize]) -> ClusterSurvey {
         let hosts = (0..self.hosts.len()).map(|index| self.host(index, examined.contains(&index)));
-        Survey { hosts: hosts.collect(), backup: self.backup.map(backup), ..Survey::default() }
+        ClusterSurvey {
+            hosts: hosts.collect(),
+            backup: self.backup.map(backup),
+            ..ClusterSurvey::default()
+        }
     }
 
     fn host(&self, index: usize, is_examined: bool) -> Host {
@@ -146,8 +150,8 @@ fn backup(revision: i64) -> Backup {
 }
 
 /// The revision that the planner's ranking selects.
-fn recovered(survey: &Survey, sorted: &Sorted) -> i64 {
-    let source = |revision, log_end| Source {
+fn recovered(survey: &ClusterSurvey, sorted: &Sorted) -> i64 {
+    let source = |revision, log_end| RecoverySource {
         origin: Origin::Backup { id: String::new() },
         cluster_id: ID.into(),
         member: String::new(),
@@ -274,7 +278,8 @@ fn the_result_of_a_recovery_is_current() {
         ];
         for old_hosts in [[1, 2], [0, 1], [0, 2]] {
             let replacements = Vec::from_iter(is_recorded.then(|| replacement.clone()));
-            let survey = Survey { hosts: hosts.clone(), replacements, ..Survey::default() };
+            let survey =
+                ClusterSurvey { hosts: hosts.clone(), replacements, ..ClusterSurvey::default() };
             let Decision::Rejoin { cluster, hosts: outside } = decide(&survey, Answers::default())
             else {
                 panic!("{survey:?}");
@@ -292,7 +297,7 @@ fn a_cluster_that_was_begun_anew_is_no_survivor() {
     let stopped = |index, log| host(index, Presence::Stopped, Data::Readable(log));
     let anew = Log { end: (7, 104), ..log(ID, 100, 3) };
     let hosts = vec![stopped(0, anew), stopped(1, log(ID, NEWEST, 3))];
-    let survey = Survey { hosts, ..Survey::default() };
+    let survey = ClusterSurvey { hosts, ..ClusterSurvey::default() };
     let sorted = Sorted { survivors: vec![1], strays: vec![0], conflict: None };
     assert_eq!(decide(&survey, Answers::default()), Decision::Recover(sorted));
 }
@@ -313,7 +318,7 @@ fn a_cluster_without_revisions_may_have_keys_of_the_v2_api() {
         host(1, serves(1, ID, EMPTY, 3), Data::NotExamined),
         host(2, serves(2, ID, EMPTY, 3), Data::NotExamined),
     ];
-    let mut survey = Survey { hosts, ..Survey::default() };
+    let mut survey = ClusterSurvey { hosts, ..ClusterSurvey::default() };
     assert_eq!(decide(&survey, Answers::default()), Decision::Examine(vec![1]));
     assert!(matches!(decide(&survey, SCRIPT), Decision::Serves(_)));
 
@@ -334,7 +339,7 @@ fn a_sole_member_at_two_addresses_is_one_cluster() {
     for (host, reported) in hosts.iter_mut().zip(["10.0.0.1", "10.0.0.1", "10.0.0.3"]) {
         host.address.peer_urls.push(format!("http://{reported}:2380"));
     }
-    let mut survey = Survey { hosts, ..Survey::default() };
+    let mut survey = ClusterSurvey { hosts, ..ClusterSurvey::default() };
     survey.drop_aliases();
     assert_eq!(Vec::from_iter(survey.hosts.iter().map(|host| host.address.label())), ["m0", "m2"]);
 }
@@ -350,7 +355,7 @@ fn another_cluster_at_a_former_address_is_left_alone() {
         let mut other = host(1, serves(1, "b2", revision, 3), Data::NotExamined);
         other.address.listed_by = ListedBy::Settings;
         let hosts = vec![host(0, own, Data::Readable(log(ID, NEWEST, 3))), other];
-        let mut survey = Survey { hosts, ..Survey::default() };
+        let mut survey = ClusterSurvey { hosts, ..ClusterSurvey::default() };
         drop_unrelated(&mut survey);
         assert_eq!(survey.hosts.len() == 2, is_kept, "{revision}");
     }

@@ -27,4 +27,4 @@ pub use serve::serve;
 pub use space::{
     check_data_space, check_restore_space, check_scratch_space, has_room_to_export_later,
 };
-pub use survey::{Data, MemberSurvey, Survey, ambiguous_members, has_backup_service};
+pub use survey::{Data, HostSurvey, MemberSurvey, ambiguous_members, has_backup_service};

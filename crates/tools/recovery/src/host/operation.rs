@@ -17,7 +17,7 @@ use crate::survivor::{Tail, export_survivor, read_log_end};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Operation {
-    /// Returns a `Survey`. The name selects one of several members.
+    /// Returns a `HostSurvey`. The name selects one of several members.
     Survey(Option<String>),
     /// Returns the term and index at which a stopped member's log ends.
     LogEnd(MemberSetup),

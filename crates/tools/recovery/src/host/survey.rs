@@ -29,7 +29,7 @@ use crate::survivor::{is_empty, is_log_intact, read_live};
 const NEW_DATABASE_BYTES: u64 = 32 << 10;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Survey {
+pub struct HostSurvey {
     /// Equal for two surveys of the same host.
     pub identity: String,
     pub member: Option<MemberSurvey>,
@@ -81,7 +81,7 @@ pub fn ambiguous_members(name: Option<&str>) -> Option<Vec<String>> {
     (detection.installations.len() > 1).then(|| newest_first(&detection.installations))
 }
 
-pub fn survey(name: Option<&str>) -> Result<Survey> {
+pub fn survey(name: Option<&str>) -> Result<HostSurvey> {
     let mut detection = detect_members();
     let all = Vec::from_iter(detection.installations.iter().map(|member| member.name.clone()));
     if let Some(name) = name {
@@ -122,7 +122,7 @@ pub fn survey(name: Option<&str>) -> Result<Survey> {
         ));
     }
     let Detection { installations: mut found, problems } = detection;
-    Ok(Survey {
+    Ok(HostSurvey {
         identity: identity(),
         control_plane: ControlPlane::find(found.first())?,
         member: found.pop().map(survey_member).transpose()?,

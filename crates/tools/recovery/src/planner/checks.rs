@@ -15,7 +15,7 @@ use super::question::{Planning, Question, ask};
 use crate::access::Access;
 use crate::error::{RecoveryError, Result};
 use crate::examined::{SurveyedHost, WithData};
-use crate::facts::{Host, Survey};
+use crate::facts::{ClusterSurvey, Host};
 use crate::host::{check_data_space, check_scratch_space};
 use crate::in_place::{InPlace, Unexamined};
 use crate::options::Options;
@@ -26,7 +26,7 @@ use crate::text::list;
 use crate::workspace::Workspace;
 
 /// Fails unless the recovery can stop every member of the cluster that it replaces.
-pub fn reject_uncontrolled(survey: &Survey, named: &[Destination]) -> Planning<()> {
+pub fn reject_uncontrolled(survey: &ClusterSurvey, named: &[Destination]) -> Planning<()> {
     let is_out_of_reach = |host: &&Host| {
         !host.is_examined() && host.serving().is_some_and(|serving| serving.n_members > 1)
     };
@@ -48,7 +48,7 @@ pub fn reject_uncontrolled(survey: &Survey, named: &[Destination]) -> Planning<(
 
 /// Fails if a one-member cluster with data serves on a host that the recovery does not control. The source need not list that
 /// host, because an earlier recovery may have added it.
-pub fn reject_separate(survey: &Survey, source_revision: i64) -> Result<()> {
+pub fn reject_separate(survey: &ClusterSurvey, source_revision: i64) -> Result<()> {
     for host in survey.hosts.iter().filter(|host| !host.is_examined()) {
         if let Some(cluster) = host.serving().filter(|cluster| !survey.may_be_empty(cluster)) {
             let revision = cluster.revision.unwrap_or_default();
@@ -60,7 +60,7 @@ pub fn reject_separate(survey: &Survey, source_revision: i64) -> Result<()> {
 
 /// Fails if a recovery has replaced the cluster that is rolled back, and the successor serves on a host that the rollback
 /// does not control. The result would take its place in the store, while its clients keep writing to it.
-pub fn reject_serving_successor(survey: &Survey, rollback: &Rollback) -> Result<()> {
+pub fn reject_serving_successor(survey: &ClusterSurvey, rollback: &Rollback) -> Result<()> {
     let old = &rollback.cluster_id;
     let others = survey.hosts.iter().filter(|host| !host.is_examined());
     let mut clusters = others.filter_map(Host::serving);

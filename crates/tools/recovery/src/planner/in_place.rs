@@ -27,7 +27,7 @@ use crate::error::Result;
 use crate::examined::{
     SurveyedHost, WithData, control_plane_of, describe_member, local_member, warnings, with_data,
 };
-use crate::facts::Survey;
+use crate::facts::ClusterSurvey;
 use crate::host::{Data, MemberSurvey};
 use crate::in_place::{HostPlan, InPlace, LossEvidence, new_id};
 use crate::inventory::{Inventory, count_voters};
@@ -91,7 +91,7 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Planning<R
 /// The hosts of a recovery. Any other decision is a question.
 async fn recovery_or_question(
     planner: &Planner<'_>,
-    survey: &Survey,
+    survey: &ClusterSurvey,
     examined: &[SurveyedHost],
     connections: &Hosts,
 ) -> Planning<Sorted> {
@@ -130,7 +130,7 @@ async fn recovery_or_question(
 }
 
 /// The members of the cluster that is rolled back. After an unfinished rollback, some hosts still have the cluster before it.
-fn present_members(options: &Options, survey: &Survey) -> Sorted {
+fn present_members(options: &Options, survey: &ClusterSurvey) -> Sorted {
     let sorted = sort(survey, &[], false);
     let cluster_of = |index: &usize| Some(&survey.hosts[*index].log()?.cluster_id);
     let all = || 0..survey.hosts.len();
@@ -148,7 +148,7 @@ fn present_members(options: &Options, survey: &Survey) -> Sorted {
 async fn plan_recovery(
     planner: &Planner<'_>,
     (surveyed, connections): (&[SurveyedHost], Hosts),
-    (survey, sorted): (&Survey, &Sorted),
+    (survey, sorted): (&ClusterSurvey, &Sorted),
     store: Result<OpenStore>,
     earlier: Option<Journal>,
 ) -> Planning<Recovery> {

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use quorate_backup::format::manifest::Manifest;
 
 use crate::error::RecoveryError;
-use crate::facts::Survey;
+use crate::facts::ClusterSurvey;
 use crate::options::Directory;
 use crate::preflight::NotLost;
 use crate::situation::Situation;
@@ -35,7 +35,7 @@ pub enum Question {
     },
     /// This host has no member. The survey is of the backup's members.
     NotInstalled {
-        survey: Box<Survey>,
+        survey: Box<ClusterSurvey>,
         backup: Option<Box<Manifest>>,
     },
     /// The survivors of a manual recovery. This host's data directory is the default.

@@ -9,7 +9,7 @@ use super::not_lost;
 use super::survey::PodSurvey;
 use super::unfinished::Unfinished;
 use crate::error::{RecoveryError, Result};
-use crate::sources::{Comparison, Source, Trust, is_wanted};
+use crate::sources::{Comparison, RecoverySource, Trust, is_wanted};
 use crate::text::list;
 
 /// What `kubectl quorate` has found, and the flags that affect the choice.
@@ -73,7 +73,7 @@ impl Findings {
     }
 
     /// The chosen pod sees only its own volume. So its plan could neither offer another pod's newer WAL, nor report it as lost.
-    fn best_source<'a>(&self, ranked: &'a [Source]) -> Result<Option<&'a Source>> {
+    fn best_source<'a>(&self, ranked: &'a [RecoverySource]) -> Result<Option<&'a RecoverySource>> {
         let Some(best) = ranked.first() else { return Ok(None) };
         let mismatched = ranked.iter().rev().filter(|source| source.trust == Trust::Mismatched);
         let Some(newest) = mismatched.max_by_key(|source| source.log_end) else {
@@ -133,7 +133,12 @@ impl Findings {
         ))
     }
 
-    fn warnings(&self, chosen: &PodSurvey, ranked: &[Source], foreign: &[Source]) -> Vec<String> {
+    fn warnings(
+        &self,
+        chosen: &PodSurvey,
+        ranked: &[RecoverySource],
+        foreign: &[RecoverySource],
+    ) -> Vec<String> {
         let left_out = self.leave_out.iter().map(|pod| {
             format!("{pod} is left out and may have newer data. Make sure that it is not running.")
         });
@@ -148,7 +153,7 @@ impl Findings {
         let n_voting =
             ranked.iter().filter(|source| chosen.voters.contains(&source.member)).count();
         if ranked.is_empty() {
-            lines.extend(foreign.iter().map(|Source { member, cluster_id, .. }| {
+            lines.extend(foreign.iter().map(|RecoverySource { member, cluster_id, .. }| {
                 format!(
                     "{member} has another cluster's data. To use it, add --cluster-id {cluster_id}."
                 )
@@ -164,12 +169,12 @@ impl Findings {
 
 /// Fails if the volumes hold data of several clusters. That can happen in a reinstalled Helm
 /// release, whose ConfigMap `RELEASE-cluster` names no cluster until one has had a quorum.
-fn reject_mixed(sources: &[Source]) -> Result<()> {
+fn reject_mixed(sources: &[RecoverySource]) -> Result<()> {
     let known = sources.iter().filter(|source| !source.cluster_id.is_empty());
     if known.clone().map(|source| &source.cluster_id).collect::<BTreeSet<_>>().len() <= 1 {
         return Ok(());
     }
-    let lines = known.map(|Source { member, cluster_id, revision_max, .. }| {
+    let lines = known.map(|RecoverySource { member, cluster_id, revision_max, .. }| {
         format!("\n  {member}: cluster {cluster_id}, revision {revision_max}")
     });
     Err(RecoveryError::refused(
@@ -190,7 +195,7 @@ mod tests {
     }
 
     fn with_data(pod: &str, cluster_id: &str, log_end: (u64, u64)) -> PodSurvey {
-        let source = Source {
+        let source = RecoverySource {
             n_keys: None,
             base: None,
             origin: Origin::DataDir { path: "/var/lib/etcd/data".into(), wal_dir: None },

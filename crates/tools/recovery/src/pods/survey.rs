@@ -14,7 +14,7 @@ use crate::error::{RecoveryError, Result};
 use crate::in_pods::state_dir;
 use crate::journal::Journal;
 use crate::member::Administrators;
-use crate::sources::{Source, Survivor};
+use crate::sources::{RecoverySource, Survivor};
 use crate::survivor::{Tail, read_live};
 use crate::workspace::{JOURNAL, WORK_DIR};
 
@@ -32,7 +32,7 @@ pub struct PodSurvey {
     /// The cluster in the release's record, hexadecimal.
     pub recorded: Option<String>,
     pub recovery: Option<Unfinished>,
-    pub source: Option<Source>,
+    pub source: Option<RecoverySource>,
     /// The pods that vote, according to this volume. Damaged data may not list them, and no pod
     /// votes with foreign data.
     pub voters: Vec<String>,

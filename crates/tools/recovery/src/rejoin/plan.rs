@@ -21,7 +21,7 @@ use super::steps::Rejoin;
 use crate::access::{Access, cannot};
 use crate::error::{RecoveryError, Result};
 use crate::examined::{control_plane_of, describe_member, local_member, warnings};
-use crate::host::{MemberSurvey, Operation, Survey, check_data_space, kept_path};
+use crate::host::{HostSurvey, MemberSurvey, Operation, check_data_space, kept_path};
 use crate::in_place::new_id;
 use crate::inventory::{SurvivorFacts, count_voters};
 use crate::member::MemberTarget;
@@ -111,7 +111,7 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Next>
                 .then("."),
         ));
     }
-    let survey: Survey = Host::Local.run(Operation::Survey(options.member.clone())).await?;
+    let survey: HostSurvey = Host::Local.run(Operation::Survey(options.member.clone())).await?;
     let member = local_member(&survey, false)?;
     if member.setup.is_embedded() {
         return Err(RecoveryError::refused(
@@ -153,7 +153,7 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Next>
 async fn plan(
     options: &Options,
     access: &Access,
-    survey: &Survey,
+    survey: &HostSurvey,
     cluster: LiveCluster,
     findings: &mut Findings,
 ) -> Result<Option<Rejoin>> {

@@ -23,7 +23,7 @@ use quorate_observe::MemberId;
 use super::examine::{Examined, Survivor};
 use super::history::{History, use_the_store};
 use super::ranking::{Comparison, Unreadable};
-use super::source::{Origin, Source, Trust, in_store, recorded_at, stored_revision};
+use super::source::{Origin, RecoverySource, Trust, in_store, recorded_at, stored_revision};
 use super::wal::{BaseSearch, Wal};
 use super::{latest, mismatch};
 use crate::error::{RecoveryError, Result};
@@ -45,7 +45,7 @@ pub struct Candidates {
 }
 
 pub struct Choice {
-    pub source: Source,
+    pub source: RecoverySource,
     pub inventory: Inventory,
     /// The chosen survivor's export.
     pub examined: Option<Examined>,
@@ -268,7 +268,7 @@ fn timeline_backups(
     history: History<'_>,
     survivor: &Survivor,
     warnings: &mut Vec<String>,
-) -> Result<Vec<Source>> {
+) -> Result<Vec<RecoverySource>> {
     let source = &survivor.source(&[]);
     let n_timelines = history.catalogue.timelines_of(&source.cluster_id).len();
     if n_timelines == 0 {
@@ -299,9 +299,9 @@ fn timeline_backups(
 fn selected_backups(
     options: &Options,
     History { catalogue, .. }: History<'_>,
-    survivors: &mut Vec<Source>,
+    survivors: &mut Vec<RecoverySource>,
     warnings: &mut Vec<String>,
-) -> Result<Vec<Source>> {
+) -> Result<Vec<RecoverySource>> {
     if catalogue.backups.is_empty() && options.backup().is_none() {
         return Ok(Vec::new());
     }
@@ -323,7 +323,11 @@ fn selected_backups(
     Ok(sources)
 }
 
-fn select<'a>(options: &Options, compared: &'a Comparison, pick: usize) -> Result<&'a Source> {
+fn select<'a>(
+    options: &Options,
+    compared: &'a Comparison,
+    pick: usize,
+) -> Result<&'a RecoverySource> {
     let mut sources = compared.sources.iter();
     let found = match options.backup() {
         _ if options.with_wal() => sources.find(|source| source.base.is_some()),
@@ -351,7 +355,7 @@ fn select<'a>(options: &Options, compared: &'a Comparison, pick: usize) -> Resul
     })?)
 }
 
-async fn newest_readable(files: &[PathBuf], temp_dir: &Path) -> Option<Source> {
+async fn newest_readable(files: &[PathBuf], temp_dir: &Path) -> Option<RecoverySource> {
     for path in files {
         match file_source(path, temp_dir).await {
             Ok(source) => return Some(source),
@@ -361,12 +365,12 @@ async fn newest_readable(files: &[PathBuf], temp_dir: &Path) -> Option<Source> {
     None
 }
 
-async fn file_source(path: &Path, temp_dir: &Path) -> Result<Source> {
+async fn file_source(path: &Path, temp_dir: &Path) -> Result<RecoverySource> {
     let spool = Spool::open(temp_dir)?;
     let manifest = Box::pin(ExternalSnapshot::open(path, spool.path(), None)).await?.manifest;
-    let source = Source::of_manifest(&manifest);
+    let source = RecoverySource::of_manifest(&manifest);
     let origin = Origin::File { path: absolute(path)?, manifest: Box::new(manifest) };
-    Ok(Source { origin, ..source })
+    Ok(RecoverySource { origin, ..source })
 }
 
 /// What the plan needs to know of a backup or a file.

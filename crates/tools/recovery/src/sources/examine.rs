@@ -17,7 +17,7 @@ use quorate_control::Host;
 use quorate_observe::MemberId;
 
 use super::history::{History, classify_download_error, unusable_store};
-use super::source::{Origin, Source, Trust, stored_revision};
+use super::source::{Origin, RecoverySource, Trust, stored_revision};
 use crate::error::{RecoveryError, Result};
 use crate::host::{Operation, check_scratch_space, export_to};
 use crate::inventory::SurvivorFacts;
@@ -88,7 +88,7 @@ impl Examined {
 impl Survivor {
     /// Without an export, the revision is a range, because not every log entry creates one.
     /// `corrupt` has the member IDs that any survivor's CORRUPT alarm names.
-    pub fn source(&self, corrupt: &[MemberId]) -> Source {
+    pub fn source(&self, corrupt: &[MemberId]) -> RecoverySource {
         let (facts, examined) = (&self.facts, self.examined.as_ref());
         let exact = examined.map(|examined| examined.exported.revision);
         let trust = match examined {
@@ -99,7 +99,7 @@ impl Survivor {
             _ if facts.lost.is_some() => Trust::Cut,
             _ => Trust::Read,
         };
-        Source {
+        RecoverySource {
             origin: Origin::DataDir { path: self.path.clone(), wal_dir: self.wal_dir.clone() },
             cluster_id: facts.cluster_id.clone(),
             member: self.name.clone(),

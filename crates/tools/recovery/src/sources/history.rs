@@ -19,7 +19,7 @@ use quorate_backup::store::SnapshotStore;
 use quorate_backup::timeline::Evidence;
 use quorate_etcd_files::snapfile::SnapshotFile;
 
-use super::source::Source;
+use super::source::RecoverySource;
 use crate::error::{RecoveryError, Result};
 use crate::text::time;
 
@@ -116,7 +116,7 @@ impl History<'_> {
     /// successor is only a copy.
     pub fn reject_replaced<'s>(
         self,
-        survivor: &Source,
+        survivor: &RecoverySource,
         successors: impl IntoIterator<Item = &'s String>,
     ) -> Result<()> {
         for id in successors {
@@ -141,7 +141,7 @@ impl History<'_> {
 
     /// Rejects a survivor of unknown timeline if the store has several histories and reaches a
     /// higher revision, `stored`. A higher revision means newer data only within one history.
-    pub fn reject_unknown_timeline(self, stored: i64, survivor: &Source) -> Result<()> {
+    pub fn reject_unknown_timeline(self, stored: i64, survivor: &RecoverySource) -> Result<()> {
         let timelines = self.catalogue.timelines_of(&survivor.cluster_id).into_iter();
         let histories: BTreeSet<_> = timelines.map(|name| self.catalogue.series(name)).collect();
         if histories.len() == 1 || stored <= survivor.revision_max {

@@ -9,7 +9,7 @@ use quorate_backup::format::timeline_name::selector;
 use quorate_backup::resolve::{Request, Target, reject_key_loss, resolve};
 
 use super::history::History;
-use super::source::Source;
+use super::source::RecoverySource;
 use crate::error::{RecoveryError, Result};
 
 /// `timeline` is that of the `selected` backup.
@@ -18,19 +18,19 @@ pub(super) fn at_revision(
     timeline: &str,
     selected: &BackupSelector,
     revision: i64,
-) -> Result<Source> {
+) -> Result<RecoverySource> {
     let target = match selected {
         BackupSelector::Latest => Target::Revision(revision),
         BackupSelector::Id(id) => Target::RevisionFrom(id.clone(), revision),
     };
     let base = resolve(catalogue, Some(&selector(timeline)), &target)?.base;
-    Ok(Source::recorded(catalogue, &base, revision))
+    Ok(RecoverySource::recorded(catalogue, &base, revision))
 }
 
 /// Fails if `newest` has lost most of the cluster's keys. Returns an objection if the store has had a
 /// newer state, which it cannot restore.
 pub(super) async fn check(
-    newest: &Source,
+    newest: &RecoverySource,
     history: History<'_>,
     scratch: &Path,
 ) -> Result<Option<RecoveryError>> {

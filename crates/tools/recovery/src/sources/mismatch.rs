@@ -6,13 +6,13 @@ use quorate_control::Host;
 
 use super::examine::Survivor;
 use super::ranking::Comparison;
-use super::source::{Source, Trust};
+use super::source::{RecoverySource, Trust};
 use crate::error::RecoveryError;
 
 /// The error for a script that has not said which state it wants. `None` if `chosen` is another
 /// member's data, whose WAL continues its database.
 pub(super) fn objection(
-    chosen: &Source,
+    chosen: &RecoverySource,
     survivors: &[Survivor],
     compared: &Comparison,
 ) -> Option<RecoveryError> {
@@ -36,7 +36,7 @@ pub(super) fn objection(
 }
 
 /// What a recovery from the survivor `chosen` leaves behind on such members.
-pub(super) fn losses(chosen: &Source, compared: &Comparison) -> Vec<String> {
+pub(super) fn losses(chosen: &RecoverySource, compared: &Comparison) -> Vec<String> {
     let databases = compared.sources.iter().filter(|source| source.trust == Trust::Mismatched);
     let mut losses = Vec::new();
     for database in databases {
@@ -50,6 +50,6 @@ pub(super) fn losses(chosen: &Source, compared: &Comparison) -> Vec<String> {
     losses
 }
 
-fn size(source: &Source) -> String {
+fn size(source: &RecoverySource) -> String {
     format!("revision {}, {} keys", source.revision, source.n_keys.unwrap_or_default())
 }

@@ -17,5 +17,5 @@ pub use examine::{Examined, Inspected, Survivor};
 pub use history::{History, unusable_store, use_the_store};
 pub use ranking::{Comparison, Unreadable};
 pub use source::Trust;
-pub use source::{Origin, Source, is_wanted, stored_revision};
+pub use source::{Origin, RecoverySource, is_wanted, stored_revision};
 pub use wal::{Wal, export_on_base};

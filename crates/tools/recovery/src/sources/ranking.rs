@@ -12,7 +12,7 @@ use quorate_advice::text::ago;
 use quorate_backup::timeline::has_lost_most_keys;
 use serde::Serialize;
 
-use super::source::{Origin, Source, Trust};
+use super::source::{Origin, RecoverySource, Trust};
 
 const NEWEST_LOG: &str =
     "it has the most up-to-date log, with every acknowledged write that any survivor has";
@@ -23,7 +23,7 @@ const ONLY_SOURCE: &str = "it is the only source, but its data may be damaged";
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Comparison {
     /// The recommended source, then the others by how much data they hold.
-    pub sources: Vec<Source>,
+    pub sources: Vec<RecoverySource>,
     /// Why the first is recommended.
     pub reason: String,
     /// Directories that were named and cannot be read.
@@ -43,8 +43,8 @@ impl fmt::Display for Unreadable {
 }
 
 impl Comparison {
-    pub fn of(mut sources: Vec<Source>, unreadable: Vec<Unreadable>) -> Self {
-        let is_usable = |source: &&Source| source.trust.is_usable();
+    pub fn of(mut sources: Vec<RecoverySource>, unreadable: Vec<Unreadable>) -> Self {
+        let is_usable = |source: &&RecoverySource| source.trust.is_usable();
         // For equal logs, prefer an undamaged one, then the first on the command line.
         let survivors = sources.iter().filter(is_usable).filter(|source| source.log_end.is_some());
         let survivor = survivors.rev().max_by_key(|source| {
@@ -70,7 +70,7 @@ impl Comparison {
             }
             _ if fuller.is_some() => (fuller, "its WAL has far fewer keys".to_owned()),
             (Some(_), _) if n_survivors > 1 => (survivor, NEWEST_LOG.to_owned()),
-            (Some(Source { base: Some(base), .. }), _) => {
+            (Some(RecoverySource { base: Some(base), .. }), _) => {
                 (survivor, format!("its WAL continues {base}"))
             }
             (Some(_), _) => (survivor, ONLY_LOG.to_owned()),
@@ -87,12 +87,12 @@ impl Comparison {
     }
 
     /// The usable state in the store that has the most data.
-    pub fn newest_stored(&self) -> Option<&Source> {
+    pub fn newest_stored(&self) -> Option<&RecoverySource> {
         self.sources.iter().find(|source| source.trust.is_usable() && source.is_stored())
     }
 
     /// The highest revision that other sources may have beyond `chosen`, or 0.
-    pub fn revision_beyond(&self, chosen: &Source) -> i64 {
+    pub fn revision_beyond(&self, chosen: &RecoverySource) -> i64 {
         let others = self.sources.iter().filter(|other| {
             // A log that is not more up to date has no additional committed entries.
             let is_within = other.log_end.is_some() && other.log_end <= chosen.log_end;
@@ -104,8 +104,8 @@ impl Comparison {
 
     /// The time of a source's last change. A survivor's is that of its WAL, which also changes at a restart or an election.
     /// It is therefore unknown if a source with later writes is not younger.
-    pub fn time_of(&self, source: &Source) -> Option<Timestamp> {
-        let disproves = |other: &Source| {
+    pub fn time_of(&self, source: &RecoverySource) -> Option<Timestamp> {
+        let disproves = |other: &RecoverySource| {
             other.trust.is_usable()
                 && other.revision > source.revision_max
                 && other.as_of <= source.as_of
@@ -118,7 +118,7 @@ impl Comparison {
     }
 
     /// What would be lost with this source, in a few words.
-    pub fn loss(&self, source: &Source, now: Timestamp) -> String {
+    pub fn loss(&self, source: &RecoverySource, now: Timestamp) -> String {
         let n_missing = self.revision_beyond(source) - source.revision_max;
         let since = match (source.log_end, source.as_of) {
             _ if source.trust == Trust::Mismatched => return "its WAL".to_owned(),
@@ -139,7 +139,10 @@ impl Comparison {
 }
 
 /// A member that was started without its data begins a new WAL, and the real database may have been copied back since.
-fn fuller_database<'a>(wal: &Source, sources: &'a [Source]) -> Option<&'a Source> {
+fn fuller_database<'a>(
+    wal: &RecoverySource,
+    sources: &'a [RecoverySource],
+) -> Option<&'a RecoverySource> {
     let database = sources.iter().find(|database| database.is_replaced_in(wal))?;
     if wal.is_wal_alone() && has_lost_most_keys(database.n_keys?, wal.n_keys?) {
         return Some(database);
@@ -159,8 +162,13 @@ mod tests {
         "2026-06-01T12:00:00Z".parse().expect("a time")
     }
 
-    fn survivor(name: &str, log_end: (u64, u64), revisions: (i64, i64), trust: Trust) -> Source {
-        Source {
+    fn survivor(
+        name: &str,
+        log_end: (u64, u64),
+        revisions: (i64, i64),
+        trust: Trust,
+    ) -> RecoverySource {
+        RecoverySource {
             n_keys: None,
             base: None,
             origin: Origin::DataDir { path: name.into(), wal_dir: None },
@@ -174,8 +182,8 @@ mod tests {
         }
     }
 
-    fn backup(id: &str, revision: i64, trust: Trust) -> Source {
-        Source {
+    fn backup(id: &str, revision: i64, trust: Trust) -> RecoverySource {
+        RecoverySource {
             origin: Origin::Backup { id: id.into() },
             as_of: Some("2026-06-01T11:00:00Z".parse().expect("a time")),
             log_end: None,
@@ -183,7 +191,7 @@ mod tests {
         }
     }
 
-    fn order(sources: &[Source]) -> Vec<String> {
+    fn order(sources: &[RecoverySource]) -> Vec<String> {
         let compared = Comparison::of(sources.to_vec(), Vec::new());
         compared.sources.iter().map(ToString::to_string).collect()
     }
@@ -210,7 +218,7 @@ mod tests {
     fn the_store_wins_if_it_has_a_higher_revision() {
         let old = survivor("old", (2, 100), (90, 95), Trust::Read);
         let origin = Origin::Recorded { id: "b".into(), revision: 400 };
-        let recorded = Source { origin, ..backup("b", 400, Trust::Confirmed) };
+        let recorded = RecoverySource { origin, ..backup("b", 400, Trust::Confirmed) };
         let (full, doubtful) =
             (backup("b", 300, Trust::Proved), backup("d", 500, Trust::Contradicted));
         assert_eq!(
@@ -225,7 +233,8 @@ mod tests {
     fn a_restart_does_not_make_a_stale_survivor_look_recent() {
         let restarted = survivor("restarted", (2, 100), (90, 95), Trust::Read);
         let as_of = "2026-06-01T10:00:00Z".parse().ok();
-        let stopped = Source { as_of, ..survivor("stopped", (2, 100), (90, 95), Trust::Read) };
+        let stopped =
+            RecoverySource { as_of, ..survivor("stopped", (2, 100), (90, 95), Trust::Read) };
         let with_backup = |revision| {
             let stored = backup("b", revision, Trust::Confirmed);
             Comparison::of(vec![restarted.clone(), stopped.clone(), stored], Vec::new())

@@ -66,7 +66,7 @@ impl Trust {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Source {
+pub struct RecoverySource {
     pub origin: Origin,
     /// Cluster id, hexadecimal.
     pub cluster_id: String,
@@ -105,7 +105,7 @@ impl fmt::Display for Trust {
     }
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for RecoverySource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.origin {
             Origin::DataDir { path, .. } => {
@@ -119,7 +119,7 @@ impl fmt::Display for Source {
     }
 }
 
-impl Source {
+impl RecoverySource {
     pub(super) fn is_stored(&self) -> bool {
         matches!(self.origin, Origin::Backup { .. } | Origin::Recorded { .. })
     }
@@ -130,7 +130,7 @@ impl Source {
     }
 
     /// Whether `self` is the database of a member, and `other` has its WAL.
-    pub(super) fn is_replaced_in(&self, other: &Source) -> bool {
+    pub(super) fn is_replaced_in(&self, other: &RecoverySource) -> bool {
         let is_same_member = self.origin == other.origin && self.member == other.member;
         self.trust == Trust::Mismatched && other.base.is_some() && is_same_member
     }
@@ -183,13 +183,14 @@ impl Source {
 }
 
 /// A timeline's sources: every backup, and the newest one with its deltas.
-pub fn in_store(catalogue: &Catalogue, timeline: &str) -> Vec<Source> {
+pub fn in_store(catalogue: &Catalogue, timeline: &str) -> Vec<RecoverySource> {
     let backups = catalogue.of_timeline(Some(timeline));
-    let mut sources: Vec<_> = backups.map(|backup| Source::backup(catalogue, backup)).collect();
+    let mut sources: Vec<_> =
+        backups.map(|backup| RecoverySource::backup(catalogue, backup)).collect();
     if let Ok(plan) = resolve(catalogue, Some(&selector(timeline)), &Target::LatestRecorded)
         && !plan.deltas.is_empty()
     {
-        sources.push(Source::recorded(catalogue, &plan.base, plan.last_revision()));
+        sources.push(RecoverySource::recorded(catalogue, &plan.base, plan.last_revision()));
     }
     sources
 }

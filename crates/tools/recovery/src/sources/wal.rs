@@ -23,7 +23,7 @@ use quorate_observe::ClusterId;
 use super::choose::Candidates;
 use super::examine::{EXPORT, Examined, Survivor, open_spool};
 use super::history::{History, classify_download_error, unusable_store, use_the_store};
-use super::source::{Source, Trust, is_wanted};
+use super::source::{RecoverySource, Trust, is_wanted};
 use crate::error::{RecoveryError, Result};
 use crate::inventory::{Base, BaseOrigin, SurvivorFacts};
 use crate::options::{Options, absolute};
@@ -209,7 +209,8 @@ impl BaseSearch<'_> {
             });
             for timeline in timelines {
                 let mut backups = Vec::from_iter(catalogue.of_timeline(Some(timeline)));
-                backups.retain(|backup| Source::backup(catalogue, backup).trust.is_usable());
+                backups
+                    .retain(|backup| RecoverySource::backup(catalogue, backup).trust.is_usable());
                 backups
                     .sort_by_key(|backup| Reverse((backup.snapshot.revision, backup.started_at)));
                 all.push(Vec::from_iter(backups.into_iter().map(backup_base)));

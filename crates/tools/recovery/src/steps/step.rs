@@ -18,15 +18,15 @@ pub struct PlannedStep {
     pub undo: String,
 }
 
-type Action<'a, T> = LocalBoxFuture<'a, Result<T>>;
+type StepFuture<'a, T> = LocalBoxFuture<'a, Result<T>>;
 
 /// The actions are futures, so nothing happens until `execute` or `undo` awaits one.
 pub struct Step<'a> {
     pub planned: PlannedStep,
     /// Acts, verifies the result and returns what it found. It must be safe to repeat after a crash.
-    pub(super) run: Action<'a, String>,
-    pub(super) recheck: Option<Action<'a, ()>>,
-    pub(super) undo: Option<Action<'a, String>>,
+    pub(super) run: StepFuture<'a, String>,
+    pub(super) recheck: Option<StepFuture<'a, ()>>,
+    pub(super) undo: Option<StepFuture<'a, String>>,
     pub(super) brief: Option<String>,
     pub(super) repeats_until: Option<StepId>,
 }

@@ -17,7 +17,7 @@ use crate::addresses::{address_of, known_to, left_behind, locate, own_address};
 use crate::decision::drop_unrelated;
 use crate::error::{RecoveryError, Result};
 use crate::examined::SurveyedHost;
-use crate::facts::{Data, Host, Log, Presence, Replacement, Serving, Survey};
+use crate::facts::{ClusterSurvey, Data, Host, Log, Presence, Replacement, Serving};
 use crate::host::{self, MemberSurvey};
 use crate::inventory::count_voters;
 use crate::options::Options;
@@ -30,7 +30,7 @@ const STORE_PATIENCE: Duration = Duration::from_secs(10);
 
 pub struct Surveyed {
     /// Its first hosts are the examined ones, in their order.
-    pub survey: Survey,
+    pub survey: ClusterSurvey,
     pub store: Result<OpenStore>,
 }
 
@@ -55,7 +55,7 @@ pub async fn survey(planner: &Planner<'_>, access: &Access, examined: &[Surveyed
         Either::Left((hosts, store)) => (hosts, store.await),
         Either::Right((store, probes)) => (probes.await, store),
     };
-    let mut survey = Survey { hosts, ..Survey::default() };
+    let mut survey = ClusterSurvey { hosts, ..ClusterSurvey::default() };
     survey.store_problem = store.as_ref().err().map(ToString::to_string);
     if let Some(catalogue) = store.as_ref().ok().and_then(|open| open.catalogue.as_ref()) {
         surveyor.add_backups(&mut survey, catalogue).await;
@@ -70,8 +70,8 @@ pub async fn survey(planner: &Planner<'_>, access: &Access, examined: &[Surveyed
 }
 
 /// The survey of a host without a member, and the backup from which it has the addresses.
-pub async fn survey_backups(planner: &Planner<'_>) -> Result<(Survey, Option<Manifest>)> {
-    let mut survey = Survey::default();
+pub async fn survey_backups(planner: &Planner<'_>) -> Result<(ClusterSurvey, Option<Manifest>)> {
+    let mut survey = ClusterSurvey::default();
     let OpenStore { store: Some(store), catalogue: Some(catalogue) } =
         OpenStore::read(planner).await?
     else {
@@ -104,7 +104,7 @@ impl Surveyor<'_> {
 
     async fn add_backups<'c>(
         &self,
-        survey: &mut Survey,
+        survey: &mut ClusterSurvey,
         catalogue: &'c Catalogue,
     ) -> Option<&'c Manifest> {
         survey.replacements = replacements(catalogue, &survey.hosts);
@@ -121,7 +121,7 @@ impl Surveyor<'_> {
     }
 
     /// A cluster is judged by whether it is behind the store, which was read at the same time, and may be a moment ahead.
-    async fn refresh(&self, survey: &mut Survey, examined: &[SurveyedHost]) {
+    async fn refresh(&self, survey: &mut ClusterSurvey, examined: &[SurveyedHost]) {
         let Some(stored) = survey.backup.as_ref().map(|backup| backup.revision) else { return };
         for (index, host) in survey.hosts.iter_mut().enumerate() {
             let Presence::Serves(serving) = &mut host.presence else { continue };

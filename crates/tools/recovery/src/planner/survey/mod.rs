@@ -1,4 +1,4 @@
-//! Collects what is known of every member's host and of the store, as a [`crate::facts::Survey`].
+//! Collects what is known of every member's host and of the store, as a [`crate::facts::ClusterSurvey`].
 //!
 //! `collect` examines this host and those in `--ssh`, takes further `addresses` from their data, their settings and the
 //! `backups`, and probes all of them.
