@@ -1,4 +1,5 @@
-//! Checks imports between the server's components against the layering in `docs/ARCHITECTURE.md`.
+//! Checks imports between the server's components against the layering in `docs/ARCHITECTURE.md`, and those between the
+//! modules of `recovery` against the layering in its `lib.rs`.
 //!
 //! `manifests` checks dependencies between crates. This rule also covers components that share a crate.
 
@@ -44,8 +45,54 @@ const COMPOUND_CRATES: [&str; 2] = ["server", "state"];
 const COMPONENT_CRATES: [&str; 8] =
     ["metrics", "storage", "tls", "mvcc", "v2", "raft", "apply", "http"];
 
+const RECOVERY: &str = "crates/tools/recovery/src/";
+/// The layers of `recovery`, lowest first. A module may import only those that are listed before it.
+const RECOVERY_LAYERS: [&[&str]; 8] = [
+    &["error", "text", "facts", "inventory", "k3s", "chart", "hook_processes"],
+    &["prober", "access", "operator", "member", "survivor", "host", "addresses"],
+    &["options", "answer", "sources", "decision"],
+    &["in_place", "in_pods", "request", "journal", "rollback"],
+    &["workspace", "snapshot", "losses", "summary", "afterwards"],
+    &["examined", "preflight", "succession", "write_test", "pods", "situation"],
+    &["steps", "plan", "report"],
+    &["rejoin", "recovery", "undo", "planner"],
+];
+
 pub fn check(sources: &[Source]) -> Vec<Violation> {
-    sources.iter().flat_map(violations).collect()
+    let server = sources.iter().flat_map(violations);
+    server.chain(sources.iter().flat_map(recovery_violations)).collect()
+}
+
+fn recovery_violations(source: &Source) -> Vec<Violation> {
+    let Some(inside) = source.path.strip_prefix(RECOVERY).filter(|inside| *inside != "lib.rs")
+    else {
+        return Vec::new();
+    };
+    let module = inside.split(['/', '.']).next().unwrap_or(inside);
+    let rank = |name: &str| RECOVERY_LAYERS.iter().copied().flatten().position(|own| *own == name);
+    let Some(own_rank) = rank(module) else {
+        let message = format!(
+            "`{module}` is in no layer. Add it to {RECOVERY}lib.rs and to xtask/src/check/layers.rs."
+        );
+        return vec![Violation::new(&source.path, 0, message)];
+    };
+    let mut found = Vec::new();
+    for (line, target) in imports_under(source, &crate_roots(inside)) {
+        let message = match rank(&target) {
+            Some(rank) if rank <= own_rank => continue,
+            Some(_) => format!(
+                "`{module}` imports `{target}`, which {RECOVERY}lib.rs lists after it. Move the code to a lower layer, or let \
+                 the caller pass it in."
+            ),
+            // A test module's `use super::*`.
+            None if target.is_empty() => continue,
+            None => format!(
+                "Import `{target}` from the module that defines it. A re-export hides the layer."
+            ),
+        };
+        found.push(Violation::new(&source.path, line, message));
+    }
+    found
 }
 
 fn violations(source: &Source) -> Vec<Violation> {
@@ -268,6 +315,17 @@ mod tests {
         assert_eq!(lines("server/src/config/parse.rs", "use quorate_storage::Batch;"), [1]);
         assert_eq!(lines("crates/server/metrics/src/set.rs", "use quorate_storage::Batch;"), [1]);
         assert!(lines("crates/server/metrics/src/set.rs", "use crate::raft::Lag;").is_empty());
+    }
+
+    #[test]
+    fn a_module_of_recovery_imports_only_earlier_ones() {
+        let lines = |file: &str, text| lines(&format!("{RECOVERY}{file}"), text);
+        assert!(lines("planner/next.rs", "use crate::error::Result;\nuse super::mode;").is_empty());
+        assert!(lines("journal.rs", "mod tests { use super::*; }").is_empty());
+        assert_eq!(lines("error.rs", "use crate::planner::Question;"), [1]);
+        assert_eq!(lines("request.rs", "use super::journal::Journal;"), [1]);
+        assert_eq!(lines("steps/fence.rs", "use crate::Recovery;"), [1]);
+        assert_eq!(lines("unlisted.rs", "//! x"), [0]);
     }
 
     #[test]

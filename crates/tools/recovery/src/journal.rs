@@ -348,8 +348,8 @@ fn apply(all: &mut Vec<StepRecord>, id: &StepId, progress: Progress, at: Timesta
 mod tests {
     use serde_json::json;
 
-    use super::StepId::{Fence, Rescue, Restore};
     use super::*;
+    use crate::journal::StepId::{Fence, Rescue, Restore};
 
     fn request(token: &str) -> RecoverRequest {
         let request = json!({

@@ -7,17 +7,18 @@
 //!    └──────────────── Answer ◄──────────────────┘
 //! ```
 //!
-//! - The `planner` takes a `survey` of the hosts and the store, from which a pure `decision` follows. If that
-//!   is to recover, it ranks the `sources` and runs the `preflight`. Its result is a `request`, from which the
-//!   `plan` and its `summary` are derived.
-//! - The `succession` says whether the new cluster takes the old one's place, or may be a rehearsal.
-//! - `steps` has one list for each mode. The `journal` records their progress, so that an interrupted
-//!   recovery resumes, and `undo` reverses them.
-//! - A `rollback` returns a working cluster to an earlier state, with the same steps.
-//! - Where a person could decide, the planner returns a [`Question`] or an [`Offer`]. A `situation` has the gentler remedies.
-//! - In place, the steps stop, edit and start each member through `quorate_control`. `host` reads and moves its data.
-//! - In a release of the Helm chart, `pods` finds the pod that recovers, and controls the others.
-//! - `rejoin` adds one host to a running cluster, with the same parts.
+//! The modules form layers. Each imports only those that are named after it in this table, which `cargo xtask check` enforces.
+//!
+//! | Layer | Modules | Job |
+//! |---|---|---|
+//! | commands | `planner`, `undo`, `recovery`, `rejoin` | [`plan()`] surveys the hosts and the store, and returns a [`Recovery`] or the next [`Question`]. `rejoin` adds one host to a running cluster, with the same parts. |
+//! | steps | `report`, `plan`, `steps` | One list of steps for each mode, and what is printed before and after it. |
+//! | checks | `situation`, `pods`, `write_test`, `succession`, `preflight`, `examined` | Whether the cluster is lost, and whether the new one takes its place. A `situation` has the gentler remedies. `pods` finds the pod of a Helm release that recovers, and controls the others. |
+//! | workspace | `afterwards`, `summary`, `losses`, `snapshot`, `workspace` | What the steps share, and its description for the operator. |
+//! | request | `rollback`, `journal`, `request`, `in_pods`, `in_place` | What is stored, so that an interrupted recovery resumes, or is undone. |
+//! | choice | `decision`, `sources`, `answer`, `options` | What the operator wants, the ranking of the sources, and the pure decision that follows from a survey. |
+//! | hosts | `addresses`, `host`, `survivor`, `member`, `operator`, `access`, `prober` | Reads members and their data, and moves that data. `quorate_control` stops, edits and starts them. |
+//! | basics | `hook_processes`, `chart`, `k3s`, `inventory`, `facts`, `text`, `error` | Types and helpers that know nothing of a plan. |
 //!
 //! A survivor's data is never modified or deleted. Nothing changes before the plan is confirmed.
 
