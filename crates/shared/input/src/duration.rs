@@ -21,13 +21,13 @@ pub enum DurationError {
 pub fn duration(text: &str) -> Result<Duration, DurationError> {
     let nanos = match parse_duration(text) {
         Err(NotDuration::MissingUnit) if !text.contains(char::is_alphabetic) => {
-            parse_duration(&format!("{text}s"))
+            parse_duration(&format!("{text}s")).ok()
         }
-        parsed => parsed,
+        parsed => parsed.ok(),
     };
     let signed = match nanos {
-        Ok(nanos) => SignedDuration::from_nanos(nanos),
-        Err(_) => text
+        Some(nanos) => SignedDuration::from_nanos(nanos),
+        None => text
             .parse::<Span>()
             .and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()))
             .map_err(|_| DurationError::Malformed)?,
