@@ -6,6 +6,8 @@
 //! pod      the Helm chart's init container, sidecar and hook
 //! ```
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 #[macro_use]
 mod stdout;
 

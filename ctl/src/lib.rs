@@ -10,6 +10,8 @@
 //!
 //! Results go to stdout. Errors go to stderr as `Error: …`, with etcdctl's exit codes.
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod cli;
 mod command;
 mod connect;

@@ -8,6 +8,8 @@
 //! The tools dial the members' advertised addresses, and the relay routes each one to its pod.
 //! They therefore see the cluster as they would from inside it.
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod addresses;
 mod agent;
 mod arguments;

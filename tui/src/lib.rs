@@ -9,6 +9,8 @@
 //! the network: workers send messages, so keys stay responsive while members are down. Help, hints and menus are
 //! generated from the tables in `keymap` and `commands`.
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 pub mod actions;
 pub mod app;
 pub mod cli;

@@ -134,7 +134,7 @@ impl Screen {
             Ok(status) => format!("{name} finished ({status})."),
             Err(error) => format!("Cannot start {name}: {error}."),
         };
-        println!("\n{ended}\nPress Enter to return to the dashboard.");
+        writeln!(io::stdout(), "\n{ended}\nPress Enter to return to the dashboard.")?;
         io::stdin().read_line(&mut String::new())?;
         self.reacquire()?;
         Ok(succeeded)

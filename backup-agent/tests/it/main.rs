@@ -6,6 +6,7 @@ mod balancer;
 mod blank_host;
 mod chat;
 mod clients;
+mod closed_pipe;
 mod compatibility;
 mod cross_check;
 mod damaged_survivor;

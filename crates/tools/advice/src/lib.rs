@@ -5,6 +5,8 @@
 //!                          Place ──┘
 //! ```
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod choose;
 mod flags;
 mod hint;

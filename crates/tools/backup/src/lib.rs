@@ -21,6 +21,8 @@
 //! A backup is valid only once its manifest is stored. `quorate-client` speaks etcd's protocol, and `quorate-etcd-files` reads its
 //! file formats.
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 pub mod backup;
 pub mod catalogue;
 pub mod error;

@@ -23,6 +23,7 @@
 //!
 //! `quorate_observe::samples` (feature `samples`) has snapshots for tests. This crate has no terminal code and prints nothing.
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
 // Proving that the futures of the audit are `Send` needs more than the default.
 #![recursion_limit = "256"]
 

@@ -6,6 +6,8 @@
 //! error    a failure with its hint and exit code
 //! ```
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod context;
 pub mod error;
 pub mod ui;

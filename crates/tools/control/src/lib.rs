@@ -12,6 +12,8 @@
 //! - Other crates define an [`Operation`] of their own, and run it on a [`Host`].
 //! - [`state`] has the files that a run keeps on every host that it changes.
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 pub mod config_file;
 mod connection;
 pub mod edit;

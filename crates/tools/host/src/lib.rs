@@ -5,5 +5,7 @@
 //! installation   where each member listens, where its data is, and what starts it
 //! ```
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 pub mod examination;
 pub mod installation;

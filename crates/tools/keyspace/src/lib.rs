@@ -9,6 +9,8 @@
 //!
 //! Values are streamed or read on demand, so memory grows with the number of selected keys but not with their values.
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 pub mod diff;
 mod entry;
 mod error;

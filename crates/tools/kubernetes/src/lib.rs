@@ -5,6 +5,8 @@
 //! - [`is_secret`] and [`Object::mask`] keep Secrets off the screen.
 //! - [`export`] turns objects into manifests that `kubectl apply` accepts.
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod cbor;
 mod definition;
 mod encryption;

@@ -6,6 +6,8 @@
 //! ```
 //! [`Collector`] drives the pipeline. Nothing in this crate changes a cluster or judges it.
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod access;
 mod action_record;
 mod address;

@@ -22,6 +22,8 @@
 //!
 //! A survivor's data is never modified or deleted. Nothing changes before the plan is confirmed.
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod access;
 mod addresses;
 mod afterwards;
