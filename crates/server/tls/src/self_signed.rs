@@ -2,7 +2,7 @@
 
 use super::error::TlsError;
 use super::options::Pair;
-use quorate_files::Replacement;
+use quorate_files::AtomicWrite;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair, KeyUsagePurpose, SerialNumber,
@@ -65,6 +65,6 @@ fn sign(hosts: &[String], years: u32) -> Result<(String, String), rcgen::Error> 
 
 /// Replaces the file atomically and durably.
 fn write(path: &Path, text: &str, mode: u32) -> std::io::Result<()> {
-    let replacement = Replacement { part: &path.with_extension("tmp"), mode, is_durable: true };
-    replacement.write(path, |file| file.write_all(text.as_bytes()))
+    let atomic = AtomicWrite { part: &path.with_extension("tmp"), mode, is_durable: true };
+    atomic.write(path, |file| file.write_all(text.as_bytes()))
 }

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::{FileError, OwnerOnly, Replacement, rename_durably};
+use crate::{AtomicWrite, FileError, OwnerOnly, rename_durably};
 
 type Result<T> = std::result::Result<T, FileError>;
 
@@ -39,8 +39,8 @@ pub fn seal_file(part: &Path, path: &Path) -> Result<()> {
 
 /// Writes a small file atomically and durably.
 pub fn write_atomic(path: &Path, bytes: &[u8]) -> Result<()> {
-    let replacement = Replacement { part: &part_path(path), mode: 0o600, is_durable: true };
-    replacement.write(path, |file| file.write_all(bytes)).map_err(FileError::of("write", path))
+    let atomic = AtomicWrite { part: &part_path(path), mode: 0o600, is_durable: true };
+    atomic.write(path, |file| file.write_all(bytes)).map_err(FileError::of("write", path))
 }
 
 /// Makes the name of `path` durable.

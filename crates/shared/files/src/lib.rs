@@ -18,7 +18,7 @@ use rustix::io::Errno;
 use tempfile::TempDir;
 
 pub use error::FileError;
-pub use replace::{Replacement, rename_durably};
+pub use replace::{AtomicWrite, rename_durably};
 pub use xdg::{user_config_dir, user_state_dir};
 
 /// Creates files and directories that only their owner can read.

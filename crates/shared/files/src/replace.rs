@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// How to write the file that takes the place of another.
 #[derive(Clone, Copy, Debug)]
-pub struct Replacement<'a> {
+pub struct AtomicWrite<'a> {
     /// The temporary name, in the target's directory. A leftover of that name is removed, and never followed.
     pub part: &'a Path,
     /// The umask applies.
@@ -16,7 +16,7 @@ pub struct Replacement<'a> {
     pub is_durable: bool,
 }
 
-impl Replacement<'_> {
+impl AtomicWrite<'_> {
     /// `fill` writes the content, and may change the owner or the mode. After an error, no temporary file is left.
     pub fn write(
         self,
@@ -59,9 +59,9 @@ mod tests {
             let [path, part, other] = ["f", "f.part", "other"].map(|name| dir.path().join(name));
             fs::write(&other, "kept").unwrap();
             symlink(&other, &part).unwrap();
-            let replacement = Replacement { part: &part, mode: 0o600, is_durable };
-            replacement.write(&path, |file| file.write_all(b"first")).unwrap();
-            replacement.write(&path, |_| Err(io::ErrorKind::StorageFull.into())).unwrap_err();
+            let atomic = AtomicWrite { part: &part, mode: 0o600, is_durable };
+            atomic.write(&path, |file| file.write_all(b"first")).unwrap();
+            atomic.write(&path, |_| Err(io::ErrorKind::StorageFull.into())).unwrap_err();
             assert_eq!(fs::read(&path).unwrap(), b"first");
             assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
             assert_eq!(fs::read(&other).unwrap(), b"kept");

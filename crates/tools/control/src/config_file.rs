@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_etcd_files::datadir::resolve;
 use quorate_files::durable::{set_mode, sync_parent};
-use quorate_files::{FileError, Replacement};
+use quorate_files::{AtomicWrite, FileError};
 use rustix::fs::{XattrFlags, getxattr, lsetxattr};
 use similar::{Algorithm, ChangeTag, capture_diff_slices};
 
@@ -91,8 +91,8 @@ fn write_with(path: &Path, text: &str, attributes: Option<Attributes>) -> Result
             None => file.set_permissions(Permissions::from_mode(NEW_FILE_MODE)),
         }
     };
-    let replacement = Replacement { part: &part, mode: 0o600, is_durable: true };
-    replacement.write(path, fill).map_err(FileError::of("write", path))
+    let atomic = AtomicWrite { part: &part, mode: 0o600, is_durable: true };
+    atomic.write(path, fill).map_err(FileError::of("write", path))
 }
 
 /// Moves a config file, also to another file system.

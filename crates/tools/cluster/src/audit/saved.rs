@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_files::{OwnerOnly as _, Replacement};
+use quorate_files::{AtomicWrite, OwnerOnly as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -33,8 +33,8 @@ pub(super) async fn save<T: Serialize + Sync>(file: &Path, result: &Dated<T>) ->
     let json = serde_json::to_vec(result)?;
     let file = file.to_owned();
     tokio::task::spawn_blocking(move || {
-        let replacement = Replacement { part: &part, mode: 0o666, is_durable: false };
-        replacement.write(&file, |new| new.write_all(&json))
+        let atomic = AtomicWrite { part: &part, mode: 0o666, is_durable: false };
+        atomic.write(&file, |new| new.write_all(&json))
     })
     .await?
 }
