@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
+use quorate_advice::text::short_id;
 use quorate_advice::{Call, Place};
 use quorate_backup::system::progress::{Progress, print_line};
 use quorate_client::Credentials;
@@ -274,7 +275,7 @@ impl HostPlan<'_> {
             Some(rejoin) => {
                 let changes = [&rejoin.changes[..], &backups].concat();
                 let rows = [("Set aside", &rejoin.lost[..]), ("Changes", &changes)];
-                let verdict = format!("{name} can join cluster {cluster_id:.8}.");
+                let verdict = format!("{name} can join cluster {}.", short_id(&cluster_id));
                 plan_text(&verdict, &rows, &warnings(&rejoin.warnings))
             }
             None => {

@@ -1,5 +1,6 @@
 //! The wizard's questions about a survey: which hosts to examine, and whether something gentler than a recovery will do.
 
+use quorate_advice::text::short_id;
 use quorate_control::ssh::{Destination, operator_name};
 use quorate_observe::member_address::ListedBy;
 use quorate_recovery::decision::{Better, Decision};
@@ -120,7 +121,7 @@ impl Dialogue<'_> {
     ) -> Result<Option<Task>> {
         let mut menu = Menu::new();
         let names = situation.names(hosts);
-        menu.add(format!("Rejoin {names} to cluster {:.8}", cluster.cluster_id), true);
+        menu.add(format!("Rejoin {names} to cluster {}", short_id(&cluster.cluster_id)), true);
         menu.add("Quit", false);
         if menu.ask(WHAT_NEXT) != Some(true) {
             return Ok(None);

@@ -1,6 +1,7 @@
 //! Asks for what a plan lacks: a prompt or a menu for each of the planner's questions.
 
 use jiff::Timestamp;
+use quorate_advice::text::short_id;
 use quorate_backup::format::manifest::Manifest;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::facts::ClusterSurvey;
@@ -35,7 +36,10 @@ impl Dialogue<'_> {
         let answer = match question {
             Question::Situation(situation) => return Box::pin(self.handle(&situation)).await,
             Question::Purpose { cluster_id } => {
-                say(&format!("Cluster {cluster_id:.8} has a quorum, and needs no recovery."));
+                say(&format!(
+                    "Cluster {} has a quorum, and needs no recovery.",
+                    short_id(&cluster_id)
+                ));
                 return self.ask_purpose(&cluster_id, None).await.map(Some);
             }
             Question::NotInstalled { survey, backup } => {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::Timestamp;
+use quorate_advice::text::short_id;
 use quorate_advice::{Call, Place};
 use quorate_context::Context;
 use quorate_recovery::error::{RecoveryError, Result};
@@ -183,7 +184,7 @@ impl Rejoining {
         let details =
             sections.iter().filter(|_| self.is_verbose).map(|(title, lines)| section(title, lines));
         let (name, id) = (rejoin.member.name(), rejoin.cluster_id());
-        let verdict = format!("{name} can join cluster {id:.8} at {}.", rejoin.endpoint);
+        let verdict = format!("{name} can join cluster {} at {}.", short_id(&id), rejoin.endpoint);
         let rows = [("Set aside", &findings.lost[..]), ("Changes", &rejoin.changes()?)];
         Ok(details.collect::<String>() + &plan_text(&verdict, &rows, &warnings(&findings.warnings)))
     }

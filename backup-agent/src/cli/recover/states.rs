@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use jiff::Timestamp;
 use quorate_advice::Place;
-use quorate_advice::text::{ago, short_age};
+use quorate_advice::text::{ago, short_age, short_id};
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::format::import_facts::DateSource;
 use quorate_backup::format::timeline_name::{cluster_of, selector};
@@ -157,7 +157,8 @@ pub fn ask_any(
         BTreeMap::from_iter(timelines.into_iter().map(|name| (name, last_window(name))));
     let rows = all.iter().map(|backup| {
         let (at, n_keys) = (backup.started_at, backup.snapshot.total_keys);
-        let name = if is_mixed { &format!("Of {:.8}", backup.cluster_id) } else { "Backup" };
+        let name =
+            if is_mixed { &format!("Of {}", short_id(&backup.cluster_id)) } else { "Backup" };
         let remark = if occasion == Occasion::Keys {
             ago(at, Timestamp::now())
         } else {

@@ -1,6 +1,6 @@
 //! Shows a survey: the verdict, and a line for each host and for the backups.
 
-use quorate_advice::text::printable;
+use quorate_advice::text::{printable, short_id};
 use quorate_observe::member_address::ListedBy;
 use quorate_recovery::decision::{Better, Decision};
 use quorate_recovery::facts::{ClusterSurvey, Data, Host, Log, Presence, Serving};
@@ -87,10 +87,10 @@ fn describe_serving(survey: &ClusterSurvey, serving: &Serving) -> String {
     match serving.revision {
         None => "serves".to_owned(),
         Some(_) if survey.is_empty(serving) => {
-            format!("serves cluster {:.8}, which is empty", serving.cluster_id)
+            format!("serves cluster {}, which is empty", short_id(&serving.cluster_id))
         }
         Some(revision) => {
-            format!("serves cluster {:.8} at revision {revision}", serving.cluster_id)
+            format!("serves cluster {} at revision {revision}", short_id(&serving.cluster_id))
         }
     }
 }
@@ -108,7 +108,10 @@ fn verdict(situation: &Situation) -> String {
                 "Two clusters are running.".to_owned()
             }
             Some(cluster) => {
-                format!("Cluster {:.8} has a quorum, but not on every host.", cluster.cluster_id)
+                format!(
+                    "Cluster {} has a quorum, but not on every host.",
+                    short_id(&cluster.cluster_id)
+                )
             }
         },
     }
@@ -118,15 +121,15 @@ fn cluster_name(survey: &ClusterSurvey) -> String {
     let stored = survey.hosts.iter().filter_map(|host| Some(&host.log()?.cluster_id));
     let mut ids = stored.chain(survey.backup.iter().map(|backup| &backup.cluster_id));
     let id = ids.find(|id| u64::from_str_radix(id, 16).is_ok());
-    id.map_or("The cluster".to_owned(), |id| format!("Cluster {id:.8}"))
+    id.map_or("The cluster".to_owned(), |id| format!("Cluster {}", short_id(&id)))
 }
 
 fn with_quorum(situation: &Situation, cluster: &Serving) -> String {
-    let id = &cluster.cluster_id;
+    let id = short_id(&cluster.cluster_id);
     let rivals = situation.rivals(cluster);
     if !rivals.is_empty() {
         return format!(
-            "Two clusters are running. Cluster {id:.8} at {} is current. The one on {} is obsolete, \
+            "Two clusters are running. Cluster {id} at {} is current. The one on {} is obsolete, \
              and what clients write to it will be lost.",
             cluster.url,
             situation.names(&rivals)
@@ -134,31 +137,31 @@ fn with_quorum(situation: &Situation, cluster: &Serving) -> String {
     }
     match situation.decision {
         Decision::Serves(_) if situation.is_empty(cluster) => {
-            format!("Cluster {id:.8} has a quorum, but is empty: no key was ever written to it.")
+            format!("Cluster {id} has a quorum, but is empty: no key was ever written to it.")
         }
         Decision::Serves(_) if cluster.n_members == 1 => {
-            format!("Cluster {id:.8} has one member, which serves, and needs no recovery.")
+            format!("Cluster {id} has one member, which serves, and needs no recovery.")
         }
-        Decision::Serves(_) => format!("Cluster {id:.8} has a quorum, and needs no recovery."),
-        _ => format!("Cluster {id:.8} has a quorum at {}.", cluster.url),
+        Decision::Serves(_) => format!("Cluster {id} has a quorum, and needs no recovery."),
+        _ => format!("Cluster {id} has a quorum at {}.", cluster.url),
     }
 }
 
 fn stale(situation: &Situation, cluster: &Serving, better: Better) -> String {
     let survey = &situation.survey;
-    let id = &cluster.cluster_id;
+    let id = short_id(&cluster.cluster_id);
     let holder = situation.holder(better);
-    match survey.replacements.iter().find(|replacement| replacement.old == *id) {
+    match survey.replacements.iter().find(|replacement| replacement.old == cluster.cluster_id) {
         Some(replacement) => format!(
-            "Cluster {id:.8} accepts writes, but a recovery has replaced it with cluster {:.8}, which \
+            "Cluster {id} accepts writes, but a recovery has replaced it with cluster {}, which \
              does not serve. If that one only has to be started or reconnected, quit and do so.",
-            replacement.new
+            short_id(&replacement.new)
         ),
         None if situation.is_empty(cluster) => {
-            format!("Cluster {id:.8} has a quorum, but is empty, and {holder} has data.")
+            format!("Cluster {id} has a quorum, but is empty, and {holder} has data.")
         }
         None => format!(
-            "Cluster {id:.8} has a quorum, but lacks data that {holder} has. It was probably started \
+            "Cluster {id} has a quorum, but lacks data that {holder} has. It was probably started \
              without its data."
         ),
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use quorate_advice::text::short_id;
 use quorate_advice::{Call, Hint};
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
@@ -187,10 +188,7 @@ impl Situation {
             Decision::Stale { cluster, better } => {
                 let holder = self.holder(*better);
                 RecoveryError::refused(
-                    format!(
-                        "cluster {:.8} has a quorum, but {holder} has newer data",
-                        cluster.cluster_id
-                    ),
+                    format!("cluster {} has a quorum, but {holder} has newer data", short_id(&cluster.cluster_id)),
                     Hint::from("Run ").then(recover()).then(
                         " on a terminal to choose between them. In a script, stop the cluster's members first.",
                     ),
@@ -210,8 +208,9 @@ impl Situation {
             let rivals = self.names(&rivals);
             return RecoveryError::refused(
                 format!(
-                    "two clusters are running: {:.8} at {} is current, and an obsolete one runs on {rivals}",
-                    cluster.cluster_id, cluster.url
+                    "two clusters are running: {} at {} is current, and an obsolete one runs on {rivals}",
+                    short_id(&cluster.cluster_id),
+                    cluster.url
                 ),
                 Hint::from("Run ")
                     .code(rejoin)

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
+use quorate_advice::text::short_id;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::lease_watch::Life;
 use quorate_backup::catalogue::replaced::{identifies_host, is_known_down, replacement};
@@ -79,13 +80,17 @@ pub async fn require_no_life(
     let life = match workspace.leases.look(store, id).await? {
         Some(life) => life,
         None => {
-            let _spinner = Progress::work(format!("checking whether {id:.8} serves elsewhere"));
+            let _spinner =
+                Progress::work(format!("checking whether {} serves elsewhere", short_id(&id)));
             workspace.leases.wait(store, id).await?
         }
     };
     let Life::Serving { agent } = &life else { return Ok(life) };
     let agent = quorate_advice::text::printable(agent.as_bytes());
-    let what = format!("cluster {id:.8} is not lost: its backup agent on {agent} reaches a quorum");
+    let what = format!(
+        "cluster {} is not lost: its backup agent on {agent} reaches a quorum",
+        short_id(&id)
+    );
     if workspace.request.rollback.is_some() {
         let hint = "A recovery has made it the current cluster. Roll back on one of its hosts, or stop its members \
                     and run this command again.";

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_advice::text::short_id;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_net::{host_of, is_loopback};
@@ -39,8 +40,11 @@ pub struct Summary {
 impl Summary {
     pub(super) fn of(workspace: &Workspace, compared: Option<&Comparison>) -> Result<Self> {
         let (request, id) = (&workspace.request, workspace.old_cluster_id());
-        let cluster =
-            if is_imported(id) { "The cluster".into() } else { format!("Cluster {id:.8}") };
+        let cluster = if is_imported(id) {
+            "The cluster".into()
+        } else {
+            format!("Cluster {}", short_id(&id))
+        };
         let ((mut verdict, mut precaution), mut changes) = match request.mode() {
             Mode::Manual => {
                 let (name, path) = (&request.first().name, request.data_dir.display());

@@ -3,6 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use quorate_advice::text::short_id;
 use quorate_advice::{Call, Hint};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::policy::quota::QUOTA_DEFAULT;
@@ -70,8 +71,10 @@ pub fn reject_serving_successor(survey: &ClusterSurvey, rollback: &Rollback) -> 
     let rejoin = Call::new(["rejoin", "--endpoints", &successor.url]).as_root();
     Err(RecoveryError::refused(
         format!(
-            "cannot roll back cluster {old:.8}: a recovery has replaced it with cluster {:.8}, which serves at {}",
-            successor.cluster_id, successor.url
+            "cannot roll back cluster {}: a recovery has replaced it with cluster {}, which serves at {}",
+            short_id(&old),
+            short_id(&successor.cluster_id),
+            successor.url
         ),
         Hint::from("Roll back on one of that cluster's hosts. To move this host into it, run ")
             .code(rejoin)

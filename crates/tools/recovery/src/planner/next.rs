@@ -1,5 +1,7 @@
 //! The planner's entry point: from the options to a plan, or to the next question.
 
+use quorate_advice::text::short_id;
+
 use super::context::Task;
 use super::question::{OpenQuestion, Planning, Question, Stop};
 use super::{mode, pods};
@@ -113,7 +115,7 @@ fn report_start(question: &Question, options: &Options) -> Option<String> {
     let Question::Situation(situation) = question else { return None };
     let Decision::Serves(cluster) = &situation.decision else { return None };
     let started = options.hosts.started.as_ref()?;
-    Some(format!("Started {started}. Cluster {:.8} has a quorum.", cluster.cluster_id))
+    Some(format!("Started {started}. Cluster {} has a quorum.", short_id(&cluster.cluster_id)))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Says which hosts have writes that the new cluster will lack, how many, and where they stay.
 
+use quorate_advice::text::short_id;
 use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::restore::data_dir::BUMP;
 use quorate_control::MemberSetup;
@@ -79,7 +80,8 @@ fn lacking(choice: &Choice, data: &WithData<'_>, is_stray: bool) -> Option<Strin
     if is_replaced && facts.members.len() > 1 {
         let old = &facts.cluster_id;
         return Some(format!(
-            "what the replaced cluster {old:.8} has accepted since (up to {all_writes})"
+            "what the replaced cluster {} has accepted since (up to {all_writes})",
+            short_id(&old)
         ));
     }
     let is_alone_and_behind = facts.members.len() == 1 && facts.revision_max() < source.revision;

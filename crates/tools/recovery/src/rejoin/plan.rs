@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::time::Duration;
 
+use quorate_advice::text::short_id;
 use quorate_advice::{Call, Hint, Place};
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::policy::quota::quota_for;
@@ -287,7 +288,8 @@ async fn losses(
         )],
     };
     let warning = format!(
-        "cluster {old:.8} still has a quorum. Any writes that it gets from now on are set aside too."
+        "cluster {} still has a quorum. Any writes that it gets from now on are set aside too.",
+        short_id(&old)
     );
     lines.extend(has_quorum.then_some(warning));
     lines
