@@ -15,7 +15,6 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::store::S3Options;
-use quorate_backup::system::progress::print_line;
 use quorate_client::{Config, Credentials};
 use quorate_context::Ui;
 use quorate_control::ssh::{Destination, Person, SshOptions};
@@ -289,7 +288,7 @@ impl Operator for Terminal<'_> {
         hosts.take_if(|open| open.ssh_config() != config.as_deref());
         let person =
             is_interactive().then(|| Arc::new(Keyboard(self.ui.clone())) as Arc<dyn Person>);
-        hosts.get_or_insert_with(|| Hosts::new(SshOptions { config, person }, print_line)).clone()
+        hosts.get_or_insert_with(|| Hosts::new(SshOptions { config, person })).clone()
     }
 
     fn leases(&self) -> LeaseWatch {

@@ -9,9 +9,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::error::ControlError;
-use crate::protocol::{Kind, Output, call, protocol};
+use crate::protocol::{Kind, call, protocol};
 use crate::ssh::{Destination, Release, Remote, Remotes, SshOptions};
-use crate::supervisor::Tell;
 
 /// Work on a host. It must be idempotent, because it is repeated after a crash or a lost connection.
 pub trait Operation: Serialize + Send + Sync + 'static {
@@ -32,16 +31,14 @@ pub enum Host {
 #[derive(Clone)]
 pub struct Hosts(Arc<Remotes>);
 
-/// For a run that stays on this host.
 impl Default for Hosts {
     fn default() -> Self {
-        Self::new(SshOptions::default(), |_| {})
+        Self::new(SshOptions::default())
     }
 }
 
 impl Hosts {
-    /// `tell` announces a copy of this program to another host.
-    pub fn new(options: SshOptions, tell: Tell) -> Self {
+    pub fn new(options: SshOptions) -> Self {
         let version = quorate_version::RELEASE;
         let release = Release {
             version,
@@ -49,7 +46,7 @@ impl Hosts {
             protocol: protocol(),
             state_dir: STATE_DIR,
         };
-        Self(Arc::new(Remotes::new(options, release, tell)))
+        Self(Arc::new(Remotes::new(options, release)))
     }
 
     pub fn ssh_config(&self) -> Option<&Path> {
@@ -70,14 +67,15 @@ impl Host {
         self.run_with_output(operation, None).await
     }
 
+    /// `output` is a file on this host.
     pub async fn run_with_output<T: DeserializeOwned, O: Operation>(
         &self,
         operation: O,
-        output: Option<Output<'_>>,
+        output: Option<&Path>,
     ) -> Result<T, O::Error> {
         let reply = match self {
             Self::Local => {
-                let path = output.map(|output| output.path.to_owned());
+                let path = output.map(Path::to_owned);
                 let performed =
                     tokio::task::spawn_blocking(move || operation.perform(path.as_deref()));
                 performed.await.map_err(|_| ControlError::Cancelled)??

@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use quorate_advice::progress::report_step;
+
 use crate::connection::Host;
 use crate::edit::Change;
 use crate::error::Result;
 use crate::member::MemberSetup;
 use crate::operation::{Action, ControlOperation};
-use crate::supervisor::Tell;
 
 const QUIET_PERIOD: Duration = Duration::from_secs(10);
 const REPEAT_EVERY: Duration = Duration::from_secs(20);
@@ -17,17 +18,11 @@ pub struct Managed<'a> {
     /// The ID of the run, such as a recovery.
     pub id: &'a str,
     pub member: &'a MemberSetup,
-    pub tell: Tell,
 }
 
 impl Managed<'_> {
     fn operation(&self, action: Action) -> ControlOperation {
-        ControlOperation::Member {
-            id: self.id.to_owned(),
-            member: self.member.clone(),
-            action,
-            tell: Some(self.tell),
-        }
+        ControlOperation::Member { id: self.id.to_owned(), member: self.member.clone(), action }
     }
 
     /// Performs `action` on the member's host, and returns a sentence for the report.
@@ -42,7 +37,7 @@ impl Managed<'_> {
                 Err(_) if may_stop => {
                     let (label, seconds) =
                         (self.member.supervisor().label(), began.elapsed().as_secs());
-                    (self.tell)(&format!("  waiting for {label} to stop ({seconds} s so far)"));
+                    report_step(&format!("  waiting for {label} to stop ({seconds} s so far)"));
                 }
                 Err(_) => {}
             }

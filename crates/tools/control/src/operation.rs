@@ -14,8 +14,7 @@ use crate::error::{ControlError, Result};
 use crate::kubernetes::{ControlPlane, ControlPlaneAction};
 use crate::member::{MemberSetup, is_in_use};
 use crate::protocol::Kind;
-use crate::supervisor::{self, Tell};
-use crate::{settings, state};
+use crate::{settings, state, supervisor};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ControlOperation {
@@ -30,9 +29,6 @@ pub enum ControlOperation {
         id: String,
         member: MemberSetup,
         action: Action,
-        /// `None` on another host, where nobody reads it.
-        #[serde(skip)]
-        tell: Option<Tell>,
     },
     ControlPlane(ControlPlane, ControlPlaneAction),
 }
@@ -68,27 +64,25 @@ impl Operation for ControlOperation {
             Self::FailedStart(member, age) => {
                 json!(failed_start(&member.installation, Timestamp::now() - age))
             }
-            Self::Member { id, member, action, tell } => {
-                action.perform(&id, &member, tell.unwrap_or(|_| {}))?
-            }
+            Self::Member { id, member, action } => action.perform(&id, &member)?,
             Self::ControlPlane(control_plane, action) => json!(control_plane.perform(action)?),
         })
     }
 }
 
 impl Action {
-    fn perform(self, id: &str, member: &MemberSetup, tell: Tell) -> Result<Value> {
+    fn perform(self, id: &str, member: &MemberSetup) -> Result<Value> {
         Ok(match self {
-            Self::Stop => json!(supervisor::stop(id, member, tell)?),
+            Self::Stop => json!(supervisor::stop(id, member)?),
             Self::Configure(changes) => json!(settings::configure(id, member, &changes)?),
             Self::AwaitEdits(changes) => json!(settings::missing_edits(member, &changes)?),
-            Self::Start => json!(supervisor::unblock(member, true, tell)?),
+            Self::Start => json!(supervisor::unblock(member, true)?),
             Self::Revert(changes) => {
-                supervisor::stop(id, member, tell)?;
+                supervisor::stop(id, member)?;
                 settings::revert(id, member, &changes)?;
                 json!(format!("{} has its old settings again", member.name()))
             }
-            Self::Release => json!(supervisor::unblock(member, member.was_started, tell)?),
+            Self::Release => json!(supervisor::unblock(member, member.was_started)?),
         })
     }
 }

@@ -8,7 +8,7 @@ use quorate_advice::{Call, Hint};
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_control::ssh::Destination;
-use quorate_control::{Hosts, MemberSetup, check_start};
+use quorate_control::{Hosts, Managed, MemberSetup, check_start};
 use quorate_observe::member_address::ListedBy;
 
 use crate::addresses::address_of;
@@ -16,7 +16,7 @@ use crate::decision::{Better, Decision};
 use crate::error::{RecoveryError, Result};
 use crate::examined::{SurveyedHost, member_of};
 use crate::facts::{ClusterSurvey, Data, Host, Serving};
-use crate::host::{HostSurvey, Operation, manage};
+use crate::host::{HostSurvey, Operation};
 use crate::in_place::new_id;
 use crate::operator::Operator;
 use crate::options::{Options, absolute};
@@ -150,7 +150,7 @@ impl Situation {
         }
         // None has a quorum before a majority runs, so they start together.
         let starts = self.members(hosts).map(async |(ssh, member)| {
-            let started = manage(connections.get(ssh), id, member).start().await?;
+            let started = Managed { host: connections.get(ssh), id, member }.start().await?;
             let goal = started.goal(&format!("{} to serve", member.name()));
             let serving = async {
                 let mut waiting = Waiting::new(goal, START_TIMEOUT, print_line);

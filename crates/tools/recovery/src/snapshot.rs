@@ -18,7 +18,7 @@ use quorate_control::{Host, MemberSetup};
 use quorate_etcd_files::snapfile::SnapshotFile;
 
 use crate::error::{RecoveryError, Result};
-use crate::host::{Operation, export_to, has_room_to_export_later, kept_data_dir};
+use crate::host::{Operation, has_room_to_export_later, kept_data_dir};
 use crate::inventory::Inventory;
 use crate::sources::Examined;
 use crate::survivor::{Exported, Tail};
@@ -153,7 +153,7 @@ impl Workspace {
         };
         let spool = Spool::open(&self.directory)?;
         let file = spool.path().join("snapshot.db");
-        let exported: Exported = export_to(&Host::Local, operation, &file).await?;
+        let exported: Exported = Host::Local.run_with_output(operation, Some(&file)).await?;
         let restored = self.saved_content()?;
         let is_same = |it: &SnapshotContent| {
             (it.revision, it.hash_kv) == (restored.revision, restored.hash_kv)

@@ -20,7 +20,6 @@ use quorate_observe::MemberView;
 use crate::access::Access;
 use crate::error::{RecoveryError, Result};
 use crate::hook_processes::HookProcesses;
-use crate::host::manage;
 use crate::in_place::{HostPlan, InPlace};
 use crate::inventory::Inventory;
 use crate::member::MemberTarget;
@@ -83,7 +82,7 @@ impl Workspace {
 
     pub fn member<'a>(&self, in_place: &'a InPlace, index: usize) -> Managed<'a> {
         let (host, member) = in_place.member(index);
-        manage(self.host(host), &in_place.id, member)
+        Managed { host: self.host(host), id: &in_place.id, member }
     }
 
     /// The configuration edits for the member at `index`.

@@ -53,8 +53,7 @@ pub(super) async fn examine(
         protocol: protocol(),
         state_dir: STATE_DIR,
     };
-    let remotes =
-        Remotes::new(SshOptions { config, person }, release, quorate_advice::progress::report_step);
+    let remotes = Remotes::new(SshOptions { config, person }, release);
     let mut seen = BTreeSet::from_iter(peer_urls(&own));
     let mut hosts = Vec::new();
     let mut up = Vec::new();

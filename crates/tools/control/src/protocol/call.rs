@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_advice::progress::Progress;
 use quorate_files::durable::create_private_file;
 use serde::Serialize;
 use serde_json::Value;
@@ -17,19 +18,11 @@ use crate::ssh::{Cause, Process, Remote, SshError};
 const TRIES: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The file on this host to which an operation writes.
-#[derive(Clone, Copy)]
-pub struct Output<'a> {
-    pub path: &'a Path,
-    /// Called when the file begins to arrive from another host. Its result is dropped when the file is complete.
-    pub on_transfer: fn() -> Box<dyn Send>,
-}
-
 pub(crate) async fn call(
     remote: &Remote,
     kind: Kind,
     operation: &(impl Serialize + Sync),
-    output: Option<Output<'_>>,
+    output: Option<&Path>,
 ) -> Result<Value> {
     let request = Request { kind, operation };
     let mut n_tries = 1;
@@ -63,17 +56,17 @@ pub(crate) async fn call(
 async fn exchange(
     remote: &Remote,
     request: &(impl Serialize + Sync),
-    output: Option<Output<'_>>,
+    output: Option<&Path>,
 ) -> Result<Result<Reply, SshError>> {
     let mut process = match remote.start("backup host-operation").await {
         Ok(process) => process,
         Err(error) => return Ok(Err(error)),
     };
-    let file = output.map(|output| create_private_file(output.path)).transpose()?;
-    match (send(&mut process, request, file.zip(output)).await, output) {
+    let file = output.map(create_private_file).transpose()?;
+    match (send(&mut process, request, file).await, output) {
         (Ok(reply), _) => Ok(Ok(reply)),
-        (Err(error), Some(output)) if error.kind() == io::ErrorKind::StorageFull => {
-            Err(ControlError::io("write", output.path)(error))
+        (Err(error), Some(path)) if error.kind() == io::ErrorKind::StorageFull => {
+            Err(ControlError::io("write", path)(error))
         }
         (Err(error), _) => Ok(Err(remote.explain(process, &error).await)),
     }
@@ -83,7 +76,7 @@ async fn exchange(
 async fn send(
     process: &mut Process,
     request: &(impl Serialize + Sync),
-    output: Option<(std::fs::File, Output<'_>)>,
+    output: Option<std::fs::File>,
 ) -> io::Result<Reply> {
     let Process { stdin, stdout, .. } = process;
     stdin.write_all(format!("{}\n", serde_json::to_string(request)?).as_bytes()).await?;
@@ -97,8 +90,8 @@ async fn send(
             break serde_json::from_slice(json)?;
         }
     };
-    if let (Reply::Done { output_bytes, .. }, Some((file, output))) = (&reply, output) {
-        let _progress = (output.on_transfer)();
+    if let (Reply::Done { output_bytes, .. }, Some(file)) = (&reply, output) {
+        let _progress = Progress::work("copying the snapshot");
         let mut file = tokio::fs::File::from_std(file);
         let mut body = (&mut *stdout).take(*output_bytes);
         if tokio::io::copy_buf(&mut body, &mut file).await? != *output_bytes {

@@ -7,7 +7,6 @@ mod call;
 mod message;
 mod serve;
 
-pub use call::Output;
 pub(crate) use call::call;
 pub use message::{Failed, Kind, Request, protocol};
 pub use serve::{receive, write_reply};

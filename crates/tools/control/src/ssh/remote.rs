@@ -5,6 +5,7 @@ use std::io;
 use std::sync::{Arc, OnceLock, PoisonError};
 
 use quorate_advice::QUORATE;
+use quorate_advice::progress::report_step;
 use tokio::sync::Mutex;
 
 use super::account::Account;
@@ -25,7 +26,6 @@ pub struct Remotes {
 struct Shared {
     options: SshOptions,
     release: Release,
-    announce: fn(&str),
     invoker: OnceLock<Option<Account>>,
     prompts: Option<Prompts>,
 }
@@ -54,10 +54,9 @@ enum Elevation {
 }
 
 impl Remotes {
-    /// `announce` prints a line before a host is changed, also without a terminal.
-    pub fn new(options: SshOptions, release: Release, announce: fn(&str)) -> Self {
+    pub fn new(options: SshOptions, release: Release) -> Self {
         let prompts = options.person.clone().map(Prompts::new);
-        let shared = Shared { options, release, announce, invoker: OnceLock::new(), prompts };
+        let shared = Shared { options, release, invoker: OnceLock::new(), prompts };
         Self { shared: Arc::new(shared), known: std::sync::Mutex::default() }
     }
 
@@ -182,7 +181,7 @@ impl Remote {
         let unreadable = |error| Cause::Other(format!("cannot read this program: {error}"));
         let file = std::env::current_exe().and_then(std::fs::File::open).map_err(unreadable)?;
         let size = file.metadata().map_err(unreadable)?.len();
-        (self.shared.announce)(&format!("Copying this program to {}:{copy}.", self.destination));
+        report_step(&format!("Copying this program to {}:{copy}.", self.destination));
         let state_dir = self.shared.release.state_dir;
         // A lost connection looks like the end of the input, so the size is checked.
         let script = format!(

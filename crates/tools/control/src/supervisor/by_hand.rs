@@ -4,10 +4,11 @@
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_advice::progress::report_step;
 use quorate_advice::shell::quote;
 use quorate_host::installation::Server;
 
-use super::interface::{Commands, Observed, SETTLE_TIME, Supervisor, Tell};
+use super::interface::{Commands, Observed, SETTLE_TIME, Supervisor};
 use crate::error::Result;
 use crate::member::{MemberSetup, is_in_use};
 
@@ -51,18 +52,21 @@ impl Supervisor for ByHand<'_> {
         Ok(Observed { was_started: true, launcher, ..Observed::default() })
     }
 
-    fn stop(&self, _id: &str, tell: Tell) -> Result<()> {
+    fn stop(&self, _id: &str) -> Result<()> {
         if is_in_use(&self.0.data_dir()) {
             let how = self.pid().map_or(".".to_owned(), |_| format!(": {}", self.commands().stop));
-            tell(&format!("  Stop {} now, and whatever would restart it{how}", self.0.name()));
+            report_step(&format!(
+                "  Stop {} now, and whatever would restart it{how}",
+                self.0.name()
+            ));
         }
         Ok(())
     }
 
-    fn unblock(&self, should_start: bool, tell: Tell) -> Result<()> {
+    fn unblock(&self, should_start: bool) -> Result<()> {
         if should_start {
             let (name, start) = (self.0.name(), self.commands().start);
-            tell(&format!("  Start {name} now, as the same user as before:\n    {start}"));
+            report_step(&format!("  Start {name} now, as the same user as before:\n    {start}"));
         }
         Ok(())
     }

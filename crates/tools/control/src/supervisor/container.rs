@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_advice::shell::quote;
 
 use super::engine::Engine;
-use super::interface::{Commands, Observed, SETTLE_TIME, Supervisor, Tell};
+use super::interface::{Commands, Observed, SETTLE_TIME, Supervisor};
 use super::systemd;
 use crate::config_file;
 use crate::edit::{Change, Draft, edit_container};
@@ -72,7 +72,7 @@ impl Supervisor for Container<'_> {
         Ok(Observed { was_started, container, ..Observed::default() })
     }
 
-    fn stop(&self, _id: &str, _tell: Tell) -> Result<()> {
+    fn stop(&self, _id: &str) -> Result<()> {
         if !self.engine.exists(self.name)? {
             return Ok(());
         }
@@ -85,7 +85,7 @@ impl Supervisor for Container<'_> {
         self.engine.stop(self.name)
     }
 
-    fn unblock(&self, should_start: bool, _tell: Tell) -> Result<()> {
+    fn unblock(&self, should_start: bool) -> Result<()> {
         self.engine.create(self.name, self.spec())?;
         self.allow_restarts()?;
         if should_start { self.engine.run(&["start", self.name]).map(drop) } else { Ok(()) }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use quorate_host::installation::Product;
 
-use super::interface::{Commands, Observed, Supervisor, Tell};
+use super::interface::{Commands, Observed, Supervisor};
 use super::static_pod;
 use super::systemd::{Unit, systemctl};
 use crate::error::Result;
@@ -29,7 +29,7 @@ impl Supervisor for Embedded<'_> {
         self.service.observe()
     }
 
-    fn stop(&self, _id: &str, _tell: Tell) -> Result<()> {
+    fn stop(&self, _id: &str) -> Result<()> {
         systemctl(&["stop"], self.service.unit)?;
         // RKE2's etcd is a static pod, which outlives the unit and its kubelet.
         let manifest = self.data_dir.join("agent/pod-manifests/etcd.yaml");
@@ -39,7 +39,7 @@ impl Supervisor for Embedded<'_> {
         Ok(())
     }
 
-    fn unblock(&self, should_start: bool, tell: Tell) -> Result<()> {
-        self.service.unblock(should_start, tell)
+    fn unblock(&self, should_start: bool) -> Result<()> {
+        self.service.unblock(should_start)
     }
 }

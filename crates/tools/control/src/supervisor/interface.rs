@@ -11,9 +11,6 @@ use crate::member::ContainerSpec;
 /// Longer than the default restart delays of systemd and supervisord.
 pub const SETTLE_TIME: Duration = Duration::from_millis(1500);
 
-/// Shows a line to the operator.
-pub type Tell = fn(&str);
-
 /// Every method that changes the host must be safe to repeat.
 pub trait Supervisor {
     /// What runs the member, as the plan names it after the word "stop".
@@ -22,9 +19,9 @@ pub trait Supervisor {
     fn observe(&self) -> Result<Observed>;
     /// Stops the member, so that neither its supervisor nor a reboot starts it again. `id`
     /// identifies the recovery.
-    fn stop(&self, id: &str, tell: Tell) -> Result<()>;
+    fn stop(&self, id: &str) -> Result<()>;
     /// Reverses [`Self::stop`]: the member may run again, and starts now if `should_start` is set.
-    fn unblock(&self, should_start: bool, tell: Tell) -> Result<()>;
+    fn unblock(&self, should_start: bool) -> Result<()>;
 
     /// Edits the settings in `draft`, or returns why only the operator can.
     fn edit(&self, _changes: &[Change], _draft: &mut Draft) -> Result<(), String> {

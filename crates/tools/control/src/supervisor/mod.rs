@@ -15,6 +15,6 @@ pub(crate) mod systemd;
 mod user_process;
 mod wrapped;
 
-pub use interface::{Commands, Observed, Supervisor, Tell};
+pub use interface::{Commands, Observed, Supervisor};
 pub use select::{check_stopped, stop, unblock};
 pub use systemd::is_started as is_unit_started;

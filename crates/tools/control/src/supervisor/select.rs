@@ -10,7 +10,7 @@ use super::by_hand::ByHand;
 use super::container::Container;
 use super::embedded::Embedded;
 use super::engine::Engine;
-use super::interface::{Supervisor, Tell};
+use super::interface::Supervisor;
 use super::static_pod::{self, StaticPod};
 use super::systemd::Unit;
 use super::user_process::UserProcess;
@@ -107,14 +107,14 @@ impl MemberSetup {
     }
 }
 
-pub fn stop(id: &str, member: &MemberSetup, tell: Tell) -> Result<String> {
+pub fn stop(id: &str, member: &MemberSetup) -> Result<String> {
     // The operator restarts k3s and RKE2, so nothing would remove their marker.
     if !member.is_embedded() {
         state::hold(id, &member.installation)?;
     }
     let (supervisor, data_dir) = (member.supervisor(), member.data_dir());
     let was_running = is_in_use(&data_dir) || supervisor.has_restarted()?;
-    supervisor.stop(id, tell)?;
+    supervisor.stop(id)?;
     // The member has stopped only once its database lock is released, whatever the supervisor reports.
     let began = Instant::now();
     while is_in_use(&data_dir) {
@@ -151,8 +151,8 @@ pub fn check_stopped(member: &MemberSetup) -> Result<()> {
 }
 
 /// Reverses `stop`: lets the member run again, and starts it if `should_start` is set.
-pub fn unblock(member: &MemberSetup, should_start: bool, tell: Tell) -> Result<String> {
-    member.supervisor().unblock(should_start, tell)?;
+pub fn unblock(member: &MemberSetup, should_start: bool) -> Result<String> {
+    member.supervisor().unblock(should_start)?;
     state::clear_hold()?;
     let state = match (should_start, member.is_managed()) {
         (false, _) => "stays stopped",

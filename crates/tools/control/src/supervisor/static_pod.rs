@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use quorate_advice::RESTART_KUBELET;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::interface::{Commands, Observed, Supervisor, Tell};
+use super::interface::{Commands, Observed, Supervisor};
 use super::systemd;
 use crate::config_file;
 use crate::edit::{Change, Draft, PodManifest, edit_manifest};
@@ -50,7 +50,7 @@ impl Supervisor for StaticPod<'_> {
     /// Also makes the kubelet forget the pod. A kubelet that is busy, or has never reached an API
     /// server, can restart the container seconds after its manifest is gone. If the member's data
     /// has been moved by then, that container bootstraps a new cluster.
-    fn stop(&self, _id: &str, _tell: Tell) -> Result<()> {
+    fn stop(&self, _id: &str) -> Result<()> {
         // A manifest that the operator has moved is parked in the usual place.
         let current = self.location(self.manifest);
         if current != active_or_parked_path(self.manifest) {
@@ -64,7 +64,7 @@ impl Supervisor for StaticPod<'_> {
         end_processes(&manifests)
     }
 
-    fn unblock(&self, should_start: bool, _tell: Tell) -> Result<()> {
+    fn unblock(&self, should_start: bool) -> Result<()> {
         // If the operator had stopped the member by moving its manifest, the manifest returns there.
         let moved = self.member.installation.parked_manifest.as_deref().filter(|_| !should_start);
         unpark(self.manifest, moved.unwrap_or(self.manifest))?;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-use super::interface::{Commands, Observed, Supervisor, Tell};
+use super::interface::{Commands, Observed, Supervisor};
 use crate::edit::{Change, Draft, edit_unit};
 use crate::error::{ControlError, Result};
 use crate::member::{MemberSetup, is_in_use};
@@ -95,7 +95,7 @@ impl Supervisor for Unit<'_> {
         })
     }
 
-    fn stop(&self, _id: &str, _tell: Tell) -> Result<()> {
+    fn stop(&self, _id: &str) -> Result<()> {
         let path = hold_path(self.unit);
         let text = format!(
             "# quorate keeps this unit stopped during a recovery, and then removes this file.\n\
@@ -115,7 +115,7 @@ impl Supervisor for Unit<'_> {
         })
     }
 
-    fn unblock(&self, should_start: bool, _tell: Tell) -> Result<()> {
+    fn unblock(&self, should_start: bool) -> Result<()> {
         remove_hold(self.unit)?;
         reload()?;
         if should_start {

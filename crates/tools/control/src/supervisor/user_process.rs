@@ -17,7 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 
 use super::by_hand::ByHand;
-use super::interface::{Commands, Observed, SETTLE_TIME, Supervisor, Tell};
+use super::interface::{Commands, Observed, SETTLE_TIME, Supervisor};
 use crate::config_file::remove;
 use crate::error::{ControlError, Result};
 use crate::member::{MemberSetup, is_in_use};
@@ -57,24 +57,24 @@ impl Supervisor for UserProcess<'_> {
         ByHand(self.0).observe()
     }
 
-    fn stop(&self, id: &str, tell: Tell) -> Result<()> {
-        let Some(pid) = self.pid() else { return ByHand(self.0).stop(id, tell) };
+    fn stop(&self, id: &str) -> Result<()> {
+        let Some(pid) = self.pid() else { return ByHand(self.0).stop(id) };
         let launch = Launch::read(pid, &self.0.real_data_dir);
         let Some(json) = launch.and_then(|launch| serde_json::to_vec(&launch).ok()) else {
             remove(&state::path(LAUNCH))?;
-            return ByHand(self.0).stop(id, tell);
+            return ByHand(self.0).stop(id);
         };
         write_atomic(&state::path(LAUNCH), &json)?;
-        kill_process(pid, Signal::TERM).or_else(|_| ByHand(self.0).stop(id, tell))
+        kill_process(pid, Signal::TERM).or_else(|_| ByHand(self.0).stop(id))
     }
 
-    fn unblock(&self, should_start: bool, tell: Tell) -> Result<()> {
+    fn unblock(&self, should_start: bool) -> Result<()> {
         if !should_start || is_in_use(&self.0.data_dir()) || self.pid().is_some() {
             return Ok(());
         }
         match self.saved_launch() {
             Some(launch) => launch.start().map_err(ControlError::io("start", &launch.program)),
-            None => ByHand(self.0).unblock(true, tell),
+            None => ByHand(self.0).unblock(true),
         }
     }
 

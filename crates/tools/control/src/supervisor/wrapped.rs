@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_host::installation::Kind;
 
 use super::container::Container;
-use super::interface::{Commands, Observed, SETTLE_TIME, Supervisor, Tell};
+use super::interface::{Commands, Observed, SETTLE_TIME, Supervisor};
 use super::systemd::Unit;
 use crate::edit::{Change, Draft};
 use crate::error::Result;
@@ -34,15 +34,15 @@ impl Supervisor for Wrapped<'_> {
 
     /// A unit without `ExecStop=` may end only the engine's client, and the container may have a
     /// separate restart policy.
-    fn stop(&self, id: &str, tell: Tell) -> Result<()> {
-        self.unit.stop(id, tell)?;
-        self.container.stop(id, tell)?;
+    fn stop(&self, id: &str) -> Result<()> {
+        self.unit.stop(id)?;
+        self.container.stop(id)?;
         self.container.engine.remove_if_abandoned(self.container.name)
     }
 
-    fn unblock(&self, should_start: bool, tell: Tell) -> Result<()> {
+    fn unblock(&self, should_start: bool) -> Result<()> {
         self.container.allow_restarts()?;
-        self.unit.unblock(should_start, tell)
+        self.unit.unblock(should_start)
     }
 
     /// A unit's variables reach the server only if detection has found its settings in them.

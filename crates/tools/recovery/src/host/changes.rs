@@ -1,28 +1,13 @@
 //! The changes that the steps make to a member or a control plane, with their waits and messages.
 
-use std::path::Path;
-
-use quorate_backup::system::progress::{Progress, print_line};
+use quorate_advice::progress::report_step;
 use quorate_backup::system::waiting::Waiting;
 use quorate_control::ControlPlaneAction::{Probe, StartApiServer, StartControllers, Stop};
 use quorate_control::edit::Reconfiguration;
-use quorate_control::protocol::Output;
-use quorate_control::{Action, ControlOperation, ControlPlane, Host, Managed, MemberSetup};
+use quorate_control::{Action, ControlOperation, ControlPlane, Host, Managed};
 
 use super::operation::{DataAction, Operation};
 use crate::error::Result;
-use crate::survivor::Exported;
-
-/// `id` is the recovery's.
-pub fn manage<'a>(host: Host, id: &'a str, member: &'a MemberSetup) -> Managed<'a> {
-    Managed { host, id, member, tell: print_line }
-}
-
-/// Runs an [`Operation::Export`]. `path` is a file on this host.
-pub async fn export_to(host: &Host, operation: Operation, path: &Path) -> Result<Exported> {
-    let output = Output { path, on_transfer: || Box::new(Progress::work("copying the snapshot")) };
-    host.run_with_output(operation, Some(output)).await
-}
 
 pub async fn change_data(managed: &Managed<'_>, action: DataAction) -> Result<String> {
     let Managed { host, id, member, .. } = managed;
@@ -46,7 +31,7 @@ pub async fn wait_for_edits(
     }
     let name = managed.member.name();
     let lines = edits.instructions(managed.member).join("\n");
-    print_line(&format!("Change these settings of {name} now, but do not start it:\n{lines}"));
+    report_step(&format!("Change these settings of {name} now, but do not start it:\n{lines}"));
     while let Some(condition) = managed.missing_edits(&edits.by_hand).await? {
         waiting.pause(&condition).await?;
     }
@@ -69,7 +54,7 @@ pub async fn start_control_plane(
         host.run::<Option<String>, _>(ControlOperation::ControlPlane(plane.clone(), action))
     };
     for start in [StartApiServer, StartControllers] {
-        run(start).await?.iter().for_each(|problem| print_line(&format!("Warning: {problem}")));
+        run(start).await?.iter().for_each(|problem| report_step(&format!("Warning: {problem}")));
         while let Some(waiting) = &mut waiting
             && let Some(problem) = run(Probe).await?
         {

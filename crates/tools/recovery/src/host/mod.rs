@@ -15,8 +15,7 @@ mod space;
 mod survey;
 
 pub use changes::{
-    change_data, export_to, manage, revert_member, start_control_plane, stop_control_plane,
-    wait_for_edits,
+    change_data, revert_member, start_control_plane, stop_control_plane, wait_for_edits,
 };
 pub use data::{
     MemberData, StagedRestore, discard_if_empty, kept_data_dir, kept_path, undone_path,

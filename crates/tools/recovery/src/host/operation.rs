@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_backup::system::progress::print_line;
 use quorate_control::protocol::Kind;
 use quorate_control::{MemberSetup, state, supervisor};
 use quorate_etcd_files::datadir::DataDir;
@@ -79,7 +78,7 @@ impl DataAction {
             Self::SetAside(log_end) => {
                 if !data::is_set_aside(id, member) {
                     supervisor::check_stopped(member)?;
-                    supervisor::stop(id, member, print_line)?;
+                    supervisor::stop(id, member)?;
                 }
                 data::set_aside(id, member, log_end)
             }

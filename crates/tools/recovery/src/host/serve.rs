@@ -8,7 +8,6 @@ use quorate_control::protocol::{Failed, Kind, receive, write_reply};
 use quorate_control::state::state_dir;
 use quorate_control::{ControlOperation, Host};
 
-use super::changes::export_to;
 use super::operation::Operation;
 use crate::error::{RecoveryError, Result};
 
@@ -25,7 +24,7 @@ pub async fn serve(place: &Place) -> Result<()> {
         Kind::Recovery => match request.operation()? {
             operation @ Operation::Export { .. } => {
                 let path = file(spool.insert(Spool::open(&state_dir())?));
-                export_to(&Host::Local, operation, &path).await.map(|it| serde_json::json!(it))
+                Host::Local.run_with_output(operation, Some(&path)).await
             }
             operation => Host::Local.run(operation).await,
         },

@@ -11,7 +11,7 @@ use quorate_keyspace::{Entry, FileView, LiveView, Pacer, Progress, Selection, Vi
 use super::cluster::LiveCluster;
 use crate::access::Access;
 use crate::error::{RecoveryError, Result};
-use crate::host::{MemberSurvey, Operation, export_to};
+use crate::host::{MemberSurvey, Operation};
 use crate::survivor::{Exported, Tail};
 
 /// The writes to the member's own cluster that never reached the other.
@@ -60,7 +60,7 @@ pub async fn count_lacking(
         backup: None,
         omits_digest: false,
     };
-    let exported: Exported = export_to(&Host::Local, export, &file).await?;
+    let exported: Exported = Host::Local.run_with_output(export, Some(&file)).await?;
     let view = View::File(FileView::open_file(&file).map_err(failed)?);
     let all = Selection::Prefix(Vec::new().into());
     let keys = view.entries(&all, &Progress::new(|_, _, _| {})).await.map_err(failed)?;

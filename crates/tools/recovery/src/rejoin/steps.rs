@@ -22,8 +22,8 @@ use crate::access::Access;
 use crate::afterwards::{enable_at_boot, leftovers_of, list_old_keys};
 use crate::error::{RecoveryError, Result};
 use crate::host::{
-    DataAction, change_data, discard_if_empty, has_backup_service, kept_path, manage,
-    revert_member, start_control_plane, stop_control_plane, wait_for_edits,
+    DataAction, change_data, discard_if_empty, has_backup_service, kept_path, revert_member,
+    start_control_plane, stop_control_plane, wait_for_edits,
 };
 use crate::inventory::count_voters;
 use crate::journal::StepId;
@@ -207,7 +207,7 @@ impl Rejoin {
     }
 
     fn managed(&self) -> Managed<'_> {
-        manage(Host::Local, &self.id, &self.member)
+        Managed { host: Host::Local, id: &self.id, member: &self.member }
     }
 
     async fn apply(&self, action: Action) -> Result<String> {

@@ -19,7 +19,7 @@ use quorate_observe::MemberId;
 use super::history::{History, classify_download_error, unusable_store};
 use super::source::{Origin, RecoverySource, Trust, stored_revision};
 use crate::error::{RecoveryError, Result};
-use crate::host::{Operation, check_scratch_space, export_to};
+use crate::host::{Operation, check_scratch_space};
 use crate::inventory::SurvivorFacts;
 use crate::survivor::{Exported, Tail};
 
@@ -230,7 +230,7 @@ impl Survivor {
         let (path, wal_dir) = (self.path.clone(), self.wal_dir.clone());
         let omits_digest = self.is_restored_here;
         let operation = Operation::Export { path, wal_dir, tail, size, backup, omits_digest };
-        let mut exported: Exported = export_to(&self.host, operation, &file).await?;
+        let mut exported: Exported = self.host.run_with_output(operation, Some(&file)).await?;
         // The transfer from another host may have damaged the file.
         exported.content = exported.content.filter(|_| matches!(self.host, Host::Local));
         Examined::inspect(spool, exported).await

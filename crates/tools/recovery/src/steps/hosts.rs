@@ -11,15 +11,13 @@ use quorate_advice::{Call, Hint};
 use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
-use quorate_control::Action;
+use quorate_control::{Action, Managed};
 
 use super::fence::{record_old_cluster, reject_old_quorum};
 use super::{Step, join, serving, source};
 use crate::access::accepts_connections;
 use crate::error::{RecoveryError, Result};
-use crate::host::{
-    DataAction, Operation, change_data, kept_path, manage, revert_member, wait_for_edits,
-};
+use crate::host::{DataAction, Operation, change_data, kept_path, revert_member, wait_for_edits};
 use crate::in_place::InPlace;
 use crate::journal::StepId;
 use crate::workspace::Workspace;
@@ -46,7 +44,7 @@ pub fn stop<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
         for (host, member) in in_place.members() {
             // A member that had founded a separate cluster would accept writes from the clients.
             let member = &if host.is_standalone { member.kept_stopped() } else { member.clone() };
-            let managed = manage(workspace.host(host), &in_place.id, member);
+            let managed = Managed { host: workspace.host(host), id: &in_place.id, member };
             done.push(managed.change(Action::Release).await?);
         }
         Ok(done.join(", "))

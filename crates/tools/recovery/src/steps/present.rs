@@ -10,7 +10,7 @@ use quorate_etcd_files::datadir::DataDir;
 use super::Step;
 use super::hosts::saved_log_ends;
 use crate::error::{RecoveryError, Result};
-use crate::host::{Operation, export_to};
+use crate::host::Operation;
 use crate::journal::StepId;
 use crate::request::Rollback;
 use crate::survivor::{Exported, Tail};
@@ -49,7 +49,8 @@ async fn export(
         backup: None,
         omits_digest: false,
     };
-    let Exported { revision, missing, damage, .. } = export_to(&host, operation, &file).await?;
+    let Exported { revision, missing, damage, .. } =
+        host.run_with_output(operation, Some(&file)).await?;
     if !missing.is_empty() {
         return Err(RecoveryError::damaged(damage.join("; ")));
     }

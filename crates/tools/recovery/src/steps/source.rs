@@ -18,7 +18,7 @@ use quorate_etcd_files::datadir::DataDir;
 
 use super::Step;
 use crate::error::{RecoveryError, Result};
-use crate::host::{Operation, export_to};
+use crate::host::Operation;
 use crate::in_place::HostPlan;
 use crate::inventory::{BackupFacts, Base, Inventory};
 use crate::journal::StepId;
@@ -146,7 +146,7 @@ pub fn export_survivor<'a>(
     };
     let export = async move |file: &Path| match base {
         Some(base) => Box::pin(join_again(workspace, base, (&data_dir, *tail), file)).await,
-        None => export_to(&host, operation, file).await,
+        None => host.run_with_output(operation, Some(file)).await,
     };
     let step = Step::new(
         StepId::Rescue,
