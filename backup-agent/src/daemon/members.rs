@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_backup::backup::Survey;
+use quorate_backup::backup::StatusSurvey;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::system::durable::{create_private_dir, write_atomic};
 use quorate_client::proto::etcdserverpb::Member;
@@ -97,7 +97,7 @@ impl Known {
     }
 
     /// `None` unless the survey shows a cluster with a leader.
-    fn updated(&self, survey: &Survey, configured: &[String]) -> Option<Self> {
+    fn updated(&self, survey: &StatusSurvey, configured: &[String]) -> Option<Self> {
         let cluster_id = survey.states.iter().find(|state| state.has_leader)?.cluster_id.0;
         let seen = |member: &MemberFacts| Seen {
             id: member.id.clone(),
@@ -139,7 +139,7 @@ pub(super) async fn follow(
             (known, listed) = Default::default();
         } else if let Some(Listed { client, members, .. }) = list(client, &known).await
             && (members != listed || retry_at.is_some_and(|at| Instant::now() >= at))
-            && let Ok(survey) = Box::pin(Survey::make(&client)).await
+            && let Ok(survey) = Box::pin(StatusSurvey::make(&client)).await
             && let Some(updated) = known.updated(&survey, &file.configured)
         {
             let is_complete = survey.states.len() >= survey.members.len() && !updated.has_departed;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_backup::backup::Survey;
+use quorate_backup::backup::StatusSurvey;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::replaced::replaced_clusters;
 use quorate_backup::error::{BackupError, Result};
@@ -264,7 +264,7 @@ impl Daemon {
     async fn load_history(&mut self) -> Result<()> {
         let catalogue = self.read_through_outage().await?;
         if self.timeline.is_none() {
-            match Survey::make(&self.connections.client).await {
+            match StatusSurvey::make(&self.connections.client).await {
                 Ok(survey) => {
                     let id = survey.states.first().map(|state| state.cluster_id.to_string());
                     self.timeline =

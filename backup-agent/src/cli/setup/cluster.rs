@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use quorate_backup::backup::local_member::LocalMember;
-use quorate_backup::backup::{Survey, v2_keys};
+use quorate_backup::backup::{StatusSurvey, v2_keys};
 use quorate_backup::error::{BackupError, Result};
 use quorate_client::{Client, Config, Credentials};
 use quorate_cluster::connection::{EtcdctlVariables, Target};
@@ -87,7 +87,7 @@ async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
     reject_temporary_files(&config, &container_dirs)?;
     let client = Client::connect(config.clone()).await;
     let client = client.map_err(|error| BackupError::request(error.to_string(), &error))?;
-    let survey = Survey::make(&client).await?;
+    let survey = StatusSurvey::make(&client).await?;
     dialogue.member = LocalMember::detect(&survey).await;
     let (responding, all) = (survey.states.len(), survey.members.len());
     let id = survey.states.first().map(|state| state.cluster_id.to_string()).unwrap_or_default();

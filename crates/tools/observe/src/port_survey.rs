@@ -59,7 +59,7 @@ impl Answer {
     }
 }
 
-struct Survey<'a> {
+struct PortSurvey<'a> {
     cluster: &'a ClusterSnapshot,
     config: &'a Config,
     ports: Ports,
@@ -76,7 +76,7 @@ impl Ports {
         local: Vec<LocalMember>,
     ) -> Self {
         let ports = Self { question: cluster.question(), local, ..Self::default() };
-        let mut survey = Survey { cluster, config, ports, answers: BTreeMap::new() };
+        let mut survey = PortSurvey { cluster, config, ports, answers: BTreeMap::new() };
         survey.check_listed_members().await;
         let containers = survey.ports.local.iter().filter(|local| local.is_container);
         let running = containers.filter(|local| local.is_running);
@@ -119,7 +119,7 @@ impl Ports {
     }
 }
 
-impl Survey<'_> {
+impl PortSurvey<'_> {
     /// Probes the peer ports in question. The others are asked too, because they show what is normal.
     async fn check_listed_members(&mut self) {
         let cluster = self.cluster;

@@ -5,12 +5,12 @@ use quorate_client::{Client, KvClient, MaintenanceClient, MemberClient, MemberEr
 use quorate_observe::{MemberId, Route, connect_member};
 
 use super::position::READ_TIMEOUT;
-use super::survey::{MemberState, Survey};
+use super::survey::{MemberState, StatusSurvey};
 
 /// If no connection through the endpoint leads to the member, tries the member's advertised URLs.
 pub async fn connect(
     client: &Client,
-    survey: &Survey,
+    survey: &StatusSurvey,
     state: &MemberState,
 ) -> Result<MemberClient, MemberError> {
     let advertised = survey.member(state.member_id).map_or(&[][..], |member| &member.client_urls);
@@ -25,7 +25,7 @@ pub async fn connect(
 /// Connects to the source of a snapshot, which may be a gRPC proxy.
 pub async fn connect_source(
     client: &Client,
-    survey: &Survey,
+    survey: &StatusSurvey,
     state: &MemberState,
 ) -> Result<(KvClient, MaintenanceClient), MemberError> {
     if state.is_proxy() {

@@ -14,7 +14,7 @@ use quorate_client::{Client, ClientError, EtcdError, MaintenanceClient, MemberEr
 use tokio::time::Instant;
 
 use super::connect::connect;
-use super::survey::{MemberState, Survey};
+use super::survey::{MemberState, StatusSurvey};
 use crate::format::manifest::{HashAnswer, HashOutcome, Proof, Verdict};
 use crate::snapshot::{SnapshotContent, blocking, file_error, hash_after_compaction};
 
@@ -27,7 +27,7 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(150);
 /// A verified snapshot file, and the cluster to compare it with.
 pub(crate) struct CrossCheck<'a> {
     pub client: &'a Client,
-    pub survey: &'a Survey,
+    pub survey: &'a StatusSurvey,
     pub file: &'a Path,
     pub content: &'a SnapshotContent,
 }
@@ -42,7 +42,7 @@ pub(crate) struct Hashed {
 /// The members in the order in which they are asked. The file counts as one vote, so its `source` is left out. `suspects`
 /// have disagreed before. They come first, because a corrupt member would otherwise seem to have recovered.
 pub(crate) fn voters<'a>(
-    survey: &'a Survey,
+    survey: &'a StatusSurvey,
     source: Option<u64>,
     suspects: &[u64],
 ) -> Vec<&'a MemberState> {
@@ -57,7 +57,7 @@ pub(crate) fn voters<'a>(
 /// Asks for the HashKV at a revision, and with a compact revision, that the file has.
 pub(crate) async fn ask(
     client: &Client,
-    survey: &Survey,
+    survey: &StatusSurvey,
     state: &MemberState,
     revisions: (i64, i64),
 ) -> Hashed {
@@ -68,7 +68,7 @@ pub(crate) async fn ask(
 
 async fn request_hash(
     client: &Client,
-    survey: &Survey,
+    survey: &StatusSurvey,
     state: &MemberState,
     (revision, compact_revision): (i64, i64),
 ) -> Result<pb::HashKvResponse, MemberError> {
@@ -94,7 +94,7 @@ async fn request_hash(
 impl CrossCheck<'_> {
     /// `first` is the answer of the first of the `voters`, if it was asked while the file was checked.
     pub(crate) async fn run(&self, voters: &[&MemberState], mut first: Option<Hashed>) -> Proof {
-        let Survey { silent, members, .. } = self.survey;
+        let StatusSurvey { silent, members, .. } = self.survey;
         let n_voters = members.iter().filter(|member| !member.is_learner).count();
         let revisions = (self.content.revision, self.content.compact_revision);
         let mut answers = Vec::new();

@@ -10,7 +10,7 @@ use quorate_host::installation::{Detection, Installation, Problem, Server, detec
 use quorate_net::is_loopback;
 use serde::{Deserialize, Serialize};
 
-use super::survey::{MemberState, Survey};
+use super::survey::{MemberState, StatusSurvey};
 use crate::format::installation_facts::InstallationFacts;
 use crate::format::manifest::MemberFacts;
 
@@ -27,7 +27,7 @@ pub fn saved_file() -> PathBuf {
 }
 
 /// `None` if this host has no member of the surveyed cluster.
-pub(super) async fn describe(survey: &Survey) -> Option<Box<InstallationFacts>> {
+pub(super) async fn describe(survey: &StatusSurvey) -> Option<Box<InstallationFacts>> {
     if let Some(member) = LocalMember::detect(survey).await {
         return Some(Box::new(member.installation));
     }
@@ -46,7 +46,7 @@ pub(super) async fn describe(survey: &Survey) -> Option<Box<InstallationFacts>> 
 
 impl LocalMember {
     /// `None` if this host has no member of the surveyed cluster whose settings can be read.
-    pub async fn detect(survey: &Survey) -> Option<Self> {
+    pub async fn detect(survey: &StatusSurvey) -> Option<Self> {
         let Detection { installations, problems } =
             tokio::task::spawn_blocking(detect).await.ok()?;
         let complete = installations.iter().filter(|found| is_complete(found, &problems));
@@ -71,7 +71,7 @@ impl LocalMember {
     }
 
     /// Adds what the member itself reports. `None` if the cluster has no such member.
-    fn listed_in(mut self, survey: &Survey) -> Option<Self> {
+    fn listed_in(mut self, survey: &StatusSurvey) -> Option<Self> {
         let state_of = |member: &MemberFacts| {
             survey.states.iter().find(|state| state.member_id == member.member_id().0)
         };

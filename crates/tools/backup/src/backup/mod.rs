@@ -27,5 +27,5 @@ pub use pipeline::{
 };
 pub use position::linearizable_read;
 pub use seal::{Provenance, seal};
-pub use survey::Survey;
+pub use survey::StatusSurvey;
 pub use upload::{ReadBack, check_stored, copy_backup};

@@ -17,7 +17,7 @@ use super::quorum::{Quorum, confirmed_revision};
 use super::seal::{Provenance, seal};
 use super::select::rank;
 use super::stream::{Streamed, stream};
-use super::survey::{MemberState, Survey};
+use super::survey::{MemberState, StatusSurvey};
 use super::upload::{Packed, ReadBack, pack_snapshot, packed_path, upload, write_manifest};
 use crate::backup::import::ExternalSnapshot;
 use crate::backup::{included, local_member, v2_keys};
@@ -92,7 +92,7 @@ async fn run(
     let started_at = Timestamp::now();
     let spool = Spool::open(&options.spool_dir)?;
     let included = included::pack(&options.include, &options.packing.keys, spool.path()).await?;
-    let survey = Survey::make(client).await?;
+    let survey = StatusSurvey::make(client).await?;
     // Read the catalogue before taking the snapshot. Otherwise another agent could store a newer backup in between, and
     // the cluster would appear to have gone back to an earlier revision.
     let (catalogue, installation) =
@@ -158,7 +158,7 @@ async fn run(
 }
 
 /// The members that contradicted the majority in the cluster's last backup.
-fn reported_corrupt(catalogue: &Catalogue, survey: &Survey) -> Vec<u64> {
+fn reported_corrupt(catalogue: &Catalogue, survey: &StatusSurvey) -> Vec<u64> {
     let cluster_id = survey.states.first().map(|state| state.cluster_id.to_string());
     let last = cluster_id.and_then(|id| catalogue.newest_of(catalogue.current_timeline(&id)?));
     let answers = last.into_iter().flat_map(Manifest::contradicting);
@@ -184,7 +184,7 @@ pub fn disputed(manifest: &Manifest) -> BackupError {
 
 struct Context<'a> {
     client: &'a Client,
-    survey: &'a Survey,
+    survey: &'a StatusSurvey,
     store: &'a dyn SnapshotStore,
     catalogue: &'a Catalogue,
     options: &'a BackupOptions,

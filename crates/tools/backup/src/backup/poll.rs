@@ -1,4 +1,4 @@
-//! Polls every member's status before a backup, and builds a `Survey` from the responses. This works without quorum. It
+//! Polls every member's status before a backup, and builds a `StatusSurvey` from the responses. This works without quorum. It
 //! uses the dashboard's cluster model, which also lists members that do not respond.
 
 use std::collections::BTreeSet;
@@ -14,11 +14,11 @@ use quorate_observe::{
 
 use super::connect::connect;
 use super::proxy::proxy_state;
-use super::survey::{MemberState, STATUS_TIMEOUT, Survey};
+use super::survey::{MemberState, STATUS_TIMEOUT, StatusSurvey};
 use crate::error::{BackupError, Result};
 use crate::format::manifest::MemberFacts;
 
-impl Survey {
+impl StatusSurvey {
     /// Queries all members, at the given endpoints and at their advertised client URLs.
     ///
     /// # Errors

@@ -3,7 +3,7 @@
 use quorate_client::KvClient;
 
 use super::position::{read_across_election, read_header};
-use super::survey::{MemberState, Survey};
+use super::survey::{MemberState, StatusSurvey};
 use crate::error::{BackupError, Result};
 
 /// Whether a member may be backed up although no quorum confirms that it is up to date.
@@ -17,7 +17,7 @@ pub enum Quorum {
 /// The member's revision, or `None` if no quorum confirms it and none is required.
 pub(super) async fn confirmed_revision(
     kv: &KvClient,
-    survey: &Survey,
+    survey: &StatusSurvey,
     state: &MemberState,
     quorum: Quorum,
 ) -> Result<Option<i64>> {

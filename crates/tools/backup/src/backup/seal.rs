@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use quorate_etcd_files::rows::{Member, bucket};
 use quorate_etcd_files::snapfile::SnapshotFile;
 
-use super::survey::{MemberState, Survey};
+use super::survey::{MemberState, StatusSurvey};
 use crate::error::Result;
 use crate::format::backup_id::BackupId;
 use crate::format::manifest::{
@@ -26,7 +26,7 @@ pub struct Provenance {
 impl Provenance {
     /// States where a streamed snapshot came from.
     pub fn of_stream(
-        survey: &Survey,
+        survey: &StatusSurvey,
         state: &MemberState,
         file: &Path,
         content: &SnapshotContent,
@@ -72,7 +72,7 @@ impl Provenance {
         })
     }
 
-    fn of_member(survey: &Survey, state: &MemberState, content: &SnapshotContent) -> Self {
+    fn of_member(survey: &StatusSurvey, state: &MemberState, content: &SnapshotContent) -> Self {
         let member_name = survey.member(state.member_id).map(|member| member.name.clone());
         let leader = survey.states.iter().find(|state| state.is_leader);
         Self {

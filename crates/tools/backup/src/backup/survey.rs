@@ -1,4 +1,4 @@
-//! Defines `Survey`: the member statuses, the member list and the alarms just before a backup. `poll` collects them,
+//! Defines `StatusSurvey`: the member statuses, the member list and the alarms just before a backup. `poll` collects them,
 //! and `select` uses them to choose the member that provides the snapshot.
 
 use std::time::Duration;
@@ -65,7 +65,7 @@ impl MemberState {
 
 /// The cluster's state before a backup.
 #[derive(Clone, Debug, Default)]
-pub struct Survey {
+pub struct StatusSurvey {
     /// Members that answered, each once, in the order of the endpoints.
     pub states: Vec<MemberState>,
     /// Endpoints that did not answer, with the reason.
@@ -76,7 +76,7 @@ pub struct Survey {
     pub alarms: Vec<String>,
 }
 
-impl Survey {
+impl StatusSurvey {
     /// The member with this id, as the member list names it.
     pub fn member(&self, id: u64) -> Option<&MemberFacts> {
         let id = MemberId(id).to_string();

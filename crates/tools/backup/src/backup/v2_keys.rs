@@ -8,7 +8,7 @@ use quorate_advice::{Call, Hint};
 use quorate_client::{Config, http_get};
 use quorate_host::installation::Server;
 
-use super::survey::{MemberState, Survey};
+use super::survey::{MemberState, StatusSurvey};
 use crate::catalogue::Catalogue;
 use crate::error::{BackupError, Result};
 use crate::format::manifest::{Manifest, V2Keys};
@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const RELEASES: [&str; 4] = ["3.2.", "3.3.", "3.4.", "3.5."];
 
 /// Whether the cluster serves v2 keys that its snapshots lack. `None` if no member has responded.
-pub async fn are_served(config: &Config, survey: &Survey) -> Option<bool> {
+pub async fn are_served(config: &Config, survey: &StatusSurvey) -> Option<bool> {
     // Each member has its own `--enable-v2`.
     let answers = join_all(survey.states.iter().map(|state| serves(config, state))).await;
     answers.into_iter().flatten().max()
@@ -45,7 +45,7 @@ async fn serves(config: &Config, state: &MemberState) -> Option<bool> {
 /// The facts for a new backup. It inherits the operator's answer, which therefore outlasts pruning.
 pub(super) async fn describe(
     config: &Config,
-    survey: &Survey,
+    survey: &StatusSurvey,
     catalogue: &Catalogue,
     are_ignored: bool,
 ) -> V2Keys {

@@ -2,7 +2,7 @@
 
 use quorate_client::Client;
 
-use crate::backup::{CrossCheck, Survey, digest_at, linearizable_read, voters};
+use crate::backup::{CrossCheck, StatusSurvey, digest_at, linearizable_read, voters};
 use crate::error::{BackupError, Result};
 use crate::format::fingerprint::RowHash;
 use crate::format::manifest::Verdict;
@@ -44,7 +44,7 @@ pub(super) async fn compare_with_cluster(
 async fn is_equal(state: &Materialized, cluster: &Client) -> Result<Option<bool>> {
     let (file, content) = (state.file.clone(), state.content.clone());
     let revision = content.revision;
-    if let Ok(survey) = &Survey::make(cluster).await {
+    if let Ok(survey) = &StatusSurvey::make(cluster).await {
         let check = CrossCheck { client: cluster, survey, file: &file, content: &content };
         match check.run(&voters(survey, None, &[]), None).await.verdict {
             Verdict::Confirmed => return Ok(Some(true)),
