@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use quorate_advice::{Program, QUORATE, own_path};
+use quorate_backup::system::child::run_with_timeout;
 use quorate_context::Ui;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -120,10 +121,11 @@ impl Tools {
         let mut command = self.command();
         command.args(arguments).stdin(Stdio::null()).process_group(0);
         let mut command = tokio::process::Command::from(command);
-        let output = tokio::time::timeout(WAIT_MAX, command.kill_on_drop(true).output()).await;
-        let output = output
-            .map_err(|_| DemoError::Timeout { what: "a backup command", limit: WAIT_MAX })?
-            .map_err(DemoError::system("run a backup command"))?;
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let output = run_with_timeout(&mut command, WAIT_MAX)
+            .await
+            .map_err(DemoError::system("run a backup command"))?
+            .ok_or(DemoError::Timeout { what: "a backup command", limit: WAIT_MAX })?;
         if !output.status.success() {
             let errors = String::from_utf8_lossy(&output.stderr).trim_end().to_owned();
             let command = self.shown(arguments);

@@ -6,10 +6,12 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Stdio;
 use std::time::Duration;
 
 use quorate_advice::own_command;
 use quorate_backup::error::{BackupError, Result};
+use quorate_backup::system::child::run_with_timeout;
 use quorate_backup::system::durable::write_atomic;
 use quorate_control::config_file::remove;
 use quorate_files::durable::set_mode;
@@ -132,10 +134,11 @@ async fn run_agent(
             command.envs(std::env::var_os(name).map(|value| (name, value)));
         }
     }
-    let output = tokio::time::timeout(deadline, command.kill_on_drop(true).output()).await;
-    let output = output
-        .map_err(|_| format!("`{}` did not finish within --deadline", arguments.join(" ")))?;
-    let output = output.map_err(|error| error.to_string())?;
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let output = run_with_timeout(&mut command, deadline)
+        .await
+        .map_err(|error| error.to_string())?
+        .ok_or_else(|| format!("`{}` did not finish within --deadline", arguments.join(" ")))?;
     let json = serde_json::from_slice(&output.stdout).ok().filter(|_| output.status.success());
     json.ok_or_else(|| {
         let printed = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "\n  ");

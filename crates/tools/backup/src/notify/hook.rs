@@ -5,9 +5,10 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use quorate_input::environment;
-use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Map, Value};
 use tokio::process::Command;
+
+use crate::system::child::run_with_timeout;
 
 pub(super) const HOOK_TIMEOUT: Duration = Duration::from_secs(60);
 /// The prefix is not `QUORATE_BACKUP_`, because a hook may run the agent, which would report these variables as
@@ -31,18 +32,11 @@ pub(super) async fn run(
         };
         shell.env(format!("{PREFIX}{}", name.to_uppercase()), text);
     }
-    let child = shell.process_group(0).kill_on_drop(true).spawn();
-    let mut child = child.map_err(|error| format!("cannot start sh: {error}"))?;
-    match tokio::time::timeout(timeout, child.wait()).await {
-        Ok(Ok(status)) if status.success() => Ok(()),
-        Ok(Ok(status)) => Err(status.to_string()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => {
-            if let Some(group) = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
-                let _ = kill_process_group(group, Signal::KILL);
-            }
-            Err(format!("killed after {timeout:?}"))
-        }
+    match run_with_timeout(shell.process_group(0), timeout).await {
+        Ok(Some(output)) if output.status.success() => Ok(()),
+        Ok(Some(output)) => Err(output.status.to_string()),
+        Ok(None) => Err(format!("killed after {timeout:?}")),
+        Err(error) => Err(format!("cannot run sh: {error}")),
     }
 }
 

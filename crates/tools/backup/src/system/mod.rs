@@ -1,5 +1,6 @@
 //! Helpers for files, HTTP and the terminal. They know nothing about backups.
 
+pub mod child;
 pub mod durable;
 pub mod file_hash;
 pub(crate) mod growing_file;

@@ -4,6 +4,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use quorate_backup::error::BackupError;
+use quorate_backup::system::child::run_with_timeout;
 use quorate_backup::system::progress::print_line;
 use quorate_control::Started;
 use quorate_input::environment;
@@ -97,14 +98,13 @@ async fn start(workspace: &Workspace, index: usize) -> Result<Started<'_>> {
         return Ok(Started::default());
     };
     HookProcesses::adopt();
-    let ended =
-        tokio::time::timeout(HOOK_TIMEOUT, hook_command(request, index, hook).status()).await;
+    let ended = run_with_timeout(&mut hook_command(request, index, hook), HOOK_TIMEOUT).await;
     workspace.hook_processes.borrow_mut().scan_children(&member.name);
     let what = match ended {
-        Ok(Ok(status)) if status.success() => return Ok(Started::default()),
-        Ok(Ok(status)) => format!("failed with {status}"),
-        Ok(Err(error)) => format!("cannot be run: {error}"),
-        Err(_) => format!("did not finish within {HOOK_TIMEOUT:?}"),
+        Ok(Some(output)) if output.status.success() => return Ok(Started::default()),
+        Ok(Some(output)) => format!("failed with {}", output.status),
+        Err(error) => format!("cannot be run: {error}"),
+        Ok(None) => format!("did not finish within {HOOK_TIMEOUT:?}"),
     };
     Err(BackupError::Server { what: format!("the start hook of {} {what}", member.name) }.into())
 }
@@ -125,8 +125,7 @@ fn hook_command(request: &RecoverRequest, index: usize, hook: &str) -> Command {
         .env("QUORATE_RECOVER_INITIAL_CLUSTER_STATE", if index == 0 { "new" } else { "existing" })
         .env("QUORATE_RECOVER_INITIAL_CLUSTER_TOKEN", &request.token)
         .env("QUORATE_RECOVER_QUOTA_BACKEND_BYTES", quota)
-        .stdin(Stdio::null())
-        .kill_on_drop(true);
+        .stdin(Stdio::null());
     if index == 0 {
         command.env("QUORATE_RECOVER_DATA_DIR", &request.data_dir);
     }
