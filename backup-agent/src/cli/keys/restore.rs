@@ -120,7 +120,7 @@ impl RestoreKeysCommand {
             deleted_until: None,
             overwrite,
             delete_extra: false,
-            leases: Leases::default(),
+            leases: None,
             allow_other_cluster: false,
             controllers_restarted: false,
             watch_seconds: None,
