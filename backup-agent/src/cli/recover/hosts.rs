@@ -1,7 +1,7 @@
 //! The wizard's questions about a survey: which hosts to examine, and whether something gentler than a recovery will do.
 
 use quorate_advice::text::short_id;
-use quorate_control::ssh::{Destination, operator_name};
+use quorate_control::ssh::operator_name;
 use quorate_observe::member_address::ListedBy;
 use quorate_recovery::decision::{Better, Decision};
 use quorate_recovery::error::Result;

@@ -8,7 +8,7 @@ use quorate_control::state::{HELD_BY, state_dir};
 use super::question::{Planning, Question, Stop, ask};
 use crate::error::{RecoveryError, Result};
 use crate::examined::{SurveyedHost, WithData, describe_member, label, member_of};
-use crate::host::{Data, HostSurvey, MemberSurvey, Operation, ambiguous_members};
+use crate::host::{Data, MemberSurvey, Operation, ambiguous_members};
 use crate::k3s;
 use crate::member::MemberTarget;
 use crate::options::Options;

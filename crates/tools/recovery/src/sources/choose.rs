@@ -20,29 +20,17 @@ use quorate_backup::resolve::find_backup;
 use quorate_backup::system::spool::Spool;
 use quorate_observe::MemberId;
 
+use super::candidates::{Candidates, Wal};
 use super::examine::{Examined, Survivor};
 use super::history::{History, use_the_store};
 use super::ranking::{Comparison, Unreadable};
 use super::source::{Origin, RecoverySource, Trust, in_store, recorded_at, stored_revision};
-use super::wal::{BaseSearch, Wal};
+use super::wal::BaseSearch;
 use super::{latest, mismatch};
 use crate::error::{RecoveryError, Result};
 use crate::inventory::{BackupFacts, Inventory, RecordedFacts, ServerKind};
 use crate::options::{Options, absolute};
 use crate::survivor::Tail;
-
-/// The possible sources on the hosts, as opposed to those in the store.
-#[derive(Default)]
-pub struct Candidates {
-    pub survivors: Vec<Survivor>,
-    pub unreadable: Vec<Unreadable>,
-    /// Those of `unreadable` whose WAL may continue a backup.
-    pub wals: Vec<Wal>,
-    /// The installation's own snapshot files, newest first.
-    pub files: Vec<PathBuf>,
-    /// The names of the members that were started without their data.
-    pub empty: Vec<String>,
-}
 
 pub struct Choice {
     pub source: RecoverySource,

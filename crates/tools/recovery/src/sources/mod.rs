@@ -3,6 +3,7 @@
 //! `choose` lists the candidates. `examine` exports the best survivor and compares it with the
 //! store's `history`, so that `ranking` knows its exact revision and condition.
 
+mod candidates;
 mod choose;
 mod examine;
 mod history;
@@ -12,10 +13,11 @@ mod ranking;
 mod source;
 mod wal;
 
-pub use choose::{Candidates, Choice, choose, inventory_of};
+pub use candidates::{Candidates, Wal};
+pub use choose::{Choice, choose, inventory_of};
 pub use examine::{Examined, Inspected, Survivor};
 pub use history::{History, unusable_store, use_the_store};
 pub use ranking::{Comparison, Unreadable};
 pub use source::Trust;
 pub use source::{Origin, RecoverySource, is_wanted, stored_revision};
-pub use wal::{Wal, export_on_base};
+pub use wal::export_on_base;

@@ -20,7 +20,7 @@ use quorate_etcd_files::datadir::DataDir;
 use quorate_etcd_files::rescue::{MemberLog, OTHER_HISTORY, write_empty_database};
 use quorate_observe::ClusterId;
 
-use super::choose::Candidates;
+use super::candidates::{Candidates, Wal};
 use super::examine::{EXPORT, Examined, Survivor, open_spool};
 use super::history::{History, classify_download_error, unusable_store, use_the_store};
 use super::source::{RecoverySource, Trust, is_wanted};
@@ -32,14 +32,6 @@ use crate::text::time;
 
 const WITHOUT_WAL: &str = "Choose another backup or file. To restore this one without the later \
                            writes, omit --with-wal.";
-
-/// The data directory of a member on this host, of which only the WAL is used.
-pub struct Wal {
-    /// `None` if only the data can name the member.
-    pub name: Option<String>,
-    pub path: PathBuf,
-    pub wal_dir: Option<PathBuf>,
-}
 
 impl Wal {
     /// `None` for a survivor on another host.
