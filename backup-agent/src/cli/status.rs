@@ -150,7 +150,7 @@ impl Report {
             (true, Some(_)) => "WARNING",
             (true, None) => "OK",
         };
-        ui.print(ui, format!("{verdict}  {}", self.store));
+        ui.print(format!("{verdict}  {}", self.store));
         let Some(backup) = &self.last_backup else { return };
         let row = |label: &str, text: &str| ui.write(ui.wrap(&format!("{label:16}"), text));
         let when = match (backup.without_quorum_at, backup.at) {
