@@ -37,14 +37,15 @@ pub struct Summary {
     pub precaution: Option<String>,
 }
 
+/// A snapshot file does not record its cluster.
+fn cluster_name(id: &str) -> String {
+    if is_imported(id) { "The cluster".into() } else { format!("Cluster {}", short_id(id)) }
+}
+
 impl Summary {
     pub(super) fn of(workspace: &Workspace, compared: Option<&Comparison>) -> Result<Self> {
         let (request, id) = (&workspace.request, workspace.old_cluster_id());
-        let cluster = if is_imported(id) {
-            "The cluster".into()
-        } else {
-            format!("Cluster {}", short_id(&id))
-        };
+        let cluster = cluster_name(id);
         let ((mut verdict, mut precaution), mut changes) = match request.mode() {
             Mode::Manual => {
                 let (name, path) = (&request.first().name, request.data_dir.display());

@@ -108,21 +108,22 @@ pub(super) fn delete(
         ],
         steps,
         effects,
-        undo: match reach {
-            KeyScope::One => {
-                "Restore the previous value. It stays in the history until the next compaction."
-                    .into()
-            }
-            KeyScope::Prefix => {
-                let restore = cluster.place().command(&["restore-keys", "--from-file", &file]);
-                format!(
-                    "`{restore}` restores the saved keys, except those that were recreated since."
-                )
-            }
-        },
+        undo: undo_of_deletion(cluster, reach, &file),
         confirmation: confirmation_for(key, n_keys),
         cluster: cluster.cluster_id.last().copied(),
         looked_at: cluster.at,
+    }
+}
+
+fn undo_of_deletion(cluster: &ClusterSnapshot, reach: KeyScope, file: &str) -> String {
+    match reach {
+        KeyScope::One => {
+            "Restore the previous value. It stays in the history until the next compaction.".into()
+        }
+        KeyScope::Prefix => {
+            let restore = cluster.place().command(&["restore-keys", "--from-file", file]);
+            format!("`{restore}` restores the saved keys, except those that were recreated since.")
+        }
     }
 }
 
