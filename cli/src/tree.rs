@@ -1,66 +1,153 @@
-//! Every tool's definition, arranged as one tree. It describes the commands, and never parses a line that is run.
+//! Every command of `quorate`. Each command's crate defines its own flags, and this file adds those that they share.
 
-use clap::{Command, CommandFactory};
+use std::fmt::Write;
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use clap_complete::Shell;
 use quorate_advice::QUORATE;
+use quorate_backup_agent::cli as agent;
+use quorate_context::connection::ConnectionFlags;
 
-use crate::commands::{self, Entry, Kind};
-use crate::own;
+use crate::{demo, doctor};
 
-/// A name is suggested only if at least this share of its letters needs no edit.
-const LIKENESS_MIN: f64 = 0.6;
+pub const DASHBOARD: &str = "dashboard";
 
-pub fn whole() -> Command {
-    let agent = quorate_backup_agent::cli::quorate_definition();
-    let command = |entry: &Entry| match entry.kind {
-        Kind::Dashboard => {
-            quorate_tui::launch::quorate_definition("quorate dashboard").version(None)
-        }
-        Kind::Ctl => quorate_ctl::definition(quorate_ctl::IN_QUORATE),
-        Kind::OfCtl => lifted(&quorate_ctl::definition(QUORATE), entry.name),
-        Kind::Backup => without_hidden(&agent),
-        Kind::OfAgent => lifted(&agent, entry.name),
-        Kind::Own => lifted(&own::Line::command(), entry.name),
-    };
-    let commands =
-        commands::listed().map(|entry| command(entry).name(entry.name).about(entry.about));
-    let commands = commands.enumerate().map(|(index, command)| command.display_order(index));
-    commands::as_root(quorate_tui::launch::quorate_definition(QUORATE)).subcommands(commands)
+const ABOUT: &str = "Watch, back up and recover etcd";
+
+const NOTES: &str = "\
+Without a command, it takes the dashboard's flags, such as --endpoints.
+`quorate help COMMAND` describes a command, and `quorate --version` this build.
+
+Examples:
+  quorate demo
+  quorate --endpoints 10.0.0.1:2379
+  sudo quorate doctor
+  sudo quorate backup setup
+
+Manual: /usr/share/doc/quorate/docs (under /usr/local with the tarball)";
+
+/// The first page of the help.
+const GROUPS: [(&str, &[(&str, &str)]); 4] = [
+    (
+        "Watch",
+        &[
+            (DASHBOARD, "Members, keys, load and problems, live"),
+            ("doctor", "Say what is wrong, and how to fix it"),
+            ("demo", "Try everything on a temporary cluster"),
+        ],
+    ),
+    ("Protect", &[("backup", "Set up, take, check and list backups")]),
+    (
+        "Get data back",
+        &[
+            ("history", "Show when keys were changed or deleted"),
+            ("restore-keys", "Bring keys back while the cluster keeps running"),
+            ("recover", "Recover a lost cluster, or roll one back"),
+            ("rejoin", "Add this host to the cluster, or replace its member"),
+        ],
+    ),
+    (
+        "Other",
+        &[
+            ("ctl", "The commands of etcdctl and etcdutl"),
+            ("completion", "Print a shell completion script"),
+        ],
+    ),
+];
+
+#[derive(Subcommand)]
+pub enum Command {
+    Dashboard(Box<quorate_tui::Flags>),
+    Doctor(doctor::Args),
+    Demo(demo::Arguments),
+    #[command(flatten)]
+    Agent(Box<agent::Command>),
+    Ctl(Box<quorate_ctl::Cli>),
+    #[command(after_help = "Example:\n  source <(quorate completion bash)")]
+    Completion {
+        /// Shell to write the script for
+        shell: Shell,
+    },
+    /// Write man pages and completion scripts into a directory, for packaging
+    #[command(hide = true)]
+    Generate {
+        /// Directory to write `man/` and `completions/` into
+        dir: PathBuf,
+    },
 }
 
-/// A subcommand that stands alone, and so has its parent's global flags as its own.
-fn lifted(parent: &Command, name: &str) -> Command {
-    let command = parent.find_subcommand(name).expect("the tool has the listed command");
-    let inherited = parent
-        .get_arguments()
-        .filter(|flag| command.get_arguments().all(|own| own.get_id() != flag.get_id()));
-    command.clone().hide(false).args(inherited.cloned())
+/// Which crate a top-level command is from. That decides its settings and its exit codes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Family {
+    Dashboard,
+    Doctor,
+    Agent,
+    Ctl,
+    /// It uses no cluster.
+    Offline,
 }
 
-/// Completion scripts would offer hidden commands too.
-fn without_hidden(group: &Command) -> Command {
-    let listed = group.get_subcommands().filter(|command| !command.is_hide_set());
-    Command::new("")
-        .after_long_help(group.get_after_long_help().cloned().unwrap_or_default())
-        .args(group.get_arguments().cloned())
-        .subcommands(listed.cloned())
-        .subcommand_required(true)
-}
-
-/// The commands that are called `word`, or else have the most similar name, as the operator would type them.
-pub fn similar(word: &str) -> Vec<String> {
-    let mut known = Vec::new();
-    for command in whole().get_subcommands() {
-        let name = command.get_name();
-        known.push((name.to_owned(), format!("{QUORATE} {name}")));
-        // Some of `ctl`'s commands are at the top level too.
-        let below =
-            command.get_subcommands().filter(|below| !below.is_hide_set()).map(Command::get_name);
-        for below in below.filter(|below| commands::kind_of(below).is_none()) {
-            known.push((below.to_owned(), format!("{QUORATE} {name} {below}")));
+impl Family {
+    pub fn of(name: &str) -> Option<Self> {
+        match name {
+            DASHBOARD => Some(Self::Dashboard),
+            "doctor" => Some(Self::Doctor),
+            "ctl" => Some(Self::Ctl),
+            name if agent::Command::has_subcommand(name) => Some(Self::Agent),
+            name => Command::has_subcommand(name).then_some(Self::Offline),
         }
     }
-    let likeness = |name: &str| strsim::normalized_damerau_levenshtein(word, name);
-    let best = known.iter().map(|(name, _)| likeness(name)).fold(LIKENESS_MIN, f64::max);
-    let matching = known.into_iter().filter(|(name, _)| likeness(name) >= best);
-    matching.map(|(_, command)| command).collect()
+}
+
+pub fn build() -> clap::Command {
+    let root = Command::augment_subcommands(clap::Command::new(QUORATE));
+    let template = first_page(&root);
+    root.bin_name(QUORATE)
+        .version(quorate_version::FULL)
+        .about(ABOUT)
+        .long_about(None)
+        .after_long_help(NOTES)
+        .help_template(template)
+        .subcommand_required(true)
+        .mut_subcommands(complete)
+}
+
+/// Adds the connection flags to a top-level command, and lays out its help.
+fn complete(command: clap::Command) -> clap::Command {
+    let name = command.get_name().to_owned();
+    let command = match Family::of(&name) {
+        Some(Family::Dashboard) => quorate_tui::with_layout(ConnectionFlags::add_to(command)),
+        Some(Family::Doctor) => doctor::with_layout(ConnectionFlags::add_to(command)),
+        Some(Family::Agent) => agent::with_settings(ConnectionFlags::add_to(command)),
+        Some(Family::Ctl) => quorate_ctl::with_go_syntax(ConnectionFlags::add_to(command)),
+        Some(Family::Offline) | None => command,
+    };
+    let mut listed = GROUPS.iter().flat_map(|(_, entries)| entries.iter()).enumerate();
+    match listed.find(|(_, (listed, _))| *listed == name) {
+        Some((order, (_, about))) => command.about(*about).display_order(order),
+        None => command,
+    }
+}
+
+fn first_page(root: &clap::Command) -> String {
+    let style = *root.get_styles().get_header();
+    let mut page = format!(
+        "{ABOUT}\n\n{style}Usage:{style:#} {QUORATE} [COMMAND]        Without a command, opens the dashboard."
+    );
+    for (heading, entries) in GROUPS {
+        _ = write!(page, "\n\n{style}{heading}{style:#}");
+        for (name, about) in entries {
+            _ = write!(page, "\n  {name:14}{about}");
+        }
+    }
+    page + "{after-help}"
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_tree_is_consistent() {
+        super::build().debug_assert();
+    }
 }

@@ -32,9 +32,10 @@ mod volumes;
 #[cfg(test)]
 mod tests;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
-use quorate_advice::{Invocation, Place};
+use quorate_advice::Place;
 use quorate_context::{Error, Result, Ui};
 
 use agent::AgentCommand;
@@ -47,8 +48,8 @@ const UNKNOWN: u8 = 3;
 
 /// Runs one command line.
 #[tokio::main(flavor = "current_thread")]
-pub async fn run(invocation: &Invocation) -> ExitCode {
-    let arguments = match Arguments::parse(invocation.arguments.iter().cloned()) {
+pub async fn run(words: Vec<OsString>) -> ExitCode {
+    let arguments = match Arguments::parse(words) {
         Ok(arguments) => arguments,
         Err(error) => return Ui::default().report(&error, &Place::default()),
     };

@@ -1,14 +1,13 @@
 //! The config file: appearance, key bindings and one profile per cluster. Flags override it.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
+use quorate_context::connection::Profile;
 use serde::Deserialize;
 
 use crate::keymap::{Keymap, KeymapError};
 use crate::style::ThemeName;
-use crate::system;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
@@ -25,35 +24,6 @@ pub struct FileConfig {
     pub profiles: BTreeMap<String, Profile>,
 }
 
-/// Connection settings for one cluster, named like the flags.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
-pub struct Profile {
-    /// The seed endpoints, as a list or a comma-separated string.
-    #[serde(deserialize_with = "endpoints")]
-    pub endpoints: Vec<String>,
-    /// URLs that serve the members' `/metrics`, in the same form as `endpoints`.
-    #[serde(deserialize_with = "endpoints")]
-    pub metrics_urls: Vec<String>,
-    /// The members' heartbeat interval in milliseconds.
-    pub heartbeat_interval: Option<NonZeroU64>,
-    /// The members' election timeout in milliseconds.
-    pub election_timeout: Option<NonZeroU64>,
-    pub cacert: Option<PathBuf>,
-    pub cert: Option<PathBuf>,
-    pub key: Option<PathBuf>,
-    pub insecure_skip_tls_verify: bool,
-    pub user: Option<String>,
-    /// File whose first line is the password.
-    pub password_file: Option<PathBuf>,
-    /// The command that `:backup` runs.
-    pub backup: Vec<String>,
-    /// Where to get the time of the last backup: the agent's status file, or its metrics URL.
-    pub backup_status: Option<String>,
-    /// Whether `:write` requires typing the cluster's name.
-    pub protected: bool,
-}
-
 /// Why the file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
@@ -64,48 +34,12 @@ pub enum FileError {
     /// The key bindings are invalid.
     #[error("{path}")]
     Keys { path: PathBuf, source: KeymapError },
-    /// No profile has this name.
-    #[error("no profile {name} in {path}. Available profiles: {known}")]
-    NoProfile {
-        name: String,
-        path: PathBuf,
-        /// The available profile names.
-        known: String,
-    },
 }
 
 fn theme<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Option<ThemeName>, D::Error> {
     let word = String::deserialize(input)?;
     let unknown = || serde::de::Error::custom(format!("theme: {}", ThemeName::CHOICES));
     ThemeName::of(&word.to_lowercase()).map(Some).ok_or_else(unknown)
-}
-
-fn endpoints<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged)]
-    enum Either {
-        Text(String),
-        List(Vec<String>),
-    }
-    let texts = match Either::deserialize(input)? {
-        Either::Text(text) => vec![text],
-        Either::List(list) => list,
-    };
-    let parts = texts.iter().flat_map(|text| text.split(','));
-    Ok(parts.map(|part| part.trim().to_owned()).filter(|part| !part.is_empty()).collect())
-}
-
-/// Expands a leading `~/` to the home directory.
-pub fn from_home(path: &Path) -> PathBuf {
-    match (path.strip_prefix("~"), std::env::var_os(system::HOME)) {
-        (Ok(rest), Some(home)) => PathBuf::from(home).join(rest),
-        _ => path.to_owned(),
-    }
-}
-
-/// `$XDG_CONFIG_HOME/quorate/dashboard.yaml`, falling back to `~/.config`.
-pub fn default_path() -> Option<PathBuf> {
-    Some(quorate_files::user_config_dir()?.join("dashboard.yaml"))
 }
 
 impl FileConfig {
@@ -132,23 +66,7 @@ impl FileConfig {
         }
         // A file that holds only comments is valid.
         let read = serde_yaml_ng::from_str::<Option<Self>>(&text);
-        let mut config = read.map_err(|error| error.to_string())?.unwrap_or_default();
-        for profile in config.profiles.values_mut() {
-            let files = [&mut profile.cacert, &mut profile.cert, &mut profile.key];
-            for file in files.into_iter().chain([&mut profile.password_file]).flatten() {
-                *file = from_home(file);
-            }
-        }
-        Ok(config)
-    }
-
-    /// Looks up a profile by name.
-    pub fn profile(&self, name: &str, path: &Path) -> Result<&Profile, FileError> {
-        self.profiles.get(name).ok_or_else(|| FileError::NoProfile {
-            name: name.to_owned(),
-            path: path.to_owned(),
-            known: self.profiles.keys().cloned().collect::<Vec<_>>().join(", "),
-        })
+        Ok(read.map_err(|error| error.to_string())?.unwrap_or_default())
     }
 }
 

@@ -15,7 +15,6 @@ pub mod actions;
 pub mod app;
 pub mod cli;
 pub mod commands;
-pub mod etcdctl_flags;
 pub mod export;
 pub mod file_browser;
 pub mod file_config;
@@ -38,3 +37,6 @@ pub mod terminal_input;
 pub mod value;
 pub mod widgets;
 pub mod workers;
+
+pub use cli::{Flags, with_layout};
+pub use launch::run;

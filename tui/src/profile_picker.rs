@@ -8,11 +8,11 @@ use futures::StreamExt;
 use ratatui::buffer::Buffer;
 use ratatui::text::{Line, Span};
 
-use crate::file_config::Profile;
 use crate::keymap::{Action, Keymap};
 use crate::style::{Align, Appearance, Area};
 use crate::terminal::Screen;
 use crate::widgets::{Cell, Column, List, Row, draw_table};
+use quorate_context::connection::Profile;
 
 const COLUMNS: [Column; 3] =
     [Column::text("CLUSTER", 24, 0), Column::growing("ENDPOINTS", 24), Column::text("", 10, 1)];

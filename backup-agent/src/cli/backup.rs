@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::Args;
 use quorate_advice::text::printable;
 use quorate_backup::backup::{
     BackupOptions, disputed, included, take, take_with_quorum, v2_keys, within_deadline,
@@ -17,24 +17,12 @@ use quorate_backup::notify::{Event, Kind, no_quorum};
 use quorate_backup::policy::parse_seconds;
 use quorate_context::{Context, Output, Ui};
 
-use super::flags::{BackupFlags, ClusterFlags, StoreFlags};
+use super::flags::{BackupFlags, StoreFlags};
 use super::notify::NotifyFlags;
 use super::print;
 
-#[derive(Debug, Subcommand)]
-pub enum BackupCommand {
-    /// Take one backup now
-    ///
-    /// Streams a snapshot from one member (preferably an up-to-date follower), verifies it, cross-checks its hash with the other
-    /// members, uploads it and reads it back. The backup is valid once its manifest is stored. If at least as many members disagree
-    /// with the snapshot as agree, it is stored for investigation only and the exit code is 3.
-    Now(NowCommand),
-}
-
 #[derive(Args, Debug)]
 pub struct NowCommand {
-    #[command(flatten)]
-    cluster: ClusterFlags,
     #[command(flatten)]
     store: StoreFlags,
     #[command(flatten)]
@@ -53,15 +41,14 @@ pub struct NowCommand {
     without_quorum: bool,
 }
 
-impl BackupCommand {
+impl NowCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         context.ui.survive_closed_stdout();
         let place = &context.place;
-        let Self::Now(command) = self;
         let notifier =
-            command.notify.notifier(&command.cluster, &command.store, &command.backup, place)?;
+            self.notify.notifier(&context.connection, &self.store, &self.backup, place)?;
         let mut events = Vec::new();
-        let result = Box::pin(command.back_up(&context.ui, &mut events)).await;
+        let result = Box::pin(self.back_up(context, &mut events)).await;
         events.extend(result.iter().flat_map(Event::findings));
         let failed = |error: &BackupError| Event::of_error(Kind::BackupFailed, error);
         events.push(match &result {
@@ -84,13 +71,12 @@ impl BackupCommand {
             Err(disputed(&manifest))
         }
     }
-}
 
-impl NowCommand {
     /// Adds what it finds wrong with the stores to `events`.
-    async fn back_up(&self, ui: &Ui, events: &mut Vec<Event>) -> Result<Manifest> {
+    async fn back_up(&self, context: &Context, events: &mut Vec<Event>) -> Result<Manifest> {
+        let ui = &context.ui;
         let heartbeat = self.backup.heartbeat()?;
-        let client = self.cluster.connect().await?;
+        let client = super::cluster::connect(&context.connection).await?;
         let store = self.store.open().await?;
         let deadline = Duration::from_secs(self.deadline);
         let options = BackupOptions { pins: self.pin, ..self.backup.options(self.store.keys()?) };

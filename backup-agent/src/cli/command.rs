@@ -1,83 +1,100 @@
-//! The top-level command line: global flags, subcommands and logging.
+//! The backup and recovery commands of `quorate`, and the flags that they all have.
 
 use std::path::PathBuf;
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use quorate_advice::{Call, Flags, Hint, Invocation, Place};
-use quorate_backup::error::{BackupError, Result};
+use clap::{Args, Subcommand};
+use quorate_advice::{Place, Scratch};
 use quorate_backup::restore::tether::{self, Tethered};
 use quorate_backup::store::DETAILS;
-use quorate_context::{Context, Output, Ui};
-use quorate_observe::agent_json::{Rejected, Rejection};
+use quorate_context::{Context, Error, Output, Result, Ui};
+use quorate_recovery::host::CommandError;
 
-use super::backup::BackupCommand;
+use super::backup::NowCommand;
 use super::check::CheckCommand;
-use super::completion::{CompletionCommand, GenerateCommand};
 use super::copy::CopyCommand;
 use super::drill::DrillCommand;
 use super::fetch::FetchCommand;
 use super::flags::LogFormat;
-use super::help::with_layout;
 use super::import::ImportCommand;
 use super::keys::{
     DiffCommand, ExportCommand, GetCommand, HistoryCommand, KeysCommand, RestoreKeysCommand,
 };
 use super::list::ListCommand;
+use super::logs;
 use super::pin::{PinCommand, UnpinCommand};
-use super::place::{flags_to_repeat, in_sidecar};
 use super::pod::PodCommand;
 use super::prune::PruneCommand;
 use super::recover::{HostOperationCommand, RecoverCommand, RejoinCommand};
 use super::restore::RestoreCommand;
 use super::run::RunCommand;
-use super::service::adopt_settings;
-use super::settings::Settings;
 use super::setup::{SetupCommand, prepare_service};
 use super::status::StatusCommand;
-use super::variables::unknown_variable_warnings;
 use super::verify::VerifyCommand;
-use super::{examples, in_quorate, logs};
-
-/// Back up, restore and recover etcd and Quorate clusters
-#[derive(Debug, Parser)]
-#[command(name = "quorate-backup-agent", version = quorate_version::FULL)]
-pub struct CommandLine {
-    /// Configuration warnings, logged once logging has started.
-    #[arg(skip)]
-    config_warnings: Vec<String>,
-    #[arg(skip)]
-    repeated: Flags,
-    /// Whether a flag or a variable sets the level or the format of the log.
-    #[arg(skip)]
-    asks_for_logs: bool,
-    #[command(flatten)]
-    global: GlobalFlags,
-    #[command(subcommand)]
-    command: Command,
-}
 
 #[derive(Args, Debug)]
-struct GlobalFlags {
+pub(super) struct GlobalFlags {
     /// Config file (TOML); `run --print-config` prints a template
     #[arg(long, global = true, env = "QUORATE_BACKUP_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
     /// Output format
     #[arg(long, global = true, env = "QUORATE_BACKUP_OUTPUT", value_enum, default_value_t)]
-    output: Output,
+    pub output: Output,
     /// Log format; logs go to standard error
-    #[arg(long, global = true, env = "QUORATE_BACKUP_LOG_FORMAT", value_enum, default_value_t)]
+    #[arg(
+        long,
+        global = true,
+        env = "QUORATE_BACKUP_LOG_FORMAT",
+        value_enum,
+        default_value_t,
+        hide_short_help = true
+    )]
     log_format: LogFormat,
     /// Log level (error, warn, info, debug), or a filter such as quorate_backup_agent=debug
-    #[arg(long, global = true, env = "QUORATE_BACKUP_LOG_LEVEL", default_value = logs::DEFAULT_LEVEL)]
+    #[arg(long, global = true, env = "QUORATE_BACKUP_LOG_LEVEL", default_value = logs::DEFAULT_LEVEL, hide_short_help = true)]
     log_level: String,
     /// Show log lines on a terminal
     #[arg(long, short, global = true, hide_short_help = true)]
     verbose: bool,
 }
 
+/// Those at the top level of `quorate`.
 #[derive(Debug, Subcommand)]
-enum Command {
+pub enum Command {
+    #[command(subcommand)]
+    Backup(BackupCommand),
+    /// Show when keys were changed or deleted, and how to undo it
+    ///
+    /// The list ends at the newest state in the store, or at the one under "State to read".
+    History(HistoryCommand),
+    /// Write keys from an earlier state into the live cluster
+    ///
+    /// The earlier state is required: pass --time, --revision, --from-backup, --from-file or --from-data-dir. --live also
+    /// needs --revision.
+    ///
+    /// Shows a plan, and saves an undo file before the first write. By default it only creates missing keys. A key that
+    /// another client writes meanwhile is never overwritten.
+    RestoreKeys(RestoreKeysCommand),
+    /// Recover a lost cluster, or roll a working one back
+    ///
+    /// Without flags, it looks at every member's host and at the backups, offers to examine the hosts that are up, and shows a plan. After you
+    /// confirm, it stops the members, keeps the old data, edits the settings and starts a new cluster. A script names other hosts with --ssh.
+    /// Run it again to resume, or add --undo.
+    ///
+    /// With --from-data-dir, --data-dir, --name, --initial-cluster, --client-urls or --start-hook, it changes no installation. It writes a
+    /// new data directory, and you or the hook start the members.
+    Recover(RecoverCommand),
+    /// Add this host to a running cluster, or replace a failed member
+    ///
+    /// Stops this host's member, keeps its old data, edits its settings, adds it as a learner and promotes it. A member that responds
+    /// is never removed. Run it again to resume. Without --endpoints, it asks the members that this host's settings and old data list.
+    Rejoin(RejoinCommand),
+    /// Run one operation for `recover --ssh`
+    #[command(hide = true)]
+    HostOperation(HostOperationCommand),
+}
+
+#[derive(Debug, Subcommand)]
+pub enum BackupCommand {
     /// Set up scheduled backups on this host
     ///
     /// Saves the settings of `run` in /etc/default/quorate-backup-agent, and starts the systemd service. It finds the cluster, asks for
@@ -90,9 +107,12 @@ enum Command {
     ///
     /// With --notify-url-file, it sends a test message, and saves the URL if the webhook accepts it.
     Setup(Box<SetupCommand>),
-    /// Take a backup
-    #[command(subcommand)]
-    Backup(BackupCommand),
+    /// Take one backup now
+    ///
+    /// Streams a snapshot from one member (preferably an up-to-date follower), verifies it, cross-checks its hash with the other
+    /// members, uploads it and reads it back. The backup is valid once its manifest is stored. If at least as many members disagree
+    /// with the snapshot as agree, it is stored for investigation only and the exit code is 3.
+    Now(NowCommand),
     /// List the backups in a store
     List(ListCommand),
     /// Show whether the cluster is protected by its backups
@@ -134,55 +154,23 @@ enum Command {
     /// Reads the newest state in the store, or the one under "State to read". Kubernetes objects are shown as YAML, with
     /// Secrets masked.
     Get(GetCommand),
-    /// Show when keys were changed or deleted, and how to undo it
-    ///
-    /// The list ends at the newest state in the store, or at the one under "State to read".
-    History(HistoryCommand),
     /// Show which keys differ from an earlier state
     ///
     /// By default, compares the newest state in the store with the live cluster. Value diffs mask
     /// Kubernetes Secrets.
     Diff(DiffCommand),
-    /// Write keys from an earlier state into the live cluster
-    ///
-    /// The earlier state is required: pass --time, --revision, --from-backup, --from-file or --from-data-dir. --live also
-    /// needs --revision.
-    ///
-    /// Shows a plan, and saves an undo file before the first write. By default it only creates missing keys. A key that
-    /// another client writes meanwhile is never overwritten.
-    RestoreKeys(RestoreKeysCommand),
     /// Print a Kubernetes namespace as manifests for `kubectl apply`
     ///
     /// Reads the newest state in the store, or the one under "State to read". Leaves out what the cluster assigns or creates by
     /// itself, and reports it.
     Export(ExportCommand),
-    /// Test a restore on a temporary server: compare its data, and write to it
+    /// Test a restore on a temporary server
+    ///
+    /// Restores a backup there, compares its data, and writes to it.
     Drill(DrillCommand),
-    /// Recover a lost cluster, or roll a working one back
-    ///
-    /// Without flags, it looks at every member's host and at the backups, offers to examine the hosts that are up, and shows a plan. After you
-    /// confirm, it stops the members, keeps the old data, edits the settings and starts a new cluster. A script names other hosts with --ssh.
-    /// Run it again to resume, or add --undo.
-    ///
-    /// With --from-data-dir, --data-dir, --name, --initial-cluster, --client-urls or --start-hook, it changes no installation. It writes a
-    /// new data directory, and you or the hook start the members.
-    Recover(RecoverCommand),
-    /// Add this host to a running cluster, or replace a failed member
-    ///
-    /// Stops this host's member, keeps its old data, edits its settings, adds it as a learner and promotes it. A member that responds
-    /// is never removed. Run it again to resume.
-    Rejoin(RejoinCommand),
-    /// Run one operation for `recover --ssh`
-    #[command(hide = true)]
-    HostOperation(HostOperationCommand),
     /// Look after a member of the Helm chart
     #[command(hide = true, subcommand)]
     Pod(PodCommand),
-    /// Print a shell completion script
-    Completion(CompletionCommand),
-    /// Write man pages and completion scripts into a directory
-    #[command(hide = true)]
-    Generate(GenerateCommand),
     /// Copy the credentials of the service, for systemd before 247
     #[command(hide = true)]
     PrepareService,
@@ -191,156 +179,97 @@ enum Command {
     Tethered(Tethered),
 }
 
-/// Parses the arguments and the config file. Exits the process for help, usage errors and `--print-config`.
-pub fn read_command_line(invocation: &Invocation) -> Result<CommandLine> {
-    let arguments = invocation.command_line();
-    let is_long = arguments.iter().any(|word| word == "--help" || word == "help");
-    let mut command = if invocation.is_quorate() {
-        in_quorate::definition(invocation.name)
-    } else {
-        released_definition()
-    };
-    let laid_out = if invocation.is_quorate() {
-        in_quorate::with_layout(command.clone(), is_long)
-    } else {
-        with_layout(command.clone(), is_long)
-    };
-    let Some(mut settings) = Settings::of_caller(&command, &arguments)? else {
-        // Bypasses `Settings::parse`, which strips the environment variables that the help must list.
-        laid_out.try_get_matches_from(arguments).expect_err("the arguments ask for help").exit()
-    };
-    adopt_settings(&command, &mut settings)?;
-    settings.add_config_file(&command)?;
-    let matches = match settings.parse(laid_out) {
-        Ok(matches) => matches,
-        Err(error) if lacks_store(&error) => return Err(no_store(&settings)),
-        Err(error) => error.exit(),
-    };
-    if let Some(given) = matches.subcommand_matches("run")
-        && settings.is_given("print-config")
-    {
-        // This copies the global flags into `run`.
-        command.build();
-        Ui::default()
-            .write(settings.to_toml(command.find_subcommand("run").unwrap_or(&command), given));
-        std::process::exit(0);
-    }
-    let repeated = flags_to_repeat(&command, &settings);
-    let config_warnings = unknown_variable_warnings(&command);
-    let global = GlobalFlags::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let mut command = chosen_command(&matches).unwrap_or_else(|error| error.exit());
-    if matches!(
-        command,
-        Command::Setup(_) | Command::Backup(_) | Command::Run(_) | Command::Import(_)
-    ) {
-        settings.require_recipients_if_set()?;
-    }
-    if let Command::Setup(setup) = &mut command {
-        setup.given = settings.explicit();
-    }
-    let asks_for_logs = logs::FLAGS.iter().any(|flag| settings.is_given(flag));
-    Ok(CommandLine { config_warnings, repeated, asks_for_logs, global, command })
-}
-
-pub(super) fn lacks_store(error: &clap::Error) -> bool {
-    let Some(ContextValue::Strings(flags)) = error.get(ContextKind::InvalidArg) else {
-        return false;
-    };
-    error.kind() == ErrorKind::MissingRequiredArgument
-        && flags.iter().any(|flag| flag.starts_with("--store "))
-}
-
-/// The exit code does not tell this error from other invalid settings, so JSON output names it.
-fn no_store(settings: &Settings) -> BackupError {
-    if settings.values("output").iter().any(|format| format == "json") {
-        Ui::default().json(&Rejected { error: Rejection::NoStore, message: None, hint: None });
-    }
-    let hint = Hint::from("Pass --store. To schedule backups on this host, run ")
-        .code(Call::new(["backup", "setup"]).as_root());
-    BackupError::configuration("no backup store is configured", hint.then("."))
-}
-
-fn released_definition() -> clap::Command {
-    examples::add(CommandLine::command())
-}
-
-fn chosen_command(matches: &ArgMatches) -> Result<Command, clap::Error> {
-    match matches.subcommand_name() {
-        Some(in_quorate::NOW) => BackupCommand::from_arg_matches(matches).map(Command::Backup),
-        _ => Command::from_arg_matches(matches),
-    }
-}
-
-impl CommandLine {
-    pub(super) fn output(&self) -> Output {
-        self.global.output
+impl Command {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        match self {
+            Self::Backup(command) => Box::pin(command.run(context)).await?,
+            Self::History(command) => Box::pin(command.run(context)).await?,
+            Self::RestoreKeys(command) => Box::pin(command.run(context)).await?,
+            Self::Recover(command) => Box::pin(command.run(context)).await?,
+            Self::Rejoin(command) => Box::pin(command.run(context)).await?,
+            Self::HostOperation(command) => command.run(context).await?,
+        }
+        Ok(())
     }
 
-    /// Completes `detected` with what the command line shows.
-    pub(super) fn place(&self, detected: &Place) -> Place {
-        let place = Place { flags: self.repeated.clone(), ..detected.clone() };
-        match &self.command {
-            Command::Recover(recover) if !recover.is_manual() => in_sidecar(place),
-            Command::Pod(PodCommand::Recovery(_)) => in_sidecar(place),
-            _ => place,
+    pub(super) fn writes_backups(&self) -> bool {
+        use BackupCommand::{Import, Now, Run, Setup};
+        matches!(self, Self::Backup(Setup(_) | Now(_) | Run(_) | Import(_)))
+    }
+
+    pub(super) fn scratch(&self) -> Scratch {
+        match self {
+            Self::Recover(_) | Self::Rejoin(_) => Scratch::WorkDir,
+            Self::Backup(BackupCommand::Fetch(_) | BackupCommand::Restore(_)) => Scratch::Fixed,
+            _ => Scratch::SpoolDir,
+        }
+    }
+
+    /// Whether an operator starts it in a member's pod, if it runs in one.
+    pub(super) fn is_for_sidecar(&self) -> bool {
+        match self {
+            Self::Recover(recover) => !recover.is_manual(),
+            Self::Backup(BackupCommand::Pod(PodCommand::Recovery(_))) => true,
+            _ => false,
         }
     }
 }
 
-/// Initializes logging from the command-line flags. Call once.
-pub fn init_logs(line: &CommandLine, ui: &Ui) {
-    ui.show_library_progress();
-    let GlobalFlags { log_format, log_level, verbose, .. } = &line.global;
-    let is_daemon = matches!(line.command, Command::Run(_) | Command::Pod(_));
-    // These commands print their own progress, which log lines would push off the screen.
-    let is_brief = matches!(line.command, Command::Recover(_) | Command::Rejoin(_))
-        && *log_format == LogFormat::Text;
-    if ui.is_stderr_terminal() && !is_daemon && !verbose && !line.asks_for_logs {
-        logs::init_sentences(ui);
-    } else if *verbose && log_level == logs::DEFAULT_LEVEL {
-        let level = if is_brief { "warn" } else { log_level };
-        logs::init_lines(ui, *log_format, &format!("{level},{DETAILS}=debug"));
-    } else if is_brief && log_level == logs::DEFAULT_LEVEL {
-        logs::init_lines(ui, *log_format, "warn");
-    } else {
-        logs::init_lines(ui, *log_format, log_level);
-    }
-    for warning in &line.config_warnings {
-        tracing::warn!("{warning}");
+impl BackupCommand {
+    async fn run(self, context: &Context) -> Result<()> {
+        match self {
+            Self::Setup(command) => Box::pin(command.run(context)).await?,
+            Self::Now(command) => command.run(context).await?,
+            Self::List(command) => command.run(context).await?,
+            Self::Status(command) => Box::pin(command.run(context)).await?,
+            Self::Check(command) => command.run(context).await?,
+            Self::Verify(command) => command.run(context).await?,
+            Self::Fetch(command) => command.run(context).await?,
+            Self::Copy(command) => command.run(context).await?,
+            Self::Import(command) => command.run(context).await?,
+            Self::Pin(command) => command.run(context).await?,
+            Self::Unpin(command) => command.run(context).await?,
+            Self::Prune(command) => command.run(context).await?,
+            Self::Run(command) => Box::pin(command.run(context)).await?,
+            Self::Restore(command) => command.run(context).await?,
+            Self::Keys(command) => Box::pin(command.run(context)).await?,
+            Self::Get(command) => Box::pin(command.run(context)).await?,
+            Self::Diff(command) => Box::pin(command.run(context)).await?,
+            Self::Export(command) => Box::pin(command.run(context)).await?,
+            Self::Drill(command) => Box::pin(command.run(context)).await?,
+            Self::Pod(command) => Box::pin(command.run(context)).await?,
+            Self::PrepareService => prepare_service()?,
+            Self::Tethered(command) => command.run()?,
+        }
+        Ok(())
     }
 }
 
-pub async fn execute(line: CommandLine, context: &Context) -> quorate_context::Result<()> {
-    match line.command {
-        Command::Setup(command) => Box::pin(command.run(context)).await?,
-        Command::Backup(command) => command.run(context).await?,
-        Command::List(command) => command.run(context).await?,
-        Command::Status(command) => Box::pin(command.run(context)).await?,
-        Command::Check(command) => command.run(context).await?,
-        Command::Verify(command) => command.run(context).await?,
-        Command::Fetch(command) => command.run(context).await?,
-        Command::Copy(command) => command.run(context).await?,
-        Command::Import(command) => command.run(context).await?,
-        Command::Pin(command) => command.run(context).await?,
-        Command::Unpin(command) => command.run(context).await?,
-        Command::Prune(command) => command.run(context).await?,
-        Command::Run(command) => Box::pin(command.run(context)).await?,
-        Command::Restore(command) => command.run(context).await?,
-        Command::Keys(command) => Box::pin(command.run(context)).await?,
-        Command::Get(command) => Box::pin(command.run(context)).await?,
-        Command::History(command) => Box::pin(command.run(context)).await?,
-        Command::Diff(command) => Box::pin(command.run(context)).await?,
-        Command::RestoreKeys(command) => Box::pin(command.run(context)).await?,
-        Command::Export(command) => Box::pin(command.run(context)).await?,
-        Command::Drill(command) => Box::pin(command.run(context)).await?,
-        Command::Recover(command) => Box::pin(command.run(context)).await?,
-        Command::Rejoin(command) => Box::pin(command.run(context)).await?,
-        Command::HostOperation(command) => command.run(context).await?,
-        Command::Pod(command) => Box::pin(command.run(context)).await?,
-        Command::Completion(command) => command.run(&context.ui, released_definition())?,
-        Command::Generate(command) => command.run(released_definition())?,
-        Command::PrepareService => prepare_service()?,
-        Command::Tethered(command) => command.run()?,
+impl GlobalFlags {
+    /// Call it once. `asks_for_logs` is true if a flag or a variable sets the level or the format of the log.
+    pub fn init_logs(&self, command: &Command, asks_for_logs: bool, ui: &Ui) {
+        ui.show_library_progress();
+        let Self { log_format, log_level, verbose, .. } = self;
+        let is_daemon =
+            matches!(command, Command::Backup(BackupCommand::Run(_) | BackupCommand::Pod(_)));
+        // These commands print their own progress, which log lines would push off the screen.
+        let is_brief = matches!(command, Command::Recover(_) | Command::Rejoin(_))
+            && *log_format == LogFormat::Text;
+        if ui.is_stderr_terminal() && !is_daemon && !verbose && !asks_for_logs {
+            logs::init_sentences(ui);
+        } else if *verbose && log_level == logs::DEFAULT_LEVEL {
+            let level = if is_brief { "warn" } else { log_level };
+            logs::init_lines(ui, *log_format, &format!("{level},{DETAILS}=debug"));
+        } else if is_brief && log_level == logs::DEFAULT_LEVEL {
+            logs::init_lines(ui, *log_format, "warn");
+        } else {
+            logs::init_lines(ui, *log_format, log_level);
+        }
     }
-    Ok(())
+}
+
+/// Passes a failure to the recovery on another host that has started this command, if one has.
+pub fn send_to_caller(error: &Error, place: &Place) {
+    let hint = error.hint.as_ref().map(|hint| hint.render(place));
+    CommandError { what: error.message.clone(), hint }.send();
 }

@@ -12,13 +12,12 @@ use quorate_backup::restore::drill::{Drill, DrillReport, default_server};
 use quorate_backup::system::spool::Spool;
 use quorate_context::{Context, Output, Ui};
 
-use super::flags::{ClusterFlags, OptionalStoreFlags};
+use super::flags::OptionalStoreFlags;
 use super::print;
 use super::run::stop_on_signal;
 use super::selection::required_store;
 
 #[derive(Args, Debug)]
-#[command(mut_arg("endpoints", |arg| arg.help("Client URLs of the live cluster, to compare the restored data with").long_help(None)))]
 pub struct DrillCommand {
     /// `latest` for the newest recorded state, or an ID for that backup alone [default: latest]
     #[arg(value_name = "ID")]
@@ -34,8 +33,6 @@ pub struct DrillCommand {
     /// Server binary [default: quorate-server if it is on the PATH, or else etcd]
     #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY")]
     server_binary: Option<PathBuf>,
-    #[command(flatten)]
-    cluster: ClusterFlags,
     /// Directory for the restored data
     #[arg(long, env = "QUORATE_BACKUP_SPOOL_DIR", default_value_os_t = std::env::temp_dir())]
     spool_dir: PathBuf,
@@ -56,7 +53,7 @@ impl DrillCommand {
         let binary = &self.server_binary.clone().unwrap_or_else(default_server);
         let drill = Drill {
             binary,
-            credentials: self.cluster.access.password_credentials()?,
+            credentials: super::cluster::password_credentials(&context.connection)?,
             cluster: None,
             place,
         };
@@ -83,8 +80,11 @@ impl DrillCommand {
             may_mark: true,
         };
         // A drill must also work while the cluster is lost, so it neither looks for one nor needs its TLS files.
-        let connected =
-            if self.cluster.is_configured() { Some(self.cluster.connect().await) } else { None };
+        let connected = if context.connection.is_named() {
+            Some(super::cluster::connect(&context.connection).await)
+        } else {
+            None
+        };
         let cluster = connected.as_ref().and_then(|client| client.as_ref().ok());
         let binary = drill.binary;
         let mut report = Drill { cluster, ..drill }.run(&request, &catalogue).await?;

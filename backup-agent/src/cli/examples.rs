@@ -29,7 +29,6 @@ const EXAMPLES: &[&str] = &[
     "sudo quorate recover",
     "sudo quorate recover --roll-back --time \"1 hour ago\" --ssh cp2,cp3",
     "sudo quorate rejoin --endpoints https://10.0.0.1:2379",
-    "quorate completion bash",
 ];
 
 const FIRST_EXAMPLES: [&str; 3] = [
@@ -57,8 +56,7 @@ Any other code is a failure.
 
 Flags marked [env: …] can also be set as QUORATE_BACKUP_<FLAG> or in the
 --config file. Without --store and --config, the settings of the installed
-service apply. Without endpoints, the agent tries 127.0.0.1:2379, then
-ETCDCTL_ENDPOINTS, then the member that is installed on this host.
+service apply, unless you name another cluster than the service's.
 
 Secrets are never passed as flags. S3 credentials come from one of:
   - --s3-access-key-id-file and --s3-secret-access-key-file
@@ -67,11 +65,15 @@ Secrets are never passed as flags. S3 credentials come from one of:
 
 Manual: /usr/share/doc/quorate/docs (under /usr/local with the tarball)";
 
-/// Adds the examples to `root` and to its subcommands.
-pub fn add(root: Command) -> Command {
-    root.after_help("To get started, run `sudo quorate backup setup`.")
+/// Adds the examples to a top-level command, and to those below it.
+pub fn add(command: Command) -> Command {
+    let command = add_below(command);
+    if !command.has_subcommands() {
+        return command;
+    }
+    command
+        .after_help("To get started, run `sudo quorate backup setup`.")
         .after_long_help(format!("{}\n\n{NOTES}", section(&FIRST_EXAMPLES)))
-        .mut_subcommands(add_below)
 }
 
 fn add_below(command: Command) -> Command {

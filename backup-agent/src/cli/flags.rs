@@ -18,7 +18,6 @@ use quorate_backup::store::{
 use quorate_backup::system::secret::{first_line, systemd_credential};
 use quorate_input::environment::{self, Environment};
 
-pub use super::cluster_flags::{AccessFlags, ClusterFlags};
 use super::saved_access::SavedAccess;
 pub use quorate_context::Output;
 

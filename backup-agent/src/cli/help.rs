@@ -1,26 +1,31 @@
-//! The layout of the help: commands in groups, and a `-h` that leaves the details to `--help`.
+//! Gives the backup and recovery commands their shared flags, and lays out their help: commands in groups, and a `-h` that leaves
+//! the details to `--help`.
 
+use std::ffi::OsString;
 use std::fmt::Write;
 
 use clap::{Arg, Args, Command};
 use quorate_backup::policy::RetentionPolicy;
+use quorate_context::connection::{ConnectionFlags, HEADING};
+use quorate_context::{Error, Ui};
 
-use super::flags::{BackupFlags, ClusterFlags, StoreFlags};
+use super::command::GlobalFlags;
+use super::examples;
+use super::flags::{BackupFlags, StoreFlags};
 use super::notify::NotifyFlags;
+use super::settings::map_flags;
+use super::variables::variable;
 
-/// The subcommands under each heading of the top-level help. clap has no headings for subcommands.
-const GROUPS: [(&str, &[&str]); 5] = [
-    ("Set up and back up", &["setup", "backup", "run", "completion"]),
-    ("Monitor and test", &["status", "check", "verify", "drill"]),
-    ("Manage backups", &["list", "fetch", "copy", "import", "pin", "unpin", "prune"]),
-    ("Read and restore keys", &["keys", "get", "history", "diff", "restore-keys", "export"]),
-    ("Restore a cluster", &["restore", "recover", "rejoin"]),
+/// The commands under each heading of `quorate backup`. clap has no headings for subcommands.
+const GROUPS: [(&str, &[&str]); 4] = [
+    ("Commands", &["setup", "now", "status", "list", "drill"]),
+    ("Run and monitor", &["run", "check", "verify"]),
+    ("Manage backups", &["fetch", "copy", "import", "pin", "unpin", "prune"]),
+    ("Read and restore", &["keys", "get", "diff", "export", "restore"]),
 ];
 
 /// Flags that many commands accept and few invocations need.
-const LONG_HELP_ONLY: [&str; 11] = [
-    "log-format",
-    "log-level",
+const LONG_HELP_ONLY: [&str; 9] = [
     "store-timeout",
     "stores-needed",
     "s3-path-style",
@@ -32,58 +37,71 @@ const LONG_HELP_ONLY: [&str; 11] = [
     "object-lock-mode",
 ];
 
-/// The only flags in `recover -h`. On a terminal, it asks for what else it needs.
-pub const RECOVER_SHORT_HELP: [&str; 11] = [
-    "dry-run",
-    "yes",
-    "roll-back",
-    "undo",
-    "ssh",
-    "member",
-    "from-backup",
-    "from-file",
-    "time",
-    "with-wal",
-    "store",
+/// The commands whose flags would not fit 40 lines, and the only flags in their `-h`.
+#[rustfmt::skip]
+const SHORT_HELP: &[(&[&str], &[&str])] = &[
+    (&["setup"], &["dry-run", "yes", "verbose", "endpoints", "store", "s3-endpoint", "encrypt-to", "schedule", "delta-every"]),
+    (&["now"], &["pin", "endpoints", "cacert", "cert", "key", "store", "s3-endpoint", "encrypt-to"]),
+    (&["run"], &["endpoints", "store", "schedule", "delta-every", "keep-daily", "print-config"]),
+    (&["status", "check"], &["cluster-id", "max-age", "max-drill-age", "store", "s3-endpoint"]),
+    (&["verify"], &["from-file", "cluster-id", "store", "s3-endpoint", "identity-file"]),
+    (&["fetch"], &["time", "revision", "included", "store", "s3-endpoint", "identity-file"]),
+    (&["import"], &["taken-at", "store", "s3-endpoint", "encrypt-to"]),
+    (&["drill"], &["from-file", "cluster-id", "server-binary", "store", "identity-file"]),
+    (&["prune"], &["dry-run", "yes", "store", "keep-last", "keep-hourly", "keep-daily", "keep-weekly", "keep-monthly"]),
+    (&["restore"], &["data-dir", "time", "revision", "from-file", "name", "initial-cluster", "store"]),
+    (&["keys", "get"], &["namespace", "raw", "reveal", "time", "revision", "from-backup", "from-file", "live", "store"]),
+    (&["diff"], &["namespace", "values", "to-time", "time", "revision", "from-backup", "from-file", "store"]),
+    (&["export"], &["namespace", "reveal", "skip-secrets", "time", "from-backup", "from-file", "live", "store"]),
+    (&["history"], &["namespace", "since", "limit", "deletions", "time", "live", "store"]),
+    (&["restore-keys"], &["namespace", "all-keys", "dry-run", "yes", "overwrite", "undo", "time", "revision", "from-backup", "from-file", "store"]),
+    (&["recover"], &["dry-run", "yes", "roll-back", "undo", "ssh", "member", "from-backup", "from-file", "time", "with-wal", "store"]),
+    (&["rejoin"], &["endpoints", "replace", "member", "dry-run", "verbose", "yes", "undo"]),
 ];
 
-/// The only flags in `setup -h`.
-const SETUP_SHORT_HELP: [&str; 16] = [
-    "dry-run",
-    "yes",
-    "verbose",
-    "endpoints",
-    "store",
-    "s3-endpoint",
-    "encrypt-to",
-    "schedule",
-    "time-zone",
-    "delta-every",
-    "drill-schedule",
-    "keep-hourly",
-    "keep-daily",
-    "keep-weekly",
-    "keep-monthly",
-    "notify-url-file",
-];
+/// Completes a top-level command, which has its connection flags already.
+pub fn with_settings(command: Command) -> Command {
+    let saved = ConnectionFlags::saved_names();
+    let command = command.mut_args(|arg| match arg.get_long() {
+        // clap needs a `'static` name.
+        Some(flag) if saved.iter().any(|name| name == flag) => {
+            let name = &*variable(flag).leak();
+            arg.env(name).hide_env_values(true)
+        }
+        _ => arg,
+    });
+    let shared = [
+        StoreFlags::augment_args,
+        BackupFlags::augment_args,
+        RetentionPolicy::augment_args,
+        NotifyFlags::augment_args,
+    ]
+    .map(|add| add(Command::new("shared")));
+    let shared = Vec::from_iter(shared.iter().flat_map(Command::get_arguments));
+    let mut command = arrange(examples::add(command), &shared);
+    for flag in GlobalFlags::augment_args(Command::new("global")).get_arguments() {
+        // Some commands describe `--verbose` in their own words.
+        if command.get_arguments().all(|own| own.get_id() != flag.get_id()) {
+            command = command.arg(flag.clone());
+        }
+    }
+    if command.has_subcommands() { with_groups(command) } else { command }
+}
 
-/// Applies the layout of the released name. `is_long` is true for `--help`.
-pub fn with_layout(command: Command, is_long: bool) -> Command {
-    let short_help = |name: &str| match name {
-        "recover" => Some(&RECOVER_SHORT_HELP[..]),
-        "setup" => Some(&SETUP_SHORT_HELP[..]),
-        _ => None,
-    };
-    with_short_help(with_groups(command, &GROUPS), short_help, is_long)
+/// Prints the help or the version that the line asks for. Only `--help` names the variables.
+pub(super) fn show(tree: Command, words: &[OsString], ui: &Ui) -> Error {
+    let is_long = words.iter().any(|word| word == "--help" || word == "help");
+    let tree = map_flags(tree, &|arg| arg.hide_env(!is_long));
+    tree.try_get_matches_from(words).err().map_or(Error::silent(0), |help| ui.usage(&help))
 }
 
 /// Lists the subcommands under headings.
-pub fn with_groups(command: Command, groups: &[(&str, &[&str])]) -> Command {
+fn with_groups(command: Command) -> Command {
     let style = *command.get_styles().get_header();
-    let names = groups.iter().flat_map(|(_, names)| names.iter());
+    let names = GROUPS.iter().flat_map(|(_, names)| names.iter());
     let width = names.map(|name| name.len() + 2).max().unwrap_or_default();
     let mut template = String::from("{about}\n\n{usage-heading} {usage}\n");
-    for (heading, names) in groups {
+    for (heading, names) in GROUPS {
         let _ = writeln!(template, "\n{style}{heading}:{style:#}");
         for subcommand in names.iter().filter_map(|name| command.find_subcommand(name)) {
             let about = subcommand.get_about().cloned().unwrap_or_default();
@@ -94,28 +112,18 @@ pub fn with_groups(command: Command, groups: &[(&str, &[&str])]) -> Command {
     command.help_template(template)
 }
 
-/// The only flags in the `-h` of the command with this name. With `None`, it has all but [`LONG_HELP_ONLY`].
-type ShortHelp = fn(&str) -> Option<&'static [&'static str]>;
-
-pub fn with_short_help(command: Command, short_help: ShortHelp, is_long: bool) -> Command {
-    let shared = [
-        StoreFlags::augment_args,
-        ClusterFlags::augment_args,
-        BackupFlags::augment_args,
-        RetentionPolicy::augment_args,
-        NotifyFlags::augment_args,
-    ]
-    .map(|add| add(Command::new("shared")));
-    let shared: Vec<_> = shared.iter().flat_map(Command::get_arguments).collect();
-    arrange(command, &shared, short_help, is_long)
-}
-
 /// Corrects the headings of flags and hides details from `-h`, in this command and all its subcommands. `shared`
-/// holds the flags of the groups that several commands flatten. `is_long` is true for `--help`.
-fn arrange(command: Command, shared: &[&Arg], short_help: ShortHelp, is_long: bool) -> Command {
-    let only = short_help(command.get_name());
-    let is_detail =
-        |name: &str| only.map_or(LONG_HELP_ONLY.contains(&name), |only| !only.contains(&name));
+/// holds the flags of the groups that several commands flatten.
+fn arrange(command: Command, shared: &[&Arg]) -> Command {
+    let is_connection = |arg: &Arg| arg.get_help_heading() == Some(HEADING);
+    let connection =
+        Vec::from_iter(command.get_arguments().filter(|it| is_connection(it)).cloned());
+    let only = SHORT_HELP.iter().find(|(names, _)| names.contains(&command.get_name()));
+    let is_detail = |arg: &Arg| match (only, arg.get_long()) {
+        (_, None) => false,
+        (Some((_, only)), Some(name)) => !only.contains(&name),
+        (None, Some(name)) => is_connection(arg) || LONG_HELP_ONLY.contains(&name),
+    };
     let command = command.mut_args(|mut arg| {
         // clap also applies the heading of a flattened group to the command's own flags that follow it.
         if shared.iter().any(|other| other.get_help_heading() == arg.get_help_heading())
@@ -123,10 +131,8 @@ fn arrange(command: Command, shared: &[&Arg], short_help: ShortHelp, is_long: bo
         {
             arg = arg.help_heading(None::<&str>);
         }
-        if arg.get_long().is_some_and(is_detail) {
-            arg = arg.hide_short_help(true);
-        }
-        if is_long { arg } else { arg.hide_env(true) }
+        if is_detail(&arg) { arg.hide_short_help(true) } else { arg }
     });
-    command.mut_subcommands(|subcommand| arrange(subcommand, shared, short_help, is_long))
+    // Each gets its own copy of the connection flags, so that its `-h` can show others.
+    command.mut_subcommands(|below| arrange(below.args(&connection), shared))
 }

@@ -9,9 +9,10 @@ use quorate_backup::notify::webhook::Webhook;
 use quorate_backup::notify::{Format, Notifier};
 use quorate_backup::system::host_name;
 use quorate_backup::system::secret::{first_line, systemd_credential};
+use quorate_context::connection::Connection;
 use sha2::{Digest, Sha256};
 
-use super::flags::{BackupFlags, ClusterFlags, StoreFlags};
+use super::flags::{BackupFlags, StoreFlags};
 
 const SYSTEMD_NOTIFY_URL: &str = "notify-url";
 
@@ -52,7 +53,7 @@ pub struct NotifyFlags {
 impl NotifyFlags {
     pub fn notifier(
         &self,
-        cluster: &ClusterFlags,
+        cluster: &Connection,
         store: &StoreFlags,
         backup: &BackupFlags,
         place: &Place,
@@ -73,12 +74,13 @@ impl NotifyFlags {
 /// store has a separate file.
 pub fn state_file(
     extension: &str,
-    cluster: &ClusterFlags,
+    cluster: &Connection,
     store: &StoreFlags,
     backup: &BackupFlags,
 ) -> PathBuf {
     let user = rustix::process::geteuid().as_raw();
-    let job = format!("{user} {} {}", cluster.endpoints().join(","), store.describe());
+    let endpoints = cluster.flags().endpoints().join(",");
+    let job = format!("{user} {endpoints} {}", store.describe());
     backup
         .spool_dir
         .join(format!("quorate-backup.{}.{extension}", hex::encode(&Sha256::digest(job)[..8])))

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use quorate_advice::Place;
 use quorate_backup::catalogue::Catalogue;
@@ -9,6 +10,7 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::resolve::Purpose;
 use quorate_cluster::backups::{BackupReader, ReadError, Reading, StateChoice};
+use quorate_context::Context;
 use quorate_observe::ClusterId;
 use quorate_observe::agent_json::{
     Backup, Backups, Checked, Contents, Fetched, KeyLoss, Listing, Timeline,
@@ -26,18 +28,22 @@ const STACK_BYTES: usize = 8 << 20;
 
 #[derive(Debug)]
 pub struct StoreReader {
-    /// Where the commands in hints are typed.
-    pub place: Place,
+    context: Context,
 }
 
 impl StoreReader {
+    /// Reads the backups of the cluster that `context` leads to.
+    pub fn for_cluster(context: &Context) -> Arc<dyn BackupReader> {
+        Arc::new(Self { context: context.clone() })
+    }
+
     /// Runs `work` on a dedicated thread. It reads files and decrypts without yielding, which would delay the caller's tasks.
     fn read<T: Send + 'static>(
         &self,
         words: Vec<String>,
         work: impl AsyncFnOnce(HealthFlags, &Place) -> Result<T, BackupError> + Send + 'static,
     ) -> Reading<T> {
-        let place = self.place.clone();
+        let context = self.context.clone();
         let (mut sender, receiver) = oneshot::channel();
         let run = move || {
             silence_this_thread();
@@ -48,7 +54,7 @@ impl StoreReader {
             };
             runtime.block_on(async {
                 let result = tokio::select! {
-                    result = Box::pin(with_store(&words, place, work)) => result,
+                    result = Box::pin(with_store(&words, context, work)) => result,
                     () = sender.closed() => return,
                 };
                 _ = sender.send(result);
@@ -66,13 +72,14 @@ impl StoreReader {
 
 async fn with_store<T>(
     words: &[String],
-    place: Place,
+    context: Context,
     work: impl AsyncFnOnce(HealthFlags, &Place) -> Result<T, BackupError>,
 ) -> Result<T, ReadError> {
-    let store = store_of(words)
-        .map_err(|error| ReadError::InvalidSettings(error.explain().render(&place)))?;
+    let store = store_of(words, &context)
+        .await
+        .map_err(|error| ReadError::InvalidSettings(error.explain().render(&context.place)))?;
     let NamedStore { flags, repeated } = store.ok_or(ReadError::NoStore)?;
-    let place = Place { flags: repeated, ..place };
+    let place = Place { flags: repeated, ..context.place };
     work(flags, &place).await.map_err(|error| print::rejected(&error, &place).into())
 }
 

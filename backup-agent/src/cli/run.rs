@@ -17,16 +17,18 @@ use quorate_backup::restore::drill::default_server;
 use quorate_backup::system::secret::systemd_credentials;
 use quorate_cluster::plan::MinGain;
 use quorate_context::Context;
+use quorate_context::connection::{Connection, DEFAULT_ENDPOINT};
 use quorate_net::ServiceManager;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use super::flags::{BackupFlags, ClusterFlags, StoreFlags};
+use super::cluster;
+use super::flags::{BackupFlags, StoreFlags};
 use super::notify::{NotifyFlags, state_file};
 use super::setup::take_first_backup_if_requested;
 use crate::daemon::{
-    Connect, Connections, Daemon, DaemonOptions, DefragOptions, DrillOptions, Reloader,
-    SharedPolicy, StatusFile, serve,
+    Connect, Connections, Daemon, DaemonOptions, DefragOptions, DrillOptions, MembersFile,
+    Reloader, SharedPolicy, StatusFile, serve,
 };
 
 #[derive(Args, Debug)]
@@ -47,8 +49,8 @@ pub struct RunSettings {
     /// Set when the daemon starts.
     #[arg(skip)]
     place: Place,
-    #[command(flatten)]
-    cluster: ClusterFlags,
+    #[arg(skip)]
+    connection: Connection,
     #[command(flatten)]
     pub store: StoreFlags,
     #[command(flatten)]
@@ -168,8 +170,8 @@ impl RunCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         context.ui.survive_closed_stdout();
         let place = &context.place;
-        let mut settings = RunSettings { place: place.clone(), ..self.settings };
-        settings.cluster.spool_dir = Some(settings.backup.spool_dir.clone());
+        let Context { place, connection, .. } = context.clone();
+        let settings = RunSettings { place, connection, ..self.settings };
         settings.run(self.runs).await
     }
 }
@@ -182,7 +184,7 @@ impl RunSettings {
         take_first_backup_if_requested(&manager).await;
         let options = DaemonOptions { runs_max, ..self.options()? };
         let (status, address) = (StatusFile::new(self.status_file.clone()), self.metrics_address);
-        self.cluster.choose_or_keep_default().await?;
+        self.choose_or_keep_default().await?;
         let reloader = Reloader::open(Rc::new(self)).await?;
         let connections = reloader.current();
         let (keys, include) =
@@ -193,6 +195,23 @@ impl RunSettings {
             serve(address, status.subscribe(), &reloader).await?;
         }
         Box::pin(Daemon::run(reloader, options, status, manager, hangups, &stop)).await
+    }
+
+    fn members_file(&self) -> Option<MembersFile> {
+        cluster::members_file(&self.connection, &self.backup.spool_dir)
+    }
+
+    /// The daemon must keep running while its member is not up yet. It still refuses to back up another server in its place.
+    async fn choose_or_keep_default(&self) -> Result<()> {
+        match cluster::config(&self.connection, None).await {
+            Err(error @ BackupError::Refused { .. }) => return Err(error),
+            Err(error) if !self.connection.is_named() => {
+                tracing::warn!("using {DEFAULT_ENDPOINT}: {error}");
+                self.connection.keep_default();
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     pub fn policy(&self) -> SharedPolicy {
@@ -247,8 +266,8 @@ impl RunSettings {
             lease_duration: self.lease_duration,
             host,
             place: self.place.clone(),
-            members: self.cluster.members_file(),
-            identity_lock: state_file("lock", &self.cluster, &self.store, &self.backup),
+            members: self.members_file(),
+            identity_lock: state_file("lock", &self.connection, &self.store, &self.backup),
         })
     }
 }
@@ -258,19 +277,19 @@ impl Connect for RunSettings {
     fn files(&self) -> Vec<PathBuf> {
         let urls = [&self.backup.heartbeat_url_file, &self.notify.webhook.notify_url_file];
         let urls = urls.into_iter().flatten().cloned().collect();
-        [self.cluster.access.files(), self.store.files(), urls, systemd_credentials()].concat()
+        [self.connection.flags().files(), self.store.files(), urls, systemd_credentials()].concat()
     }
 
     async fn connect(&self) -> Result<Connections> {
         Ok(Connections {
             heartbeat: self.backup.heartbeat()?,
             notifier: self.notify.notifier(
-                &self.cluster,
+                &self.connection,
                 &self.store,
                 &self.backup,
                 &self.place,
             )?,
-            client: self.cluster.connect().await?,
+            client: cluster::connect_following(&self.connection, self.members_file()).await?,
             store: self.store.open().await?,
             backup_options: self.backup.options(self.store.keys()?),
         })

@@ -1,5 +1,5 @@
-//! Resolves each flag from the first layer that sets it: the command line, its variable, the TOML config file, the
-//! default. The installed service's settings arrive as variables: see `service`.
+//! Resolves each flag from the first layer that sets it: the command line, its variable, the installed service, the TOML config
+//! file, the default.
 //!
 //! Every flag that has a variable also has a key in the file.
 
@@ -12,6 +12,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 use quorate_advice::{Call, Hint};
 use quorate_backup::error::{BackupError, Result};
+use quorate_context::connection::HEADING;
 use quorate_input::decode;
 use quorate_input::environment::{self, Environment};
 use toml::{Table, Value};
@@ -25,13 +26,17 @@ pub type Setting = (String, Vec<String>);
 enum Source {
     Flag,
     Variable,
+    Service,
     File,
     Default,
 }
 
 /// The flags of the command that was invoked.
 pub struct Settings {
-    pub subcommand: Option<String>,
+    /// Its name, without `backup` before it.
+    pub command: Option<String>,
+    /// Only what was typed, up to the first mistake.
+    pub typed: ArgMatches,
     /// Each flag's layer and values, by flag name. For `Source::Default` the list is empty, and clap supplies the default.
     resolved: BTreeMap<String, (Source, Vec<OsString>)>,
     definitions: Vec<Arg>,
@@ -68,15 +73,35 @@ impl Settings {
                 definitions.push(arg.clone());
             }
         }
-        let (subcommand, arguments) =
-            (matches.subcommand_name().map(str::to_owned), arguments.to_vec());
-        let mut settings = Self { subcommand, resolved, definitions, file: Vec::new(), arguments };
-        settings.add_variables(&Environment::current())?;
+        let mut names =
+            std::iter::successors(matches.subcommand(), |(_, below)| below.subcommand());
+        let name = names.find(|(name, _)| *name != "backup").map(|(name, _)| name.to_owned());
+        let mut settings = Self {
+            command: name,
+            typed: matches,
+            resolved,
+            definitions,
+            file: Vec::new(),
+            arguments: arguments.to_vec(),
+        };
+        let environment = Environment::with(BTreeMap::new());
+        settings.add_layer(Source::Variable, |arg| variables::values_of(arg, &environment))?;
         Ok(Some(settings))
     }
 
-    pub fn add_variables(&mut self, environment: &Environment) -> Result<()> {
-        self.add_layer(Source::Variable, |arg| variables::values_of(arg, environment))
+    /// Adds the service's variables, and the config file that they may name.
+    pub fn add_service(
+        &mut self,
+        service: &BTreeMap<String, String>,
+        command: &Command,
+    ) -> Result<()> {
+        let environment = Environment::with(service.clone());
+        self.add_layer(Source::Service, |arg| variables::values_of(arg, &environment))?;
+        self.add_config_file(command)
+    }
+
+    pub fn file(&self) -> &[Setting] {
+        &self.file
     }
 
     /// Adds the config file, if a layer names one. An empty key does not set its flag.
@@ -120,12 +145,19 @@ impl Settings {
 
     /// Whether the flag was set on the command line or by a variable, including the service's.
     pub fn is_given(&self, name: &str) -> bool {
-        matches!(self.resolved.get(name), Some((Source::Flag | Source::Variable, _)))
+        matches!(
+            self.resolved.get(name),
+            Some((Source::Flag | Source::Variable | Source::Service, _))
+        )
     }
 
     /// Whether the flag was set on the command line.
     pub fn is_typed(&self, name: &str) -> bool {
         matches!(self.resolved.get(name), Some((Source::Flag, _)))
+    }
+
+    pub fn is_from_service(&self, name: &str) -> bool {
+        matches!(self.resolved.get(name), Some((Source::Service, _)))
     }
 
     pub fn values(&self, name: &str) -> &[OsString] {
@@ -149,7 +181,10 @@ impl Settings {
             };
             arg.env(None)
         });
-        let variables = self.resolved.iter().filter(|(_, (source, _))| *source == Source::Variable);
+        let variables = self
+            .resolved
+            .iter()
+            .filter(|(_, (source, _))| matches!(source, Source::Variable | Source::Service));
         let flags = variables.flat_map(|(name, (_, values))| {
             let flag = OsString::from(format!("--{name}="));
             values.iter().map(move |value| OsString::from_iter([&flag, value].map(|part| &**part)))
@@ -171,9 +206,10 @@ impl Settings {
         given
     }
 
-    /// Every setting that a flag, a variable or the config file sets, in the form of a variable's value.
+    /// Every setting that a flag, a variable or the config file sets, in the form of a variable's value. The connection has its own.
     pub fn explicit(&self) -> Vec<(String, String)> {
-        let settings = self.definitions.iter().filter_map(|arg| {
+        let own = self.definitions.iter().filter(|arg| arg.get_help_heading() != Some(HEADING));
+        let settings = own.filter_map(|arg| {
             let (name, values) = (setting_name(arg)?, self.portable_values(arg));
             (!values.is_empty()).then(|| (name.to_owned(), values.join(",")))
         });
@@ -236,7 +272,7 @@ impl Settings {
 }
 
 /// Changes the flags of a command and of its subcommands.
-fn map_flags(command: Command, change: &dyn Fn(Arg) -> Arg) -> Command {
+pub fn map_flags(command: Command, change: &dyn Fn(Arg) -> Arg) -> Command {
     command.mut_args(change).mut_subcommands(|below| map_flags(below, change))
 }
 

@@ -3,15 +3,16 @@
 //!
 //! It is meant to leave the operator's organisation. It names hosts, members and files, but no keys, values or secrets.
 
-use super::run::{Diagnosis, UNKNOWN};
+use super::run::Diagnosis;
+use super::session::UNKNOWN;
 use super::text;
-use crate::failure::{Failure, Outcome};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::future::join_all;
 use quorate_client::{Config, http_get};
 use quorate_cluster::audit::{HostScope, archived_logs};
 use quorate_cluster::findings::Thresholds;
+use quorate_context::{Error, Result};
 use quorate_observe::{ClusterSnapshot, MemberSnapshot, Value};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -32,7 +33,7 @@ pub(super) struct Bundle {
 
 impl Bundle {
     /// Fails before the cluster is examined if the file cannot be written.
-    pub(super) fn prepare(path: &Path) -> Outcome<Self> {
+    pub(super) fn prepare(path: &Path) -> Result<Self> {
         if path.symlink_metadata().is_ok() {
             return Err(failure(path, &io::Error::other("it already exists")));
         }
@@ -47,7 +48,7 @@ impl Bundle {
         thresholds: &Thresholds,
         config: &Config,
         scope: HostScope,
-    ) -> Outcome<PathBuf> {
+    ) -> Result<PathBuf> {
         let cluster = &without_key_names(cluster);
         let diagnosis = Diagnosis::of(cluster, thresholds);
         let json = serde_json::to_string_pretty(&diagnosis);
@@ -114,10 +115,10 @@ fn write_archive(file: &NamedTempFile, files: &[(String, String)], mtime: u64) -
     archive.into_inner()?.finish()?.sync_all()
 }
 
-fn failure(path: &Path, error: &io::Error) -> Failure {
+fn failure(path: &Path, error: &io::Error) -> Error {
     let text = format!(
         "cannot write the support archive {}: {error}. Pass a new file in a writable directory to --bundle.",
         path.display()
     );
-    Failure::new(UNKNOWN, text)
+    Error::new(UNKNOWN, text)
 }

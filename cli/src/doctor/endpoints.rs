@@ -1,16 +1,15 @@
 //! Chooses the endpoints on a host with several members of one cluster.
 
-use crate::cli::Global;
 use quorate_cluster::connection::{are_one_cluster, includes};
+use quorate_context::connection::{Connection, ConnectionFlags, DEFAULT_ENDPOINT};
 use quorate_host::installation::{
     Installation, detect_with_ephemeral, foreign_listener, port_holder, untrusted_listener,
 };
-use std::path::PathBuf;
 
-/// If `flags` name no cluster, and this host has several members of one, makes them name those members.
-pub(super) async fn use_local_members(flags: &mut Global) {
-    if flags.has_endpoints || flags.local {
-        return;
+/// If no cluster is named, and this host has several members of one, the flags that name those members.
+pub(super) async fn of_local_members(connection: &Connection) -> Option<ConnectionFlags> {
+    if connection.is_named() {
+        return None;
     }
     let members =
         tokio::task::spawn_blocking(detect_with_ephemeral).await.unwrap_or_default().installations;
@@ -18,8 +17,9 @@ pub(super) async fn use_local_members(flags: &mut Global) {
         && (!others.is_empty() || (first.pid.is_none() && !first.has_data_on_host()))
         && are_one_cluster(&members)
     {
-        connect_to(&members, flags);
+        return flags_for(&members, &connection.flags());
     }
+    None
 }
 
 fn has_url(member: &Installation, url: &str) -> bool {
@@ -27,9 +27,8 @@ fn has_url(member: &Installation, url: &str) -> bool {
 }
 
 /// Uses the endpoints of the members that run, unless another server has the default endpoint.
-fn connect_to(members: &[Installation], flags: &mut Global) {
-    let default = flags.endpoints.join(",");
-    let is_default_theirs = members.iter().any(|member| has_url(member, &default));
+fn flags_for(members: &[Installation], given: &ConnectionFlags) -> Option<ConnectionFlags> {
+    let is_default_theirs = members.iter().any(|member| has_url(member, DEFAULT_ENDPOINT));
     let any_runs = members.iter().any(|member| member.pid.is_some());
     let usable =
         members.iter().filter(|member| member.pid.is_some() || !any_runs).filter_map(|member| {
@@ -39,20 +38,17 @@ fn connect_to(members: &[Installation], flags: &mut Global) {
             (!is_taken).then_some((member, url.clone()))
         });
     let (usable, endpoints): (Vec<_>, Vec<_>) = usable.unzip();
-    let Some(first) =
-        usable.first().filter(|_| is_default_theirs || port_holder(&default).is_none())
-    else {
-        return;
-    };
-    flags.ui.note(format!("using this host's members at {}", endpoints.join(", ")));
-    (flags.endpoints, flags.has_endpoints) = (endpoints, true);
-    if flags.metrics_urls.is_empty() {
-        flags.metrics_urls = usable.iter().flat_map(|member| member.metrics_urls.clone()).collect();
+    if !is_default_theirs && port_holder(DEFAULT_ENDPOINT).is_some() {
+        return None;
     }
-    let Some(tls) = &first.tls else { return };
-    let text = |file: &Option<PathBuf>| file.as_ref().map(|file| file.display().to_string());
-    flags.cacert = flags.cacert.take().or(text(&tls.ca));
-    if flags.cert.is_none() {
-        (flags.cert, flags.key) = (text(&tls.cert), text(&tls.key));
+    let mut detected = ConnectionFlags::default();
+    detected.etcdctl.endpoints = endpoints;
+    detected.own.metrics_urls =
+        usable.iter().flat_map(|member| member.metrics_urls.clone()).collect();
+    if let Some(tls) = usable.first()?.tls.clone() {
+        detected.etcdctl.cacert = tls.ca;
+        detected.etcdctl.cert = tls.cert;
+        detected.etcdctl.key = tls.key;
     }
+    Some(given.clone().or(detected))
 }

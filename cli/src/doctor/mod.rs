@@ -5,7 +5,9 @@ mod endpoints;
 mod other_hosts;
 mod remote;
 mod run;
+mod session;
 mod text;
 mod upgrade;
 
-pub use run::{Args, UNKNOWN, run};
+pub use run::{Args, run, with_layout};
+pub use session::UNKNOWN;

@@ -20,7 +20,7 @@ use quorate_observe::{ClusterSnapshot, OtherHost};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
 
 use super::remote::{ARGUMENTS, PROBE, REPLY_PREFIX, Reply, Request, protocol};
-use crate::failure::{Failure, Outcome};
+use quorate_context::{Error, Result};
 
 /// Far longer than an examination takes, also with a slow container engine.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
@@ -44,7 +44,7 @@ pub(super) async fn examine(
     named: &[String],
     config: Option<PathBuf>,
     request: &Request,
-) -> Outcome<ClusterSnapshot> {
+) -> Result<ClusterSnapshot> {
     let person =
         io::stdin().is_terminal().then(|| Arc::new(Keyboard(ui.clone())) as Arc<dyn Person>);
     let release = Release {
@@ -86,10 +86,13 @@ pub(super) async fn examine(
     Ok(combine_views(own, hosts, &up))
 }
 
-fn named_hosts(lists: &[String]) -> Outcome<Vec<Visit>> {
+fn named_hosts(lists: &[String]) -> Result<Vec<Visit>> {
     let visit = |text: &str| match text.parse() {
         Ok(destination) => Ok(Visit { destination, address: None, name: None }),
-        Err(reason) => Err(Failure::bad_args(format!("invalid host {text:?} in --ssh: {reason}"))),
+        Err(reason) => Err(Error::new(
+            super::session::UNKNOWN,
+            format!("invalid host {text:?} in --ssh: {reason}"),
+        )),
     };
     lists.iter().flat_map(|list| quorate_input::split_list(list)).map(visit).collect()
 }

@@ -1,28 +1,41 @@
 //! The arguments of `doctor`, and its steps: observe, compare hashes, evaluate, print.
 
 use super::remote::{self, ForSsh, REPLY_PREFIX, Reply, Request};
-use super::{bundle, endpoints, text, upgrade};
-use crate::cli::Global;
-use crate::connect::Session;
-use crate::failure::{Failure, Outcome};
-use crate::print::Format;
+use super::session::{Format, Session, UNKNOWN};
+use super::{bundle, text, upgrade};
 use quorate_cluster::audit::{
     AuditOptions, Auditor, BackupSource, Comparison, Dated, Gap, HASH_TIMEOUT, Hashing, HostScope,
     Method, examine_host_alone,
 };
 use quorate_cluster::findings::{Report, Thresholds, evaluate};
-use quorate_context::Ui;
+use quorate_context::connection::{ConnectionFlags, Secret, unknown_etcdctl_variables};
+use quorate_context::{Context, Ui};
+use quorate_context::{Error, Result};
 use quorate_observe::{ClusterSnapshot, Collector, CollectorOptions, ONCE_INTERVAL};
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The exit code if the cluster could not be checked. It cannot be 1 or 2, which monitoring systems interpret as
-/// warning and critical.
-pub const UNKNOWN: u8 = 3;
+const EXAMPLES: &str = "\
+Examples:
+  quorate doctor
+  quorate doctor --ssh
+  quorate doctor --upgrade-to 3.6
+  quorate doctor --endpoints https://10.0.0.1:2379 --cacert ca.pem --bundle support.tar.gz";
 
-/// The default of `--command-timeout`. A member that takes longer counts as not responding, as in the dashboard.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The only flags in `-h`.
+const SHORT_HELP: [&str; 10] = [
+    "verbose",
+    "ssh",
+    "bundle",
+    "upgrade-to",
+    "endpoints",
+    "cacert",
+    "cert",
+    "key",
+    "user",
+    "write-out",
+];
 
 /// Audits the cluster and prints each problem with its evidence and a fix
 ///
@@ -35,10 +48,21 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Exit codes: 0 healthy, 1 warning, 2 critical, 3 unknown. Checks that could not run are listed, and do not affect the
 /// exit code. Use -w json for scripts.
 #[derive(clap::Args, Clone, Debug)]
+#[command(after_help = EXAMPLES, args_override_self = true)]
 pub struct Args {
     /// Also list the members, the details of notes, and every check
     #[arg(short, long)]
     verbose: bool,
+    /// Output format
+    #[arg(
+        short,
+        long,
+        visible_alias = "output",
+        value_enum,
+        default_value_t,
+        value_name = "FORMAT"
+    )]
+    write_out: Format,
     /// Also examine the other members' hosts, over ssh. Name hosts, comma-separated, to add them or to choose the user
     #[arg(long, value_name = "[USER@]HOST", num_args = 0..=1, default_missing_value = "", conflicts_with = "upgrade_to")]
     ssh: Vec<String>,
@@ -64,7 +88,7 @@ pub struct Args {
     #[arg(long, conflicts_with = "skip_hashes")]
     force_hashes: bool,
     /// If a member takes longer to hash, the remaining members are not hashed [default: 3s]
-    #[arg(long, value_name = "DURATION", value_parser = crate::cli::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = quorate_input::duration)]
     hash_timeout: Option<Duration>,
     /// The members' --heartbeat-interval in milliseconds, used as a latency threshold [default: this host's, or 100]
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=50_000))]
@@ -100,54 +124,58 @@ impl<'a> Diagnosis<'a> {
     }
 }
 
-pub async fn run(args: &Args, flags: Global, program: &'static str) -> Outcome {
-    let outcome = match args.for_ssh {
-        None => diagnose(args, flags, program).await,
-        Some(ForSsh::View) => send_view(args, flags, program).await.map(|()| 0),
+pub fn with_layout(command: clap::Command) -> clap::Command {
+    command.mut_args(|flag| {
+        let is_short = flag.get_long().is_some_and(|name| SHORT_HELP.contains(&name));
+        flag.hide_short_help(!is_short)
+    })
+}
+
+/// Returns the verdict's exit code.
+pub async fn run(args: &Args, context: &Context) -> Result<u8> {
+    for variable in unknown_etcdctl_variables() {
+        context.ui.warn(format!("{variable} is not a known setting"));
+    }
+    match args.for_ssh {
+        None => diagnose(args, context).await,
+        Some(ForSsh::View) => send_view(args, context).await.map(|()| 0),
         Some(ForSsh::Protocol) => {
-            flags.ui.print(remote::protocol());
+            context.ui.print(remote::protocol());
             Ok(0)
         }
-    };
-    match outcome {
-        Ok(0) => Ok(()),
-        Ok(code) => Err(Failure::silent(code)),
-        Err(failure) => Err(failure.with_code(UNKNOWN)),
     }
 }
 
 /// The other side of `--ssh`.
-async fn send_view(args: &Args, flags: Global, program: &'static str) -> Outcome {
+async fn send_view(args: &Args, context: &Context) -> Result<()> {
     let invalid = |error: serde_json::Error| {
-        Failure::new(UNKNOWN, format!("this flag is internal to --ssh: {error}"))
+        Error::new(UNKNOWN, format!("this flag is internal to --ssh: {error}"))
     };
-    let line = crate::input::read_line().unwrap_or_default();
+    let line = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
     let Request { user, password, compares_data } = serde_json::from_str(&line).map_err(invalid)?;
     let args = Args { skip_hashes: !compares_data, ..args.clone() };
-    let flags = Global { user, password, ..flags };
-    let ui = flags.ui.clone();
-    let tools = flags.place.program.clone();
-    let (view, _) =
-        look(&args, flags, program, (&Thresholds::default(), HostScope::WholeHost)).await;
-    let reply =
-        serde_json::to_string(&Reply { view: Box::new(view), program: tools }).map_err(invalid)?;
-    ui.print(format!("\n{REPLY_PREFIX}{reply}"));
+    let mut login = ConnectionFlags::default();
+    login.etcdctl.user = Some(Secret(user));
+    login.etcdctl.password = Some(Secret(password));
+    let context = &Context { connection: context.connection.with_flags(login), ..context.clone() };
+    let (view, _) = look(&args, context, (&Thresholds::default(), HostScope::WholeHost)).await;
+    let reply = Reply { view: Box::new(view), program: context.place.program.clone() };
+    context
+        .ui
+        .print(format!("\n{REPLY_PREFIX}{}", serde_json::to_string(&reply).map_err(invalid)?));
     Ok(())
 }
 
 /// The cluster and this host. A member that is down may be the very reason why there is no endpoint or certificate to use.
 async fn look(
     args: &Args,
-    mut flags: Global,
-    program: &'static str,
+    context: &Context,
     (thresholds, scope): (&Thresholds, HostScope),
-) -> (ClusterSnapshot, Outcome<Session>) {
-    endpoints::use_local_members(&mut flags).await;
-    let place = flags.place.clone();
-    let session = Session::open(flags, program).await;
+) -> (ClusterSnapshot, Result<Session>) {
+    let session = Session::open(context).await;
     let cluster = match &session {
         Ok(session) => observe(args, session, thresholds, scope).await,
-        Err(_) => examine_host_alone(scope, &place).await,
+        Err(_) => examine_host_alone(scope, &context.place).await,
     };
     (cluster, session)
 }
@@ -157,7 +185,7 @@ async fn with_other_hosts(
     args: &Args,
     own: ClusterSnapshot,
     session: Option<&Session>,
-) -> Outcome<ClusterSnapshot> {
+) -> Result<ClusterSnapshot> {
     let mut request = Request {
         compares_data: own.members.is_empty() && !args.skip_hashes,
         ..Request::default()
@@ -170,18 +198,15 @@ async fn with_other_hosts(
     super::other_hosts::examine(ui, own, &args.ssh, args.ssh_config.clone(), &request).await
 }
 
-async fn diagnose(args: &Args, flags: Global, program: &'static str) -> Outcome<u8> {
-    let ui = &flags.ui.clone();
-    let format = Format::parse(&flags.write_out)?;
-    if !matches!(format, Format::Simple | Format::Json) {
-        return Err(Failure::new(UNKNOWN, "doctor supports only -w simple and -w json"));
-    }
+async fn diagnose(args: &Args, context: &Context) -> Result<u8> {
+    let ui = &context.ui;
     let bundle = args.bundle.as_deref().map(bundle::Bundle::prepare).transpose()?;
     let [heartbeat, election] =
         [args.heartbeat_interval, args.election_timeout].map(|ms| ms.map(Duration::from_millis));
     let thresholds = Thresholds::for_timeouts(heartbeat, election);
-    let scope = if flags.has_endpoints { HostScope::Cluster } else { HostScope::WholeHost };
-    let (mut cluster, session) = Box::pin(look(args, flags, program, (&thresholds, scope))).await;
+    let is_named = context.connection.is_named() && !context.connection.flags().is_local();
+    let scope = if is_named { HostScope::Cluster } else { HostScope::WholeHost };
+    let (mut cluster, session) = Box::pin(look(args, context, (&thresholds, scope))).await;
     if !args.ssh.is_empty() {
         cluster = Box::pin(with_other_hosts(ui, args, cluster, session.as_ref().ok())).await?;
     }
@@ -190,7 +215,7 @@ async fn diagnose(args: &Args, flags: Global, program: &'static str) -> Outcome<
     if let (Some(target), Ok(session)) =
         (args.upgrade_to.filter(|_| !cluster.members.is_empty()), &session)
     {
-        return upgrade::run(target, diagnosis, session).await;
+        return upgrade::run(target, diagnosis, session, args.write_out).await;
     }
     let config = match session {
         Ok(session) => session.client.config().clone(),
@@ -198,14 +223,14 @@ async fn diagnose(args: &Args, flags: Global, program: &'static str) -> Outcome<
             return Err(failure);
         }
         Err(failure) => {
-            ui.note(failure.text);
+            ui.note(failure.message);
             quorate_client::Config::default()
         }
     };
-    ui.print(match format {
+    ui.print(match args.write_out {
         Format::Json => serde_json::to_string(&diagnosis)
-            .map_err(|error| Failure::new(UNKNOWN, format!("cannot encode the report: {error}")))?,
-        _ => text::for_terminal(&diagnosis, args.verbose),
+            .map_err(|error| Error::new(UNKNOWN, format!("cannot encode the report: {error}")))?,
+        Format::Simple => text::for_terminal(&diagnosis, args.verbose),
     });
     if let Some(bundle) = bundle {
         let path = bundle.write(&cluster, &thresholds, &config, scope).await?;
@@ -225,9 +250,9 @@ async fn observe(
     let polling = CollectorOptions {
         config: session.client.config().clone(),
         interval: ONCE_INTERVAL,
-        timeout: session.flags.command_timeout.unwrap_or(REQUEST_TIMEOUT),
-        metrics_urls: session.flags.metrics_urls.clone(),
-        place: session.place().clone(),
+        timeout: session.timeout,
+        metrics_urls: session.metrics_urls.clone(),
+        place: session.context.place.clone(),
     };
     let audit = AuditOptions {
         hashing: Hashing::Never,

@@ -161,7 +161,7 @@ fn long_name(shown: &str) -> &str {
 
 /// Go's message for an unknown command, with suggestions.
 fn unknown_command(definition: &Command, word: &str, arguments: &[OsString]) -> String {
-    let program = definition.get_name();
+    let program = definition.get_bin_name().unwrap_or_default();
     let quoted = crate::go::quote(word.as_bytes());
     let lower = word.to_lowercase();
     let near: Vec<&str> = definition

@@ -20,10 +20,6 @@ const CTL: &[&str] = &[
     "del /app/ --prefix",
     "detect",
     "detect -w json",
-    "doctor",
-    "doctor --ssh",
-    "doctor --upgrade-to 3.6",
-    "doctor --endpoints https://10.0.0.1:2379 --cacert ca.pem --bundle support.tar.gz",
     "downgrade cancel",
     "downgrade enable 3.6.0",
     "downgrade validate 3.6.0",
@@ -106,9 +102,9 @@ fn add_below(command: Command, parent: &str, program: &str) -> Command {
         return command;
     }
     let options = match (program, command.get_name()) {
-        (crate::UTL | quorate_advice::QUORATE, _) | (_, "completion") => String::new(),
+        (crate::UTL, _) | (_, "completion") => String::new(),
         (_, "detect") => format!(
-            "\n\nTo connect to the member, pass the flags on its `connect` line, or --local, to any command.\n\
+            "\n\nTo connect to the member, run a command without --endpoints, or pass the flags on its `connect` line.\n\
              `{program} options` lists all global options."
         ),
         _ => format!(
@@ -131,9 +127,11 @@ mod tests {
 
     #[test]
     fn every_example_parses() {
-        for program in [crate::PROGRAM, crate::UTL] {
-            for example in examples(program) {
-                let words = shlex::split(&format!("{program} {example}")).unwrap();
+        for program in [crate::IN_QUORATE, crate::UTL] {
+            let is_own =
+                |example: &&str| program == crate::UTL || !example.starts_with("completion");
+            for example in examples(program).filter(is_own) {
+                let words = shlex::split(&format!("ctl {example}")).unwrap();
                 let parsed = definition(program).try_get_matches_from(words);
                 assert!(parsed.is_ok(), "{program} {example}: {parsed:?}");
             }
@@ -142,7 +140,7 @@ mod tests {
 
     #[test]
     fn every_command_has_an_example() {
-        let mut pending = vec![definition(crate::PROGRAM)];
+        let mut pending = vec![definition(crate::IN_QUORATE)];
         while let Some(command) = pending.pop() {
             let name = command.get_name();
             let is_exempt = command.is_hide_set() || ["version", "options"].contains(&name);

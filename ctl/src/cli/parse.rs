@@ -1,36 +1,39 @@
-//! Parses etcdctl and etcdutl command lines, and the input lines of `txn` and `watch -i`.
+//! Parses the command lines of `quorate ctl`, etcdctl and etcdutl, and the input lines of `txn` and `watch -i`.
 
-use super::{Cli, CliError, Command, Utl, adapt, early_flags, environment, examples, in_quorate};
+use super::{Cli, CliError, Command, Utl, adapt, early_flags, environment, examples};
+use crate::{CTL, IN_QUORATE, UTL};
 use clap::error::ErrorKind;
-use clap::parser::ValueSource;
-use clap::{ArgMatches, CommandFactory, FromArgMatches};
-use quorate_advice::QUORATE;
+use clap::{ArgMatches, Args, CommandFactory, FromArgMatches};
+use quorate_context::Ui;
+use quorate_context::connection::{ConnectionFlags, EtcdctlFlags};
 use std::ffi::OsString;
+
+/// Commands that etcdctl lacks. They are removed when the binary is invoked as `etcdctl`, because
+/// they would make some of etcdctl's abbreviations ambiguous.
+const OWN_COMMANDS: [&str; 7] =
+    ["detect", "du", "hashkv", "migrate", "print-pem", "probe", "repair"];
 
 /// The clap definition for the binary when it is invoked as `program`.
 pub fn definition(program: &'static str) -> clap::Command {
     let command = match program {
-        crate::UTL => Utl::command(),
-        _ if crate::has_etcds_name(program) => without(Cli::command(), &OWN_COMMANDS),
-        _ => Cli::command(),
+        UTL => Utl::command(),
+        CTL => {
+            let flags = EtcdctlFlags::augment_args(clap::Command::new(""));
+            let flags = flags.get_arguments().cloned().map(adapt::with_go_values);
+            without(Cli::command().args(flags), &OWN_COMMANDS).mut_arg("endpoints", |flag| {
+                flag.help("Client URLs, comma-separated [default: 127.0.0.1:2379]")
+            })
+        }
+        _ => return with_go_syntax(ConnectionFlags::add_to(Cli::command())),
     };
-    let command = adapt::adapt(examples::add(command.name(program).bin_name(program), program));
-    match program {
-        crate::IN_QUORATE => in_quorate::rename(command),
-        QUORATE => in_quorate::for_doctor(command),
-        _ => command,
-    }
+    adapt::adapt(examples::add(command.name(program).bin_name(program), program))
 }
 
-/// Commands that etcdctl lacks. They are removed when the binary is invoked as `etcdctl`, because
-/// they would make some of etcdctl's abbreviations ambiguous.
-const OWN_COMMANDS: [&str; 8] =
-    ["detect", "doctor", "du", "hashkv", "migrate", "generate", "probe", "repair"];
-
-/// The commands that detect and use this host's member if the default endpoint fails. Only
-/// Quorate's own read-only commands do. etcdctl's commands need `--local`, so that an old script
-/// never gains access to a cluster that it could not reach before.
-const DETECTING: [&str; 2] = ["doctor", "du"];
+/// Completes `quorate ctl`, which has its connection flags already. `quorate` has the completion script.
+pub fn with_go_syntax(command: clap::Command) -> clap::Command {
+    let command = without(command, &["completion"]).name("ctl").bin_name(IN_QUORATE);
+    adapt::adapt(examples::add(command, IN_QUORATE))
+}
 
 /// A copy of `command` without the subcommands in `names`.
 fn without(command: clap::Command, names: &[&str]) -> clap::Command {
@@ -44,49 +47,71 @@ fn without(command: clap::Command, names: &[&str]) -> clap::Command {
         .subcommands(kept.cloned())
 }
 
-/// Parses an etcdutl command line. Fails like [`parse`].
-pub fn parse_utl(program: &'static str, arguments: &[OsString]) -> Result<Utl, CliError> {
-    Ok(parse_with(&definition(program), arguments)?.0)
+/// The first word is the program's name.
+pub fn parse_utl(words: &[OsString]) -> Result<Utl, CliError> {
+    Parser::alone(&definition(UTL)).typed(words)
 }
 
-/// Parses a command line and the environment. The first argument is the program name.
-///
-/// # Errors
-/// The command line is invalid, or it requests help.
-pub fn parse(program: &'static str, arguments: &[OsString]) -> Result<Cli, CliError> {
-    let definition = definition(program);
-    // etcdctl rejects `--version`, so accept it only under our own names.
-    let asks_version =
-        matches!(arguments, [_, word] if !crate::has_etcds_name(program) && word == "--version");
-    let version = [OsString::from(program), OsString::from("version")];
-    let arguments = if asks_version { &version } else { arguments };
-    // Parse twice: the first pass shows which flags are on the command line, and the second
-    // includes those from the environment.
-    let (_, matches) = parse_with::<Cli>(&definition, arguments)?;
-    let arguments = environment::complete(&definition, &matches, arguments)?;
-    let (mut cli, matches) = parse_with::<Cli>(&definition, &arguments)?;
-    cli.global.has_endpoints = matches.value_source("endpoints") == Some(ValueSource::CommandLine)
-        || !cli.global.discovery_srv.is_empty();
-    cli.global.detects = matches.subcommand_name().is_some_and(|name| DETECTING.contains(&name));
-    Ok(cli)
+/// Also reads the environment. The first word is the program's name.
+pub fn parse_etcdctl(words: &[OsString], ui: &Ui) -> Result<ArgMatches, CliError> {
+    Parser::alone(&definition(CTL)).with_variables(words, CTL, ui)
+}
+
+/// `words` start with `quorate ctl`.
+pub fn parse_in_tree(
+    tree: &clap::Command,
+    words: &[OsString],
+    ui: &Ui,
+) -> Result<ArgMatches, CliError> {
+    let (before, words) = words.split_at(1);
+    let own = tree.find_subcommand(&words[0]).unwrap_or(tree);
+    let version = [words[0].clone(), OsString::from("version")];
+    let words = if matches!(words, [_, word] if word == "--version") { &version } else { words };
+    Parser { root: tree, own, before }.with_variables(words, IN_QUORATE, ui)
 }
 
 /// Parses one input line of `txn` or `watch -i` as a command. Ignores the environment.
 pub fn parse_line(program: &'static str, words: &[OsString]) -> Result<Command, CliError> {
-    let arguments = [&[OsString::from(program)], words].concat();
-    Ok(parse_with::<Cli>(&definition(program), &arguments)?.0.command)
+    let words = [&[OsString::from(program)], words].concat();
+    Ok(Parser::alone(&definition(program)).typed::<Cli>(&words)?.command)
 }
 
-fn parse_with<T: FromArgMatches>(
-    definition: &clap::Command,
-    arguments: &[OsString],
-) -> Result<(T, ArgMatches), CliError> {
-    let matches = definition.clone().try_get_matches_from(arguments);
-    if matches.as_ref().is_err_and(|error| error.kind() == ErrorKind::UnknownArgument)
-        && let Some(moved) = early_flags::move_behind_command(definition, arguments)
-    {
-        return parse_with(definition, &moved);
+struct Parser<'a> {
+    root: &'a clap::Command,
+    /// `root`, or its command `ctl`.
+    own: &'a clap::Command,
+    /// The words before those of `own`.
+    before: &'a [OsString],
+}
+
+impl<'a> Parser<'a> {
+    fn alone(definition: &'a clap::Command) -> Self {
+        Self { root: definition, own: definition, before: &[] }
     }
-    let parsed = matches.and_then(|matches| Ok((T::from_arg_matches(&matches)?, matches)));
-    parsed.map_err(|error| CliError::from_clap(&error, definition, arguments))
+
+    fn typed<T: FromArgMatches>(&self, words: &[OsString]) -> Result<T, CliError> {
+        T::from_arg_matches(&self.matches(words)?)
+            .map_err(|error| CliError::from_clap(&error, self.own, words))
+    }
+
+    fn with_variables(
+        &self,
+        words: &[OsString],
+        program: &str,
+        ui: &Ui,
+    ) -> Result<ArgMatches, CliError> {
+        let matches = self.matches(words)?;
+        let completed = environment::complete(self.own, &matches, words, program, ui)?;
+        if completed == words { Ok(matches) } else { self.matches(&completed) }
+    }
+
+    fn matches(&self, words: &[OsString]) -> Result<ArgMatches, CliError> {
+        let matches = self.root.clone().try_get_matches_from([self.before, words].concat());
+        if matches.as_ref().is_err_and(|error| error.kind() == ErrorKind::UnknownArgument)
+            && let Some(moved) = early_flags::move_behind_command(self.own, words)
+        {
+            return self.matches(&moved);
+        }
+        matches.map_err(|error| CliError::from_clap(&error, self.own, words))
+    }
 }

@@ -53,12 +53,9 @@ pub enum Command {
     Hashkv(c::snapshot_file::HashArgs),
     /// Migrates a stopped etcd member's database to the schema of another release
     Migrate(c::data_dir::MigrateArgs),
-    Doctor(c::doctor::Args),
     Du(c::du::Args),
     Repair(c::repair::Args),
     Detect(c::detect::Args),
-    #[command(hide = true)]
-    Generate(c::generate::Args),
     #[command(hide = true)]
     PrintPem(c::print_pem::Args),
     #[command(hide = true)]

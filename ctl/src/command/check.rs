@@ -234,7 +234,7 @@ async fn data_scale(common: &Common, prefix: &str, session: &Session) -> Outcome
 /// Resident memory of the first endpoint's process, from its metrics.
 async fn resident_bytes(session: &Session) -> Outcome<f64> {
     let endpoint = session.endpoints().into_iter().next().unwrap_or_default();
-    let timeout = session.flags.command_timeout();
+    let timeout = session.command_timeout();
     let response = http_get(session.client.config(), &endpoint, "/metrics", timeout).await?;
     let text = response.text();
     let line = text.lines().find(|line| line.starts_with("process_resident_memory_bytes"));

@@ -2,20 +2,19 @@
 
 use super::snapshot_file::OfflineContext;
 use super::{
-    alarm, auth, check, check_disk, compaction, completion, data_dir, defrag, del, detect, doctor,
-    downgrade, du, elect, endpoint, generate, get, lease, lock, make_mirror, member, move_leader,
-    options, print_pem, probe, put, repair, role, snapshot, snapshot_file, txn, user, version,
-    watch,
+    alarm, auth, check, check_disk, compaction, completion, data_dir, defrag, del, detect,
+    downgrade, du, elect, endpoint, get, lease, lock, make_mirror, member, move_leader, options,
+    print_pem, probe, put, repair, role, snapshot, snapshot_file, txn, user, version, watch,
 };
 use crate::cli::{Cli, Command, Global, Utl, UtlCommand};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::{Format, Printer};
 use futures::future::join_all;
-use quorate_advice::Call;
 use quorate_client::try_connect;
 use quorate_cluster::findings::doctor_command;
-use quorate_context::Ui;
+use quorate_context::connection::Intent;
+use quorate_context::{Context, Ui};
 use quorate_observe::diagnose_rejection;
 use std::ffi::OsString;
 use std::time::Duration;
@@ -47,10 +46,15 @@ pub fn run_utl(ui: &Ui, utl: Utl, program: &'static str) -> Outcome {
 }
 
 /// Runs an `etcdctl` or `quorate ctl` command.
-pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Outcome {
+pub async fn run(
+    cli: Cli,
+    context: &Context,
+    program: &'static str,
+    arguments: &[OsString],
+) -> Outcome {
     let Cli { global, command } = cli;
-    let ui = &global.ui.clone();
-    let printer = Printer::from_flags(&global, program);
+    let ui = &context.ui;
+    let printer = Printer::from_flags(&global, ui, program);
     let offline = |printer| OfflineContext { printer, lock_timeout: Some(LOCK_TIMEOUT) };
     // Commands that need no cluster must work even if the connection flags are invalid.
     match command {
@@ -60,12 +64,11 @@ pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Out
                 Printer { ui: ui.clone(), format: Format::Simple, hex: false, is_compat: true };
             version::run(program, &printer.unwrap_or(plain))
         }
-        Command::Completion(args) => completion::run(ui, &args, crate::file_name(program)),
+        Command::Completion(args) => completion::run(ui, &args, program),
         Command::Detect(_) => detect::run(&printer?),
         Command::Options(_) => options::run(ui, program),
-        Command::Generate(args) => generate::run(&args, crate::file_name(program)),
         Command::PrintPem(args) => print_pem::run(ui, &args),
-        Command::Probe(_) => probe::run(global, program).await,
+        Command::Probe(_) => probe::run(&global, context, program).await,
         Command::Snapshot(snapshot::Args { action: snapshot::Action::File(action) }) => {
             snapshot_file::run(action, &offline(printer?))
         }
@@ -80,20 +83,22 @@ pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Out
         }
         Command::Hashkv(args) => snapshot_file::run_hash(args, &offline(printer?)),
         Command::Migrate(args) => data_dir::run_migrate(&args, &offline(printer?)),
-        // `doctor` has its own exit codes, also for invalid connection flags.
-        Command::Doctor(args) => doctor::run(&args, global, program).await,
-        command => Box::pin(connect_and_run(command, global, program, arguments)).await,
+        command => Box::pin(connect_and_run(command, &global, context, program, arguments)).await,
     }
 }
 
 async fn connect_and_run(
     command: Command,
-    global: Global,
+    global: &Global,
+    context: &Context,
     program: &'static str,
     arguments: &[OsString],
 ) -> Outcome {
-    let session = Session::open(global, program).await?;
-    options::show_settings(&session);
+    let intent = if matches!(command, Command::Du(_)) { Intent::Watch } else { Intent::Use };
+    let session = Session::open(global, context, intent, program).await?;
+    if global.debug {
+        options::show_settings(&session, global);
+    }
     let mut outcome = run_on_cluster(command, &session, arguments).await;
     if let Err(failure) = &mut outcome
         && failure.is_timeout
@@ -104,14 +109,6 @@ async fn connect_and_run(
         failure.code = exit::BAD_CONNECTION;
     }
     let Err(mut failure) = outcome else { return Ok(()) };
-    if failure.code != exit::BAD_ARGS && session.would_need_local().await {
-        let detect = Call::new(["ctl", "detect"]).as_root().line(session.place());
-        let local = Call::new(["ctl", "--local", "..."]).as_root().line(session.place());
-        failure.hint = format!(
-            "the member on this host does not accept the default endpoint and TLS settings. Run \
-             `{local}` to use its own, or `{detect}` to see them"
-        );
-    }
     // A script gets what etcdctl prints.
     if failure.is_unanswered && failure.hint.is_empty() && session.ui().is_stderr_terminal() {
         let doctor = doctor_command(session.client.config(), session.place());
@@ -176,10 +173,8 @@ async fn run_on_cluster(command: Command, session: &Session, arguments: &[OsStri
         | Command::Completion(_)
         | Command::Options(_)
         | Command::Detect(_)
-        | Command::Generate(_)
         | Command::PrintPem(_)
         | Command::Probe(_)
-        | Command::Doctor(_)
         | Command::Hashkv(_)
         | Command::Migrate(_) => Ok(()),
     }

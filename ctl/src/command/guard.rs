@@ -64,7 +64,7 @@ impl Guard {
         session.ui().survive_closed_stdout();
         Ok(Some(
             confirmed
-                .with_metrics_urls(session.flags.metrics_urls.clone())
+                .with_metrics_urls(session.metrics_urls.clone())
                 .with_place(session.place().clone()),
         ))
     }
@@ -97,13 +97,9 @@ pub async fn inspect(
     session: &Session,
     needs_comparison: impl FnOnce(&ClusterSnapshot) -> bool,
 ) -> Outcome<Arc<ClusterSnapshot>> {
-    let (config, metrics_urls) = (session.client.config().clone(), &session.flags.metrics_urls);
-    let collector = Collector::start_once(
-        config,
-        metrics_urls,
-        session.place(),
-        session.flags.command_timeout(),
-    );
+    let (config, metrics_urls) = (session.client.config().clone(), &session.metrics_urls);
+    let collector =
+        Collector::start_once(config, metrics_urls, session.place(), session.command_timeout());
     let cluster = collector.settle().await;
     if cluster.members.is_empty() {
         return Err(no_member_list(&cluster));

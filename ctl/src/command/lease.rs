@@ -110,7 +110,7 @@ async fn keep_alive(id: &[OsString], once: bool, session: &Session) -> Outcome {
     let lease = session.client.lease();
     if once {
         // The client retries until a member responds.
-        let after = session.flags.command_timeout();
+        let after = session.command_timeout();
         let renewed = tokio::time::timeout(after, lease.keep_alive_once(id)).await;
         let renewed = renewed.unwrap_or_else(|_| Err(session.client.timeout_error(after)));
         let response = renewed.map_err(bad_connection)?;

@@ -1,7 +1,7 @@
 //! `probe`: the image's health check. It is `endpoint health` for the member in the same container.
 //! Hidden, because only the image uses it.
 //!
-//! `--local` would not do: it rejects `ETCDCTL_ENDPOINTS`, needs a CA and a certificate that names
+//! `--local` would not do: it ignores `ETCDCTL_ENDPOINTS`, needs a CA and a certificate that names
 //! the listener, and ignores mounted certificates that belong to a user of the container's host.
 
 use super::endpoint;
@@ -9,40 +9,48 @@ use crate::cli::Global;
 use crate::connect::Session;
 use crate::failure::Outcome;
 use quorate_client::EtcdError;
+use quorate_context::Context;
+use quorate_context::connection::{ConnectionFlags, Intent};
 use quorate_host::installation::Installation;
 use quorate_net::MemberUrl;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 /// Checks the health of the member in this container
 #[derive(clap::Args, Debug)]
 pub struct Args {}
 
-pub async fn run(mut flags: Global, program: &'static str) -> Outcome {
-    let ui = flags.ui.clone();
-    if !flags.has_endpoints && !flags.local {
+pub async fn run(global: &Global, context: &Context, program: &'static str) -> Outcome {
+    let mut context = context.clone();
+    if !context.connection.is_named() {
         let found = quorate_host::installation::detect();
         match &found.installations[..] {
-            [member] => use_settings_of(member, &mut flags),
-            _ => found.problems.iter().map(ToString::to_string).for_each(|line| ui.note(line)),
+            [member] => {
+                let flags = flags_for(member, &context.connection.flags());
+                context.connection = context.connection.with_flags(flags);
+            }
+            _ => found.problems.iter().for_each(|problem| context.ui.note(problem)),
         }
     }
-    let session = Session::open(flags, program).await?;
+    let session = Session::open(global, &context, Intent::Use, program).await?;
     // The server checks a read's credentials only after a quorum has confirmed the read.
     let refusals = [EtcdError::PermissionDenied, EtcdError::UserNameIsEmpty];
     endpoint::health(&session.endpoints(), &session, &refusals).await
 }
 
-fn use_settings_of(member: &Installation, flags: &mut Global) {
-    let Some(url) = best_listener(member.value("listen-client-urls")) else { return };
+fn flags_for(member: &Installation, given: &ConnectionFlags) -> ConnectionFlags {
+    let mut flags = ConnectionFlags::default();
+    let Some(url) = best_listener(member.value("listen-client-urls")) else { return flags };
     if is_tls(&url) {
         // This is the member's own socket, so there is no identity to verify.
-        flags.insecure_skip_tls_verify = true;
-        flags.insecure_transport = false;
-        if flags.cert.is_none() {
-            (flags.cert, flags.key) = client_pair(member).unzip();
+        flags.etcdctl.insecure_skip_tls_verify = Some(true);
+        flags.etcdctl.insecure_transport = Some(false);
+        if given.etcdctl.cert.is_none() {
+            (flags.etcdctl.cert, flags.etcdctl.key) = client_pair(member).unzip();
         }
     }
-    flags.endpoints = vec![url];
+    flags.etcdctl.endpoints = vec![url];
+    flags
 }
 
 /// Prefers a listener that needs no certificate.
@@ -63,7 +71,7 @@ fn is_tls(url: &str) -> bool {
 }
 
 /// The detected client certificate and key, or else the member's own.
-fn client_pair(member: &Installation) -> Option<(String, String)> {
+fn client_pair(member: &Installation) -> Option<(PathBuf, PathBuf)> {
     let detected = member
         .tls
         .as_ref()
@@ -71,5 +79,5 @@ fn client_pair(member: &Installation) -> Option<(String, String)> {
     let own = [("client-cert-file", "client-key-file"), ("cert-file", "key-file")];
     let own = own.map(|(cert, key)| (member.value(cert), member.value(key)));
     let (cert, key) = detected.into_iter().chain(own).find(|(cert, _)| !cert.is_empty())?;
-    Some((cert.to_owned(), key.to_owned()))
+    Some((cert.into(), key.into()))
 }

@@ -77,7 +77,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     let (progress_tx, progress) = mpsc::channel(PROGRESS_MAX);
     let (_never_stopped, stop) = watch::channel(false);
     let runner = Runner::new(&session.client)
-        .with_metrics_urls(session.flags.metrics_urls.clone())
+        .with_metrics_urls(session.metrics_urls.clone())
         .with_place(session.place().clone());
     let ((record, result), ()) = tokio::join!(
         runner.run(confirmed, progress_tx, stop),

@@ -76,7 +76,7 @@ async fn save(target: &Path, endpoint: &str, session: &Session) -> Outcome<(Stri
     let start = Instant::now();
     let transfer = receive(&part, endpoint, session);
     // No default timeout, because a large snapshot can take a long time.
-    let (version, bytes) = match session.flags.command_timeout {
+    let (version, bytes) = match session.context.connection.flags().etcdctl.command_timeout {
         Some(limit) => tokio::time::timeout(limit, transfer).await.unwrap_or_else(|_| {
             Err(Failure { is_timeout: true, ..save_failure("context deadline exceeded") })
         })?,

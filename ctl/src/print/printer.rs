@@ -54,10 +54,10 @@ pub struct Printer {
 
 impl Printer {
     /// Fails if `--write-out` names an unknown format.
-    pub fn from_flags(flags: &Global, program: &str) -> Outcome<Printer> {
+    pub fn from_flags(flags: &Global, ui: &Ui, program: &str) -> Outcome<Printer> {
         let format = Format::parse(&flags.write_out)?;
         Ok(Printer {
-            ui: flags.ui.clone(),
+            ui: ui.clone(),
             format,
             hex: flags.hex,
             is_compat: crate::has_etcds_name(program),

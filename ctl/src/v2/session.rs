@@ -88,9 +88,10 @@ impl Session {
         let mut urls = Vec::new();
         if !domain.is_empty() {
             let service = variable("discovery-srv-name").unwrap_or_default();
-            urls = crate::discovery::look_up(&self.ui, &domain, &service, is_insecure)
-                .await
-                .map_err(|failure| Failure::general(failure.text))?;
+            let found = quorate_context::connection::discover(&domain, &service, is_insecure).await;
+            let found = found.map_err(Failure::general)?;
+            found.notes.iter().for_each(|note| self.ui.note(note));
+            urls = found.endpoints;
         }
         if urls.is_empty() {
             urls = quorate_input::split_list(&self.endpoints()).map(str::to_owned).collect();

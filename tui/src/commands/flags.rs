@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::file_config::from_home;
 use crate::style::printable;
+use quorate_context::connection::from_home;
 
 #[derive(Debug, Default)]
 pub struct Arguments {

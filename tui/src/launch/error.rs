@@ -5,10 +5,8 @@ use std::io;
 use std::path::PathBuf;
 
 use quorate_client::ClientError;
-use quorate_cluster::connection::TargetError;
 use quorate_kubernetes::ConfigError;
 
-use crate::cli::FlagError;
 use crate::file_config::FileError;
 use crate::keymap::KeymapError;
 use crate::replay::PlayError;
@@ -17,8 +15,6 @@ pub(super) type Result<T> = std::result::Result<T, LaunchError>;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LaunchError {
-    #[error(transparent)]
-    Flags(#[from] FlagError),
     #[error(transparent)]
     ConfigFile(#[from] FileError),
     #[error(transparent)]
@@ -31,17 +27,13 @@ pub(super) enum LaunchError {
     Json(#[from] serde_json::Error),
     #[error(transparent)]
     Time(#[from] PlayError),
+    /// It has the hint.
     #[error("{0}")]
-    Discovery(String),
-    /// `report` describes this host's member, and starts with a line break.
-    #[error("{cause}\nhint: {hint}{report}")]
-    NoCluster { cause: Box<TargetError>, hint: String, report: String },
+    Connection(quorate_context::Error),
     #[error("{0}")]
     Client(Box<ClientError>),
     #[error("wrong user or password")]
     WrongLogin,
-    #[error("to use --profile, start the dashboard without kubectl")]
-    ProfileInPlugin,
     #[error(
         "--open uses no cluster. To compare a file with a cluster, connect to it and enter :open --from-file FILE."
     )]
@@ -50,8 +42,6 @@ pub(super) enum LaunchError {
     Replay { record: PathBuf, source: PlayError },
     #[error("the recording does not cover that time")]
     TimeNotRecorded,
-    #[error("cannot write to {}", dir.display())]
-    Generate { dir: PathBuf, source: io::Error },
     #[error("cannot start the runtime")]
     Runtime(#[source] io::Error),
 }
@@ -61,5 +51,14 @@ impl LaunchError {
     pub(super) fn with_causes(&self) -> String {
         let chain = std::iter::successors(Some(self as &dyn Error), |&error| error.source());
         Vec::from_iter(chain.map(ToString::to_string)).join(": ")
+    }
+}
+
+impl From<LaunchError> for quorate_context::Error {
+    fn from(error: LaunchError) -> Self {
+        match error {
+            LaunchError::Connection(error) => error,
+            error => Self::new(1, error.with_causes()),
+        }
     }
 }

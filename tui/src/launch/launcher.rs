@@ -1,29 +1,26 @@
 //! Turns the flags into a session: the live dashboard, a replay, a file browser or one printed status.
 
-use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::ArgMatches;
-use clap::parser::ValueSource;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use quorate_advice::{Invocation, Place, own_path};
-use quorate_client::{Client, Config, Credentials, EtcdError};
+use quorate_advice::own_path;
+use quorate_client::{Client, Credentials, EtcdError};
 use quorate_cluster::audit::{AuditOptions, HostScope};
 use quorate_cluster::backups::{BackupReader, BackupStore};
-use quorate_cluster::connection::{Target, discover};
+use quorate_context::Context;
+use quorate_context::connection::{Chosen, Connection, ConnectionError, Intent, Origin, Profiles};
 use quorate_kubernetes::EncryptionConfig;
 use quorate_observe::CollectorOptions;
-use tokio::sync::OnceCell;
 
 use super::error::{LaunchError, Result};
 use super::print::{print, print_once};
 use crate::app::{Mode, Settings, World};
-use crate::cli::{Flags, generate};
-use crate::file_config::{self, FileConfig};
+use crate::cli::Flags;
+use crate::file_config::FileConfig;
 use crate::keymap::Keymap;
 use crate::overlays::Login;
 use crate::profile_picker::choose;
@@ -37,82 +34,58 @@ use crate::{file_browser, once, run};
 /// How long the exit waits for background work.
 const SHUTDOWN_LIMIT: Duration = Duration::from_millis(300);
 
-/// The parsed flags, and where each value came from.
-pub(super) struct Launcher<'a> {
-    invocation: &'a Invocation,
-    matches: ArgMatches,
+/// Makes the reader of a cluster's backups. The stores' code is in another crate.
+pub type ReaderFor = fn(&Context) -> Arc<dyn BackupReader>;
+
+/// Returns the exit code of a verdict, or of a signal.
+pub fn run(
     flags: Flags,
-    place: Place,
-    backup_reader: Arc<dyn BackupReader>,
-    /// The detected cluster, if the flags name none. It is chosen once, so that `:login` cannot change the cluster.
-    target: OnceCell<Target>,
+    context: &Context,
+    reader_for: ReaderFor,
+) -> quorate_context::Result<ExitCode> {
+    Ok(Launcher { flags, context, reader_for }.run()?)
 }
 
-impl<'a> Launcher<'a> {
-    pub(super) fn new(
-        invocation: &'a Invocation,
-        matches: ArgMatches,
-        flags: Flags,
-        backup_reader: Arc<dyn BackupReader>,
-    ) -> Self {
-        let place = Place::detect();
-        Self { invocation, matches, flags, place, backup_reader, target: OnceCell::new() }
+struct Launcher<'a> {
+    flags: Flags,
+    context: &'a Context,
+    reader_for: ReaderFor,
+}
+
+impl Launcher<'_> {
+    /// The name after `--profile`.
+    fn profile(&self) -> Option<&str> {
+        self.context.connection.sources().flags.own.profile.as_deref()
     }
 
-    /// Whether the flag is on the command line, rather than from a variable or a default.
-    fn is_typed(&self, flag: &str) -> bool {
-        self.matches.value_source(flag) == Some(ValueSource::CommandLine)
-    }
-
-    fn has_endpoints(&self) -> bool {
-        let source = self.matches.value_source("endpoints");
-        source.is_some_and(|source| source != ValueSource::DefaultValue)
-            || self.flags.etcdctl.discovery_srv.is_some()
-    }
-
-    /// Fills in the endpoints when no profile is used: from DNS SRV records, or by detection if the flags name none.
-    async fn find_endpoints(&self, mut config: Config) -> Result<Config> {
-        let flags = &self.flags.etcdctl;
-        if let Some(domain) = &flags.discovery_srv {
-            let found = discover(domain, &flags.discovery_srv_name, flags.insecure_discovery).await;
-            config.endpoints = found.map_err(LaunchError::Discovery)?.endpoints;
+    /// The command's own connection is chosen once, so that `:login` cannot change the cluster.
+    fn connection_for(&self, file: &FileConfig, name: Option<&str>) -> Result<Connection> {
+        let own = &self.context.connection;
+        match name.and_then(|name| file.profiles.get_key_value(name)) {
+            Some((name, profile)) => own.with_profile(name, profile).map_err(unusable),
+            None => Ok(own.clone()),
         }
-        if self.has_endpoints() {
-            return Ok(config);
-        }
-        match self.target.get_or_try_init(|| Target::choose_quietly(&config)).await {
-            Ok(target) => Ok(target.apply(config)),
-            Err(error) => {
-                let report = crate::report::of_this_host(&self.place).await;
-                let hint = error.hint().render(&self.place);
-                Err(LaunchError::NoCluster { cause: Box::new(error), hint, report })
+    }
+
+    /// A member that is down may be why there is no cluster to connect to, so the error describes this host.
+    async fn choose<'c>(&self, connection: &'c Connection) -> Result<&'c Chosen> {
+        match connection.choose(Intent::Watch).await {
+            Err(error @ ConnectionError::Target(_)) => {
+                let report = crate::report::of_this_host(&self.context.place).await;
+                let hint = error.hint().unwrap_or_default().then(report);
+                Err(LaunchError::Connection(error.into_error(1).hint(hint)))
             }
+            chosen => chosen.map_err(unusable),
         }
     }
 
-    /// How the cluster was chosen, if the flags did not name it.
-    fn detection_notes(&self) -> &[String] {
-        self.target.get().map_or(&[], |target| &target.notes)
-    }
-
-    pub(super) fn run(&self) -> Result<ExitCode> {
+    fn run(&self) -> Result<ExitCode> {
         let flags = &self.flags;
-        if let Some(dir) = &flags.generate {
-            generate(dir).map_err(|source| LaunchError::Generate { dir: dir.clone(), source })?;
-            return Ok(ExitCode::SUCCESS);
-        }
-        let default_path = file_config::default_path().unwrap_or_default();
-        let path = flags.config.as_ref().unwrap_or(&default_path);
-        let mut file = FileConfig::read(path, flags.config.is_some())?;
-        if self.place.workload().is_some() {
+        let path = flags.config.clone().unwrap_or_else(Profiles::default_path);
+        let mut file = FileConfig::read(&path, flags.config.is_some())?;
+        if self.context.place.workload().is_some() {
             // The plugin's tunnels lead to only one cluster.
-            if flags.profile.is_some() {
-                return Err(LaunchError::ProfileInPlugin);
-            }
             file.profiles.clear();
-        }
-        if let Some(name) = &flags.profile {
-            file.profile(name, path)?;
         }
         // There is little work, so two threads suffice and keep the dashboard's own load low.
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -128,13 +101,13 @@ impl<'a> Launcher<'a> {
                 return self.run_file_browser(path, &file).await;
             }
             if flags.check || flags.once || flags.output.is_some() {
-                let session = self.connect(&file, flags.profile.as_deref(), None).await?;
+                let session = self.connect(&file, self.profile(), None).await?;
                 // --check must print only one line, and monitoring systems merge stderr into stdout, so it omits the
                 // notes.
-                for note in self.detection_notes().iter().filter(|_| !flags.check) {
-                    let _ = writeln!(std::io::stderr(), "{}: {note}", self.invocation.name);
+                if let Some(chosen) = self.context.connection.chosen().filter(|_| !flags.check) {
+                    chosen.target.notes.iter().for_each(|note| self.context.ui.note(note));
                 }
-                return print_once(session, flags).await;
+                return print_once(session, flags, &self.context.ui).await;
             }
             Box::pin(self.run_dashboard(&file)).await
         });
@@ -147,11 +120,11 @@ impl<'a> Launcher<'a> {
     fn offline_world(&self, file: &FileConfig) -> Result<World> {
         let settings = Settings {
             file: self.flags.open.clone(),
-            thresholds: self.flags.thresholds(),
+            thresholds: self.flags.thresholds(None),
             hide: file.hide.clone(),
             encryption: EncryptionConfig::load(self.flags.encryption_config.as_deref())?,
             zone: TimeZone::system(),
-            place: self.place.clone(),
+            place: self.context.place.clone(),
             own_path: own_path(),
             ..Settings::new(Vec::new())
         };
@@ -162,13 +135,13 @@ impl<'a> Launcher<'a> {
 
     /// Browses a snapshot or a stopped member.
     async fn run_file_browser(&self, path: &Path, file: &FileConfig) -> Result<ExitCode> {
-        if self.is_typed("endpoints") {
+        if self.context.connection.sources().flags.names_cluster() {
             return Err(LaunchError::OpenWithEndpoints);
         }
         let world = self.offline_world(file)?;
         let mut signals = run::signals()?;
         let mut screen = Screen::take()?;
-        let reader = Arc::clone(&self.backup_reader);
+        let reader = (self.reader_for)(self.context);
         Ok(file_browser::run(path, world, reader, &mut screen, &mut signals).await?)
     }
 
@@ -184,7 +157,7 @@ impl<'a> Launcher<'a> {
         if flags.check || flags.once || flags.output.is_some() {
             let snapshot = player.seek(at.unwrap_or(last)).ok_or(LaunchError::TimeNotRecorded)?;
             world.now = snapshot.at;
-            return print(&once::app_with_snapshot(world, snapshot), flags);
+            return print(&once::app_with_snapshot(world, snapshot), flags, &self.context.ui);
         }
         let mut signals = run::signals()?;
         let mut screen = Screen::take()?;
@@ -198,16 +171,18 @@ impl<'a> Launcher<'a> {
     async fn run_dashboard(&self, file: &FileConfig) -> Result<ExitCode> {
         let flags = &self.flags;
         let (mut login, mut retained) = (None::<Login>, None::<Box<run::RetainedState>>);
-        let mut profile = flags.profile.clone();
-        let mut is_choosing =
-            profile.is_none() && !self.has_endpoints() && !file.profiles.is_empty();
+        let mut profile = self.profile().map(str::to_owned);
+        let mut is_choosing = !self.context.connection.is_named() && !file.profiles.is_empty();
         // Report invalid endpoints and TLS files before switching to the alternate screen.
         let mut first_session = match is_choosing {
             true => None,
             false => Some(self.connect(file, profile.as_deref(), None).await?),
         };
         // That this host's member was chosen is what the operator expects.
-        if let Some((session, target)) = first_session.as_mut().zip(self.target.get()) {
+        if let Some((session, chosen)) =
+            first_session.as_mut().zip(self.context.connection.chosen())
+        {
+            let target = &chosen.target;
             session.world.note = target.notes.first().filter(|_| target.member.is_none()).cloned();
         }
         let mut status_message = None::<String>;
@@ -278,52 +253,43 @@ impl<'a> Launcher<'a> {
         name: Option<&str>,
         login: Option<Login>,
     ) -> Result<Session> {
-        let mut flags = self.flags.clone();
+        let flags = &self.flags;
         let profile = name.and_then(|name| file.profiles.get(name));
-        if let Some(profile) = profile {
-            flags.apply_profile(profile, |flag| self.is_typed(flag));
-        }
-        let password = std::env::var("ETCDCTL_PASSWORD").ok();
-        let mut config = flags.config(password, self.is_typed("user"))?;
-        if profile.is_none() {
-            config = self.find_endpoints(config).await?;
-            if let Some(target) = self.target.get().filter(|_| flags.metrics_urls.is_empty()) {
-                flags.metrics_urls = target.metrics_urls().to_vec();
-            }
-        }
-        if !self.is_typed("timeout") {
-            flags.timeout = flags.timeout.max(flags.etcdctl.longest_timeout().unwrap_or_default());
-        }
+        let connection = self.connection_for(file, name)?;
+        let chosen = self.choose(&connection).await?;
+        let mut config = chosen.config().map_err(unusable)?;
+        let backup_reader =
+            (self.reader_for)(&Context { connection: connection.clone(), ..self.context.clone() });
         if let Some(Login { user, password }) = login {
             config.credentials = Some(Credentials::Password { user, password });
         }
         let settings = Settings {
             name: name.map(str::to_owned),
             interval: flags.refresh,
-            thresholds: flags.thresholds(),
+            thresholds: flags.thresholds(profile),
             hide: file.hide.clone(),
             encryption: EncryptionConfig::load(flags.encryption_config.as_deref())?,
             backup: profile.map_or_else(Vec::new, |profile| profile.backup.clone()),
             backup_source: profile.and_then(|profile| {
-                let store = BackupStore::of(&profile.backup, &self.backup_reader);
+                let store = BackupStore::of(&profile.backup, &backup_reader);
                 let named = profile.backup_status.as_deref().map(BackupSource::named);
                 named.or(store.map(BackupSource::Store))
             }),
             is_protected: profile.is_some_and(|profile| profile.protected),
             has_profiles: !file.profiles.is_empty(),
             zone: TimeZone::system(),
-            place: self.place.clone(),
+            place: self.context.place.clone(),
             own_path: own_path(),
             ..Settings::new(config.endpoints.clone())
         };
-        let host = if profile.is_some() || self.has_endpoints() {
-            HostScope::Cluster
-        } else {
+        let host = if chosen.origin == Origin::Host || chosen.target.member.is_some() {
             HostScope::WholeHost
+        } else {
+            HostScope::Cluster
         };
         let audit =
             AuditOptions { backup: settings.backup_source.clone(), host, ..Default::default() };
-        let mut world = World::new(settings, appearance(&flags, file), Timestamp::now());
+        let mut world = World::new(settings, appearance(flags, file), Timestamp::now());
         world.keymap = Keymap::with(&file.keys)?;
         if flags.write && !world.settings.is_protected {
             world.mode = Mode::Write;
@@ -331,16 +297,15 @@ impl<'a> Launcher<'a> {
         let options = CollectorOptions {
             config: config.clone(),
             interval: flags.refresh,
-            timeout: flags.timeout,
-            metrics_urls: flags.metrics_urls.clone(),
-            place: self.place.clone(),
+            timeout: flags.polling_timeout(&connection.sources().flags),
+            metrics_urls: chosen.metrics_urls(),
+            place: self.context.place.clone(),
         };
         let client =
             Client::connect(config).await.map_err(|error| LaunchError::Client(Box::new(error)))?;
         let limit = flags.record_limit.saturating_mul(1 << 20);
         let record = flags.record.clone().map(|path| (path, limit));
         let notes = flags.notes.clone();
-        let backup_reader = Arc::clone(&self.backup_reader);
         Ok(Session {
             world,
             options,
@@ -352,6 +317,10 @@ impl<'a> Launcher<'a> {
             status_message: None,
         })
     }
+}
+
+fn unusable(error: ConnectionError) -> LaunchError {
+    LaunchError::Connection(error.into_error(1))
 }
 
 fn appearance(flags: &Flags, file: &FileConfig) -> Appearance {

@@ -1,10 +1,7 @@
-//! Starts the dashboard from a command line.
+//! Starts the dashboard from its flags.
 
-mod entry;
 mod error;
-mod help;
 mod launcher;
 mod print;
 
-pub use entry::run;
-pub use help::quorate_definition;
+pub use launcher::run;

@@ -14,12 +14,12 @@ use crate::workers::BackupSource;
 use crate::{export, once};
 
 /// The exit code of `--check` if the cluster was not checked. Monitoring reads 1 and 2 as cluster states.
-pub(super) const UNKNOWN_EXIT_CODE: u8 = 3;
+const UNKNOWN_EXIT_CODE: u8 = 3;
 
 /// The output width of `--once` without a terminal.
 const TEXT_WIDTH: u16 = 120;
 
-pub(super) async fn print_once(mut session: Session, flags: &Flags) -> Result<ExitCode> {
+pub(super) async fn print_once(mut session: Session, flags: &Flags, ui: &Ui) -> Result<ExitCode> {
     // Monitoring runs this every minute, which is too often to list an object store.
     session.audit.backup.take_if(|source| matches!(source, BackupSource::Store(_)));
     let thresholds = &session.world.settings.thresholds;
@@ -34,11 +34,10 @@ pub(super) async fn print_once(mut session: Session, flags: &Flags) -> Result<Ex
     let snapshot = Box::pin(examination).await;
     let mut world = session.world;
     world.now = Timestamp::now();
-    print(&once::app_with_snapshot(world, snapshot), flags)
+    print(&once::app_with_snapshot(world, snapshot), flags, ui)
 }
 
-pub(super) fn print(app: &App, flags: &Flags) -> Result<ExitCode> {
-    let ui = Ui::default();
+pub(super) fn print(app: &App, flags: &Flags, ui: &Ui) -> Result<ExitCode> {
     let has_responded = app.world.cluster.cluster_id.last().is_some();
     let mut code = if has_responded { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     let text = match flags.output {

@@ -34,9 +34,9 @@ mod wide_characters;
 use std::collections::BTreeMap;
 
 use quorate_advice::{Place, Program};
+use quorate_context::connection::Profile;
 use quorate_observe::{ClusterSnapshot, Value, samples};
 use quorate_tui::app::Message;
-use quorate_tui::file_config::Profile;
 use quorate_tui::profile_picker;
 use quorate_tui::style::{Appearance, Colours, ThemeName};
 use quorate_tui::widgets::List;

@@ -9,7 +9,7 @@ use super::argument::KeyArgument;
 use super::history::HistoryCommand;
 use super::restore::RestoreKeysCommand;
 use super::source::{Point, SourceFlags};
-use crate::cli::flags::{ClusterFlags, OptionalStoreFlags};
+use crate::cli::flags::OptionalStoreFlags;
 
 pub struct BringBack {
     pub prefix: String,
@@ -17,7 +17,6 @@ pub struct BringBack {
     pub includes_changed: bool,
     pub point: Point,
     pub store: OptionalStoreFlags,
-    pub cluster: ClusterFlags,
     pub spool_dir: PathBuf,
 }
 
@@ -25,9 +24,9 @@ impl BringBack {
     /// For the live cluster, `history` finds the mistake, and prints the command that undoes it. For an earlier state,
     /// `restore-keys` runs.
     pub async fn run(self, context: &Context) -> Result<()> {
-        let Self { prefix, includes_changed, point, store, cluster, spool_dir } = self;
+        let Self { prefix, includes_changed, point, store, spool_dir } = self;
         let keys = KeyArgument::of_prefix(prefix);
-        let source = SourceFlags { encryption_config: None, point, spool_dir, store, cluster };
+        let source = SourceFlags { encryption_config: None, point, spool_dir, store };
         if source.point.live {
             let history = HistoryCommand::new(keys, !includes_changed, source);
             Box::pin(history.run(context)).await

@@ -113,11 +113,10 @@ impl Side {
 impl DiffCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         let ui = &context.ui;
-        let place = &context.place;
         let (selection, flags) = (self.keys.selection()?, &self.source);
-        let from = flags.open(&flags.point, &selection, place).await?;
+        let from = flags.open(&flags.point, &selection, context).await?;
         let old = from.entries(&selection).await?;
-        let to = flags.open(&self.to.point(&flags.point, &from), &selection, place).await?;
+        let to = flags.open(&self.to.point(&flags.point, &from), &selection, context).await?;
         let new = to.entries(&selection).await?;
         if let Some((first, second)) = from.cluster_id.zip(to.cluster_id).filter(|(a, b)| a != b) {
             ui.note(format!("The states belong to different clusters: {first:x} and {second:x}."));

@@ -38,10 +38,9 @@ pub struct ExportCommand {
 impl ExportCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         let ui = &context.ui;
-        let place = &context.place;
         let Some(namespace) = self.namespace.namespace() else { return Ok(()) };
         let selection = Selection::namespace(namespace.clone());
-        let source = self.source.open(&self.source.point, &selection, place).await?;
+        let source = self.source.open(&self.source.point, &selection, context).await?;
         let (objects, mut problems) = self.read(ui, &source, &namespace).await?;
         let export = Export::new(objects);
         let secrets =

@@ -96,9 +96,8 @@ impl HistoryCommand {
 
     pub async fn run(self, context: &Context) -> Result<()> {
         let ui = &context.ui;
-        let place = &context.place;
         let namespace = self.keys.namespace.namespace();
-        let (listing, source) = Box::pin(self.read(namespace.as_ref(), place)).await?;
+        let (listing, source) = Box::pin(self.read(namespace.as_ref(), context)).await?;
         let notes = notes(&listing, &source);
         if ui.is_json() {
             let events = listing.events.iter().map(|(event, undo)| event_json(event, undo.clone()));
@@ -128,7 +127,7 @@ impl HistoryCommand {
     async fn read(
         &self,
         namespace: Option<&Namespace>,
-        place: &Place,
+        context: &Context,
     ) -> Result<(Listing, Source)> {
         let point = &self.source_flags.point;
         let default_since = || point.time.unwrap_or_else(Timestamp::now) - DEFAULT_REACH;
@@ -144,18 +143,18 @@ impl HistoryCommand {
             limit: self.limit,
             groups_revisions: !self.by_revision,
         };
-        let mut newest = self.source_flags.open_history(point, query, place).await?;
+        let mut newest = self.source_flags.open_history(point, query, context).await?;
         let mut listing = Listing::default();
-        self.prepend_window(&newest, &mut listing, place).await?;
+        self.prepend_window(&newest, &mut listing, &context.place).await?;
         let mut earlier = newest.earlier.clone().zip(newest.base);
         while let Some((point, (_, read_since))) = earlier {
-            let older = match self.source_flags.open_history(&point, query, place).await {
+            let older = match self.source_flags.open_history(&point, query, context).await {
                 Ok(older) => older,
                 // The list could not show more, and its notes say where it starts.
                 Err(_) if listing.events.len() >= self.limit => break,
                 Err(error) => return Err(unread_before(read_since, error)),
             };
-            self.prepend_window(&older, &mut listing, place).await?;
+            self.prepend_window(&older, &mut listing, &context.place).await?;
             earlier = older.earlier.zip(older.base);
         }
         match newest.shortfall.take() {

@@ -3,7 +3,6 @@
 use std::ffi::OsString;
 
 use clap::Args;
-use quorate_advice::Place;
 use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
 use quorate_context::{Context, Ui};
@@ -29,9 +28,8 @@ pub struct KeysCommand {
 impl KeysCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         let ui = &context.ui;
-        let place = &context.place;
         let selection = self.keys.selection()?;
-        let source = self.source.open(&self.source.point, &selection, place).await?;
+        let source = self.source.open(&self.source.point, &selection, context).await?;
         let entries = source.entries(&selection).await?;
         if ui.is_json() {
             let mut list = JsonList::begin(ui, &json!({"source": source.facts}), "keys");
@@ -74,8 +72,7 @@ pub struct GetCommand {
 impl GetCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         let ui = &context.ui;
-        let place = &context.place;
-        let (source, entry) = self.find(place).await?;
+        let (source, entry) = self.find(context).await?;
         let stored = source.view.value(&entry).await?;
         let mut value = Shown::new(&entry.key, stored, self.value_flags, &source.encryption);
         if self.raw {
@@ -121,7 +118,7 @@ impl GetCommand {
     }
 
     /// Opens the source, and finds the one key that the arguments name.
-    async fn find(&self, place: &Place) -> Result<(Source, Entry)> {
+    async fn find(&self, context: &Context) -> Result<(Source, Entry)> {
         let namespace = self.namespace.namespace();
         let key = match (&self.key, &namespace) {
             (None, Some(namespace)) => namespace.key(),
@@ -131,7 +128,7 @@ impl GetCommand {
             Some(namespace) => Selection::namespace(namespace.clone()),
             None => exact_key(key.clone())?,
         };
-        let source = self.source.open(&self.source.point, &selection, place).await?;
+        let source = self.source.open(&self.source.point, &selection, context).await?;
         let mut found = source.entries(&selection).await?;
         found.retain(|entry| {
             namespace.as_ref().is_none_or(|namespace| is_named(namespace, &entry.key, &key))

@@ -7,11 +7,10 @@ use std::collections::{BTreeMap, HashSet};
 use std::ops::RangeInclusive;
 
 use jiff::Timestamp;
-use quorate_advice::Place;
 use quorate_advice::text::{ago, printable};
 use quorate_backup::catalogue::BackupSelector;
 use quorate_backup::error::{BackupError, Result};
-use quorate_context::{Menu, Ui};
+use quorate_context::{Context, Menu};
 use quorate_keyspace::history::Event;
 use quorate_keyspace::{ChangeKind, Namespace, Selection};
 
@@ -34,8 +33,7 @@ pub struct Search<'a> {
     pub selection: &'a Selection,
     pub namespace: Option<Namespace>,
     pub has_prefix: bool,
-    pub place: &'a Place,
-    pub ui: &'a Ui,
+    pub context: &'a Context,
 }
 
 struct Candidate {
@@ -58,8 +56,11 @@ impl Search<'_> {
     pub async fn choose(&self) -> Result<Undo> {
         let point = Point { live: true, ..Point::default() };
         // The cluster's history comes first, because the next compaction may remove it.
-        let live =
-            self.flags.open_history(&point, self.query(), self.place).await.map_err(no_history)?;
+        let live = self
+            .flags
+            .open_history(&point, self.query(), self.context)
+            .await
+            .map_err(no_history)?;
         let recent = self.candidates(&live).await.map_err(no_history)?;
         let mut recorded = Recorded::default();
         let mut store_error = None;
@@ -81,9 +82,9 @@ impl Search<'_> {
         match store_error {
             Some(error) if needs_backups => return Err(error),
             // The cluster's history may soon be compacted, so its changes are offered.
-            Some(error) => self.ui.note(format!(
+            Some(error) => self.context.ui.note(format!(
                 "Older changes are not listed, because the backups cannot be read: {}",
-                error.explain().render(self.place)
+                error.explain().render(&self.context.place)
             )),
             None if recorded.has_backups && needs_backups => {
                 return Box::pin(self.search_backups(&live)).await;
@@ -106,7 +107,7 @@ impl Search<'_> {
             menu.add("Search older backups for keys that are missing now", None);
         }
         match menu
-            .ask(self.ui, "Which change do you want to undo?")
+            .ask(&self.context.ui, "Which change do you want to undo?")
             .ok_or(BackupError::Cancelled)?
         {
             Some(undo) => Ok(undo),
@@ -135,7 +136,7 @@ impl Search<'_> {
         let query = self.query();
         let mut next = Some(self.newest_recorded(live));
         while let Some(point) = next {
-            let source = self.flags.open_history(&point, query, self.place).await?;
+            let source = self.flags.open_history(&point, query, self.context).await?;
             recorded.has_backups = true;
             let older = self.candidates(&source).await?;
             recorded.candidates = merge(older, std::mem::take(&mut recorded.candidates));
@@ -197,7 +198,7 @@ impl Search<'_> {
         let scope = self.newest_recorded(live).cluster_id;
         let mut next = Some(named(self.flags.newest_backup(scope.as_deref()).await?));
         while let Some(point) = next {
-            let backup = self.flags.open(&point, self.selection, self.place).await?;
+            let backup = self.flags.open(&point, self.selection, self.context).await?;
             next = backup.older_backup.clone().map(named);
             if self.is_terminating(&backup).await? {
                 continue;
@@ -218,7 +219,7 @@ impl Search<'_> {
                 menu.add("Search older backups", false);
             }
             if menu
-                .ask(self.ui, "Which change do you want to undo?")
+                .ask(&self.context.ui, "Which change do you want to undo?")
                 .ok_or(BackupError::Cancelled)?
             {
                 return Ok(Undo::all_before(backup.view.revision() + 1, &backup));

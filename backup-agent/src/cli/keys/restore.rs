@@ -136,7 +136,6 @@ impl RestoreKeysCommand {
     pub async fn run(mut self, context: &Context) -> Result<()> {
         let ui = &context.ui;
         ui.survive_closed_stdout();
-        let place = &context.place;
         let is_new = self.resume.is_none() && self.undo.is_none();
         if self.source.point.from_file.as_deref().is_some_and(is_saved_deletion) {
             // The file has exactly what one deletion removed, so all of it comes back by default.
@@ -149,17 +148,17 @@ impl RestoreKeysCommand {
         }
         let may_ask = !self.yes && !ui.is_json() && ui.is_interactive();
         if is_new && may_ask && !self.source.point.is_specified() {
-            Box::pin(self.choose_change(ui, place)).await?;
+            Box::pin(self.choose_change(context)).await?;
         }
-        Box::pin(self.restore(ui, place)).await
+        Box::pin(self.restore(context)).await
     }
 
     /// Completes the arguments with those that undo the change which the operator picks.
-    async fn choose_change(&mut self, ui: &Ui, place: &Place) -> Result<()> {
+    async fn choose_change(&mut self, context: &Context) -> Result<()> {
         let selection = &self.selection()?;
         let namespace = self.keys.namespace.namespace();
         let has_prefix = self.keys.prefix.is_some();
-        let search = Search { flags: &self.source, selection, namespace, has_prefix, place, ui };
+        let search = Search { flags: &self.source, selection, namespace, has_prefix, context };
         let undo = search.choose().await?;
         self.source.point = undo.point;
         match undo.keys {
@@ -192,8 +191,9 @@ impl RestoreKeysCommand {
         Ok(selection)
     }
 
-    async fn restore(&self, ui: &Ui, place: &Place) -> Result<()> {
-        let client = self.source.cluster.connect().await?;
+    async fn restore(&self, context: &Context) -> Result<()> {
+        let Context { ui, place, connection } = context;
+        let client = crate::cli::cluster::connect(connection).await?;
         let safeguards = Safeguards {
             encryption: api_server::encryption(&self.source, &client)?,
             controllers_restarted: self.controllers_restarted,
@@ -208,7 +208,7 @@ impl RestoreKeysCommand {
                 let progress = Progress::labelled("reading keys");
                 (Box::pin(Plan::undo(Journal::open(path)?, &client, &progress)).await?, None)
             }
-            None => Box::pin(self.plan(&client, place))
+            None => Box::pin(self.plan(&client, context))
                 .await
                 .map(|(plan, source)| (plan, Some(source)))?,
         };
@@ -296,10 +296,10 @@ impl RestoreKeysCommand {
         self.execute(Work { journal, restart, document }, client, safeguards, ui, place).await
     }
 
-    async fn plan(&self, client: &Client, place: &Place) -> Result<(Plan, Source)> {
+    async fn plan(&self, client: &Client, context: &Context) -> Result<(Plan, Source)> {
         let (mut selection, point) = (self.selection()?, &self.source.point);
         self.check_point(point)?;
-        let source = self.source.open_until(point, &selection, self.deleted_until, place).await?;
+        let source = self.source.open_until(point, &selection, self.deleted_until, context).await?;
         let progress = Progress::labelled("reading keys");
         if self.deleted_until.is_some() {
             selection =

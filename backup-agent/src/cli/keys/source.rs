@@ -21,12 +21,13 @@ use quorate_backup::resolve::{Listing, Request, Target, find_backup, open_view, 
 use quorate_backup::snapshot::blocking;
 use quorate_backup::system::progress::Progress;
 use quorate_backup::system::spool::Spool;
+use quorate_context::Context;
 use quorate_keyspace::history::{self, History, Reader};
 use quorate_keyspace::{Entry, FileView, LiveView, Namespace, Selection, View};
 use quorate_kubernetes::EncryptionConfig;
 use serde::Serialize;
 
-use crate::cli::flags::{ClusterFlags, OptionalStoreFlags};
+use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::print;
 use crate::cli::selection::{parse_time, required_store};
 
@@ -42,8 +43,6 @@ pub struct SourceFlags {
     pub spool_dir: PathBuf,
     #[command(flatten)]
     pub store: OptionalStoreFlags,
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
 }
 
 /// With nothing set, this is the newest state in the store.
@@ -234,9 +233,9 @@ impl SourceFlags {
         &self,
         point: &Point,
         selection: &Selection,
-        place: &Place,
+        context: &Context,
     ) -> Result<Source> {
-        self.open_until(point, selection, None, place).await
+        self.open_until(point, selection, None, context).await
     }
 
     /// Like [`SourceFlags::open`], with the changes up to a later revision.
@@ -245,9 +244,9 @@ impl SourceFlags {
         point: &Point,
         selection: &Selection,
         until: Option<i64>,
-        place: &Place,
+        context: &Context,
     ) -> Result<Source> {
-        self.open_with(point, selection, Reach { query: None, until }, place).await
+        self.open_with(point, selection, Reach { query: None, until }, context).await
     }
 
     /// Lists the changes that led to `point`. In a store, the view is valid only for the Namespace object.
@@ -255,14 +254,14 @@ impl SourceFlags {
         &self,
         point: &Point,
         query: Query<'_>,
-        place: &Place,
+        context: &Context,
     ) -> Result<Source> {
         let reach = Reach { query: Some(query), until: None };
         if !point.live && point.path().is_none() {
             let viewed = Selection::Keys(query.namespace.map(Namespace::key).into_iter().collect());
-            return self.open_with(point, &viewed, reach, place).await;
+            return self.open_with(point, &viewed, reach, context).await;
         }
-        let mut source = self.open(point, query.selection, place).await?;
+        let mut source = self.open(point, query.selection, context).await?;
         let progress = quorate_keyspace::Progress::labelled("reading changes");
         let options = query.options(point, 0);
         source.history =
@@ -275,17 +274,21 @@ impl SourceFlags {
         point: &Point,
         selection: &Selection,
         reach: Reach<'_>,
-        place: &Place,
+        context: &Context,
     ) -> Result<Source> {
         let encryption = self.encryption()?;
         let mut source = match point.path() {
             Some(path) => self.open_path(path, point.from_data_dir.is_some()).await?,
             None if point.live => {
-                let view = LiveView::pin(&self.cluster.connect().await?, selection).await?;
+                let view = LiveView::pin(
+                    &crate::cli::cluster::connect(&context.connection).await?,
+                    selection,
+                )
+                .await?;
                 let cluster_id = Some(view.cluster_id());
                 Source { cluster_id, ..Source::new(View::Live(view), None) }
             }
-            None => Box::pin(self.open_store(point, selection, reach, place)).await?,
+            None => Box::pin(self.open_store(point, selection, reach, &context.place)).await?,
         };
         source.encryption = encryption;
         source.opened = point.clone();

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use quorate_backup::store::StoreList;
 use quorate_backup::system::secret::read_text;
+use quorate_context::connection::ConnectionFlags;
 use quorate_control::ssh::Destination;
 use quorate_control::{Host, program};
 use quorate_host::installation::{cluster_files, detect};
@@ -14,7 +15,7 @@ use quorate_recovery::host::{OwnCommand, has_backup_service};
 use serde::{Deserialize, Serialize};
 
 use super::remote_command::run;
-use crate::cli::service::{self, CLUSTER_SETTINGS, UNIT};
+use crate::cli::service::{self, UNIT};
 use crate::cli::setup::require_usable_directory;
 use crate::cli::variables::variable;
 
@@ -124,8 +125,8 @@ fn of_service() -> Result<BTreeMap<String, String>> {
     })?;
     let mut variables = service::variables(&service)?;
     // `setup` detects the other host's member and TLS files, and does not take a config file.
-    for flag in CLUSTER_SETTINGS.into_iter().chain(["config"]) {
-        variables.remove(&variable(flag));
+    for flag in ConnectionFlags::setting_names().into_iter().chain(["config".to_owned()]) {
+        variables.remove(&variable(&flag));
     }
     variables.retain(|name, _| !name.starts_with("ETCDCTL_"));
     Ok(variables)

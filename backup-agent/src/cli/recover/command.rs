@@ -51,8 +51,9 @@ impl RecoverCommand {
         let output = context.ui.format();
         let place = &context.place;
         self.check()?;
+        context.connection.require_this_host().await.map_err(crate::cli::cluster::convert)?;
         let options = &self.options(place.clone());
-        let terminal = &Terminal::new(&context.ui, &self.access, Some(&self.store), self.yes);
+        let terminal = &Terminal::new(context, Some(&self.store), self.yes);
         if options.is_manual() || Pod::from_env()?.is_none() {
             return self.guide(options, terminal, output).await;
         }

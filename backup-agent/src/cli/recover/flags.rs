@@ -14,7 +14,7 @@ use quorate_recovery::{
     data_dir_of,
 };
 
-use crate::cli::flags::{AccessFlags, OptionalStoreFlags};
+use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::prompt::is_interactive;
 use crate::cli::selection::parse_time;
 
@@ -158,8 +158,6 @@ pub struct RecoverCommand {
     no_store: bool,
     #[command(flatten)]
     pub(super) store: OptionalStoreFlags,
-    #[command(flatten)]
-    pub(super) access: AccessFlags,
 }
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]

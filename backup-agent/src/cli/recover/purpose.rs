@@ -2,7 +2,8 @@
 
 use quorate_advice::{Flag, Scratch};
 use quorate_context::Context;
-use quorate_input::{environment, split_list, tidy};
+use quorate_context::connection::ConnectionFlags;
+use quorate_input::{environment, tidy};
 use quorate_recovery::chart::{Pod, VOLUME};
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::situation::Growth;
@@ -92,10 +93,10 @@ impl Dialogue<'_> {
         let store = self.terminal.store_flags(options.typed_store())?;
         let mut place = options.place.clone();
         place.flags.scratch = Scratch::SpoolDir;
-        // `recover` has no flags for these two.
-        let setting = |flag| environment::var(&variable(flag)).unwrap_or_default();
-        let mut endpoints = Vec::from_iter(split_list(&setting("endpoints")).map(str::to_owned));
-        let mut spool_dir = match tidy(&setting("spool-dir")).value {
+        let mut connection = self.terminal.connection.clone();
+        // `recover` has no flag for this.
+        let setting = environment::var(&variable("spool-dir")).unwrap_or_default();
+        let mut spool_dir = match tidy(&setting).value {
             "" => std::env::temp_dir(),
             directory => directory.into(),
         };
@@ -103,7 +104,9 @@ impl Dialogue<'_> {
         if let Some(pod) = Pod::from_env()? {
             std::env::set_current_dir(VOLUME)
                 .map_err(RecoveryError::io("enter", VOLUME.as_ref()))?;
-            endpoints = vec![pod.client_url()];
+            let mut member = ConnectionFlags::default();
+            member.etcdctl.endpoints.push(pod.client_url());
+            connection = connection.with_flags(member);
             spool_dir = VOLUME.into();
             let name = "endpoints".to_owned();
             place.flags.cluster.push(Flag { name, value: pod.client_url(), is_supplied: false });
@@ -113,10 +116,9 @@ impl Dialogue<'_> {
             includes_changed,
             point: point(options),
             store: store.ok_or_else(RecoveryError::no_store)?,
-            cluster: self.terminal.cluster_flags(endpoints),
             spool_dir,
         };
-        keys.run(&Context { ui: self.terminal.ui.clone(), place }).await?;
+        keys.run(&Context { ui: self.terminal.ui.clone(), place, connection }).await?;
         Ok(Reply::Done(Task::Nothing(String::new())))
     }
 }

@@ -14,16 +14,12 @@ use serde::Serialize;
 
 use super::screen::{next_text, plan_text, say, warnings};
 use super::terminal::Terminal;
-use crate::cli::flags::{AccessFlags, Output};
+use crate::cli::flags::Output;
 use crate::cli::print;
 use crate::cli::prompt::ask_or_leave;
 
 #[derive(Args, Debug)]
 pub struct RejoinCommand {
-    /// Client URLs of the cluster to join, comma-separated [default: the members listed in this host's settings and old
-    /// data]
-    #[arg(long, value_delimiter = ',', value_name = "URL")]
-    endpoints: Vec<String>,
     /// Names or IDs of failed members to remove, comma-separated [default: the member with this host's name or peer URL; without --yes,
     /// also a single member that does not respond]
     #[arg(long, value_delimiter = ',', value_name = "MEMBER")]
@@ -59,8 +55,6 @@ pub struct RejoinCommand {
     /// Set by `recover`, so that its dry run and the rejoin name the same directory
     #[arg(long, hide = true)]
     id: Option<Timestamp>,
-    #[command(flatten)]
-    access: AccessFlags,
 }
 
 #[derive(Default, Serialize)]
@@ -195,23 +189,23 @@ impl RejoinCommand {
         context.ui.survive_closed_stdout();
         let output = context.ui.format();
         let place = &context.place;
+        let endpoints = context.connection.members_to_join().await;
         let rejoining = Rejoining {
-            options: self.options(place),
+            options: self.options(endpoints.map_err(crate::cli::cluster::convert)?, place),
             wait_seconds: self.wait,
             is_verbose: self.verbose,
             setup_follows: self.setup_follows,
         };
-        Box::pin(rejoining.run(&Terminal::new(&context.ui, &self.access, None, self.yes), output))
-            .await
+        Box::pin(rejoining.run(&Terminal::new(context, None, self.yes), output)).await
     }
 
-    fn options(&self, place: &Place) -> Options {
+    fn options(&self, endpoints: Vec<String>, place: &Place) -> Options {
         let items = |lists: &[String]| -> Vec<String> {
             let items = lists.iter().flat_map(|list| quorate_input::split_list(list));
             items.map(str::to_owned).collect()
         };
         Options {
-            endpoints: items(&self.endpoints),
+            endpoints,
             // `None` lets the plan propose an unresponsive member for removal. `--yes` rules that out, because only an
             // operator who reads the plan can tell a failed member from one that is cut off.
             replace: (self.yes || !self.replace.is_empty()).then(|| items(&self.replace)),

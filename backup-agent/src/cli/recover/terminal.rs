@@ -16,7 +16,8 @@ use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::store::S3Options;
 use quorate_client::{Config, Credentials};
-use quorate_context::Ui;
+use quorate_context::connection::Connection;
+use quorate_context::{Context, Ui};
 use quorate_control::ssh::{Destination, Person, SshOptions};
 use quorate_control::{Host, Hosts};
 use quorate_recovery::error::{RecoveryError, Result};
@@ -24,7 +25,7 @@ use quorate_recovery::{Access, Operator, Store};
 
 use super::backup_settings::BackupSettings;
 use super::borrowed_store::BorrowedStore;
-use crate::cli::flags::{AccessFlags, ClusterFlags, OptionalStoreFlags};
+use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::prompt::{
     ask, ask_or_leave, ask_secret, await_operator, is_interactive, time_waited,
 };
@@ -39,7 +40,7 @@ pub fn repeat_flag(place: &mut Place, name: &str, value: Option<String>) {
 
 pub struct Terminal<'a> {
     pub ui: Ui,
-    access: &'a AccessFlags,
+    pub connection: Connection,
     /// The store's flags before any answer.
     given_store: Option<&'a OptionalStoreFlags>,
     store: RefCell<Option<OptionalStoreFlags>>,
@@ -59,15 +60,10 @@ pub struct Terminal<'a> {
 }
 
 impl<'a> Terminal<'a> {
-    pub fn new(
-        ui: &Ui,
-        access: &'a AccessFlags,
-        store: Option<&'a OptionalStoreFlags>,
-        yes: bool,
-    ) -> Self {
+    pub fn new(context: &Context, store: Option<&'a OptionalStoreFlags>, yes: bool) -> Self {
         Self {
-            ui: ui.clone(),
-            access,
+            ui: context.ui.clone(),
+            connection: context.connection.clone(),
             given_store: store,
             store: RefCell::new(store.cloned()),
             typed_store: RefCell::default(),
@@ -113,10 +109,6 @@ impl<'a> Terminal<'a> {
             store.set_identity_file(path);
         }
         Ok(())
-    }
-
-    pub fn cluster_flags(&self, endpoints: Vec<String>) -> ClusterFlags {
-        ClusterFlags::new(endpoints, self.access.clone())
     }
 
     /// The identity file that was typed last.
@@ -278,7 +270,8 @@ impl Operator for Terminal<'_> {
     }
 
     fn access(&self, urls: Vec<String>) -> Result<Access> {
-        let Config { tls, credentials, dial_timeout, .. } = self.access.config(urls)?;
+        let Config { tls, credentials, dial_timeout, .. } =
+            self.connection.flags().config(urls).map_err(crate::cli::cluster::convert)?;
         let credentials = self.typed_credentials.borrow().clone().or(credentials);
         Ok(Access { tls, credentials, dial_timeout })
     }
@@ -339,8 +332,6 @@ mod tests {
     #[derive(Parser)]
     struct Given {
         #[command(flatten)]
-        access: AccessFlags,
-        #[command(flatten)]
         store: OptionalStoreFlags,
     }
 
@@ -348,7 +339,7 @@ mod tests {
     async fn typed_keys_become_variables_but_never_flags() {
         let given =
             Given::parse_from(["recover", "--store=s3://b/p?keep-last=3", "--s3-region=old"]);
-        let terminal = Terminal::new(&Ui::default(), &given.access, Some(&given.store), false);
+        let terminal = Terminal::new(&Context::default(), Some(&given.store), false);
         assert!(terminal.store_answers().is_empty());
         terminal.use_store_access(S3Options {
             endpoint: Some("http://s3.test".into()),

@@ -6,11 +6,10 @@ use quorate_backup::backup::local_member::LocalMember;
 use quorate_backup::backup::{StatusSurvey, v2_keys};
 use quorate_backup::error::{BackupError, Result};
 use quorate_client::{Client, Config, Credentials};
-use quorate_cluster::connection::{EtcdctlVariables, Target};
+use quorate_context::connection::{Connection, ConnectionFlags, Intent, Purpose, Sources};
 
 use super::dialogue::Dialogue;
-use crate::cli::cluster_flags::no_target;
-use crate::cli::flags::ClusterFlags;
+use crate::cli::cluster::{self, convert};
 use crate::cli::service::on_host;
 
 const ADDRESS_FLAGS: [&str; 4] = ["endpoints", "cacert", "cert", "key"];
@@ -18,6 +17,7 @@ const ADDRESS_FLAGS: [&str; 4] = ["endpoints", "cacert", "cert", "key"];
 /// Finds a cluster that allows backups, and records how to connect to it. Prompts only if detection and the current
 /// settings do not lead to a usable cluster.
 pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<()> {
+    dialogue.connection.require_same_as_service().await.map_err(convert)?;
     loop {
         let client = match connect_and_save(dialogue).await {
             Ok(client) => client,
@@ -63,27 +63,40 @@ fn ask_address(dialogue: &mut Dialogue) -> Result<()> {
     Ok(())
 }
 
+/// The settings so far, as the service will read them. They are saved, so the default endpoint is never used: anyone can listen there.
+fn connection(dialogue: &Dialogue) -> Result<Connection> {
+    let shell = dialogue.connection.sources();
+    let mut password = ConnectionFlags::default();
+    password.etcdctl.password.clone_from(&shell.backup_variables.etcdctl.password);
+    let mut sources = Sources {
+        purpose: Purpose::Daemon,
+        backup_variables: dialogue.settings.parse()?,
+        backup_files: password,
+        etcdctl_variables: shell.etcdctl_variables.clone(),
+        ..Sources::default()
+    };
+    if !sources.merge(None).names_cluster() {
+        sources.backup_variables.own.local = Some(true);
+    }
+    Connection::new(sources).map_err(convert)
+}
+
 /// Connects, and records what worked in the settings.
 async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
-    let mut flags: ClusterFlags = dialogue.settings.parse()?;
-    flags.spool_dir =
-        dialogue.given.get("endpoints").is_none().then(crate::cli::service::spool_dir);
+    let connection = connection(dialogue)?;
+    let flags = connection.flags();
+    let target = &connection.choose(Intent::Use).await.map_err(convert)?.target;
+    // For a detected member, the first note only names that member, so it needs `-v`. Other notes always print.
+    let (choice, doubts) = target.notes.split_at(usize::from(target.member.is_some()));
+    choice.iter().for_each(|note| dialogue.report.detail(note));
+    doubts.iter().for_each(|note| dialogue.report.line(note));
+    let mounts = target.member.iter().flat_map(|member| &member.mounts);
+    let container_roots = mounts.filter(|mount| mount.container == Path::new("/"));
     let mut container_dirs = vec![on_host("/proc")];
-    let config = match flags.is_configured() {
-        true => flags.config().await?,
-        false => {
-            let target =
-                Target::without_default(EtcdctlVariables::from_env()).await.map_err(no_target)?;
-            // For a detected member, the first note only names that member, so it needs `-v`. Other notes always print.
-            let (choice, doubts) = target.notes.split_at(usize::from(target.member.is_some()));
-            choice.iter().for_each(|note| dialogue.report.detail(note));
-            doubts.iter().for_each(|note| dialogue.report.line(note));
-            let mounts = target.member.iter().flat_map(|member| &member.mounts);
-            let container_roots = mounts.filter(|mount| mount.container == Path::new("/"));
-            container_dirs.extend(container_roots.map(|mount| mount.host.clone()));
-            target.apply(flags.own_config()?)
-        }
-    };
+    container_dirs.extend(container_roots.map(|mount| mount.host.clone()));
+    let is_saved = dialogue.given.get("endpoints").is_none() && !flags.is_local();
+    let members = cluster::members_file(&connection, &crate::cli::service::spool_dir());
+    let config = cluster::config(&connection, members.filter(|_| is_saved)).await?;
     reject_temporary_files(&config, &container_dirs)?;
     let client = Client::connect(config.clone()).await;
     let client = client.map_err(|error| BackupError::request(error.to_string(), &error))?;
@@ -97,7 +110,8 @@ async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
     });
     (dialogue.report.cluster_id, dialogue.report.n_members) = (id, all);
     // The service may have followed the cluster to other members.
-    let keeps_endpoints = flags.is_configured() && config.endpoints == flags.endpoints();
+    let keeps_endpoints =
+        dialogue.settings.get("endpoints").is_some() && config.endpoints == flags.endpoints();
     let is_kept = |url: &String| keeps_endpoints && config.endpoints.contains(url);
     for (url, _) in survey.silent.iter().filter(|(url, _)| is_kept(url)) {
         dialogue.report.line(format!(
@@ -130,6 +144,13 @@ fn save_connection(dialogue: &mut Dialogue, config: Config) -> Result<()> {
     let tls = config.tls.unwrap_or_default();
     dialogue.settings.set("endpoints", config.endpoints.join(","));
     dialogue.report.endpoints = config.endpoints;
+    // The endpoints replace these.
+    for flag in ["local", "discovery-srv"] {
+        dialogue.settings.set(flag, "");
+    }
+    if tls.skip_verify {
+        dialogue.settings.set("insecure-skip-tls-verify", "true");
+    }
     for (flag, file) in [("cacert", tls.ca), ("cert", tls.cert), ("key", tls.key)] {
         dialogue.settings.set_path(flag, file.as_deref());
     }

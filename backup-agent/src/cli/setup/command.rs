@@ -84,13 +84,13 @@ impl SetupCommand {
         if let Some(request) = daemon_set::request()? {
             let saved = daemon_set::saved_settings(&request);
             // Standard output is for the answers.
-            let dialogue = self.dialogue(saved, &ui.with_format(Output::Json), place)?;
+            let dialogue = self.dialogue(saved, &ui.with_format(Output::Json), context)?;
             return Box::pin(daemon_set::ask(dialogue, &request, flags.include_certificates)).await;
         }
         flags.require_root()?;
         let service = read_service()?;
         environment::adopt_saved(&service)?;
-        let mut dialogue = self.dialogue(Settings::of_service(&service)?, ui, place)?;
+        let mut dialogue = self.dialogue(Settings::of_service(&service)?, ui, context)?;
         dialogue.has_own_aws_settings = has_own_aws_settings(&service);
         policy::check_schedules(&dialogue.settings)?;
         let webhook = notify::configure(&mut dialogue)?;
@@ -134,7 +134,7 @@ impl SetupCommand {
         Ok(())
     }
 
-    fn dialogue(&self, saved: Settings, ui: &Ui, place: &Place) -> Result<Dialogue> {
+    fn dialogue(&self, saved: Settings, ui: &Ui, context: &Context) -> Result<Dialogue> {
         let (mut settings, mut given) = (saved.clone(), Settings::default());
         // A script that passes an unset variable must not erase a saved setting.
         for (flag, value) in self.given.iter().filter(|(_, value)| !value.is_empty()) {
@@ -155,7 +155,8 @@ impl SetupCommand {
             has_own_aws_settings: false,
             removes_webhook: false,
             report: Report::new(ui, self.flags.verbose),
-            place: place.clone(),
+            place: context.place.clone(),
+            connection: context.connection.clone(),
             scratch: Spool::open(&std::env::temp_dir())?,
         })
     }

@@ -9,6 +9,7 @@ use quorate_backup::store::{AccessKeys, KeyOrigin, SnapshotStore};
 use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::spool::Spool;
 use quorate_context::Ui;
+use quorate_context::connection::Connection;
 
 use super::report::Report;
 use super::s3_access::Question;
@@ -38,6 +39,8 @@ pub(super) struct Dialogue {
     pub removes_webhook: bool,
     pub report: Report,
     pub place: Place,
+    /// What the command line and the shell say about the cluster.
+    pub connection: Connection,
     /// Holds typed secrets until they are installed.
     pub scratch: Spool,
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use clap::{Args, Command};
 use quorate_backup::error::{BackupError, Result};
+use quorate_context::connection::ConnectionFlags;
 use quorate_host::installation::ServiceSettings;
 use quorate_host::installation::syntax::parse_environment_file;
 
@@ -21,7 +22,8 @@ const LOG_FLAGS: [&str; 2] = ["log-format", "log-level"];
 pub(super) fn flags() -> Vec<String> {
     let command = RunSettings::augment_args(Command::new("run"));
     let own = command.get_arguments().filter_map(|arg| arg.get_long());
-    own.chain(LOG_FLAGS).map(str::to_owned).collect()
+    let own = own.chain(LOG_FLAGS).map(str::to_owned);
+    ConnectionFlags::saved_names().into_iter().chain(own).collect()
 }
 
 /// The installed service. Until it has a settings file, the template stands in for that.

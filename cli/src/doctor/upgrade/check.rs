@@ -3,16 +3,15 @@
 use super::local::Local;
 use super::target::Target;
 use super::{cluster, flags, migration, tls, v2};
-use crate::command::doctor::run::{Diagnosis, UNKNOWN};
-use crate::command::doctor::text;
-use crate::connect::Session;
-use crate::failure::{Failure, Outcome};
-use crate::print::Format;
+use crate::doctor::run::Diagnosis;
+use crate::doctor::session::{Format, Session, UNKNOWN};
+use crate::doctor::text;
 use quorate_client::Client;
 use quorate_cluster::audit::GapKind;
 use quorate_cluster::findings::{
     Finding, NotChecked, Passed, Report, Rule, Severity, names, patch_for_next_minor,
 };
+use quorate_context::{Error, Result};
 use quorate_observe::{ClusterSnapshot, MemberSnapshot, MemberState};
 use serde::Serialize;
 
@@ -37,7 +36,12 @@ struct Check<'a> {
 }
 
 /// Returns the exit code. `diagnosis` is the result of the usual rules.
-pub async fn run(target: Target, mut diagnosis: Diagnosis<'_>, session: &Session) -> Outcome<u8> {
+pub(in crate::doctor) async fn run(
+    target: Target,
+    mut diagnosis: Diagnosis<'_>,
+    session: &Session,
+    format: Format,
+) -> Result<u8> {
     let cluster = diagnosis.cluster;
     let installations = quorate_host::installation::detect().installations;
     let started = cluster.members.iter().filter(|member| member.state != MemberState::NeverStarted);
@@ -58,7 +62,7 @@ pub async fn run(target: Target, mut diagnosis: Diagnosis<'_>, session: &Session
     if !check.pending.is_empty() {
         let health = cluster::check_health(&diagnosis.report);
         check.add(Rule::UpgradeHealth, "the cluster is healthy", health);
-        match cluster::unsupported_path(target, &check.pending, session.place()) {
+        match cluster::unsupported_path(target, &check.pending, &session.context.place) {
             Some(finding) => check.add(Rule::UpgradeVersion, "", [finding]),
             None => {
                 check.read_files(&installations);
@@ -70,9 +74,9 @@ pub async fn run(target: Target, mut diagnosis: Diagnosis<'_>, session: &Session
     let verdict = ["healthy", "warning", "critical", "unknown"][usize::from(exit_code)];
     let next_step = check.next_step();
     (diagnosis.exit_code, diagnosis.verdict, diagnosis.report) = (exit_code, verdict, check.report);
-    session.ui().print(match session.printer.format {
+    session.context.ui.print(match format {
         Format::Json => serde_json::to_string(&Output { upgrade_to: target, next_step, diagnosis })
-            .map_err(|error| Failure::new(UNKNOWN, format!("cannot encode the report: {error}")))?,
+            .map_err(|error| Error::new(UNKNOWN, format!("cannot encode the report: {error}")))?,
         _ => text::render_upgrade(&diagnosis, (label, &headline), &next_step, text::width()),
     });
     Ok(exit_code)

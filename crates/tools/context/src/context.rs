@@ -2,6 +2,7 @@
 
 use quorate_advice::Place;
 
+use crate::connection::Connection;
 use crate::ui::Ui;
 
 #[derive(Clone, Debug, Default)]
@@ -9,4 +10,5 @@ pub struct Context {
     pub ui: Ui,
     /// Decides how the commands in hints are written.
     pub place: Place,
+    pub connection: Connection,
 }

@@ -155,6 +155,12 @@ impl Ui {
         }
     }
 
+    /// Prints clap's help, version or usage error. The result has only the exit code, which may be 0.
+    pub fn usage(&self, error: &clap::Error) -> Error {
+        _ = error.print();
+        Error::silent(u8::try_from(error.exit_code()).unwrap_or(1))
+    }
+
     pub fn report(&self, error: &Error, place: &Place) -> ExitCode {
         if !error.message.is_empty() {
             self.error(&error.message);

@@ -54,7 +54,7 @@ impl Release {
 
     /// A client for these pods. It connects on first use.
     pub async fn client(&self, ordinals: impl IntoIterator<Item = u32>) -> Result<Client> {
-        let EtcdctlVariables { tls, credentials, .. } = EtcdctlVariables::from_env();
+        let EtcdctlVariables { tls, credentials } = EtcdctlVariables::from_env();
         let endpoints = Config::new(ordinals.into_iter().map(|ordinal| self.client_url(ordinal)));
         let request_timeout = Some(REQUEST_TIMEOUT);
         let connected = Client::connect(Config { tls, credentials, request_timeout, ..endpoints });

@@ -124,7 +124,7 @@ impl Sidecar {
 }
 
 fn access() -> Access {
-    let EtcdctlVariables { tls, credentials, .. } = EtcdctlVariables::from_env();
+    let EtcdctlVariables { tls, credentials } = EtcdctlVariables::from_env();
     Access { tls, credentials, ..Access::default() }
 }
 

@@ -10,8 +10,8 @@ const SERVICES: [(&str, &str); 2] = [("https", "etcd-client-ssl"), ("http", "etc
 
 pub struct Discovered {
     pub endpoints: Vec<String>,
-    /// The endpoints without TLS, if they are not accepted.
-    pub ignored: Vec<String>,
+    /// One sentence for each endpoint without TLS, if those are not accepted.
+    pub notes: Vec<String>,
 }
 
 /// Looks up a domain's endpoints. A non-empty `name` is appended to both service names.
@@ -36,6 +36,7 @@ pub async fn discover(domain: &str, name: &str, accepts_http: bool) -> Result<Di
         return Err(format!("dns lookup errors: {}", reasons.join(" and ")));
     }
     let is_accepted = |url: &String| accepts_http || !url.starts_with("http://");
-    let (endpoints, ignored) = urls.into_iter().partition(is_accepted);
-    Ok(Discovered { endpoints, ignored })
+    let (endpoints, ignored): (_, Vec<_>) = urls.into_iter().partition(is_accepted);
+    let note = |url: &String| format!("ignoring discovered insecure endpoint {url:?}");
+    Ok(Discovered { endpoints, notes: ignored.iter().map(note).collect() })
 }

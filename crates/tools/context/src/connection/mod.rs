@@ -1,0 +1,31 @@
+//! Which cluster a command uses, and how it connects. Every command follows one rule:
+//!
+//! 1. The cluster that the user names: by a flag, a profile, a variable or a config file, in that order.
+//! 2. Otherwise, the cluster of this host: that of the backup service, the server at the default endpoint, or the installed member.
+//!
+//! Where two of these are shown to be different clusters, and the user may have meant either, the command refuses.
+//!
+//! ```text
+//! flags ─► sources (merge) ─► choice ─► client Config
+//!                             ├─ target     this host's member
+//!                             └─ identity   are two addresses one cluster?
+//! ```
+
+mod choice;
+mod config;
+mod discovery;
+mod error;
+mod flags;
+mod identity;
+mod merge;
+mod profile;
+mod sources;
+mod target;
+
+pub use choice::{Chosen, Connection, Intent};
+pub use discovery::{Discovered, discover};
+pub use error::ConnectionError;
+pub use flags::{ConnectionFlags, DEFAULT_ENDPOINT, EtcdctlFlags, HEADING, OwnFlags, Secret};
+pub use profile::{Profile, ProfileError, Profiles, from_home};
+pub use sources::{Origin, Purpose, Service, Sources, etcdctl_variable, unknown_etcdctl_variables};
+pub use target::{Target, TargetError};

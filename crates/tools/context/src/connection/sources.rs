@@ -1,0 +1,191 @@
+//! The sources of connection settings, and their order.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use quorate_advice::Place;
+
+use super::flags::ConnectionFlags;
+use super::profile::{Profile, ProfileError, Profiles};
+
+/// In order of precedence.
+const ETCDCTL_PREFIXES: [&str; 2] = ["QUORATECTL_", "ETCDCTL_"];
+
+/// Decides which variables are a command's own. Those come before the others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Purpose {
+    /// The dashboard, `doctor` and `ctl`, whose variables are etcdctl's.
+    #[default]
+    Cluster,
+    /// Backups and recovery, whose variables are `QUORATE_BACKUP_*`.
+    Backups,
+    /// The backup service itself. Nobody could answer it, so its own settings decide alone.
+    Daemon,
+}
+
+/// The source that has named the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Flags,
+    Profile,
+    /// `QUORATE_BACKUP_*`, or the backup config file.
+    BackupSettings,
+    EtcdctlVariables,
+    Service,
+    /// None has, so the cluster is detected.
+    Host,
+}
+
+/// What the backup service on this host connects with.
+#[derive(Clone, Debug, Default)]
+pub struct Service {
+    pub name: String,
+    pub flags: ConnectionFlags,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Sources {
+    pub purpose: Purpose,
+    pub flags: ConnectionFlags,
+    pub profile: Option<Profile>,
+    pub backup_variables: ConnectionFlags,
+    /// The backup config file, and systemd's credentials.
+    pub backup_files: ConnectionFlags,
+    pub etcdctl_variables: ConnectionFlags,
+    pub service: Option<Service>,
+}
+
+impl Sources {
+    /// The flags, their profile from the file `profiles`, and etcdctl's variables. Like etcdctl, it ignores a variable whose value
+    /// is invalid.
+    pub fn new(
+        purpose: Purpose,
+        flags: ConnectionFlags,
+        profiles: &Path,
+        place: &Place,
+    ) -> Result<Self, ProfileError> {
+        let profile = match &flags.own.profile {
+            Some(_) if place.workload().is_some() => return Err(ProfileError::InPlugin),
+            Some(name) => Some(Profiles::find(profiles, name)?),
+            None => None,
+        };
+        let value_of = |flag: &str| etcdctl_variable(flag)?.1.into_string().ok();
+        let etcdctl_variables = ConnectionFlags::from_settings(value_of);
+        Ok(Self { purpose, flags, profile, etcdctl_variables, ..Self::default() })
+    }
+
+    /// What the user has set for a backup command, apart from etcdctl's variables.
+    pub fn given(&self) -> ConnectionFlags {
+        Self { etcdctl_variables: ConnectionFlags::default(), ..self.clone() }.merge(None)
+    }
+
+    pub fn origin(&self) -> Origin {
+        let mut layers = self.layers(None).into_iter();
+        layers.find(|(_, flags)| flags.names_cluster()).map_or(Origin::Host, |(origin, _)| origin)
+    }
+
+    /// Everything that the user has set, and `service` where it applies.
+    pub fn merge(&self, service: Option<&Service>) -> ConnectionFlags {
+        let layers = self.layers(service).into_iter().map(|(_, flags)| flags);
+        layers.reduce(ConnectionFlags::or).unwrap_or_default()
+    }
+
+    fn layers(&self, service: Option<&Service>) -> Vec<(Origin, ConnectionFlags)> {
+        let mut layers = vec![(Origin::Flags, self.flags.clone())];
+        let mut backup = self.backup_settings();
+        let mut variables = self.etcdctl_variables.clone();
+        if let Some(profile) = &self.profile {
+            layers.push((Origin::Profile, profile.connection()));
+            // The variables are for another cluster, but a profile cannot hold a password.
+            backup = password_only(backup);
+            variables = password_only(variables);
+        }
+        let mut service = service.map(|service| service.flags.clone()).unwrap_or_default();
+        if variables.names_cluster() {
+            service = service.without_address();
+        }
+        if self.purpose == Purpose::Cluster {
+            let is_named = self.flags.names_cluster() || variables.names_cluster();
+            layers.push((Origin::EtcdctlVariables, variables));
+            // Their password must not go to another server.
+            if !is_named && backup.names_cluster() {
+                layers.push((Origin::BackupSettings, backup));
+            }
+            layers.push((Origin::Service, service));
+            return layers;
+        }
+        let variables = harmless_part(variables, &backup.clone().or(service.clone()));
+        layers.push((Origin::BackupSettings, backup));
+        layers.push((Origin::Service, service));
+        layers.push((Origin::EtcdctlVariables, variables));
+        layers
+    }
+
+    fn backup_settings(&self) -> ConnectionFlags {
+        self.backup_variables.clone().or(self.backup_files.clone())
+    }
+
+    /// The variables that have lost to the command's own, if they name a cluster too. Another command would use that one.
+    pub(super) fn rival(&self) -> Option<(Origin, ConnectionFlags)> {
+        let (origin, flags) = match (self.purpose, self.origin()) {
+            (Purpose::Cluster, Origin::EtcdctlVariables) => {
+                (Origin::BackupSettings, self.backup_variables.clone())
+            }
+            (Purpose::Backups, Origin::BackupSettings) if self.backup_variables.names_cluster() => {
+                (Origin::EtcdctlVariables, self.etcdctl_variables.clone())
+            }
+            _ => return None,
+        };
+        flags.names_cluster().then_some((origin, flags))
+    }
+}
+
+fn password_only(flags: ConnectionFlags) -> ConnectionFlags {
+    let mut rest = flags.without_address().without_tls();
+    rest.etcdctl.user = None;
+    rest.etcdctl.auth_jwt_token = None;
+    rest.own.metrics_urls.clear();
+    rest
+}
+
+/// Leaves out the variables of etcdctl that would break a backup's own settings.
+fn harmless_part(mut variables: ConnectionFlags, own: &ConnectionFlags) -> ConnectionFlags {
+    // A user would replace the certificate's identity, and nobody is there to type a password.
+    let has_password = own.etcdctl.password.is_some() || own.own.password_file.is_some();
+    if own.etcdctl.cert.is_some() || (variables.lacks_password() && !has_password) {
+        variables = variables.without_login();
+    }
+    // TLS files would switch an endpoint without a scheme to TLS.
+    let endpoints = own.endpoints();
+    let is_secure = |url: &String| url.starts_with("https://") || url.starts_with("unixs:");
+    if !endpoints.is_empty()
+        && endpoints != variables.endpoints()
+        && !endpoints.iter().any(is_secure)
+    {
+        variables = variables.without_tls();
+    }
+    variables
+}
+
+/// The name and the value of the variable that sets one of etcdctl's flags, unless it is unset or empty.
+pub fn etcdctl_variable(flag: &str) -> Option<(String, OsString)> {
+    ETCDCTL_PREFIXES.iter().find_map(|prefix| {
+        let variable = format!("{prefix}{}", flag.to_uppercase().replace('-', "_"));
+        let value = std::env::var_os(&variable).filter(|value| !value.is_empty())?;
+        Some((variable, value))
+    })
+}
+
+/// The variables with etcdctl's prefix that no command reads.
+pub fn unknown_etcdctl_variables() -> Vec<String> {
+    let mut known = ConnectionFlags::setting_names();
+    known.extend(
+        ["api", "debug", "hex", "write-out", "watch-key", "watch-range-end"].map(str::to_owned),
+    );
+    let is_unknown = |variable: &String| {
+        let name = ETCDCTL_PREFIXES.iter().find_map(|prefix| variable.strip_prefix(prefix));
+        name.is_some_and(|name| !known.iter().any(|it| it.to_uppercase().replace('-', "_") == name))
+    };
+    let variables = std::env::vars_os().filter_map(|(variable, _)| variable.into_string().ok());
+    variables.filter(is_unknown).collect()
+}
