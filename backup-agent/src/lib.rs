@@ -8,9 +8,6 @@
 
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
-#[macro_use]
-mod stdout;
-
 pub mod cli;
 mod daemon;
 mod pod;

@@ -77,7 +77,7 @@ impl PodCommand {
                 };
                 pod::prepare(pod, place, initial_data).await
             }
-            Self::Recovery(operation) => operation.run().await,
+            Self::Recovery(operation) => operation.run(&context.ui).await,
             Self::Plugin(command) => Ok(command.run(&context.ui)?),
             Self::Watch => pod::watch(&Pod::current()?, place).await,
             Self::Settle { replicas, store } => {

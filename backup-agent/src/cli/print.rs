@@ -1,4 +1,4 @@
-//! Results on standard output: a plain table or one JSON document.
+//! Times, paths and phrases that several commands print.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,71 +7,9 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use quorate_advice::Place;
 pub use quorate_advice::text::bytes;
-use quorate_advice::text::is_printable;
 use quorate_backup::error::{BackupError, other_stores_hint};
 use quorate_context::{Context, Ui};
 use quorate_observe::agent_json::{Rejected, Rejection};
-use serde::Serialize;
-
-const WIDTH_MAX: usize = 100;
-
-pub fn json(value: &impl Serialize) {
-    match serde_json::to_string_pretty(value) {
-        Ok(text) => println!("{text}"),
-        // Only a bug can cause this: all printed types are plain data.
-        Err(error) => eprintln!("error: result cannot be printed as JSON: {error}"),
-    }
-}
-
-/// Prints rows under a header, columns aligned by two spaces.
-pub fn table<const N: usize>(header: [&str; N], rows: &[[String; N]]) {
-    print!("{}", table_text(header, rows));
-}
-
-/// Formats a table as a string.
-pub fn table_text<const N: usize>(header: [&str; N], rows: &[[String; N]]) -> String {
-    let mut widths = header.map(|title| title.chars().count());
-    for row in rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
-        }
-    }
-    let mut text = String::new();
-    let mut line = |cells: [&str; N]| {
-        let padded = cells.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}"));
-        text.push_str(padded.collect::<Vec<_>>().join("  ").trim_end());
-        text.push('\n');
-    };
-    line(header);
-    rows.iter().for_each(|row| line(row.each_ref().map(String::as_str)));
-    text
-}
-
-/// Wraps a paragraph at the terminal's width, or at 100 columns. Further lines are indented as far as
-/// `label` reaches. A word is never split, so paths and URLs can be copied.
-pub fn wrap(label: &str, text: &str) -> String {
-    let columns = rustix::termios::tcgetwinsize(std::io::stdout()).map_or(0, |size| size.ws_col);
-    let width = if columns == 0 { WIDTH_MAX } else { usize::from(columns).min(WIDTH_MAX) };
-    wrap_at(width, label, text)
-}
-
-/// Like [`wrap`], at a fixed width.
-pub fn wrap_at(width: usize, label: &str, text: &str) -> String {
-    let indent = label.chars().count();
-    let (mut wrapped, mut column) = (label.to_owned(), indent);
-    for word in text.split_whitespace() {
-        let word: String = word.chars().filter(|letter| is_printable(*letter)).collect();
-        let length = word.chars().count();
-        if column > indent {
-            let fits = column + 1 + length <= width;
-            wrapped.push_str(&if fits { " ".to_owned() } else { format!("\n{:indent$}", "") });
-            column = if fits { column + 1 } else { indent };
-        }
-        wrapped.push_str(&word);
-        column += length;
-    }
-    wrapped + "\n"
-}
 
 /// For a command that succeeds without backups. Prints to standard error.
 pub fn other_stores(ui: &Ui, urls: &[String]) {
@@ -152,20 +90,5 @@ mod tests {
         let printed = |text: &str| time_after(text.parse().expect("a time"));
         assert_eq!(printed("2026-12-30T10:23:01.3Z"), "2026-12-30 10:23:02Z");
         assert_eq!(printed("2026-12-30T10:23:01Z"), "2026-12-30 10:23:01Z");
-    }
-
-    #[test]
-    fn aligns_columns() {
-        let rows = [["a".into(), "bbbb".into()], ["cccc".into(), "d".into()]];
-        assert_eq!(table_text(["X", "Y"], &rows), "X     Y\na     bbbb\ncccc  d\n");
-    }
-
-    #[test]
-    fn wraps_between_words_under_the_label() {
-        let path = "p".repeat(120);
-        assert_eq!(
-            wrap("To  ", &format!("a b {path} \x1bc")),
-            format!("To  a b\n    {path}\n    c\n")
-        );
     }
 }

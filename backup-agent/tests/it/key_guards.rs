@@ -90,7 +90,7 @@ async fn a_partial_key_file_deletes_nothing() {
     stage.refuses(&restore(&narrow), "would delete them: /app/b\n").await;
     stage.refuses(&restore(&limited), "only some of the keys that it counts").await;
     let plan = stage.plan(&restore(&whole)).await.ok().stdout;
-    assert!(plan.contains("Delete 1 key:\n  /app/new\n") && !plan.contains("Warning"), "{plan}");
+    assert!(plan.contains("Delete 1 key:\n  /app/new\n") && !plan.contains("warning"), "{plan}");
 
     let other = Stage::start().await;
     other.etcdctl("put /app/theirs 1");
@@ -240,7 +240,7 @@ async fn a_restore_makes_kubernetes_delete_no_namespace_or_volume() {
             .await
             .ok()
             .stdout
-            .contains("Warning")
+            .contains("warning")
     );
 }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use quorate_advice::text::short_id;
 use quorate_advice::{Call, Place};
-use quorate_backup::system::progress::{Progress, print_line};
 use quorate_client::Credentials;
+use quorate_context::Ui;
 use quorate_control::ssh::Destination;
 use quorate_control::{Host, Hosts};
 use quorate_net::is_loopback;
@@ -19,7 +19,6 @@ use super::backup_settings::{BackupSettings, retry_failed_backup};
 use super::remote_command::run;
 use super::screen::{next_text, plan_text, warnings};
 use super::terminal::Terminal;
-use crate::cli::print::wrap;
 use crate::cli::variables::variable;
 
 /// The cluster that the hosts join.
@@ -34,6 +33,7 @@ pub struct Target<'a> {
 
 /// What all hosts have in common.
 struct Addition<'a> {
+    ui: &'a Ui,
     connections: &'a Hosts,
     target: Target<'a>,
     /// The variables with the cluster's user and password.
@@ -92,6 +92,7 @@ pub async fn add_hosts(
     target: Target<'_>,
     place: &Place,
 ) -> Result<()> {
+    let ui = &terminal.ui;
     let Target { endpoint, cluster_id, .. } = target;
     if is_loopback(endpoint) {
         return Err(RecoveryError::refused(
@@ -102,8 +103,8 @@ pub async fn add_hosts(
     let credentials = credential_variables(terminal, endpoint)?;
     let backups = terminal.backup_settings().await?;
     let id = format!("--id={}", jiff::Timestamp::now());
-    let addition = Addition { connections, target, credentials, backups, place, id };
-    let progress = Progress::work("examining the hosts");
+    let addition = Addition { ui, connections, target, credentials, backups, place, id };
+    let progress = ui.spinner("examining the hosts");
     let planned = join_all(hosts.iter().map(|host| addition.plan(host))).await;
     drop(progress);
 
@@ -115,10 +116,10 @@ pub async fn add_hosts(
             Err(host) => unfinished.push(*host),
         }
     }
-    plans.iter().for_each(|plan| eprint!("{}", plan.text(cluster_id)));
+    plans.iter().for_each(|plan| ui.write_stderr(plan.text(ui, cluster_id)));
     if plans.iter().any(|plan| plan.rejoin.is_some() || plan.backups.is_some()) {
         terminal.confirm(cluster_id)?;
-        eprintln!();
+        ui.note("");
     }
     let mut next = Vec::new();
     let mut joined = Vec::new();
@@ -141,7 +142,7 @@ pub async fn add_hosts(
     let tasks = unfinished.iter().map(|Unfinished { destination, task, call }| {
         format!("On {}, {task}:\n{}", destination.host(), call.line(place))
     });
-    eprint!("{}", next_text(&Vec::from_iter(tasks.chain(next))));
+    ui.write_stderr(next_text(ui, &Vec::from_iter(tasks.chain(next))));
     if unfinished.is_empty() {
         return Ok(());
     }
@@ -186,14 +187,14 @@ impl<'a> Addition<'a> {
         let destination = plan.destination;
         let name = &plan.name;
         let host = self.connections.get(Some(destination));
-        let _progress = Progress::work(format!("    adding {name}"));
+        let _progress = self.ui.spinner(format!("    adding {name}"));
         let mut flags = vec!["--yes"];
         flags.extend(plan.backups.map(|_| "--setup-follows"));
         let joined: Rejoined = run(&host, destination, self.rejoin_command(&flags))
             .await
             .map_err(|error| self.not_joined(destination, &error, "fix this, and run"))?;
         let n_voters = joined.n_voters.unwrap_or_default();
-        print_line(&format!("  ✓ {name} has joined, and is one of {n_voters} voting members"));
+        self.ui.note(format!("  ✓ {name} has joined, and is one of {n_voters} voting members"));
         Ok(joined.afterwards.iter().map(|step| format!("On {name}: {step}")).collect())
     }
 
@@ -202,7 +203,7 @@ impl<'a> Addition<'a> {
         let name = &plan.name;
         let host = self.connections.get(Some(destination));
         let Some(backups) = plan.backups else { return Ok(()) };
-        let _progress = Progress::work(format!("    setting up backups on {name}"));
+        let _progress = self.ui.spinner(format!("    setting up backups on {name}"));
         self.set_up(&host, plan, backups).await.map_err(|error| {
             self.report(&error);
             let call =
@@ -229,9 +230,9 @@ impl<'a> Addition<'a> {
                 format!("{destination}: backups are not scheduled, because systemd is not running");
             return Err(RecoveryError::host(what, ""));
         }
-        print_line(&format!("  ✓ {name} backs up to {}", backups.stores));
+        self.ui.note(format!("  ✓ {name} backs up to {}", backups.stores));
         for warning in warnings(&done.warnings) {
-            print_line(wrap("    ", &warning).trim_end());
+            self.ui.note(self.ui.wrap("    ", &warning).trim_end());
         }
         Ok(())
     }
@@ -259,16 +260,16 @@ impl<'a> Addition<'a> {
 
     fn report(&self, error: &RecoveryError) {
         let hint = error.hint().unwrap_or_default().render(self.place);
-        let mut text = wrap("  ✗ ", &error.to_string());
+        let mut text = self.ui.wrap("  ✗ ", &error.to_string());
         if !hint.is_empty() {
-            text += &wrap("    ", &hint);
+            text += &self.ui.wrap("    ", &hint);
         }
-        print_line(text.trim_end());
+        self.ui.note(text.trim_end());
     }
 }
 
 impl HostPlan<'_> {
-    fn text(&self, cluster_id: &str) -> String {
+    fn text(&self, ui: &Ui, cluster_id: &str) -> String {
         let name = &self.name;
         let backups = Vec::from_iter(self.backups.map(BackupSettings::describe));
         let text = match &self.rejoin {
@@ -276,10 +277,10 @@ impl HostPlan<'_> {
                 let changes = [&rejoin.changes[..], &backups].concat();
                 let rows = [("Set aside", &rejoin.lost[..]), ("Changes", &changes)];
                 let verdict = format!("{name} can join cluster {}.", short_id(&cluster_id));
-                plan_text(&verdict, &rows, &warnings(&rejoin.warnings))
+                plan_text(ui, &verdict, &rows, &warnings(&rejoin.warnings))
             }
             None => {
-                plan_text(&format!("{name} is a voter already."), &[("Changes", &backups)], &[])
+                plan_text(ui, &format!("{name} is a voter already."), &[("Changes", &backups)], &[])
             }
         };
         // Several plans share the screen.

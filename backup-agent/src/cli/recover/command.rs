@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_advice::{Call, Place};
 use quorate_backup::error::BackupError;
-use quorate_backup::system::progress::print_line;
-use quorate_context::Context;
+use quorate_context::{Context, Output, Ui};
 use quorate_host::installation::{configured_user_recovery_dir, user_recovery_dir};
 use quorate_recovery::chart::Pod;
 use quorate_recovery::error::{RecoveryError, Result};
@@ -22,8 +21,6 @@ use super::flags::RecoverCommand;
 use super::screen::{command_line, comparison_text, next_text, plan_text, warnings};
 use super::terminal::Terminal;
 use super::wizard;
-use crate::cli::flags::Output;
-use crate::cli::print;
 
 #[derive(Serialize)]
 struct Printed<'a> {
@@ -48,31 +45,25 @@ fn as_caller(call: Call) -> Call {
 impl RecoverCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         context.ui.survive_closed_stdout();
-        let output = context.ui.format();
         let place = &context.place;
         self.check()?;
         context.connection.require_this_host().await.map_err(crate::cli::cluster::convert)?;
         let options = &self.options(place.clone());
         let terminal = &Terminal::new(context, Some(&self.store), self.yes);
         if options.is_manual() || Pod::from_env()?.is_none() {
-            return self.guide(options, terminal, output).await;
+            return self.guide(options, terminal).await;
         }
-        let result = self.guide(options, terminal, output).await;
+        let result = self.guide(options, terminal).await;
         if self.from_file.is_some() {
             discard_upload();
         }
         result.map_err(with_chart_hint)
     }
 
-    async fn guide(
-        &self,
-        options: &Options,
-        terminal: &Terminal<'_>,
-        output: Output,
-    ) -> Result<()> {
+    async fn guide(&self, options: &Options, terminal: &Terminal<'_>) -> Result<()> {
         let mut dialogue = Dialogue::new(options, terminal);
         loop {
-            match Box::pin(self.recover(&mut dialogue, terminal, output)).await {
+            match Box::pin(self.recover(&mut dialogue, terminal)).await {
                 // A backup's users are known only once it is downloaded. Nothing has been stopped by then.
                 Err(RecoveryError::Credentials(refusal)) => {
                     let open = OpenQuestion { question: Question::Credentials, refusal: *refusal };
@@ -87,35 +78,31 @@ impl RecoverCommand {
         }
     }
 
-    async fn recover(
-        &self,
-        dialogue: &mut Dialogue<'_>,
-        terminal: &Terminal<'_>,
-        output: Output,
-    ) -> Result<()> {
+    async fn recover(&self, dialogue: &mut Dialogue<'_>, terminal: &Terminal<'_>) -> Result<()> {
+        let ui = &terminal.ui;
         let planned = wizard::plan(dialogue).await;
         let recovery = match planned.map_err(|error| dialogue.with_answers(error))? {
             Task::Recovery(recovery) => recovery,
             Task::Nothing(reason) => {
                 if !reason.is_empty() {
-                    eprintln!("{reason}");
+                    ui.note(reason);
                 }
                 return Ok(());
             }
         };
         let (plan, sources) = (recovery.plan()?, recovery.sources.clone());
         // Standard output is reserved for the JSON document.
-        let show = |text: &str| match output {
-            Output::Table => println!("{}", text.trim_end()),
+        let show = |text: &str| match ui.format() {
+            Output::Table => ui.print(text.trim_end()),
             Output::Json if self.yes || self.dry_run => {}
-            Output::Json => eprintln!("{}", text.trim_end()),
+            Output::Json => ui.note(text.trim_end()),
         };
         let options = dialogue.options();
         let is_undo = options.is_undo() && (options.abandon || !recovery.undoes_rollback());
         if is_undo {
-            show(&undo_text(&plan));
+            show(&undo_text(ui, &plan));
         } else {
-            show(&self.plan_text(&plan, sources.as_ref(), &dialogue.answers()));
+            show(&self.plan_text(ui, &plan, sources.as_ref(), &dialogue.answers()));
         }
         let mut printed =
             Printed { sources: sources.as_ref(), plan: &plan, done: None, report: None };
@@ -129,25 +116,25 @@ impl RecoverCommand {
             };
             if is_undo {
                 let Undone { done, closing } = Box::pin(recovery.undo(confirm)).await?;
-                eprint!("{}", closing.iter().map(|line| print::wrap("", line)).collect::<String>());
-                if output == Output::Json {
-                    print::json(&Printed { done: Some(&done), ..printed });
+                ui.write_stderr(closing.iter().map(|line| ui.wrap("", line)).collect::<String>());
+                if ui.is_json() {
+                    ui.json(&Printed { done: Some(&done), ..printed });
                 }
                 return Ok(());
             }
             confirm()?;
-            eprintln!();
+            ui.note("");
             let is_finished = Arc::new(AtomicBool::new(false));
-            tokio::spawn(explain_interruption(Arc::clone(&is_finished)));
+            tokio::spawn(explain_interruption(ui.clone(), Arc::clone(&is_finished)));
             outcome = Box::pin(recovery.run(&plan, terminal.time_worked(), self.verbose)).await?;
             is_finished.store(true, Ordering::Relaxed);
             failure = outcome.failure.take();
             (printed.done, printed.report) = (Some(&outcome.done[..]), Some(&outcome.report));
-            show(&self.outcome_text(&plan, &outcome, &options.place));
+            show(&self.outcome_text(ui, &plan, &outcome, &options.place));
             growth = outcome.growth.as_ref().map(|growth| (growth, outcome.is_survivor));
         }
-        if output == Output::Json {
-            print::json(&printed);
+        if ui.is_json() {
+            ui.json(&printed);
         }
         failure.map_or(Ok(()), Err)?;
         let Some((growth, is_survivor)) = growth else { return Ok(()) };
@@ -163,7 +150,13 @@ impl RecoverCommand {
         self.options(Place::default()).is_manual()
     }
 
-    fn plan_text(&self, plan: &Plan, sources: Option<&Comparison>, answers: &[String]) -> String {
+    fn plan_text(
+        &self,
+        ui: &Ui,
+        plan: &Plan,
+        sources: Option<&Comparison>,
+        answers: &[String],
+    ) -> String {
         let summary = &plan.summary;
         let mut notes = warnings(&summary.warnings);
         notes.extend(summary.precaution.clone());
@@ -181,11 +174,12 @@ impl RecoverCommand {
             ("Data loss", &summary.losses),
             ("Changes", &summary.changes),
         ];
-        details + &plan_text(&summary.verdict, &rows, &notes)
+        details + &plan_text(ui, &summary.verdict, &rows, &notes)
     }
 
     fn outcome_text(
         &self,
+        ui: &Ui,
         plan: &Plan,
         Outcome { report, report_file, .. }: &Outcome,
         place: &Place,
@@ -202,7 +196,7 @@ impl RecoverCommand {
                 .is_rollback
                 .then(|| "To undo, run `recover --undo` for this release.".to_owned()),
         };
-        let (verdict, next) = (print::wrap("", &report.verdict), next_text(&plan.next));
+        let (verdict, next) = (ui.wrap("", &report.verdict), next_text(ui, &plan.next));
         let file = report_file.as_ref().map(|path| format!("Report: {}", path.display()));
         format!(
             "{details}\n{verdict}{next}{}{}",
@@ -213,9 +207,9 @@ impl RecoverCommand {
 }
 
 /// Every step is safe to interrupt, but the operator must know that the job is not done.
-async fn explain_interruption(is_finished: Arc<AtomicBool>) {
+async fn explain_interruption(ui: Ui, is_finished: Arc<AtomicBool>) {
     if tokio::signal::ctrl_c().await.is_ok() {
-        print_line(if is_finished.load(Ordering::Relaxed) {
+        ui.note(if is_finished.load(Ordering::Relaxed) {
             "\nInterrupted. The cluster is recovered. To add hosts, run `recover` again."
         } else {
             "\nInterrupted. Members may stay stopped until you run `recover` again, or `recover --undo`."
@@ -224,7 +218,7 @@ async fn explain_interruption(is_finished: Arc<AtomicBool>) {
     }
 }
 
-fn undo_text(plan: &Plan) -> String {
+fn undo_text(ui: &Ui, plan: &Plan) -> String {
     let text = if plan.summary.is_rehearsal {
         "This ends the rehearsal, and brings back this host's old data and settings."
     } else if plan.summary.is_rollback {
@@ -233,5 +227,5 @@ fn undo_text(plan: &Plan) -> String {
         "This rolls back the recovery, and brings back the old data and settings. Clients \
          lose every write since the recovery, and the cluster is again as damaged or as lost as it was."
     };
-    print::wrap("", text)
+    ui.wrap("", text)
 }

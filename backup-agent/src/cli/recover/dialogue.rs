@@ -3,6 +3,7 @@
 use quorate_advice::Hint;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
+use quorate_context::Ui;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::{Answer, Operator, Options, Task};
 
@@ -13,7 +14,6 @@ use super::store::{
     ask_other_store, ask_store_access, ask_store_access_again, needs_store_access, other_stores,
 };
 use super::terminal::{Terminal, repeat_flag};
-use crate::cli::prompt::ask_or_leave;
 
 pub const WHAT_NEXT: &str = "What do you want to do?";
 pub const UNCHANGED: &str = "Nothing was changed.";
@@ -37,6 +37,10 @@ pub struct Dialogue<'a> {
 impl<'a> Dialogue<'a> {
     pub fn new(flags: &'a Options, terminal: &'a Terminal<'a>) -> Self {
         Self { options: flags.clone(), flags, terminal }
+    }
+
+    pub fn ui(&self) -> &'a Ui {
+        &self.terminal.ui
     }
 
     pub fn options(&self) -> &Options {
@@ -67,12 +71,12 @@ impl<'a> Dialogue<'a> {
 
     pub async fn repair_store(&mut self, error: &RecoveryError) -> Result<Option<Reply>> {
         if let Some(others) = other_stores(error) {
-            let Some(url) = ask_other_store(others) else { return Ok(None) };
+            let Some(url) = ask_other_store(self.ui(), others) else { return Ok(None) };
             self.apply(Answer::OtherStore(url));
             self.terminal.open_store(self.options.typed_store(), false).await?;
             return Ok(Some(Reply::Answer(self.store_flags())));
         }
-        say(&format!("Cannot continue yet: {error}."));
+        say(self.ui(), &format!("Cannot continue yet: {error}."));
         let answered = Box::pin(ask_store_access(self.terminal, self.options.typed_store())).await;
         // The refusal's hint repeats these flags too.
         self.apply(self.store_flags());
@@ -103,8 +107,9 @@ impl<'a> Dialogue<'a> {
 
     pub fn ask_identity(&self) -> Option<Answer> {
         loop {
-            let path =
-                typed_path(&ask_or_leave("File with the private key (Enter to quit)", None)?);
+            let answer =
+                self.ui().ask_or_leave("File with the private key (Enter to quit)", None)?;
+            let path = typed_path(&answer);
             let shown = path.display().to_string();
             match self.terminal.use_identity_file(path) {
                 Ok(()) => {
@@ -112,7 +117,7 @@ impl<'a> Dialogue<'a> {
                     repeat_flag(&mut place, "identity-file", Some(shown));
                     return Some(Answer::StoreFlags(place.flags.store));
                 }
-                Err(error) => eprintln!("{error}"),
+                Err(error) => self.ui().note(error),
             }
         }
     }
@@ -120,7 +125,8 @@ impl<'a> Dialogue<'a> {
     /// `None` without a store. A store that fails is reported, because a file may do instead.
     pub async fn catalogue(&self) -> Option<Catalogue> {
         let read = self.read_catalogue().await;
-        read.inspect_err(|error| say(&format!("No backups are listed: {error}."))).ok()?
+        read.inspect_err(|error| say(self.ui(), &format!("No backups are listed: {error}.")))
+            .ok()?
     }
 
     pub async fn read_catalogue(&self) -> Result<Option<Catalogue>> {

@@ -1,12 +1,12 @@
 //! The flags of `recover`.
 
-use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 use quorate_advice::Place;
 use quorate_backup::catalogue::BackupSelector;
+use quorate_context::Ui;
 use quorate_control::ssh::Destination;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::{
@@ -15,7 +15,6 @@ use quorate_recovery::{
 };
 
 use crate::cli::flags::OptionalStoreFlags;
-use crate::cli::prompt::is_interactive;
 use crate::cli::selection::parse_time;
 
 /// The flags that select a manual recovery, which writes a new data directory and changes no installation.
@@ -179,9 +178,10 @@ impl RecoverCommand {
         let backup = self.from_backup.clone().or(self.revision.map(|_| BackupSelector::Latest));
         let backup = backup.map(Wanted::Backup);
         let file = self.from_file.clone().map(Wanted::File);
+        let ui = Ui::default();
         // A script that runs on a terminal confirms with --yes, only looks, or reads the output.
         let is_guided =
-            is_interactive() && std::io::stdout().is_terminal() && !self.yes && !self.dry_run;
+            ui.is_interactive() && ui.is_stdout_terminal() && !self.yes && !self.dry_run;
         Options {
             goal,
             source: backup.or(file).or(self.time.map(Wanted::Time)).unwrap_or(Wanted::Open),

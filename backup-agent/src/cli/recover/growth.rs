@@ -1,5 +1,6 @@
 //! The wizard's offer to add hosts to a cluster that has too few members.
 
+use quorate_context::{Menu, Ui};
 use quorate_control::ssh::Destination;
 use quorate_recovery::error::Result;
 use quorate_recovery::situation::{Growth, connections};
@@ -7,8 +8,6 @@ use quorate_recovery::situation::{Growth, connections};
 use super::add_hosts::{Target, add_hosts};
 use super::dialogue::Dialogue;
 use super::screen::say;
-use crate::cli::menu::Menu;
-use crate::cli::prompt::ask_or_leave;
 
 pub const ADD_HOSTS: &str = "Add hosts over ssh, with their backups…";
 
@@ -27,8 +26,8 @@ impl Dialogue<'_> {
         }
         let mut menu = Menu::new();
         entries.into_iter().for_each(|(label, adds)| menu.add(label, adds));
-        eprintln!();
-        if menu.ask("The cluster is not whole yet.") == Some(true) {
+        self.ui().note("");
+        if menu.ask(self.ui(), "The cluster is not whole yet.") == Some(true) {
             self.grow(growth).await?;
         }
         Ok(())
@@ -36,9 +35,12 @@ impl Dialogue<'_> {
 
     pub async fn grow(&self, growth: &Growth) -> Result<()> {
         say(
+            self.ui(),
             "Each host needs its member installed, with its own name and addresses, and not started.",
         );
-        let Some(hosts) = ask_hosts("Hosts to add", &growth.returned) else { return Ok(()) };
+        let Some(hosts) = ask_hosts(self.ui(), "Hosts to add", &growth.returned) else {
+            return Ok(());
+        };
         let Growth { endpoint, cluster_id, .. } = growth;
         self.add(&hosts, Target { endpoint, cluster_id, is_current: false }).await
     }
@@ -51,14 +53,15 @@ impl Dialogue<'_> {
 }
 
 /// `None` if the operator leaves.
-pub fn ask_hosts(subject: &str, default: &[impl ToString]) -> Option<Vec<Destination>> {
+pub fn ask_hosts(ui: &Ui, subject: &str, default: &[impl ToString]) -> Option<Vec<Destination>> {
     let default = Vec::from_iter(default.iter().map(ToString::to_string)).join(",");
     let question = format!("{subject} (as [USER@]HOST, or q to quit)");
     loop {
-        let answer = ask_or_leave(&question, Some(default.as_str()).filter(|it| !it.is_empty()))?;
+        let answer =
+            ui.ask_or_leave(&question, Some(default.as_str()).filter(|it| !it.is_empty()))?;
         match answer.split([',', ' ']).filter(|word| !word.is_empty()).map(str::parse).collect() {
             Ok(hosts) => return Some(hosts),
-            Err(reason) => eprintln!("Invalid host: {reason}"),
+            Err(reason) => ui.note(format!("Invalid host: {reason}")),
         }
     }
 }

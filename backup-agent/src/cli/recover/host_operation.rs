@@ -7,7 +7,6 @@ use quorate_recovery::error::Result;
 use quorate_recovery::host::serve;
 
 use super::backup_settings::BackupSettings;
-use crate::cli::print;
 
 #[derive(Args, Debug)]
 pub struct HostOperationCommand {
@@ -24,11 +23,11 @@ impl HostOperationCommand {
         context.ui.survive_closed_stdout();
         let place = &context.place;
         if self.protocol {
-            println!("{}", protocol());
+            context.ui.print(protocol());
             return Ok(());
         }
         if self.backup_settings {
-            print::json(&BackupSettings::of_this_host()?);
+            context.ui.json(&BackupSettings::of_this_host()?);
             return Ok(());
         }
         serve(place).await

@@ -1,6 +1,7 @@
 //! The wizard's questions about a survey: which hosts to examine, and whether something gentler than a recovery will do.
 
 use quorate_advice::text::short_id;
+use quorate_context::{Menu, Ui};
 use quorate_control::ssh::operator_name;
 use quorate_observe::member_address::ListedBy;
 use quorate_recovery::decision::{Better, Decision};
@@ -16,23 +17,22 @@ use super::rejoin::Rejoining;
 use super::screen::say;
 use super::states::{self, Occasion};
 use super::survey_screen::situation_text;
-use crate::cli::flags::Output;
-use crate::cli::menu::Menu;
 
 impl Dialogue<'_> {
     pub async fn handle(&mut self, situation: &Situation) -> Result<Option<Reply>> {
+        let ui = self.ui();
         // The operator has seen this survey, and has decided. Only the logins are missing.
         let is_untried = |index: &usize| situation.survey.hosts[*index].data == Data::NotExamined;
         let is_decided = self.options().hosts.replaces_cluster
             && matches!(&situation.decision, Decision::Examine(hosts) if hosts.iter().all(is_untried));
         if !is_decided {
-            eprint!("{}", situation_text(situation));
+            ui.write_stderr(situation_text(ui, situation));
         }
         Ok(match &situation.decision {
             Decision::Examine(hosts) => self.offer_examination(situation, hosts).await?,
             Decision::Start(hosts) => self.offer_start(situation, hosts).await?.map(Reply::Answer),
             Decision::Stale { better, .. } => {
-                offer_replacement(situation, *better).map(Reply::Answer)
+                offer_replacement(ui, situation, *better).map(Reply::Answer)
             }
             Decision::Rejoin { cluster, hosts } => {
                 self.offer_rejoin(situation, cluster, hosts).await?.map(Reply::Done)
@@ -47,6 +47,7 @@ impl Dialogue<'_> {
         situation: &Situation,
         hosts: &[usize],
     ) -> Result<Option<Reply>> {
+        let ui = self.ui();
         let has_failed = |index: &usize| situation.survey.hosts[*index].data != Data::NotExamined;
         let is_retry = hosts.iter().any(has_failed);
         let names = situation.names(hosts);
@@ -67,7 +68,7 @@ impl Dialogue<'_> {
             Some(_) => format!("To stop the cluster, this command must log in to {names}."),
             None => format!("{}.", situation.reason_to_examine(hosts)),
         };
-        let Some(answer) = menu.ask(&question) else { return Ok(None) };
+        let Some(answer) = menu.ask(ui, &question) else { return Ok(None) };
         let Some(is_typed) = answer else {
             return Ok(Some(Reply::Answer(Answer::WithoutOtherHosts)));
         };
@@ -77,7 +78,7 @@ impl Dialogue<'_> {
             let mut destination = situation.destination(index);
             if is_typed || destination.is_none() {
                 let question = format!("Host of {}", address.label());
-                let Some(typed) = ask_hosts(&question, destination.as_slice()) else {
+                let Some(typed) = ask_hosts(ui, &question, destination.as_slice()) else {
                     return Ok(None);
                 };
                 destination = typed.into_iter().next();
@@ -87,13 +88,13 @@ impl Dialogue<'_> {
                 // This stays only if the member there has another address.
                 Ok(()) => (Data::NotInstalled, Some(destination)),
                 Err((data, hint)) => {
-                    hint.iter().for_each(|hint| say(&hint.render(&self.options().place)));
+                    hint.iter().for_each(|hint| say(ui, &hint.render(&self.options().place)));
                     (data, None)
                 }
             };
             self.apply(Answer::Visited { address: address.host().to_owned(), data, ssh });
         }
-        eprintln!();
+        ui.note("");
         Ok(Some(Reply::Retry))
     }
 
@@ -104,7 +105,7 @@ impl Dialogue<'_> {
         let mut menu = Menu::new();
         menu.add(format!("Start {names}, which loses nothing{command}"), true);
         menu.add("Recover or roll back the whole cluster instead", false);
-        let Some(is_wanted) = menu.ask(WHAT_NEXT) else { return Ok(None) };
+        let Some(is_wanted) = menu.ask(self.ui(), WHAT_NEXT) else { return Ok(None) };
         if !is_wanted {
             return Ok(Some(Answer::WithoutRepair));
         }
@@ -123,7 +124,7 @@ impl Dialogue<'_> {
         let names = situation.names(hosts);
         menu.add(format!("Rejoin {names} to cluster {}", short_id(&cluster.cluster_id)), true);
         menu.add("Quit", false);
-        if menu.ask(WHAT_NEXT) != Some(true) {
+        if menu.ask(self.ui(), WHAT_NEXT) != Some(true) {
             return Ok(None);
         }
         if hosts.contains(&0) {
@@ -141,7 +142,7 @@ impl Dialogue<'_> {
             let wait_seconds = self.options().wait_seconds;
             let rejoining =
                 Rejoining { options, wait_seconds, is_verbose: false, setup_follows: false };
-            Box::pin(rejoining.run(self.terminal, Output::Table)).await?;
+            Box::pin(rejoining.run(self.terminal)).await?;
         }
         let others = Vec::from_iter(hosts.iter().filter_map(|index| situation.destination(*index)));
         if !others.is_empty() {
@@ -160,12 +161,13 @@ impl Dialogue<'_> {
             let mut menu = Menu::new();
             menu.add("Bring back data from a backup or a snapshot file…", true);
             menu.add("Quit, because the cluster is new", false);
-            if menu.ask(WHAT_NEXT) != Some(true) {
+            if menu.ask(self.ui(), WHAT_NEXT) != Some(true) {
                 return Ok(Reply::Done(Task::Nothing("Nothing was changed.".to_owned())));
             }
             let catalogue = self.catalogue().await;
             let place = &self.options().place;
-            let state = states::ask_any(catalogue.as_ref(), None, Occasion::Earlier, place);
+            let state =
+                states::ask_any(self.ui(), catalogue.as_ref(), None, Occasion::Earlier, place);
             let state = state.ok_or_else(|| left("`recover` takes --store or --from-file."))?;
             return Ok(Reply::Answer(Answer::StateForEmptyCluster(state)));
         }
@@ -185,12 +187,12 @@ impl Dialogue<'_> {
     }
 }
 
-fn offer_replacement(situation: &Situation, better: Better) -> Option<Answer> {
+fn offer_replacement(ui: &Ui, situation: &Situation, better: Better) -> Option<Answer> {
     let holder = situation.holder(better);
     let mut menu = Menu::new();
     menu.add(format!("Recover from {holder} (stops this cluster, and keeps its data aside)"), true);
     menu.add("Quit, and keep the cluster as it is", false);
-    menu.ask(WHAT_NEXT)?.then_some(Answer::ReplaceCluster)
+    menu.ask(ui, WHAT_NEXT)?.then_some(Answer::ReplaceCluster)
 }
 
 /// Names the hosts of a backup that are up, for an operator on a host without a member.

@@ -9,14 +9,14 @@ use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::resolve::select_timeline;
+use quorate_context::Menu;
 use quorate_host::installation::{ClusterFile, FileRole, cluster_files, detect};
 use quorate_recovery::error::Result;
 use quorate_recovery::{Answer, Operator, Origin, Task, backups};
 
 use super::dialogue::Dialogue;
 use super::screen::say;
-use crate::cli::menu::Menu;
-use crate::cli::print::{paths_by_directory, summarize_paths, time, wrap};
+use crate::cli::print::{paths_by_directory, summarize_paths, time};
 
 /// A backup from this member's own host is preferred if it is this close to the restored one.
 const SAME_KEYS_WITHIN: SignedDuration = SignedDuration::from_hours(24);
@@ -77,7 +77,8 @@ impl Dialogue<'_> {
             lacks_used_file(&files, &used) || unused.is_some_and(IncludedFile::is_missing);
         let is_put_back = is_needed && self.offer(&from, &files);
         if let Some(file) = unused {
-            self.terminal.notify(wrap("Warning: ", &encryption_advice(&file.path)).trim_end());
+            self.terminal
+                .notify(self.ui().wrap("warning: ", &encryption_advice(&file.path)).trim_end());
         }
         self.warn_of_other_keys(&files, &used);
         is_put_back
@@ -115,7 +116,7 @@ impl Dialogue<'_> {
         let backup = nearest_with_files(&catalogue, restored)?;
         backup.included.as_ref().filter(|included| is_worthwhile(&included.paths))?;
         if !self.terminal.keys().ok()?.decrypts() {
-            say("The backup includes certificates or keys, which are encrypted.");
+            say(self.ui(), "The backup includes certificates or keys, which are encrypted.");
             let Some(identity) = self.ask_identity() else {
                 self.apply(Answer::WithoutIncludedFiles);
                 return None;
@@ -123,7 +124,7 @@ impl Dialogue<'_> {
             self.apply(identity);
         }
         let files = self.fetch_files(backup).await.unwrap_or_else(|error| {
-            say(&format!("Cannot read the files that the backup includes: {error}."));
+            say(self.ui(), &format!("Cannot read the files that the backup includes: {error}."));
             self.apply(Answer::WithoutIncludedFiles);
             None
         });
@@ -138,6 +139,7 @@ impl Dialogue<'_> {
 
     /// Names every file, because whoever can write to the store could have chosen them.
     fn offer(&mut self, from: &Manifest, files: &IncludedFiles) -> bool {
+        let ui = self.ui();
         let missing = files.files().iter().filter(|file| file.is_missing());
         let missing = Vec::from_iter(missing.map(|file| file.path.clone()));
         if missing.is_empty() {
@@ -145,21 +147,24 @@ impl Dialogue<'_> {
         }
         let host =
             from.installation.as_ref().map(|it| format!(", from the host of {}", it.member_name));
-        say(&format!(
-            "The backup of cluster {} at {} includes files that this host lacks{}:",
-            cluster_of(&from.cluster_id),
-            time(from.started_at),
-            host.unwrap_or_default()
-        ));
-        paths_by_directory(&missing).iter().for_each(|line| eprint!("{}", wrap("  ", line)));
+        say(
+            ui,
+            &format!(
+                "The backup of cluster {} at {} includes files that this host lacks{}:",
+                cluster_of(&from.cluster_id),
+                time(from.started_at),
+                host.unwrap_or_default()
+            ),
+        );
+        paths_by_directory(&missing).iter().for_each(|line| ui.write_stderr(ui.wrap("  ", line)));
         let mut menu = Menu::new();
         menu.add("Put them back now (no file is replaced)", true);
         menu.add("Continue without them", false);
-        let is_wanted = menu.ask("Put these files back?") == Some(true);
+        let is_wanted = menu.ask(ui, "Put these files back?") == Some(true);
         let written = is_wanted.then(|| files.put_back_missing());
         match &written {
-            Some(Ok(())) => eprintln!("  ✓ put back {} files", missing.len()),
-            Some(Err(error)) => say(&format!("Cannot put them back: {error}.")),
+            Some(Ok(())) => ui.note(format!("  ✓ put back {} files", missing.len())),
+            Some(Err(error)) => say(ui, &format!("Cannot put them back: {error}.")),
             None => {}
         }
         let is_put_back = matches!(written, Some(Ok(())));
@@ -189,7 +194,7 @@ impl Dialogue<'_> {
             summarize_paths(&paths),
             fetch.line(&self.options().place)
         );
-        self.terminal.notify(wrap("Warning: ", &text).trim_end());
+        self.terminal.notify(self.ui().wrap("warning: ", &text).trim_end());
     }
 }
 

@@ -6,10 +6,10 @@ use quorate_advice::{Call, Place, Step, Supervisor};
 use quorate_backup::format::installation_facts::{GENERAL, InstallationFacts, TLS_FILES};
 use quorate_backup::format::manifest::Manifest;
 use quorate_backup::policy::quota::QUOTA_DEFAULT;
+use quorate_context::ui::wrap_at;
 use quorate_host::installation::{Kind, Server};
 
 use super::included::{encryption_advice, is_encryption_config};
-use crate::cli::print::wrap_at;
 
 const WIDTH: usize = 80;
 const WARNING: &str = "This host has no member to restore into. Install one, but DO NOT START IT: \

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Subcommand;
+use quorate_context::Ui;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::pods::{Findings, Sidecar, receive, survey, with_chart_hint};
 
 use super::screen::warnings;
-use crate::cli::print;
 
 #[derive(Debug, Subcommand)]
 pub enum PodOperation {
@@ -21,27 +21,27 @@ pub enum PodOperation {
 }
 
 impl PodOperation {
-    pub async fn run(self) -> Result<()> {
+    pub async fn run(self, ui: &Ui) -> Result<()> {
         let sidecar = Sidecar::current()?;
 
-        self.perform(&sidecar).await.map_err(with_chart_hint)
+        self.perform(ui, &sidecar).await.map_err(with_chart_hint)
     }
 
-    async fn perform(self, sidecar: &Sidecar) -> Result<()> {
+    async fn perform(self, ui: &Ui, sidecar: &Sidecar) -> Result<()> {
         match self {
-            Self::Survey => print::json(&Box::pin(survey(sidecar)).await?),
+            Self::Survey => ui.json(&Box::pin(survey(sidecar)).await?),
             Self::Choose { findings } => {
                 let findings: Findings = serde_json::from_str(&findings).map_err(|error| {
                     let hint = "Use the same version of kubectl-quorate as of the pods' image.";
                     RecoveryError::configuration(format!("invalid request: {error}"), hint)
                 })?;
                 let (chosen, notes) = findings.choose()?;
-                warnings(&notes).iter().for_each(|line| eprint!("{}", print::wrap("", line)));
-                println!("{chosen}");
+                warnings(&notes).iter().for_each(|line| ui.write_stderr(ui.wrap("", line)));
+                ui.print(chosen);
             }
             Self::Receive { name, size, unix_time } => {
                 let modified = UNIX_EPOCH + Duration::from_secs(unix_time.into());
-                println!("{}", receive(&name, size, modified)?.display());
+                ui.print(receive(&name, size, modified)?.display());
             }
         }
         Ok(())

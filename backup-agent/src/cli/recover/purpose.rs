@@ -1,8 +1,8 @@
 //! The wizard's questions about a cluster that needs no recovery: the operator may want some keys back, or an earlier state.
 
 use quorate_advice::{Flag, Scratch};
-use quorate_context::Context;
 use quorate_context::connection::ConnectionFlags;
+use quorate_context::{Context, Menu, Ui};
 use quorate_input::{environment, tidy};
 use quorate_recovery::chart::{Pod, VOLUME};
 use quorate_recovery::error::{RecoveryError, Result};
@@ -12,8 +12,6 @@ use quorate_recovery::{Answer, Options, Task};
 use super::dialogue::{Dialogue, Reply, UNCHANGED, WHAT_NEXT, left};
 use super::states::{self, Occasion};
 use crate::cli::keys::{BringBack, Point};
-use crate::cli::menu::Menu;
-use crate::cli::prompt::ask_or_leave;
 use crate::cli::variables::variable;
 
 enum Purpose<'a> {
@@ -44,7 +42,7 @@ impl Dialogue<'_> {
         }
         let mut menu = Menu::new();
         entries.into_iter().for_each(|(label, purpose)| menu.add(label, purpose));
-        match menu.ask(WHAT_NEXT) {
+        match menu.ask(self.ui(), WHAT_NEXT) {
             None | Some(Purpose::Quit) => Ok(Reply::Done(Task::Nothing(format!(
                 "{UNCHANGED} If the cluster has another problem, `doctor` names it."
             )))),
@@ -56,7 +54,9 @@ impl Dialogue<'_> {
                 self.ask_state(cluster_id, Occasion::Earlier, "recover --roll-back").await
             }
             Some(Purpose::Keys) => {
-                if !self.options().names_backup() && ask_for_backup().ok_or_else(no_keys)? {
+                if !self.options().names_backup()
+                    && ask_for_backup(self.ui()).ok_or_else(no_keys)?
+                {
                     self.ask_state(cluster_id, Occasion::Keys, "restore-keys PREFIX").await?;
                 }
                 self.restore_keys().await
@@ -73,7 +73,8 @@ impl Dialogue<'_> {
         while !self.options().names_backup() {
             let catalogue = self.catalogue().await;
             let place = &self.options().place;
-            let state = states::ask_any(catalogue.as_ref(), Some(cluster_id), occasion, place);
+            let state =
+                states::ask_any(self.ui(), catalogue.as_ref(), Some(cluster_id), occasion, place);
             let hint = format!("`{command}` takes --time, --from-backup or --from-file.");
             self.answer(Answer::State(state.ok_or_else(|| left(hint))?)).await;
         }
@@ -82,12 +83,14 @@ impl Dialogue<'_> {
 
     /// Continues with `history` or `restore-keys`.
     async fn restore_keys(&self) -> Result<Reply> {
-        let prefix = ask_or_leave("Key or prefix (such as /app/; Enter to quit)", None)
+        let prefix = self
+            .ui()
+            .ask_or_leave("Key or prefix (such as /app/; Enter to quit)", None)
             .ok_or_else(no_keys)?;
         let mut menu = Menu::new();
         menu.add("Only the deleted ones", false);
         menu.add("The changed ones too", true);
-        let includes_changed = menu.ask("Which keys?").ok_or_else(no_keys)?;
+        let includes_changed = menu.ask(self.ui(), "Which keys?").ok_or_else(no_keys)?;
 
         let options = self.options();
         let store = self.terminal.store_flags(options.typed_store())?;
@@ -137,11 +140,11 @@ fn point(options: &Options) -> Point {
     }
 }
 
-fn ask_for_backup() -> Option<bool> {
+fn ask_for_backup(ui: &Ui) -> Option<bool> {
     let mut menu = Menu::new();
     menu.add("The cluster's own history, which is exact until it is compacted", false);
     menu.add("A backup, an earlier time or a snapshot file", true);
-    menu.ask("Where from?")
+    menu.ask(ui, "Where from?")
 }
 
 fn no_keys() -> RecoveryError {

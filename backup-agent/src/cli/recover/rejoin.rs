@@ -6,7 +6,7 @@ use clap::Args;
 use jiff::Timestamp;
 use quorate_advice::text::short_id;
 use quorate_advice::{Call, Place};
-use quorate_context::Context;
+use quorate_context::{Context, Output, Ui};
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::rejoin::{Findings, Next, Options, Prepared, Question, Rejoin, prepare};
 use quorate_recovery::{Operator, id_at, section};
@@ -14,9 +14,6 @@ use serde::Serialize;
 
 use super::screen::{next_text, plan_text, say, warnings};
 use super::terminal::Terminal;
-use crate::cli::flags::Output;
-use crate::cli::print;
-use crate::cli::prompt::ask_or_leave;
 
 #[derive(Args, Debug)]
 pub struct RejoinCommand {
@@ -104,22 +101,24 @@ impl Rejoining {
         if !terminal.is_present() {
             return None;
         }
-        say(&reason.to_string());
+        say(&terminal.ui, &reason.to_string());
         match question {
             Question::Credentials => terminal.ask_for_credentials(),
-            Question::Endpoints => self.ask_endpoints(),
+            Question::Endpoints => self.ask_endpoints(&terminal.ui),
         }
     }
 
-    fn ask_endpoints(&mut self) -> Option<()> {
+    fn ask_endpoints(&mut self, ui: &Ui) -> Option<()> {
         let recover = Call::new(["recover"]).line(&self.options.place);
-        say(&format!("If no member is healthy, leave this empty, and run `{recover}`."));
-        let answer = ask_or_leave("Client URL of a healthy member of the cluster to join", None)?;
+        say(ui, &format!("If no member is healthy, leave this empty, and run `{recover}`."));
+        let answer =
+            ui.ask_or_leave("Client URL of a healthy member of the cluster to join", None)?;
         self.options.endpoints = quorate_input::split_list(&answer).map(str::to_owned).collect();
         Some(())
     }
 
-    pub async fn run(mut self, terminal: &Terminal<'_>, output: Output) -> Result<()> {
+    pub async fn run(mut self, terminal: &Terminal<'_>) -> Result<()> {
+        let ui = &terminal.ui;
         let prepared = self.prepare(terminal).await?;
         let Options { place, dry_run, undo, .. } = &self.options;
         let (findings, wait) = (&prepared.findings, Duration::from_secs(self.wait_seconds));
@@ -132,11 +131,11 @@ impl Rejoining {
                     3.. => "To replace its data, stop it first.",
                     _ => "To add another member on this host, name it with --member.",
                 };
-                eprintln!("Nothing to do: this host's member is a voter already. {next}");
+                ui.note(format!("Nothing to do: this host's member is a voter already. {next}"));
                 printed.n_voters = Some(findings.n_voters);
             }
             Some((rejoin, access)) if *undo => {
-                eprintln!("This abandons the rejoin.");
+                ui.note("This abandons the rejoin.");
                 terminal.confirm(&rejoin.cluster_id().to_string())?;
                 Box::pin(rejoin.undo(access, wait, place)).await?;
             }
@@ -145,11 +144,11 @@ impl Rejoining {
                 printed.warnings.clone_from(&findings.warnings);
                 printed.changes = rejoin.changes()?;
                 printed.needs_edits = rejoin.needs_edits()?;
-                let text = self.plan_text(rejoin, findings, &printed)?;
-                match output {
-                    Output::Table => print!("{text}"),
+                let text = self.plan_text(ui, rejoin, findings, &printed)?;
+                match ui.format() {
+                    Output::Table => ui.write(text),
                     Output::Json if !terminal.is_present() || *dry_run => {}
-                    Output::Json => eprint!("{text}"),
+                    Output::Json => ui.write_stderr(text),
                 }
                 if !dry_run {
                     terminal.confirm(&rejoin.cluster_id().to_string())?;
@@ -160,19 +159,25 @@ impl Rejoining {
                 }
             }
         }
-        match (output, printed.n_voters) {
-            (Output::Json, _) => print::json(&printed),
+        match (ui.format(), printed.n_voters) {
+            (Output::Json, _) => ui.json(&printed),
             (Output::Table, None) => {}
             (Output::Table, Some(n_voters)) => {
                 let hint = if n_voters == 2 { " Add a third to tolerate a failure." } else { "" };
-                println!("This host is one of {n_voters} voting members.{hint}");
-                print!("{}", next_text(&printed.afterwards));
+                ui.print(format!("This host is one of {n_voters} voting members.{hint}"));
+                ui.write(next_text(ui, &printed.afterwards));
             }
         }
         Ok(())
     }
 
-    fn plan_text(&self, rejoin: &Rejoin, findings: &Findings, printed: &Printed) -> Result<String> {
+    fn plan_text(
+        &self,
+        ui: &Ui,
+        rejoin: &Rejoin,
+        findings: &Findings,
+        printed: &Printed,
+    ) -> Result<String> {
         let sections =
             [("Found", &printed.found), ("Edits", &printed.edits), ("Steps", &printed.steps)];
         let details =
@@ -180,14 +185,14 @@ impl Rejoining {
         let (name, id) = (rejoin.member.name(), rejoin.cluster_id());
         let verdict = format!("{name} can join cluster {} at {}.", short_id(&id), rejoin.endpoint);
         let rows = [("Set aside", &findings.lost[..]), ("Changes", &rejoin.changes()?)];
-        Ok(details.collect::<String>() + &plan_text(&verdict, &rows, &warnings(&findings.warnings)))
+        Ok(details.collect::<String>()
+            + &plan_text(ui, &verdict, &rows, &warnings(&findings.warnings)))
     }
 }
 
 impl RejoinCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         context.ui.survive_closed_stdout();
-        let output = context.ui.format();
         let place = &context.place;
         let endpoints = context.connection.members_to_join().await;
         let rejoining = Rejoining {
@@ -196,7 +201,7 @@ impl RejoinCommand {
             is_verbose: self.verbose,
             setup_follows: self.setup_follows,
         };
-        Box::pin(rejoining.run(&Terminal::new(context, None, self.yes), output)).await
+        Box::pin(rejoining.run(&Terminal::new(context, None, self.yes))).await
     }
 
     fn options(&self, endpoints: Vec<String>, place: &Place) -> Options {

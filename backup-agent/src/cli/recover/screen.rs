@@ -3,32 +3,32 @@
 use jiff::Timestamp;
 use quorate_advice::text::ago;
 use quorate_cluster::plan::shell_word;
+use quorate_context::Ui;
+use quorate_context::ui::table;
 use quorate_recovery::{Comparison, RecoverySource};
-
-use crate::cli::print::{table_text, wrap};
 
 /// The maximum number of sources shown. A store may have thousands of backups.
 const SHOWN_MAX: usize = 12;
 
 /// A verdict, labelled rows, and notes. A row without lines is left out.
-pub fn plan_text(verdict: &str, rows: &[(&str, &[String])], notes: &[String]) -> String {
-    let mut text = wrap("", verdict) + "\n";
+pub fn plan_text(ui: &Ui, verdict: &str, rows: &[(&str, &[String])], notes: &[String]) -> String {
+    let mut text = ui.wrap("", verdict) + "\n";
     for (label, lines) in rows {
         let labels = [*label].into_iter().chain(std::iter::repeat(""));
-        text.extend(labels.zip(*lines).map(|(label, line)| wrap(&format!("{label:15}"), line)));
+        text.extend(labels.zip(*lines).map(|(label, line)| ui.wrap(&format!("{label:15}"), line)));
     }
-    text + "\n" + &notes.iter().map(|note| wrap("", note)).collect::<String>()
+    text + "\n" + &notes.iter().map(|note| ui.wrap("", note)).collect::<String>()
 }
 
 pub fn warnings(warnings: &[String]) -> Vec<String> {
-    warnings.iter().map(|warning| format!("Warning: {warning}")).collect()
+    warnings.iter().map(|warning| format!("warning: {warning}")).collect()
 }
 
 /// The numbered list of next steps. Only a step's first line is wrapped, because the operator copies the other lines.
-pub fn next_text(next: &[String]) -> String {
+pub fn next_text(ui: &Ui, next: &[String]) -> String {
     let entry = |(number, entry): (usize, &String)| {
         let mut lines = entry.lines();
-        let first = wrap(&format!("  {number}. "), lines.next().unwrap_or_default());
+        let first = ui.wrap(&format!("  {number}. "), lines.next().unwrap_or_default());
         lines.fold(first, |text, line| format!("{text}       {}\n", line.trim_start()))
     };
     let entries: String = (1..).zip(next).map(entry).collect();
@@ -54,7 +54,7 @@ pub fn comparison_text(compared: &Comparison) -> String {
     };
     let shown: Vec<_> = compared.sources.iter().enumerate().take(SHOWN_MAX).map(row).collect();
     let header = ["", "SOURCE", "REVISION", "WRITTEN", "CONTENT", "WOULD BE LOST"];
-    let mut text = table_text(header, &shown);
+    let mut text = table(&header, &shown);
     if let n_more @ 1.. = compared.sources.len() - shown.len() {
         text.push_str(&format!("and {n_more} more backups: `list` shows them\n"));
     }
@@ -66,6 +66,6 @@ pub fn command_line(arguments: &[String]) -> String {
     Vec::from_iter(arguments.iter().map(|word| shell_word(word.as_bytes()))).join(" ")
 }
 
-pub fn say(text: &str) {
-    eprint!("{}", wrap("", text));
+pub fn say(ui: &Ui, text: &str) {
+    ui.write_stderr(ui.wrap("", text));
 }

@@ -10,11 +10,10 @@ use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::format::import_facts::DateSource;
 use quorate_backup::format::timeline_name::{cluster_of, selector};
 use quorate_backup::resolve::windows;
+use quorate_context::{Menu, Ui};
 use quorate_recovery::{Comparison, Origin, RecoverySource, State, Trust, backups};
 
-use crate::cli::menu::Menu;
-use crate::cli::print::{time, wrap};
-use crate::cli::prompt::ask_or_leave;
+use crate::cli::print::time;
 use crate::cli::selection::parse_time;
 
 const NO_DELTAS: &str = "The store has no deltas, so a time selects the last backup before it. In a running \
@@ -41,7 +40,7 @@ pub enum Pick {
 }
 
 /// Offers the best source of each kind.
-pub fn ask_among_best(compared: &Comparison, place: &Place) -> Option<Pick> {
+pub fn ask_among_best(ui: &Ui, compared: &Comparison, place: &Place) -> Option<Pick> {
     let (mut menu, mut kinds) = (Menu::new(), Vec::new());
     let has_mismatch = compared.sources.iter().any(|source| source.trust == Trust::Mismatched);
     for source in &compared.sources {
@@ -60,7 +59,7 @@ pub fn ask_among_best(compared: &Comparison, place: &Place) -> Option<Pick> {
     if !place.is_exec() {
         menu.add("A snapshot file… (--from-file)", None);
     }
-    menu.ask(QUESTION)?.or_else(|| ask_file().map(Pick::Other))
+    menu.ask(ui, QUESTION)?.or_else(|| ask_file(ui).map(Pick::Other))
 }
 
 fn row(source: &RecoverySource, compared: &Comparison) -> String {
@@ -143,6 +142,7 @@ const RECENT: usize = 4;
 
 /// Offers the store's backups, and every other source.
 pub fn ask_any(
+    ui: &Ui,
     catalogue: Option<&Catalogue>,
     cluster_id: Option<&str>,
     occasion: Occasion,
@@ -196,50 +196,50 @@ pub fn ask_any(
         .into_iter()
         .filter(|(applies, ..)| *applies)
         .for_each(|(_, label, entry)| menu.add(label, entry));
-    match menu.ask(QUESTION)? {
+    match menu.ask(ui, QUESTION)? {
         Entry::Ready(state) => Some(state),
         Entry::Quit => None,
-        Entry::Older => older.ask(QUESTION),
-        Entry::Time => ask_time(catalogue?, &all[0].cluster_id),
-        Entry::File => ask_file(),
-        Entry::Store => ask_store(),
+        Entry::Older => older.ask(ui, QUESTION),
+        Entry::Time => ask_time(ui, catalogue?, &all[0].cluster_id),
+        Entry::File => ask_file(ui),
+        Entry::Store => ask_store(ui),
     }
 }
 
-fn ask_time(catalogue: &Catalogue, timeline: &str) -> Option<State> {
+fn ask_time(ui: &Ui, catalogue: &Catalogue, timeline: &str) -> Option<State> {
     match windows(catalogue, timeline).iter().rfind(|window| window.has_deltas) {
         Some(window) => {
-            eprintln!("The deltas cover {} to {}.", time(window.since), time(window.until))
+            ui.note(format!("The deltas cover {} to {}.", time(window.since), time(window.until)))
         }
-        None => eprint!("{}", wrap("", NO_DELTAS)),
+        None => ui.write_stderr(ui.wrap("", NO_DELTAS)),
     }
     loop {
-        match parse_time(&ask_or_leave(
+        match parse_time(&ui.ask_or_leave(
             &format!("Time (such as 2 hours ago, or {}; Enter to quit)", time(Timestamp::now())),
             None,
         )?) {
             Ok(at) => return Some(State::Time(at)),
-            Err(reason) => eprintln!("Invalid time: {reason}"),
+            Err(reason) => ui.note(format!("Invalid time: {reason}")),
         }
     }
 }
 
-fn ask_file() -> Option<State> {
+fn ask_file(ui: &Ui) -> Option<State> {
     loop {
-        let path = typed_path(&ask_or_leave("Snapshot file (Enter to quit)", None)?);
+        let path = typed_path(&ui.ask_or_leave("Snapshot file (Enter to quit)", None)?);
         match path.metadata() {
             Ok(found) if found.is_dir() => {
-                eprintln!("{path:?} is a directory. Name one file in it.")
+                ui.note(format!("{path:?} is a directory. Name one file in it."))
             }
             Ok(_) => return Some(State::File(path)),
-            Err(error) => eprintln!("Cannot read {path:?}: {error}"),
+            Err(error) => ui.note(format!("Cannot read {path:?}: {error}")),
         }
     }
 }
 
-pub fn ask_store() -> Option<State> {
+pub fn ask_store(ui: &Ui) -> Option<State> {
     let answer =
-        ask_or_leave("Backup store (s3://bucket/prefix or a directory; Enter to quit)", None)?;
+        ui.ask_or_leave("Backup store (s3://bucket/prefix or a directory; Enter to quit)", None)?;
     Some(match typed_path(&answer) {
         path if path.is_file() => State::File(path),
         path if path.is_dir() => State::Store(path.display().to_string()),

@@ -2,7 +2,7 @@
 
 use quorate_backup::error::{BackupError, Result, StoreCause, StoreFault};
 use quorate_backup::store::{RequiredSetting, S3Options, SnapshotStore};
-use quorate_context::Ui;
+use quorate_context::{Menu, Ui};
 use quorate_recovery::error::RecoveryError;
 
 use super::borrowed_store::CHECK_TIMEOUT;
@@ -10,7 +10,6 @@ use super::screen::say;
 use super::states::typed_path;
 use super::terminal::Terminal;
 use crate::cli::flags::OptionalStoreFlags;
-use crate::cli::menu::Menu;
 use crate::cli::saved_access::SavedAccess;
 use crate::cli::setup::s3_access::{self, CA_FILE, ENDPOINT, KeyAnswer, REGION};
 
@@ -42,35 +41,36 @@ pub fn other_stores(error: &RecoveryError) -> Option<&[String]> {
     }
 }
 
-pub fn ask_other_store(urls: &[String]) -> Option<String> {
+pub fn ask_other_store(ui: &Ui, urls: &[String]) -> Option<String> {
     let mut menu = Menu::new();
     urls.iter().for_each(|url| menu.add(url, Some(url.clone())));
     menu.add("None of these", None);
-    menu.ask("The store has no backups, but these have. Which one is this cluster's?")?
+    menu.ask(ui, "The store has no backups, but these have. Which one is this cluster's?")?
 }
 
 /// Asks until the store can be listed, and keeps the answers in `terminal`. `url` replaces the configured store.
 ///
 /// Returns `None` if the operator leaves, or if there is nothing to ask.
 pub async fn ask_store_access(terminal: &Terminal<'_>, url: Option<&str>) -> Option<()> {
+    let ui = &terminal.ui;
     let mut flags = terminal.store_flags(url).ok()??;
     let bucket = flags.buckets().next()?.location.to_string();
     let mut options = flags.effective_s3_options().await.unwrap_or_else(|_| flags.s3_options());
-    say(&format!("How is {bucket} reached? The keys are not saved. Type q to go back."));
+    say(ui, &format!("How is {bucket} reached? The keys are not saved. Type q to go back."));
     let mut failure = None;
     loop {
         let has_keys = options.access_keys().await.is_ok_and(|keys| keys.is_some());
         ask(&terminal.ui, &flags, &mut options, has_keys, failure.as_ref()).ok()?;
         let no_response = BackupError::store_outage(bucket.clone(), "no response");
         let checked =
-            tokio::time::timeout(CHECK_TIMEOUT, Box::pin(check(&mut flags, &mut options)));
+            tokio::time::timeout(CHECK_TIMEOUT, Box::pin(check(ui, &mut flags, &mut options)));
         match checked.await.unwrap_or(Err(no_response)) {
             Ok(()) => {
                 terminal.use_store_access(options);
                 return Some(());
             }
             Err(error) => {
-                say(&format!("✗ {error}"));
+                say(ui, &format!("✗ {error}"));
                 failure = Some(error);
             }
         }
@@ -132,7 +132,7 @@ fn ask(
 
 /// Lists the store, and adopts the settings that its provider asks for. It writes nothing, because
 /// read-only keys are enough to get the data back.
-async fn check(flags: &mut OptionalStoreFlags, options: &mut S3Options) -> Result<()> {
+async fn check(ui: &Ui, flags: &mut OptionalStoreFlags, options: &mut S3Options) -> Result<()> {
     let mut adopted = Vec::<RequiredSetting>::new();
     loop {
         flags.set_access(options.clone());
@@ -153,7 +153,7 @@ async fn check(flags: &mut OptionalStoreFlags, options: &mut S3Options) -> Resul
                 "s3-path-style" => options.path_style = value.parse().ok(),
                 _ => continue,
             }
-            say(&format!("Using --{flag} {value}, because {reason}."));
+            say(ui, &format!("Using --{flag} {value}, because {reason}."));
         }
         adopted.extend(required);
     }

@@ -1,17 +1,18 @@
 //! Shows a survey: the verdict, and a line for each host and for the backups.
 
 use quorate_advice::text::{printable, short_id};
+use quorate_context::Ui;
 use quorate_observe::member_address::ListedBy;
 use quorate_recovery::decision::{Better, Decision};
 use quorate_recovery::facts::{ClusterSurvey, Data, Host, Log, Presence, Serving};
 use quorate_recovery::situation::Situation;
 
-use crate::cli::print::{time, wrap};
+use crate::cli::print::time;
 
 /// The verdict, and the hosts if there is more than one thing to say.
-pub fn situation_text(situation: &Situation) -> String {
+pub fn situation_text(ui: &Ui, situation: &Situation) -> String {
     let survey = &situation.survey;
-    let mut text = wrap("", &printable(verdict(situation).as_bytes()));
+    let mut text = ui.wrap("", &printable(verdict(situation).as_bytes()));
     let is_quiet = match &situation.decision {
         Decision::Serves(cluster) => {
             let n_serving = survey.hosts.iter().filter_map(Host::serving).count();
@@ -20,14 +21,14 @@ pub fn situation_text(situation: &Situation) -> String {
         _ => survey.hosts.len() == 1 && survey.backup.is_none(),
     };
     if !is_quiet {
-        text += &format!("\n{}\n", hosts_text(survey));
+        text += &format!("\n{}\n", hosts_text(ui, survey));
     } else if let Some(problem) = &survey.store_problem {
-        text += &wrap("", &format!("It was not compared with its backups: {problem}."));
+        text += &ui.wrap("", &format!("It was not compared with its backups: {problem}."));
     }
     text
 }
 
-pub fn hosts_text(survey: &ClusterSurvey) -> String {
+pub fn hosts_text(ui: &Ui, survey: &ClusterSurvey) -> String {
     // A working cluster has left these behind. Those that a recovery has lost are missed until it is whole again.
     let is_former = |host: &Host| {
         let Some(cluster) = survey.hosts[0].serving() else { return false };
@@ -43,7 +44,7 @@ pub fn hosts_text(survey: &ClusterSurvey) -> String {
     rows.extend(survey.store_problem.clone().map(|problem| ("backup".to_owned(), problem)));
     let width = rows.iter().map(|(label, _)| label.chars().count()).max().unwrap_or(0);
     let line = |(label, state): &(String, String)| {
-        wrap(&printable(format!("  {label:width$}   ").as_bytes()), &printable(state.as_bytes()))
+        ui.wrap(&printable(format!("  {label:width$}   ").as_bytes()), &printable(state.as_bytes()))
     };
     rows.iter().map(line).collect()
 }

@@ -26,9 +26,6 @@ use quorate_recovery::{Access, Operator, Store};
 use super::backup_settings::BackupSettings;
 use super::borrowed_store::BorrowedStore;
 use crate::cli::flags::OptionalStoreFlags;
-use crate::cli::prompt::{
-    ask, ask_or_leave, ask_secret, await_operator, is_interactive, time_waited,
-};
 use crate::cli::variables::variable;
 
 /// Makes printed commands have this flag of the store. `None` removes it.
@@ -80,7 +77,7 @@ impl<'a> Terminal<'a> {
 
     /// The time since the command began, less the time spent on questions.
     pub fn time_worked(&self) -> Duration {
-        self.launched.elapsed().saturating_sub(time_waited())
+        self.launched.elapsed().saturating_sub(self.ui.time_waited())
     }
 
     /// Asks for the cluster's ID. A typo does not cancel the plan: the question is repeated.
@@ -95,8 +92,8 @@ impl<'a> Terminal<'a> {
 
     /// Asks for the credentials that [`Operator::access`] returns from then on. `None` if the operator leaves.
     pub fn ask_for_credentials(&self) -> Option<()> {
-        let user = ask_or_leave("User with the root role, or q to quit", Some("root"))?;
-        let password = ask_secret("Password").ok()?;
+        let user = self.ui.ask_or_leave("User with the root role, or q to quit", Some("root"))?;
+        let password = self.ui.ask_secret("Password")?;
         self.typed_credentials.replace(Some(Credentials::Password { user, password }));
         Some(())
     }
@@ -218,10 +215,11 @@ impl<'a> Terminal<'a> {
     }
 
     fn confirm_with(&self, prefix: &str, cluster_id: &str) -> Result<()> {
+        let ui = &self.ui;
         if self.is_confirmed {
             return Ok(());
         }
-        if !is_interactive() {
+        if !ui.is_interactive() {
             let hint = "Review the plan with --dry-run, then add --yes.";
             return Err(RecoveryError::refused("cannot ask for confirmation: no terminal", hint));
         }
@@ -229,13 +227,15 @@ impl<'a> Terminal<'a> {
         let id = if is_imported(cluster_id) { "recover" } else { cluster_id };
         let word = format!("{prefix}{}", quorate_advice::text::short_id(id));
         loop {
-            let answer = ask(&format!("Type {word} to continue, or no to cancel"), None)?;
+            let answer = ui
+                .ask(&format!("Type {word} to continue, or no to cancel"), None)
+                .ok_or(BackupError::Cancelled)?;
             match quorate_input::tidy(&answer).value.to_lowercase().as_str() {
                 typed if typed == word || typed.strip_prefix(prefix) == Some(cluster_id) => {
                     return Ok(());
                 }
                 "n" | "no" | "q" | "quit" | "cancel" => return Err(BackupError::Cancelled.into()),
-                _ => eprintln!("{answer:?} does not match."),
+                _ => ui.note(format!("{answer:?} does not match.")),
             }
         }
     }
@@ -245,11 +245,11 @@ struct Keyboard(Ui);
 
 impl Person for Keyboard {
     fn ask_secret(&self, question: &str) -> Option<String> {
-        ask_secret(question).ok()
+        self.0.ask_secret(question)
     }
 
     fn lend_terminal(&self, work: &mut dyn FnMut()) {
-        await_operator(|| self.0.without_bars(work));
+        self.0.await_operator(|| self.0.without_bars(work));
     }
 
     fn tell(&self, line: &str) {
@@ -260,7 +260,7 @@ impl Person for Keyboard {
 #[async_trait(?Send)]
 impl Operator for Terminal<'_> {
     fn is_present(&self) -> bool {
-        is_interactive() && !self.is_confirmed
+        self.ui.is_interactive() && !self.is_confirmed
     }
 
     fn notify(&self, sentence: &str) {
@@ -279,8 +279,8 @@ impl Operator for Terminal<'_> {
     fn hosts(&self, config: Option<PathBuf>) -> Hosts {
         let mut hosts = self.hosts.borrow_mut();
         hosts.take_if(|open| open.ssh_config() != config.as_deref());
-        let person =
-            is_interactive().then(|| Arc::new(Keyboard(self.ui.clone())) as Arc<dyn Person>);
+        let keyboard = || Arc::new(Keyboard(self.ui.clone())) as Arc<dyn Person>;
+        let person = self.ui.is_interactive().then(keyboard);
         hosts.get_or_insert_with(|| Hosts::new(SshOptions { config, person })).clone()
     }
 

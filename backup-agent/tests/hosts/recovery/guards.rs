@@ -219,7 +219,7 @@ fn undo_does_not_overlook_a_later_member_when_the_data_is_damaged() -> Result<()
 
     lab.hosts[fourth].power_off()?;
     let printed = run(&lab.hosts[0], &format!("{undo} --others-are-off"))?;
-    ensure!(printed.contains(&format!("Warning: {unknown}")));
+    ensure!(printed.contains(&format!("warning: {unknown}")));
     [1, 2].into_iter().try_for_each(|host| lab.hosts[host].power_on())?;
     lab.wait_for_voters(&[0, 1, 2])?;
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);

@@ -25,7 +25,7 @@ async fn a_secret_from_before_a_key_rotation_needs_its_key() {
     let restore = format!(
         "restore-keys /registry/secrets/ --from-backup latest --watch-seconds 0 --undo-file {undo}"
     );
-    assert!(!plane.run(&format!("{restore} --dry-run")).await.ok().stdout.contains("Warning"));
+    assert!(!plane.run(&format!("{restore} --dry-run")).await.ok().stdout.contains("warning"));
 
     plane.kubectl("delete secret kept");
     plane.encrypt_with(&config(&[NEW]));

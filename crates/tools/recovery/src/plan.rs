@@ -44,7 +44,7 @@ impl Plan {
                 edits.extend(diff.into_iter().map(|line| format!("  {line}")));
             }
         }
-        found.extend(summary.warnings.iter().map(|warning| format!("Warning: {warning}")));
+        found.extend(summary.warnings.iter().map(|warning| format!("warning: {warning}")));
         found.extend(summary.precaution.clone());
         let next = next_steps(workspace)?;
         Ok(Plan {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_advice::Call;
+use quorate_advice::progress::report_step;
 use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::durable::create_private_dir;
-use quorate_backup::system::progress::print_line;
 use quorate_control::config_file::{remove, with_suffix};
 
 use crate::error::{RecoveryError, Result};
@@ -122,14 +122,14 @@ impl Recovery {
                 }
             }
             (Mode::Pods(_), Phase::Restoring | Phase::Serving) => {
-                print_line("The recovery is not finished. Run this command again to resume it.");
+                report_step("The recovery is not finished. Run this command again to resume it.");
             }
             (_, Phase::Restoring) => {
                 let is_undo = workspace.request.rollback.iter().any(|rollback| rollback.is_undo);
                 let flags = if is_undo { "--undo --abandon" } else { "--undo" };
-                print_line(&format!("{resume}, or add {flags} to roll it back."));
+                report_step(&format!("{resume}, or add {flags} to roll it back."));
             }
-            (_, Phase::Serving) => print_line(&format!("{resume}.")),
+            (_, Phase::Serving) => report_step(&format!("{resume}.")),
             _ => {}
         }
         let done = result?;
@@ -161,6 +161,6 @@ fn archive(work_dir: &Path, earlier: &Journal) -> Result<()> {
         name.push("+");
     }
     std::fs::rename(work_dir, &name).map_err(RecoveryError::io("rename", work_dir))?;
-    print_line(&format!("  ✓ moved the earlier recovery's files to {}", name.display()));
+    report_step(&format!("  ✓ moved the earlier recovery's files to {}", name.display()));
     Ok(())
 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use quorate_advice::progress::report_step;
 use quorate_advice::text::short_id;
 use quorate_advice::{Call, Hint};
-use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_control::ssh::Destination;
 use quorate_control::{Hosts, Managed, MemberSetup, check_start};
@@ -153,7 +153,7 @@ impl Situation {
             let started = Managed { host: connections.get(ssh), id, member }.start().await?;
             let goal = started.goal(&format!("{} to serve", member.name()));
             let serving = async {
-                let mut waiting = Waiting::new(goal, START_TIMEOUT, print_line);
+                let mut waiting = Waiting::new(goal, START_TIMEOUT, report_step);
                 while !access.view(&member.ports(ssh.is_none()).await.endpoint).await.has_quorum() {
                     waiting.pause("it has no quorum").await?;
                 }

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
+use quorate_advice::progress::Progress;
 use quorate_advice::text::short_id;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::lease_watch::Life;
@@ -17,7 +18,6 @@ use quorate_backup::format::manifest::{Manifest, MemberFacts};
 use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::store::SnapshotStore;
 use quorate_backup::system::host_name;
-use quorate_backup::system::progress::Progress;
 use quorate_net::is_local;
 
 use crate::error::{RecoveryError, Result};

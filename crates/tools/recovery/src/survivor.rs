@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_advice::Tip;
+use quorate_advice::progress::Progress;
 use quorate_backup::error::BackupError;
 use quorate_backup::snapshot::{SnapshotContent, file_error, member_facts, stored_alarms};
-use quorate_backup::system::progress::Progress;
 use quorate_backup::system::spool::Spool;
 use quorate_etcd_files::bbolt::Database;
 use quorate_etcd_files::datadir::{DataDir, Survivor, TailPolicy};

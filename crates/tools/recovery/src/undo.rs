@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use quorate_backup::system::progress::print_line;
+use quorate_advice::progress::report_warning;
 
 use crate::error::{RecoveryError, Result};
 use crate::host::{DataAction, change_data, data, undone_path};
@@ -181,7 +181,7 @@ async fn reject_later_members(
         request.first().name
     );
     if request.is_fenced {
-        print_line(&format!("Warning: {what}. Continuing because of --others-are-off."));
+        report_warning(&format!("{what}. Continuing because of --others-are-off."));
         return Ok(());
     }
     Err(RecoveryError::refused(

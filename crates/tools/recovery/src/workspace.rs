@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_advice::Place;
+use quorate_advice::progress::report_step;
 use quorate_backup::catalogue::lease_watch::LeaseWatch;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::snapshot::SnapshotContent;
 use quorate_backup::store::SnapshotStore;
-use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_client::Client;
 use quorate_control::edit::Reconfiguration;
@@ -99,7 +99,7 @@ impl Workspace {
     }
 
     pub fn waiting(&self, what: String) -> Waiting {
-        Waiting::new(what, Duration::from_secs(self.request.wait_seconds), print_line)
+        Waiting::new(what, Duration::from_secs(self.request.wait_seconds), report_step)
     }
 
     pub async fn first_client(&self) -> Result<Client> {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use crc32c::{Crc32cReader, crc32c_append};
 use jiff::Timestamp;
+use quorate_advice::progress::Progress;
 use quorate_client::{MaintenanceClient, PacedFile};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -20,7 +21,6 @@ use crate::error::{BackupError, Result};
 use crate::format::packing::{Packing, StoredFacts, pack_from};
 use crate::store::Checksum;
 use crate::system::growing_file::{self, Growth};
-use crate::system::progress::Progress;
 use crate::system::space::Limited;
 
 /// Idle timeout of the snapshot stream.

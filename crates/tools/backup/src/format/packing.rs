@@ -4,13 +4,13 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
+use quorate_advice::progress::Progress;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{BackupError, Result};
 use crate::format::encryption::{Keys, describe_recipients};
 use crate::system::durable::create_private_file;
 use crate::system::file_hash::Sha256;
-use crate::system::progress::Progress;
 use crate::system::space::{Allowance, Limited};
 
 /// With the long window, this is `zstd -1 --long=25`. `docs/adr/0022-one-pass.md` compares the alternatives.

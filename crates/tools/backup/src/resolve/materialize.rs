@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use quorate_advice::progress::Progress;
 use quorate_advice::{Hint, Place};
 use quorate_etcd_files::datadir::{FreePages, Verified};
 use quorate_proto::mvccpb::Event;
@@ -29,7 +30,6 @@ use crate::snapshot::{
 };
 use crate::store::SnapshotStore;
 use crate::system::durable::create_private_dir;
-use crate::system::progress::Progress;
 use crate::system::space::Job;
 
 pub struct Request<'a> {

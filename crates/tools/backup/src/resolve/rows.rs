@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use prost::Message;
+use quorate_advice::progress::Progress;
 use quorate_etcd_files::bbolt::{Database, ImageWriter, Row, append_file, write_file};
 use quorate_etcd_files::hash::NewestRevisions;
 use quorate_etcd_files::rows::{Revision, RevisionKey, bucket, lease_key, meta};
@@ -28,7 +29,6 @@ use crate::format::manifest::Manifest;
 use crate::policy::quota::has_room_for_history;
 use crate::snapshot::file_error;
 use crate::system::durable::create_private_file;
-use crate::system::progress::Progress;
 use crate::system::space::{Allowance, Limited};
 
 /// The fastest level, because the file is temporary.

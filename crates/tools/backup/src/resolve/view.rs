@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use quorate_advice::Hint;
+use quorate_advice::progress::Progress;
 use quorate_keyspace::history::{self, History, Reader, Seen};
 use quorate_keyspace::{ChangeWriter, FileView, Selection, View};
 use quorate_proto::mvccpb::Event;
@@ -23,7 +24,6 @@ use crate::format::backup_id::BackupId;
 use crate::format::delta::Delta;
 use crate::format::manifest::Manifest;
 use crate::snapshot::SnapshotHistory;
-use crate::system::progress::Progress;
 use crate::system::space::Allowance;
 
 /// More than what the temporary database stores for a change, apart from its key and value.

@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_advice::progress::Progress;
 use quorate_etcd_files::Error as FileError;
 use quorate_etcd_files::datadir::{
     DataDir, FreePages, InitialCluster, InitialUrls, NewDataDir, RestoreOptions, Verified,
@@ -18,7 +19,6 @@ use crate::catalogue::Catalogue;
 use crate::error::{BackupError, Result};
 use crate::snapshot::{SnapshotContent, blocking, file_error};
 use crate::system::mount_point::Staging;
-use crate::system::progress::Progress;
 use crate::system::space::{Job, Sizes};
 
 /// The default revision bump. If lost revisions were reused for other changes, client caches would

@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use quorate_advice::progress::Progress;
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::hash::{KvHasher, NewestRevisions};
 use quorate_etcd_files::rows::bucket;
@@ -19,7 +20,6 @@ use crate::format::encryption::Keys;
 use crate::format::fingerprint::{RowHash, StateDigest};
 use crate::format::manifest::SnapshotFacts;
 use crate::store::SnapshotStore;
-use crate::system::progress::Progress;
 
 /// What a verified snapshot file holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,6 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use jiff::Timestamp;
+use quorate_advice::progress::Progress;
 use quorate_client::PacedFile;
 use tokio::sync::mpsc;
 
@@ -25,7 +26,6 @@ use crate::format::delta::DeltaName;
 use crate::format::timeline_name::is_timeline;
 use crate::store::Cache;
 use crate::system::durable::PART_SUFFIX;
-use crate::system::progress::Progress;
 use crate::system::space::{Allowance, Limited};
 
 const CHUNK_BYTES: usize = 256 << 10;

@@ -5,9 +5,9 @@ use std::io::{self, BufReader};
 use std::path::Path;
 
 use aws_lc_rs::digest::{self, Context, SHA256};
+use quorate_advice::progress::Progress;
 
 use crate::error::{BackupError, Result};
-use crate::system::progress::Progress;
 
 const BUFFER_BYTES: usize = 1 << 20;
 

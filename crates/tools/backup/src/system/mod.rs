@@ -1,4 +1,4 @@
-//! Helpers for files, HTTP and the terminal. They know nothing about backups.
+//! Helpers for files and HTTP. They know nothing about backups.
 
 pub mod child;
 pub mod durable;
@@ -8,7 +8,6 @@ mod host_name;
 pub mod http;
 pub mod mount_point;
 mod no_proxy;
-pub mod progress;
 pub mod secret;
 pub mod space;
 pub mod spool;

@@ -18,7 +18,7 @@ const REPEAT_EVERY: Duration = Duration::from_secs(30);
 
 pub struct Waiting {
     what: String,
-    print_line: fn(&str),
+    report_step: fn(&str),
     began: Instant,
     timeout: Duration,
     /// The deadline as wall-clock time, for messages.
@@ -29,11 +29,11 @@ pub struct Waiting {
 
 impl Waiting {
     /// `what` completes the phrase "waiting for …".
-    pub fn new(what: impl Into<String>, timeout: Duration, print_line: fn(&str)) -> Self {
+    pub fn new(what: impl Into<String>, timeout: Duration, report_step: fn(&str)) -> Self {
         let until = Timestamp::now().saturating_add(timeout).unwrap_or(Timestamp::MAX);
         Self {
             what: what.into(),
-            print_line,
+            report_step,
             began: Instant::now(),
             timeout,
             until,
@@ -63,7 +63,7 @@ impl Waiting {
         if should_report {
             let until = self.until.strftime("%H:%M:%SZ");
             let seconds = waited.as_secs();
-            (self.print_line)(&format!(
+            (self.report_step)(&format!(
                 "  waiting for {}: {condition} ({seconds} s so far, until {until})",
                 self.what
             ));
@@ -85,8 +85,8 @@ mod tests {
     /// A short wait is silent. A long one prints its status on every change and periodically, and its timeout error has the last status.
     #[tokio::test(start_paused = true)]
     async fn reports_progress_and_times_out() {
-        let print_line = |line: &str| PRINTED.lock().expect("the lock").push(line.to_owned());
-        let mut waiting = Waiting::new("m2 to start", Duration::from_secs(70), print_line);
+        let report_step = |line: &str| PRINTED.lock().expect("the lock").push(line.to_owned());
+        let mut waiting = Waiting::new("m2 to start", Duration::from_secs(70), report_step);
         let error = loop {
             let condition =
                 if waiting.began.elapsed().as_secs() < 20 { "no answer" } else { "starting" };

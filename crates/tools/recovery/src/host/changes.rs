@@ -1,6 +1,6 @@
 //! The changes that the steps make to a member or a control plane, with their waits and messages.
 
-use quorate_advice::progress::report_step;
+use quorate_advice::progress::{report_step, report_warning};
 use quorate_backup::system::waiting::Waiting;
 use quorate_control::ControlPlaneAction::{Probe, StartApiServer, StartControllers, Stop};
 use quorate_control::edit::Reconfiguration;
@@ -54,7 +54,7 @@ pub async fn start_control_plane(
         host.run::<Option<String>, _>(ControlOperation::ControlPlane(plane.clone(), action))
     };
     for start in [StartApiServer, StartControllers] {
-        run(start).await?.iter().for_each(|problem| report_step(&format!("Warning: {problem}")));
+        run(start).await?.iter().for_each(|problem| report_warning(problem));
         while let Some(waiting) = &mut waiting
             && let Some(problem) = run(Probe).await?
         {

@@ -108,7 +108,7 @@ async fn is_installed(options: &Options, operator: &dyn Operator) -> Planning<bo
     if detection.installations.iter().any(|found| is_root || found.control != Control::Unmanaged) {
         return Ok(true);
     }
-    detection.problems.iter().for_each(|problem| operator.notify(&format!("Warning: {problem}")));
+    detection.problems.iter().for_each(|problem| operator.notify(&format!("warning: {problem}")));
     if !is_root {
         operator.notify("If this host has a member, stop this command and run it with sudo.");
     }

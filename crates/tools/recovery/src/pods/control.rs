@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use jiff::Timestamp;
-use quorate_backup::system::progress::print_line;
+use quorate_advice::progress::report_step;
 use quorate_backup::system::waiting::Waiting;
 use quorate_cluster::connection::EtcdctlVariables;
 use quorate_control::is_in_use;
@@ -72,7 +72,7 @@ impl Sidecar {
             (record.recovering, record.stop_until) = (Some(self.pod.name()), until)
         };
         self.api.update_record(hold).await?;
-        let mut waiting = Waiting::new("the members to stop", STOP_TIMEOUT, print_line);
+        let mut waiting = Waiting::new("the members to stop", STOP_TIMEOUT, report_step);
         for MemberTarget { name, peer_urls, .. } in self.other_pods().await? {
             while accepts_connections(&peer_urls[0]).await {
                 let Err(error) = waiting.pause(&format!("{name} is still running")).await else {

@@ -4,11 +4,11 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use quorate_advice::progress::{report_step, report_warning};
 use quorate_advice::{Call, Hint, Place};
 use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::system::durable::write_atomic;
-use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_cluster::membership::Membership;
 use quorate_control::edit::Reconfiguration;
@@ -136,7 +136,7 @@ impl Rejoin {
         let alarms = access.connect([&self.endpoint]).await?.maintenance().alarm_list().await;
         if alarms.is_ok_and(|listed| !listed.alarms.is_empty()) {
             let doctor = Call::new(["doctor"]).as_root().line(place);
-            lines.push(format!("Warning: an alarm is active, so writes fail. Run `{doctor}` now."));
+            lines.push(format!("warning: an alarm is active, so writes fail. Run `{doctor}` now."));
         }
         lines.extend(enable_at_boot(&self.member, str::to_owned));
         // The other hosts' agents know only the members that existed at their `setup`.
@@ -181,8 +181,8 @@ impl Rejoin {
             // This rejoin still keeps the member stopped, so the member cannot have become a voter.
             Err(error) if held_by().as_ref() == Some(&self.id) => {
                 let remove = Call::new(["ctl", "member", "remove"]).line(place);
-                print_line(&format!(
-                    "Warning: cannot check whether a learner was added: {error}. If so, remove it with `{remove}`."
+                report_warning(&format!(
+                    "cannot check whether a learner was added: {error}. If so, remove it with `{remove}`."
                 ));
                 None
             }
@@ -195,11 +195,11 @@ impl Rejoin {
                 Hint::from("Run ").code(Call::new(["rejoin"])).then(" to finish."),
             ));
         }
-        print_line(&revert_member(&self.managed(), self.reconfiguration(&self.remaining)?).await?);
+        report_step(&revert_member(&self.managed(), self.reconfiguration(&self.remaining)?).await?);
         if let Some(learner) = &added {
-            print_line(&Run { rejoin: self, access, wait }.remove(learner).await?);
+            report_step(&Run { rejoin: self, access, wait }.remove(learner).await?);
         }
-        print_line(&self.apply(Action::Release).await?);
+        report_step(&self.apply(Action::Release).await?);
         if let Some(control_plane) = &self.control_plane {
             start_control_plane(control_plane, &Host::Local, None).await?;
         }
@@ -307,7 +307,7 @@ impl<'a> Run<'a> {
     }
 
     fn waiting(self, what: &str) -> Waiting {
-        Waiting::new(what, self.wait, print_line)
+        Waiting::new(what, self.wait, report_step)
     }
 
     async fn membership(self) -> Result<Membership> {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use quorate_backup::system::progress::{self, print_line};
+use quorate_advice::progress::{self, report_step};
 
 use super::Step;
 use crate::error::Result;
@@ -32,7 +32,7 @@ pub async fn execute(
                 recheck.await?;
             }
             if is_verbose {
-                print_line(&format!("{heading}: already done"));
+                report_step(&format!("{heading}: already done"));
             }
             continue;
         }
@@ -41,7 +41,7 @@ pub async fn execute(
         };
         note(Progress::Begun, "")?;
         if is_verbose {
-            print_line(&heading);
+            report_step(&heading);
         }
         let found = match with_progress(&step.planned.title, step.run).await {
             Ok(found) => found,
@@ -49,8 +49,8 @@ pub async fn execute(
         };
         note(Progress::Checked, &found)?;
         match step.brief {
-            _ if is_verbose => print_line(&format!("      checked: {found}")),
-            Some(brief) => print_line(&format!("  ✓ {}", brief.replace("{}", &found))),
+            _ if is_verbose => report_step(&format!("      checked: {found}")),
+            Some(brief) => report_step(&format!("  ✓ {}", brief.replace("{}", &found))),
             None => {}
         }
         evidence.push(format!("{id}: {found}"));
@@ -75,7 +75,7 @@ pub async fn undo(steps: Vec<Step<'_>>, journal: &mut Journal) -> Result<Vec<Str
         let Some(undo) = step.undo.filter(|_| needs_undo) else { continue };
         let done = undo.await?;
         journal.note(id, Progress::Undone, &done)?;
-        print_line(&format!("  ✓ {done}"));
+        report_step(&format!("  ✓ {done}"));
         undone.push(format!("{id}: {done}"));
     }
     Ok(undone)

@@ -5,11 +5,11 @@
 //! `--without-later-writes`.
 
 use futures::future::{join, join_all};
+use quorate_advice::progress::report_warning;
 use quorate_advice::{Call, Hint};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::MemberFacts;
-use quorate_backup::system::progress::print_line;
 use quorate_client::proto::etcdserverpb::StatusResponse;
 use quorate_cluster::membership::is_majority;
 use quorate_control::config_file;
@@ -154,7 +154,7 @@ pub async fn check_old_members(workspace: &Workspace, in_place: &InPlace) -> Res
         ));
     }
     if !names.is_empty() {
-        print_line(&format!("Warning: {names} came back with old data: {remedy} there."));
+        report_warning(&format!("{names} came back with old data: {remedy} there."));
         return Ok(format!("no quorum on {names}"));
     }
     Ok(describe_silence(workspace, in_place.unresolved().len()))

@@ -3,9 +3,9 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use quorate_advice::progress::report_step;
 use quorate_backup::error::BackupError;
 use quorate_backup::system::child::run_with_timeout;
-use quorate_backup::system::progress::print_line;
 use quorate_control::Started;
 use quorate_input::environment;
 use quorate_net::{host_of, listen_urls};
@@ -83,15 +83,17 @@ async fn start(workspace: &Workspace, index: usize) -> Result<Started<'_>> {
     }
     let Some(hook) = &request.start_hook else {
         let (name, command) = (&member.name, start_command(request, index));
-        print_line(&format!("  Start {name} now. Keep its other flags, especially those for TLS:"));
-        print_line(&format!("    {command}"));
+        report_step(&format!(
+            "  Start {name} now. Keep its other flags, especially those for TLS:"
+        ));
+        report_step(&format!("    {command}"));
         let listeners =
             listen_urls(&[&member.peer_urls[..], member.client_url.as_slice()].concat());
         if listeners.split(',').any(|url| host_of(url) == "0.0.0.0") {
-            print_line("  To listen on one interface only, replace 0.0.0.0 with its address.");
+            report_step("  To listen on one interface only, replace 0.0.0.0 with its address.");
         }
         if index > 0 {
-            print_line(
+            report_step(
                 "  To change it or leave it out, run this again with another --initial-cluster.",
             );
         }

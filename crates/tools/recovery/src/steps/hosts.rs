@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::{join as both, join_all};
+use quorate_advice::progress::report_step;
 use quorate_advice::{Call, Hint};
 use quorate_backup::system::durable::write_atomic;
-use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_control::{Action, Managed};
 
@@ -194,7 +194,7 @@ fn start_command(in_place: &InPlace, index: usize) -> String {
 async fn wait_for_quorum(workspace: &Workspace) -> Result<()> {
     let request = &workspace.request;
     let timeout = RESTART_TIMEOUT.min(Duration::from_secs(request.wait_seconds));
-    let mut waiting = Waiting::new("the recovered cluster", timeout, print_line);
+    let mut waiting = Waiting::new("the recovered cluster", timeout, report_step);
     while !workspace.first_view().await.has_quorum() {
         let mut condition = "it has no quorum".to_owned();
         for member in request.members.iter().chain(&request.dropped) {

@@ -1,10 +1,10 @@
 //! Grows the new cluster through [`Membership`]. Members join one at a time and as learners, so the
 //! quorum never depends on an empty member.
 
+use quorate_advice::progress::{report_step, report_warning};
 use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::restore::loopback_server::is_auth_error;
-use quorate_backup::system::progress::print_line;
 use quorate_backup::system::waiting::Waiting;
 use quorate_client::proto::etcdserverpb::StatusResponse;
 use quorate_client::{Client, EtcdError};
@@ -160,7 +160,7 @@ async fn remove_dropped(workspace: &Workspace) -> Result<()> {
         let (id, urls) = (member.member_id(), member.peer_urls.join(","));
         let waiting = workspace.waiting(format!("the removal of the member at {urls}"));
         retry(waiting, async || Ok(membership.remove_failed(id).await?)).await?;
-        print_line(&format!("  ✓ removed the member at {urls}, which was left out"));
+        report_step(&format!("  ✓ removed the member at {urls}, which was left out"));
     }
     Ok(())
 }
@@ -221,8 +221,8 @@ pub async fn compare_hashes(workspace: &Workspace) -> Result<String> {
                 ));
             }
             Err(error) if error.etcd() == Some(EtcdError::InvalidAuthToken) => {
-                print_line(&format!(
-                    "Warning: restart {name} now. Until 3.4.18 and 3.5.4, an etcd that has just joined \
+                report_warning(&format!(
+                    "restart {name} now. Until 3.4.18 and 3.5.4, an etcd that has just joined \
                  accepts no passwords, and as leader it expires no leases."
                 ))
             }

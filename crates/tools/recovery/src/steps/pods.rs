@@ -2,7 +2,7 @@
 //! pods join it automatically.
 
 use quorate_advice::PodAction;
-use quorate_backup::system::progress::print_line;
+use quorate_advice::progress::report_step;
 use quorate_control::Started;
 
 use super::fence::{reject_live_lease, reject_new_writes};
@@ -111,7 +111,7 @@ pub fn wait_for_others<'a>(workspace: &'a Workspace, in_pods: &'a InPods) -> Ste
                         members.iter().any(|member| member.name == *name && !member.is_learner)
                     };
                     for name in missing.extract_if(.., is_voter) {
-                        print_line(&format!("  ✓ {name} joined"));
+                        report_step(&format!("  ✓ {name} joined"));
                     }
                     format!("{} not joined yet", list(&missing))
                 }

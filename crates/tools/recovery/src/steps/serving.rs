@@ -1,8 +1,8 @@
 //! Waits until a member of the new cluster serves, and checks that the first one accepts writes.
 
+use quorate_advice::progress::report_step;
 use quorate_backup::policy::quota::QUOTA_DEFAULT;
 use quorate_backup::restore::loopback_server::{auth_refused, is_auth_error};
-use quorate_backup::system::progress::print_line;
 use quorate_client::proto::etcdserverpb::{AlarmType, StatusResponse};
 use quorate_client::{ClientError, EtcdError};
 use quorate_control::Started;
@@ -106,7 +106,7 @@ async fn ensure_quota(workspace: &Workspace, status: &StatusResponse) -> Result<
         }
     }
     let known = if reported.is_some() { "is" } else { "is assumed to be" };
-    print_line(&format!(
+    report_step(&format!(
         "  ✓ cleared the NOSPACE alarm: {size} bytes are used, and the quota {known} {quota}"
     ));
     Ok(())

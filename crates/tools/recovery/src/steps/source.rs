@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use futures::future::OptionFuture;
+use quorate_advice::progress::report_step;
 use quorate_advice::{Place, Tip};
 use quorate_backup::backup::import::ExternalSnapshot;
 use quorate_backup::catalogue::Catalogue;
@@ -11,7 +12,6 @@ use quorate_backup::format::timeline_name::selector;
 use quorate_backup::resolve::{Purpose, Request, Target, materialize};
 use quorate_backup::snapshot::{SnapshotContent, compare};
 use quorate_backup::system::durable::seal_file;
-use quorate_backup::system::progress::print_line;
 use quorate_backup::system::spool::Spool;
 use quorate_control::{Host, MemberSetup};
 use quorate_etcd_files::datadir::DataDir;
@@ -227,7 +227,7 @@ async fn reject_growth(workspace: &Workspace, path: &Path) -> Result<()> {
         return Ok(());
     }
     if workspace.request.is_later_lost {
-        print_line("  discarding the survivor's later writes, as requested");
+        report_step("  discarding the survivor's later writes, as requested");
         return Ok(());
     }
     Err(RecoveryError::refused(

@@ -8,6 +8,7 @@
 //! recreated under the same ID has several, and their revisions cannot be compared.
 
 use quorate_advice::Hint;
+use quorate_advice::progress::report_step;
 use quorate_backup::backup::{BackupOptions, Provenance, ReadBack, disputed, store_snapshot, take};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::takeover::{LogPosition, Takeover, TakeoverState};
@@ -17,7 +18,6 @@ use quorate_backup::format::manifest::Source;
 use quorate_backup::format::packing::Packing;
 use quorate_backup::resolve::select_timeline;
 use quorate_backup::store::SnapshotStore;
-use quorate_backup::system::progress::print_line;
 
 use super::Step;
 use crate::error::{RecoveryError, Result};
@@ -140,7 +140,7 @@ impl<'a> SurvivorExport<'a> {
         let Some(cluster_id) = timeline.filter(|id| !is_imported(id) && self.is_complete()) else {
             let text =
                 "the survivor's data is not stored: it belongs to none of the store's timelines";
-            print_line(&format!("  {text}"));
+            report_step(&format!("  {text}"));
             return Ok(text.into());
         };
         let content = &workspace.ensure_digest().await?;

@@ -6,6 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
+use quorate_advice::progress::Progress;
 use quorate_etcd_files::snapfile::DIGEST_BYTES;
 use zip::ZipReadOptions;
 use zip::unstable::read::ZipIterable;
@@ -13,7 +14,6 @@ use zip::unstable::read::ZipIterable;
 use crate::error::{BackupError, Result};
 use crate::system::durable::create_private_file;
 use crate::system::file_hash::Sha256;
-use crate::system::progress::Progress;
 use crate::system::space::Limited;
 
 const BUFFER_BYTES: u64 = 1 << 20;

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use aws_sdk_s3::error::ProvideErrorMetadata;
 use bytes::Bytes;
 use jiff::Timestamp;
+use quorate_advice::progress::Progress;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -24,7 +25,6 @@ use crate::store::search::find_stores;
 use crate::store::snapshot_store::{
     ObjectFacts, Observed, RequiredSetting, SnapshotStore, StoredObject,
 };
-use crate::system::progress::Progress;
 
 /// Delay before resuming a broken download. It grows while no data arrives.
 const RESUME_PAUSE: Duration = Duration::from_millis(500);

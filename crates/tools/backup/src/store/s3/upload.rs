@@ -19,13 +19,13 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use md5::{Digest, Md5};
+use quorate_advice::progress::Progress;
 
 use super::bucket::S3Store;
 use super::errors::{Action, WriteError};
 use crate::error::{BackupError, Result, StoreCause};
 use crate::store::options::{ObjectLock, S3Checksum};
 use crate::store::snapshot_store::ObjectFacts;
-use crate::system::progress::Progress;
 
 /// The user metadata key for the object's SHA-256.
 pub const SHA256_METADATA: &str = "quorate-sha256";
