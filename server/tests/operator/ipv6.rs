@@ -71,7 +71,7 @@ impl Site {
 
     /// Repeats a command until it succeeds, because a busy host can cause an election or a warning.
     fn run(&self, line: &str) -> String {
-        block_until(&format!("{tool} {line}"), POLLING.every_ms(1000), || {
+        block_until(line, POLLING.every_ms(1000), || {
             let output = self.command(line).args(&self.client_flags).output().unwrap();
             let printed =
                 String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();

@@ -235,9 +235,9 @@ fn after_setup_a_recovery_needs_no_flags() -> Result<()> {
     lab.etcdctl(0, &["user", "grant-role", "root", "root"])?;
     let keys = replicated_keys(&lab, 2)?;
     lab.etcdctl(0, &["auth", "enable"])?;
-    lab.hosts[0].run(&format!(
-        "ETCDCTL_USER=root:secret quorate backup setup --yes --store file:///mnt/shared/etcd"
-    ))?;
+    lab.hosts[0].run(
+        "ETCDCTL_USER=root:secret quorate backup setup --yes --store file:///mnt/shared/etcd",
+    )?;
     power_off(&mut lab, &[1, 2])?;
 
     let host = &lab.hosts[0];

@@ -81,7 +81,7 @@ fn an_old_survivor_a_slow_stop_and_a_running_agent_are_reported() -> Result<()> 
 
     host.run("rm -r /run/systemd/system/etcd.service.d")?;
     let undone: Value =
-        serde_json::from_str(&host.run(&format!("quorate recover --undo --yes --output json"))?)?;
+        serde_json::from_str(&host.run("quorate recover --undo --yes --output json")?)?;
     ensure!(undone["done"].to_string().contains("node1 has its old data"), "{undone:#}");
     Ok(())
 }

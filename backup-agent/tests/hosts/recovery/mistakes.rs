@@ -71,7 +71,7 @@ fn a_store_that_was_typed_at_the_prompt_is_used_on_resume() -> Result<()> {
         "printf '[Service]\\nExecStartPre=/bin/false\\n' | install -D -m 644 /dev/stdin {drop_in}"
     ))?;
     let answers = [(MENU, "A backup store"), ("Backup store", "/mnt/shared")];
-    let shown = dialogue(host, 80, &format!("! quorate recover --wait 5"), &answers, 0)?.screen;
+    let shown = dialogue(host, 80, "! quorate recover --wait 5", &answers, 0)?.screen;
     ensure!(shown.contains("stopped node1"), "{shown}");
 
     host.run(&format!("rm {drop_in}; systemctl daemon-reload; systemctl reset-failed"))?;
@@ -209,7 +209,7 @@ fn a_manifest_that_the_operator_has_moved_is_used() -> Result<()> {
     host.run("cd /etc/kubernetes/manifests; mv etcd.yaml.bak /root/original; mv etcd.yaml /root/")?;
     ensure!(confirm_once(host, &format!("recover {WAIT}"), &[])?.contains("/root/etcd.yaml)"));
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
-    host.run(&format!("quorate recover --undo --yes; cmp etcd.yaml original; test ! -e /etc/kubernetes/manifests/etcd.yaml")).map(drop)
+    host.run("quorate recover --undo --yes; cmp etcd.yaml original; test ! -e /etc/kubernetes/manifests/etcd.yaml").map(drop)
 }
 
 /// The new member would copy the leader's data, and give it a majority whether it is right or wrong.

@@ -210,7 +210,7 @@ fn k3ss_own_snapshot_is_offered_when_the_database_is_destroyed() -> Result<()> {
         "install -D -m 600 /mnt/shared/saved {snapshot}; systemctl stop k3s
         cd {SERVER_DIR}/db/etcd/member; truncate -s 0 snap/db wal/*.wal"
     ))?;
-    let plan = host.run(&format!("quorate recover --dry-run --output json"))?;
+    let plan = host.run("quorate recover --dry-run --output json")?;
     ensure!(plan.contains(&snapshot), "{plan}");
     reset(&lab, &prepare(host, "")?, 6443, &keys)
 }

@@ -158,10 +158,8 @@ fn the_journals_of_other_installations_are_planned() -> Result<()> {
     for (name, begun) in cases {
         host.run(&format!("rm -rf {STATE}"))?;
         unpack(host, name)?;
-        let printed: Value = serde_json::from_str(&host.run(&format!(
-            "cd /etc/etcd/pki
-            quorate recover --dry-run --output json --cacert ca.crt --cert server.crt --key server.key"
-        ))?)?;
+        let printed: Value = serde_json::from_str(&host.run("cd /etc/etcd/pki
+            quorate recover --dry-run --output json --cacert ca.crt --cert server.crt --key server.key")?)?;
         ensure!(printed["sources"].is_null(), "{name}: this is a new plan: {printed:#}");
         let steps = printed["plan"]["steps"].as_array().context("no steps")?;
         let ids = steps.iter().filter_map(|step| step["id"].as_str());

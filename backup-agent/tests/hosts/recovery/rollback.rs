@@ -54,7 +54,7 @@ fn journey(server: PathBuf, members: usize) -> Result<()> {
     lacks(&after)?;
     // The store knows which of its four clusters is current.
     run(host, "backup check")?;
-    assert_eq!(host.run(&format!("quorate backup keys"))?.matches(&all[7]).count(), 1);
+    assert_eq!(host.run("quorate backup keys")?.matches(&all[7]).count(), 1);
     host.check_quiet()
 }
 

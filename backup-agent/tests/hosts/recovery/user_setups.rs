@@ -157,8 +157,7 @@ fn set_up_backups(lab: &Lab, index: usize, keys: &[String]) -> Result<()> {
 
 /// The manifests in the service's store.
 fn backups(host: &Host) -> Result<Vec<Value>> {
-    let listing: Value =
-        serde_json::from_str(&host.run(&format!("quorate backup list --output json"))?)?;
+    let listing: Value = serde_json::from_str(&host.run("quorate backup list --output json")?)?;
     listing["backups"].as_array().cloned().context("no list of backups")
 }
 
@@ -268,12 +267,12 @@ fn a_recovery_inside_the_container_is_sent_to_the_host() -> Result<()> {
     let mut site = Site::start(Layout::DockerScript, etcd(Version::V3_5_1))?;
     site.lose(&LOST)?;
     // Other tests hard-link the program, which tar takes for a change of the file.
-    let plan = site.survivor().run(&format!(
+    let plan = site.survivor().run(
         "libraries=$(ldd /usr/bin/quorate | grep -o '/[^ ]*' || true)
          mkdir copy; cp --parents --dereference /usr/bin/quorate $libraries copy
          (cd copy; find * -type f | tar --create --files-from -) | docker cp - etcd:/
-         docker exec etcd /usr/bin/quorate recover --dry-run 2>&1"
-    ))?;
+         docker exec etcd /usr/bin/quorate recover --dry-run 2>&1",
+    )?;
     ensure!(plan.contains("this is a container. If stopping node3"), "{plan}");
     ensure!(!site.recover()?.contains("this is a container"));
     Ok(())

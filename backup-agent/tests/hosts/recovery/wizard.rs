@@ -19,7 +19,7 @@ pub const CONFIGURE_STORE: &str =
 
 /// Returns the screen as one line. There is never a second confirmation.
 pub fn wizard(host: &Host, answers: &[(&str, &str)], code: i32) -> Result<String> {
-    let dialogue = dialogue(host, 80, &format!("quorate recover"), answers, code)?;
+    let dialogue = dialogue(host, 80, "quorate recover", answers, code)?;
     ensure!(dialogue.n_confirmations <= 1);
     Ok(Vec::from_iter(dialogue.screen.split_whitespace()).join(" "))
 }
@@ -148,7 +148,7 @@ fn every_source(server: PathBuf) -> Result<()> {
 
     lose_the_data(host)?;
     let answers = [("A number", "9"), ("A number", "")];
-    let shown = dialogue(host, 80, &format!("TERM=dumb quorate recover"), &answers, 0)?.screen;
+    let shown = dialogue(host, 80, "TERM=dumb quorate recover", &answers, 0)?.screen;
     // Only this menu stays on the screen. The time since the newest state may be all downtime.
     ensure!(shown.contains("loses any later writes"), "{shown}");
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
@@ -224,9 +224,8 @@ fn a_member_that_does_not_stop_is_killed() -> Result<()> {
              install -D /dev/stdin /run/systemd/system/etcd.service.d/deaf.conf",
     )?;
     let later = lab.write_keys(0, 1)?;
-    let interrupted = host.run(&format!(
-        "! timeout -s INT 12 quorate recover --roll-back --from-file old.db --yes 2>&1"
-    ))?;
+    let interrupted =
+        host.run("! timeout -s INT 12 quorate recover --roll-back --from-file old.db --yes 2>&1")?;
     // The signal reaches `systemctl` too, whose failure may be reported first.
     let advice = ["until you run `recover` again", "Run `quorate recover` to resume it"];
     ensure!(advice.iter().any(|advice| interrupted.contains(advice)), "{interrupted}");

@@ -264,8 +264,15 @@ impl Site {
         let (root, program) =
             (format!("QUORATE_HOST_ROOT={}", root.display()), programs::quorate().to_owned());
         let path = format!("PATH={}", programs::path());
-        let words =
-            [&root, &path, program.to_str().unwrap(), "doctor", "-w", "json", "--skip-hashes"];
+        let words = [
+            root.as_str(),
+            &path,
+            program.to_str().unwrap(),
+            "doctor",
+            "-w",
+            "json",
+            "--skip-hashes",
+        ];
         let output = self.hosts[host].run(Path::new("env"), &[&words, flags].concat());
         serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
     }
