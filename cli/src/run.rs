@@ -45,7 +45,7 @@ fn execute(tree: clap::Command, line: &Line, context: &mut Context) -> Result<Ex
     let command = parse(tree, line, context)?;
     match command {
         Command::Dashboard(flags) => {
-            return quorate_tui::run(*flags, context, agent::StoreReader::for_cluster);
+            return quorate_tui::launch(*flags, context, agent::StoreReader::for_cluster);
         }
         Command::Doctor(args) => {
             let verdict = block_on(Threads::One, doctor::run(&args, context))??;

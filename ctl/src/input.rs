@@ -13,12 +13,6 @@ pub fn read_all() -> Outcome<Vec<u8>> {
     }
 }
 
-/// Reads a line from stdin, including its newline. Like Go's reader, returns `None` at the end of
-/// input even if a partial line remains.
-pub fn read_line() -> Option<String> {
-    read_complete_line().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
-}
-
 /// Reads a password from stdin. The newline is optional, because `printf` writes none.
 pub fn read_password() -> Outcome<String> {
     let invalid = |text: String| Failure::new(exit::INVALID_INPUT, text);
@@ -45,10 +39,6 @@ pub fn ask_password(ui: &Ui, prompt: &str) -> Outcome<String> {
         HiddenInput::EndOfInput => Ok(String::new()),
         HiddenInput::Interrupted => Err(Failure::silent(exit::SIGNALED)),
     }
-}
-
-fn read_complete_line() -> Option<Vec<u8>> {
-    Some(read_line_bytes()).filter(|bytes| bytes.ends_with(b"\n"))
 }
 
 /// Reads up to the next newline. A read error is treated as the end of input.

@@ -39,4 +39,4 @@ pub mod widgets;
 pub mod workers;
 
 pub use cli::{Flags, with_layout};
-pub use launch::run;
+pub use launch::launch;

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use quorate_advice::Place;
 use quorate_backup::backup::v2_keys::require_accepted_in;
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::error::{BackupError, Result};
@@ -41,19 +40,19 @@ pub struct DrillCommand {
 impl DrillCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         context.ui.survive_closed_stdout();
-        let place = &context.place;
         // Without a handler, a signal would leave the restored data behind until the next run.
         let stop = stop_on_signal()?;
-        let finished = stop.run_until_cancelled(Box::pin(self.drill(&context.ui, place))).await;
+        let finished = stop.run_until_cancelled(Box::pin(self.drill(context))).await;
         finished.unwrap_or(Err(BackupError::Cancelled))
     }
 
-    async fn drill(&self, ui: &Ui, place: &Place) -> Result<()> {
+    async fn drill(&self, context: &Context) -> Result<()> {
+        let Context { ui, place, connection } = context;
         let spool = Spool::open(&self.spool_dir)?;
         let binary = &self.server_binary.clone().unwrap_or_else(default_server);
         let drill = Drill {
             binary,
-            credentials: super::cluster::password_credentials(&context.connection)?,
+            credentials: super::cluster::password_credentials(connection)?,
             cluster: None,
             place,
         };
@@ -62,11 +61,17 @@ impl DrillCommand {
                 show(&Box::pin(drill.run_file(path, spool.path())).await?, "file", binary, ui);
                 Ok(())
             }
-            None => Box::pin(self.drill_backup(drill, spool.path(), ui)).await,
+            None => Box::pin(self.drill_backup(drill, spool.path(), context)).await,
         }
     }
 
-    async fn drill_backup(&self, drill: Drill<'_>, directory: &Path, ui: &Ui) -> Result<()> {
+    async fn drill_backup(
+        &self,
+        drill: Drill<'_>,
+        directory: &Path,
+        context: &Context,
+    ) -> Result<()> {
+        let ui = &context.ui;
         let store = required_store(&self.store).await?;
         let (store, keys) = (store.as_ref(), &self.store.keys()?);
         let catalogue = Catalogue::read_expecting_backups(store).await?;

@@ -176,7 +176,7 @@ mod tests {
     async fn results_and_errors_are_typed() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let store = || vec![format!("--store={}", directory.path().display())];
-        let reader = StoreReader { place: Place::default() };
+        let reader = StoreReader::for_cluster(&Context::default());
 
         assert!(reader.list(store()).await.expect("a listing").backups.is_empty());
         assert!(reader.check(store(), None).await.expect("a verdict").is_none());

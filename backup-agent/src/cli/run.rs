@@ -169,7 +169,6 @@ impl DefragFlags {
 impl RunCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         context.ui.survive_closed_stdout();
-        let place = &context.place;
         let Context { place, connection, .. } = context.clone();
         let settings = RunSettings { place, connection, ..self.settings };
         settings.run(self.runs).await

@@ -38,7 +38,7 @@ const SHUTDOWN_LIMIT: Duration = Duration::from_millis(300);
 pub type ReaderFor = fn(&Context) -> Arc<dyn BackupReader>;
 
 /// Returns the exit code of a verdict, or of a signal.
-pub fn run(
+pub fn launch(
     flags: Flags,
     context: &Context,
     reader_for: ReaderFor,

@@ -4,4 +4,4 @@ mod error;
 mod launcher;
 mod print;
 
-pub use launcher::run;
+pub use launcher::launch;
