@@ -10,6 +10,7 @@
 mod demo;
 mod doctor;
 mod generate;
+mod host_operation;
 mod line;
 mod run;
 mod tree;

@@ -13,7 +13,7 @@ use quorate_context::{Context, Result, Threads, block_on};
 
 use crate::line::{Line, USAGE_ERROR};
 use crate::tree::{self, Command, Family};
-use crate::{demo, doctor, generate};
+use crate::{demo, doctor, generate, host_operation};
 
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
     let mut context = Context { place: Place::detect(), ..Context::default() };
@@ -55,6 +55,9 @@ fn execute(tree: clap::Command, line: &Line, context: &mut Context) -> Result<Ex
         Command::Agent(command) => block_on(Threads::Many, command.run(context))??,
         Command::Ctl(cli) => quorate_ctl::run(*cli, &line.words[1..], context)?,
         Command::Completion { shell } => generate::print_completion(shell, &context.ui),
+        Command::HostOperation(args) => {
+            block_on(Threads::Many, host_operation::run(&args, context))??
+        }
         Command::Generate { dir } => generate::write_files(&dir)?,
     }
     context.ui.check_output().map(|()| ExitCode::SUCCESS)

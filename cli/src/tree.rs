@@ -9,7 +9,7 @@ use quorate_advice::QUORATE;
 use quorate_backup_agent::cli as agent;
 use quorate_context::connection::ConnectionFlags;
 
-use crate::{demo, doctor};
+use crate::{demo, doctor, host_operation};
 
 pub const DASHBOARD: &str = "dashboard";
 
@@ -69,6 +69,9 @@ pub enum Command {
         /// Shell to write the script for
         shell: Shell,
     },
+    /// Perform one operation for --ssh on another host
+    #[command(hide = true, name = quorate_control::ssh::COMMAND)]
+    HostOperation(host_operation::Args),
     /// Write man pages and completion scripts into a directory, for packaging
     #[command(hide = true)]
     Generate {
@@ -84,7 +87,7 @@ pub enum Family {
     Doctor,
     Agent,
     Ctl,
-    /// It uses no cluster.
+    /// It takes no connection flags.
     Offline,
 }
 

@@ -24,7 +24,7 @@ use super::logs;
 use super::pin::{PinCommand, UnpinCommand};
 use super::pod::PodCommand;
 use super::prune::PruneCommand;
-use super::recover::{HostOperationCommand, RecoverCommand, RejoinCommand};
+use super::recover::{RecoverCommand, RejoinCommand};
 use super::restore::RestoreCommand;
 use super::run::RunCommand;
 use super::setup::{SetupCommand, prepare_service};
@@ -88,9 +88,6 @@ pub enum Command {
     /// Stops this host's member, keeps its old data, edits its settings, adds it as a learner and promotes it. A member that responds
     /// is never removed. Run it again to resume. Without --endpoints, it asks the members that this host's settings and old data list.
     Rejoin(RejoinCommand),
-    /// Run one operation for `recover --ssh`
-    #[command(hide = true)]
-    HostOperation(HostOperationCommand),
 }
 
 #[derive(Debug, Subcommand)]
@@ -187,7 +184,6 @@ impl Command {
             Self::RestoreKeys(command) => Box::pin(command.run(context)).await?,
             Self::Recover(command) => Box::pin(command.run(context)).await?,
             Self::Rejoin(command) => Box::pin(command.run(context)).await?,
-            Self::HostOperation(command) => command.run(context).await?,
         }
         Ok(())
     }

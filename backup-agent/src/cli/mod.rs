@@ -43,4 +43,5 @@ pub use command::{Command, send_to_caller};
 pub use help::with_settings;
 pub use parse::parse;
 pub use reader::StoreReader;
+pub use recover::ReadBackupSettings;
 pub use sources::with_backup_sources;

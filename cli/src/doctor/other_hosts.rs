@@ -7,24 +7,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate_advice::Place;
 use quorate_advice::text::printable;
-use quorate_advice::{Place, STATE_DIR};
 use quorate_cluster::audit::{Gap, combine_views};
 use quorate_context::Ui;
-use quorate_control::ssh::{
-    Destination, Person, Process, Release, Remote, Remotes, SshError, SshOptions,
-};
+use quorate_control::Hosts;
+use quorate_control::protocol::Kind;
+use quorate_control::ssh::{Destination, Person, SshError, SshOptions};
 use quorate_net::{is_local, is_on_every_host};
 use quorate_observe::member_address::{Address, ListedBy};
 use quorate_observe::{ClusterSnapshot, OtherHost};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
 
-use super::remote::{ARGUMENTS, PROBE, REPLY_PREFIX, Reply, Request, protocol};
+use super::remote::{Reply, Request};
 use quorate_context::{Error, Result};
 
 /// Far longer than an examination takes, also with a slow container engine.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
-const REPLY_BYTES_MAX: u64 = 16 << 20;
 /// Bounds the logins that one member list can cause.
 const HOSTS_MAX: usize = 32;
 
@@ -47,13 +45,8 @@ pub(super) async fn examine(
 ) -> Result<ClusterSnapshot> {
     let person =
         io::stdin().is_terminal().then(|| Arc::new(Keyboard(ui.clone())) as Arc<dyn Person>);
-    let release = Release {
-        version: quorate_version::RELEASE,
-        probe: PROBE,
-        protocol: protocol(),
-        state_dir: STATE_DIR,
-    };
-    let remotes = Remotes::new(SshOptions { config, person }, release);
+    let connections = Hosts::new(SshOptions { config, person });
+    ui.show_library_progress();
     let mut seen = BTreeSet::from_iter(peer_urls(&own));
     let mut hosts = Vec::new();
     let mut up = Vec::new();
@@ -66,9 +59,10 @@ pub(super) async fn examine(
         if visits.is_empty() {
             break;
         }
-        let results =
-            join_all(visits.iter().map(|visit| view_of(remotes.get(&visit.destination), request)))
-                .await;
+        let views = visits
+            .iter()
+            .map(|visit| connections.ask(&visit.destination, Kind::Doctor, request, REPLY_TIMEOUT));
+        let results = join_all(views).await;
         for (visit, result) in visits.drain(..).zip(results) {
             let host = visit.host(result, own.place());
             if let Some(view) = &host.view {
@@ -189,26 +183,6 @@ impl Visit {
             }
         }
     }
-}
-
-async fn view_of(remote: Arc<Remote>, request: &Request) -> Result<Reply, SshError> {
-    let mut process = remote.start(ARGUMENTS).await?;
-    let reply = tokio::time::timeout(REPLY_TIMEOUT, exchange(&mut process, request)).await;
-    match reply.unwrap_or_else(|_| Err(io::Error::other("the examination has timed out"))) {
-        Ok(reply) => Ok(reply),
-        Err(error) => Err(remote.explain(process, &error).await),
-    }
-}
-
-async fn exchange(process: &mut Process, request: &Request) -> io::Result<Reply> {
-    process.stdin.write_all(format!("{}\n", serde_json::to_string(request)?).as_bytes()).await?;
-    let mut lines = (&mut process.stdout).take(REPLY_BYTES_MAX).split(b'\n');
-    while let Some(line) = lines.next_segment().await? {
-        if let Some(json) = line.strip_prefix(REPLY_PREFIX.as_bytes()) {
-            return Ok(serde_json::from_slice(json)?);
-        }
-    }
-    Err(io::Error::other("the connection closed before the reply was complete"))
 }
 
 /// Prompts go to standard error, because standard output may be JSON.

@@ -1,6 +1,6 @@
 //! The arguments of `doctor`, and its steps: observe, compare hashes, evaluate, print.
 
-use super::remote::{self, ForSsh, REPLY_PREFIX, Reply, Request};
+use super::remote::{Reply, Request};
 use super::session::{Format, Session, UNKNOWN};
 use super::{bundle, text, upgrade};
 use quorate_cluster::audit::{
@@ -47,7 +47,7 @@ const SHORT_HELP: [&str; 10] = [
 ///
 /// Exit codes: 0 healthy, 1 warning, 2 critical, 3 unknown. Checks that could not run are listed, and do not affect the
 /// exit code. Use -w json for scripts.
-#[derive(clap::Args, Clone, Debug)]
+#[derive(clap::Args, Clone, Debug, Default)]
 #[command(after_help = EXAMPLES, args_override_self = true)]
 pub struct Args {
     /// Also list the members, the details of notes, and every check
@@ -69,9 +69,6 @@ pub struct Args {
     /// The config file for ssh
     #[arg(long, value_name = "FILE", requires = "ssh", hide_short_help = true)]
     ssh_config: Option<PathBuf>,
-    /// Set by --ssh on the other hosts
-    #[arg(long, hide = true)]
-    for_ssh: Option<ForSsh>,
     /// Also write a support archive (.tar.gz) to this new file. It contains no keys, values or secrets
     #[arg(long, value_name = "FILE")]
     bundle: Option<PathBuf>,
@@ -136,34 +133,18 @@ pub async fn run(args: &Args, context: &Context) -> Result<u8> {
     for variable in unknown_etcdctl_variables() {
         context.ui.warn(format!("{variable} is not a known setting"));
     }
-    match args.for_ssh {
-        None => diagnose(args, context).await,
-        Some(ForSsh::View) => send_view(args, context).await.map(|()| 0),
-        Some(ForSsh::Protocol) => {
-            context.ui.print(remote::protocol());
-            Ok(0)
-        }
-    }
+    diagnose(args, context).await
 }
 
 /// The other side of `--ssh`.
-async fn send_view(args: &Args, context: &Context) -> Result<()> {
-    let invalid = |error: serde_json::Error| {
-        Error::new(UNKNOWN, format!("this flag is internal to --ssh: {error}"))
-    };
-    let line = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
-    let Request { user, password, compares_data } = serde_json::from_str(&line).map_err(invalid)?;
-    let args = Args { skip_hashes: !compares_data, ..args.clone() };
+pub async fn view(request: Request, context: &Context) -> Reply {
+    let args = Args { skip_hashes: !request.compares_data, ..Args::default() };
     let mut login = ConnectionFlags::default();
-    login.etcdctl.user = Some(Secret(user));
-    login.etcdctl.password = Some(Secret(password));
+    login.etcdctl.user = Some(Secret(request.user));
+    login.etcdctl.password = Some(Secret(request.password));
     let context = &Context { connection: context.connection.with_flags(login), ..context.clone() };
     let (view, _) = look(&args, context, (&Thresholds::default(), HostScope::WholeHost)).await;
-    let reply = Reply { view: Box::new(view), program: context.place.program.clone() };
-    context
-        .ui
-        .print(format!("\n{REPLY_PREFIX}{}", serde_json::to_string(&reply).map_err(invalid)?));
-    Ok(())
+    Reply { view: Box::new(view), program: context.place.program.clone() }
 }
 
 /// The cluster and this host. A member that is down may be the very reason why there is no endpoint or certificate to use.

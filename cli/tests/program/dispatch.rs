@@ -96,7 +96,7 @@ fn each_command_has_its_exit_codes() {
         (vec!["backup list --output=json", &store], 0),
         (vec!["backup verify latest", &store], 4),
         (vec!["backup now --no-such-flag"], 2),
-        (vec!["backup host-operation --protocol"], 0),
+        (vec!["host-operation --protocol"], 0),
         (vec!["backup run --print-config"], 0),
     ] {
         let printed = run(&format!("quorate {}", words.join(" ")));

@@ -2,5 +2,6 @@
 
 mod dispatch;
 mod help;
+mod host_operation;
 mod logs;
 mod run;

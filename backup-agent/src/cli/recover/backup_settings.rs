@@ -6,15 +6,15 @@ use std::path::Path;
 use quorate_backup::store::StoreList;
 use quorate_backup::system::secret::read_text;
 use quorate_context::connection::ConnectionFlags;
+use quorate_control::protocol::Kind;
 use quorate_control::ssh::Destination;
-use quorate_control::{Host, program};
+use quorate_control::{Host, Operation, program};
 use quorate_host::installation::{cluster_files, detect};
 use quorate_input::split_list;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::host::{OwnCommand, has_backup_service};
 use serde::{Deserialize, Serialize};
 
-use super::remote_command::run;
 use crate::cli::service::{self, UNIT};
 use crate::cli::setup::require_usable_directory;
 use crate::cli::variables::variable;
@@ -40,6 +40,19 @@ pub struct BackupSettings {
     origin: Option<String>,
 }
 
+/// Returns [`BackupSettings::of_this_host`], with the service's keys.
+#[derive(Serialize, Deserialize)]
+pub struct ReadBackupSettings;
+
+impl Operation for ReadBackupSettings {
+    const KIND: Kind = Kind::BackupSettings;
+    type Error = RecoveryError;
+
+    fn perform(self, _output: Option<&Path>) -> Result<serde_json::Value> {
+        Ok(serde_json::json!(BackupSettings::of_this_host()?))
+    }
+}
+
 impl BackupSettings {
     /// Those of a command's store, from its environment. `None` without a store, or if `setup` would reject it.
     pub fn of_store(variables: BTreeMap<String, String>) -> Result<Option<Self>> {
@@ -56,10 +69,7 @@ impl BackupSettings {
 
     /// [`Self::of_this_host`] on another host.
     pub async fn fetch(host: &Host, destination: &Destination) -> Result<Option<Self>> {
-        let arguments =
-            Vec::from(["backup", "host-operation", "--backup-settings"].map(str::to_owned));
-        let command = OwnCommand { arguments, ..OwnCommand::default() };
-        let found: Option<Self> = run(host, destination, command).await?;
+        let found: Option<Self> = host.run(ReadBackupSettings).await?;
         Ok(found.map(|found| Self { origin: Some(destination.host().to_owned()), ..found }))
     }
 

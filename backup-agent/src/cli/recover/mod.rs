@@ -8,7 +8,6 @@ mod command;
 mod dialogue;
 mod flags;
 mod growth;
-mod host_operation;
 mod hosts;
 mod included;
 mod install;
@@ -26,7 +25,7 @@ mod survey_screen;
 mod terminal;
 mod wizard;
 
+pub use backup_settings::ReadBackupSettings;
 pub use flags::RecoverCommand;
-pub use host_operation::HostOperationCommand;
 pub use pod_operation::PodOperation;
 pub use rejoin::RejoinCommand;

@@ -2,15 +2,15 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
-use quorate_advice::STATE_DIR;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::error::ControlError;
-use crate::protocol::{Kind, call, protocol};
-use crate::ssh::{Destination, Release, Remote, Remotes, SshOptions};
+use crate::protocol::{Kind, call, call_once};
+use crate::ssh::{Destination, Remote, Remotes, SshError, SshOptions};
 
 /// Work on a host. It must be idempotent, because it is repeated after a crash or a lost connection.
 pub trait Operation: Serialize + Send + Sync + 'static {
@@ -39,14 +39,7 @@ impl Default for Hosts {
 
 impl Hosts {
     pub fn new(options: SshOptions) -> Self {
-        let version = quorate_version::RELEASE;
-        let release = Release {
-            version,
-            probe: "backup host-operation --protocol",
-            protocol: protocol(),
-            state_dir: STATE_DIR,
-        };
-        Self(Arc::new(Remotes::new(options, release)))
+        Self(Arc::new(Remotes::new(options)))
     }
 
     pub fn ssh_config(&self) -> Option<&Path> {
@@ -56,6 +49,17 @@ impl Hosts {
     /// `None` is this host.
     pub fn get(&self, destination: Option<&Destination>) -> Host {
         destination.map_or(Host::Local, |destination| Host::Remote(self.0.get(destination)))
+    }
+
+    /// Sends a request that changes nothing, without a second attempt. `timeout` begins after the login.
+    pub async fn ask<T: DeserializeOwned>(
+        &self,
+        destination: &Destination,
+        kind: Kind,
+        operation: &(impl Serialize + Sync),
+        timeout: Duration,
+    ) -> Result<T, SshError> {
+        call_once(&self.0.get(destination), kind, operation, timeout).await
     }
 }
 

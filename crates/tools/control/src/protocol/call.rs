@@ -5,8 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_advice::progress::Progress;
+use quorate_advice::text::printable;
 use quorate_files::durable::create_private_file;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
 
@@ -52,19 +54,45 @@ pub(crate) async fn call(
     }
 }
 
+pub(crate) async fn call_once<T: DeserializeOwned>(
+    remote: &Remote,
+    kind: Kind,
+    operation: &(impl Serialize + Sync),
+    timeout: Duration,
+) -> Result<T, SshError> {
+    let mut process = remote.start().await?;
+    let request = Request { kind, operation };
+    let reply = tokio::time::timeout(timeout, send(&mut process, &request, None)).await;
+    let reason = match reply.unwrap_or_else(|_| Err(io::Error::other("the request has timed out")))
+    {
+        Ok(Reply::Done { value, .. }) => match serde_json::from_value(value) {
+            Ok(value) => return Ok(value),
+            Err(error) => format!("cannot parse its reply: {error}"),
+        },
+        Ok(Reply::Failed(failed)) => failed.what,
+        Err(error) => return Err(remote.explain(process, &error).await),
+    };
+    let cause = Cause::Other(printable(reason.as_bytes()));
+    Err(SshError { destination: remote.destination().clone(), cause })
+}
+
 /// The outer error is a failure on this host.
 async fn exchange(
     remote: &Remote,
     request: &(impl Serialize + Sync),
     output: Option<&Path>,
 ) -> Result<Result<Reply, SshError>> {
-    let mut process = match remote.start("backup host-operation").await {
+    let mut process = match remote.start().await {
         Ok(process) => process,
         Err(error) => return Ok(Err(error)),
     };
     let file = output.map(create_private_file).transpose()?;
     match (send(&mut process, request, file).await, output) {
-        (Ok(reply), _) => Ok(Ok(reply)),
+        (Ok(reply), _) => {
+            // Wait for the exit, so that the other end removes its temporary files.
+            let _ = tokio::time::timeout(Duration::from_secs(5), process.stdout.read_u8()).await;
+            Ok(Ok(reply))
+        }
         (Err(error), Some(path)) if error.kind() == io::ErrorKind::StorageFull => {
             Err(ControlError::io("write", path)(error))
         }
@@ -99,7 +127,5 @@ async fn send(
         }
         file.sync_all().await?;
     }
-    // Wait for the exit, so that the other end removes its temporary files.
-    let _ = tokio::time::timeout(Duration::from_secs(5), stdout.read_u8()).await;
     Ok(reply)
 }

@@ -8,8 +8,6 @@ use crate::error::{ControlError, Result};
 
 /// Starts the reply line. A login shell may print other lines first.
 pub(super) const REPLY_PREFIX: &str = "quorate-reply ";
-/// Increment this when an operation or a reply of any [`Kind`] changes between releases.
-const PROTOCOL_VERSION: u32 = 7;
 /// Limits a request or a reply line.
 pub(super) const LINE_BYTES_MAX: u64 = 16 << 20;
 
@@ -19,6 +17,8 @@ pub(super) const LINE_BYTES_MAX: u64 = 16 << 20;
 pub enum Kind {
     Control,
     Recovery,
+    BackupSettings,
+    Doctor,
 }
 
 /// It travels on standard input, so it may have secrets, and no value passes through a shell.
@@ -55,9 +55,4 @@ impl Request {
 
 pub(super) fn invalid_request(error: &serde_json::Error) -> ControlError {
     ControlError::refused(format!("invalid request: {error}"), "This command is internal to --ssh.")
-}
-
-/// Two binaries work together only if this text is equal. It omits the commit, so that hosts may have different builds of a release.
-pub fn protocol() -> String {
-    format!("quorate {} protocol {PROTOCOL_VERSION}", quorate_version::RELEASE)
 }

@@ -7,6 +7,6 @@ mod call;
 mod message;
 mod serve;
 
-pub(crate) use call::call;
-pub use message::{Failed, Kind, Request, protocol};
+pub(crate) use call::{call, call_once};
+pub use message::{Failed, Kind, Request};
 pub use serve::{receive, write_reply};

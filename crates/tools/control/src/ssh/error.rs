@@ -2,6 +2,7 @@
 
 use quorate_advice::Hint;
 use quorate_advice::text::is_printable;
+use quorate_version::RELEASE;
 
 use super::destination::Destination;
 
@@ -35,7 +36,7 @@ pub enum Cause {
     #[error("{0}")]
     SudoFailed(String),
     #[error("cannot run this program there: {reason}")]
-    NeedsRelease { reason: String, version: &'static str },
+    NeedsRelease { reason: String },
     #[error("cancelled")]
     Cancelled,
     /// The connection or the remote command has ended early. Only this is worth another attempt.
@@ -75,7 +76,7 @@ impl SshError {
             Cause::SudoFailed(_) => {
                 format!("Log in as root, or as a user who may run any command with sudo: USER@{host}.")
             }
-            Cause::NeedsRelease { version, .. } => format!("Install Quorate {version} on {host}."),
+            Cause::NeedsRelease { .. } => format!("Install Quorate {RELEASE} on {host}."),
             Cause::Cancelled | Cause::Interrupted(_) | Cause::Other(_) => {
                 format!("Check that you can log in to {host} with ssh, then run this command again.")
             }

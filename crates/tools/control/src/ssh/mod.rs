@@ -1,6 +1,6 @@
 //! Logs in to other hosts with the system's `ssh`, as the operator would, and runs this program there as root.
 //!
-//! - `remote` is the entry point. It finds this release on a host, or copies it there.
+//! - `remote` is the entry point. It finds this `release` on a host, or copies it there.
 //! - `login` chooses the local `account` that runs `ssh`, and opens one multiplexed `connection`.
 //! - `sudo` answers the password prompt of a remote `process`. `prompts` lets one host ask at a time.
 //!
@@ -14,11 +14,14 @@ mod login;
 mod options;
 mod process;
 mod prompts;
+mod release;
 mod remote;
 mod sudo;
 
 pub use destination::Destination;
 pub use error::{Cause, SshError};
-pub use options::{Person, Release, SshOptions, operator_name};
-pub use process::Process;
-pub use remote::{Remote, Remotes};
+pub use options::{Person, SshOptions, operator_name};
+pub(crate) use process::Process;
+pub use release::{COMMAND, PROBE_FLAG, protocol};
+pub use remote::Remote;
+pub(crate) use remote::Remotes;

@@ -11,17 +11,6 @@ pub struct SshOptions {
     pub person: Option<Arc<dyn Person>>,
 }
 
-/// The program that runs on the other hosts.
-#[derive(Clone, Debug)]
-pub struct Release {
-    pub version: &'static str,
-    /// The arguments with which it prints `protocol` on a line.
-    pub probe: &'static str,
-    pub protocol: String,
-    /// A directory of root's. A host that lacks this release gets a copy below it.
-    pub state_dir: &'static str,
-}
-
 /// The operator at a terminal.
 pub trait Person: Send + Sync {
     /// Reads a line without showing it. `None` if the operator leaves.

@@ -4,17 +4,19 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, OnceLock, PoisonError};
 
-use quorate_advice::QUORATE;
 use quorate_advice::progress::report_step;
+use quorate_advice::{QUORATE, STATE_DIR};
+use quorate_version::RELEASE;
 use tokio::sync::Mutex;
 
 use super::account::Account;
 use super::destination::Destination;
 use super::error::{Cause, SshError, last_line};
 use super::login::{Keeper, Login, log_in};
-use super::options::{Release, SshOptions};
+use super::options::SshOptions;
 use super::process::Process;
 use super::prompts::Prompts;
+use super::release::{COMMAND, PROBE_FLAG, protocol};
 use super::sudo::{SUDO, Sudo};
 
 /// The other hosts of one run.
@@ -25,7 +27,6 @@ pub struct Remotes {
 
 struct Shared {
     options: SshOptions,
-    release: Release,
     invoker: OnceLock<Option<Account>>,
     prompts: Option<Prompts>,
 }
@@ -54,9 +55,9 @@ enum Elevation {
 }
 
 impl Remotes {
-    pub fn new(options: SshOptions, release: Release) -> Self {
+    pub fn new(options: SshOptions) -> Self {
         let prompts = options.person.clone().map(Prompts::new);
-        let shared = Shared { options, release, invoker: OnceLock::new(), prompts };
+        let shared = Shared { options, invoker: OnceLock::new(), prompts };
         Self { shared: Arc::new(shared), known: std::sync::Mutex::default() }
     }
 
@@ -81,20 +82,20 @@ impl Remote {
         &self.destination
     }
 
-    /// Starts `quorate` with `arguments`, which a shell reads. This may wait for the operator, so it must have no timeout.
-    pub async fn start(&self, arguments: &'static str) -> Result<Process, SshError> {
+    /// Starts [`COMMAND`]. This may wait for the operator, so it must have no timeout.
+    pub(crate) async fn start(&self) -> Result<Process, SshError> {
         let session = self.session().await.map_err(|cause| match cause {
             // Another attempt would repeat the prompts, and could count as another failed login.
             Cause::Interrupted(reason) => self.failed(Cause::Other(reason)),
             cause => self.failed(cause),
         })?;
-        let command = format!("{} {arguments}", session.program);
+        let command = format!("{} {COMMAND}", session.program);
         let started = self.start_as_root(&session.login, session.elevation, &command).await;
         started.map_err(|cause| self.failed(cause))
     }
 
     /// Ends a process whose pipes have failed with `error`, and finds the cause.
-    pub async fn explain(&self, process: Process, error: &io::Error) -> SshError {
+    pub(crate) async fn explain(&self, process: Process, error: &io::Error) -> SshError {
         self.failed(process.abort(error).await)
     }
 
@@ -114,8 +115,7 @@ impl Remote {
     }
 
     async fn find_program(&self, login: &Login) -> Result<(Elevation, String), Cause> {
-        let Release { version, state_dir, .. } = self.shared.release;
-        let dir = format!("{state_dir}/release-{version}");
+        let dir = format!("{STATE_DIR}/release-{RELEASE}");
         let copy = format!("{dir}/{QUORATE}");
         let programs = [QUORATE, &copy];
         let mut elevation = if login.is_root { Elevation::None } else { Elevation::Sudo };
@@ -134,12 +134,12 @@ impl Remote {
             format!("{} {}", uname.sysname().to_string_lossy(), uname.machine().to_string_lossy());
         if login.platform != own_platform {
             let reason = format!("it runs {}, and not {own_platform}", login.platform);
-            return Err(Cause::NeedsRelease { reason, version });
+            return Err(Cause::NeedsRelease { reason });
         }
         self.upload(login, elevation, &dir, &copy).await?;
         let program = self.find_release(login, elevation, &[&copy]).await?;
         let reason = format!("the copy in {dir} does not run");
-        Ok((elevation, program.ok_or(Cause::NeedsRelease { reason, version })?))
+        Ok((elevation, program.ok_or(Cause::NeedsRelease { reason })?))
     }
 
     /// Fails if sudo is not usable at all.
@@ -162,9 +162,9 @@ impl Remote {
         programs: &[&str],
     ) -> Result<Option<String>, Cause> {
         for program in programs {
-            let command = format!("{program} {}", self.shared.release.probe);
+            let command = format!("{program} {COMMAND} --{PROBE_FLAG}");
             let finished = self.start_as_root(login, elevation, &command).await?.finish().await?;
-            if finished.stdout.lines().any(|line| line == self.shared.release.protocol) {
+            if finished.stdout.lines().any(|line| line == protocol()) {
                 return Ok(Some((*program).to_owned()));
             }
         }
@@ -182,10 +182,9 @@ impl Remote {
         let file = std::env::current_exe().and_then(std::fs::File::open).map_err(unreadable)?;
         let size = file.metadata().map_err(unreadable)?.len();
         report_step(&format!("Copying this program to {}:{copy}.", self.destination));
-        let state_dir = self.shared.release.state_dir;
         // A lost connection looks like the end of the input, so the size is checked.
         let script = format!(
-            "umask 077; mkdir -p {state_dir} && test -O {state_dir} && mkdir -p {dir} && cat > {copy}.$$ && \
+            "umask 077; mkdir -p {STATE_DIR} && test -O {STATE_DIR} && mkdir -p {dir} && cat > {copy}.$$ && \
              test $(wc -c < {copy}.$$) -eq {size} && chmod 700 {copy}.$$ && mv {copy}.$$ {copy} || {{ rm -f {copy}.$$; exit 1; }}"
         );
         let command = match elevation {
@@ -200,7 +199,7 @@ impl Remote {
         let finished = process.finish().await?;
         if !finished.is_success {
             let reason = format!("the copy to {dir} failed. {}", last_line(&finished.stderr));
-            return Err(Cause::NeedsRelease { reason, version: self.shared.release.version });
+            return Err(Cause::NeedsRelease { reason });
         }
         Ok(())
     }

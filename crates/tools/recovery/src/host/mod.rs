@@ -10,7 +10,6 @@ mod changes;
 pub mod data;
 mod operation;
 mod own_command;
-mod serve;
 mod space;
 mod survey;
 
@@ -22,7 +21,6 @@ pub use data::{
 };
 pub use operation::{DataAction, Operation};
 pub use own_command::{CommandError, CommandOutput, OwnCommand};
-pub use serve::serve;
 pub use space::{
     check_data_space, check_restore_space, check_scratch_space, has_room_to_export_later,
 };
