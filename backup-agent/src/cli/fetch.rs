@@ -11,9 +11,9 @@ use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::timeline_name::selector;
 use quorate_backup::resolve::{Materialized, Purpose};
 use quorate_backup::restore::data_dir::default_bump;
-use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::spool::Spool;
 use quorate_context::{Context, Output, Ui};
+use quorate_files::durable::seal_file;
 use quorate_observe::agent_json::Fetched;
 use serde::Serialize;
 

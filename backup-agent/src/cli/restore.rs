@@ -18,8 +18,7 @@ use quorate_backup::restore::data_dir::{
 };
 use quorate_backup::restore::earlier::{Unfinished, fingerprint, next_bump};
 use quorate_backup::store::SnapshotStore;
-use quorate_backup::system::durable::free_bytes;
-use quorate_backup::system::space::{Job, Sizes};
+use quorate_backup::system::space::{Job, Sizes, free_bytes};
 use quorate_backup::system::spool::Spool;
 use quorate_context::{Context, Output, Ui};
 use quorate_net::MemberUrl;

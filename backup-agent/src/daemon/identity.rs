@@ -8,7 +8,7 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use quorate_backup::system::durable::create_private_dir;
+use quorate_files::durable::create_private_dir;
 use rustix::fs::{FlockOperation, Mode, OFlags, flock};
 
 pub(super) struct Identity {

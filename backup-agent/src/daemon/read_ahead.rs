@@ -13,9 +13,10 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use jiff::Timestamp;
 use prost::Message;
-use quorate_backup::system::durable::{create_private_dir, create_private_file, free_bytes};
+use quorate_backup::system::space::free_bytes;
 use quorate_client::proto::etcdserverpb::WatchResponse;
 use quorate_client::{ClientError, Watcher};
+use quorate_files::durable::{create_private_dir, create_private_file};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use jiff::Timestamp;
 use quorate_backup::health::{Cadence, Cause};
-use quorate_backup::system::durable::write_atomic;
+use quorate_files::durable::write_atomic;
 use quorate_observe::agent_json::TwoClusters;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;

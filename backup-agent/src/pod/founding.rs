@@ -14,12 +14,12 @@ use quorate_backup::resolve::{self, Materialized, Purpose, Request, materialize_
 use quorate_backup::restore::data_dir::{Restoration, Target, default_bump};
 use quorate_backup::snapshot::{file_error, inspect};
 use quorate_backup::store::SnapshotStore;
-use quorate_backup::system::durable::create_private_file;
 use quorate_etcd_files::bbolt;
 use quorate_etcd_files::datadir::{FreePages, Verified};
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::rows::bucket;
 use quorate_etcd_files::snapfile::append_digest;
+use quorate_files::durable::create_private_file;
 use quorate_recovery::chart::Pod;
 use quorate_recovery::error::{RecoveryError, Result};
 

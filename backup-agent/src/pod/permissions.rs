@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use quorate_backup::system::durable::existing_ancestor;
+use quorate_backup::system::space::existing_ancestor;
 use quorate_recovery::error::{RecoveryError, Result};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_advice::Place;
-use quorate_backup::system::durable::write_atomic;
 use quorate_cluster::membership::{Attempt, MembershipError};
+use quorate_files::durable::write_atomic;
 use quorate_observe::MemberId;
 use quorate_recovery::chart::{Foreign, Kubernetes, Pod, Record, VOLUME, Volume};
 use quorate_recovery::error::Result;

@@ -8,8 +8,8 @@ use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
 use quorate_backup::store::{AccessKeys, S3Options};
-use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::spool::Spool;
+use quorate_files::durable::write_atomic;
 use quorate_recovery::error::Result;
 
 use super::backup_settings::BackupSettings;

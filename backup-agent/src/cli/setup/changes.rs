@@ -5,9 +5,9 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::secret::read_text;
 use quorate_control::config_file;
+use quorate_files::durable::write_atomic;
 use serde::Serialize;
 
 use super::environment::redact;

@@ -6,10 +6,10 @@ use quorate_advice::Place;
 use quorate_backup::backup::local_member::LocalMember;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::store::{AccessKeys, KeyOrigin, SnapshotStore};
-use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::spool::Spool;
 use quorate_context::Ui;
 use quorate_context::connection::Connection;
+use quorate_files::durable::write_atomic;
 
 use super::report::Report;
 use super::s3_access::Question;

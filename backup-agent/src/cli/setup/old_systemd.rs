@@ -8,9 +8,8 @@ use std::os::unix::fs::chown;
 use std::path::Path;
 
 use quorate_backup::error::{BackupError, Result};
-use quorate_backup::system::durable::{create_private_dir, write_atomic};
 use quorate_control::program;
-use quorate_files::durable::set_mode;
+use quorate_files::durable::{create_private_dir, set_mode, write_atomic};
 
 use super::systemd::{self, account_ids};
 use crate::cli::service::{self, OLD_CREDENTIALS_DIR, SERVICE_SPOOL_DIR, on_host};

@@ -7,7 +7,7 @@ use quorate_advice::{Call, Hint};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::store::{KeyOrigin, RequiredSetting, SnapshotStore, StoreList};
-use quorate_backup::system::durable::existing_ancestor;
+use quorate_backup::system::space::existing_ancestor;
 
 use super::dialogue::Dialogue;
 use super::report::Report;

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use quorate_advice::Tip;
 use quorate_backup::error::BackupError;
-use quorate_backup::system::durable::sync_parent;
 use quorate_files::OwnerOnly;
+use quorate_files::durable::sync_parent;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use quorate_advice::Call;
 use quorate_advice::progress::report_step;
 use quorate_backup::store::SnapshotStore;
-use quorate_backup::system::durable::create_private_dir;
 use quorate_control::config_file::{remove, with_suffix};
+use quorate_files::durable::create_private_dir;
 
 use crate::error::{RecoveryError, Result};
 use crate::in_pods::state_dir;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use jiff::Timestamp;
 use quorate_advice::Call;
-use quorate_backup::system::durable::write_atomic;
+use quorate_files::durable::write_atomic;
 use serde::Serialize;
 
 use crate::error::Result;

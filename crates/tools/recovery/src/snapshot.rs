@@ -10,12 +10,12 @@ use quorate_backup::catalogue::Catalogue;
 use quorate_backup::snapshot::{
     SnapshotContent, SnapshotHistory, file_error, inspect, inspect_and_seal, inspect_database,
 };
-use quorate_backup::system::durable::{seal_file, write_atomic};
 use quorate_backup::system::spool::Spool;
 use quorate_backup::timeline::timeline_of_survivor;
 use quorate_control::config_file::remove;
 use quorate_control::{Host, MemberSetup};
 use quorate_etcd_files::snapfile::SnapshotFile;
+use quorate_files::durable::{seal_file, write_atomic};
 
 use crate::error::{RecoveryError, Result};
 use crate::host::{Operation, has_room_to_export_later, kept_data_dir};

@@ -5,11 +5,11 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 
 use quorate_advice::progress::Progress;
+use quorate_files::durable::create_private_file;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{BackupError, Result};
 use crate::format::encryption::{Keys, describe_recipients};
-use crate::system::durable::create_private_file;
 use crate::system::file_hash::Sha256;
 use crate::system::space::{Allowance, Limited};
 

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use quorate_advice::Place;
+use quorate_files::durable::create_private_file;
 use serde_json::{Map, Value};
 
 use super::event::{Event, Kind};
 use super::hook::{self, HOOK_TIMEOUT};
 use crate::notify::webhook::Webhook;
-use crate::system::durable::create_private_file;
 
 /// Chat services reject long messages, and the kernel rejects long variables.
 const TEXT_CHARS_MAX: usize = 2000;

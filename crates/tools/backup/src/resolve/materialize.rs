@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use quorate_advice::progress::Progress;
 use quorate_advice::{Hint, Place};
 use quorate_etcd_files::datadir::{FreePages, Verified};
+use quorate_files::durable::create_private_dir;
 use quorate_proto::mvccpb::Event;
 
 use super::approximations::{UnknownLeases, auth_warning};
@@ -29,7 +30,6 @@ use crate::snapshot::{
     file_error, inspect_and_seal, inspect_database,
 };
 use crate::store::SnapshotStore;
-use crate::system::durable::create_private_dir;
 use crate::system::space::Job;
 
 pub struct Request<'a> {

@@ -19,6 +19,7 @@ use quorate_etcd_files::hash::NewestRevisions;
 use quorate_etcd_files::rows::{Revision, RevisionKey, bucket, lease_key, meta};
 use quorate_etcd_files::snapfile::SnapshotFile;
 use quorate_etcd_files::{Error as FileError, Result as FileResult};
+use quorate_files::durable::create_private_file;
 use quorate_proto::leasepb::Lease;
 use quorate_proto::mvccpb::event::EventType;
 use quorate_proto::mvccpb::{Event, KeyValue};
@@ -28,7 +29,6 @@ use crate::format::delta::{LeaseFacts, UNKNOWN_LEASE_TTL};
 use crate::format::manifest::Manifest;
 use crate::policy::quota::has_room_for_history;
 use crate::snapshot::file_error;
-use crate::system::durable::create_private_file;
 use crate::system::space::{Allowance, Limited};
 
 /// The fastest level, because the file is temporary.

@@ -14,13 +14,13 @@ use quorate_advice::Tip;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError, Code, Config, Credentials, EtcdError, http_get};
 use quorate_files::OwnerOnly;
+use quorate_files::durable::create_private_file;
 use quorate_input::environment;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
 
 use super::tether;
 use crate::error::{BackupError, Result};
-use crate::system::durable::create_private_file;
 
 /// A log of millions of entries takes minutes to replay.
 const START_TIMEOUT: Duration = Duration::from_secs(600);

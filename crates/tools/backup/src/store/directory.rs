@@ -14,6 +14,7 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use quorate_advice::progress::Progress;
 use quorate_client::PacedFile;
+use quorate_files::durable::PART_SUFFIX;
 use tokio::sync::mpsc;
 
 use super::directory_write::write_object;
@@ -25,7 +26,6 @@ use crate::error::{BackupError, Result};
 use crate::format::delta::DeltaName;
 use crate::format::timeline_name::is_timeline;
 use crate::store::Cache;
-use crate::system::durable::PART_SUFFIX;
 use crate::system::space::{Allowance, Limited};
 
 const CHUNK_BYTES: usize = 256 << 10;

@@ -6,9 +6,9 @@ use std::os::unix::fs::{MetadataExt, fchown, lchown};
 use std::path::Path;
 
 use quorate_files::OwnerOnly;
+use quorate_files::durable::{create_private_file, part_path, seal_file};
 
 use crate::error::{BackupError, Result};
-use crate::system::durable::{create_private_file, part_path, seal_file};
 
 /// A user id and a group id.
 type Owner = (u32, u32);

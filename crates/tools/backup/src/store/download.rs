@@ -4,6 +4,7 @@ use std::io::{self, BufRead, Read};
 use std::path::Path;
 
 use bytes::{Buf, Bytes};
+use quorate_files::durable::create_private_file;
 use tokio::sync::mpsc;
 
 use super::availability::healthy_first;
@@ -11,7 +12,6 @@ use super::multi_store::note_failure;
 use super::snapshot_store::SnapshotStore;
 use crate::error::{BackupError, Result};
 use crate::snapshot::blocking;
-use crate::system::durable::create_private_file;
 use crate::system::file_hash::Sha256;
 use crate::system::space::Limited;
 

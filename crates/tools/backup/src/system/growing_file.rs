@@ -7,8 +7,9 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
+use quorate_files::durable::create_private_file;
+
 use crate::error::{BackupError, Result};
-use crate::system::durable::create_private_file;
 
 /// Creates a private file. Its reader reaches the end only after the [`Growth`] is dropped.
 pub(crate) fn create(path: &Path) -> Result<(File, Growth, Tail)> {

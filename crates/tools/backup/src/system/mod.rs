@@ -1,7 +1,6 @@
 //! Helpers for files and HTTP. They know nothing about backups.
 
 pub mod child;
-pub mod durable;
 pub mod file_hash;
 pub(crate) mod growing_file;
 mod host_name;

@@ -8,9 +8,9 @@ use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use quorate_etcd_files::datadir::DataDir;
+use quorate_files::durable::sync_parent;
 
 use crate::error::{BackupError, Result};
-use crate::system::durable::sync_parent;
 
 const LOST_AND_FOUND: &str = "lost+found";
 const STAGING: &str = "restore.tmp";

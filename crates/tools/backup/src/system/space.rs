@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use quorate_advice::text::bytes;
 use quorate_advice::{Hint, Tip};
+use quorate_etcd_files::disk::{Disk, OsDisk};
 
-use super::durable::{existing_ancestor, free_bytes};
 use super::spool::Spool;
 use crate::error::{BackupError, Result};
 
@@ -226,5 +226,10 @@ pub(crate) async fn while_free<T>(path: &Path, work: impl Future<Output = Result
     tokio::select! {
         result = work => result,
         error = exhausted => Err(error),
+    }
+
+    #[test]
+    fn a_new_relative_path_is_in_the_current_directory() {
+        assert_eq!(existing_ancestor(Path::new("absent/data")), Path::new("."));
     }
 }

@@ -3,10 +3,10 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
+use quorate_files::durable::{create_private_dir, create_private_file};
 use rustix::fs::{FlockOperation, flock};
 
 use crate::error::{BackupError, Result};
-use crate::system::durable::{create_private_dir, create_private_file};
 
 const PREFIX: &str = "quorate-backup-";
 const LOCK: &str = "in-use.lock";

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_advice::Via;
-use quorate_backup::system::durable::write_atomic;
 use quorate_control::config_file::{remove, rename, with_suffix};
 use quorate_etcd_files::datadir::DataDir;
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::wal;
+use quorate_files::durable::write_atomic;
 use quorate_observe::{ClusterId, MemberId};
 use quorate_proto::etcdserverpb::Member;
 use serde_json::{Map, Value};

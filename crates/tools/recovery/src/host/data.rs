@@ -6,10 +6,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_backup::system::durable::{create_private_dir, write_atomic};
 use quorate_control::MemberSetup;
 use quorate_control::config_file::{Attributes, create_parent, remove, rename, with_suffix};
 use quorate_etcd_files::datadir::DataDir;
+use quorate_files::durable::{create_private_dir, write_atomic};
 use quorate_host::installation::Owner;
 
 use crate::error::{RecoveryError, Result};

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Stdio;
 
 use quorate_advice::own_command;
-use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::spool::Spool;
+use quorate_files::durable::write_atomic;
 use quorate_input::environment;
 use serde::{Deserialize, Serialize};
 

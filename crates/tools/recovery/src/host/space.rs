@@ -5,8 +5,7 @@ use std::path::Path;
 
 use quorate_advice::Tip;
 use quorate_advice::text::bytes;
-use quorate_backup::system::durable::free_bytes;
-use quorate_backup::system::space::reserve;
+use quorate_backup::system::space::{free_bytes, reserve};
 
 use super::MemberSurvey;
 use crate::error::{RecoveryError, Result};

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
 use quorate_advice::{Call, Hint};
-use quorate_backup::system::durable::free_bytes;
+use quorate_backup::system::space::free_bytes;
 use quorate_control::state::{self, detect_members};
 use quorate_control::supervisor::is_unit_started;
 use quorate_control::{ControlPlane, MemberSetup, is_in_use, is_mount_point};

@@ -7,7 +7,7 @@ use quorate_advice::text::short_id;
 use quorate_advice::{Call, Hint};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::policy::quota::QUOTA_DEFAULT;
-use quorate_backup::system::durable::existing_ancestor;
+use quorate_backup::system::space::existing_ancestor;
 use quorate_control::ssh::Destination;
 use quorate_control::{Hosts, check_start};
 

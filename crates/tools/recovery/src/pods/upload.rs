@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use quorate_backup::system::durable::{create_private_dir, create_private_file};
+use quorate_files::durable::{create_private_dir, create_private_file};
 
 use crate::error::{RecoveryError, Result};
 use crate::host::check_scratch_space;

@@ -7,12 +7,12 @@ use quorate_advice::text::short_id;
 use quorate_advice::{Call, Hint, Place};
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::policy::quota::quota_for;
-use quorate_backup::system::durable::create_private_dir;
 use quorate_cluster::audit::compare_voters;
 use quorate_cluster::findings::Agreement;
 use quorate_cluster::plan::Feature;
 use quorate_control::Host;
 use quorate_control::state::{require_permission, state_dir};
+use quorate_files::durable::create_private_dir;
 use quorate_net::is_loopback;
 use quorate_observe::Collector;
 

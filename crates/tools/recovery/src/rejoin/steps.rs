@@ -8,12 +8,12 @@ use quorate_advice::progress::{report_step, report_warning};
 use quorate_advice::{Call, Hint, Place};
 use quorate_backup::error::BackupError;
 use quorate_backup::format::manifest::MemberFacts;
-use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::waiting::Waiting;
 use quorate_cluster::membership::Membership;
 use quorate_control::edit::Reconfiguration;
 use quorate_control::state::{held_by, state_dir};
 use quorate_control::{Action, ControlPlane, Host, Managed, MemberSetup};
+use quorate_files::durable::write_atomic;
 use quorate_observe::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 

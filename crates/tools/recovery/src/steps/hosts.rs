@@ -9,9 +9,9 @@ use std::time::Duration;
 use futures::future::{join as both, join_all};
 use quorate_advice::progress::report_step;
 use quorate_advice::{Call, Hint};
-use quorate_backup::system::durable::write_atomic;
 use quorate_backup::system::waiting::Waiting;
 use quorate_control::{Action, Managed};
+use quorate_files::durable::write_atomic;
 
 use super::fence::{record_old_cluster, reject_old_quorum};
 use super::{Step, join, serving, source};

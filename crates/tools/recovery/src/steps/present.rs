@@ -2,10 +2,10 @@
 
 use quorate_backup::error::BackupError;
 use quorate_backup::snapshot::inspect;
-use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::spool::Spool;
 use quorate_control::Host;
 use quorate_etcd_files::datadir::DataDir;
+use quorate_files::durable::seal_file;
 
 use super::Step;
 use super::hosts::saved_log_ends;

@@ -6,7 +6,6 @@ use quorate_advice::shell::quote;
 use quorate_backup::policy::quota::free_pages_of;
 use quorate_backup::restore::data_dir::{Restoration, RestoredMember, Target};
 use quorate_backup::snapshot::file_error;
-use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::mount_point::{UNDONE_PREFIX, is_volume_root};
 use quorate_backup::system::spool::Spool;
 use quorate_control::state::state_dir;
@@ -14,6 +13,7 @@ use quorate_etcd_files::datadir::{DataDir, FreePages, Verified};
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::snapfile::append_digest;
 use quorate_etcd_files::wal::{Reader, Replay};
+use quorate_files::durable::seal_file;
 
 use super::Step;
 use super::store::record_new_cluster;

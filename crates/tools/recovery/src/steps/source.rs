@@ -11,10 +11,10 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::timeline_name::selector;
 use quorate_backup::resolve::{Purpose, Request, Target, materialize};
 use quorate_backup::snapshot::{SnapshotContent, compare};
-use quorate_backup::system::durable::seal_file;
 use quorate_backup::system::spool::Spool;
 use quorate_control::{Host, MemberSetup};
 use quorate_etcd_files::datadir::DataDir;
+use quorate_files::durable::seal_file;
 
 use super::Step;
 use crate::error::{RecoveryError, Result};

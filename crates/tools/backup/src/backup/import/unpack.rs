@@ -8,11 +8,11 @@ use std::path::Path;
 use flate2::read::MultiGzDecoder;
 use quorate_advice::progress::Progress;
 use quorate_etcd_files::snapfile::DIGEST_BYTES;
+use quorate_files::durable::create_private_file;
 use zip::ZipReadOptions;
 use zip::unstable::read::ZipIterable;
 
 use crate::error::{BackupError, Result};
-use crate::system::durable::create_private_file;
 use crate::system::file_hash::Sha256;
 use crate::system::space::Limited;
 

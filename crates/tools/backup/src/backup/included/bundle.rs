@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_files::durable::write_atomic;
+
 use super::archive::Archive;
 use crate::error::{BackupError, Result};
 use crate::format::encryption::Keys;
@@ -11,7 +13,6 @@ use crate::format::packing::{self, Compression, ENCRYPTED_SUFFIX, Packing, Store
 use crate::snapshot::{blocking, check_file};
 use crate::store::download::first_intact;
 use crate::store::{ObjectFacts, SnapshotStore, repeat_if_damaged};
-use crate::system::durable::write_atomic;
 
 const PACKED_ARCHIVE: &str = "included.packed";
 

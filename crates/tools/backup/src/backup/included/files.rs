@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Component, Path, PathBuf};
 
-use quorate_files::durable::set_mode;
+use quorate_files::durable::{create_private_dir, set_mode, write_atomic};
 use quorate_host::installation::{Accounts, Owner};
 use tar::EntryType;
 
@@ -15,7 +15,6 @@ use crate::error::{BackupError, Result};
 use crate::format::encryption::Keys;
 use crate::format::manifest::Manifest;
 use crate::store::SnapshotStore;
-use crate::system::durable::{create_private_dir, write_atomic};
 use crate::system::spool::Spool;
 
 const DEFAULT_DIRECTORY_MODE: u32 = 0o755;
