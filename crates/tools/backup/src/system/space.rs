@@ -227,6 +227,22 @@ pub(crate) async fn while_free<T>(path: &Path, work: impl Future<Output = Result
         result = work => result,
         error = exhausted => Err(error),
     }
+}
+
+/// Bytes free for this user on the file system that holds `path`, or would hold it.
+pub fn free_bytes(path: &Path) -> Result<u64> {
+    let path = existing_ancestor(path);
+    OsDisk.free_bytes(path).map_err(BackupError::io("stat", path))
+}
+
+/// `path` if it exists, or else the nearest directory above it that does.
+pub fn existing_ancestor(path: &Path) -> &Path {
+    path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
 
     #[test]
     fn a_new_relative_path_is_in_the_current_directory() {
