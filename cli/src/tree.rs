@@ -149,8 +149,33 @@ fn first_page(root: &clap::Command) -> String {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
     #[test]
     fn the_tree_is_consistent() {
-        super::build().debug_assert();
+        build().debug_assert();
+    }
+
+    /// The words that select each command below `command`, including the hidden ones.
+    fn paths(command: &clap::Command) -> Vec<Vec<&str>> {
+        let mut found = Vec::new();
+        for below in command.get_subcommands() {
+            let name = below.get_name();
+            found.push(vec![name]);
+            found.extend(paths(below).into_iter().map(|path| [vec![name], path].concat()));
+        }
+        found
+    }
+
+    #[test]
+    fn every_command_has_its_help() {
+        let tree = build();
+        let paths = paths(&tree);
+        assert!(paths.len() > 80, "{paths:?}");
+        for path in paths {
+            let words = [&[QUORATE], &path[..], &["--help"]].concat();
+            let help = tree.clone().try_get_matches_from(words).unwrap_err().to_string();
+            assert!(help.contains(&format!("Usage: quorate {}", path.join(" "))), "{help}");
+        }
     }
 }

@@ -19,7 +19,6 @@ use quorate_backup::system::secret::{first_line, systemd_credential};
 use quorate_input::environment::{self, Environment};
 
 use super::saved_access::SavedAccess;
-pub use quorate_context::Output;
 
 /// Name of the systemd credential that holds the private keys for decryption.
 const SYSTEMD_IDENTITY: &str = "identity";

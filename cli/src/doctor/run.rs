@@ -211,7 +211,7 @@ async fn diagnose(args: &Args, context: &Context) -> Result<u8> {
     ui.print(match args.write_out {
         Format::Json => serde_json::to_string(&diagnosis)
             .map_err(|error| Error::new(UNKNOWN, format!("cannot encode the report: {error}")))?,
-        Format::Simple => text::for_terminal(&diagnosis, args.verbose),
+        Format::Simple => text::for_terminal(&diagnosis, args.verbose, ui),
     });
     if let Some(bundle) = bundle {
         let path = bundle.write(&cluster, &thresholds, &config, scope).await?;

@@ -8,15 +8,13 @@ use quorate_cluster::findings::{
     Finding, Nature, Remedy, Report, Rule, Severity, has_unexamined_hosts,
 };
 use quorate_cluster::plan::{runs_quorate, script};
+use quorate_context::Ui;
 use quorate_observe::{ClusterSnapshot, MemberSnapshot};
 use std::collections::BTreeSet;
-use std::io::IsTerminal;
 use unicode_width::UnicodeWidthStr;
 
 /// Longer lines are hard to read, even in a wide terminal.
-pub(super) const WIDTH_MAX: usize = 100;
-
-/// The maximum length of the report for a healthy cluster, in lines.
+pub(super) /// The maximum length of the report for a healthy cluster, in lines.
 const HEALTHY_LINES_MAX: usize = 12;
 
 /// If one cause prevents more than this many rules from running, the report gives their number
@@ -24,22 +22,22 @@ const HEALTHY_LINES_MAX: usize = 12;
 const RULES_NAMED_MAX: usize = 2;
 
 /// The line width for stdout.
-pub(super) fn width() -> usize {
-    let columns = crossterm::terminal::size().ok().filter(|_| std::io::stdout().is_terminal());
-    columns.map_or(WIDTH_MAX, |(columns, _)| usize::from(columns).clamp(40, WIDTH_MAX))
+pub(super) fn width(ui: &Ui) -> usize {
+    ui.width().max(40)
 }
 
 /// The report for stdout. If the first problem would scroll out of the terminal, the later ones get only their titles.
-pub(super) fn for_terminal(diagnosis: &Diagnosis<'_>, is_verbose: bool) -> String {
-    let whole = render(diagnosis, width(), is_verbose);
-    let size =
-        crossterm::terminal::size().ok().filter(|_| std::io::stdout().is_terminal() && !is_verbose);
-    let Some((columns @ 1.., rows)) = size else { return whole };
+pub(super) fn for_terminal(diagnosis: &Diagnosis<'_>, is_verbose: bool, ui: &Ui) -> String {
+    let whole = render(diagnosis, width(ui), is_verbose);
+    if is_verbose {
+        return whole;
+    }
+    let Some((columns, rows)) = ui.size() else { return whole };
     let n_rows = whole.lines().map(|line| line.width().div_ceil(columns.into()).max(1));
     if n_rows.sum::<usize>() < rows.into() {
         whole
     } else {
-        render_some(diagnosis, width(), false, 1)
+        render_some(diagnosis, width(ui), false, 1)
     }
 }
 

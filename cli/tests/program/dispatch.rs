@@ -3,8 +3,6 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use clap::{Command, CommandFactory};
-use quorate_backup_agent::cli::CommandLine;
 use quorate_version::RELEASE;
 use testbed::{free_url, programs};
 
@@ -42,42 +40,6 @@ fn one_renamed_file_is_every_tool() {
     let plugin = dir.path().join("kubectl-quorate");
     fs::rename(&file, &plugin).expect("a new name");
     assert_eq!(run_file(&plugin, "version", &[]).ok(), run("quorate ctl version").ok());
-}
-
-/// The arguments that select each command below `command`, including the hidden ones.
-fn paths(command: &Command) -> Vec<Vec<&str>> {
-    let mut found = Vec::new();
-    for below in command.get_subcommands() {
-        let name = below.get_name();
-        found.push(vec![name]);
-        found.extend(paths(below).into_iter().map(|path| [vec![name], path].concat()));
-    }
-    found
-}
-
-#[test]
-fn every_command_has_its_help() {
-    for (group, definition) in [
-        ("quorate ctl", quorate_ctl::definition("quorate ctl")),
-        ("quorate backup", CommandLine::command()),
-    ] {
-        let paths = paths(&definition);
-        assert!(paths.len() > 30, "{paths:?}");
-        // These two are the group and the script of `quorate` itself.
-        for path in paths.iter().filter(|path| !matches!(path[..], ["backup" | "completion"])) {
-            let start = match path[0] {
-                "doctor" | "backup" | "history" | "restore-keys" | "recover" | "rejoin" => {
-                    "quorate"
-                }
-                _ => group,
-            };
-            let line = format!("{start} {}", path.join(" "));
-            let help = run(&format!("{line} --help")).ok();
-            assert!(help.contains(&format!("Usage: {line}")), "{line}: {help}");
-        }
-        let completion = run(&format!("{group} completion bash"));
-        assert_eq!(completion.ok(), run("quorate completion bash").ok());
-    }
 }
 
 #[test]

@@ -77,7 +77,7 @@ pub(in crate::doctor) async fn run(
     session.context.ui.print(match format {
         Format::Json => serde_json::to_string(&Output { upgrade_to: target, next_step, diagnosis })
             .map_err(|error| Error::new(UNKNOWN, format!("cannot encode the report: {error}")))?,
-        _ => text::render_upgrade(&diagnosis, (label, &headline), &next_step, text::width()),
+        _ => text::render_upgrade(&diagnosis, (label, &headline), &next_step, text::width(&session.context.ui)),
     });
     Ok(exit_code)
 }
