@@ -14,7 +14,9 @@ use std::collections::BTreeSet;
 use unicode_width::UnicodeWidthStr;
 
 /// Longer lines are hard to read, even in a wide terminal.
-pub(super) /// The maximum length of the report for a healthy cluster, in lines.
+pub(super) const WIDTH_MAX: usize = 100;
+
+/// The maximum length of the report for a healthy cluster, in lines.
 const HEALTHY_LINES_MAX: usize = 12;
 
 /// If one cause prevents more than this many rules from running, the report gives their number

@@ -77,7 +77,12 @@ pub(in crate::doctor) async fn run(
     session.context.ui.print(match format {
         Format::Json => serde_json::to_string(&Output { upgrade_to: target, next_step, diagnosis })
             .map_err(|error| Error::new(UNKNOWN, format!("cannot encode the report: {error}")))?,
-        _ => text::render_upgrade(&diagnosis, (label, &headline), &next_step, text::width(&session.context.ui)),
+        _ => text::render_upgrade(
+            &diagnosis,
+            (label, &headline),
+            &next_step,
+            text::width(&session.context.ui),
+        ),
     });
     Ok(exit_code)
 }
