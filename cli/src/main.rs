@@ -7,6 +7,8 @@
 //! `line` finds the command among the arguments. `tree` defines every command and flag. `run` parses the line, merges the
 //! settings, and has the one `match` that starts a command.
 
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod demo;
 mod doctor;
 mod generate;
