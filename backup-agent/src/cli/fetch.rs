@@ -74,8 +74,11 @@ impl FetchCommand {
                 Output::Json => {
                     ui.json(&FetchedFiles { id, file, n_files, missing: &facts.missing });
                 }
-                Output::Table => ui.print(format!("the included files of backup {id} ({n_files}) are in the tar archive {}. It is not encrypted: delete it after use.",
-                    file.display())),
+                Output::Table => ui.print(format!(
+                    "the included files of backup {id} ({n_files}) are in the tar archive {}. \
+                     It is not encrypted: delete it after use.",
+                    file.display()
+                )),
             }
             return Ok(());
         }

@@ -105,9 +105,14 @@ fn report(changes: &[Change], ui: &Ui) {
     }
     for Change { id, was_pinned, is_pinned, revision } in changes {
         match (was_pinned, is_pinned, revision) {
-            (_, true, Some(revision)) => ui.print(format!("backup {id} is pinned with its deltas: retention keeps the state at --revision {revision}")),
+            (_, true, Some(revision)) => ui.print(format!(
+                "backup {id} is pinned with its deltas: \
+                 retention keeps the state at --revision {revision}"
+            )),
             (_, true, None) => ui.print(format!("backup {id} is pinned: retention keeps it")),
-            (true, false, _) => ui.print(format!("backup {id} is unpinned: retention may delete it")),
+            (true, false, _) => {
+                ui.print(format!("backup {id} is unpinned: retention may delete it"))
+            }
             (false, false, _) => ui.print(format!("backup {id} was not pinned")),
         }
     }

@@ -430,10 +430,14 @@ fn print_restored(
     }
     let disarm = Call::new(["ctl", "alarm", "disarm"]).line(place);
     for alarm in &manifest.alarms {
-        ui.print(format!("The backup contains the alarm {alarm}. The cluster rejects writes until you run `{disarm}`."));
+        ui.print(format!(
+            "The backup contains the alarm {alarm}. The cluster rejects writes until you run `{disarm}`."
+        ));
     }
     if let Some(quota) = restored.quota_bytes {
-        ui.print(format!("Start the member with --quota-backend-bytes={quota} or more: a smaller quota leaves too little room for writes."));
+        ui.print(format!(
+            "Start the member with --quota-backend-bytes={quota} or more: a smaller quota leaves too little room for writes."
+        ));
     }
     let version = &manifest.source.cluster_version;
     if !version.is_empty() {

@@ -152,8 +152,11 @@ impl DiffCommand {
         }
         match list {
             Some(list) => list.end(),
-            None => ui.note(format!("{added} added, {changed} changed, {deleted} deleted, {unchanged} unchanged\nfrom {}\nto   {}",
-                from.facts, to.facts)),
+            None => ui.note(format!(
+                "{added} added, {changed} changed, {deleted} deleted, {unchanged} unchanged\n\
+                 from {}\nto   {}",
+                from.facts, to.facts
+            )),
         }
         Ok(())
     }

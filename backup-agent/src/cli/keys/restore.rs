@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
-use quorate_advice::{Call, Hint, Place};
+use quorate_advice::{Call, Hint};
 use quorate_backup::error::{BackupError, Result};
 use quorate_client::Client;
 use quorate_context::{Context, Output, Ui};
@@ -200,7 +200,7 @@ impl RestoreKeysCommand {
             watch: self.watch_seconds.map(|seconds| Duration::from_secs(seconds.into())),
         };
         if let Some(path) = &self.resume {
-            return Box::pin(self.resume(path, &client, &safeguards, ui, place)).await;
+            return Box::pin(self.resume(path, &client, &safeguards, context)).await;
         }
         // The source owns the temporary files that the plan reads its values from.
         let (mut plan, source) = match &self.undo {
@@ -239,7 +239,7 @@ impl RestoreKeysCommand {
             let journal = Box::pin(self.save(&plan)).await?;
             drop((plan, source));
             let work = Work { journal, restart, document };
-            self.execute(work, &client, &safeguards, ui, place).await?;
+            self.execute(work, &client, &safeguards, context).await?;
         }
         match n_unreverted {
             0 => Ok(()),
@@ -278,9 +278,9 @@ impl RestoreKeysCommand {
         path: &Path,
         client: &Client,
         safeguards: &Safeguards,
-        ui: &Ui,
-        place: &Place,
+        context: &Context,
     ) -> Result<()> {
+        let ui = &context.ui;
         let journal = Journal::open(path)?;
         let mut review = journal.review(client, safeguards).await?;
         let restart = Restart::take_from(&mut review);
@@ -293,7 +293,7 @@ impl RestoreKeysCommand {
         if !self.is_confirmed(ui, &document)? {
             return Ok(());
         }
-        self.execute(Work { journal, restart, document }, client, safeguards, ui, place).await
+        self.execute(Work { journal, restart, document }, client, safeguards, context).await
     }
 
     async fn plan(&self, client: &Client, context: &Context) -> Result<(Plan, Source)> {
@@ -356,9 +356,9 @@ impl RestoreKeysCommand {
         Work { mut journal, restart, mut document }: Work,
         client: &Client,
         safeguards: &Safeguards,
-        ui: &Ui,
-        place: &Place,
+        context: &Context,
     ) -> Result<()> {
+        let Context { ui, place, .. } = context;
         let path =
             std::path::absolute(journal.path()).map_err(BackupError::io("find", journal.path()))?;
         let [resume, undo] = ["--resume", "--undo"].map(|flag| self.follow_up_command(flag, &path));

@@ -100,7 +100,9 @@ pub fn print_outcome(
     let heading = "Restored, although another client created and deleted them moments before";
     print_keys(ui, heading, &Vec::from_iter(&outcome.recreated), usize::MAX);
     if let Some(reason) = outcome.unchecked {
-        ui.print(format!("\nA key that another client created and deleted since the plan may exist again: {reason}."));
+        ui.print(format!(
+            "\nA key that another client created and deleted since the plan may exist again: {reason}."
+        ));
     }
     print_keys(
         ui,

@@ -437,10 +437,8 @@ impl Source {
     }
 
     pub async fn entries(&self, selection: &Selection) -> Result<Vec<Entry>> {
-        Ok(self
-            .view
-            .entries(selection, &quorate_keyspace::Progress::labelled("reading keys"))
-            .await?)
+        let progress = quorate_keyspace::Progress::labelled("reading keys");
+        Ok(self.view.entries(selection, &progress).await?)
     }
 }
 
