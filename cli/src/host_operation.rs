@@ -2,7 +2,7 @@
 
 use quorate_backup::system::spool::Spool;
 use quorate_backup_agent::cli::{ReadBackupSettings, with_backup_sources};
-use quorate_context::connection::{Connection, ConnectionFlags, Profiles, Purpose, Sources};
+use quorate_context::connection::{Connection, ConnectionError, ConnectionFlags, Profiles, Purpose, Sources};
 use quorate_context::{Context, Error, Result};
 use quorate_control::protocol::{Failed, Kind, Request, receive, write_reply};
 use quorate_control::ssh::{PROBE_FLAG, protocol};
@@ -58,18 +58,17 @@ async fn perform(request: Request, spool: &mut Option<Spool>, context: &Context)
         Kind::BackupSettings => Ok(host.run(ReadBackupSettings).await?),
         Kind::Doctor => {
             // Only this request connects to a cluster, so only it may fail on this host's connection settings.
-            let connection = own_connection(context)?;
+            let connection = own_connection(context).map_err(|error| error.into_error(doctor::UNKNOWN))?;
             let context = Context { connection, ..context.clone() };
             Ok(json!(doctor::view(parse(request)?, &context).await))
         }
     }
 }
 
-fn own_connection(context: &Context) -> Result<Connection> {
+fn own_connection(context: &Context) -> Result<Connection, ConnectionError> {
     let profiles = Profiles::default_path();
-    Sources::new(Purpose::Cluster, ConnectionFlags::default(), &profiles, &context.place)
-        .and_then(|sources| Connection::new(with_backup_sources(sources)))
-        .map_err(|error| error.into_error(doctor::UNKNOWN))
+    let sources = Sources::new(Purpose::Cluster, ConnectionFlags::default(), &profiles, &context.place)?;
+    Connection::new(with_backup_sources(sources))
 }
 
 fn parse<T: DeserializeOwned>(request: Request) -> Result<T> {
