@@ -2,7 +2,9 @@
 
 use quorate_backup::system::spool::Spool;
 use quorate_backup_agent::cli::{ReadBackupSettings, with_backup_sources};
-use quorate_context::connection::{Connection, ConnectionError, ConnectionFlags, Profiles, Purpose, Sources};
+use quorate_context::connection::{
+    Connection, ConnectionError, ConnectionFlags, Profiles, Purpose, Sources,
+};
 use quorate_context::{Context, Error, Result};
 use quorate_control::protocol::{Failed, Kind, Request, receive, write_reply};
 use quorate_control::ssh::{PROBE_FLAG, protocol};
@@ -58,7 +60,8 @@ async fn perform(request: Request, spool: &mut Option<Spool>, context: &Context)
         Kind::BackupSettings => Ok(host.run(ReadBackupSettings).await?),
         Kind::Doctor => {
             // Only this request connects to a cluster, so only it may fail on this host's connection settings.
-            let connection = own_connection(context).map_err(|error| error.into_error(doctor::UNKNOWN))?;
+            let connection =
+                own_connection(context).map_err(|error| error.into_error(doctor::UNKNOWN))?;
             let context = Context { connection, ..context.clone() };
             Ok(json!(doctor::view(parse(request)?, &context).await))
         }
@@ -67,7 +70,8 @@ async fn perform(request: Request, spool: &mut Option<Spool>, context: &Context)
 
 fn own_connection(context: &Context) -> Result<Connection, ConnectionError> {
     let profiles = Profiles::default_path();
-    let sources = Sources::new(Purpose::Cluster, ConnectionFlags::default(), &profiles, &context.place)?;
+    let sources =
+        Sources::new(Purpose::Cluster, ConnectionFlags::default(), &profiles, &context.place)?;
     Connection::new(with_backup_sources(sources))
 }
 
