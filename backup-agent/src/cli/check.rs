@@ -18,7 +18,7 @@ use quorate_observe::agent_json::{self, Checked, StatusSummary};
 use serde::Serialize;
 
 use super::flags::StoreFlags;
-use super::variables::variable;
+use super::setting::Setting;
 use super::{print, service};
 use crate::daemon::{ActiveAgent, Status};
 
@@ -73,7 +73,8 @@ impl HealthFlags {
     /// it is a standby, or if the store rejects it.
     fn failing_service(&self) -> Option<Status> {
         let (_, service) = service::read_any().ok()?;
-        let stores: StoreList = service.environment.get(&variable("store"))?.parse().ok()?;
+        let stores: StoreList =
+            service.environment.get(&Setting::Store.variable())?.parse().ok()?;
         let is_ours = stores
             .0
             .iter()

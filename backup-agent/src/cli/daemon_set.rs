@@ -4,28 +4,27 @@ use quorate_backup::store::StoreList;
 use quorate_host::installation::syntax::parse_flags;
 use quorate_host::installation::{AgentPod, ServiceSettings};
 
-use super::variables::variable;
+use super::setting::{PREFIX, Setting, variable_of};
 
 /// These name directories and programs that only the pod can use. Its only endpoint is this node's member, which a command
 /// finds by itself, and which `rejoin` must not be limited to.
-const OF_POD: [&str; 8] = [
-    "spool-dir",
-    "server-binary",
-    "on-failure",
-    "on-success",
-    "endpoints",
-    "cacert",
-    "cert",
-    "key",
+const OF_POD: [Setting; 8] = [
+    Setting::SpoolDir,
+    Setting::ServerBinary,
+    Setting::OnFailure,
+    Setting::OnSuccess,
+    Setting::Endpoints,
+    Setting::Cacert,
+    Setting::Cert,
+    Setting::Key,
 ];
 /// The settings that name a file, although their names do not end in `_FILE`. `--include` is not among them, because the node
 /// has those files under the same paths.
-const OTHER_FILES: [&str; 3] =
-    ["QUORATE_BACKUP_CONFIG", "QUORATE_BACKUP_S3_CACERT", "AWS_CA_BUNDLE"];
+const OTHER_FILES: [Setting; 2] = [Setting::Config, Setting::S3Cacert];
 
 pub fn settings(pod: &AgentPod) -> ServiceSettings {
     let flags = parse_flags(&pod.command).into_iter();
-    let flags = flags.map(|flag| (variable(&flag.name), flag.value));
+    let flags = flags.map(|flag| (variable_of(&flag.name), flag.value));
     let all = pod.variables.clone().into_iter().chain(flags);
     let shared = all.filter(|(name, _)| is_shared(name));
     let environment = shared.map(|(name, value)| {
@@ -36,11 +35,11 @@ pub fn settings(pod: &AgentPod) -> ServiceSettings {
 }
 
 fn is_shared(name: &str) -> bool {
-    let is_setting = name.starts_with(&variable(""))
+    let is_setting = name.starts_with(PREFIX)
         || name.starts_with("AWS_")
         || name.to_uppercase().ends_with("_PROXY")
         || name == "SSL_CERT_FILE";
-    is_setting && !OF_POD.map(variable).contains(&name.to_owned())
+    is_setting && !OF_POD.map(Setting::variable).contains(&name.to_owned())
 }
 
 /// Rewrites the paths in a setting. Only its name shows whether it has any, because a secret may start with a slash too.
@@ -52,9 +51,12 @@ fn on_node(name: &str, value: String, pod: &AgentPod) -> String {
             path.to_owned()
         }
     };
-    if name.ends_with("_FILE") || OTHER_FILES.contains(&name) {
+    if name.ends_with("_FILE")
+        || name == "AWS_CA_BUNDLE"
+        || OTHER_FILES.iter().any(|flag| flag.variable() == name)
+    {
         rewrite(&value)
-    } else if name == variable("store")
+    } else if name == Setting::Store.variable()
         && let Ok(StoreList(stores)) = value.parse()
     {
         Vec::from_iter(stores.into_iter().map(|store| store.map_paths(rewrite).url())).join(",")

@@ -19,6 +19,7 @@ use quorate_backup::system::secret::{first_line, systemd_credential};
 use quorate_input::environment::{self, Environment};
 
 use super::saved_access::SavedAccess;
+use super::setting::Setting;
 
 /// Name of the systemd credential that holds the private keys for decryption.
 const SYSTEMD_IDENTITY: &str = "identity";
@@ -185,23 +186,23 @@ impl OptionalStoreFlags {
     }
 
     /// The flags that make another agent write to the same stores in the same way, except for the keys.
-    pub fn shared_settings(&self) -> Vec<(&'static str, String)> {
+    pub fn shared_settings(&self) -> Vec<(Setting, String)> {
         let s3 = &self.s3;
         let urls = self.store.iter().flat_map(|list| &list.0).map(StoreSpec::url);
         let recipients = Keys::new(s3.encrypt_to.clone(), None).map(|keys| keys.recipients());
         let settings = [
-            ("store", Some(Vec::from_iter(urls).join(","))),
-            ("stores-needed", s3.stores_needed.map(|n| n.to_string())),
-            ("encrypt-to", recipients.ok().map(|keys| keys.join(","))),
-            ("s3-endpoint", s3.s3_endpoint.clone()),
-            ("s3-region", s3.s3_region.clone()),
-            ("s3-path-style", s3.s3_path_style.map(|is_set| is_set.to_string())),
-            ("s3-cacert", s3.s3_cacert.as_ref().map(|file| file.display().to_string())),
-            ("s3-sse", s3.s3_sse.clone()),
-            ("s3-sse-kms-key-id", s3.s3_sse_kms_key_id.clone()),
-            ("s3-checksum", unless_default(&s3.s3_checksum)),
-            ("object-lock-days", s3.object_lock_days.map(|days| days.to_string())),
-            ("object-lock-mode", unless_default(&s3.object_lock_mode)),
+            (Setting::Store, Some(Vec::from_iter(urls).join(","))),
+            (Setting::StoresNeeded, s3.stores_needed.map(|n| n.to_string())),
+            (Setting::EncryptTo, recipients.ok().map(|keys| keys.join(","))),
+            (Setting::S3Endpoint, s3.s3_endpoint.clone()),
+            (Setting::S3Region, s3.s3_region.clone()),
+            (Setting::S3PathStyle, s3.s3_path_style.map(|is_set| is_set.to_string())),
+            (Setting::S3Cacert, s3.s3_cacert.as_ref().map(|file| file.display().to_string())),
+            (Setting::S3Sse, s3.s3_sse.clone()),
+            (Setting::S3SseKmsKeyId, s3.s3_sse_kms_key_id.clone()),
+            (Setting::S3Checksum, unless_default(&s3.s3_checksum)),
+            (Setting::ObjectLockDays, s3.object_lock_days.map(|days| days.to_string())),
+            (Setting::ObjectLockMode, unless_default(&s3.object_lock_mode)),
         ];
         let set = settings.into_iter().filter_map(|(flag, value)| Some((flag, value?)));
         set.filter(|(_, value)| !value.is_empty()).collect()

@@ -13,8 +13,8 @@ use super::command::GlobalFlags;
 use super::examples;
 use super::flags::{BackupFlags, StoreFlags};
 use super::notify::NotifyFlags;
+use super::setting::variable_of;
 use super::settings::map_flags;
-use super::variables::variable;
 
 /// The commands under each heading of `quorate backup`. clap has no headings for subcommands.
 const GROUPS: [(&str, &[&str]); 4] = [
@@ -65,7 +65,7 @@ pub fn with_settings(command: Command) -> Command {
     let command = command.mut_args(|arg| match arg.get_long() {
         // clap needs a `'static` name.
         Some(flag) if saved.iter().any(|name| name == flag) => {
-            let name = &*variable(flag).leak();
+            let name = &*variable_of(flag).leak();
             arg.env(name).hide_env_values(true)
         }
         _ => arg,
@@ -135,4 +135,61 @@ fn arrange(command: Command, shared: &[&Arg]) -> Command {
     });
     // Each gets its own copy of the connection flags, so that its `-h` can show others.
     command.mut_subcommands(|below| arrange(below.args(&connection), shared))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Subcommand, ValueEnum};
+
+    use super::*;
+    use crate::cli::setting::Setting;
+
+    /// The command with this name, at the top level or under `backup`, with its global flags.
+    fn find(name: &str) -> Command {
+        let mut tree = crate::cli::Command::augment_subcommands(Command::new("quorate"))
+            .mut_subcommands(|command| with_settings(ConnectionFlags::add_to(command)));
+        tree.build();
+        let backup = tree.find_subcommand("backup").expect("backup");
+        tree.find_subcommand(name).or(backup.find_subcommand(name)).expect(name).clone()
+    }
+
+    fn flag<'a>(command: &'a Command, name: &str) -> &'a Arg {
+        let found = command.get_arguments().find(|arg| arg.get_long() == Some(name));
+        found.unwrap_or_else(|| panic!("{} has no --{name}", command.get_name()))
+    }
+
+    #[test]
+    fn each_setting_is_a_flag_of_run_with_the_same_variable() {
+        let run = find("run");
+        for setting in Setting::value_variants() {
+            if let Some(variable) = flag(&run, &setting.name()).get_env() {
+                assert_eq!(variable, setting.variable().as_str());
+            }
+        }
+    }
+
+    #[test]
+    fn the_layout_names_only_flags_of_their_commands() {
+        for (commands, names) in
+            SHORT_HELP.iter().copied().chain([(&["run"][..], &LONG_HELP_ONLY[..])])
+        {
+            for command in commands.iter().copied().map(find) {
+                for name in names {
+                    flag(&command, name);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_groups_list_each_visible_command_once() {
+        let backup = find("backup");
+        let visible = backup.get_subcommands().filter(|command| !command.is_hide_set());
+        let mut visible =
+            Vec::from_iter(visible.map(Command::get_name).filter(|name| *name != "help"));
+        let mut listed = GROUPS.map(|(_, names)| names).concat();
+        visible.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(listed, visible);
+    }
 }

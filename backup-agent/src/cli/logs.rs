@@ -12,11 +12,12 @@ use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
 use super::flags::LogFormat;
+use super::setting::Setting;
 
 pub const DEFAULT_LEVEL: &str = "info,aws_config=warn";
 
 /// Whoever sets one of these wants log lines, also on a terminal.
-pub const FLAGS: [&str; 2] = ["log-level", "log-format"];
+pub const FLAGS: [Setting; 2] = [Setting::LogLevel, Setting::LogFormat];
 
 pub fn init_lines(ui: &Ui, format: LogFormat, level: &str) {
     let level = with_libraries(level);

@@ -31,6 +31,7 @@ mod run;
 mod saved_access;
 mod selection;
 mod service;
+mod setting;
 mod settings;
 mod setup;
 mod sources;

@@ -24,8 +24,9 @@ use super::place::{flags_to_repeat, in_sidecar};
 use super::recover::RecoverCommand;
 use super::saved_access::is_same_endpoint;
 use super::service::{self, UNIT};
+use super::setting::{Setting, variable_of};
 use super::settings::Settings;
-use super::variables::{unknown_variable_warnings, variable};
+use super::variables::unknown_variable_warnings;
 use super::{help, logs, sources};
 
 /// What the merge needs to know of a command before its flags are valid.
@@ -53,7 +54,7 @@ pub fn parse(tree: clap::Command, words: &[OsString], context: &mut Context) -> 
         Err(error) if lacks_store(&error) => return Err(no_store(&settings, &context.ui)),
         Err(error) => return Err(context.ui.usage(&error)),
     };
-    if settings.is_given("print-config") {
+    if settings.is_given(Setting::PrintConfig) {
         context.ui.write(print_config(tree, &settings, &matches));
         return Err(Error::silent(0));
     }
@@ -72,7 +73,7 @@ pub fn parse(tree: clap::Command, words: &[OsString], context: &mut Context) -> 
     let flags = flags_to_repeat(&settings, &context.connection, command.scratch());
     let place = Place { flags, ..context.place.clone() };
     context.place = if command.is_for_sidecar() { in_sidecar(place) } else { place };
-    let asks_for_logs = logs::FLAGS.iter().any(|flag| settings.is_given(flag));
+    let asks_for_logs = logs::FLAGS.into_iter().any(|flag| settings.is_given(flag));
     global.init_logs(&command, asks_for_logs, &context.ui);
     for warning in unknown_variable_warnings(&tree) {
         tracing::warn!("{warning}");
@@ -127,7 +128,7 @@ fn merge_service(
         context.ui.note(format_args!("not using the store of {name}: {reason}"));
         return Ok(connection);
     }
-    if !settings.values("log-level").iter().any(|level| level == "warn" || level == "error") {
+    if !settings.values(Setting::LogLevel).iter().any(|level| level == "warn" || level == "error") {
         context.ui.note(format_args!("using the settings of {name}"));
     }
     let mut variables = for_this_command(variables, settings, &context.ui);
@@ -140,14 +141,14 @@ fn merge_service(
 }
 
 /// Either one turns the service's settings off.
-const STORE_FLAGS: [&str; 2] = ["store", "config"];
+const STORE_FLAGS: [Setting; 2] = [Setting::Store, Setting::Config];
 
 pub(super) fn names_store(settings: &Settings) -> bool {
-    STORE_FLAGS.iter().any(|flag| settings.is_given(flag) || service::is_set(&variable(flag)))
+    STORE_FLAGS.into_iter().any(|flag| settings.is_given(flag) || service::is_set(&flag.variable()))
 }
 
 pub(super) fn has_store(service: &BTreeMap<String, String>) -> bool {
-    STORE_FLAGS.iter().any(|flag| service.contains_key(&variable(flag)))
+    STORE_FLAGS.into_iter().any(|flag| service.contains_key(&flag.variable()))
 }
 
 fn own_sources(settings: &Settings, role: Role, place: &Place) -> Result<Sources, ConnectionError> {
@@ -174,7 +175,7 @@ fn may_use_service(tree: &clap::Command, settings: &Settings, role: Role) -> boo
             let parsed = matches.subcommand().map(|(_, it)| RecoverCommand::from_arg_matches(it));
             parsed.and_then(Result::ok).is_none_or(|recover| recover.may_use_service_store())
         }
-        Role::Daemon | Role::Other => settings.has_flag("store"),
+        Role::Daemon | Role::Other => settings.has_flag(Setting::Store),
     }
 }
 
@@ -185,18 +186,18 @@ pub(super) fn for_this_command(
     ui: &Ui,
 ) -> BTreeMap<String, String> {
     let mut removed =
-        Vec::from_iter(ConnectionFlags::setting_names().iter().map(|it| variable(it)));
-    let endpoint = settings.values("s3-endpoint").last().map(|url| url.display().to_string());
-    let own_endpoint = variables.get(&variable("s3-endpoint")).cloned();
+        Vec::from_iter(ConnectionFlags::setting_names().iter().map(|it| variable_of(it)));
+    let endpoint = settings.values(Setting::S3Endpoint).last().map(|url| url.display().to_string());
+    let own_endpoint = variables.get(&Setting::S3Endpoint.variable()).cloned();
     if endpoint.is_some() && !is_same_endpoint(&endpoint, &own_endpoint) {
-        removed.extend(["s3-access-key-id-file", "s3-secret-access-key-file"].map(variable));
+        removed.extend(Setting::S3_KEY_FILES.map(Setting::variable));
         removed.extend(
             ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"].map(str::to_owned),
         );
     }
     // The service's log settings are for its journal, and do not ask for log lines on a terminal.
     if ui.is_stderr_terminal() && settings.command.as_deref() != Some("run") {
-        removed.extend(logs::FLAGS.map(variable));
+        removed.extend(logs::FLAGS.map(Setting::variable));
     }
     variables.retain(|name, _| !removed.contains(name));
     variables
@@ -212,7 +213,7 @@ pub(super) fn lacks_store(error: &clap::Error) -> bool {
 
 /// The exit code does not tell this error from other invalid settings, so JSON output names it.
 fn no_store(settings: &Settings, ui: &Ui) -> Error {
-    if settings.values("output").iter().any(|format| format == "json") {
+    if settings.values(Setting::Output).iter().any(|format| format == "json") {
         ui.json(&Rejected { error: Rejection::NoStore, message: None, hint: None });
     }
     let hint = Hint::from("Pass --store. To schedule backups on this host, run ")

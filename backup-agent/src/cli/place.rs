@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use clap::{Args, Command};
+use clap::{Arg, Args, Command};
 use quorate_advice::{Account, Alias, Flag, Flags, Place, QUORATE, Scratch, WORKLOAD_VARIABLE};
 use quorate_context::connection::Connection;
 use quorate_input::environment;
@@ -11,6 +11,7 @@ use quorate_recovery::chart::Pod;
 use super::command::GlobalFlags;
 use super::flags::StoreFlags;
 use super::service;
+use super::setting::Setting;
 use super::settings::Settings;
 
 const DAEMON_SET_VARIABLE: &str = "QUORATE_KUBECTL_DAEMON_SET";
@@ -26,7 +27,8 @@ pub fn in_sidecar(place: Place) -> Place {
 
 pub fn flags_to_repeat(settings: &Settings, connection: &Connection, scratch: Scratch) -> Flags {
     let global = GlobalFlags::augment_args(Command::new("global"));
-    let config = global.get_arguments().filter(|arg| arg.get_id() == "config").cloned();
+    let is_config = |arg: &&Arg| arg.get_long().and_then(Setting::named) == Some(Setting::Config);
+    let config = global.get_arguments().filter(is_config).cloned();
     let store = StoreFlags::augment_args(Command::new("store").args(config));
     let is_service = is_service(settings);
     // The plugin runs the next command in the same pod. On a host, sudo drops the operator's variables.

@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use super::cluster;
 use super::flags::{BackupFlags, StoreFlags};
 use super::notify::{NotifyFlags, state_file};
+use super::setting::Setting;
 use super::setup::take_first_backup_if_requested;
 use crate::daemon::{
     Connect, Connections, Daemon, DaemonOptions, DefragOptions, DrillOptions, MembersFile,
@@ -151,7 +152,8 @@ impl DeltaInterval {
 }
 
 /// The settings of the jobs that can be turned off.
-pub const OPTIONAL_JOBS: [&str; 3] = ["delta-every", "drill-schedule", "defrag-schedule"];
+pub const OPTIONAL_JOBS: [Setting; 3] =
+    [Setting::DeltaEvery, Setting::DrillSchedule, Setting::DefragSchedule];
 
 /// A period of zero is how gardener's etcd-backup-restore turns deltas off.
 pub fn is_off(value: &str) -> bool {
@@ -213,23 +215,22 @@ impl RunSettings {
         Ok(())
     }
 
-    pub fn policy(&self) -> SharedPolicy {
+    pub fn policy(&self) -> [(Setting, String); 9] {
         let keep = &self.retention;
         let duration = |duration: Option<SignedDuration>| {
             duration.map(|it| format!("{it:#}")).unwrap_or_default()
         };
-        let policy = [
-            ("schedule", self.schedule.clone()),
-            ("time-zone", self.time_zone.clone()),
-            ("keep-last", keep.keep_last.to_string()),
-            ("keep-hourly", keep.keep_hourly.to_string()),
-            ("keep-daily", keep.keep_daily.to_string()),
-            ("keep-weekly", keep.keep_weekly.to_string()),
-            ("keep-monthly", keep.keep_monthly.to_string()),
-            ("keep-within", duration(keep.keep_within)),
-            ("keep-deltas", duration(keep.keep_deltas)),
-        ];
-        policy.map(|(flag, value)| (flag.to_owned(), value)).into()
+        [
+            (Setting::Schedule, self.schedule.clone()),
+            (Setting::TimeZone, self.time_zone.clone()),
+            (Setting::KeepLast, keep.keep_last.to_string()),
+            (Setting::KeepHourly, keep.keep_hourly.to_string()),
+            (Setting::KeepDaily, keep.keep_daily.to_string()),
+            (Setting::KeepWeekly, keep.keep_weekly.to_string()),
+            (Setting::KeepMonthly, keep.keep_monthly.to_string()),
+            (Setting::KeepWithin, duration(keep.keep_within)),
+            (Setting::KeepDeltas, duration(keep.keep_deltas)),
+        ]
     }
 
     pub fn options(&self) -> Result<DaemonOptions> {
@@ -251,7 +252,7 @@ impl RunSettings {
         let host = quorate_backup::system::host_name();
         let jitter_seed = format!("{host} {}", self.store.describe());
         Ok(DaemonOptions {
-            policy: self.policy(),
+            policy: SharedPolicy::from(self.policy().map(|(flag, value)| (flag.name(), value))),
             schedule: Schedule::parse(&self.schedule, &self.time_zone)?,
             jitter: Jitter::stable(self.jitter.unsigned_abs(), &jitter_seed),
             retention: self.retention.clone(),

@@ -14,8 +14,8 @@ use quorate_host::installation::{
 use quorate_input::tidy;
 
 use super::daemon_set;
+use super::setting::{Setting, variable_of};
 use super::settings;
-use super::variables::variable;
 use crate::daemon::Status;
 
 pub const UNIT: &str = "quorate-backup-agent.service";
@@ -23,27 +23,27 @@ pub const UNIT_TEXT: &str = include_str!("../../../packaging/agent/quorate-backu
 pub const SETTINGS_FILE: &str = "/etc/default/quorate-backup-agent";
 
 /// Each systemd credential, with the flag that names the same file.
-const CREDENTIALS: [(&str, &str); 10] = [
-    ("tls-ca", "cacert"),
-    ("tls-cert", "cert"),
-    ("tls-key", "key"),
-    ("client.key", "key"),
-    ("password", "password-file"),
-    ("identity", "identity-file"),
-    ("s3-access-key-id", "s3-access-key-id-file"),
-    ("s3-secret-access-key", "s3-secret-access-key-file"),
-    ("heartbeat-url", "heartbeat-url-file"),
-    ("notify-url", "notify-url-file"),
+const CREDENTIALS: [(&str, Setting); 10] = [
+    ("tls-ca", Setting::Cacert),
+    ("tls-cert", Setting::Cert),
+    ("tls-key", Setting::Key),
+    ("client.key", Setting::Key),
+    ("password", Setting::PasswordFile),
+    ("identity", Setting::IdentityFile),
+    ("s3-access-key-id", Setting::S3AccessKeyIdFile),
+    ("s3-secret-access-key", Setting::S3SecretAccessKeyFile),
+    ("heartbeat-url", Setting::HeartbeatUrlFile),
+    ("notify-url", Setting::NotifyUrlFile),
 ];
 /// Settings that a manual command does not inherit, because the running service already uses the status file and the
 /// metrics port.
-const NOT_SHARED: [&str; 2] = ["status-file", "metrics-address"];
+const NOT_SHARED: [Setting; 2] = [Setting::StatusFile, Setting::MetricsAddress];
 /// The AWS variables that stand for a flag, in their order of precedence.
-pub const AWS_ADDRESS: [(&str, &str); 4] = [
-    ("AWS_ENDPOINT_URL_S3", "s3-endpoint"),
-    ("AWS_ENDPOINT_URL", "s3-endpoint"),
-    ("AWS_REGION", "s3-region"),
-    ("AWS_DEFAULT_REGION", "s3-region"),
+pub const AWS_ADDRESS: [(&str, Setting); 4] = [
+    ("AWS_ENDPOINT_URL_S3", Setting::S3Endpoint),
+    ("AWS_ENDPOINT_URL", Setting::S3Endpoint),
+    ("AWS_REGION", Setting::S3Region),
+    ("AWS_DEFAULT_REGION", Setting::S3Region),
 ];
 const OWN_AWS_SETTINGS: [&str; 6] = [
     "AWS_ACCESS_KEY_ID",
@@ -94,11 +94,12 @@ pub fn read() -> Result<ServiceSettings, Problem> {
 /// The settings of the agent on this host, and a name for it: the service, or else the DaemonSet's pod.
 pub fn read_any() -> Result<(String, ServiceSettings), Problem> {
     let service = read()?;
-    let is_set = |flag| service.environment.get(&variable(flag)).is_some_and(|it| !it.is_empty());
+    let is_set =
+        |flag: Setting| service.environment.get(&flag.variable()).is_some_and(|it| !it.is_empty());
     let has_flags = service.command.iter().any(|word| word.starts_with("--"));
     if !has_flags
-        && !is_set("store")
-        && !is_set("config")
+        && !is_set(Setting::Store)
+        && !is_set(Setting::Config)
         && let Some(pod) = AgentPod::find()
     {
         return Ok((format!("pod {}", pod.name), daemon_set::settings(&pod)));
@@ -111,7 +112,8 @@ pub fn read_any() -> Result<(String, ServiceSettings), Problem> {
 pub fn spool_dir() -> PathBuf {
     let text = std::fs::read_to_string(on_host(SETTINGS_FILE)).unwrap_or_default();
     let mut assignments = parse_environment_file(&text).into_iter();
-    let own = assignments.rfind(|line| line.name == variable("spool-dir")).map(|line| line.value);
+    let own =
+        assignments.rfind(|line| line.name == Setting::SpoolDir.variable()).map(|line| line.value);
     on_host(own.as_deref().unwrap_or(SERVICE_SPOOL_DIR))
 }
 
@@ -122,7 +124,7 @@ pub fn has_own_aws_settings(service: &ServiceSettings) -> bool {
 
 /// What the service last wrote to its status file.
 pub fn status(service: &ServiceSettings) -> Option<Status> {
-    let file = service.environment.get(&variable("status-file"))?.replace("%t", "/run");
+    let file = service.environment.get(&Setting::StatusFile.variable())?.replace("%t", "/run");
     serde_json::from_slice(&std::fs::read(on_host(&file)).ok()?).ok()
 }
 
@@ -130,7 +132,7 @@ pub fn status(service: &ServiceSettings) -> Option<Status> {
 pub fn variables(service: &ServiceSettings) -> Result<BTreeMap<String, String>> {
     let mut variables = own_variables(service)?;
     variables.retain(|name, value| {
-        !NOT_SHARED.iter().any(|flag| variable(flag) == *name) && value != SERVICE_SPOOL_DIR
+        !NOT_SHARED.iter().any(|flag| flag.variable() == *name) && value != SERVICE_SPOOL_DIR
     });
     Ok(variables)
 }
@@ -150,29 +152,31 @@ pub fn own_variables(service: &ServiceSettings) -> Result<BTreeMap<String, Strin
     }
     let mut given: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for flag in parse_flags(&service.command) {
-        given.entry(variable(&flag.name)).or_default().push(flag.value);
+        given.entry(variable_of(&flag.name)).or_default().push(flag.value);
     }
     variables.extend(given.into_iter().map(|(name, values)| (name, values.join(","))));
     variables.retain(|_, value| !tidy(value).value.is_empty());
-    let config = variables.get(&variable("config")).map(|file| settings::read(Path::new(file)));
+    let config =
+        variables.get(&Setting::Config.variable()).map(|file| settings::read(Path::new(file)));
     let config = config.transpose()?.unwrap_or_default();
     for (name, flag) in AWS_ADDRESS {
-        let is_in_config = config.iter().any(|(key, values)| key == flag && values != &[""]);
+        let is_in_config =
+            config.iter().any(|(key, values)| *key == flag.name() && values != &[""]);
         if let Some(value) = variables.get(name).filter(|_| !is_in_config).cloned() {
-            variables.entry(variable(flag)).or_insert(value);
+            variables.entry(flag.variable()).or_insert(value);
         }
     }
     for (credential, flag) in CREDENTIALS {
-        let is_set = |flag: &str| {
-            variables.contains_key(&variable(flag))
-                || config.iter().any(|(name, values)| name == flag && values != &[""])
+        let is_set = |flag: Setting| {
+            variables.contains_key(&flag.variable())
+                || config.iter().any(|(name, values)| *name == flag.name() && values != &[""])
         };
         // Use a systemd credential only if its flag is not set. Use the client key only if a certificate is set too.
-        let applies = !is_set(flag) && (flag != "key" || is_set("cert"));
+        let applies = !is_set(flag) && (flag != Setting::Key || is_set(Setting::Cert));
         if let Some(file) =
             service.credentials.get(credential).filter(|file| applies && !is_blank(file))
         {
-            variables.insert(variable(flag), file.display().to_string());
+            variables.insert(flag.variable(), file.display().to_string());
         }
     }
     Ok(variables)

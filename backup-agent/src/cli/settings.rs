@@ -17,10 +17,11 @@ use quorate_input::decode;
 use quorate_input::environment::{self, Environment};
 use toml::{Table, Value};
 
-use super::variables::{self, canonical, similar, variable};
+use super::setting::Setting;
+use super::variables::{self, canonical, similar};
 
 /// One key of the config file: the flag's name, and its values as a command line would have them.
-pub type Setting = (String, Vec<String>);
+pub type FileEntry = (String, Vec<String>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source {
@@ -41,7 +42,7 @@ pub struct Settings {
     resolved: BTreeMap<String, (Source, Vec<OsString>)>,
     definitions: Vec<Arg>,
     /// The whole config file, which may have keys for other commands too.
-    file: Vec<Setting>,
+    file: Vec<FileEntry>,
     arguments: Vec<OsString>,
 }
 
@@ -100,7 +101,7 @@ impl Settings {
         self.add_config_file(command)
     }
 
-    pub fn file(&self) -> &[Setting] {
+    pub fn file(&self) -> &[FileEntry] {
         &self.file
     }
 
@@ -109,7 +110,7 @@ impl Settings {
     /// # Errors
     /// The file is unreadable, is not TOML, or has an unknown key.
     pub fn add_config_file(&mut self, command: &Command) -> Result<()> {
-        let [path] = self.values("config") else { return Ok(()) };
+        let [path] = self.values(Setting::Config) else { return Ok(()) };
         let file = read_known_settings(Path::new(path), command)?;
         self.add_layer(Source::File, |arg| {
             let key = file.iter().find(|(key, _)| setting_name(arg) == Some(key));
@@ -139,12 +140,16 @@ impl Settings {
         Ok(())
     }
 
-    pub fn has_flag(&self, name: &str) -> bool {
-        self.resolved.contains_key(name)
+    pub fn has_flag(&self, flag: Setting) -> bool {
+        self.resolved.contains_key(&flag.name())
     }
 
     /// Whether the flag was set on the command line or by a variable, including the service's.
-    pub fn is_given(&self, name: &str) -> bool {
+    pub fn is_given(&self, flag: Setting) -> bool {
+        self.is_name_given(&flag.name())
+    }
+
+    fn is_name_given(&self, name: &str) -> bool {
         matches!(
             self.resolved.get(name),
             Some((Source::Flag | Source::Variable | Source::Service, _))
@@ -160,7 +165,11 @@ impl Settings {
         matches!(self.resolved.get(name), Some((Source::Service, _)))
     }
 
-    pub fn values(&self, name: &str) -> &[OsString] {
+    pub fn values(&self, flag: Setting) -> &[OsString] {
+        self.values_by_name(&flag.name())
+    }
+
+    fn values_by_name(&self, name: &str) -> &[OsString] {
         self.resolved.get(name).map_or(&[], |(_, values)| values)
     }
 
@@ -176,7 +185,7 @@ impl Settings {
                     let values = values.iter().map(|value| &*value.clone().leak());
                     arg.default_values(values).required(false)
                 }
-                _ if self.is_given("print-config") => arg.required(false),
+                _ if self.is_given(Setting::PrintConfig) => arg.required(false),
                 _ => arg,
             };
             arg.env(None)
@@ -198,7 +207,9 @@ impl Settings {
     pub fn given_in(&self, group: &Command) -> Vec<(String, String)> {
         let mut given = Vec::new();
         for arg in group.get_arguments() {
-            let Some(name) = arg.get_long().filter(|name| self.is_given(name)) else { continue };
+            let Some(name) = arg.get_long().filter(|name| self.is_name_given(name)) else {
+                continue;
+            };
             for value in self.portable_values(arg) {
                 given.push((name.to_owned(), value));
             }
@@ -221,8 +232,8 @@ impl Settings {
         let name = arg.get_long().unwrap_or_default();
         // A program's name is looked up on the PATH.
         let is_path = arg.get_value_parser().type_id() == std::any::TypeId::of::<PathBuf>()
-            && name != "server-binary";
-        let values = self.values(name).iter().map(|value| {
+            && name != Setting::ServerBinary.name();
+        let values = self.values_by_name(name).iter().map(|value| {
             let absolute = std::path::absolute(value).ok().filter(|_| is_path);
             absolute.unwrap_or_else(|| value.into()).display().to_string()
         });
@@ -231,11 +242,11 @@ impl Settings {
 
     /// Rejects an empty recipient list, which a template leaves when it fails to fill in the key.
     pub fn require_recipients_if_set(&self) -> Result<()> {
-        const FLAG: &str = "encrypt-to";
-        let Some((Source::Default, _)) = self.resolved.get(FLAG) else { return Ok(()) };
-        let source = match environment::var_os(variable(FLAG)) {
-            Some(_) => variable(FLAG),
-            None if self.is_in_file(FLAG) => format!("{FLAG} in the config file"),
+        let flag = Setting::EncryptTo;
+        let Some((Source::Default, _)) = self.resolved.get(&flag.name()) else { return Ok(()) };
+        let source = match environment::var_os(flag.variable()) {
+            Some(_) => flag.variable(),
+            None if self.is_in_file(&flag.name()) => format!("{flag} in the config file"),
             None => return Ok(()),
         };
         Err(BackupError::configuration(
@@ -260,10 +271,11 @@ impl Settings {
             let help = help.to_string().replace("\n\n", "\n").replace('\n', "\n# ");
             let values = matches.get_raw(arg.get_id().as_str()).into_iter().flatten();
             let value = toml_value(values.map(|value| value.to_string_lossy()));
-            let mark = if self.is_given(name) || self.is_in_file(name) { "" } else { "# " };
+            let mark = if self.is_name_given(name) || self.is_in_file(name) { "" } else { "# " };
             let _ = writeln!(text, "\n# {help}\n{mark}{name} = {value}");
         }
-        for (name, values) in self.file.iter().filter(|(name, _)| !self.has_flag(name)) {
+        for (name, values) in self.file.iter().filter(|(name, _)| !self.resolved.contains_key(name))
+        {
             let value = toml_value(values.iter());
             let _ = writeln!(text, "\n# Used by another command\n{name} = {value}");
         }
@@ -277,7 +289,7 @@ pub fn map_flags(command: Command, change: &dyn Fn(Arg) -> Arg) -> Command {
 }
 
 /// Reads the config file, and rejects a key that no command has.
-fn read_known_settings(path: &Path, command: &Command) -> Result<Vec<Setting>> {
+fn read_known_settings(path: &Path, command: &Command) -> Result<Vec<FileEntry>> {
     let settings = read(path)?;
     let mut known = Vec::from_iter(variables::flags(command).into_iter().filter_map(setting_name));
     known.sort_unstable();
@@ -294,7 +306,7 @@ fn read_known_settings(path: &Path, command: &Command) -> Result<Vec<Setting>> {
     Ok(settings)
 }
 
-pub fn read(path: &Path) -> Result<Vec<Setting>> {
+pub fn read(path: &Path) -> Result<Vec<FileEntry>> {
     let bytes = std::fs::read(path).map_err(BackupError::io("read", path))?;
     let invalid = |what: String| {
         BackupError::configuration(
@@ -310,7 +322,7 @@ pub fn read(path: &Path) -> Result<Vec<Setting>> {
 }
 
 /// `[keep]` with `daily = 7` is `keep-daily = 7`; letter case and underscores do not matter.
-fn flatten(prefix: &str, table: Table, settings: &mut Vec<Setting>) -> Result<(), String> {
+fn flatten(prefix: &str, table: Table, settings: &mut Vec<FileEntry>) -> Result<(), String> {
     for (key, value) in table {
         let name = format!("{prefix}{}", key.trim().to_lowercase().replace('_', "-"));
         let word = |value: Value| match value {
@@ -337,7 +349,7 @@ fn flatten(prefix: &str, table: Table, settings: &mut Vec<Setting>) -> Result<()
 
 /// The config key of an argument, if it has one.
 fn setting_name(arg: &Arg) -> Option<&str> {
-    arg.get_long().filter(|name| arg.get_env().is_some() && *name != "config")
+    arg.get_long().filter(|name| arg.get_env().is_some() && *name != Setting::Config.name())
 }
 
 fn toml_value(values: impl Iterator<Item = impl AsRef<str>>) -> String {
@@ -360,7 +372,7 @@ fn toml_word(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn settings(bytes: &[u8]) -> Result<Vec<Setting>> {
+    fn settings(bytes: &[u8]) -> Result<Vec<FileEntry>> {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("backup.toml");
         std::fs::write(&path, bytes).expect("written");

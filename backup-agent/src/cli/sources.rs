@@ -7,8 +7,8 @@ use quorate_backup::system::secret::systemd_credential;
 use quorate_context::connection::{ConnectionFlags, Origin, Purpose, Service, Sources};
 
 use super::service;
-use super::settings::{self, Setting};
-use super::variables::variable;
+use super::setting::{PREFIX, Setting, variable_of};
+use super::settings::{self, FileEntry};
 
 /// Completes the sources of a command that is not about backups. It does not complain of a service that it cannot read.
 pub fn with_backup_sources(sources: Sources) -> Sources {
@@ -20,12 +20,12 @@ pub fn with_backup_sources(sources: Sources) -> Sources {
 }
 
 pub(super) fn with_own_variables(sources: Sources) -> Sources {
-    let value_of = |flag: &str| std::env::var(variable(flag)).ok();
+    let value_of = |flag: &str| std::env::var(variable_of(flag)).ok();
     Sources { backup_variables: ConnectionFlags::from_settings(value_of), ..sources }
 }
 
 /// Adds the config file, and below it the credentials that systemd has given this process.
-pub(super) fn with_files(sources: Sources, file: &[Setting]) -> Sources {
+pub(super) fn with_files(sources: Sources, file: &[FileEntry]) -> Sources {
     let sources = Sources { backup_files: of_file(file), ..sources };
     let given = sources.given();
     let mut credentials = ConnectionFlags::default();
@@ -43,7 +43,7 @@ pub(super) fn with_files(sources: Sources, file: &[Setting]) -> Sources {
     Sources { backup_files: sources.backup_files.clone().or(credentials), ..sources }
 }
 
-fn of_file(file: &[Setting]) -> ConnectionFlags {
+fn of_file(file: &[FileEntry]) -> ConnectionFlags {
     let value_of = |flag: &str| Some(file.iter().find(|(key, _)| key == flag)?.1.join(","));
     ConnectionFlags::from_settings(value_of)
 }
@@ -55,12 +55,13 @@ pub(super) fn read_service() -> Option<Service> {
 
 /// Merges the service's variables and its config file as the service itself does.
 pub(super) fn of_service(name: String, variables: &BTreeMap<String, String>) -> Service {
-    let of_etcdctl = |flag: &str| variable(flag).replace("QUORATE_BACKUP_", "ETCDCTL_");
-    let file = variables.get(&variable("config")).map(|file| settings::read(Path::new(file)));
+    let of_etcdctl = |flag: &str| variable_of(flag).replace(PREFIX, "ETCDCTL_");
+    let file =
+        variables.get(&Setting::Config.variable()).map(|file| settings::read(Path::new(file)));
     let sources = Sources {
         purpose: Purpose::Daemon,
         backup_variables: ConnectionFlags::from_settings(|it| {
-            variables.get(&variable(it)).cloned()
+            variables.get(&variable_of(it)).cloned()
         }),
         backup_files: of_file(&file.and_then(Result::ok).unwrap_or_default()),
         etcdctl_variables: ConnectionFlags::from_settings(|it| {

@@ -11,16 +11,12 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_input::environment::{self, Environment};
 use quorate_input::{split_list, tidy};
 
-const PREFIX: &str = "QUORATE_BACKUP_";
-/// These settings are shell commands, so quotes and `#` are part of their values.
-const SHELL_COMMANDS: [&str; 2] = ["on-failure", "on-success"];
-/// Secrets that have no flag, because other users of the host can see command lines.
-const SECRETS: [&str; 2] = ["QUORATE_BACKUP_PASSWORD", "QUORATE_BACKUP_HEARTBEAT_URL"];
+use super::setting::{HEARTBEAT_URL_VARIABLE, PREFIX, Setting};
 
-/// `QUORATE_BACKUP_KEEP_LAST` for `keep-last`.
-pub fn variable(flag: &str) -> String {
-    format!("{PREFIX}{}", flag.to_uppercase().replace('-', "_"))
-}
+/// These settings are shell commands, so quotes and `#` are part of their values.
+const SHELL_COMMANDS: [Setting; 2] = [Setting::OnFailure, Setting::OnSuccess];
+/// Secrets that have no flag, because other users of the host can see command lines.
+const SECRETS: [&str; 2] = ["QUORATE_BACKUP_PASSWORD", HEARTBEAT_URL_VARIABLE];
 
 /// The cleaned values of a flag's variable. `NAME=` in an environment file means unset, not an empty value.
 pub fn values_of(arg: &Arg, environment: &Environment) -> Result<Option<Vec<OsString>>> {
@@ -30,7 +26,7 @@ pub fn values_of(arg: &Arg, environment: &Environment) -> Result<Option<Vec<OsSt
         Some(Err(not_text)) => return Ok(Some(vec![not_text])),
         _ => return Ok(None),
     };
-    if SHELL_COMMANDS.contains(&long) {
+    if SHELL_COMMANDS.iter().any(|flag| flag.name() == long) {
         return Ok(Some(vec![raw.trim().into()]));
     }
     let variable = variable.display();

@@ -19,7 +19,7 @@ use super::backup_settings::{BackupSettings, retry_failed_backup};
 use super::remote_command::run;
 use super::screen::{next_text, plan_text, warnings};
 use super::terminal::Terminal;
-use crate::cli::variables::variable;
+use crate::cli::setting::Setting;
 
 /// The cluster that the hosts join.
 #[derive(Clone, Copy)]
@@ -295,7 +295,7 @@ fn credential_variables(
 ) -> Result<BTreeMap<String, String>> {
     Ok(match terminal.access(vec![endpoint.to_owned()])?.credentials {
         Some(Credentials::Password { user, password }) => {
-            [(variable("user"), user), (variable("password"), password)].into()
+            [(Setting::User.variable(), user), (Setting::Password.variable(), password)].into()
         }
         Some(Credentials::Token(_)) | None => BTreeMap::new(),
     })

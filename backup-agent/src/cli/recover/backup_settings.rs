@@ -16,17 +16,17 @@ use quorate_recovery::host::{OwnCommand, has_backup_service};
 use serde::{Deserialize, Serialize};
 
 use crate::cli::service::{self, UNIT};
+use crate::cli::setting::{Setting, variable_of};
 use crate::cli::setup::require_usable_directory;
-use crate::cli::variables::variable;
 
 /// The flags and the variables that name a file which the other host lacks. `setup` installs a copy of each.
-const FILE_FLAGS: [&str; 6] = [
-    "s3-access-key-id-file",
-    "s3-secret-access-key-file",
-    "s3-cacert",
-    "identity-file",
-    "notify-url-file",
-    "heartbeat-url-file",
+const FILE_FLAGS: [Setting; 6] = [
+    Setting::S3AccessKeyIdFile,
+    Setting::S3SecretAccessKeyFile,
+    Setting::S3Cacert,
+    Setting::IdentityFile,
+    Setting::NotifyUrlFile,
+    Setting::HeartbeatUrlFile,
 ];
 const FILE_VARIABLES: [&str; 2] = ["SSL_CERT_FILE", "AWS_CA_BUNDLE"];
 
@@ -56,7 +56,10 @@ impl Operation for ReadBackupSettings {
 impl BackupSettings {
     /// Those of a command's store, from its environment. `None` without a store, or if `setup` would reject it.
     pub fn of_store(variables: BTreeMap<String, String>) -> Result<Option<Self>> {
-        if variables.get(&variable("store")).is_some_and(|urls| has_unusable_directory(urls)) {
+        if variables
+            .get(&Setting::Store.variable())
+            .is_some_and(|urls| has_unusable_directory(urls))
+        {
             return Ok(None);
         }
         Self::of(variables)
@@ -74,11 +77,13 @@ impl BackupSettings {
     }
 
     fn of(mut variables: BTreeMap<String, String>) -> Result<Option<Self>> {
-        let Some(urls) = variables.get(&variable("store")) else { return Ok(None) };
+        let Some(urls) = variables.get(&Setting::Store.variable()) else { return Ok(None) };
         let stores = urls.split(',').filter_map(|url| url.split('?').next());
         let stores = Vec::from_iter(stores).join(",");
         let mut files = BTreeMap::new();
-        for name in FILE_FLAGS.map(variable).into_iter().chain(FILE_VARIABLES.map(str::to_owned)) {
+        for name in
+            FILE_FLAGS.map(Setting::variable).into_iter().chain(FILE_VARIABLES.map(str::to_owned))
+        {
             if let Some(path) = variables.remove(&name) {
                 files.insert(name, read_text(Path::new(&path))?);
             }
@@ -93,7 +98,7 @@ impl BackupSettings {
 
     /// For a plan.
     pub fn describe(&self) -> String {
-        let has_identity = self.command.files.contains_key(&variable("identity-file"));
+        let has_identity = self.command.files.contains_key(&Setting::IdentityFile.variable());
         let key = if has_identity { ", including the private key" } else { "" };
         let origin = self.origin.as_deref().unwrap_or("this host");
         format!("schedule backups to {}, with {origin}'s settings{key}", self.stores)
@@ -117,7 +122,7 @@ fn has_unusable_directory(urls: &str) -> bool {
 /// Takes this host's certificates and keys out of `--include`, because another host may name its own differently. Returns
 /// whether it had any.
 fn remove_cluster_files(variables: &mut BTreeMap<String, String>) -> bool {
-    let Some(listed) = variables.get_mut(&variable("include")) else { return false };
+    let Some(listed) = variables.get_mut(&Setting::Include.variable()) else { return false };
     let own = cluster_files(&detect().installations);
     let is_own = |path: &&str| own.iter().any(|file| file.path == Path::new(path));
     let (removed, kept): (Vec<_>, Vec<_>) = split_list(listed).partition(is_own);
@@ -135,8 +140,8 @@ fn of_service() -> Result<BTreeMap<String, String>> {
     })?;
     let mut variables = service::variables(&service)?;
     // `setup` detects the other host's member and TLS files, and does not take a config file.
-    for flag in ConnectionFlags::setting_names().into_iter().chain(["config".to_owned()]) {
-        variables.remove(&variable(&flag));
+    for flag in ConnectionFlags::setting_names().into_iter().chain([Setting::Config.name()]) {
+        variables.remove(&variable_of(&flag));
     }
     variables.retain(|name, _| !name.starts_with("ETCDCTL_"));
     Ok(variables)

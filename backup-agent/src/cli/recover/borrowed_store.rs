@@ -14,8 +14,8 @@ use quorate_recovery::error::Result;
 
 use super::backup_settings::BackupSettings;
 use crate::cli::flags::OptionalStoreFlags;
+use crate::cli::setting::Setting;
 use crate::cli::setup::Settings;
-use crate::cli::variables::variable;
 
 /// A mistyped endpoint, or a missing metadata service, must not cost the whole of `--store-timeout`.
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,7 +35,7 @@ impl BorrowedStore {
         let mut flags: OptionalStoreFlags =
             Settings::of_variables(&settings.command.variables).parse()?;
         let files = &settings.command.files;
-        let ca_names = [&variable("s3-cacert"), "AWS_CA_BUNDLE", "SSL_CERT_FILE"];
+        let ca_names = [&Setting::S3Cacert.variable(), "AWS_CA_BUNDLE", "SSL_CERT_FILE"];
         let mut ca_file = None;
         if let Some(text) = ca_names.into_iter().find_map(|name| files.get(name)) {
             write_atomic(ca_file.insert(spool.path().join("ca.pem")), text.as_bytes())?;
@@ -52,13 +52,13 @@ impl BorrowedStore {
 
 fn access_keys(settings: &BackupSettings) -> Option<AccessKeys> {
     let command = &settings.command;
-    let find = |flag: &str, name: &str| {
-        let text = command.files.get(&variable(flag)).or(command.variables.get(name))?;
+    let find = |flag: Setting, name: &str| {
+        let text = command.files.get(&flag.variable()).or(command.variables.get(name))?;
         Some(quorate_input::tidy(text.lines().next()?).value.to_owned())
     };
     Some(AccessKeys {
-        id: find("s3-access-key-id-file", "AWS_ACCESS_KEY_ID")?,
-        secret: find("s3-secret-access-key-file", "AWS_SECRET_ACCESS_KEY")?,
+        id: find(Setting::S3AccessKeyIdFile, "AWS_ACCESS_KEY_ID")?,
+        secret: find(Setting::S3SecretAccessKeyFile, "AWS_SECRET_ACCESS_KEY")?,
     })
 }
 
@@ -70,7 +70,7 @@ fn read_keys(
 ) -> Result<Keys> {
     let mut flags = flags.clone();
     let spool = Spool::open(parent.path())?;
-    if let Some(text) = settings.command.files.get(&variable("identity-file")) {
+    if let Some(text) = settings.command.files.get(&Setting::IdentityFile.variable()) {
         let file = spool.path().join("identity");
         write_atomic(&file, text.as_bytes())?;
         flags.set_identity_file(file);

@@ -14,6 +14,7 @@ use super::store::{
     ask_other_store, ask_store_access, ask_store_access_again, needs_store_access, other_stores,
 };
 use super::terminal::{Terminal, repeat_flag};
+use crate::cli::setting::Setting;
 
 pub const WHAT_NEXT: &str = "What do you want to do?";
 pub const UNCHANGED: &str = "Nothing was changed.";
@@ -114,7 +115,7 @@ impl<'a> Dialogue<'a> {
             match self.terminal.use_identity_file(path) {
                 Ok(()) => {
                     let mut place = self.options.place.clone();
-                    repeat_flag(&mut place, "identity-file", Some(shown));
+                    repeat_flag(&mut place, Setting::IdentityFile, Some(shown));
                     return Some(Answer::StoreFlags(place.flags.store));
                 }
                 Err(error) => self.ui().note(error),

@@ -12,7 +12,7 @@ use quorate_recovery::{Answer, Options, Task};
 use super::dialogue::{Dialogue, Reply, UNCHANGED, WHAT_NEXT, left};
 use super::states::{self, Occasion};
 use crate::cli::keys::{BringBack, Point};
-use crate::cli::variables::variable;
+use crate::cli::setting::Setting;
 
 enum Purpose<'a> {
     Quit,
@@ -98,7 +98,7 @@ impl Dialogue<'_> {
         place.flags.scratch = Scratch::SpoolDir;
         let mut connection = self.terminal.connection.clone();
         // `recover` has no flag for this.
-        let setting = environment::var(&variable("spool-dir")).unwrap_or_default();
+        let setting = environment::var(&Setting::SpoolDir.variable()).unwrap_or_default();
         let mut spool_dir = match tidy(&setting).value {
             "" => std::env::temp_dir(),
             directory => directory.into(),
@@ -111,7 +111,7 @@ impl Dialogue<'_> {
             member.etcdctl.endpoints.push(pod.client_url());
             connection = connection.with_flags(member);
             spool_dir = VOLUME.into();
-            let name = "endpoints".to_owned();
+            let name = Setting::Endpoints.name();
             place.flags.cluster.push(Flag { name, value: pod.client_url(), is_supplied: false });
         }
         let keys = BringBack {

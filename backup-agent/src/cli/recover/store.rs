@@ -11,6 +11,7 @@ use super::states::typed_path;
 use super::terminal::Terminal;
 use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::saved_access::SavedAccess;
+use crate::cli::setting::Setting;
 use crate::cli::setup::s3_access::{self, CA_FILE, ENDPOINT, KeyAnswer, REGION};
 
 /// Whether another endpoint, region, CA or pair of keys may fix the error. False for an outage.
@@ -147,10 +148,10 @@ async fn check(ui: &Ui, flags: &mut OptionalStoreFlags, options: &mut S3Options)
             return Err(error);
         }
         for RequiredSetting { flag, value, reason } in &required {
-            match *flag {
-                "s3-region" => options.region = Some(value.clone()),
-                "s3-endpoint" => options.endpoint = Some(value.clone()),
-                "s3-path-style" => options.path_style = value.parse().ok(),
+            match Setting::named(flag) {
+                Some(Setting::S3Region) => options.region = Some(value.clone()),
+                Some(Setting::S3Endpoint) => options.endpoint = Some(value.clone()),
+                Some(Setting::S3PathStyle) => options.path_style = value.parse().ok(),
                 _ => continue,
             }
             say(ui, &format!("Using --{flag} {value}, because {reason}."));

@@ -26,12 +26,13 @@ use quorate_recovery::{Access, Operator, Store};
 use super::backup_settings::BackupSettings;
 use super::borrowed_store::BorrowedStore;
 use crate::cli::flags::OptionalStoreFlags;
-use crate::cli::variables::variable;
+use crate::cli::setting::Setting;
 
 /// Makes printed commands have this flag of the store. `None` removes it.
-pub fn repeat_flag(place: &mut Place, name: &str, value: Option<String>) {
+pub fn repeat_flag(place: &mut Place, setting: Setting, value: Option<String>) {
+    let name = setting.name();
     place.flags.store.retain(|flag| flag.name != name);
-    let flag = value.map(|value| Flag { name: name.to_owned(), value, is_supplied: false });
+    let flag = value.map(|value| Flag { name, value, is_supplied: false });
     place.flags.store.extend(flag);
 }
 
@@ -169,14 +170,14 @@ impl<'a> Terminal<'a> {
 
     /// Makes the commands that are printed for `place` repeat the typed store, and the answers about it.
     pub fn repeat_store_answers(&self, place: &mut Place) {
-        let typed = self.typed_store.borrow().clone().map(|url| ("store", Some(url)));
+        let typed = self.typed_store.borrow().clone().map(|url| (Setting::Store, Some(url)));
         for (name, value) in typed.into_iter().chain(self.changed_store_settings()) {
             repeat_flag(place, name, value);
         }
     }
 
     /// `None` stands for a flag that an answer has unset.
-    fn changed_store_settings(&self) -> Vec<(&'static str, Option<String>)> {
+    fn changed_store_settings(&self) -> Vec<(Setting, Option<String>)> {
         let given = self.given_store.map(OptionalStoreFlags::shared_settings).unwrap_or_default();
         let current = self.store.borrow().as_ref().map(OptionalStoreFlags::shared_settings);
         let current = current.unwrap_or_default();
@@ -202,11 +203,11 @@ impl<'a> Terminal<'a> {
             flags.set_access(options);
         }
         let settings = flags.shared_settings();
-        if settings.iter().all(|(flag, _)| *flag != "store") {
+        if settings.iter().all(|(flag, _)| *flag != Setting::Store) {
             return Vec::new();
         }
         let mut variables =
-            Vec::from_iter(settings.into_iter().map(|(flag, value)| (variable(flag), value)));
+            Vec::from_iter(settings.into_iter().map(|(flag, value)| (flag.variable(), value)));
         if let Some(keys) = keys {
             variables.push(("AWS_ACCESS_KEY_ID".to_owned(), keys.id));
             variables.push(("AWS_SECRET_ACCESS_KEY".to_owned(), keys.secret));
@@ -302,9 +303,12 @@ impl Operator for Terminal<'_> {
         let borrowed = self.borrowed.borrow();
         let settings = borrowed.iter().flat_map(|borrowed| borrowed.flags.shared_settings());
         // The CA file is a temporary copy.
-        let lasting = settings.filter(|(name, _)| *name != "s3-cacert");
-        let flag =
-            |(name, value): (&str, _)| Flag { name: name.to_owned(), value, is_supplied: false };
+        let lasting = settings.filter(|(name, _)| *name != Setting::S3Cacert);
+        let flag = |(setting, value): (Setting, _)| Flag {
+            name: setting.name(),
+            value,
+            is_supplied: false,
+        };
         Ok(lasting.map(flag).collect())
     }
 

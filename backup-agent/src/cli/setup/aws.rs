@@ -8,10 +8,10 @@ use sha2::{Digest, Sha256};
 use super::Settings;
 use super::dialogue::Dialogue;
 use super::s3_access::{CA_FILE, ENDPOINT, REGION};
-use super::store::KEY_ID;
 use crate::cli::flags::StoreFlags;
 use crate::cli::saved_access::is_same_endpoint;
 use crate::cli::service::on_host;
+use crate::cli::setting::Setting;
 
 /// Names the profile that the saved key is from, with a hash of the key that it had then.
 const PROFILE_FILE: &str = "/etc/quorate/s3-profile";
@@ -25,8 +25,9 @@ pub(super) async fn adopt(dialogue: &mut Dialogue) -> Result<()> {
     if !is_first && aws.named_profile.is_none() {
         aws = AwsSettings::of_variables(&Environment::current());
     }
-    let given_file = dialogue.given.get(KEY_ID).map(|file| KeyOrigin::File(file.into()));
-    let is_new_store = dialogue.settings.get("store") != dialogue.saved.get("store");
+    let given_file =
+        dialogue.given.get(Setting::S3AccessKeyIdFile).map(|file| KeyOrigin::File(file.into()));
+    let is_new_store = dialogue.settings.get(Setting::Store) != dialogue.saved.get(Setting::Store);
     if is_first || (is_new_store && (given_file.is_some() || aws.keys.is_some())) {
         adopt_address(dialogue, &aws);
     } else if let Some(endpoint) = other_endpoint(dialogue, &aws) {
@@ -48,7 +49,7 @@ pub(super) async fn adopt(dialogue: &mut Dialogue) -> Result<()> {
         if is_first || !is_same_endpoint(&now, &before) { None } else { rotated_key().await };
     match lasting.or(rotated) {
         Some(FoundKeys { keys, origin, .. }) => dialogue.set_keys(&keys, origin)?,
-        None if dialogue.settings.get(KEY_ID).is_none() => {
+        None if dialogue.settings.get(Setting::S3AccessKeyIdFile).is_none() => {
             dialogue.unused_keys = why_unusable(&aws)
         }
         None => why_unusable(&aws).into_iter().for_each(|reason| {
@@ -65,7 +66,7 @@ fn adopt_address(Dialogue { settings, given, .. }: &mut Dialogue, aws: &AwsSetti
     for (flag, value) in [
         (ENDPOINT.flag, aws.endpoint.as_ref().map(|endpoint| endpoint.url.clone())),
         (REGION.flag, aws.region.clone()),
-        ("s3-path-style", aws.path_style.map(|is_path| is_path.to_string())),
+        (Setting::S3PathStyle, aws.path_style.map(|is_path| is_path.to_string())),
         (
             CA_FILE.flag,
             of_profile.and_then(|file| Some(std::path::absolute(file).ok()?.display().to_string())),
@@ -114,7 +115,8 @@ fn profile_record(name: &str, keys: &AccessKeys) -> String {
 
 /// Plans to remember or to forget the profile, if this run changes the key.
 pub(super) async fn record_profile(dialogue: &mut Dialogue) -> Result<()> {
-    let (file, has_key) = (on_host(PROFILE_FILE), dialogue.settings.get(KEY_ID).is_some());
+    let (file, has_key) =
+        (on_host(PROFILE_FILE), dialogue.settings.get(Setting::S3AccessKeyIdFile).is_some());
     let changes = &mut dialogue.report.changes;
     match &dialogue.key_origin {
         Some(KeyOrigin::Profile(name)) if has_key => {

@@ -11,8 +11,10 @@ use quorate_context::connection::{Connection, ConnectionFlags, Intent, Purpose, 
 use super::dialogue::Dialogue;
 use crate::cli::cluster::{self, convert};
 use crate::cli::service::on_host;
+use crate::cli::setting::Setting;
 
-const ADDRESS_FLAGS: [&str; 4] = ["endpoints", "cacert", "cert", "key"];
+const ADDRESS_FLAGS: [Setting; 4] =
+    [Setting::Endpoints, Setting::Cacert, Setting::Cert, Setting::Key];
 
 /// Finds a cluster that allows backups, and records how to connect to it. Prompts only if detection and the current
 /// settings do not lead to a usable cluster.
@@ -41,23 +43,23 @@ pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<()> {
 
 /// Returns `error` if prompts are disabled.
 fn ask_credentials(dialogue: &mut Dialogue, error: BackupError) -> Result<()> {
-    dialogue.retry(error, &["user"])?;
-    dialogue.ask("user", "User with the root role", Some("root"))?;
-    if dialogue.settings.get("user").is_some() {
+    dialogue.retry(error, &[Setting::User])?;
+    dialogue.ask(Setting::User, "User with the root role", Some("root"))?;
+    if dialogue.settings.get(Setting::User).is_some() {
         let password = dialogue.report.ui.ask_secret("Password").ok_or(BackupError::Cancelled)?;
-        dialogue.set_secret("password-file", &password)?;
+        dialogue.set_secret(Setting::PasswordFile, &password)?;
     }
     Ok(())
 }
 
 fn ask_address(dialogue: &mut Dialogue) -> Result<()> {
-    dialogue.ask("endpoints", "Client URLs of the cluster, comma-separated", None)?;
-    if dialogue.settings.get("endpoints").is_some_and(|urls| !urls.starts_with("http://")) {
-        dialogue.ask("cacert", "CA file", Some("none"))?;
-        dialogue.ask("cert", "Client certificate file", Some("none"))?;
-        match dialogue.settings.get("cert") {
-            Some(_) => dialogue.ask("key", "Client key file", None)?,
-            None => dialogue.settings.set("key", ""),
+    dialogue.ask(Setting::Endpoints, "Client URLs of the cluster, comma-separated", None)?;
+    if dialogue.settings.get(Setting::Endpoints).is_some_and(|urls| !urls.starts_with("http://")) {
+        dialogue.ask(Setting::Cacert, "CA file", Some("none"))?;
+        dialogue.ask(Setting::Cert, "Client certificate file", Some("none"))?;
+        match dialogue.settings.get(Setting::Cert) {
+            Some(_) => dialogue.ask(Setting::Key, "Client key file", None)?,
+            None => dialogue.settings.set(Setting::Key, ""),
         }
     }
     Ok(())
@@ -94,7 +96,7 @@ async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
     let container_roots = mounts.filter(|mount| mount.container == Path::new("/"));
     let mut container_dirs = vec![on_host("/proc")];
     container_dirs.extend(container_roots.map(|mount| mount.host.clone()));
-    let is_saved = dialogue.given.get("endpoints").is_none() && !flags.is_local();
+    let is_saved = dialogue.given.get(Setting::Endpoints).is_none() && !flags.is_local();
     let members = cluster::members_file(&connection, &crate::cli::service::spool_dir());
     let config = cluster::config(&connection, members.filter(|_| is_saved)).await?;
     reject_temporary_files(&config, &container_dirs)?;
@@ -110,8 +112,8 @@ async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
     });
     (dialogue.report.cluster_id, dialogue.report.n_members) = (id, all);
     // The service may have followed the cluster to other members.
-    let keeps_endpoints =
-        dialogue.settings.get("endpoints").is_some() && config.endpoints == flags.endpoints();
+    let keeps_endpoints = dialogue.settings.get(Setting::Endpoints).is_some()
+        && config.endpoints == flags.endpoints();
     let is_kept = |url: &String| keeps_endpoints && config.endpoints.contains(url);
     for (url, _) in survey.silent.iter().filter(|(url, _)| is_kept(url)) {
         dialogue.report.line(format!(
@@ -142,21 +144,21 @@ fn reject_temporary_files(config: &Config, directories: &[PathBuf]) -> Result<()
 
 fn save_connection(dialogue: &mut Dialogue, config: Config) -> Result<()> {
     let tls = config.tls.unwrap_or_default();
-    dialogue.settings.set("endpoints", config.endpoints.join(","));
+    dialogue.settings.set(Setting::Endpoints, config.endpoints.join(","));
     dialogue.report.endpoints = config.endpoints;
     // The endpoints replace these.
-    for flag in ["local", "discovery-srv"] {
-        dialogue.settings.set(flag, "");
-    }
+    dialogue.settings.unset(&[Setting::Local, Setting::DiscoverySrv]);
     if tls.skip_verify {
-        dialogue.settings.set("insecure-skip-tls-verify", "true");
+        dialogue.settings.set(Setting::InsecureSkipTlsVerify, "true");
     }
-    for (flag, file) in [("cacert", tls.ca), ("cert", tls.cert), ("key", tls.key)] {
+    for (flag, file) in
+        [(Setting::Cacert, tls.ca), (Setting::Cert, tls.cert), (Setting::Key, tls.key)]
+    {
         dialogue.settings.set_path(flag, file.as_deref());
     }
     if let Some(Credentials::Password { user, password }) = config.credentials {
-        dialogue.settings.set("user", user);
-        dialogue.set_secret("password-file", &password)?;
+        dialogue.settings.set(Setting::User, user);
+        dialogue.set_secret(Setting::PasswordFile, &password)?;
     }
     Ok(())
 }

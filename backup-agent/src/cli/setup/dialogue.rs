@@ -14,9 +14,9 @@ use quorate_files::durable::write_atomic;
 use super::report::Report;
 use super::s3_access::Question;
 use super::settings::Settings;
-use super::store::{KEY_ID, SECRET_KEY};
 use crate::cli::flags::{ServiceAccess, StoreFlags};
 use crate::cli::run::is_off;
+use crate::cli::setting::Setting;
 
 /// The state shared by all prompts.
 pub(super) struct Dialogue {
@@ -47,7 +47,7 @@ pub(super) struct Dialogue {
 
 impl Dialogue {
     /// Asks for a setting, with its current value as the default, or else `fallback`. The answer `none` unsets the setting.
-    pub fn ask(&mut self, flag: &str, question: &str, fallback: Option<&str>) -> Result<()> {
+    pub fn ask(&mut self, flag: Setting, question: &str, fallback: Option<&str>) -> Result<()> {
         if self.is_interactive && self.given.get(flag).is_none() {
             let default = self.settings.get(flag).or(fallback);
             let answer = self.report.ui.ask(question, default).ok_or(BackupError::Cancelled)?;
@@ -67,7 +67,7 @@ impl Dialogue {
     }
 
     /// Asks whether to turn on what `flag` enables. With yes, it keeps its value or gets `value`.
-    pub fn offer(&mut self, flag: &str, question: &str, value: &str) -> Result<()> {
+    pub fn offer(&mut self, flag: Setting, question: &str, value: &str) -> Result<()> {
         if self.is_interactive && self.given.get(flag).is_none() {
             let value =
                 self.settings.get(flag).filter(|it| !is_off(it)).unwrap_or(value).to_owned();
@@ -79,8 +79,8 @@ impl Dialogue {
         Ok(())
     }
 
-    pub fn set_secret(&mut self, flag: &str, secret: &str) -> Result<()> {
-        let file = self.scratch.path().join(flag);
+    pub fn set_secret(&mut self, flag: Setting, secret: &str) -> Result<()> {
+        let file = self.scratch.path().join(flag.name());
         let secret = quorate_input::strip_line_ending(secret);
         write_atomic(&file, format!("{secret}\n").as_bytes())?;
         self.settings.set_path(flag, Some(&file));
@@ -89,8 +89,8 @@ impl Dialogue {
 
     pub fn set_keys(&mut self, keys: &AccessKeys, origin: KeyOrigin) -> Result<()> {
         (self.key_origin, self.unused_keys) = (Some(origin), None);
-        self.set_secret(KEY_ID, &keys.id)?;
-        self.set_secret(SECRET_KEY, &keys.secret)
+        self.set_secret(Setting::S3AccessKeyIdFile, &keys.id)?;
+        self.set_secret(Setting::S3SecretAccessKeyFile, &keys.secret)
     }
 
     /// Opens the store of `settings` as the service will.
@@ -104,7 +104,7 @@ impl Dialogue {
     }
 
     /// Prints the error, and marks `flags` to be asked for again. Returns the error if prompts are disabled.
-    pub fn retry(&mut self, error: BackupError, flags: &[&str]) -> Result<()> {
+    pub fn retry(&mut self, error: BackupError, flags: &[Setting]) -> Result<()> {
         if !self.is_interactive || matches!(error, BackupError::Cancelled) {
             return Err(error);
         }
@@ -112,7 +112,7 @@ impl Dialogue {
         if let Some(hint) = error.hint() {
             self.report.ui.note(format!("  {}", hint.render(&self.place)));
         }
-        flags.iter().for_each(|flag| self.given.set(flag, ""));
+        self.given.unset(flags);
         Ok(())
     }
 }

@@ -16,10 +16,8 @@ use quorate_host::installation::{ServiceSettings, host_root, read_service};
 use super::changes::Changes;
 use super::dialogue::Dialogue;
 use super::loaded_files::LoadedFile;
-use super::notify::{HEARTBEAT_URL, NOTIFY_URL};
 use super::sandbox::{self, Access};
 use super::settings::{self, Settings};
-use super::store::{KEY_ID, SECRET_KEY};
 use super::systemd::{ACCOUNT, RENEWAL_UNIT};
 use super::{environment, old_systemd, program};
 use crate::cli::flags::StoreFlags;
@@ -27,23 +25,23 @@ use crate::cli::service::{
     AWS_ADDRESS, CREDENTIALS_DIR, FILE_CREDENTIAL, OLD_CREDENTIALS_DIR, SETTINGS_FILE, UNIT,
     UNIT_TEXT, on_host,
 };
-use crate::cli::variables::variable;
+use crate::cli::setting::{HEARTBEAT_URL_VARIABLE, Setting, variable_of};
 
 const HEADER: &str =
     "# Written by `quorate backup setup`, which replaces this file when it runs again.\n";
 
 /// Flags whose files systemd loads from their original place, with the names of the credentials.
-const TLS_FILES: [(&str, &str); 3] =
-    [("cacert", "tls-ca"), ("cert", "tls-cert"), ("key", "tls-key")];
+const TLS_FILES: [(Setting, &str); 3] =
+    [(Setting::Cacert, "tls-ca"), (Setting::Cert, "tls-cert"), (Setting::Key, "tls-key")];
 pub(super) const NOTIFY_URL_FILE: &str = "/etc/quorate/notify-url";
 /// Flags whose files are copied to where the packaged unit looks for them.
-const SECRET_FILES: [(&str, &str); 6] = [
-    (KEY_ID, "/etc/quorate/s3-access-key-id"),
-    (SECRET_KEY, "/etc/quorate/s3-secret-access-key"),
-    ("password-file", "/etc/quorate/root.password"),
-    ("identity-file", "/etc/quorate/age.key"),
-    (NOTIFY_URL, NOTIFY_URL_FILE),
-    (HEARTBEAT_URL, "/etc/quorate/heartbeat-url"),
+const SECRET_FILES: [(Setting, &str); 6] = [
+    (Setting::S3AccessKeyIdFile, "/etc/quorate/s3-access-key-id"),
+    (Setting::S3SecretAccessKeyFile, "/etc/quorate/s3-secret-access-key"),
+    (Setting::PasswordFile, "/etc/quorate/root.password"),
+    (Setting::IdentityFile, "/etc/quorate/age.key"),
+    (Setting::NotifyUrlFile, NOTIFY_URL_FILE),
+    (Setting::HeartbeatUrlFile, "/etc/quorate/heartbeat-url"),
 ];
 
 /// `None` removes a variable.
@@ -62,7 +60,7 @@ pub(super) fn plan(
     let mut variables = variables(settings);
     let tls = TLS_FILES
         .iter()
-        .filter_map(|(flag, name)| Some(((*name).to_owned(), host_path(settings.get(flag)?))));
+        .filter_map(|(flag, name)| Some(((*name).to_owned(), host_path(settings.get(*flag)?))));
     let (private, public) = pass_private_files(&mut variables, settings, is_old)?;
     let file = on_host(SETTINGS_FILE);
     let text = if file.exists() { read_text(&file)? } else { settings::TEMPLATE.to_owned() };
@@ -86,11 +84,12 @@ pub(super) fn plan(
 }
 
 fn plan_secrets(changes: &mut Changes, settings: &Settings) -> Result<()> {
-    let uses_s3 = settings.get("store").is_some_and(|url| url.to_lowercase().contains("s3://"));
+    let uses_s3 =
+        settings.get(Setting::Store).is_some_and(|url| url.to_lowercase().contains("s3://"));
     for (flag, target) in SECRET_FILES {
         if let Some(source) = settings.get(flag) {
             changes.write_secret(on_host(target), read_text(Path::new(source))?)?;
-        } else if uses_s3 && [KEY_ID, SECRET_KEY].contains(&flag) && !is_blank(&on_host(target)) {
+        } else if uses_s3 && Setting::S3_KEY_FILES.contains(&flag) && !is_blank(&on_host(target)) {
             // Remove the old keys. The unit would still load them, and they take precedence over an instance role.
             changes.remove_secret(on_host(target))?;
         }
@@ -139,21 +138,24 @@ fn variables(settings: &Settings) -> Variables {
     let mut variables = Variables::from_iter(
         environment::variables().map(|(name, value)| (name.to_owned(), value)),
     );
+    let urls = [Setting::NotifyUrlFile, Setting::HeartbeatUrlFile].map(Setting::name);
     for flag in settings::flags() {
-        let is_credential = TLS_FILES.iter().chain(&SECRET_FILES).any(|(name, _)| *name == flag);
-        let value = settings.get(&flag);
+        let is_credential =
+            TLS_FILES.iter().chain(&SECRET_FILES).any(|(own, _)| own.name() == flag);
+        let value = settings.get_by_name(&flag);
         // A saved URL stays where it is.
-        if value.is_some() || ![NOTIFY_URL, HEARTBEAT_URL].contains(&flag.as_str()) {
-            variables.insert(variable(&flag), value.filter(|_| !is_credential).map(str::to_owned));
+        if value.is_some() || !urls.contains(&flag) {
+            variables
+                .insert(variable_of(&flag), value.filter(|_| !is_credential).map(str::to_owned));
         }
     }
     // A flag overrides these, but without it they would bring back the old value.
-    for (name, _) in AWS_ADDRESS.into_iter().filter(|(_, flag)| settings.get(flag).is_none()) {
+    for (name, _) in AWS_ADDRESS.into_iter().filter(|(_, flag)| settings.get(*flag).is_none()) {
         variables.insert(name.to_owned(), None);
     }
-    if settings.get(HEARTBEAT_URL).is_some() {
+    if settings.get(Setting::HeartbeatUrlFile).is_some() {
         // It would take precedence over the credential.
-        variables.insert(variable("heartbeat-url"), None);
+        variables.insert(HEARTBEAT_URL_VARIABLE.to_owned(), None);
     }
     variables
 }
@@ -182,7 +184,7 @@ fn pass_private_files(
         credentials.push((name.clone(), host_path(&source.to_string_lossy())));
         format!("{dir}/{name}")
     };
-    for name in environment::CA_FILES.into_iter().chain([variable("s3-cacert").as_str()]) {
+    for name in environment::CA_FILES.into_iter().chain([Setting::S3Cacert.variable().as_str()]) {
         if let Some(Some(file)) = variables.get_mut(name) {
             *file = pass(file);
         }
@@ -190,7 +192,7 @@ fn pass_private_files(
     // The longest comes first, because one path may start with another.
     let mut files = settings.parse::<StoreFlags>()?.files();
     files.sort_by_key(|file| std::cmp::Reverse(file.as_os_str().len()));
-    if let Some(Some(urls)) = variables.get_mut(&variable("store")) {
+    if let Some(Some(urls)) = variables.get_mut(&Setting::Store.variable()) {
         for file in files.iter().map(|file| file.to_string_lossy()) {
             for option in ["cacert", "-file"] {
                 let assignment = format!("{option}={file}");

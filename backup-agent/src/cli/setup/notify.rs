@@ -13,42 +13,39 @@ use super::report::Report;
 use super::s3_access::{NONE, UNCHANGED, ask_optional};
 use crate::cli::notify::WebhookFlags;
 use crate::cli::service::on_host;
-
-/// The name of the flag for the URL's file.
-pub(super) const NOTIFY_URL: &str = "notify-url-file";
-pub(super) const HEARTBEAT_URL: &str = "heartbeat-url-file";
-const NOTIFY_FORMAT: &str = "notify-format";
+use crate::cli::setting::{HEARTBEAT_URL_VARIABLE, Setting};
 
 /// Returns the webhook to test, if this run sets its URL or format.
 pub(super) fn configure(dialogue: &mut Dialogue) -> Result<Option<Webhook>> {
     let Dialogue { settings, given, .. } = dialogue;
     let mut webhook = None;
-    if given.get(NOTIFY_URL).or(given.get(NOTIFY_FORMAT)).is_some() {
+    if given.get(Setting::NotifyUrlFile).or(given.get(Setting::NotifyFormat)).is_some() {
         let missing = || {
             BackupError::configuration(
-                format!("--{NOTIFY_FORMAT} needs a webhook URL"),
-                format!("Put the URL into a file, and pass --{NOTIFY_URL} FILE."),
+                "--notify-format needs a webhook URL",
+                "Put the URL into a file, and pass --notify-url-file FILE.",
             )
         };
         webhook = Some(settings.parse::<WebhookFlags>()?.open()?.ok_or_else(missing)?);
     }
     // A saved URL stays where it is, and only a new one is copied.
-    for flag in [NOTIFY_URL, HEARTBEAT_URL] {
+    for flag in [Setting::NotifyUrlFile, Setting::HeartbeatUrlFile] {
         settings.set(flag, given.get(flag).unwrap_or_default());
     }
-    let heartbeat = std::env::var("QUORATE_BACKUP_HEARTBEAT_URL").unwrap_or_default();
-    if given.get(HEARTBEAT_URL).is_none() && !heartbeat.trim().is_empty() {
-        dialogue.set_secret(HEARTBEAT_URL, &heartbeat)?;
+    let heartbeat = std::env::var(HEARTBEAT_URL_VARIABLE).unwrap_or_default();
+    if given.get(Setting::HeartbeatUrlFile).is_none() && !heartbeat.trim().is_empty() {
+        dialogue.set_secret(Setting::HeartbeatUrlFile, &heartbeat)?;
     }
     Ok(webhook)
 }
 
 /// A typed URL is tested at once, while it can still be corrected.
 pub(super) async fn ask(dialogue: &mut Dialogue) -> Result<()> {
-    let saved = dialogue.saved.get(NOTIFY_URL).map(Path::new);
+    let saved = dialogue.saved.get(Setting::NotifyUrlFile).map(Path::new);
     // A file that the operator has configured by hand is not ours to remove.
     let is_ours = saved.is_none_or(|file| file == on_host(NOTIFY_URL_FILE));
-    if !dialogue.is_interactive || dialogue.given.get(NOTIFY_URL).is_some() || !is_ours {
+    if !dialogue.is_interactive || dialogue.given.get(Setting::NotifyUrlFile).is_some() || !is_ours
+    {
         return Ok(());
     }
     let current = if saved.is_some() { UNCHANGED } else { NONE };
@@ -61,9 +58,9 @@ pub(super) async fn ask(dialogue: &mut Dialogue) -> Result<()> {
         if url == current {
             return Ok(());
         }
-        dialogue.set_secret(NOTIFY_URL, &url)?;
+        dialogue.set_secret(Setting::NotifyUrlFile, &url)?;
         let Err(error) = test_typed(dialogue).await else { return Ok(()) };
-        dialogue.settings.set(NOTIFY_URL, "");
+        dialogue.settings.set(Setting::NotifyUrlFile, "");
         dialogue.retry(error.with_hint("Correct the URL, or the webhook's settings."), &[])?;
     }
 }
@@ -90,17 +87,18 @@ pub(super) async fn test(webhook: &Webhook, report: &mut Report) -> Result<()> {
 /// The plan's line. `untested` is the webhook that will get a test message.
 pub(super) fn describe(dialogue: &Dialogue, untested: Option<&Webhook>) -> String {
     let Dialogue { settings, saved, removes_webhook, .. } = dialogue;
-    let current = if settings.get(NOTIFY_URL).is_some() { settings } else { saved };
+    let current = if settings.get(Setting::NotifyUrlFile).is_some() { settings } else { saved };
     let webhook = current.parse::<WebhookFlags>().ok().and_then(|flags| flags.open().ok()?);
     let first = if untested.is_some() { ", starting with a test message" } else { "" };
-    let has_heartbeat = settings.get(HEARTBEAT_URL).or(saved.get(HEARTBEAT_URL)).is_some();
+    let has_heartbeat =
+        settings.get(Setting::HeartbeatUrlFile).or(saved.get(Setting::HeartbeatUrlFile)).is_some();
     let ways = [
         webhook.filter(|_| !removes_webhook).map(|webhook| format!("to {}{first}", webhook.host())),
         has_heartbeat.then(|| "by the heartbeat's monitor".to_owned()),
-        settings.get("on-failure").map(|_| "by the --on-failure command".to_owned()),
+        settings.get(Setting::OnFailure).map(|_| "by the --on-failure command".to_owned()),
     ];
     match Vec::from_iter(ways.into_iter().flatten()).join("; ") {
-        none if none.is_empty() => format!("none (to get notified, pass --{NOTIFY_URL} FILE)"),
+        none if none.is_empty() => "none (to get notified, pass --notify-url-file FILE)".to_owned(),
         ways => ways,
     }
 }

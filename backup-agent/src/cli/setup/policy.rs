@@ -16,19 +16,25 @@ use super::settings::Settings;
 use super::{sandbox, systemd};
 use crate::cli::run::RunSettings;
 use crate::cli::service::on_host;
+use crate::cli::setting::Setting;
 use crate::daemon::{ActiveAgent, DaemonOptions};
 
-pub(super) const DRILL_SCHEDULE: &str = "drill-schedule";
-pub(super) const SERVER_BINARY: &str = "server-binary";
 /// The PATH that systemd gives a service.
 const SERVICE_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin";
-/// The suffixes of the `--keep-*` flags that make the service delete backups.
-const RETENTION_RULES: [&str; 6] = ["last", "hourly", "daily", "weekly", "monthly", "within"];
+/// The flags that make the service delete backups.
+const RETENTION_RULES: [Setting; 6] = [
+    Setting::KeepLast,
+    Setting::KeepHourly,
+    Setting::KeepDaily,
+    Setting::KeepWeekly,
+    Setting::KeepMonthly,
+    Setting::KeepWithin,
+];
 
 /// Rejects an invalid schedule before any question is asked.
 pub(super) fn check_schedules(settings: &Settings) -> Result<()> {
-    let schedules = settings.iter().filter(|(flag, _)| flag.ends_with("schedule"));
-    for (_, expression) in schedules {
+    let schedules = [Setting::Schedule, Setting::DrillSchedule, Setting::DefragSchedule];
+    for expression in schedules.into_iter().filter_map(|flag| settings.get(flag)) {
         let expression = quorate_input::tidy(expression).value;
         Schedule::parse(expression, zone(settings))?.next_after(Timestamp::now())?;
     }
@@ -36,11 +42,11 @@ pub(super) fn check_schedules(settings: &Settings) -> Result<()> {
 }
 
 fn zone(settings: &Settings) -> &str {
-    quorate_input::tidy(settings.get("time-zone").unwrap_or("UTC")).value
+    quorate_input::tidy(settings.get(Setting::TimeZone).unwrap_or("UTC")).value
 }
 
 pub(super) fn can_decrypt(settings: &Settings) -> bool {
-    settings.get("encrypt-to").is_none() || settings.get("identity-file").is_some()
+    settings.get(Setting::EncryptTo).is_none() || settings.get(Setting::IdentityFile).is_some()
 }
 
 /// A new host takes the schedule and the retention of the agent that already uses the store. With the defaults, it would
@@ -49,21 +55,21 @@ pub(super) async fn follow_active_agent(dialogue: &mut Dialogue) -> Result<()> {
     let store = dialogue.open_store(&dialogue.settings).await?;
     let Dialogue { settings, saved, given, report, .. } = dialogue;
     let run: RunSettings = settings.parse()?;
-    report.is_new_store = saved.get("store") != settings.get("store");
+    report.is_new_store = saved.get(Setting::Store) != settings.get(Setting::Store);
     // A directory store may not exist yet.
     let Ok(Some(agent)) = ActiveAgent::find(&store, &report.cluster_id).await else {
         return Ok(());
     };
-    let is_new = saved.get("store").is_none();
+    let is_new = saved.get(Setting::Store).is_none();
     let is_other = agent.running && !agent.name.starts_with(&format!("{} ", host_name()));
     let (name, mut is_adopted, mut differing) =
         (printable(agent.name.as_bytes()), false, Vec::new());
     for (flag, own) in run.policy() {
-        let Some(theirs) = agent.policy.get(&flag).filter(|theirs| **theirs != own) else {
+        let Some(theirs) = agent.policy.get(&flag.name()).filter(|theirs| **theirs != own) else {
             continue;
         };
-        if is_new && agent.running && given.get(&flag).is_none() {
-            settings.set(&flag, theirs);
+        if is_new && agent.running && given.get(flag).is_none() {
+            settings.set(flag, theirs);
             is_adopted = true;
         } else {
             differing.push(format!("--{flag} {theirs:?}"));
@@ -87,13 +93,14 @@ pub(super) async fn follow_active_agent(dialogue: &mut Dialogue) -> Result<()> {
 }
 
 pub(super) fn configure(dialogue: &mut Dialogue) -> Result<()> {
-    dialogue.offer("delta-every", "Record every change, for point-in-time recovery?", "10s")?;
-    let question = match dialogue.settings.get(DRILL_SCHEDULE) {
+    let question = "Record every change, for point-in-time recovery?";
+    dialogue.offer(Setting::DeltaEvery, question, "10s")?;
+    let question = match dialogue.settings.get(Setting::DrillSchedule) {
         Some(_) => "Keep testing restores?",
         None => "Test a restore every week?",
     };
-    dialogue.offer(DRILL_SCHEDULE, question, "@weekly")?;
-    if dialogue.settings.get(DRILL_SCHEDULE).is_none() {
+    dialogue.offer(Setting::DrillSchedule, question, "@weekly")?;
+    if dialogue.settings.get(Setting::DrillSchedule).is_none() {
         return Ok(());
     }
     let prepared = match dialogue.place.workload() {
@@ -103,8 +110,10 @@ pub(super) fn configure(dialogue: &mut Dialogue) -> Result<()> {
     };
     match prepared {
         // Backups are more urgent than drills, and the operator has typed the answers for them.
-        Err(error) if dialogue.is_interactive && dialogue.given.get(DRILL_SCHEDULE).is_none() => {
-            dialogue.settings.set(DRILL_SCHEDULE, "");
+        Err(error)
+            if dialogue.is_interactive && dialogue.given.get(Setting::DrillSchedule).is_none() =>
+        {
+            dialogue.settings.set(Setting::DrillSchedule, "");
             dialogue.report.warn(format!(
                 "{error}, so they stay off.\n  {}",
                 error.hint().unwrap_or_default().render(&dialogue.place)
@@ -134,7 +143,7 @@ fn prepare_drills(settings: &mut Settings) -> Result<()> {
     let find = |name: &str, path: &str| {
         which::which_in_all(name, Some(path), &current_dir).ok()?.find(is_usable)
     };
-    let server = match settings.get(SERVER_BINARY) {
+    let server = match settings.get(Setting::ServerBinary) {
         Some(name) => {
             find(name, &format!("{own_path}:{SERVICE_PATH}")).ok_or_else(|| {
                 BackupError::refused(
@@ -158,7 +167,7 @@ fn prepare_drills(settings: &mut Settings) -> Result<()> {
             installed.or(on_own_path).ok_or_else(|| no_server(running.as_deref()))?
         }
     };
-    settings.set_path(SERVER_BINARY, Some(&server));
+    settings.set_path(Setting::ServerBinary, Some(&server));
     Ok(())
 }
 
@@ -195,21 +204,21 @@ pub(super) fn describe(
     options: &DaemonOptions,
 ) -> Result<[(&'static str, String); 4]> {
     let rules = RETENTION_RULES.iter().filter_map(|rule| {
-        let value = settings.get(&format!("keep-{rule}")).filter(|count| *count != "0")?;
-        Some(format!("{rule} {value}"))
+        let value = settings.get(*rule).filter(|count| *count != "0")?;
+        Some(format!("{} {value}", rule.name().trim_start_matches("keep-")))
     });
     let retention = match Vec::from_iter(rules).join(", ").as_str() {
         "" => "keep all backups".to_owned(),
         rules => format!("keep {rules}, and delete the store's other backups"),
     };
-    let deltas = match settings.get("delta-every") {
+    let deltas = match settings.get(Setting::DeltaEvery) {
         Some(interval) if options.delta_every.is_some() => format!("every {interval}"),
         _ => "off (for point-in-time recovery, pass --delta-every 10s)".to_owned(),
     };
     let in_words = |schedule: &Schedule| match schedule.expression() {
         "0 * * * *" | "@hourly" => "every hour".to_owned(),
         "@weekly" => "every week".to_owned(),
-        expression if settings.get("time-zone").is_none() => {
+        expression if settings.get(Setting::TimeZone).is_none() => {
             format!("{expression} (UTC; see --time-zone)")
         }
         expression => format!("{expression} ({})", zone(settings)),

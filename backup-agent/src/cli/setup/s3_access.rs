@@ -7,21 +7,24 @@ use quorate_backup::error::{BackupError, Result, StoreCause};
 use quorate_backup::store::{AccessKeys, RequiredSetting, SnapshotStore, replicas};
 use quorate_context::Ui;
 
+use crate::cli::setting::Setting;
+
 pub(super) const NONE: &str = "none";
 pub(super) const UNCHANGED: &str = "unchanged";
 
 /// Asks for the value of one flag.
 pub struct Question {
-    pub flag: &'static str,
+    pub flag: Setting,
     text: &'static str,
     fallback: &'static str,
 }
 
 pub const ENDPOINT: Question =
-    Question { flag: "s3-endpoint", text: "S3 endpoint URL (none for AWS)", fallback: NONE };
-pub const REGION: Question = Question { flag: "s3-region", text: "Region", fallback: "us-east-1" };
+    Question { flag: Setting::S3Endpoint, text: "S3 endpoint URL (none for AWS)", fallback: NONE };
+pub const REGION: Question =
+    Question { flag: Setting::S3Region, text: "Region", fallback: "us-east-1" };
 pub const CA_FILE: Question = Question {
-    flag: "s3-cacert",
+    flag: Setting::S3Cacert,
     text: "File with the store's CA or self-signed certificate",
     fallback: NONE,
 };

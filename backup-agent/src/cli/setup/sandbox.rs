@@ -10,6 +10,7 @@ use quorate_backup::system::mount_point::is_vacant_volume;
 use super::dialogue::Dialogue;
 use super::systemd::{ACCOUNT, adoptable_id, is_service_directory};
 use crate::cli::service::on_host;
+use crate::cli::setting::Setting;
 
 /// The unit's sandbox hides these directories, or replaces them with private ones.
 const HIDDEN: [&str; 7] =
@@ -32,14 +33,14 @@ impl Access {
         mut writable: Vec<PathBuf>,
         included: &[PathBuf],
     ) -> Result<Self> {
-        writable.extend(working_directory(dialogue, "spool-dir", |path| Some(path))?);
-        writable.extend(working_directory(dialogue, "status-file", Path::parent)?);
+        writable.extend(working_directory(dialogue, Setting::SpoolDir, |path| Some(path))?);
+        writable.extend(working_directory(dialogue, Setting::StatusFile, Path::parent)?);
         let given = &dialogue.given;
-        ["on-failure", "on-success"]
+        [Setting::OnFailure, Setting::OnSuccess]
             .into_iter()
             .filter_map(|flag| given.get(flag))
             .try_for_each(check_hook)?;
-        let is_chosen = given.get("include").is_some();
+        let is_chosen = given.get(Setting::Include).is_some();
         for path in included.iter().filter(|_| is_chosen) {
             path.metadata().map_err(BackupError::io("read", path))?;
         }
@@ -80,7 +81,7 @@ fn check_hook(command: &str) -> Result<()> {
 /// The directory that the service must own to use the flag. A setting that was made by hand is left alone.
 fn working_directory(
     Dialogue { settings, saved, given, report, .. }: &mut Dialogue,
-    flag: &str,
+    flag: Setting,
     directory_of: fn(&Path) -> Option<&Path>,
 ) -> Result<Option<PathBuf>> {
     let directory = |value: Option<&str>| Some(directory_of(Path::new(value?))?.to_owned());

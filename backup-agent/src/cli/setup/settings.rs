@@ -9,20 +9,21 @@ use quorate_context::connection::ConnectionFlags;
 use quorate_host::installation::ServiceSettings;
 use quorate_host::installation::syntax::parse_environment_file;
 
+use crate::cli::logs;
 use crate::cli::run::RunSettings;
 use crate::cli::service::{self, SETTINGS_FILE, UNIT, on_host};
-use crate::cli::variables::{clean, variable};
+use crate::cli::setting::{Setting, variable_of};
+use crate::cli::variables::clean;
 
 pub(super) const TEMPLATE: &str =
     include_str!("../../../../packaging/agent/quorate-backup-agent.default");
-/// The global flags that affect `run`.
-const LOG_FLAGS: [&str; 2] = ["log-format", "log-level"];
 
 /// The names of all flags that `setup` saves.
 pub(super) fn flags() -> Vec<String> {
     let command = RunSettings::augment_args(Command::new("run"));
     let own = command.get_arguments().filter_map(|arg| arg.get_long());
-    let own = own.chain(LOG_FLAGS).map(str::to_owned);
+    // Of the global flags, only those of the log affect `run`.
+    let own = own.map(str::to_owned).chain(logs::FLAGS.map(Setting::name));
     ConnectionFlags::saved_names().into_iter().chain(own).collect()
 }
 
@@ -46,7 +47,7 @@ impl Settings {
     pub fn of_service(service: &ServiceSettings) -> Result<Settings> {
         let variables = service::own_variables(service)?;
         let has_flags = service.command.iter().any(|word| word.starts_with("--"));
-        if has_flags || variables.contains_key(&variable("config")) {
+        if has_flags || variables.contains_key(&Setting::Config.variable()) {
             return Err(BackupError::refused(
                 format!("{UNIT} has flags or a config file, but setup edits only {SETTINGS_FILE}"),
                 format!(
@@ -59,29 +60,40 @@ impl Settings {
 
     pub fn of_variables(variables: &BTreeMap<String, String>) -> Settings {
         let value =
-            |flag: String| variables.get(&variable(&flag)).map(|value| (flag, value.clone()));
+            |flag: String| variables.get(&variable_of(&flag)).map(|value| (flag, value.clone()));
         Settings(flags().into_iter().filter_map(value).collect())
     }
 
-    pub fn get(&self, flag: &str) -> Option<&str> {
+    pub fn get(&self, flag: Setting) -> Option<&str> {
+        self.get_by_name(&flag.name())
+    }
+
+    /// For a name that comes from the tree.
+    pub fn get_by_name(&self, flag: &str) -> Option<&str> {
         self.0.get(flag).map(String::as_str)
     }
 
     /// An empty value unsets the flag.
-    pub fn set(&mut self, flag: &str, value: impl Into<String>) {
+    pub fn set(&mut self, flag: Setting, value: impl Into<String>) {
+        self.set_by_name(&flag.name(), value);
+    }
+
+    pub fn set_by_name(&mut self, flag: &str, value: impl Into<String>) {
         match value.into() {
             value if value.is_empty() => self.0.remove(flag),
             value => self.0.insert(flag.to_owned(), value),
         };
     }
 
-    pub fn set_path(&mut self, flag: &str, path: Option<&Path>) {
-        let absolute = path.and_then(|path| std::path::absolute(path).ok());
-        self.set(flag, absolute.unwrap_or_default().display().to_string());
+    pub fn unset(&mut self, flags: &[Setting]) {
+        for flag in flags {
+            self.set(*flag, "");
+        }
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(flag, value)| (flag.as_str(), value.as_str()))
+    pub fn set_path(&mut self, flag: Setting, path: Option<&Path>) {
+        let absolute = path.and_then(|path| std::path::absolute(path).ok());
+        self.set(flag, absolute.unwrap_or_default().display().to_string());
     }
 
     /// Parses a group of flags from the settings, as the service will.
@@ -90,7 +102,7 @@ impl Settings {
         let command = command.mut_args(|arg| arg.env(None::<&str>));
         let words = command.get_arguments().filter_map(|arg| {
             let flag = arg.get_long()?;
-            Some(format!("--{flag}={}", clean(arg, self.get(flag)?)))
+            Some(format!("--{flag}={}", clean(arg, self.get_by_name(flag)?)))
         });
         let words = Vec::from_iter(words);
         let parsed =

@@ -15,12 +15,16 @@ use super::s3_access::{self, CA_FILE, ENDPOINT, KeyAnswer, REGION};
 use super::{aws, sandbox};
 use crate::cli::flags::StoreFlags;
 use crate::cli::saved_access::SavedAccess;
+use crate::cli::setting::Setting;
 
-/// The names of the two flags for the S3 key files.
-pub(super) const KEY_ID: &str = "s3-access-key-id-file";
-pub(super) const SECRET_KEY: &str = "s3-secret-access-key-file";
-pub(super) const STORE_FLAGS: [&str; 6] =
-    ["store", CA_FILE.flag, ENDPOINT.flag, REGION.flag, KEY_ID, SECRET_KEY];
+pub(super) const STORE_FLAGS: [Setting; 6] = [
+    Setting::Store,
+    CA_FILE.flag,
+    ENDPOINT.flag,
+    REGION.flag,
+    Setting::S3AccessKeyIdFile,
+    Setting::S3SecretAccessKeyFile,
+];
 /// The name of the object that is written to test write access to the store.
 const PROBE: &str = "setup-check";
 
@@ -42,7 +46,7 @@ pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
     };
     let was_encrypted = Box::pin(follow_encryption(dialogue)).await;
     ask_encryption(dialogue)?;
-    if was_encrypted && dialogue.settings.get("encrypt-to").is_none() {
+    if was_encrypted && dialogue.settings.get(Setting::EncryptTo).is_none() {
         let text = "this cluster's backups are encrypted, but those from this host will not be. To encrypt them, pass --encrypt-to.";
         dialogue.report.warn(text.to_owned());
     }
@@ -52,7 +56,9 @@ pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
 /// On a new host, keeps the encryption of the cluster's newest backup, if the operator has shown that its key is not lost.
 /// Returns whether that backup is encrypted.
 async fn follow_encryption(dialogue: &mut Dialogue) -> bool {
-    if dialogue.saved.get("store").is_some() || dialogue.settings.get("encrypt-to").is_some() {
+    if dialogue.saved.get(Setting::Store).is_some()
+        || dialogue.settings.get(Setting::EncryptTo).is_some()
+    {
         return false;
     }
     // A directory store may not exist yet.
@@ -65,28 +71,30 @@ async fn follow_encryption(dialogue: &mut Dialogue) -> bool {
     };
     let keys = dialogue.settings.parse::<StoreFlags>().and_then(|flags| flags.keys());
     if keys.is_ok_and(|keys| keys.identities().iter().any(|own| recipients.contains(own))) {
-        dialogue.settings.set("encrypt-to", recipients.join(","));
+        dialogue.settings.set(Setting::EncryptTo, recipients.join(","));
     }
     true
 }
 
 pub(super) fn ask_encryption(dialogue: &mut Dialogue) -> Result<()> {
     loop {
-        let previous = dialogue.settings.get("encrypt-to").filter(|keys| keys.starts_with("age1"));
+        let previous =
+            dialogue.settings.get(Setting::EncryptTo).filter(|keys| keys.starts_with("age1"));
         let previous = previous.unwrap_or_default().to_owned();
         let question = "Encrypt backups to this age public key (age1…)";
-        dialogue.ask("encrypt-to", question, Some("none"))?;
+        dialogue.ask(Setting::EncryptTo, question, Some("none"))?;
         let flags = dialogue.settings.parse::<StoreFlags>();
         let Err(error) = flags.and_then(|flags| flags.keys()) else { return Ok(()) };
-        dialogue.retry(error, &["encrypt-to"])?;
+        dialogue.retry(error, &[Setting::EncryptTo])?;
         // The wrong answer may be a private key, which must not be shown as the default.
-        dialogue.settings.set("encrypt-to", previous);
+        dialogue.settings.set(Setting::EncryptTo, previous);
     }
 }
 
 async fn ask_and_check(dialogue: &mut Dialogue, has_read_aws: &mut bool) -> Result<Vec<PathBuf>> {
-    dialogue.ask("store", "Store for the backups (s3://BUCKET/PREFIX or /DIRECTORY)", None)?;
-    let Some(mut urls) = dialogue.settings.get("store").map(str::to_owned) else {
+    let question = "Store for the backups (s3://BUCKET/PREFIX or /DIRECTORY)";
+    dialogue.ask(Setting::Store, question, None)?;
+    let Some(mut urls) = dialogue.settings.get(Setting::Store).map(str::to_owned) else {
         return Err(BackupError::configuration("no store is set", "Pass --store URL."));
     };
     // Save a path as a URL, because earlier versions of the agent accept only URLs.
@@ -94,7 +102,7 @@ async fn ask_and_check(dialogue: &mut Dialogue, has_read_aws: &mut bool) -> Resu
         urls = format!("file://{urls}");
     }
     // An invalid answer must not become the default.
-    dialogue.settings.set("store", "");
+    dialogue.settings.set(Setting::Store, "");
     let stores: StoreList = urls.parse()?;
     let directories: Vec<_> = stores.directories().cloned().collect();
     // Earlier warnings were about a store that has been rejected.
@@ -102,10 +110,10 @@ async fn ask_and_check(dialogue: &mut Dialogue, has_read_aws: &mut bool) -> Resu
     directories
         .iter()
         .try_for_each(|directory| check_directory(directory, &mut dialogue.report))?;
-    dialogue.settings.set("store", &urls);
+    dialogue.settings.set(Setting::Store, &urls);
     if directories.len() == stores.0.len() {
         // Directory stores need no S3 keys, so do not save those of an earlier answer.
-        [KEY_ID, SECRET_KEY].into_iter().for_each(|flag| dialogue.settings.set(flag, ""));
+        dialogue.settings.unset(&Setting::S3_KEY_FILES);
     } else {
         if !std::mem::replace(has_read_aws, true) {
             aws::adopt(dialogue).await?;
@@ -120,7 +128,7 @@ async fn ask_and_check(dialogue: &mut Dialogue, has_read_aws: &mut bool) -> Resu
 pub(super) fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
     dialogue.ask_shared(&ENDPOINT)?;
     dialogue.ask_shared(&REGION)?;
-    if dialogue.given.get(KEY_ID).is_some() {
+    if dialogue.given.get(Setting::S3AccessKeyIdFile).is_some() {
         return Ok(());
     }
     withhold_saved_keys(dialogue)?;
@@ -130,10 +138,11 @@ pub(super) fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
     if let Some(origin @ (KeyOrigin::Variables | KeyOrigin::Profile(_))) = &dialogue.key_origin {
         dialogue.report.ui.note(format!("Found {origin}."));
     }
-    match s3_access::ask_keys(&dialogue.report.ui, dialogue.settings.get(KEY_ID).is_some())? {
+    let has_keys = dialogue.settings.get(Setting::S3AccessKeyIdFile).is_some();
+    match s3_access::ask_keys(&dialogue.report.ui, has_keys)? {
         KeyAnswer::Unchanged => {}
         KeyAnswer::InstanceRole => {
-            [KEY_ID, SECRET_KEY].into_iter().for_each(|flag| dialogue.settings.set(flag, ""));
+            dialogue.settings.unset(&Setting::S3_KEY_FILES);
             dialogue.key_origin = None;
         }
         KeyAnswer::Typed(keys) => dialogue.set_keys(&keys, KeyOrigin::Typed)?,
@@ -146,18 +155,18 @@ fn withhold_saved_keys(dialogue: &mut Dialogue) -> Result<()> {
     let Dialogue { settings, saved, key_origin: None, unused_keys, .. } = dialogue else {
         return Ok(());
     };
-    if saved.get(KEY_ID).is_none() {
+    if saved.get(Setting::S3AccessKeyIdFile).is_none() {
         return Ok(());
     }
     // An earlier answer may have had another endpoint.
-    for flag in [KEY_ID, SECRET_KEY] {
+    for flag in Setting::S3_KEY_FILES {
         settings.set(flag, saved.get(flag).unwrap_or_default());
     }
     let access = SavedAccess::of(saved);
     let buckets = settings.parse::<StoreFlags>()?.buckets()?;
     *unused_keys = None;
     if buckets.iter().any(|(_, options)| access.forbids(options)) {
-        [KEY_ID, SECRET_KEY].into_iter().for_each(|flag| settings.set(flag, ""));
+        settings.unset(&Setting::S3_KEY_FILES);
         *unused_keys = Some(access.describe_unused());
     }
     Ok(())
@@ -176,7 +185,7 @@ async fn check_buckets(dialogue: &mut Dialogue, n_buckets: usize, may_write: boo
         if n_buckets == 1 && !access.as_ref().is_err_and(BackupError::is_retryable) {
             let required = s3_access::newly_required(&store, &adopted).await;
             if !required.is_empty() {
-                required.iter().for_each(|new| settings.set(new.flag, &new.value));
+                required.iter().for_each(|new| settings.set_by_name(new.flag, &new.value));
                 adopted.extend(required);
                 continue;
             }

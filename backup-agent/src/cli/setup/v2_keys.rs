@@ -6,8 +6,7 @@ use quorate_backup::error::{BackupError, Result};
 
 use super::dialogue::{Dialogue, ask_yes_or_no};
 use crate::cli::flags::BackupFlags;
-
-const FLAG: &str = "ignore-v2-keys";
+use crate::cli::setting::Setting;
 
 pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<()> {
     if !dialogue.has_v2_keys || dialogue.settings.parse::<BackupFlags>()?.ignore_v2_keys {
@@ -22,11 +21,11 @@ pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<()> {
     let question = "This cluster has v2 keys, which etcd leaves out of its snapshots. A restore would lose them.\n\
         Back up the cluster without its v2 keys?";
     if dialogue.is_interactive && ask_yes_or_no(&dialogue.report.ui, question, None)? {
-        dialogue.settings.set(FLAG, "true");
+        dialogue.settings.set(Setting::IgnoreV2Keys, "true");
         return Ok(());
     }
     Err(BackupError::refused(
         "backups would lack the cluster's v2 keys, because etcd leaves them out of its snapshots",
-        format!("To back up the cluster without them, pass --{FLAG}."),
+        "To back up the cluster without them, pass --ignore-v2-keys.",
     ))
 }
