@@ -8,6 +8,8 @@ use super::profile::ProfileError;
 use super::target::TargetError;
 use crate::error::Error;
 
+pub(super) type Result<T> = std::result::Result<T, ConnectionError>;
+
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectionError {
     #[error("no password was given for --user {0}")]

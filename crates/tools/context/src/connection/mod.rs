@@ -6,12 +6,15 @@
 //! Where two of these are shown to be different clusters, and the user may have meant either, the command refuses.
 //!
 //! ```text
-//! flags ─► sources (merge) ─► choice ─► client Config
+//! flags ─► sources (merge) ─► choice ─► chosen ─► client Config
 //!                             ├─ target     this host's member
-//!                             └─ identity   are two addresses one cluster?
+//!                             ├─ identity   are two addresses one cluster?
+//!                             ├─ service    may the command use the service's store?
+//!                             └─ recovery   may it work on this host's member?
 //! ```
 
 mod choice;
+mod chosen;
 mod config;
 mod discovery;
 mod error;
@@ -19,10 +22,13 @@ mod flags;
 mod identity;
 mod merge;
 mod profile;
+mod recovery;
+mod service;
 mod sources;
 mod target;
 
-pub use choice::{Chosen, Connection, Intent};
+pub use choice::Connection;
+pub use chosen::{Chosen, Intent};
 pub use discovery::{Discovered, discover};
 pub use error::ConnectionError;
 pub use flags::{ConnectionFlags, DEFAULT_ENDPOINT, EtcdctlFlags, HEADING, OwnFlags, Secret};

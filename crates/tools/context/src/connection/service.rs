@@ -1,0 +1,91 @@
+//! Keeps the backup service's store and login with the service's cluster.
+
+use quorate_client::Config;
+use quorate_cluster::connection::includes;
+
+use super::choice::Connection;
+use super::chosen::{Chosen, Intent, detect, resolve};
+use super::error::Result;
+use super::identity::cluster_id;
+use super::sources::{Origin, Service};
+use super::target::members_urls;
+
+impl Connection {
+    /// Applies the service's connection settings to a command that works on this host's cluster, whatever is named.
+    pub fn use_service(&mut self) {
+        self.has_service_settings = true;
+    }
+
+    /// Decides whether the command may use the service's store, which it may only with the service's cluster. The service's login
+    /// goes only to addresses that the service itself knows. The error describes the other cluster.
+    pub async fn join_service(&mut self) -> std::result::Result<(), String> {
+        let service = self.sources.service.clone().unwrap_or_default();
+        if self.sources.origin() == Origin::Host {
+            self.use_service();
+            return Ok(());
+        }
+        // The command itself reports that.
+        let Ok(named) = self.resolve_named().await else {
+            self.unidentified = Some("its address is unknown".to_owned());
+            return Ok(());
+        };
+        let saved = cluster_of_service(service).await;
+        if let Ok(saved) = &saved
+            && is_within(&named, saved).await
+        {
+            self.use_service();
+            return Ok(());
+        }
+        let own = saved.map(|saved| saved.lenient_config()).unwrap_or(Config::new([""; 0]));
+        let named_config = named.lenient_config();
+        match tokio::join!(cluster_id(&named_config), cluster_id(&own)) {
+            (Ok(named), Ok(own)) if named == own => Ok(()),
+            // In an outage, the store is needed most, and nothing can be mixed up with a cluster that is never reached.
+            (Err(cause), _) => {
+                self.unidentified = Some(cause);
+                Ok(())
+            }
+            (Ok(_), Ok(_)) => Err(format!("{} is another cluster", named.describe())),
+            (Ok(_), Err(_)) => Err(format!(
+                "its cluster does not respond, and {} may be another",
+                named.describe()
+            )),
+        }
+    }
+
+    /// For `setup`: only a flag or a profile moves the service to another cluster, and never a variable of etcdctl.
+    pub async fn require_same_as_service(&self) -> Result<()> {
+        let service = self.sources.service.as_ref().filter(|it| it.flags.names_cluster());
+        let (Origin::EtcdctlVariables, Some(service)) = (self.sources.origin(), service) else {
+            return Ok(());
+        };
+        let saved = resolve(Origin::Service, service.flags.clone()).await;
+        match (self.resolve_named().await, saved) {
+            (Ok(named), Ok(saved)) => named.require_same_as(&saved).await,
+            _ => Ok(()),
+        }
+    }
+}
+
+async fn cluster_of_service(service: Service) -> Result<Chosen> {
+    if service.flags.names_cluster() {
+        resolve(Origin::Service, service.flags).await
+    } else {
+        detect(service.flags, Intent::Use).await
+    }
+}
+
+/// Whether each named address is one of the service's, or belongs to a member on this host that the service uses.
+async fn is_within(named: &Chosen, service: &Chosen) -> bool {
+    let endpoints = named.lenient_config().endpoints;
+    let mut known = service.urls();
+    if endpoints.iter().all(|url| includes(&known, url)) {
+        return true;
+    }
+    for urls in members_urls().await {
+        if urls.iter().any(|url| includes(&service.urls(), url)) {
+            known.extend(urls);
+        }
+    }
+    endpoints.iter().all(|url| includes(&known, url))
+}
