@@ -5,7 +5,7 @@
 //! ```
 //!
 //! `line` finds the command among the arguments. `tree` defines every command and flag. `run` parses the line, merges the
-//! settings, and has the one `match` that starts a command.
+//! settings, and has the one `match` that starts a command. `plugin` parses a line for `kubectl quorate`.
 
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
@@ -14,6 +14,7 @@ mod doctor;
 mod generate;
 mod host_operation;
 mod line;
+mod plugin;
 mod run;
 mod tree;
 
@@ -36,6 +37,8 @@ fn main() -> ExitCode {
         Some(Alias::BackupAgent) => run::run(line::of_agent(arguments)),
         Some(Alias::Etcdctl) => quorate_ctl::run_as(Name::Etcdctl, arguments),
         Some(Alias::Etcdutl) => quorate_ctl::run_as(Name::Etcdutl, arguments),
-        Some(Alias::KubectlPlugin) => kubectl_quorate::run(arguments),
+        Some(Alias::KubectlPlugin) => {
+            kubectl_quorate::run(&tree::build(), arguments, plugin::describe)
+        }
     }
 }

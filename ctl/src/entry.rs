@@ -62,6 +62,11 @@ pub fn parse(tree: &Command, words: &[OsString], ui: &Ui) -> Result<ArgMatches> 
     cli::parse_in_tree(tree, words, ui).map_err(|error| show(error, ui))
 }
 
+/// Like [`parse`], but ignores the environment.
+pub fn parse_typed(tree: &Command, words: &[OsString], ui: &Ui) -> Result<ArgMatches> {
+    cli::parse_typed(tree, words).map_err(|error| show(error, ui))
+}
+
 /// Runs a command of `quorate ctl`. `words` start with `ctl`.
 pub fn run(cli: Cli, words: &[OsString], context: &Context) -> Result<()> {
     context.ui.show_library_progress();

@@ -12,6 +12,7 @@
 
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+mod access;
 mod cli;
 mod command;
 mod connect;
@@ -24,8 +25,9 @@ mod offline;
 mod print;
 mod v2;
 
+pub use access::Access;
 pub use cli::{Cli, with_go_syntax};
-pub use entry::{Name, parse, run, run_as, run_v2_if_selected};
+pub use entry::{Name, parse, parse_typed, run, run_as, run_v2_if_selected};
 pub use failure::exit::BAD_ARGS;
 
 const CTL: &str = "etcdctl";

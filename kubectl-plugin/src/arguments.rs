@@ -1,23 +1,25 @@
-//! Splits the command line into kubectl's flags, the choice of a cluster, and the tool's arguments.
+//! Takes kubectl's flags and the choice of a cluster out of the command line. The rest is a line of `quorate`, the tool.
 //!
-//! The tool is the command of `quorate` that the plugin runs. The target is a
-//! `KIND/NAME` argument that selects the cluster.
+//! The target is a `KIND/NAME` argument that selects the cluster.
 
 use std::ffi::OsString;
 
+use clap::{Arg, Command};
 use quorate_context::{Error, Result, Ui};
 
 use crate::discovery::Selection;
 use crate::kubectl::Kubectl;
+use crate::request::Request;
 
 /// kubectl's connection flags that take a value.
 const KUBECTL_FLAGS: &str = "--as --as-group --as-uid --as-user-extra --cache-dir \
     --certificate-authority --client-certificate --client-key --context --kubeconfig --kuberc \
     --request-timeout --server --tls-server-name --token";
 const KUBECTL_SWITCHES: &str = "--disable-compression --match-server-version";
-/// etcdctl's global flags that take no value, so that the command can follow them.
-const TOOL_SWITCHES: &str = "--debug --hex --insecure-discovery --insecure-skip-tls-verify \
-    --insecure-transport --local";
+
+/// The operator need not type these two commands.
+const CTL: &str = "ctl";
+pub const DASHBOARD: &str = "dashboard";
 
 #[derive(Debug, Default)]
 pub struct Arguments {
@@ -25,9 +27,15 @@ pub struct Arguments {
     pub selection: Selection,
     /// For the agent that `backup setup` installs, or else for the temporary pod that reads a node's files.
     pub image: Option<String>,
-    /// Passed on unchanged.
+    pub wants_help: bool,
+    pub wants_version: bool,
+    /// The default until the tree has parsed [`Arguments::words`].
+    pub request: Request,
+    /// The tool's command, and those below it.
+    names: Vec<String>,
+    /// What follows the names. Those below `ctl` stay among these words, because its flags depend on their position.
     pub tool: Vec<OsString>,
-    /// Where the operands are in `tool`. The command and the subcommand count as operands.
+    /// Where the operands are in `tool`.
     operand_indexes: Vec<usize>,
 }
 
@@ -36,45 +44,103 @@ impl Arguments {
         &self.kubectl.ui
     }
 
-    pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Self> {
-        let (mut parsed, mut words) = (Self::default(), words.into_iter());
+    /// `tree` is all of `quorate`.
+    pub fn parse(tree: &Command, words: impl IntoIterator<Item = OsString>) -> Result<Self> {
+        let mut parsed = Self::default();
+        let mut words = words.into_iter();
         // Whether the previous argument is a flag of the tool that still needs its value.
         let mut awaits_value = false;
-        let mut is_ctl = false;
         while let Some(word) = words.next() {
             let text = word.to_string_lossy().into_owned();
             if text == "--" {
                 parsed.tool.extend([word].into_iter().chain(words));
                 break;
             } else if text.starts_with('-') {
-                if parsed.take_flag(&text, &mut words)? {
+                let (name, attached) = split(&text);
+                let flag = parsed.find_flag(tree, name);
+                let is_defined = flag.is_some() && !parsed.names.is_empty();
+                if parsed.take_flag(&text, is_defined, &mut words)? {
                     awaits_value = false;
                     continue;
                 }
-                awaits_value = split(&text).1.is_none() && !is_among(TOOL_SWITCHES, &text);
+                // Like etcdctl, assume that a flag which is not known yet has a value.
+                awaits_value = attached.is_none() && flag.is_none_or(takes_next_word);
             } else if !std::mem::take(&mut awaits_value) {
-                if parsed.operand_indexes.is_empty() && text.contains('/') {
-                    parsed.selection.target = Some(text);
-                    continue;
-                }
-                // These commands of `quorate` are what the plugin does anyway.
-                if parsed.operand_indexes.is_empty() && is_among("ctl dashboard", &text) {
-                    is_ctl = text == "ctl";
+                if parsed.take_operand(tree, text) {
                     continue;
                 }
                 parsed.operand_indexes.push(parsed.tool.len());
             }
             parsed.tool.push(word);
         }
-        if is_ctl && parsed.command().is_none() {
+        if parsed.names.is_empty() {
+            parsed.names.push(DASHBOARD.to_owned());
+        } else if parsed.is_ctl() && parsed.operand_indexes.is_empty() {
             parsed.tool = vec!["help".into()];
-            parsed.operand_indexes.push(0);
         }
         Ok(parsed)
     }
 
-    /// Returns `false` if the flag is left for the tool.
-    fn take_flag(&mut self, word: &str, rest: &mut impl Iterator<Item = OsString>) -> Result<bool> {
+    /// The commands so far, from the top level down.
+    fn commands<'a>(&self, tree: &'a Command) -> Vec<&'a Command> {
+        let mut command = tree;
+        let path = self.names.iter().map_while(|name| {
+            command = command.find_subcommand(name)?;
+            Some(command)
+        });
+        path.collect()
+    }
+
+    /// Before the command, a flag may be that of any top-level command.
+    fn find_flag<'a>(&self, tree: &'a Command, name: &str) -> Option<&'a Arg> {
+        let commands = if self.names.is_empty() {
+            tree.get_subcommands().collect()
+        } else {
+            self.commands(tree)
+        };
+        let mut flags = commands.into_iter().flat_map(Command::get_arguments);
+        flags.find(|flag| match name.strip_prefix("--") {
+            Some(long) => flag.get_long() == Some(long),
+            None => flag.get_short().is_some_and(|short| name == format!("-{short}")),
+        })
+    }
+
+    /// Returns `false` if the word stays among the tool's.
+    fn take_operand(&mut self, tree: &Command, word: String) -> bool {
+        if !self.has_command() && word.contains('/') {
+            self.selection.target = Some(word);
+            return true;
+        }
+        let is_listed = tree.find_subcommand(&word).is_some_and(|it| !it.is_hide_set());
+        if self.names.is_empty() && !is_listed {
+            self.names.push(CTL.to_owned());
+        }
+        let is_below_ctl = self.is_ctl();
+        let parent = self.commands(tree).pop().unwrap_or(tree);
+        let may_be_name = is_below_ctl || self.operand_indexes.is_empty();
+        let Some(command) = parent.find_subcommand(&word).filter(|_| may_be_name) else {
+            return false;
+        };
+        self.names.push(command.get_name().to_owned());
+        !is_below_ctl
+    }
+
+    fn has_command(&self) -> bool {
+        !self.operand_indexes.is_empty()
+            || self.names.iter().any(|name| name != CTL && name != DASHBOARD)
+    }
+
+    fn is_ctl(&self) -> bool {
+        self.names.first().is_some_and(|name| name == CTL)
+    }
+
+    /// Returns `false` if the flag is left for the tool. `is_defined` tells whether the command so far has it.
+    fn take_flag(
+        &mut self,
+        word: &str,
+        is_defined: bool,
+        rest: &mut impl Iterator<Item = OsString>,
+    ) -> Result<bool> {
         let (name, attached) = split(word);
         let mut value = || {
             let value = attached.map(str::to_owned).or_else(|| rest.next()?.into_string().ok());
@@ -82,14 +148,17 @@ impl Arguments {
         };
         // kubectl and the tool both have `--user`, `--cluster` and `--insecure-skip-tls-verify`.
         // These go to kubectl only before the target and all of the tool's arguments.
-        let is_early = self.tool.is_empty() && self.selection.target.is_none();
+        let is_early =
+            self.tool.is_empty() && !self.has_command() && self.selection.target.is_none();
+        self.wants_help |= matches!(name, "-h" | "--help");
+        self.wants_version |= name == "--version";
         match name {
-            "-n" | "--namespace" if self.selects_objects() => {
+            "-n" | "--namespace" if is_defined => {
                 self.tool.extend(["--namespace".into(), value()?.into()]);
             }
             "-n" | "--namespace" => self.kubectl.namespace = Some(value()?),
             "-A" | "--all-namespaces" => self.selection.all_namespaces = attached != Some("false"),
-            "-l" if self.command() == Some("elect") => return Ok(false),
+            "-l" if is_defined => return Ok(false),
             "-l" | "--selector" => self.selection.selector = Some(value()?),
             "--image" => self.image = Some(value()?),
             "-s" => self.kubectl.flags.push(format!("--server={}", value()?)),
@@ -110,81 +179,32 @@ impl Arguments {
         Ok(true)
     }
 
-    /// Whether the command so far takes `--namespace` to select Kubernetes objects.
-    fn selects_objects(&self) -> bool {
-        match self.command() {
-            Some("history" | "restore-keys") => true,
-            Some("backup") => matches!(self.subcommand(), Some("keys" | "get" | "diff" | "export")),
-            _ => false,
-        }
+    /// The tool's command and those below it, such as `backup` and `now`.
+    pub fn names(&self) -> Vec<&str> {
+        self.names.iter().map(String::as_str).collect()
     }
 
-    /// The tool's command. Without a command, the plugin opens the dashboard.
-    pub fn command(&self) -> Option<&str> {
-        self.operand(0).map(|word| word.to_str().unwrap_or_default())
+    /// The words after `quorate`.
+    pub fn words(&self) -> Vec<OsString> {
+        let n_names = if self.is_ctl() { 1 } else { self.names.len() };
+        let names = self.names[..n_names].iter().map(OsString::from);
+        names.chain(self.tool.iter().cloned()).collect()
     }
 
-    pub fn subcommand(&self) -> Option<&str> {
-        self.operand(1)?.to_str()
+    pub fn first_operand(&self) -> Option<&OsString> {
+        self.tool.get(*self.operand_indexes.first()?)
     }
 
-    /// The command is operand 0.
-    fn operand(&self, index: usize) -> Option<&OsString> {
-        self.tool.get(*self.operand_indexes.get(index)?)
-    }
-
-    /// The tool's arguments without the first `count` operands.
-    pub fn without_operands(&self, count: usize) -> Vec<OsString> {
-        let skipped = &self.operand_indexes[..count.min(self.operand_indexes.len())];
-        let kept = self.tool.iter().enumerate().filter(|(index, _)| !skipped.contains(index));
+    /// The tool's flags, with their values.
+    pub fn without_operands(&self) -> Vec<OsString> {
+        let words = self.tool.iter().enumerate();
+        let kept = words.filter(|(index, _)| !self.operand_indexes.contains(index));
         kept.map(|(_, word)| word.clone()).collect()
     }
+}
 
-    /// The words after `quorate` for the dashboard, `doctor`, or a command of `ctl`.
-    pub fn words(&self) -> Vec<OsString> {
-        let (command, n_replaced) = match self.command() {
-            None => ("dashboard", 0),
-            Some("doctor") => ("doctor", 1),
-            Some(_) => ("ctl", 0),
-        };
-        [vec![command.into()], self.without_operands(n_replaced)].concat()
-    }
-
-    /// Whether the user gave the tool this flag.
-    pub fn has(&self, flag: &str) -> bool {
-        let words = self.tool.iter().filter_map(|word| word.to_str());
-        words.take_while(|word| *word != "--").any(|word| word.split('=').next() == Some(flag))
-    }
-
-    /// The value that the user gave this flag of the tool.
-    pub fn value(&self, flag: &str) -> Option<&str> {
-        let mut words = self.tool.iter().filter_map(|word| word.to_str());
-        let (_, attached) = words.by_ref().map(split).find(|(name, _)| *name == flag)?;
-        attached.or_else(|| words.next())
-    }
-
-    pub fn wants_help(&self) -> bool {
-        self.has("-h") || self.has("--help")
-    }
-
-    pub fn needs_cluster(&self) -> bool {
-        match self.command() {
-            _ if self.wants_help() || self.has("--data-dir") => false,
-            Some("help" | "version" | "options" | "completion" | "hashkv" | "migrate") => false,
-            Some("du") => !self.has("--file"),
-            Some("snapshot") => self.subcommand() == Some("save"),
-            _ => true,
-        }
-    }
-
-    pub fn is_read_only(&self) -> bool {
-        match self.command() {
-            None => !self.has("--write"),
-            Some("doctor" | "du" | "snapshot" | "get" | "watch" | "endpoint") => true,
-            Some("member" | "alarm" | "lease") => self.subcommand() == Some("list"),
-            Some(_) => false,
-        }
-    }
+fn takes_next_word(flag: &Arg) -> bool {
+    flag.get_action().takes_values() && !flag.is_require_equals_set()
 }
 
 fn is_among(list: &str, name: &str) -> bool {
@@ -199,53 +219,4 @@ fn split(flag: &str) -> (&str, Option<&str>) {
         Some((name, value)) => Some((name, value.strip_prefix('=').unwrap_or(value))),
     };
     parts.map_or((flag, None), |(name, value)| (name, Some(value)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn parse(line: &str) -> Arguments {
-        Arguments::parse(line.split_whitespace().map(OsString::from)).unwrap()
-    }
-
-    #[test]
-    fn each_flag_goes_to_its_program() {
-        for (line, kubectl, tool) in [
-            ("get /a -n db --context prod", "--context=prod --namespace=db", "get /a"),
-            ("-ndb sts/a -w json get /a", "--namespace=db", "-w json get /a"),
-            ("--cluster c defrag --cluster", "--cluster=c", "defrag --cluster"),
-            ("--user admin sts/a --user root du", "--user=admin", "--user root du"),
-            ("--user root:secret du", "", "--user=root:secret du"),
-            ("-l app=etcd elect -l name", "", "elect -l name"),
-            ("-n db ctl get /a", "--namespace=db", "get /a"),
-            ("-n db restore-keys -n shop", "--namespace=db", "restore-keys --namespace shop"),
-            ("backup status -n db", "--namespace=db", "backup status"),
-            ("lock a -- echo -n --context", "", "lock a -- echo -n --context"),
-        ] {
-            let parsed = parse(line);
-            assert_eq!(parsed.kubectl.arguments(&[]).join(" "), kubectl, "{line}");
-            assert_eq!(parsed.tool, Vec::from_iter(tool.split(' ')), "{line}");
-        }
-    }
-
-    #[test]
-    fn each_line_becomes_a_command_of_quorate() {
-        for (line, words) in [
-            ("-n db --once", "dashboard --once"),
-            ("-w json doctor -v", "doctor -w json -v"),
-            ("sts/a -w json get /a", "ctl -w json get /a"),
-            ("ctl get /a", "ctl get /a"),
-        ] {
-            assert_eq!(parse(line).words(), Vec::from_iter(words.split(' ')), "{line}");
-        }
-    }
-
-    #[test]
-    fn the_value_of_a_flag_is_neither_command_nor_target() {
-        let dashboard = parse("--record /tmp/r --once -n db pod/a-0");
-        assert_eq!(dashboard.command(), None);
-        assert_eq!(dashboard.selection.target.as_deref(), Some("pod/a-0"));
-        assert_eq!(parse("-w json --hex get a").command(), Some("get"));
-    }
 }

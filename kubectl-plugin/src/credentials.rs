@@ -44,7 +44,8 @@ impl Credentials {
         let settings = &Settings::of(&member.pod, &objects);
         let mut search = Search { kubectl, pod: &member.pod, settings, objects, arguments };
         let mut found = Self::default();
-        if !arguments.has("--user") && !arguments.has("--auth-jwt-token") {
+        let typed = &arguments.request.connection.etcdctl;
+        if typed.user.is_none() && typed.auth_jwt_token.is_none() {
             let hint = "to log in yourself, pass --user NAME after the command";
             found.flags = search.password_flags().await.map_err(|error| error.hint(hint))?;
         }
@@ -102,7 +103,8 @@ impl Search<'_> {
     /// ConfigMaps if all are stored there, and otherwise with `kubectl exec`.
     async fn tls_files(&mut self, ui: &Ui) -> Result<Vec<(&'static str, File)>> {
         let mut paths = tls_paths(self.pod, self.settings);
-        paths.retain(|(flag, _)| !self.arguments.has(&format!("--{flag}")));
+        let typed = self.arguments.request.connection.settings();
+        paths.retain(|(flag, _)| typed.iter().all(|(name, _)| name != flag));
         if !paths.iter().all(|(_, path)| matches!(source(self.pod, path), Source::Object(..))) {
             let image = self.arguments.image.as_deref();
             return pod_files::read(self.kubectl, self.pod, &paths, image).await;

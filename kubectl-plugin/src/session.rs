@@ -18,6 +18,7 @@ use crate::discovery::{BACKUP_URL_VARIABLE, Cluster};
 use crate::down_pods::DownPods;
 use crate::process::{self, Group};
 use crate::relay::Relay;
+use crate::request::Usage;
 use crate::volumes::Objects;
 
 /// Flags whose variables are removed from the tools' environment, because the user set them for
@@ -48,8 +49,7 @@ impl Session {
         })?;
         let tool_args = args_if_dialling_outside(arguments);
         let relay = Arc::new(Relay::new(&kubectl, cluster, &members, &group, tool_args));
-        // The dashboard and `doctor` also probe the peer ports and the backup agent.
-        let is_audit = matches!(arguments.command(), None | Some("doctor"));
+        let is_audit = arguments.request.usage == Usage::Audit;
         let credentials = Credentials::find(&kubectl, &members[0], objects.clone(), arguments);
         let (credentials, opened) = tokio::join!(credentials, relay.open(is_audit));
         let Credentials { mut flags, files } = credentials?;
@@ -65,8 +65,7 @@ impl Session {
                 flags.push((flag, TIMEOUT.into()));
             }
         }
-        // etcdctl rejects a flag whose variable is also set.
-        flags.retain(|(flag, _)| !arguments.has(&format!("--{flag}")));
+        // The operator's own flags win over these variables.
         let flags =
             flags.into_iter().map(|(flag, value)| (variable("ETCDCTL", flag), value.into()));
         let mut variables = Vec::from_iter(flags);
@@ -76,7 +75,7 @@ impl Session {
         variables.extend(cluster.backup_url().map(|url| (BACKUP_URL_VARIABLE.into(), url.into())));
         let failure = cluster.backup_agent.as_ref().and_then(|agent| agent.failure());
         variables.extend(failure.map(|why| ("QUORATE_KUBECTL_BACKUP_FAILURE".into(), why.into())));
-        let keeps_password = arguments.has("--user");
+        let keeps_password = arguments.request.connection.etcdctl.user.is_some();
         Ok(Self { variables, keeps_password, group, _socket_dir: dir })
     }
 
@@ -109,7 +108,8 @@ impl Session {
 
 /// Lets the user's flags decide on TLS for the members whose settings are unknown.
 fn settle_scheme(members: &mut [Member], arguments: &Arguments) {
-    let has_tls = ["--cacert", "--cert"].iter().any(|flag| arguments.has(flag));
+    let typed = &arguments.request.connection.etcdctl;
+    let has_tls = typed.cacert.is_some() || typed.cert.is_some();
     let mut unknown = members.iter_mut().filter(|member| member.unread_config.is_some());
     if has_tls {
         unknown.for_each(|member| member.endpoint.is_secure = true);
@@ -135,8 +135,6 @@ fn listen() -> std::io::Result<(TempDir, PathBuf, UnixListener, Group)> {
 
 /// The tool's arguments if it also connects to an address outside the cluster, and otherwise none.
 fn args_if_dialling_outside(arguments: &Arguments) -> Vec<String> {
-    let dials_outside =
-        arguments.command() == Some("make-mirror") || arguments.has("--backup-status");
-    let words = arguments.tool.iter().filter(|_| dials_outside);
+    let words = arguments.tool.iter().filter(|_| arguments.request.dials_outside);
     words.map(|word| word.to_string_lossy().into_owned()).collect()
 }

@@ -13,7 +13,7 @@ use crate::session::Session;
 
 /// The endpoint of the voter with the highest revision. A partitioned voter would serve old data.
 pub async fn most_recent(session: &Session, arguments: &Arguments) -> Result<String> {
-    let flags = arguments.without_operands(usize::MAX);
+    let flags = arguments.without_operands();
     let statuses =
         json(session.quorate().arg("ctl").args(flags).args(["endpoint", "status"])).await;
     let statuses = statuses.map_err(|error| error.context("cannot get any member's status"))?;

@@ -42,7 +42,7 @@ mod verify;
 
 pub use command::{Command, send_to_caller};
 pub use help::with_settings;
-pub use parse::parse;
+pub use parse::{parse, parse_typed};
 pub use reader::StoreReader;
 pub use recover::ReadBackupSettings;
 pub use sources::with_backup_sources;

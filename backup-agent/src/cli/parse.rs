@@ -25,7 +25,7 @@ use super::recover::RecoverCommand;
 use super::saved_access::is_same_endpoint;
 use super::service::{self, UNIT};
 use super::setting::{Setting, variable_of};
-use super::settings::Settings;
+use super::settings::{Settings, map_flags};
 use super::variables::unknown_variable_warnings;
 use super::{help, logs, sources};
 
@@ -79,6 +79,19 @@ pub fn parse(tree: clap::Command, words: &[OsString], context: &mut Context) -> 
         tracing::warn!("{warning}");
     }
     Ok(command)
+}
+
+/// Parses only what was typed, for a command that gets its other settings in a pod.
+pub fn parse_typed(tree: &clap::Command, words: &[OsString], ui: &Ui) -> Result<ArgMatches> {
+    let typed = map_flags(tree.clone(), &|arg| arg.env(None));
+    let matches = match typed.clone().try_get_matches_from(words) {
+        Err(error) if !error.use_stderr() => return Err(help::show(tree.clone(), words, ui)),
+        Err(error) if error.kind() == ErrorKind::MissingRequiredArgument => {
+            typed.ignore_errors(true).try_get_matches_from(words)
+        }
+        matches => matches,
+    };
+    matches.map_err(|error| ui.usage(&error))
 }
 
 pub(super) fn top_level(matches: &ArgMatches) -> &ArgMatches {

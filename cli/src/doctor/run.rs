@@ -77,7 +77,7 @@ pub struct Args {
     upgrade_to: Option<upgrade::Target>,
     /// The backup agent's status file or metrics URL [default: the agent on this host]
     #[arg(long, value_name = "FILE|URL")]
-    backup_status: Option<String>,
+    pub backup_status: Option<String>,
     /// Do not hash the members' data
     #[arg(long)]
     skip_hashes: bool,

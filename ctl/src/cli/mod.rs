@@ -14,6 +14,8 @@ mod value;
 pub use environment::variable_of;
 pub use error::CliError;
 pub use global::Global;
-pub use parse::{definition, parse_etcdctl, parse_in_tree, parse_line, parse_utl, with_go_syntax};
+pub use parse::{
+    definition, parse_etcdctl, parse_in_tree, parse_line, parse_typed, parse_utl, with_go_syntax,
+};
 pub use root::{Cli, Command, Utl, UtlCommand};
 pub use value::{duration, int, unsigned};

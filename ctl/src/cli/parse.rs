@@ -70,6 +70,13 @@ pub fn parse_in_tree(
     Parser { root: tree, own, before }.with_variables(words, IN_QUORATE, ui)
 }
 
+/// Like [`parse_in_tree`], but ignores the environment.
+pub fn parse_typed(tree: &clap::Command, words: &[OsString]) -> Result<ArgMatches, CliError> {
+    let (before, words) = words.split_at(1);
+    let own = tree.find_subcommand(&words[0]).unwrap_or(tree);
+    Parser { root: tree, own, before }.matches(words)
+}
+
 /// Parses one input line of `txn` or `watch -i` as a command. Ignores the environment.
 pub fn parse_line(program: &'static str, words: &[OsString]) -> Result<Command, CliError> {
     let words = [&[OsString::from(program)], words].concat();

@@ -16,6 +16,12 @@ pub struct Args {
     action: Action,
 }
 
+impl Args {
+    pub fn is_list(&self) -> bool {
+        matches!(self.action, Action::List { .. })
+    }
+}
+
 #[derive(clap::Subcommand, Debug)]
 enum Action {
     /// Clears all alarms. Fix the cause first, or they are raised again

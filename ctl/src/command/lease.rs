@@ -15,6 +15,12 @@ pub struct Args {
     action: Action,
 }
 
+impl Args {
+    pub fn is_list(&self) -> bool {
+        matches!(self.action, Action::List { .. })
+    }
+}
+
 #[derive(clap::Subcommand, Debug)]
 enum Action {
     /// Grants a lease of TTL seconds

@@ -20,6 +20,12 @@ pub struct Args {
     action: Action,
 }
 
+impl Args {
+    pub fn is_list(&self) -> bool {
+        matches!(self.action, Action::List { .. })
+    }
+}
+
 #[derive(clap::Subcommand, Debug)]
 enum Action {
     /// Adds a member and prints the settings to start it with

@@ -1,6 +1,5 @@
 //! Recognises `history`, `restore-keys` and the commands under `backup`, and runs them.
 
-use std::path::Path;
 use std::process::ExitCode;
 
 use quorate_advice::text::printable;
@@ -12,11 +11,9 @@ use crate::arguments::Arguments;
 use crate::discovery::{self, Cluster, Selection};
 use crate::kubectl::is_forbidden;
 use crate::pod::Pod;
-use crate::process::{self, Signals};
+use crate::process::Signals;
 use crate::session::Session;
 use crate::setup;
-
-const CHANGES_DATA: [&str; 5] = ["setup", "restore-keys", "prune", "pin", "unpin"];
 
 pub struct AgentCommand<'a> {
     arguments: &'a Arguments,
@@ -28,38 +25,16 @@ pub struct AgentCommand<'a> {
 impl<'a> AgentCommand<'a> {
     /// `None` for another command.
     pub fn of(arguments: &'a Arguments) -> Option<Self> {
-        let command = arguments.command()?;
-        let subcommand = arguments.subcommand().unwrap_or_default();
-        let needs = Needs::of(&[command, subcommand])?;
-        let name = match needs {
-            Needs::Cluster | Needs::Host => return None,
-            Needs::History => command,
-            Needs::Store | Needs::Setup | Needs::LocalFiles => subcommand,
-        };
-        Some(Self { arguments, name, needs })
-    }
-
-    /// What follows `quorate`.
-    fn words(&self) -> Vec<String> {
-        let mut words = Vec::from_iter((self.needs != Needs::History).then(|| "backup".to_owned()));
-        words.push(self.name.to_owned());
-        let rest = self.arguments.without_operands(words.len());
-        words.extend(rest.iter().map(|word| word.to_string_lossy().into_owned()));
-        words
+        let names = arguments.names();
+        let needs =
+            Needs::of(&names).filter(|needs| !matches!(needs, Needs::Cluster | Needs::Host))?;
+        Some(Self { arguments, name: names.last().copied()?, needs })
     }
 
     pub async fn run(&self) -> Result<ExitCode> {
-        let words = self.words();
+        let words = self.arguments.words();
+        let words = Vec::from_iter(words.iter().map(|word| word.to_string_lossy().into_owned()));
         let mut signals = Signals::catch()?;
-        if self.arguments.wants_help() {
-            let code = signals.run(process::quorate().args(&words), None).await;
-            if self.needs == Needs::Setup {
-                self.arguments
-                    .ui()
-                    .print("\nWith kubectl quorate, --image IMAGE names the agent's image.");
-            }
-            return code;
-        }
         if self.needs == Needs::LocalFiles {
             let command = Program::detect().command(&["backup", self.name]);
             let what =
@@ -105,30 +80,22 @@ impl<'a> AgentCommand<'a> {
 
     /// An undo file that is not on this computer may be in the pod, where the image of 0.4.0 keeps it.
     fn reads_local_file(&self) -> bool {
-        let is_here =
-            |flag| self.arguments.value(flag).is_some_and(|file| Path::new(file).is_file());
-        self.arguments.has("--from-file")
-            || self.arguments.has("--from-data-dir")
-            || is_here("--undo")
-            || is_here("--resume")
+        let request = &self.arguments.request.agent;
+        request.has_local_source
+            || request.earlier_undo_file.as_ref().is_some_and(|file| file.is_file())
     }
 
     async fn select(&self) -> Result<Cluster> {
-        let Arguments { kubectl, selection, .. } = self.arguments;
-        let is_for_kubernetes = self.needs == Needs::Setup || self.arguments.has("--namespace");
+        let Arguments { kubectl, selection, request, .. } = self.arguments;
+        let is_for_kubernetes = self.needs == Needs::Setup || request.agent.selects_objects;
         if is_for_kubernetes
             && let Some(cluster) = discovery::control_plane(kubectl, selection).await
         {
             return Ok(cluster);
         }
-        // A plan names its cluster before the operator confirms it.
-        let asks = ["setup", "restore-keys", "prune"].contains(&self.name)
-            && !self.arguments.has("--yes")
-            && !self.arguments.has("-y");
-        let is_harmless = asks || !CHANGES_DATA.contains(&self.name);
         let prefers_agent = self.needs == Needs::Store;
         let selection = &Selection { prefers_agent, ..selection.clone() };
-        discovery::select(kubectl, selection, is_harmless).await.map_err(|error| match &kubectl.namespace {
+        discovery::select(kubectl, selection, request.is_harmless).await.map_err(|error| match &kubectl.namespace {
             Some(name) if self.needs == Needs::History && !is_for_kubernetes && !is_forbidden(&error) => error.hint(format!(
                 "before the command, -n names etcd's namespace. For the objects in {name}, put it after: {} -n {name}",
                 self.name
@@ -156,7 +123,9 @@ async fn not_running(arguments: &Arguments, cluster: &Cluster, pod: &Pod) -> Err
 
 /// For `backup` without one of its commands.
 pub fn unknown_command(arguments: &Arguments) -> Error {
-    let what = match arguments.subcommand() {
+    let hidden = arguments.names().get(1).map(|name| (*name).to_owned());
+    let unknown = arguments.first_operand().map(|word| word.to_string_lossy().into_owned());
+    let what = match hidden.or(unknown) {
         Some(word) => format!("unknown command {word:?} after `backup`"),
         None => "`backup` needs a command".to_owned(),
     };
@@ -181,29 +150,4 @@ pub fn no_agent(arguments: &Arguments, cluster: &Cluster) -> Error {
     };
     Error::failed(format!("{}/{} has no backup agent in a pod", cluster.kind, cluster.name))
         .hint(hint)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_agents_commands_are_passed_to_it() {
-        for (line, expected) in [
-            ("backup etcd.db", None),
-            ("get /a", None),
-            ("backup history", None),
-            ("backup now --pin", Some("backup now --pin")),
-            ("-n db sts/a backup status -v", Some("backup status -v")),
-            (
-                "--output json backup get -n shop pod/a",
-                Some("backup get --output json --namespace shop pod/a"),
-            ),
-            ("restore-keys /a/ --context prod --yes", Some("restore-keys /a/ --yes")),
-        ] {
-            let arguments = Arguments::parse(line.split(' ').map(Into::into)).unwrap();
-            let words = AgentCommand::of(&arguments).map(|command| command.words().join(" "));
-            assert_eq!(words.as_deref(), expected, "{line}");
-        }
-    }
 }

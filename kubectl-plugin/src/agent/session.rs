@@ -18,9 +18,6 @@ use crate::pod::Pod;
 use crate::recover::sidecar::{self, Failure};
 use crate::session::Session;
 
-/// The flags whose files are copied into the pod's memory. Both hold keys that are best kept outside the cluster.
-const COPIED_FILES: [&str; 2] = ["--identity-file", "--encryption-config"];
-
 /// Keeps a container of our image running, although that has no `sleep`: a session waits for its input. The container needs
 /// `stdin: true`.
 pub fn idle_command() -> Value {
@@ -62,12 +59,13 @@ impl<'a> Agent<'a> {
     }
 
     pub async fn run(&self, mut words: Vec<String>) -> Result<ExitCode> {
+        let request = &self.arguments.request.agent;
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         let id = format!("{:x}{:x}", now.subsec_nanos(), std::process::id());
         let (directory, files) = match self.place {
             Place::Pod(_) => {
                 let directory = format!("{SESSION_DIR_PREFIX}{id}");
-                let files = take_files(&mut words, &directory)?;
+                let files = take_files(&mut words, request.copied_files, &directory)?;
                 (directory, files)
             }
             Place::Here(_) => {
@@ -84,7 +82,7 @@ impl<'a> Agent<'a> {
         }
         wrapped.push("--".to_owned());
         wrapped.extend(words);
-        let undo_file = UndoFile::new(self.arguments.value("--undo-file"));
+        let undo_file = UndoFile::new(request.new_undo_file.clone());
         let outcome = tokio::select! {
             outcome = self.run_command(&wrapped) => outcome,
             never = channel.serve(&self.kubectl, undo_file) => never,
@@ -174,17 +172,21 @@ async fn respond(request: &str, kubectl: &Kubectl, undo_file: &mut UndoFile) -> 
     }
 }
 
-/// Reads the operator's files, by their full paths, and points the flags to the copies in `directory`.
-fn take_files(words: &mut [String], directory: &str) -> Result<BTreeMap<String, String>> {
+/// Reads the operator's files, by their full paths, and points `flags` to the copies in `directory`.
+fn take_files(
+    words: &mut [String],
+    flags: &[&str],
+    directory: &str,
+) -> Result<BTreeMap<String, String>> {
     let mut files = BTreeMap::new();
     let mut is_value = false;
     for word in words.iter_mut().take_while(|word| *word != "--") {
-        let attached = word.split_once('=').filter(|(flag, _)| COPIED_FILES.contains(flag));
+        let attached = word.split_once('=').filter(|(flag, _)| flags.contains(flag));
         let (start, name) = match attached {
             Some((flag, name)) => (format!("{flag}="), name),
             None if std::mem::take(&mut is_value) => (String::new(), word.as_str()),
             None => {
-                is_value = COPIED_FILES.contains(&word.as_str());
+                is_value = flags.contains(&word.as_str());
                 continue;
             }
         };

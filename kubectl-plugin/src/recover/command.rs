@@ -105,7 +105,7 @@ impl Flags {
 }
 
 pub async fn run(arguments: &Arguments) -> Result<ExitCode> {
-    let flags = Flags::parse_from(arguments.without_operands(1));
+    let flags = Flags::parse_from(&arguments.tool);
     let cluster = discovery::select(&arguments.kubectl, &arguments.selection, false).await?;
     if !cluster.is_chart() {
         let on_node = "run `sudo quorate recover` on a control plane node".to_owned();

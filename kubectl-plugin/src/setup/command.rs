@@ -29,7 +29,8 @@ pub async fn run(arguments: &Arguments, cluster: &Cluster, words: &[String]) -> 
         });
     }
     let kubectl = &arguments.kubectl.in_namespace(&cluster.namespace);
-    let mut manifests = Manifests::read(kubectl, cluster, arguments.has("--dry-run")).await?;
+    let mut manifests =
+        Manifests::read(kubectl, cluster, arguments.request.agent.is_dry_run).await?;
     let cluster_files = cluster_files(kubectl).await.unwrap_or_else(|error| {
         ui.note(format!("! Cannot find the cluster's certificates and keys: {error}.\n  To back them up, name them with --include."));
         Vec::new()
@@ -156,7 +157,7 @@ async fn install(kubectl: &Kubectl, manifests: &mut Manifests, cluster: &Cluster
 }
 
 fn is_interactive(arguments: &Arguments) -> bool {
-    arguments.ui().is_interactive() && !arguments.has("--yes") && !arguments.has("-y")
+    arguments.ui().is_interactive() && !arguments.request.agent.skips_questions
 }
 
 async fn ask(ui: &Ui, question: &str, default: &str) -> Result<String> {

@@ -199,7 +199,7 @@ async fn a_member_without_a_leader_is_saved_only_by_name() {
     let endpoints = cluster.endpoints();
     let (url, _) = endpoints.split_once(',').expect("two members");
     let laptop = Laptop::with_member(&plane, url);
-    let save = "kubectl quorate -n kube-system backup etcd.db";
+    let save = "kubectl quorate -n kube-system snapshot save etcd.db";
     output(&mut laptop.shell(save)).expect("a snapshot");
     let file = laptop.home.join("etcd.db");
     assert_eq!(file.metadata().expect("a snapshot").permissions().mode() & 0o777, 0o600);
