@@ -102,5 +102,9 @@ fn connection(
         profiles = dashboard.config.clone().unwrap_or(profiles);
     }
     let sources = Sources::new(Purpose::Cluster, flags, &profiles, place)?;
+    // The plugin's tunnel leads to a cluster that has nothing to do with this host's backups.
+    if place.workload().is_some() {
+        return Connection::new(sources);
+    }
     Connection::new(agent::with_backup_sources(sources))
 }

@@ -239,7 +239,10 @@ impl<'a> EffectRunner<'a> {
                 let Some((name, arguments)) = program.split_first() else { return Ok(()) };
                 let mut command = quorate_advice::command_for(name);
                 if connects_as_service(&program, &app.world) {
-                    command.env_remove("ETCDCTL_ENDPOINTS");
+                    for prefix in ["ETCDCTL", "QUORATECTL"] {
+                        command.env_remove(format!("{prefix}_ENDPOINTS"));
+                        command.env_remove(format!("{prefix}_DISCOVERY_SRV"));
+                    }
                 } else if let Some(password) = &self.password {
                     // Unlike an argument, other users cannot see this.
                     command.env("QUORATE_BACKUP_PASSWORD", password);

@@ -171,7 +171,8 @@ fn own_sources(settings: &Settings, role: Role, place: &Place) -> Result<Sources
         return Err(ConnectionError::SecretInArguments);
     }
     let purpose = if role == Role::Daemon { Purpose::Daemon } else { Purpose::Backups };
-    let sources = Sources::new(purpose, flags, &Profiles::default_path(), place)?;
+    let mut sources = Sources::new(purpose, flags, &Profiles::default_path(), place)?;
+    sources.is_config_typed = settings.is_typed(Setting::Config.name());
     Ok(sources::with_files(sources::with_own_variables(sources), settings.file()))
 }
 

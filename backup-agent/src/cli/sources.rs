@@ -5,14 +5,19 @@ use std::path::Path;
 
 use quorate_backup::system::secret::systemd_credential;
 use quorate_context::connection::{ConnectionFlags, Origin, Purpose, Service, Sources};
+use quorate_input::tidy;
 
 use super::service;
 use super::setting::{PREFIX, Setting, variable_of};
 use super::settings::{self, FileEntry};
+use crate::daemon::MembersFile;
 
 /// Completes the sources of a command that is not about backups. It does not complain of a service that it cannot read.
 pub fn with_backup_sources(sources: Sources) -> Sources {
-    let sources = with_own_variables(sources);
+    let config = std::env::var(Setting::Config.variable()).ok();
+    let file = config.and_then(|path| settings::read(Path::new(tidy(&path).value)).ok());
+    let backup_files = of_file(&file.unwrap_or_default());
+    let sources = Sources { backup_files, ..with_own_variables(sources) };
     if sources.origin() != Origin::Host {
         return sources;
     }
@@ -69,5 +74,7 @@ pub(super) fn of_service(name: String, variables: &BTreeMap<String, String>) -> 
         }),
         ..Sources::default()
     };
-    Service { name, flags: sources.merge(None) }
+    let flags = sources.merge(None);
+    let followed = MembersFile::new(&service::spool_dir(), flags.endpoints()).followed();
+    Service { name, flags, followed }
 }

@@ -58,6 +58,10 @@ impl MembersFile {
         Self { path: spool_dir.join(format!("quorate-backup.{hash}.members")), configured }
     }
 
+    pub fn followed(&self) -> Vec<String> {
+        self.read().unwrap_or_default().followed().to_vec()
+    }
+
     /// Puts the members that are followed before the configured endpoints.
     pub async fn extend(&self, config: Config) -> Config {
         let known = self.read().unwrap_or_default();

@@ -74,7 +74,7 @@ fn connection(dialogue: &Dialogue) -> Result<Connection> {
         purpose: Purpose::Daemon,
         backup_variables: dialogue.settings.parse()?,
         backup_files: password,
-        etcdctl_variables: shell.etcdctl_variables.clone(),
+        etcdctl_variables: shell.shell_variables(),
         ..Sources::default()
     };
     if !sources.merge(None).names_cluster() {

@@ -82,7 +82,13 @@ impl Connection {
         if self.sources.origin() != Origin::EtcdctlVariables {
             sources.etcdctl_variables = ConnectionFlags::default();
         }
-        let saved = self.service_in_use().map(|it| it.flags.settings()).unwrap_or_default();
+        let mut saved = self.service_in_use().map(|it| it.flags.clone()).unwrap_or_default();
+        // Without the flag, the variables of this shell would choose the cluster.
+        let shell = [&self.sources.etcdctl_variables, &self.sources.backup_variables];
+        if self.sources.origin().is_typed() && shell.iter().any(|it| it.names_cluster()) {
+            saved = saved.without_address();
+        }
+        let saved = saved.settings();
         let settings = sources.merge(self.service_in_use()).settings().into_iter();
         let with_source = |setting: (&'static str, String)| {
             let is_saved = saved.contains(&setting);
@@ -95,7 +101,7 @@ impl Connection {
         self.sources.service.as_ref().filter(|_| self.has_service_settings)
     }
 
-    fn merge(&self, service: Option<&Service>) -> ConnectionFlags {
+    pub(super) fn merge(&self, service: Option<&Service>) -> ConnectionFlags {
         let mut flags = self.sources.merge(service);
         if self.sources.purpose != Purpose::Cluster {
             flags.etcdctl.dial_timeout.get_or_insert(BACKUP_DIAL_TIMEOUT);

@@ -1,6 +1,6 @@
 //! Which cluster a command uses, and how it connects. Every command follows one rule:
 //!
-//! 1. The cluster that the user names: by a flag, a profile, a variable or a config file, in that order.
+//! 1. The cluster that the user names: by a flag, by a profile, or by the variables and the backup config file, in that order.
 //! 2. Otherwise, the cluster of this host: that of the backup service, the server at the default endpoint, or the installed member.
 //!
 //! Where two of these are shown to be different clusters, and the user may have meant either, the command refuses.
@@ -25,6 +25,8 @@ mod profile;
 mod recovery;
 mod service;
 mod sources;
+#[cfg(test)]
+mod sources_tests;
 mod target;
 
 pub use choice::Connection;

@@ -1,12 +1,13 @@
 //! What a named cluster means to `recover` and `rejoin`, which always work on this host's member.
 
+use quorate_client::Config;
 use quorate_cluster::connection::includes;
 
 use super::choice::Connection;
-use super::chosen::at_default;
+use super::chosen::{at_default, resolve};
 use super::error::{ConnectionError, Result};
 use super::flags::ConnectionFlags;
-use super::identity::{are_different, cluster_id};
+use super::identity::cluster_id;
 use super::sources::Origin;
 use super::target::{Target, members_urls};
 
@@ -17,25 +18,24 @@ impl Connection {
         if origin == Origin::Host || self.sources.flags.is_local() {
             return Ok(());
         }
-        let is_typed = matches!(origin, Origin::Flags | Origin::Profile);
-        let named = match self.resolve_named().await {
+        // The service's login and TLS files are for this host's cluster, and this may be another.
+        let named = match resolve(origin, self.merge(None)).await {
             Ok(named) => named,
-            Err(error) if is_typed => return Err(error),
+            Err(error) if origin.is_typed() => return Err(error),
             Err(_) => return Ok(()),
         };
         let local = members_urls().await.concat();
         if named.urls().iter().any(|url| includes(&local, url)) {
             return Ok(());
         }
-        // In an outage nothing responds, and a variable of the shell must not stand in the way.
         let own = match Target::local().await {
-            Ok(target) => Some(at_default(ConnectionFlags::default(), target).lenient_config()),
-            Err(_) => None,
+            Ok(target) => at_default(ConnectionFlags::default(), target).lenient_config(),
+            Err(_) => Config::new([""; 0]),
         };
-        let is_other = match own {
-            Some(own) if !is_typed => are_different(&named.lenient_config(), &own).await,
-            _ => is_typed,
-        };
+        let named_config = named.lenient_config();
+        // In an outage nothing responds, and a variable of the shell must not stand in the way.
+        let ids = tokio::try_join!(cluster_id(&named_config), cluster_id(&own));
+        let is_other = ids.map_or(origin.is_typed(), |(named, own)| named != own);
         if is_other {
             Err(ConnectionError::NotThisHost { named: named.describe() })
         } else {

@@ -1,5 +1,6 @@
 //! Keeps the backup service's store and login with the service's cluster.
 
+use futures::TryFutureExt;
 use quorate_client::Config;
 use quorate_cluster::connection::includes;
 
@@ -29,7 +30,7 @@ impl Connection {
             self.unidentified = Some("its address is unknown".to_owned());
             return Ok(());
         };
-        let saved = cluster_of_service(service).await;
+        let saved = cluster_of_service(service.clone()).await;
         if let Ok(saved) = &saved
             && is_within(&named, saved).await
         {
@@ -38,7 +39,9 @@ impl Connection {
         }
         let own = saved.map(|saved| saved.lenient_config()).unwrap_or(Config::new([""; 0]));
         let named_config = named.lenient_config();
-        match tokio::join!(cluster_id(&named_config), cluster_id(&own)) {
+        let followed = Config { endpoints: service.followed, ..own.clone() };
+        let own_id = cluster_id(&own).or_else(|_| cluster_id(&followed));
+        match tokio::join!(cluster_id(&named_config), own_id) {
             (Ok(named), Ok(own)) if named == own => Ok(()),
             // In an outage, the store is needed most, and nothing can be mixed up with a cluster that is never reached.
             (Err(cause), _) => {

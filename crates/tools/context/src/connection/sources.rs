@@ -36,11 +36,20 @@ pub enum Origin {
     Host,
 }
 
+impl Origin {
+    /// Whether it is on the command line.
+    pub(super) fn is_typed(self) -> bool {
+        matches!(self, Self::Flags | Self::Profile)
+    }
+}
+
 /// What the backup service on this host connects with.
 #[derive(Clone, Debug, Default)]
 pub struct Service {
     pub name: String,
     pub flags: ConnectionFlags,
+    /// The members that it has moved on to, because those at its endpoints have left the cluster.
+    pub followed: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -51,6 +60,8 @@ pub struct Sources {
     pub backup_variables: ConnectionFlags,
     /// The backup config file, and systemd's credentials.
     pub backup_files: ConnectionFlags,
+    /// Whether a flag names the config file. Otherwise a variable does, which every command in this shell sees.
+    pub is_config_typed: bool,
     pub etcdctl_variables: ConnectionFlags,
     pub service: Option<Service>,
 }
@@ -90,16 +101,38 @@ impl Sources {
         layers.reduce(ConnectionFlags::or).unwrap_or_default()
     }
 
+    /// Those of etcdctl's variables that count. With a profile they are for another cluster, but a profile cannot hold a password.
+    pub fn shell_variables(&self) -> ConnectionFlags {
+        self.below_profile(self.etcdctl_variables.clone())
+    }
+
+    fn below_profile(&self, variables: ConnectionFlags) -> ConnectionFlags {
+        if self.profile.is_none() {
+            return variables;
+        }
+        let typed = self.typed();
+        let is_other_user = variables.user_name().is_some_and(|it| Some(it) != typed.user_name());
+        let mut rest = variables.without_address().without_tls();
+        rest.etcdctl.user = None;
+        rest.etcdctl.auth_jwt_token = None;
+        rest.own.metrics_urls.clear();
+        if is_other_user { rest.without_login() } else { rest }
+    }
+
+    /// The flags, over their profile.
+    fn typed(&self) -> ConnectionFlags {
+        self.flags.clone().or(self.profile.as_ref().map(Profile::connection).unwrap_or_default())
+    }
+
     fn layers(&self, service: Option<&Service>) -> Vec<(Origin, ConnectionFlags)> {
         let mut layers = vec![(Origin::Flags, self.flags.clone())];
         let mut backup = self.backup_settings();
-        let mut variables = self.etcdctl_variables.clone();
         if let Some(profile) = &self.profile {
             layers.push((Origin::Profile, profile.connection()));
-            // The variables are for another cluster, but a profile cannot hold a password.
-            backup = password_only(backup);
-            variables = password_only(variables);
+            // The config file's password is for the config file's cluster.
+            backup = self.below_profile(self.backup_variables.clone());
         }
+        let variables = self.shell_variables();
         let mut service = service.map(|service| service.flags.clone()).unwrap_or_default();
         if variables.names_cluster() {
             service = service.without_address();
@@ -114,11 +147,41 @@ impl Sources {
             layers.push((Origin::Service, service));
             return layers;
         }
-        let variables = harmless_part(variables, &backup.clone().or(service.clone()));
+        let variables = self.harmless_part(variables, backup.clone().or(service.clone()));
         layers.push((Origin::BackupSettings, backup));
         layers.push((Origin::Service, service));
         layers.push((Origin::EtcdctlVariables, variables));
         layers
+    }
+
+    /// Leaves out the variables of etcdctl that would break a backup's `saved` settings.
+    fn harmless_part(
+        &self,
+        mut variables: ConnectionFlags,
+        saved: ConnectionFlags,
+    ) -> ConnectionFlags {
+        let own = self.typed().or(saved.clone());
+        // A user would replace the certificate's identity, and nobody is there to type a password.
+        let has_identity = own.etcdctl.cert.is_some() && own.user_name().is_none();
+        let has_password = own.etcdctl.password.is_some() || own.own.password_file.is_some();
+        if has_identity || (variables.lacks_password() && !has_password) {
+            variables = variables.without_login();
+        }
+        // The daemon's flags are saved too, in its unit.
+        let is_daemon = self.purpose == Purpose::Daemon;
+        let is_typed = !is_daemon && self.flags.names_cluster();
+        let saved = if is_daemon { own } else { saved };
+        // TLS files would switch an endpoint without a scheme to TLS.
+        let endpoints = saved.endpoints();
+        let is_secure = |url: &String| url.starts_with("https://") || url.starts_with("unixs:");
+        let is_plain = !is_typed
+            && !endpoints.is_empty()
+            && endpoints != variables.endpoints()
+            && !endpoints.iter().any(is_secure);
+        if is_plain || saved.etcdctl.cacert.is_some() || saved.etcdctl.cert.is_some() {
+            variables = variables.without_tls();
+        }
+        variables
     }
 
     fn backup_settings(&self) -> ConnectionFlags {
@@ -129,42 +192,17 @@ impl Sources {
     pub(super) fn rival(&self) -> Option<(Origin, ConnectionFlags)> {
         let (origin, flags) = match (self.purpose, self.origin()) {
             (Purpose::Cluster, Origin::EtcdctlVariables) => {
-                (Origin::BackupSettings, self.backup_variables.clone())
+                (Origin::BackupSettings, self.backup_settings())
             }
-            (Purpose::Backups, Origin::BackupSettings) if self.backup_variables.names_cluster() => {
+            (Purpose::Backups, Origin::BackupSettings)
+                if self.backup_variables.names_cluster() || !self.is_config_typed =>
+            {
                 (Origin::EtcdctlVariables, self.etcdctl_variables.clone())
             }
             _ => return None,
         };
         flags.names_cluster().then_some((origin, flags))
     }
-}
-
-fn password_only(flags: ConnectionFlags) -> ConnectionFlags {
-    let mut rest = flags.without_address().without_tls();
-    rest.etcdctl.user = None;
-    rest.etcdctl.auth_jwt_token = None;
-    rest.own.metrics_urls.clear();
-    rest
-}
-
-/// Leaves out the variables of etcdctl that would break a backup's own settings.
-fn harmless_part(mut variables: ConnectionFlags, own: &ConnectionFlags) -> ConnectionFlags {
-    // A user would replace the certificate's identity, and nobody is there to type a password.
-    let has_password = own.etcdctl.password.is_some() || own.own.password_file.is_some();
-    if own.etcdctl.cert.is_some() || (variables.lacks_password() && !has_password) {
-        variables = variables.without_login();
-    }
-    // TLS files would switch an endpoint without a scheme to TLS.
-    let endpoints = own.endpoints();
-    let is_secure = |url: &String| url.starts_with("https://") || url.starts_with("unixs:");
-    if !endpoints.is_empty()
-        && endpoints != variables.endpoints()
-        && !endpoints.iter().any(is_secure)
-    {
-        variables = variables.without_tls();
-    }
-    variables
 }
 
 /// The name and the value of the variable that sets one of etcdctl's flags, unless it is unset or empty.
