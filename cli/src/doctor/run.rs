@@ -185,8 +185,11 @@ async fn diagnose(args: &Args, context: &Context) -> Result<u8> {
     let [heartbeat, election] =
         [args.heartbeat_interval, args.election_timeout].map(|ms| ms.map(Duration::from_millis));
     let thresholds = Thresholds::for_timeouts(heartbeat, election);
-    let is_named = context.connection.is_named() && !context.connection.flags().is_local();
-    let scope = if is_named { HostScope::Cluster } else { HostScope::WholeHost };
+    let scope = match &context.connection {
+        connection if connection.flags().is_local() => HostScope::Local,
+        connection if connection.is_named() => HostScope::Cluster,
+        _ => HostScope::WholeHost,
+    };
     let (mut cluster, session) = Box::pin(look(args, context, (&thresholds, scope))).await;
     if !args.ssh.is_empty() {
         cluster = Box::pin(with_other_hosts(ui, args, cluster, session.as_ref().ok())).await?;

@@ -282,10 +282,10 @@ impl Launcher<'_> {
             own_path: own_path(),
             ..Settings::new(config.endpoints.clone())
         };
-        let host = if chosen.origin == Origin::Host || chosen.target.member.is_some() {
-            HostScope::WholeHost
-        } else {
-            HostScope::Cluster
+        let host = match chosen.origin {
+            Origin::Host => HostScope::WholeHost,
+            _ if chosen.target.member.is_some() => HostScope::Local,
+            _ => HostScope::Cluster,
         };
         let audit =
             AuditOptions { backup: settings.backup_source.clone(), host, ..Default::default() };

@@ -195,20 +195,21 @@ impl Request {
         flags.extend(self.credentials.iter().filter(is_needed).cloned());
         flags.extend(self.option.clone());
 
+        let is_etcdctl = self.client == Client::Etcdctl && plugin.is_none();
         let mut before = String::new();
         let mut arguments = Vec::new();
         for flag in &flags {
             match self.assignment(flag) {
-                Some(assignment) if plugin.is_none() => before += &format!("{assignment} "),
+                Some(assignment) if is_etcdctl => before += &format!("{assignment} "),
                 _ => arguments.push(flag.as_str()),
             }
         }
         let words = Vec::from_iter(self.words.iter().map(String::as_str));
-        let command = match (self.client, &words[..]) {
-            (Client::Etcdctl, _) if plugin.is_none() => {
+        let command = match &words[..] {
+            _ if is_etcdctl => {
                 format!("etcdctl {}", join(&[arguments, words].concat()))
             }
-            (_, ["doctor", ..]) => place.command(&[words, arguments].concat()),
+            ["doctor", ..] => place.command(&[words, arguments].concat()),
             _ => place.command(&[vec!["ctl"], arguments, words].concat()),
         };
         self.account.run(before + &command)
@@ -311,6 +312,14 @@ mod tests {
             option: None,
             words: vec!["get".into(), "x".into()],
         }
+    }
+
+    #[test]
+    fn our_flags_win_over_variables() {
+        let request = request(Client::Ours, &["ETCDCTL_ENDPOINTS", "ETCDCTL_USER"]);
+        let line = request.line(&Place::shell(Program::Quorate));
+        assert!(line.starts_with("quorate ctl --endpoints=a:1 "), "{line}");
+        assert!(line.ends_with(" --user=root get x"), "{line}");
     }
 
     /// `etcdctl` rejects a flag that duplicates a variable.

@@ -16,6 +16,9 @@ pub struct HostReport {
     pub basis: Vec<(String, Sighting)>,
     /// Whether the operator has named the cluster. The members of other clusters are then left out.
     pub is_cluster_named: bool,
+    /// Whether the operator has asked for this host's member, with `--local`.
+    #[serde(skip)]
+    pub is_member_named: bool,
     /// If so, a command has to say which one it is for.
     pub has_several_members: bool,
     /// If so, the operator's own account may be unable to read the client key.

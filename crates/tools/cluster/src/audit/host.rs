@@ -39,6 +39,8 @@ pub enum HostScope {
     #[default]
     Cluster,
     WholeHost,
+    /// The whole host, after `--local`. Without that flag, a command might use another cluster.
+    Local,
 }
 
 /// Keeps the audit's result current until the collector stops.
@@ -146,10 +148,11 @@ fn read_host(cluster: &ClusterSnapshot, config: &Config, scope: HostScope) -> Ho
     // A recovery may have removed the member's container.
     let is_closed_here =
         cluster.members.is_empty() && config.endpoints.iter().any(|url| is_loopback(url));
-    let is_related = scope == HostScope::WholeHost || !members.is_empty() || is_closed_here;
+    let is_related = scope != HostScope::Cluster || !members.is_empty() || is_closed_here;
     HostReport {
         basis: Vec::new(),
         is_cluster_named: scope == HostScope::Cluster,
+        is_member_named: scope == HostScope::Local,
         has_several_members: installed.len() > 1,
         is_under_sudo: std::env::var_os("SUDO_USER").is_some(),
         members,
@@ -180,7 +183,7 @@ fn relate(
     let by_data = stored_ids.filter(|(id, _)| cluster.cluster_id.last() == Some(id));
     let by_data = by_data.and_then(|(_, id)| cluster.member(id)).filter(|it| !is_elsewhere(it));
     let id = by_data.or_else(|| cluster.members.iter().find(is_expected)).map(|listed| listed.id);
-    let is_whole_host = scope == HostScope::WholeHost;
+    let is_whole_host = scope != HostScope::Cluster;
     let is_given =
         cluster.unmatched_endpoints.iter().any(|given| includes(&client_urls, &given.endpoint));
     let is_meant = id.is_some() || is_given || (cluster.members.is_empty() && is_whole_host);

@@ -25,9 +25,11 @@ pub(crate) struct Etcdctl<'a> {
 #[derive(Clone, Copy)]
 enum Shortcut {
     DefaultEndpoint,
-    /// `--local` takes the endpoint and the TLS files from the settings of this host's member.
+    /// The endpoint and the TLS files are in the settings of this host's member.
     Local {
         account: Account,
+        /// Whether a command would miss them without `--local`.
+        needs_flag: bool,
     },
 }
 
@@ -46,7 +48,9 @@ impl Shortcut {
         let [local] = &host.members[..] else { return None };
         let is_detected = local.serves(endpoint) && (local.has_detected_tls || !has_tls);
         let account = if host.is_under_sudo { Account::Root } else { Account::Operator };
-        (is_detected && !host.has_several_members).then_some(Self::Local { account })
+        // A plain port on loopback responds first, and the TLS files for the other members are then not detected.
+        let needs_flag = host.is_member_named || (has_tls && !endpoint.starts_with("https:"));
+        (is_detected && !host.has_several_members).then_some(Self::Local { account, needs_flag })
     }
 }
 
@@ -153,9 +157,11 @@ impl<'a> Etcdctl<'a> {
             return request;
         };
         request.endpoints.clear();
-        if let Shortcut::Local { account } = shortcut {
+        if let Shortcut::Local { account, needs_flag } = shortcut {
             request.credentials.retain(|flag| is_user(flag) || flag == SKIP_VERIFY);
-            request.credentials.insert(0, "--local".to_owned());
+            if needs_flag {
+                request.credentials.insert(0, "--local".to_owned());
+            }
             if account == Account::Root {
                 request.account = account;
             }
@@ -221,7 +227,13 @@ mod tests {
     fn flags_that_the_host_supplies_are_omitted() {
         let url = "https://10.0.0.1:2379";
         let flags = ["--cacert=ca.pem", "--user=root"];
-        assert_eq!(du(url, &flags, |_| {}), "sudo quorate ctl --local --user=root du");
+        assert_eq!(du(url, &flags, |_| {}), "sudo quorate ctl --user=root du");
+        let with_flag = "sudo quorate ctl --local --user=root du";
+        assert_eq!(du(url, &flags, |host| host.is_member_named = true), with_flag);
+        let plain = |host: &mut HostReport| {
+            host.members[0].client_urls = vec!["http://127.0.0.1:2379".to_owned()];
+        };
+        assert_eq!(du("http://127.0.0.1:2379", &flags, plain), with_flag);
         assert_eq!(du("127.0.0.1:2379", &[], |host| host.members.clear()), "quorate ctl du");
         let in_full = format!("quorate ctl --endpoints={url} --cacert=ca.pem --user=root du");
         assert_eq!(du(url, &flags, |host| host.members[0].has_detected_tls = false), in_full);
