@@ -16,7 +16,10 @@ use crate::tree::{self, Command, Family};
 use crate::{demo, doctor, generate, host_operation};
 
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
-    let mut context = Context { place: Place::detect(), ..Context::default() };
+    run_in(Context { place: Place::detect(), ..Context::default() }, arguments)
+}
+
+fn run_in(mut context: Context, arguments: Vec<OsString>) -> ExitCode {
     let tree = tree::build();
     let line = match Line::new(&tree, arguments) {
         Ok(line) => line,
@@ -52,7 +55,12 @@ fn execute(tree: clap::Command, line: &Line, context: &mut Context) -> Result<Ex
             return context.ui.check_output().map(|()| ExitCode::from(verdict));
         }
         Command::Demo(arguments) => return Ok(demo::run(arguments)),
-        Command::Agent(command) => block_on(Threads::Many, command.run(context))??,
+        Command::Agent(command) => {
+            if let Some(inner) = command.in_session() {
+                return Ok(run_in(inner.context(&context.place), inner.arguments.clone()));
+            }
+            block_on(Threads::Many, command.run(context))??;
+        }
         Command::Ctl(cli) => quorate_ctl::run(*cli, &line.words[1..], context)?,
         Command::Completion { shell } => generate::print_completion(shell, &context.ui),
         Command::HostOperation(args) => {

@@ -49,7 +49,8 @@ fn run_etcdctl(ui: &Ui, words: &[OsString]) -> Result<()> {
     let flags = ConnectionFlags { etcdctl, ..ConnectionFlags::default() };
     let connection = Connection::new(Sources { flags, ..Sources::default() });
     let connection = connection.map_err(|error| error.into_error(exit::BAD_ARGS))?;
-    execute(cli, CTL, words, &Context { ui: ui.clone(), place: Place::detect(), connection })
+    let context = Context { ui: ui.clone(), place: Place::detect(), connection, session: None };
+    execute(cli, CTL, words, &context)
 }
 
 /// The v2 commands have a syntax of their own. `words` start with `ctl`.

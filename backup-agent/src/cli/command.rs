@@ -22,6 +22,7 @@ use super::keys::{
 use super::list::ListCommand;
 use super::logs;
 use super::pin::{PinCommand, UnpinCommand};
+use super::plugin::{InSession, PluginCommand};
 use super::pod::PodCommand;
 use super::prune::PruneCommand;
 use super::recover::{RecoverCommand, RejoinCommand};
@@ -186,6 +187,16 @@ impl Command {
             Self::Rejoin(command) => Box::pin(command.run(context)).await?,
         }
         Ok(())
+    }
+
+    /// Such a command only wraps another line, which the caller runs in its place.
+    pub fn in_session(&self) -> Option<&InSession> {
+        match self {
+            Self::Backup(BackupCommand::Pod(PodCommand::Plugin(PluginCommand::InSession(
+                line,
+            )))) => Some(line),
+            _ => None,
+        }
     }
 
     pub(super) fn writes_backups(&self) -> bool {

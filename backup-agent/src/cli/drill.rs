@@ -47,7 +47,7 @@ impl DrillCommand {
     }
 
     async fn drill(&self, context: &Context) -> Result<()> {
-        let Context { ui, place, connection } = context;
+        let Context { ui, place, connection, .. } = context;
         let spool = Spool::open(&self.spool_dir)?;
         let binary = &self.server_binary.clone().unwrap_or_else(default_server);
         let drill = Drill {

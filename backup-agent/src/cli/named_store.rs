@@ -35,7 +35,8 @@ pub async fn store_of(words: &[String], context: &Context) -> Result<Option<Name
     let line = [QUORATE, "backup", "check"].into_iter().chain(words.iter().map(String::as_str));
     let line = Vec::from_iter(line.map(OsString::from));
     let Some(mut settings) = Settings::of_caller(&command, &line)? else { return Ok(None) };
-    let repeated = flags_to_repeat(&settings, &Connection::default(), Scratch::SpoolDir);
+    let repeated =
+        flags_to_repeat(&settings, &Connection::default(), &context.place, Scratch::SpoolDir);
 
     let mut variables = BTreeMap::new();
     if !names_store(&settings)

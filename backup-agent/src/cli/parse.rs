@@ -61,6 +61,10 @@ pub fn parse(tree: clap::Command, words: &[OsString], context: &mut Context) -> 
     let invalid = |error| context.ui.usage(&error);
     let global = GlobalFlags::from_arg_matches(top_level(&matches)).map_err(invalid)?;
     let mut command = Command::from_arg_matches(&matches).map_err(invalid)?;
+    // Logging starts only once, so it is left to the wrapped line.
+    if command.in_session().is_some() {
+        return Ok(command);
+    }
     if command.writes_backups() {
         settings.require_recipients_if_set()?;
     }
@@ -70,7 +74,7 @@ pub fn parse(tree: clap::Command, words: &[OsString], context: &mut Context) -> 
         setup.given.extend(connection.map(|(name, value)| (name.to_owned(), value)));
     }
     context.ui = context.ui.with_format(global.output);
-    let flags = flags_to_repeat(&settings, &context.connection, command.scratch());
+    let flags = flags_to_repeat(&settings, &context.connection, &context.place, command.scratch());
     let place = Place { flags, ..context.place.clone() };
     context.place = if command.is_for_sidecar() { in_sidecar(place) } else { place };
     let asks_for_logs = logs::FLAGS.into_iter().any(|flag| settings.is_given(flag));

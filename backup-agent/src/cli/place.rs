@@ -3,9 +3,8 @@
 use std::path::Path;
 
 use clap::{Arg, Args, Command};
-use quorate_advice::{Account, Alias, Flag, Flags, Place, QUORATE, Scratch, WORKLOAD_VARIABLE};
+use quorate_advice::{Account, Alias, Flag, Flags, Place, QUORATE, Scratch};
 use quorate_context::connection::Connection;
-use quorate_input::environment;
 use quorate_recovery::chart::Pod;
 
 use super::command::GlobalFlags;
@@ -25,14 +24,19 @@ pub fn in_sidecar(place: Place) -> Place {
     }
 }
 
-pub fn flags_to_repeat(settings: &Settings, connection: &Connection, scratch: Scratch) -> Flags {
+pub fn flags_to_repeat(
+    settings: &Settings,
+    connection: &Connection,
+    place: &Place,
+    scratch: Scratch,
+) -> Flags {
     let global = GlobalFlags::augment_args(Command::new("global"));
     let is_config = |arg: &&Arg| arg.get_long().and_then(Setting::named) == Some(Setting::Config);
     let config = global.get_arguments().filter(is_config).cloned();
     let store = StoreFlags::augment_args(Command::new("store").args(config));
     let is_service = is_service(settings);
     // The plugin runs the next command in the same pod. On a host, sudo drops the operator's variables.
-    let keeps_variables = environment::var_os(WORKLOAD_VARIABLE).is_some();
+    let keeps_variables = place.workload().is_some();
     let is_inherited = |name: &str| is_service || (keeps_variables && !settings.is_typed(name));
     let store = settings.given_in(&store).into_iter().map(|(name, value)| Flag {
         is_supplied: is_inherited(&name) || settings.is_from_service(&name),

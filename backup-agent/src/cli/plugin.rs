@@ -5,6 +5,7 @@
 //! The requests restart kube-controller-manager, and write an undo file on the operator's computer.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::DirBuilderExt;
@@ -15,18 +16,14 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use clap::Subcommand;
-use quorate_advice::{CHART_VARIABLE, WORKLOAD_VARIABLE};
+use clap::{Args, Subcommand};
+use quorate_advice::{Place, Via, Workload};
 use quorate_backup::error::{BackupError, Result};
-use quorate_context::Ui;
+use quorate_context::{Context, PluginSession, Ui};
 use quorate_keyspace::restore::Mirror;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::service::continue_as;
-
-const SESSION_VARIABLE: &str = "QUORATE_KUBECTL_SESSION";
-const POD_VARIABLE: &str = "QUORATE_KUBECTL_POD";
 const SOCKET: &str = "requests";
 /// A dead connection of `kubectl exec` may never be closed.
 const RESPONSE_WAIT: Duration = Duration::from_secs(120);
@@ -36,21 +33,39 @@ pub enum PluginCommand {
     /// Keep a session in a new directory, until standard input is closed. Its first line has the files, as JSON
     Session { directory: PathBuf },
     /// Run one of the agent's commands in a session
-    InSession {
-        directory: String,
-        /// The start of the plugin's command line
-        #[arg(long)]
-        workload: String,
-        #[arg(long)]
-        chart: bool,
-        /// The name of this pod, unless the command runs on the operator's computer
-        #[arg(long)]
-        pod: Option<String>,
-        #[arg(last = true)]
-        arguments: Vec<String>,
-    },
+    InSession(InSession),
     /// Print the paths that exist
     Existing { paths: Vec<PathBuf> },
+}
+
+#[derive(Args, Debug)]
+pub struct InSession {
+    directory: PathBuf,
+    /// The start of the plugin's command line
+    #[arg(long)]
+    workload: String,
+    #[arg(long)]
+    chart: bool,
+    /// The name of this pod, unless the command runs on the operator's computer
+    #[arg(long)]
+    pod: Option<String>,
+    /// What follows `quorate`
+    #[arg(last = true)]
+    pub arguments: Vec<OsString>,
+}
+
+impl InSession {
+    /// The context for `arguments`, before they are parsed.
+    pub fn context(&self, place: &Place) -> Context {
+        let via = Workload::parse(&self.workload, self.chart).map_or(Via::Shell, Via::Plugin);
+        let session =
+            PluginSession { directory: self.directory.clone(), is_in_pod: self.pod.is_some() };
+        Context {
+            place: Place { via, ..place.clone() },
+            session: Some(session),
+            ..Context::default()
+        }
+    }
 }
 
 impl PluginCommand {
@@ -63,14 +78,8 @@ impl PluginCommand {
                 let outcome = served.and(fs::remove_dir_all(&directory));
                 outcome.map_err(BackupError::io("keep a session in", &directory))
             }
-            Self::InSession { directory, workload, chart, pod, arguments } => {
-                let mut variables =
-                    vec![(SESSION_VARIABLE, directory), (WORKLOAD_VARIABLE, workload)];
-                variables.extend(chart.then(|| (CHART_VARIABLE, "1".to_owned())));
-                variables.extend(pod.map(|pod| (POD_VARIABLE, pod)));
-                let variables = variables.into_iter().map(|(name, value)| (name.to_owned(), value));
-                Err(continue_as(&arguments, &Vec::from_iter(variables)))
-            }
+            // The caller runs its arguments instead, because only it has the command tree.
+            Self::InSession(_) => Ok(()),
             Self::Existing { paths } => {
                 paths.iter().filter(|path| path.exists()).for_each(|path| ui.print(path.display()));
                 Ok(())
@@ -116,17 +125,17 @@ fn read_line(stream: &UnixStream) -> io::Result<String> {
 
 /// The connection to the plugin, which has the operator's files and access to the Kubernetes API.
 #[derive(Clone, Debug)]
-pub struct Plugin(PathBuf);
+pub struct Plugin(PluginSession);
 
 impl Plugin {
     /// `None` unless `kubectl quorate` runs this command.
-    pub fn find() -> Option<Self> {
-        std::env::var_os(SESSION_VARIABLE).map(|directory| Self(Path::new(&directory).join(SOCKET)))
+    pub fn of(context: &Context) -> Option<Self> {
+        context.session.clone().map(Self)
     }
 
     /// Whether this command runs in a pod, and not on the operator's computer.
     pub fn is_remote(&self) -> bool {
-        std::env::var_os(POD_VARIABLE).is_some()
+        self.0.is_in_pod
     }
 
     /// Gives kube-controller-manager's leader lease to `successor`, if `holder` has it. The error is the plugin's message.
@@ -151,7 +160,7 @@ impl Plugin {
 
     fn exchange<T: DeserializeOwned>(&self, request: &Value) -> Result<T, String> {
         let send = || {
-            let mut stream = UnixStream::connect(&self.0)?;
+            let mut stream = UnixStream::connect(self.0.directory.join(SOCKET))?;
             stream.set_read_timeout(Some(RESPONSE_WAIT))?;
             stream.set_write_timeout(Some(RESPONSE_WAIT))?;
             stream.write_all(format!("{request}\n").as_bytes())?;

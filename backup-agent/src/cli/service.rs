@@ -1,11 +1,9 @@
 //! The settings of the packaged service or of this node's agent pod, for commands that are run by hand.
 
 use std::collections::BTreeMap;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
-use quorate_advice::own_command;
-use quorate_backup::error::{BackupError, Result};
+use quorate_backup::error::Result;
 use quorate_backup::system::secret::is_blank;
 use quorate_host::installation::syntax::{parse_environment_file, parse_flags, parse_unit};
 use quorate_host::installation::{
@@ -184,14 +182,4 @@ pub fn own_variables(service: &ServiceSettings) -> Result<BTreeMap<String, Strin
 
 pub fn is_set(name: &str) -> bool {
     std::env::var(name).is_ok_and(|value| !tidy(&value).value.is_empty())
-}
-
-/// Replaces this process with another command. `words` are what follows `quorate`.
-pub fn continue_as(words: &[String], variables: &[(String, String)]) -> BackupError {
-    exec(own_command().args(words).envs(variables.iter().cloned()))
-}
-
-fn exec(program: &mut std::process::Command) -> BackupError {
-    let error = program.exec();
-    BackupError::io("run", Path::new(program.get_program()))(error)
 }

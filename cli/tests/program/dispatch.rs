@@ -67,6 +67,19 @@ fn each_command_has_its_exit_codes() {
 }
 
 #[test]
+fn a_line_in_a_session_has_its_own_output_and_exit_code() {
+    let store = tempfile::tempdir().expect("a directory");
+    let store = format!("--store=file://{}", store.path().display());
+    let session = "quorate backup pod in-session /nonexistent --workload=none --pod=agent --";
+    for words in ["backup list --output=json", "backup verify latest", "backup now --no-such-flag"]
+    {
+        let alone = run(&format!("quorate {words} {store}"));
+        let wrapped = run(&format!("{session} {words} {store}"));
+        assert_eq!((wrapped.code, wrapped.stdout), (alone.code, alone.stdout), "{words}");
+    }
+}
+
+#[test]
 fn the_v2_api_applies_only_to_ctl() {
     let v2 = [("ETCDCTL_API", "2")];
     assert!(run_with("quorate doctor -h", &v2).ok().contains("Usage: quorate doctor"));

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use quorate_backup::error::{BackupError, Result};
 use quorate_client::Client;
-use quorate_context::Ui;
+use quorate_context::{Context, Ui};
 use quorate_keyspace::restore::{Finding, INTERIM_LEADER, Journal, Leader, Review, Safeguards};
 
 use crate::cli::plugin::Plugin;
@@ -24,8 +24,8 @@ pub struct Restart {
 
 impl Restart {
     /// Takes over the review's demand for a restart, if this command can meet it.
-    pub fn take_from(review: &mut Review) -> Option<Self> {
-        let plugin = Plugin::find()?;
+    pub fn take_from(review: &mut Review, context: &Context) -> Option<Self> {
+        let plugin = Plugin::of(context)?;
         let (leader, blocker) = review.take_restart()?;
         Some(Self { plugin, leader, blocker })
     }

@@ -192,7 +192,7 @@ impl RestoreKeysCommand {
     }
 
     async fn restore(&self, context: &Context) -> Result<()> {
-        let Context { ui, place, connection } = context;
+        let Context { ui, place, connection, .. } = context;
         let client = crate::cli::cluster::connect(connection).await?;
         let safeguards = Safeguards {
             encryption: api_server::encryption(&self.source, &client)?,
@@ -214,7 +214,7 @@ impl RestoreKeysCommand {
         };
         let namespace = self.keys.namespace.namespace();
         let mut review = Box::pin(plan.review(namespace.as_ref(), &safeguards)).await?;
-        let restart = Restart::take_from(&mut review);
+        let restart = Restart::take_from(&mut review, context);
         if self.source.point.live && !review.blockers.is_empty() {
             let save = Call::new(["ctl", "snapshot", "save", "FILE"]).line(place);
             tracing::warn!(
@@ -236,7 +236,7 @@ impl RestoreKeysCommand {
         if plan.steps.is_empty() {
             finish_unchanged(ui, &document, "There is nothing to write.");
         } else if self.is_confirmed(ui, &document)? {
-            let journal = Box::pin(self.save(&plan)).await?;
+            let journal = Box::pin(self.save(&plan, context)).await?;
             drop((plan, source));
             let work = Work { journal, restart, document };
             self.execute(work, &client, &safeguards, context).await?;
@@ -253,10 +253,10 @@ impl RestoreKeysCommand {
     }
 
     /// A pod's files are deleted with it, so a command in a pod keeps its undo file on the operator's computer.
-    async fn save(&self, plan: &Plan) -> Result<Journal> {
+    async fn save(&self, plan: &Plan, context: &Context) -> Result<Journal> {
         let name = undo_file_name(Timestamp::now());
         let progress = Progress::labelled("saving the undo file");
-        let Some(plugin) = Plugin::find().filter(Plugin::is_remote) else {
+        let Some(plugin) = Plugin::of(context).filter(Plugin::is_remote) else {
             let path = self.undo_file.as_ref().unwrap_or(&name);
             return Ok(Journal::create(path, plan, &progress).await?);
         };
@@ -283,7 +283,7 @@ impl RestoreKeysCommand {
         let ui = &context.ui;
         let journal = Journal::open(path)?;
         let mut review = journal.review(client, safeguards).await?;
-        let restart = Restart::take_from(&mut review);
+        let restart = Restart::take_from(&mut review, context);
         let mut document = json!({"remaining": journal.remaining()});
         if !ui.is_json() {
             let remaining = count_keys(journal.remaining());

@@ -121,7 +121,8 @@ impl Dialogue<'_> {
             store: store.ok_or_else(RecoveryError::no_store)?,
             spool_dir,
         };
-        keys.run(&Context { ui: self.terminal.ui.clone(), place, connection }).await?;
+        keys.run(&Context { ui: self.terminal.ui.clone(), place, connection, session: None })
+            .await?;
         Ok(Reply::Done(Task::Nothing(String::new())))
     }
 }

@@ -15,7 +15,7 @@ pub mod error;
 mod runtime;
 pub mod ui;
 
-pub use context::Context;
+pub use context::{Context, PluginSession};
 pub use error::{Error, Result};
 pub use runtime::{Threads, block_on};
 pub use ui::{Menu, Output, Ui};
