@@ -54,7 +54,7 @@ fn execute(tree: clap::Command, line: &Line, context: &mut Context) -> Result<Ex
             let verdict = block_on(Threads::One, doctor::run(&args, context))??;
             return context.ui.check_output().map(|()| ExitCode::from(verdict));
         }
-        Command::Demo(arguments) => return Ok(demo::run(arguments)),
+        Command::Demo(arguments) => return Ok(demo::run(arguments, &context.ui)),
         Command::Agent(command) => {
             if let Some(inner) = command.in_session() {
                 return Ok(run_in(inner.context(&context.place), inner.arguments.clone()));

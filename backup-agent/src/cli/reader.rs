@@ -7,14 +7,11 @@ use std::sync::Arc;
 use quorate_advice::Place;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
-use quorate_backup::format::manifest::Manifest;
 use quorate_backup::resolve::Purpose;
 use quorate_cluster::backups::{BackupReader, ReadError, Reading, StateChoice};
 use quorate_context::Context;
 use quorate_observe::ClusterId;
-use quorate_observe::agent_json::{
-    Backup, Backups, Checked, Contents, Fetched, KeyLoss, Listing, Timeline,
-};
+use quorate_observe::agent_json::{Backups, Checked, Fetched};
 use tokio::sync::oneshot;
 use tracing::Dispatch;
 
@@ -95,11 +92,12 @@ fn no_thread(error: io::Error) -> ReadError {
 
 impl BackupReader for StoreReader {
     fn list(&self, store: Vec<String>) -> Reading<Backups> {
-        self.read(store, async |flags: HealthFlags, _: &Place| {
+        let reading = self.read(store, async |flags: HealthFlags, _: &Place| {
             let store = flags.store.open().await?;
             let catalogue = Catalogue::read(store.as_ref()).await?;
-            Ok(summary(list::listing(&store, &catalogue, None).await))
-        })
+            Ok(summary(&list::listing(&store, &catalogue, None).await))
+        });
+        Box::pin(async { reading.await? })
     }
 
     fn fetch(&self, store: Vec<String>, state: StateChoice, file: PathBuf) -> Reading<Fetched> {
@@ -128,44 +126,10 @@ impl BackupReader for StoreReader {
     }
 }
 
-/// Keeps the fields that the dashboard uses.
-fn summary(listing: list::FullListing) -> Backups {
-    let backup = |backup: Manifest| Backup {
-        id: backup.id.to_string(),
-        cluster_id: backup.cluster_id,
-        started_at: backup.started_at,
-        snapshot: Contents {
-            revision: backup.snapshot.revision,
-            total_keys: backup.snapshot.total_keys,
-            size_bytes: backup.snapshot.size_bytes,
-        },
-    };
-    let timelines = listing.timelines.into_iter().map(|timeline| Timeline {
-        id: timeline.id,
-        is_current: timeline.is_current,
-        origin: timeline.origin.map(|_| serde::de::IgnoredAny),
-        origin_text: timeline.origin_text,
-        began_at: timeline.began_at,
-        n_backups: timeline.n_backups,
-        total_keys: timeline.total_keys,
-        last_drill: timeline.last_drill,
-        windows: timeline.windows,
-    });
-    let key_losses = listing.key_losses.into_iter();
-    Listing {
-        backups: listing.backups.into_iter().map(backup).collect(),
-        invalid: listing.invalid,
-        damaged: listing.damaged,
-        unfinished: listing.unfinished,
-        undone: listing.undone,
-        recorded: listing.recorded,
-        timelines: timelines.collect(),
-        pinned: listing.pinned,
-        key_losses: key_losses
-            .map(|loss| KeyLoss { keys_before: loss.keys_before, keys_now: loss.keys_now })
-            .collect(),
-        stores: listing.stores,
-    }
+/// Keeps the fields that the dashboard uses. It goes through JSON, so that the result equals that of an agent elsewhere.
+fn summary(listing: &list::FullListing) -> Result<Backups, ReadError> {
+    let summary = serde_json::to_vec(listing).and_then(|json| serde_json::from_slice(&json));
+    summary.map_err(|error| ReadError::Failed(format!("cannot read the list of backups: {error}")))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::ffi::OsString;
 
 use clap::{Arg, ArgAction, Command};
 use quorate_backup::error::{BackupError, Result};
-use quorate_input::environment::{self, Environment};
+use quorate_input::environment::Environment;
 use quorate_input::{split_list, tidy};
 
 use super::setting::{HEARTBEAT_URL_VARIABLE, PREFIX, Setting};
@@ -67,7 +67,7 @@ pub fn unknown_variable_warnings(command: &Command) -> Vec<String> {
         (!value.is_empty() && !known.contains(&name))
             .then(|| format!("{PREFIX}{name} is not a known setting{}", meant.unwrap_or_default()))
     };
-    environment::vars().into_iter().filter_map(warning).collect()
+    Environment::current().vars().into_iter().filter_map(warning).collect()
 }
 
 /// The flags of a command and of its subcommands.

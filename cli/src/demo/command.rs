@@ -41,8 +41,7 @@ pub struct Arguments {
     janitor: Option<PathBuf>,
 }
 
-pub fn run(arguments: Arguments) -> ExitCode {
-    let ui = &Ui::default();
+pub fn run(arguments: Arguments, ui: &Ui) -> ExitCode {
     // An early exit would leave the members running.
     ui.survive_closed_stdout();
     let outcome = match &arguments.janitor {

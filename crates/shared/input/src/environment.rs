@@ -34,11 +34,6 @@ pub fn var_os(name: impl AsRef<OsStr>) -> Option<OsString> {
     Environment::current().var_os(name)
 }
 
-/// Omits variables that are not text.
-pub fn vars() -> BTreeMap<String, String> {
-    Environment::current().vars()
-}
-
 /// The real variables and some added ones, as a value. The dashboard opens several stores, and each gets only its own.
 #[derive(Clone)]
 pub struct Environment {
@@ -71,16 +66,11 @@ impl Environment {
         added.map(OsString::from).or_else(|| std::env::var_os(name))
     }
 
+    /// Omits variables that are not text.
     pub fn vars(&self) -> BTreeMap<String, String> {
         let real = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         real.chain(self.added.clone()).collect()
-    }
-}
-
-impl Default for Environment {
-    fn default() -> Self {
-        Self::current()
     }
 }
 

@@ -265,9 +265,6 @@ impl PeerTransport for Transport {
         let stats = peers.entry(member).or_default();
         let responds = is_up && net::can_call(own, peer.number);
         stats.active_since = responds.then(|| stats.active_since.unwrap_or_else(Instant::now));
-        if is_up && net::can_call(peer.number, own) {
-            stats.last_request_at = Some(Instant::now());
-        }
         stats.clone()
     }
 

@@ -33,7 +33,6 @@ struct Liveness {
     last_response_at: Option<Instant>,
     /// Time of the first request from the peer since it stopped responding.
     appeared_at: Option<Instant>,
-    last_request_at: Option<Instant>,
     is_other_founding: bool,
     round_trip: Option<Duration>,
 }
@@ -155,10 +154,9 @@ impl PeerLink {
 
     /// Records a request from the peer, which proves that it can reach this member.
     pub(super) fn record_request(&self) {
-        let (mut liveness, now) = (self.liveness.lock(), Instant::now());
-        liveness.last_request_at = Some(now);
+        let mut liveness = self.liveness.lock();
         if liveness.active_since.is_none() && liveness.appeared_at.is_none() {
-            liveness.appeared_at = Some(now);
+            liveness.appeared_at = Some(Instant::now());
             self.control.check();
             self.bulk.check();
         }
@@ -188,7 +186,6 @@ impl PeerLink {
             is_tunnelled,
             dials_fail,
             active_since: liveness.active_since,
-            last_request_at: liveness.last_request_at,
             is_other_founding: liveness.is_other_founding,
             sent_bytes: self.sent_bytes.load(Ordering::Relaxed),
             delivered_bytes: self.delivered_bytes.load(Ordering::Relaxed),

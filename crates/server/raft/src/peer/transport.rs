@@ -93,9 +93,6 @@ pub struct PeerStats {
     pub is_tunnelled: bool,
     /// A new connection is needed, and cannot be opened. An earlier one may still work.
     pub dials_fail: bool,
-    /// Time of the peer's last request of any kind to this member. `None` if there was none, or the transport does not
-    /// track it.
-    pub last_request_at: Option<Instant>,
     /// Approximate bytes sent to the peer, without framing. Not every kind of message is counted.
     pub sent_bytes: u64,
     /// The peer's own count of the bulk data that has reached it. Only a change is meaningful.

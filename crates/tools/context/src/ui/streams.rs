@@ -51,10 +51,6 @@ pub(super) struct Shared {
 }
 
 impl Ui {
-    pub fn new(format: Output) -> Self {
-        Self { format, ..Self::default() }
-    }
-
     /// The same terminal, for a part of a command that prints in another format.
     pub fn with_format(&self, format: Output) -> Self {
         Self { format, ..self.clone() }
