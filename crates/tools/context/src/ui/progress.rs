@@ -29,7 +29,7 @@ impl Ui {
         progress::set_listener(self.clone());
     }
 
-    /// Hides the progress bars while another program uses the terminal. `work` must not use this `Ui`.
+    /// Hides the progress bars while another program uses the terminal. Of this `Ui`, `work` may use only [`Self::ask_secret`].
     pub fn without_bars<T>(&self, work: impl FnOnce() -> T) -> T {
         self.shared.bars.suspend(work)
     }

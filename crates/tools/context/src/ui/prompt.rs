@@ -1,6 +1,6 @@
 //! Questions on standard error, answered on standard input. Without a terminal, all input must come from flags.
 
-use std::io::{self, BufRead, IsTerminal, Read};
+use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -77,9 +77,10 @@ impl Ui {
 
     /// Reads one line without showing it. `None` if the operator leaves.
     pub fn ask_secret(&self, question: &str) -> Option<String> {
-        let input =
-            self.read_hidden(|| self.write_stderr(format!("{question} (hidden): "))).ok()?;
-        self.note("");
+        // Not `write_stderr`, which would wait forever for the bars within `without_bars`.
+        let write = |text: &str| _ = io::stderr().write_all(text.as_bytes());
+        let input = self.read_hidden(|| write(&format!("{question} (hidden): "))).ok()?;
+        write("\n");
         match input {
             HiddenInput::Line(line) => Some(line),
             HiddenInput::EndOfInput | HiddenInput::Interrupted => None,
