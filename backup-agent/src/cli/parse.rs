@@ -176,7 +176,7 @@ fn own_sources(settings: &Settings, role: Role, place: &Place) -> Result<Sources
     }
     let purpose = if role == Role::Daemon { Purpose::Daemon } else { Purpose::Backups };
     let mut sources = Sources::new(purpose, flags, &Profiles::default_path(), place)?;
-    sources.is_config_typed = settings.is_typed(Setting::Config.name());
+    sources.is_config_typed = settings.is_typed(&Setting::Config.name());
     Ok(sources::with_files(sources::with_own_variables(sources), settings.file()))
 }
 
