@@ -56,6 +56,35 @@ const GROUPS: [(&str, &[(&str, &str)]); 4] = [
     ),
 ];
 
+/// The only flags in `-h`.
+const DASHBOARD_SHORT_HELP: [&str; 13] = [
+    "endpoints",
+    "cacert",
+    "cert",
+    "key",
+    "user",
+    "profile",
+    "write",
+    "record",
+    "replay",
+    "open",
+    "once",
+    "check",
+    "output",
+];
+const DOCTOR_SHORT_HELP: [&str; 10] = [
+    "verbose",
+    "ssh",
+    "bundle",
+    "upgrade-to",
+    "endpoints",
+    "cacert",
+    "cert",
+    "key",
+    "user",
+    "write-out",
+];
+
 #[derive(Subcommand)]
 pub enum Command {
     Dashboard(Box<quorate_tui::Flags>),
@@ -120,8 +149,8 @@ pub fn build() -> clap::Command {
 fn complete(command: clap::Command) -> clap::Command {
     let name = command.get_name().to_owned();
     let command = match Family::of(&name) {
-        Some(Family::Dashboard) => quorate_tui::with_layout(ConnectionFlags::add_to(command)),
-        Some(Family::Doctor) => doctor::with_layout(ConnectionFlags::add_to(command)),
+        Some(Family::Dashboard) => with_short_help(command, &DASHBOARD_SHORT_HELP),
+        Some(Family::Doctor) => with_short_help(command, &DOCTOR_SHORT_HELP),
         Some(Family::Agent) => agent::with_settings(ConnectionFlags::add_to(command)),
         Some(Family::Ctl) => quorate_ctl::with_go_syntax(ConnectionFlags::add_to(command)),
         Some(Family::Offline) | None => command,
@@ -131,6 +160,14 @@ fn complete(command: clap::Command) -> clap::Command {
         Some((order, (_, about))) => command.about(*about).display_order(order),
         None => command,
     }
+}
+
+/// Adds the connection flags, and leaves all flags but `shown` to `--help`.
+fn with_short_help(command: clap::Command, shown: &[&str]) -> clap::Command {
+    ConnectionFlags::add_to(command).mut_args(|flag| {
+        let is_shown = flag.get_long().is_some_and(|name| shown.contains(&name));
+        flag.hide_short_help(!is_shown)
+    })
 }
 
 fn first_page(root: &clap::Command) -> String {
@@ -154,6 +191,20 @@ mod tests {
     #[test]
     fn the_tree_is_consistent() {
         build().debug_assert();
+    }
+
+    #[test]
+    fn a_short_help_names_only_flags_of_its_command() {
+        let tree = build();
+        for (name, shown) in
+            [(DASHBOARD, &DASHBOARD_SHORT_HELP[..]), ("doctor", &DOCTOR_SHORT_HELP[..])]
+        {
+            let flags = tree.find_subcommand(name).unwrap().get_arguments();
+            let flags = Vec::from_iter(flags.filter_map(clap::Arg::get_long));
+            for flag in shown {
+                assert!(flags.contains(flag), "{name} has no --{flag}");
+            }
+        }
     }
 
     /// The words that select each command below `command`, including the hidden ones.

@@ -3,28 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{ArgAction, Args, Command, ValueEnum};
+use clap::{ArgAction, Args, ValueEnum};
 use quorate_cluster::findings::Thresholds;
 use quorate_context::connection::{ConnectionFlags, Profile};
 
 use crate::style::ThemeName;
-
-/// The only flags in `-h`.
-const SHORT_HELP: [&str; 13] = [
-    "endpoints",
-    "cacert",
-    "cert",
-    "key",
-    "user",
-    "profile",
-    "write",
-    "record",
-    "replay",
-    "open",
-    "once",
-    "check",
-    "output",
-];
 
 /// Generous, since a local Status request takes about a millisecond.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(2);
@@ -143,14 +126,6 @@ pub enum Output {
     Table,
     /// The members as comma-separated values.
     Csv,
-}
-
-/// Leaves the details to `--help`.
-pub fn with_layout(command: Command) -> Command {
-    command.mut_args(|flag| {
-        let is_short = flag.get_long().is_some_and(|name| SHORT_HELP.contains(&name));
-        flag.hide_short_help(!is_short)
-    })
 }
 
 impl Flags {

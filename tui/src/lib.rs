@@ -38,5 +38,5 @@ pub mod value;
 pub mod widgets;
 pub mod workers;
 
-pub use cli::{Flags, with_layout};
+pub use cli::Flags;
 pub use launch::launch;

@@ -9,5 +9,5 @@ mod session;
 mod text;
 mod upgrade;
 
-pub use run::{Args, run, view, with_layout};
+pub use run::{Args, run, view};
 pub use session::UNKNOWN;

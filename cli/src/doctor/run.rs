@@ -23,20 +23,6 @@ Examples:
   quorate doctor --upgrade-to 3.6
   quorate doctor --endpoints https://10.0.0.1:2379 --cacert ca.pem --bundle support.tar.gz";
 
-/// The only flags in `-h`.
-const SHORT_HELP: [&str; 10] = [
-    "verbose",
-    "ssh",
-    "bundle",
-    "upgrade-to",
-    "endpoints",
-    "cacert",
-    "cert",
-    "key",
-    "user",
-    "write-out",
-];
-
 /// Audits the cluster and prints each problem with its evidence and a fix
 ///
 /// Checks data consistency, certificates, quorum, space, disks, the network, settings, access and backups. On a member's
@@ -119,13 +105,6 @@ impl<'a> Diagnosis<'a> {
         };
         Self { verdict, exit_code, report, cluster }
     }
-}
-
-pub fn with_layout(command: clap::Command) -> clap::Command {
-    command.mut_args(|flag| {
-        let is_short = flag.get_long().is_some_and(|name| SHORT_HELP.contains(&name));
-        flag.hide_short_help(!is_short)
-    })
 }
 
 /// Returns the verdict's exit code.
