@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate_advice::Place;
 use quorate_advice::text::printable;
+use quorate_backup_agent::cli::Keyboard;
 use quorate_cluster::audit::{Gap, combine_views};
 use quorate_context::Ui;
 use quorate_control::Hosts;
@@ -182,22 +183,5 @@ impl Visit {
                 OtherHost { name: Some(given()), view: None, failure: Some(gap) }
             }
         }
-    }
-}
-
-/// Prompts go to standard error, because standard output may be JSON.
-struct Keyboard(Ui);
-
-impl Person for Keyboard {
-    fn ask_secret(&self, question: &str) -> Option<String> {
-        self.0.ask_secret(question)
-    }
-
-    fn lend_terminal(&self, work: &mut dyn FnMut()) {
-        work();
-    }
-
-    fn tell(&self, line: &str) {
-        self.0.note(line);
     }
 }

@@ -147,11 +147,6 @@ impl ClientError {
         matches!(self.etcd(), Some(EtcdError::NotSupportedForLearner | EtcdError::NoLeader))
     }
 
-    /// Alias of [`ClientError::is_learner_or_leaderless`].
-    pub fn is_refused_by_rank(&self) -> bool {
-        self.is_learner_or_leaderless()
-    }
-
     /// Whether a write that failed with this error may have been applied. If so, read before
     /// retrying.
     pub fn is_outcome_unknown(&self) -> bool {

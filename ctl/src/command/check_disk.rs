@@ -6,6 +6,7 @@ use crate::go::io_text;
 use crate::print::{Output, Printer};
 use quorate_advice::text::printable;
 use quorate_cluster::findings::Thresholds;
+use quorate_host::examination::is_in_memory;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -85,6 +86,7 @@ fn report(name: &str, mut latencies: Vec<Duration>, is_in_memory: bool) -> (bool
         [50, 99, 100].map(|percent| latencies[(n_syncs * percent).div_ceil(100) - 1]);
     let limit = Thresholds::default().fsync_good;
     let target = format!("etcd needs a p99 of at most {} ms.", limit.as_millis());
+    // A sync on tmpfs is instant, because it does nothing.
     let is_pass = p99 <= limit && !is_in_memory;
     let (verdict, advice) = match (is_pass, is_in_memory) {
         (true, _) => {
@@ -114,18 +116,6 @@ fn report(name: &str, mut latencies: Vec<Duration>, is_in_memory: bool) -> (bool
         ("inMemory", is_in_memory.into()),
     ];
     (is_pass, Output::Plain { lines, fields })
-}
-
-/// A sync on tmpfs is instant, because it does nothing.
-#[cfg(target_os = "linux")]
-fn is_in_memory(dir: &Path) -> bool {
-    const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
-    rustix::fs::statfs(dir).is_ok_and(|disk| disk.f_type == TMPFS_MAGIC)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn is_in_memory(_: &Path) -> bool {
-    false
 }
 
 #[cfg(test)]

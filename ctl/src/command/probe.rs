@@ -41,7 +41,7 @@ pub async fn run(global: &Global, context: &Context, program: &'static str) -> O
 fn flags_for(member: &Installation, given: &ConnectionFlags) -> ConnectionFlags {
     let mut flags = ConnectionFlags::default();
     let Some(url) = best_listener(member.value("listen-client-urls")) else { return flags };
-    if is_tls(&url) {
+    if MemberUrl::new(&url).is_tls() {
         // This is the member's own socket, so there is no identity to verify.
         flags.etcdctl.insecure_skip_tls_verify = Some(true);
         flags.etcdctl.insecure_transport = Some(false);
@@ -55,7 +55,7 @@ fn flags_for(member: &Installation, given: &ConnectionFlags) -> ConnectionFlags 
 
 /// Prefers a listener that needs no certificate.
 fn best_listener(urls: &str) -> Option<String> {
-    let best = quorate_input::split_list(urls).min_by_key(|url| is_tls(url))?;
+    let best = quorate_input::split_list(urls).min_by_key(|url| MemberUrl::new(url).is_tls())?;
     let url = MemberUrl::new(best);
     let is_wildcard = url.host.is_empty() || url.ip().is_some_and(|ip| ip.is_unspecified());
     Some(match url.http_parts() {
@@ -64,10 +64,6 @@ fn best_listener(urls: &str) -> Option<String> {
         }
         _ => best.to_owned(),
     })
-}
-
-fn is_tls(url: &str) -> bool {
-    matches!(MemberUrl::new(url).scheme, Some("https" | "unixs"))
 }
 
 /// The detected client certificate and key, or else the member's own.

@@ -1,6 +1,6 @@
 //! Entry point of the v2 commands: parses, dispatches and returns an exit code.
 
-use quorate_context::Ui;
+use quorate_context::{Threads, Ui, block_on};
 
 use super::arguments::{Order, read};
 use super::command as c;
@@ -124,12 +124,8 @@ fn usage_error(ui: &Ui, prefix: &str, reason: &str, help: &str) -> Failure {
 }
 
 fn execute(session: &Session, command: &Command) -> Outcome {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::general(error.to_string()))?;
-    let outcome = runtime.block_on(dispatch(session, &command.action));
-    // Do not wait for a thread that is blocked on stdin.
-    runtime.shutdown_background();
-    outcome
+    block_on(Threads::One, dispatch(session, &command.action))
+        .map_err(|error| Failure::general(error.message))?
 }
 
 async fn dispatch(session: &Session, action: &Action) -> Outcome {

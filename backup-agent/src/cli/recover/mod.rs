@@ -29,3 +29,4 @@ pub use backup_settings::ReadBackupSettings;
 pub use flags::RecoverCommand;
 pub use pod_operation::PodOperation;
 pub use rejoin::RejoinCommand;
+pub use terminal::Keyboard;

@@ -242,7 +242,8 @@ impl<'a> Terminal<'a> {
     }
 }
 
-struct Keyboard(Ui);
+/// Answers the prompts of ssh and sudo, for `doctor` too. They go to standard error, because standard output may be JSON.
+pub struct Keyboard(pub Ui);
 
 impl Person for Keyboard {
     fn ask_secret(&self, question: &str) -> Option<String> {

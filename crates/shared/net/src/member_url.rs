@@ -34,6 +34,10 @@ impl<'a> MemberUrl<'a> {
         if url.is_unix() { Self { address: rest, path: "", ..url } } else { url }
     }
 
+    pub fn is_tls(&self) -> bool {
+        matches!(self.scheme, Some("https" | "unixs"))
+    }
+
     pub fn is_unix(&self) -> bool {
         matches!(self.scheme, Some("unix" | "unixs"))
     }

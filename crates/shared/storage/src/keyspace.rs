@@ -62,9 +62,4 @@ impl Keyspace {
     pub const fn is_optional(self) -> bool {
         matches!(self, Keyspace::V2)
     }
-
-    /// The keyspace with this bucket name.
-    pub fn from_name(name: &str) -> Option<Keyspace> {
-        Self::ALL.into_iter().find(|keyspace| keyspace.name() == name)
-    }
 }

@@ -13,19 +13,15 @@ use crate::error::{BackupError, Result};
 /// # Errors
 /// The file cannot be read, or its first line is empty.
 pub fn first_line(path: &Path) -> Result<String> {
-    Ok(bare_secret(&read_password(path)?).to_owned())
-}
-
-/// Like [`first_line`], but keeps what may be part of a password.
-pub fn read_password(path: &Path) -> Result<String> {
     let line = read_with(path, secret_in_file)?;
-    if bare_secret(&line).trim().is_empty() {
+    let secret = bare_secret(&line);
+    if secret.trim().is_empty() {
         return Err(BackupError::configuration(
             format!("the first line of {} is empty", path.display()),
             "Put the secret alone on the first line.",
         ));
     }
-    Ok(line)
+    Ok(secret.to_owned())
 }
 
 /// Reads a secret file as text, with or without a BOM, in UTF-8 or UTF-16.

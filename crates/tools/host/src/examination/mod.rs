@@ -53,3 +53,4 @@ pub use reasons::{NO_PEERS, NOT_ACCEPTED, Next, PEER_CERTIFICATE, START_TIMEOUT}
 pub use redact::archived_log;
 pub use start::{failed_start, obstacle};
 pub use supervisor::supervisor_of;
+pub use system::is_in_memory;

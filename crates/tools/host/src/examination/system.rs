@@ -38,13 +38,13 @@ pub(crate) fn space(path: &Path, is_root: bool) -> Option<Space> {
 }
 
 #[cfg(target_os = "linux")]
-pub(crate) fn is_in_memory(path: &Path) -> bool {
+pub fn is_in_memory(path: &Path) -> bool {
     const TMPFS: i128 = 0x0102_1994;
     rustix::fs::statfs(path).is_ok_and(|disk| i128::from(disk.f_type) == TMPFS)
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn is_in_memory(_: &Path) -> bool {
+pub fn is_in_memory(_: &Path) -> bool {
     false
 }
 

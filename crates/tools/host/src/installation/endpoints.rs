@@ -21,10 +21,6 @@ pub(crate) enum Network {
     },
 }
 
-pub(crate) fn is_tls(url: &str) -> bool {
-    matches!(MemberUrl::new(url).scheme, Some("https" | "unixs"))
-}
-
 /// One URL per listener, best first.
 pub(crate) fn reachable(
     host: &Host,
