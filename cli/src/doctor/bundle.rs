@@ -3,7 +3,7 @@
 //!
 //! It is meant to leave the operator's organisation. It names hosts, members and files, but no keys, values or secrets.
 
-use super::run::Diagnosis;
+use super::diagnosis::Diagnosis;
 use super::session::UNKNOWN;
 use super::text;
 use flate2::Compression;

@@ -1,6 +1,7 @@
 //! `doctor`: a one-shot audit of a cluster, with the same rules as the dashboard.
 
 mod bundle;
+mod diagnosis;
 mod endpoints;
 mod other_hosts;
 mod remote;

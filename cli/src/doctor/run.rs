@@ -1,5 +1,6 @@
 //! The arguments of `doctor`, and its steps: observe, compare hashes, evaluate, print.
 
+use super::diagnosis::Diagnosis;
 use super::remote::{Reply, Request};
 use super::session::{Format, Session, UNKNOWN};
 use super::{bundle, text, upgrade};
@@ -7,12 +8,11 @@ use quorate_cluster::audit::{
     AuditOptions, Auditor, BackupSource, Comparison, Dated, Gap, HASH_TIMEOUT, Hashing, HostScope,
     Method, examine_host_alone,
 };
-use quorate_cluster::findings::{Report, Thresholds, evaluate};
+use quorate_cluster::findings::Thresholds;
 use quorate_context::connection::{ConnectionFlags, Secret, unknown_etcdctl_variables};
 use quorate_context::{Context, Ui};
 use quorate_context::{Error, Result};
 use quorate_observe::{ClusterSnapshot, Collector, CollectorOptions, ONCE_INTERVAL};
-use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -79,32 +79,6 @@ pub struct Args {
     /// The members' --election-timeout in milliseconds, used as a latency threshold [default: this host's, or 1000]
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=50_000))]
     election_timeout: Option<u64>,
-}
-
-/// The output of `-w json`: the fields of `quorate --output json`, and the verdict.
-#[derive(Serialize)]
-pub(super) struct Diagnosis<'a> {
-    /// `healthy`, `warning`, `critical` or `unknown`.
-    pub verdict: &'static str,
-    pub exit_code: u8,
-    #[serde(flatten)]
-    pub report: Report,
-    #[serde(flatten)]
-    pub cluster: &'a ClusterSnapshot,
-}
-
-impl<'a> Diagnosis<'a> {
-    pub(super) fn of(cluster: &'a ClusterSnapshot, thresholds: &Thresholds) -> Self {
-        let report = evaluate(cluster, thresholds);
-        let exit_code = report.exit_code(cluster);
-        let verdict = match exit_code {
-            0 => "healthy",
-            1 => "warning",
-            2 => "critical",
-            _ => "unknown",
-        };
-        Self { verdict, exit_code, report, cluster }
-    }
 }
 
 /// Returns the verdict's exit code.

@@ -1,7 +1,7 @@
 //! Formats a diagnosis for people: the verdict, the problems, and one line for each note and for
 //! each reason why checks could not run. `-v` adds the details and every check.
 
-use super::run::Diagnosis;
+use super::diagnosis::Diagnosis;
 use quorate_advice::text::{bytes, is_printable};
 use quorate_advice::{Call, Management, Via};
 use quorate_cluster::findings::{
