@@ -1,26 +1,19 @@
 //! The demo environment: three members, the backup agent with its store, and a write load, in one temporary directory.
 
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::Path;
 
-use quorate_advice::{Program, QUORATE, own_path};
-use quorate_backup::system::child::run_with_timeout;
+use quorate_advice::Program;
 use quorate_context::Ui;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::deadline::{Deadline, WAIT_MAX};
+use super::deadline::Deadline;
 use super::error::{DemoError, Result};
 use super::load::Load;
 use super::members::{Cluster, N_MEMBERS};
+use super::mistake;
 use super::process::Process;
-use super::scratch::RECOVERY_DIR_VARIABLE;
 use super::server::Server;
-use super::{mistake, variables};
-
-const STORE: &str = "backups";
-const STATUS_FILE: &str = "status.json";
+use super::tools::{STATUS_FILE, STORE, Tools};
 
 /// Dropping it kills the processes that it has started.
 pub struct Environment {
@@ -63,80 +56,4 @@ impl Environment {
 fn has_backup(status_file: &Path) -> bool {
     let status = serde_json::from_slice::<Value>(&std::fs::read(status_file).unwrap_or_default());
     status.is_ok_and(|status| status["last_success_at"].is_string())
-}
-
-/// Runs our tools, confined to the demo's cluster, store and directory.
-pub struct Tools {
-    pub program: Program,
-    pub dir: PathBuf,
-    endpoints: String,
-}
-
-impl Tools {
-    /// The settings are variables, so that the dashboard passes them on to the commands that it runs.
-    fn command(&self) -> Command {
-        let mut command = variables::command(own_path());
-        command.arg0(QUORATE).current_dir(&self.dir);
-        // A command that has a store does not adopt the settings of the host's backup service.
-        command.env("QUORATE_BACKUP_STORE", self.store());
-        command.env("QUORATE_BACKUP_ENDPOINTS", &self.endpoints);
-        // Undo files, exports and the audit log are removed with the demo. The user's profiles name real clusters.
-        for name in ["QUORATE_BACKUP_SPOOL_DIR", "TMPDIR", "XDG_STATE_HOME", "XDG_CONFIG_HOME"] {
-            command.env(name, &self.dir);
-        }
-        // Even as root, the wizard then leaves the host's installed members and recovery state alone.
-        command.env(RECOVERY_DIR_VARIABLE, self.dir.join("recovery"));
-        command
-    }
-
-    fn store(&self) -> String {
-        format!("file://{}", self.dir.join(STORE).display())
-    }
-
-    fn status_file(&self) -> (&'static str, PathBuf) {
-        ("QUORATE_BACKUP_STATUS_FILE", self.dir.join(STATUS_FILE))
-    }
-
-    pub fn store_flag(&self) -> String {
-        format!("--store={}", self.store())
-    }
-
-    pub fn endpoints_flag(&self) -> String {
-        format!("--endpoints={}", self.endpoints)
-    }
-
-    pub fn dashboard(&self) -> Command {
-        let mut command = self.command();
-        command.arg(self.endpoints_flag()).envs([self.status_file()]);
-        command
-    }
-
-    /// A command, as the user would type it.
-    pub fn shown(&self, arguments: &[&str]) -> String {
-        self.program.command(arguments)
-    }
-
-    /// Runs a command of `quorate`, and returns its output.
-    pub async fn run(&self, arguments: &[&str]) -> Result<Vec<u8>> {
-        let mut command = self.command();
-        command.args(arguments).stdin(Stdio::null()).process_group(0);
-        let mut command = tokio::process::Command::from(command);
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let output = run_with_timeout(&mut command, WAIT_MAX)
-            .await
-            .map_err(DemoError::system("run a backup command"))?
-            .ok_or(DemoError::Timeout { what: "a backup command", limit: WAIT_MAX })?;
-        if !output.status.success() {
-            let errors = String::from_utf8_lossy(&output.stderr).trim_end().to_owned();
-            let command = self.shown(arguments);
-            return Err(DemoError::Command { command, status: output.status, errors });
-        }
-        Ok(output.stdout)
-    }
-
-    /// Like [`Tools::run`], with JSON output.
-    pub async fn run_json<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T> {
-        let output = self.run(&[arguments, &["--output", "json"]].concat()).await?;
-        Ok(serde_json::from_slice(&output)?)
-    }
 }

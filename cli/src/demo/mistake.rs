@@ -9,9 +9,9 @@ use quorate_client::{Client, prefix_end};
 use serde::Deserialize;
 
 use super::deadline::Deadline;
-use super::environment::Tools;
 use super::error::{DemoError, Result};
 use super::members::keys;
+use super::tools::Tools;
 
 pub const ORDERS: &str = "/shop/orders/";
 const CUSTOMERS: &str = "/shop/customers/";

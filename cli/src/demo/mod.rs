@@ -15,6 +15,7 @@ mod load;
 mod members;
 mod process;
 mod server;
+mod tools;
 
 mod deadline;
 mod error;
