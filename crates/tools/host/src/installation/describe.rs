@@ -1,6 +1,7 @@
 //! Turns a candidate into an [`Installation`], filling in etcd's defaults.
 
 use quorate_input::split_list;
+use quorate_net::MemberUrl;
 
 use crate::installation::candidate::Candidate;
 use crate::installation::detection::ProblemKind;
@@ -24,7 +25,7 @@ pub(crate) fn describe(host: &Host, member: Candidate) -> Installation {
     let endpoints = reachable(&listening);
     // With separate HTTP listeners, the client port serves only gRPC.
     let metrics = [urls("listen-metrics-urls", ""), urls("listen-client-http-urls", "")];
-    let uses_tls = listening.iter().any(|url| quorate_net::MemberUrl::new(url).is_tls());
+    let uses_tls = listening.iter().any(|url| MemberUrl::new(url).is_tls());
     report_warnings(host, &member, &endpoints);
     let peer_listeners = urls("listen-peer-urls", DEFAULT_PEER_URL);
     let mut peer_urls = urls("initial-advertise-peer-urls", "");
