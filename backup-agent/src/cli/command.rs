@@ -97,7 +97,7 @@ pub enum BackupCommand {
     ///
     /// Saves the settings of `run` in /etc/default/quorate-backup-agent, and starts the systemd service. It finds the cluster, asks for
     /// the store, and tests both. After you confirm, the service takes and verifies a backup. Run it again to change a setting: the
-    /// others are kept. It needs root. Without --endpoints, it uses the member on this host and never the default endpoint.
+    /// others are kept. It needs root. Unless you name a cluster, it uses the member on this host and never the default endpoint.
     ///
     /// By default, the service takes a backup every hour and deletes older ones, keeping 24 hourly, 7 daily, 5 weekly and 12 monthly
     /// backups. On a terminal, it offers alerts, point-in-time recovery and a weekly drill. With --yes, these need

@@ -55,7 +55,7 @@ pub fn parse(tree: clap::Command, words: &[OsString], context: &mut Context) -> 
         Err(error) => return Err(context.ui.usage(&error)),
     };
     if settings.is_given(Setting::PrintConfig) {
-        context.ui.write(print_config(tree, &settings, &matches));
+        context.ui.write(print_config(tree, &settings, &matches, &context.connection));
         return Err(Error::silent(0));
     }
     let invalid = |error| context.ui.usage(&error);
@@ -102,11 +102,16 @@ pub(super) fn top_level(matches: &ArgMatches) -> &ArgMatches {
     matches.subcommand().map_or(matches, |(_, below)| below)
 }
 
-fn print_config(mut tree: clap::Command, settings: &Settings, matches: &ArgMatches) -> String {
+fn print_config(
+    mut tree: clap::Command,
+    settings: &Settings,
+    matches: &ArgMatches,
+    connection: &Connection,
+) -> String {
     // This copies the global flags into `run`.
     tree.build();
     let run = tree.find_subcommand("backup").and_then(|backup| backup.find_subcommand("run"));
-    settings.to_toml(run.unwrap_or(&tree), top_level(top_level(matches)))
+    settings.to_toml(run.unwrap_or(&tree), top_level(top_level(matches)), connection)
 }
 
 /// Builds the connection, and adds the service's settings where they apply.

@@ -12,7 +12,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 use quorate_advice::{Call, Hint};
 use quorate_backup::error::{BackupError, Result};
-use quorate_context::connection::HEADING;
+use quorate_context::connection::{Connection, HEADING};
 use quorate_input::decode;
 use quorate_input::environment::{self, Environment};
 use toml::{Table, Value};
@@ -260,7 +260,13 @@ impl Settings {
     }
 
     /// Formats a command's settings as documented TOML. Defaults are commented out.
-    pub fn to_toml(&self, command: &Command, matches: &ArgMatches) -> String {
+    pub fn to_toml(
+        &self,
+        command: &Command,
+        matches: &ArgMatches,
+        connection: &Connection,
+    ) -> String {
+        let connection = connection.sources().merge(connection.service_in_use()).settings();
         let mut text = String::from(
             "# Settings of quorate-backup-agent. Variables (QUORATE_BACKUP_…) and flags override them.\n\
              # Do not put secrets here: use the settings that point to files.\n",
@@ -270,8 +276,16 @@ impl Settings {
             let help = arg.get_long_help().or(arg.get_help()).cloned().unwrap_or_default();
             let help = help.to_string().replace("\n\n", "\n").replace('\n', "\n# ");
             let values = matches.get_raw(arg.get_id().as_str()).into_iter().flatten();
-            let value = toml_value(values.map(|value| value.to_string_lossy()));
-            let mark = if self.is_name_given(name) || self.is_in_file(name) { "" } else { "# " };
+            let mut value = toml_value(values.map(|value| value.to_string_lossy()));
+            let mut is_set = self.is_name_given(name) || self.is_in_file(name);
+            // These have their own merge, with more sources.
+            if arg.get_help_heading() == Some(HEADING) {
+                let merged = connection.iter().find(|(merged, _)| *merged == name);
+                let is_item_end = |letter| Some(letter) == arg.get_value_delimiter();
+                value = toml_value(merged.iter().flat_map(|(_, value)| value.split(is_item_end)));
+                is_set = merged.is_some();
+            }
+            let mark = if is_set { "" } else { "# " };
             let _ = writeln!(text, "\n# {help}\n{mark}{name} = {value}");
         }
         for (name, values) in self.file.iter().filter(|(name, _)| !self.resolved.contains_key(name))
