@@ -68,8 +68,10 @@ fn a_kubeadm_node_needs_no_flags() -> Result<()> {
     )?;
     shows(host, "quorate ctl du", &[found, "exit 0"])?;
     shows(host, "quorate doctor", &[found])?;
-    shows(host, "quorate ctl --local put a b", &["OK\nexit 0"])?;
-    shows(host, "quorate ctl --command-timeout 1s del a", &["sudo quorate ctl --local", "exit 1"])?;
+    shows(host, "quorate ctl put a b", &["OK\nexit 0"])?;
+    // The member's key is not used for endpoints that the operator names.
+    shows(host, "quorate ctl --endpoints 127.0.0.1:2379 --command-timeout 1s del a", &["exit 1"])?;
+    shows(host, "quorate ctl --local del a", &["1\nexit 0"])?;
     shows(host, "quorate backup now --store file:///root/b", &[found, "exit 0"])?;
     shows(host, "sudo -u admin quorate --once", &["permission denied", "with sudo", "exit 1"])?;
 
@@ -171,11 +173,7 @@ fn the_default_endpoint_is_kept_unless_an_ordinary_user_could_steer_root() -> Re
          ETCDCTL_CERT=/etc/etcd/pki/server.crt ETCDCTL_KEY=/etc/etcd/pki/server.key",
         host.client_url()
     );
-    shows(
-        host,
-        &format!("{variables}; {backup}"),
-        &["using ETCDCTL_ENDPOINTS", "(node1)", "exit 0"],
-    )?;
+    shows(host, &format!("{variables}; {backup}"), &["(ETCDCTL_ENDPOINTS)", "(node1)", "exit 0"])?;
     let member = detect_stopped(host, "systemctl stop etcd")?;
     assert_eq!((&member["kind"], &member["server"]), (&json!("debian"), &json!("quorate")));
     // Detection assumes that systemd drops an assignment after a byte order mark.
@@ -188,7 +186,7 @@ fn the_default_endpoint_is_kept_unless_an_ordinary_user_could_steer_root() -> Re
         host.run(&format!(
             "cd /tmp; setsid --fork sudo -u {user} etcd --name of-{user} &> /dev/null < /dev/null"
         ))?;
-        wait_for("the server", || host.run("quorate ctl put a b"))
+        wait_for("the server", || host.run("quorate ctl --endpoints 127.0.0.1:2379 put a b"))
     };
     start("admin")?;
     let listens = "a process of the ordinary user admin listens at";
@@ -198,6 +196,7 @@ fn the_default_endpoint_is_kept_unless_an_ordinary_user_could_steer_root() -> Re
     for command in [backup, daemon, setup] {
         shows(host, command, &refused)?;
     }
+    shows(host, "quorate ctl del a", &[listens, "exit 2"])?;
     shows(host, "quorate recover --yes", &[listens, "Stop that process", "exit 7"])?;
     shows(host, &format!("{backup} --endpoints 127.0.0.1:2379"), &["(of-admin)", "exit 0"])?;
     let own = "sudo -u admin quorate backup now --store file:///tmp/b";
@@ -214,12 +213,12 @@ fn the_default_endpoint_is_kept_unless_an_ordinary_user_could_steer_root() -> Re
         "mv /lib/systemd/system/etcd.service /root/; rm /etc/systemd/system/*.wants/etcd.service",
     )?;
     shows(host, backup, &["WARN", listens, "(of-admin)", "exit 0"])?;
-    shows(host, &format!("{variables}; {backup}"), &["mistaken for ETCDCTL_ENDPOINTS=", "exit 7"])?;
+    fails_at_the_named_cluster(host, &format!("{variables}; {backup}"))?;
     host.run("mv /root/etcd.service /lib/systemd/system/; kill $(pgrep -u admin -f '^etcd'); pidwait -u admin -f '^etcd' || true")?;
 
     start("root")?;
     shows(host, backup, &["(of-root)", "exit 0"])?;
-    shows(host, &format!("{variables}; {backup}"), &["(of-root)", "WARN", "it with --endpoints"])?;
+    fails_at_the_named_cluster(host, &format!("{variables}; {backup}"))?;
     logs_in_at_the_default_endpoint(host, backup)?;
 
     // Under another name, the server is not detected as a member. It simulates a tunnel to another cluster.
@@ -237,7 +236,14 @@ fn logs_in_at_the_default_endpoint(host: &Host, backup: &str) -> Result<()> {
     shows(host, &with(""), &["(of-root)", "exit 0"])?;
     shows(host, &with("localhost:2379"), &["(of-root)", "exit 0"])?;
     // The login belongs to the other cluster.
-    shows(host, &with("127.0.0.1:1"), &["ignoring ETCDCTL_ENDPOINTS", "user name is empty"])
+    fails_at_the_named_cluster(host, &with("127.0.0.1:1"))
+}
+
+/// `ETCDCTL_ENDPOINTS` names a cluster that is down. The server at the default endpoint must not take its place.
+fn fails_at_the_named_cluster(host: &Host, script: &str) -> Result<()> {
+    let shown = host.run(&format!("! ({script}) 2>&1"))?;
+    ensure!(shown.contains("(ETCDCTL_ENDPOINTS)") && !shown.contains("(of-"), "{shown}");
+    Ok(())
 }
 
 #[test]
@@ -245,7 +251,7 @@ fn logs_in_at_the_default_endpoint(host: &Host, backup: &str) -> Result<()> {
 fn a_podman_container_is_detected() -> Result<()> {
     let lab = one_member(Layout::Podman, reference(Version::V3_7_4, "etcd"))?;
     let host = &lab.hosts[0];
-    shows(host, "quorate ctl --local put a b", &["OK\nexit 0"])?;
+    shows(host, "quorate ctl put a b", &["OK\nexit 0"])?;
     let member = detect_stopped(host, "podman stop etcd")?;
     assert_eq!(
         member["control"],
