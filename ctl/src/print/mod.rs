@@ -4,6 +4,7 @@
 //! format` after the request has already been executed.
 
 mod fields;
+mod format;
 mod json;
 pub mod json_object;
 mod output;
@@ -13,6 +14,7 @@ mod simple;
 mod table;
 pub mod usage;
 
+pub use format::Format;
 pub use output::{EndpointHash, EndpointHealth, EndpointStatus, Output};
-pub use printer::{Format, Printer};
+pub use printer::Printer;
 pub use simple::interval;

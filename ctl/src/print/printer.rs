@@ -1,46 +1,11 @@
 //! Selects the output format and dispatches to its module.
 
+use super::format::{Format, unsupported};
 use super::{Output, fields, json, protobuf, simple, table};
 use crate::cli::Global;
-use crate::failure::{Failure, Outcome, exit};
+use crate::failure::Outcome;
 use quorate_client::proto::etcdserverpb::ResponseHeader;
 use quorate_context::Ui;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// Human-readable lines.
-    Simple,
-    /// One line of JSON, as Go encodes the messages.
-    Json,
-    /// One `"Name" : value` per line.
-    Fields,
-    /// The raw protobuf message.
-    Protobuf,
-    Table,
-}
-
-impl Format {
-    pub fn parse(name: &str) -> Outcome<Format> {
-        match name {
-            "simple" => Ok(Format::Simple),
-            "json" => Ok(Format::Json),
-            "fields" => Ok(Format::Fields),
-            "protobuf" => Ok(Format::Protobuf),
-            "table" => Ok(Format::Table),
-            _ => Err(Failure::new(exit::BAD_FEATURE, "unsupported output format")),
-        }
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Format::Simple => "simple",
-            Format::Json => "json",
-            Format::Fields => "fields",
-            Format::Protobuf => "protobuf",
-            Format::Table => "table",
-        }
-    }
-}
 
 #[derive(Clone, Debug)]
 pub struct Printer {
@@ -90,9 +55,4 @@ impl Printer {
         }
         Ok(())
     }
-}
-
-pub(super) fn unsupported(format: Format) -> Failure {
-    let text = format!("{} not supported as output format", format.name());
-    Failure::new(exit::BAD_FEATURE, text)
 }

@@ -1,6 +1,6 @@
 //! The protobuf format: the message's bytes and nothing else.
 
-use super::printer::unsupported;
+use super::format::unsupported;
 use super::{Format, Output};
 use crate::failure::{Failure, Outcome, exit};
 use prost::Message;
