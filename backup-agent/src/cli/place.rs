@@ -31,7 +31,7 @@ pub fn flags_to_repeat(
     scratch: Scratch,
 ) -> Flags {
     let global = GlobalFlags::augment_args(Command::new("global"));
-    let is_config = |arg: &&Arg| arg.get_long().and_then(Setting::named) == Some(Setting::Config);
+    let is_config = |arg: &&Arg| arg.get_long().is_some_and(|name| name == Setting::Config.name());
     let config = global.get_arguments().filter(is_config).cloned();
     let store = StoreFlags::augment_args(Command::new("store").args(config));
     let is_service = is_service(settings);

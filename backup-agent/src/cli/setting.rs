@@ -3,6 +3,7 @@
 use std::fmt;
 
 use clap::ValueEnum;
+use quorate_backup::store::S3Flag;
 
 pub const PREFIX: &str = "QUORATE_BACKUP_";
 /// A secret that has no flag, because other users of the host can see command lines.
@@ -74,13 +75,19 @@ impl Setting {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// `None` if no code refers to that flag.
-    pub fn named(flag: &str) -> Option<Self> {
-        Self::from_str(flag, false).ok()
-    }
-
     pub fn variable(self) -> String {
         variable_of(&self.name())
+    }
+}
+
+impl From<S3Flag> for Setting {
+    fn from(flag: S3Flag) -> Self {
+        match flag {
+            S3Flag::Endpoint => Self::S3Endpoint,
+            S3Flag::Region => Self::S3Region,
+            S3Flag::PathStyle => Self::S3PathStyle,
+            S3Flag::Checksum => Self::S3Checksum,
+        }
     }
 }
 

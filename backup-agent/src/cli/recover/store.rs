@@ -1,7 +1,7 @@
 //! The wizard's questions about a bucket that it cannot read yet. The answers stay in memory, and last for one command.
 
 use quorate_backup::error::{BackupError, Result, StoreCause, StoreFault};
-use quorate_backup::store::{RequiredSetting, S3Options, SnapshotStore};
+use quorate_backup::store::{RequiredSetting, S3Flag, S3Options, SnapshotStore};
 use quorate_context::{Menu, Ui};
 use quorate_recovery::error::RecoveryError;
 
@@ -11,7 +11,6 @@ use super::states::typed_path;
 use super::terminal::Terminal;
 use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::saved_access::SavedAccess;
-use crate::cli::setting::Setting;
 use crate::cli::setup::s3_access::{self, CA_FILE, ENDPOINT, KeyAnswer, REGION};
 
 /// Whether another endpoint, region, CA or pair of keys may fix the error. False for an outage.
@@ -148,11 +147,11 @@ async fn check(ui: &Ui, flags: &mut OptionalStoreFlags, options: &mut S3Options)
             return Err(error);
         }
         for RequiredSetting { flag, value, reason } in &required {
-            match Setting::named(flag) {
-                Some(Setting::S3Region) => options.region = Some(value.clone()),
-                Some(Setting::S3Endpoint) => options.endpoint = Some(value.clone()),
-                Some(Setting::S3PathStyle) => options.path_style = value.parse().ok(),
-                _ => continue,
+            match flag {
+                S3Flag::Region => options.region = Some(value.clone()),
+                S3Flag::Endpoint => options.endpoint = Some(value.clone()),
+                S3Flag::PathStyle => options.path_style = value.parse().ok(),
+                S3Flag::Checksum => continue,
             }
             say(ui, &format!("Using --{flag} {value}, because {reason}."));
         }

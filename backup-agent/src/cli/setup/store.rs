@@ -185,7 +185,7 @@ async fn check_buckets(dialogue: &mut Dialogue, n_buckets: usize, may_write: boo
         if n_buckets == 1 && !access.as_ref().is_err_and(BackupError::is_retryable) {
             let required = s3_access::newly_required(&store, &adopted).await;
             if !required.is_empty() {
-                required.iter().for_each(|new| settings.set_by_name(new.flag, &new.value));
+                required.iter().for_each(|new| settings.set(new.flag.into(), &new.value));
                 adopted.extend(required);
                 continue;
             }

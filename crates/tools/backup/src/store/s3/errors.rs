@@ -12,14 +12,11 @@ use super::bucket::S3Store;
 use super::connector;
 use super::credentials::NoCredentials;
 use crate::error::{BackupError, StoreCause, StoreFault};
-use crate::store::snapshot_store::RequiredSetting;
+use crate::store::snapshot_store::{RequiredSetting, S3Flag};
 use crate::system::http::root_cause;
 
 /// The log target of the SDK's own messages, at the level debug.
 pub const DETAILS: &str = "quorate_backup::sdk";
-
-pub(super) const REGION_FLAG: &str = "s3-region";
-pub(super) const PATH_STYLE_FLAG: &str = "s3-path-style";
 
 const MOVED_PERMANENTLY: u16 = 301;
 const UNAUTHORIZED: u16 = 401;
@@ -349,7 +346,7 @@ impl Rejection<'_> {
 
 pub(super) fn bucket_in_host_name() -> RequiredSetting {
     let reason = "the store needs the bucket in the host name";
-    RequiredSetting { flag: PATH_STYLE_FLAG, value: "false".into(), reason }
+    RequiredSetting { flag: S3Flag::PathStyle, value: "false".into(), reason }
 }
 
 /// The setting that an error response asks for.
@@ -370,7 +367,7 @@ pub(super) fn required_setting<E: ProvideErrorMetadata>(
     let region = response.headers().get("x-amz-bucket-region").or_else(in_message)?;
     let is_name = region.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
     (is_name && !region.is_empty()).then(|| RequiredSetting {
-        flag: REGION_FLAG,
+        flag: S3Flag::Region,
         value: region.to_owned(),
         reason: "the bucket is in another region",
     })
