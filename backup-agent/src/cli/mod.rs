@@ -44,5 +44,5 @@ pub use command::{Command, send_to_caller};
 pub use help::with_settings;
 pub use parse::{parse, parse_typed};
 pub use reader::StoreReader;
-pub use recover::{Keyboard, ReadBackupSettings};
+pub use recover::ReadBackupSettings;
 pub use sources::with_backup_sources;

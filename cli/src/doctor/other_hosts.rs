@@ -7,14 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_advice::Place;
 use quorate_advice::text::printable;
-use quorate_backup_agent::cli::Keyboard;
+use quorate_advice::{Person, Place};
 use quorate_cluster::audit::{Gap, combine_views};
 use quorate_context::Ui;
 use quorate_control::Hosts;
 use quorate_control::protocol::Kind;
-use quorate_control::ssh::{Destination, Person, SshError, SshOptions};
+use quorate_control::ssh::{Destination, SshError, SshOptions};
 use quorate_net::{is_local, is_on_every_host};
 use quorate_observe::member_address::{Address, ListedBy};
 use quorate_observe::{ClusterSnapshot, OtherHost};
@@ -44,8 +43,7 @@ pub(super) async fn examine(
     config: Option<PathBuf>,
     request: &Request,
 ) -> Result<ClusterSnapshot> {
-    let person =
-        io::stdin().is_terminal().then(|| Arc::new(Keyboard(ui.clone())) as Arc<dyn Person>);
+    let person = io::stdin().is_terminal().then(|| Arc::new(ui.clone()) as Arc<dyn Person>);
     let connections = Hosts::new(SshOptions { config, person });
     ui.show_library_progress();
     let mut seen = BTreeSet::from_iter(peer_urls(&own));

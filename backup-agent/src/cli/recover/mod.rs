@@ -29,4 +29,3 @@ pub use backup_settings::ReadBackupSettings;
 pub use flags::RecoverCommand;
 pub use pod_operation::PodOperation;
 pub use rejoin::RejoinCommand;
-pub use terminal::Keyboard;

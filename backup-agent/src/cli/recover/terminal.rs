@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use quorate_advice::text::printable;
-use quorate_advice::{Flag, Place};
+use quorate_advice::{Flag, Person, Place};
 use quorate_backup::catalogue::lease_watch::LeaseWatch;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
@@ -18,7 +18,7 @@ use quorate_backup::store::S3Options;
 use quorate_client::{Config, Credentials};
 use quorate_context::connection::Connection;
 use quorate_context::{Context, Ui};
-use quorate_control::ssh::{Destination, Person, SshOptions};
+use quorate_control::ssh::{Destination, SshOptions};
 use quorate_control::{Host, Hosts};
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::{Access, Operator, Store};
@@ -242,23 +242,6 @@ impl<'a> Terminal<'a> {
     }
 }
 
-/// Answers the prompts of ssh and sudo, for `doctor` too. They go to standard error, because standard output may be JSON.
-pub struct Keyboard(pub Ui);
-
-impl Person for Keyboard {
-    fn ask_secret(&self, question: &str) -> Option<String> {
-        self.0.ask_secret(question)
-    }
-
-    fn lend_terminal(&self, work: &mut dyn FnMut()) {
-        self.0.await_operator(|| self.0.without_bars(work));
-    }
-
-    fn tell(&self, line: &str) {
-        self.0.note(line);
-    }
-}
-
 #[async_trait(?Send)]
 impl Operator for Terminal<'_> {
     fn is_present(&self) -> bool {
@@ -281,8 +264,7 @@ impl Operator for Terminal<'_> {
     fn hosts(&self, config: Option<PathBuf>) -> Hosts {
         let mut hosts = self.hosts.borrow_mut();
         hosts.take_if(|open| open.ssh_config() != config.as_deref());
-        let keyboard = || Arc::new(Keyboard(self.ui.clone())) as Arc<dyn Person>;
-        let person = self.ui.is_interactive().then(keyboard);
+        let person = self.ui.is_interactive().then(|| Arc::new(self.ui.clone()) as Arc<dyn Person>);
         hosts.get_or_insert_with(|| Hosts::new(SshOptions { config, person })).clone()
     }
 

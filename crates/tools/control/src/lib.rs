@@ -1,6 +1,6 @@
 //! Stops, starts and edits a member, on this host or over `ssh`
 //! ([ADR 12](../../../../docs/adr/0012-in-place-recovery.md)). This crate neither prints nor prompts: it reports to the
-//! program's [listener](quorate_advice::progress), and asks through its caller's [`ssh::Person`].
+//! program's [listener](quorate_advice::progress), and asks through its caller's [`Person`](quorate_advice::Person).
 //!
 //! ```text
 //! Managed ─► Operation ─► Host ─┬─ this host ──────────────────────────────┬─► supervisor, settings, kubernetes

@@ -28,11 +28,6 @@ impl Ui {
     pub fn show_library_progress(&self) {
         progress::set_listener(self.clone());
     }
-
-    /// Hides the progress bars while another program uses the terminal. Of this `Ui`, `work` may use only [`Self::ask_secret`].
-    pub fn without_bars<T>(&self, work: impl FnOnce() -> T) -> T {
-        self.shared.bars.suspend(work)
-    }
 }
 
 impl Listener for Ui {

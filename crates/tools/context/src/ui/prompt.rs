@@ -4,6 +4,7 @@ use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use quorate_advice::Person;
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 
 use super::streams::Ui;
@@ -77,7 +78,7 @@ impl Ui {
 
     /// Reads one line without showing it. `None` if the operator leaves.
     pub fn ask_secret(&self, question: &str) -> Option<String> {
-        // Not `write_stderr`, which would wait forever for the bars within `without_bars`.
+        // Not `write_stderr`, which would wait forever for the bars within `lend_terminal`.
         let write = |text: &str| _ = io::stderr().write_all(text.as_bytes());
         let input = self.read_hidden(|| write(&format!("{question} (hidden): "))).ok()?;
         write("\n");
@@ -102,6 +103,16 @@ impl Ui {
         // If the terminal is gone, there is nothing to restore.
         let _ = tcsetattr(&stdin, OptionalActions::Now, &visible);
         input
+    }
+}
+
+impl Person for Ui {
+    fn lend_terminal(&self, work: &mut dyn FnMut()) {
+        self.await_operator(|| self.shared.bars.suspend(work));
+    }
+
+    fn read_secret(&self, question: &str) -> Option<String> {
+        self.ask_secret(question)
     }
 }
 

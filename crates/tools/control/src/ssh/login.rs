@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::maybe_done;
+use quorate_advice::progress::report_step;
 use tokio::sync::Notify;
 
 use super::account::Account;
@@ -53,7 +54,7 @@ pub(super) async fn log_in(
     }
     let turn = prompts.turn().await;
     // The prompt for a passphrase does not name the host.
-    turn.person.tell(&format!("Logging in to {destination} with ssh."));
+    report_step(&format!("Logging in to {destination} with ssh."));
     let prompting = Arc::clone(&connection);
     let finished = turn.prompt(move |_| prompting.run_with_prompts(IDENTIFY)).await;
     let login = Login::new(&connection, &finished.ok_or(Cause::Cancelled)??)?;

@@ -20,7 +20,7 @@ mod sudo;
 
 pub use destination::Destination;
 pub use error::{Cause, SshError};
-pub use options::{Person, SshOptions, operator_name};
+pub use options::{SshOptions, operator_name};
 pub(crate) use process::Process;
 pub use release::{COMMAND, PROBE_FLAG, protocol};
 pub use remote::Remote;

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_advice::Person;
 use tokio::sync::{Mutex, MutexGuard};
-
-use super::options::Person;
 
 pub(super) struct Prompts {
     person: Arc<dyn Person>,
@@ -23,7 +22,7 @@ pub(super) struct Passwords {
 
 /// Other hosts wait until this is dropped.
 pub(super) struct Turn<'a> {
-    pub person: &'a Arc<dyn Person>,
+    person: &'a Arc<dyn Person>,
     pub passwords: MutexGuard<'a, Passwords>,
 }
 

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use quorate_advice::progress::report_step;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Mutex;
 
@@ -100,11 +101,11 @@ impl Sudo<'_> {
             None => {}
             Some(Origin::OtherHost) => turn.passwords.differ_by_host = true,
             Some(Origin::ThisHost | Origin::Typed) => {
-                turn.person.tell(&format!("sudo on {} rejected the password.", self.host));
+                report_step(&format!("sudo on {} rejected the password.", self.host));
             }
         }
         let question = format!("sudo password for {user} on {}", self.host);
-        let typed = turn.prompt(move |person| person.ask_secret(&question)).await;
+        let typed = turn.prompt(move |person| person.read_secret(&question)).await;
         Ok((Origin::Typed, typed.flatten().ok_or(Cause::Cancelled)?))
     }
 }
