@@ -29,6 +29,7 @@ pub use access::Access;
 pub use cli::{Cli, with_go_syntax};
 pub use entry::{Name, parse, parse_typed, run, run_as, run_v2_if_selected};
 pub use failure::exit::BAD_ARGS;
+pub use input::ask_password;
 
 const CTL: &str = "etcdctl";
 

@@ -36,7 +36,8 @@ impl Session {
     pub async fn open(context: &Context) -> Result<Self> {
         let mut connection = context.connection.clone();
         if connection.flags().lacks_password() {
-            let password = context.ui.ask_secret("Password").unwrap_or_default();
+            let password = quorate_ctl::ask_password(&context.ui, "Password: ")
+                .map_err(|failure| Error::new(UNKNOWN, failure.text))?;
             connection = connection.with_password(password);
         }
         if let Some(flags) = endpoints::of_local_members(&connection).await {
