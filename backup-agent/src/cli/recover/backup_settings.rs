@@ -140,7 +140,9 @@ fn of_service() -> Result<BTreeMap<String, String>> {
     })?;
     let mut variables = service::variables(&service)?;
     // `setup` detects the other host's member and TLS files, and does not take a config file.
-    for flag in ConnectionFlags::setting_names().into_iter().chain([Setting::Config.name()]) {
+    let mut flags = ConnectionFlags::setting_names();
+    flags.retain(|flag| !flag.ends_with("-timeout"));
+    for flag in flags.into_iter().chain([Setting::Config.name()]) {
         variables.remove(&variable_of(&flag));
     }
     variables.retain(|name, _| !name.starts_with("ETCDCTL_"));
