@@ -4,7 +4,6 @@ mod bundle;
 mod diagnosis;
 mod endpoints;
 mod other_hosts;
-mod remote;
 mod run;
 mod session;
 mod text;

@@ -8,23 +8,39 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_advice::text::printable;
-use quorate_advice::{Person, Place};
+use quorate_advice::{Person, Place, Program};
 use quorate_cluster::audit::{Gap, combine_views};
-use quorate_context::Ui;
+use quorate_context::{Error, Result, Ui};
 use quorate_control::Hosts;
 use quorate_control::protocol::Kind;
 use quorate_control::ssh::{Destination, SshError, SshOptions};
 use quorate_net::{is_local, is_on_every_host};
 use quorate_observe::member_address::{Address, ListedBy};
 use quorate_observe::{ClusterSnapshot, OtherHost};
+use serde::{Deserialize, Serialize};
 
-use super::remote::{Reply, Request};
-use quorate_context::{Error, Result};
+use super::session::UNKNOWN;
 
 /// Far longer than an examination takes, also with a slow container engine.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
 /// Bounds the logins that one member list can cause.
 const HOSTS_MAX: usize = 32;
+
+/// What another host is asked. Each host finds its own TLS files.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Request {
+    pub user: String,
+    pub password: String,
+    /// The caller could not compare the members' data itself.
+    pub compares_data: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Reply {
+    pub view: Box<ClusterSnapshot>,
+    /// How a shell on that host reaches our tools.
+    pub program: Program,
+}
 
 /// A host to log in to.
 struct Visit {
@@ -82,10 +98,9 @@ pub(super) async fn examine(
 fn named_hosts(lists: &[String]) -> Result<Vec<Visit>> {
     let visit = |text: &str| match text.parse() {
         Ok(destination) => Ok(Visit { destination, address: None, name: None }),
-        Err(reason) => Err(Error::new(
-            super::session::UNKNOWN,
-            format!("invalid host {text:?} in --ssh: {reason}"),
-        )),
+        Err(reason) => {
+            Err(Error::new(UNKNOWN, format!("invalid host {text:?} in --ssh: {reason}")))
+        }
     };
     lists.iter().flat_map(|list| quorate_input::split_list(list)).map(visit).collect()
 }

@@ -1,7 +1,7 @@
 //! The arguments of `doctor`, and its steps: observe, compare hashes, evaluate, print.
 
 use super::diagnosis::Diagnosis;
-use super::remote::{Reply, Request};
+use super::other_hosts::{self, Reply, Request};
 use super::session::{Format, Session, UNKNOWN};
 use super::{bundle, text, upgrade};
 use quorate_cluster::audit::{
@@ -10,8 +10,7 @@ use quorate_cluster::audit::{
 };
 use quorate_cluster::findings::Thresholds;
 use quorate_context::connection::{ConnectionFlags, Secret, unknown_etcdctl_variables};
-use quorate_context::{Context, Ui};
-use quorate_context::{Error, Result};
+use quorate_context::{Context, Error, Result, Ui};
 use quorate_observe::{ClusterSnapshot, Collector, CollectorOptions, ONCE_INTERVAL};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -129,7 +128,7 @@ async fn with_other_hosts(
     {
         request = Request { user, password, ..request };
     }
-    super::other_hosts::examine(ui, own, &args.ssh, args.ssh_config.clone(), &request).await
+    other_hosts::examine(ui, own, &args.ssh, args.ssh_config.clone(), &request).await
 }
 
 async fn diagnose(args: &Args, context: &Context) -> Result<u8> {

@@ -9,6 +9,7 @@ use quorate_cluster::findings::{
 };
 use quorate_cluster::plan::{runs_quorate, script};
 use quorate_context::Ui;
+use quorate_context::ui::wrap_at;
 use quorate_observe::{ClusterSnapshot, MemberSnapshot};
 use std::collections::BTreeSet;
 use unicode_width::UnicodeWidthStr;
@@ -338,15 +339,6 @@ impl Page {
     /// Adds wrapped text with a hanging indent. The text may quote a server, so control characters are replaced.
     fn paragraph(&mut self, label: &str, text: &str) {
         let text = text.replace(|letter| !is_printable(letter), " ");
-        let mut line = label.to_owned();
-        for (index, word) in text.split_whitespace().enumerate() {
-            if index > 0 && line.width() + 1 + word.width() > self.width {
-                self.lines.push(std::mem::replace(&mut line, " ".repeat(label.width())));
-            } else if index > 0 {
-                line.push(' ');
-            }
-            line.push_str(word);
-        }
-        self.lines.push(line);
+        self.lines.extend(wrap_at(self.width, label, &text).lines().map(str::to_owned));
     }
 }
