@@ -12,7 +12,7 @@ use quorate_advice::{Person, Place, Program};
 use quorate_cluster::audit::{Gap, combine_views};
 use quorate_context::{Error, Result, Ui};
 use quorate_control::Hosts;
-use quorate_control::protocol::Kind;
+use quorate_control::protocol::{Kind, call_once};
 use quorate_control::ssh::{Destination, SshError, SshOptions};
 use quorate_net::{is_local, is_on_every_host};
 use quorate_observe::member_address::{Address, ListedBy};
@@ -74,9 +74,10 @@ pub(super) async fn examine(
         if visits.is_empty() {
             break;
         }
-        let views = visits
-            .iter()
-            .map(|visit| connections.ask(&visit.destination, Kind::Doctor, request, REPLY_TIMEOUT));
+        let views = visits.iter().map(|visit| {
+            let remote = connections.remote(&visit.destination);
+            async move { call_once(&remote, Kind::Doctor, request, REPLY_TIMEOUT).await }
+        });
         let results = join_all(views).await;
         for (visit, result) in visits.drain(..).zip(results) {
             let host = visit.host(result, own.place());

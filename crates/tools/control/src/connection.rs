@@ -2,15 +2,14 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::error::ControlError;
-use crate::protocol::{Kind, call, call_once};
-use crate::ssh::{Destination, Remote, Remotes, SshError, SshOptions};
+use crate::protocol::{Kind, call};
+use crate::ssh::{Destination, Hosts, Remote};
 
 /// Work on a host. It must be idempotent, because it is repeated after a crash or a lost connection.
 pub trait Operation: Serialize + Send + Sync + 'static {
@@ -27,39 +26,10 @@ pub enum Host {
     Remote(Arc<Remote>),
 }
 
-/// The connections of one run. Each opens on first use, and closes when the last clone is dropped.
-#[derive(Clone)]
-pub struct Hosts(Arc<Remotes>);
-
-impl Default for Hosts {
-    fn default() -> Self {
-        Self::new(SshOptions::default())
-    }
-}
-
 impl Hosts {
-    pub fn new(options: SshOptions) -> Self {
-        Self(Arc::new(Remotes::new(options)))
-    }
-
-    pub fn ssh_config(&self) -> Option<&Path> {
-        self.0.options().config.as_deref()
-    }
-
     /// `None` is this host.
     pub fn get(&self, destination: Option<&Destination>) -> Host {
-        destination.map_or(Host::Local, |destination| Host::Remote(self.0.get(destination)))
-    }
-
-    /// Sends a request that changes nothing, without a second attempt. `timeout` begins after the login.
-    pub async fn ask<T: DeserializeOwned>(
-        &self,
-        destination: &Destination,
-        kind: Kind,
-        operation: &(impl Serialize + Sync),
-        timeout: Duration,
-    ) -> Result<T, SshError> {
-        call_once(&self.0.get(destination), kind, operation, timeout).await
+        destination.map_or(Host::Local, |destination| Host::Remote(self.remote(destination)))
     }
 }
 

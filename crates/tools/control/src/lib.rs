@@ -31,11 +31,12 @@ mod start;
 pub mod state;
 pub mod supervisor;
 
-pub use connection::{Host, Hosts, Operation};
+pub use connection::{Host, Operation};
 pub use error::ControlError;
 pub use kubernetes::{ControlPlane, ControlPlaneAction};
 pub use managed::Managed;
-pub use member::{ContainerSpec, MemberSetup, is_in_use};
+pub use member::{MemberSetup, is_in_use};
 pub use mount_point::is_mount_point;
 pub use operation::{Action, ControlOperation};
+pub use ssh::Hosts;
 pub use start::{Started, check_start};

@@ -99,6 +99,6 @@ pub fn held_by() -> Option<String> {
     fs::read_to_string(path(HELD_BY)).ok()
 }
 
-pub fn held_member() -> Option<Installation> {
+fn held_member() -> Option<Installation> {
     serde_json::from_slice(&fs::read(path(HELD_MEMBER)).ok()?).ok()
 }

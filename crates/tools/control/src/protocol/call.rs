@@ -54,7 +54,8 @@ pub(crate) async fn call(
     }
 }
 
-pub(crate) async fn call_once<T: DeserializeOwned>(
+/// Sends a request that changes nothing, without a second attempt. `timeout` begins after the login.
+pub async fn call_once<T: DeserializeOwned>(
     remote: &Remote,
     kind: Kind,
     operation: &(impl Serialize + Sync),

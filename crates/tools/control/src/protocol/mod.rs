@@ -7,6 +7,7 @@ mod call;
 mod message;
 mod serve;
 
-pub(crate) use call::{call, call_once};
+pub(crate) use call::call;
+pub use call::call_once;
 pub use message::{Failed, Kind, Request};
 pub use serve::{receive, write_reply};

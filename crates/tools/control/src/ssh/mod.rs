@@ -23,5 +23,4 @@ pub use error::{Cause, SshError};
 pub use options::{SshOptions, operator_name};
 pub(crate) use process::Process;
 pub use release::{COMMAND, PROBE_FLAG, protocol};
-pub use remote::Remote;
-pub(crate) use remote::Remotes;
+pub use remote::{Hosts, Remote};

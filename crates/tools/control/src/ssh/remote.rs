@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, OnceLock, PoisonError};
 
 use quorate_advice::progress::report_step;
@@ -19,12 +20,14 @@ use super::prompts::Prompts;
 use super::release::{COMMAND, PROBE_FLAG, protocol};
 use super::sudo::{SUDO, Sudo};
 
-/// The other hosts of one run.
-pub struct Remotes {
+/// The connections of one run. Each opens on first use, and closes when the last clone is dropped.
+#[derive(Clone, Default)]
+pub struct Hosts {
     shared: Arc<Shared>,
-    known: std::sync::Mutex<BTreeMap<Destination, Arc<Remote>>>,
+    known: Arc<std::sync::Mutex<BTreeMap<Destination, Arc<Remote>>>>,
 }
 
+#[derive(Default)]
 struct Shared {
     options: SshOptions,
     invoker: OnceLock<Option<Account>>,
@@ -54,18 +57,18 @@ enum Elevation {
     SudoWithPassword,
 }
 
-impl Remotes {
+impl Hosts {
     pub fn new(options: SshOptions) -> Self {
         let prompts = options.person.clone().map(Prompts::new);
         let shared = Shared { options, invoker: OnceLock::new(), prompts };
-        Self { shared: Arc::new(shared), known: std::sync::Mutex::default() }
+        Self { shared: Arc::new(shared), known: Arc::default() }
     }
 
-    pub fn options(&self) -> &SshOptions {
-        &self.shared.options
+    pub fn ssh_config(&self) -> Option<&Path> {
+        self.shared.options.config.as_deref()
     }
 
-    pub fn get(&self, destination: &Destination) -> Arc<Remote> {
+    pub fn remote(&self, destination: &Destination) -> Arc<Remote> {
         let new = || Remote {
             destination: destination.clone(),
             shared: Arc::clone(&self.shared),
