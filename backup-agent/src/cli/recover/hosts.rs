@@ -169,7 +169,8 @@ impl Dialogue<'_> {
             let state =
                 states::ask_any(self.ui(), catalogue.as_ref(), None, Occasion::Earlier, place);
             let state = state.ok_or_else(|| left("`recover` takes --store or --from-file."))?;
-            return Ok(Reply::Answer(Answer::StateForEmptyCluster(state)));
+            self.apply(Answer::ReplaceCluster);
+            return Ok(Reply::Answer(Answer::State(state)));
         }
         let mut growth = None;
         if cluster.n_members < 3 && situation.can_grow() {

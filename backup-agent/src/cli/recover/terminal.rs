@@ -191,7 +191,7 @@ impl<'a> Terminal<'a> {
     ///
     /// It includes the S3 keys, unless they expire or come from a role, so it must stay out of arguments
     /// and logs. A directory or a CA file is named by its path on this host.
-    pub async fn store_variables(&self) -> Vec<(String, String)> {
+    async fn store_variables(&self) -> Vec<(String, String)> {
         let Ok(Some(mut flags)) = self.store_flags(self.typed_store.borrow().as_deref()) else {
             return Vec::new();
         };

@@ -16,8 +16,6 @@ pub enum Answer {
     StateWithoutMember(State),
     /// The state that the planner recommends.
     BestState,
-    /// Replace the serving cluster, which is empty, by this state.
-    StateForEmptyCluster(State),
     FileWithWal,
     FileAlone,
     /// The URL of a store that has backups, in place of one that has none.
@@ -84,10 +82,6 @@ impl Answer {
                 options.hosts.in_place = flags.hosts.in_place;
             }
             Self::BestState => options.source = Wanted::Best,
-            Self::StateForEmptyCluster(state) => {
-                hosts.replaces_cluster = true;
-                state.apply(options, flags);
-            }
             Self::FileWithWal => options.wal = WalChoice::With,
             Self::FileAlone => options.wal = WalChoice::Automatic,
             Self::OtherStore(url) => options.store = StoreChoice::Typed(url),
@@ -119,12 +113,7 @@ impl Answer {
 
     /// Whether the answer is a store that nobody has read yet.
     pub fn is_new_store(&self) -> bool {
-        matches!(
-            self,
-            Self::State(State::Store(_))
-                | Self::StateWithoutMember(State::Store(_))
-                | Self::StateForEmptyCluster(State::Store(_))
-        )
+        matches!(self, Self::State(State::Store(_)) | Self::StateWithoutMember(State::Store(_)))
     }
 }
 
