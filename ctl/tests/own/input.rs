@@ -176,3 +176,23 @@ fn unsupported_output_format_fails_like_etcdctl() {
         output_of(&moved)
     );
 }
+
+#[test]
+fn doctor_reads_a_piped_password() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1);
+    let url = cluster.client_urls()[0].clone();
+    for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
+        ctl_ok(&[vec!["--endpoints", &url], line.split(' ').collect()].concat());
+    }
+    let mut child = Command::new(programs::quorate())
+        .args(["doctor", "--endpoints", &url, "--user", "root"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    child.stdin.take().unwrap().write_all(b"secret\n").unwrap();
+    let report = output_of(&child.wait_with_output().unwrap());
+    assert!(report.contains("1 of 1"), "{report}");
+}
