@@ -46,6 +46,10 @@ impl Connection {
     /// The members that `rejoin` should ask, if the user has named any. A variable may be stale, or name only the member that
     /// is being replaced, so it counts only if another member responds there.
     pub async fn members_to_join(&self) -> Result<Vec<String>> {
+        // `--local` names the member that joins, and not those that it asks.
+        if self.flags().is_local() {
+            return Ok(Vec::new());
+        }
         match self.sources.origin() {
             Origin::Flags | Origin::Profile => Ok(self.resolve_named().await?.endpoints),
             Origin::BackupSettings | Origin::EtcdctlVariables => {
