@@ -73,6 +73,7 @@ const NEEDS: &[(&str, &[&str], &[Need])] = &[
     ("backup-agent/it", &[""], &[Need::S3Server]),
     ("backup-agent/it", &["clients::applications::patroni"], &[Need::Client(Client::Patroni)]),
     ("backup-agent/it", &["clients::applications::the_api", "kubernetes::"], &[Need::Hosts]),
+    ("backup-agent/it", &["cluster_choice::"], &[Need::Root]),
     ("backup-agent/it", &["history::a_small_disk"], &[Need::Root]),
     ("backup-agent/it", &["monitoring::"], &[Need::Prometheus, Need::Client(Client::Grafana)]),
     ("backup-agent/it", &["monitoring::files::the_chart"], &[Need::Hosts]),

@@ -1,0 +1,6 @@
+//! Which of two real clusters each command uses, for each source of connection settings.
+
+mod flags;
+mod refusals;
+mod site;
+mod table;

@@ -1,0 +1,94 @@
+//! Where a command could mean two clusters, or would mix one cluster with the store of another.
+
+use super::site::Source::{
+    BackupVariable, ConfigFile, DefaultEndpoint, EtcdctlVariable, Member, Service,
+};
+use super::site::Which::{Other, Wanted};
+use super::site::{SNAPSHOT, Site};
+use super::table::READERS;
+
+const TWO_CLUSTERS: &str = "are different clusters";
+
+fn assert_all_refuse(site: &Site, reason: &str) {
+    let restore = format!("restore-keys /lost --from-file {SNAPSHOT} --yes");
+    for line in READERS.into_iter().chain(["ctl put /lost value", "backup now", &restore]) {
+        site.assert_refuses(line, reason);
+    }
+    assert!(site.is_store_empty() && !site.wanted.has("/lost") && !site.other.has("/lost"));
+}
+
+#[test]
+fn variables_must_agree() {
+    for backups in [BackupVariable, ConfigFile] {
+        let site = Site::new(&[(backups, Wanted), (EtcdctlVariable, Other)]).with_own_store();
+        assert_all_refuse(&site, TWO_CLUSTERS);
+        site.assert_uses_wanted(&format!("backup keys --live --endpoints {}", site.wanted.url()));
+    }
+}
+
+#[test]
+fn a_variable_of_a_cluster_that_is_down_is_not_replaced() {
+    let sources = [(EtcdctlVariable, Wanted), (DefaultEndpoint, Other), (Member, Other)];
+    let mut site = Site::new(&sources).with_own_store();
+    site.wanted.member.kill();
+    site.assert_refuses("ctl --command-timeout 1s put /lost value", "");
+    site.assert_refuses("backup now", site.wanted.url());
+    assert!(!site.other.has("/lost"));
+    // The shell's variable must not stand in the way of a recovery.
+    assert!(!site.run("recover --dry-run").stderr.contains("is not the cluster of this host"));
+}
+
+#[test]
+fn this_host_and_its_service_must_agree() {
+    let site = Site::new(&[(Member, Wanted), (Service, Other)]).with_own_store();
+    assert_all_refuse(&site, TWO_CLUSTERS);
+    site.assert_uses_wanted("ctl get --prefix /who/ --local");
+}
+
+#[test]
+fn the_services_store_comes_with_its_cluster() {
+    let site = Site::new(&[(Service, Wanted), (DefaultEndpoint, Other), (Member, Other)]);
+    site.assert_uses_wanted("backup now --output json");
+    site.assert_uses_wanted("backup diff --from-file snapshot.db");
+}
+
+#[test]
+fn the_services_store_is_not_used_with_another_cluster() {
+    let mut site = Site::new(&[(Service, Wanted), (EtcdctlVariable, Other)]);
+    let by_flag = format!("backup now --endpoints {}", site.other.second_url);
+    for line in ["backup now", &by_flag, "backup list", "backup prune"] {
+        site.assert_refuses(line, "is another cluster");
+    }
+    site.wanted.member.kill();
+    site.assert_refuses("backup now", "may be another");
+    assert!(site.is_store_empty());
+}
+
+#[test]
+fn the_services_store_is_used_with_its_cluster_at_any_address() {
+    let mut site = Site::new(&[(Service, Wanted)]);
+    let flag = format!("--endpoints {}", site.wanted.second_url);
+    site.assert_uses_wanted(&format!("backup now --output json {flag}"));
+    assert!(!site.is_store_empty());
+
+    // An outage is when the store is needed.
+    site.wanted.member.kill();
+    site.assert_uses_wanted(&format!("backup keys {flag}"));
+    site.assert_refuses(&format!("backup now {flag}"), "does not respond");
+}
+
+#[test]
+fn etcdctl_detects_nothing() {
+    let site = Site::new(&[(BackupVariable, Wanted), (Service, Wanted), (Member, Wanted)]);
+    site.run_as("etcdctl", "--command-timeout 1s put /lost value").fails(1);
+    assert!(!site.wanted.has("/lost"));
+}
+
+#[test]
+fn etcdctl_rejects_a_flag_beside_its_variable() {
+    let site = Site::new(&[(EtcdctlVariable, Other)]);
+    let line = format!("--endpoints {} get --prefix /who/", site.wanted.url());
+    let refused = site.run_as("etcdctl", &line).fails(1).stderr;
+    assert!(refused.contains("conflicting environment variable"), "{refused}");
+    site.assert_uses_wanted(&format!("ctl {line}"));
+}
