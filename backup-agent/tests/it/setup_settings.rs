@@ -12,8 +12,10 @@ use crate::support::{
     ACCESS_KEY, Agent, BUCKET, Cluster, Inbox, Observed, S3Server, SECRET_KEY, text,
 };
 
-/// `output` only formats the report of `setup`. The other two need a real service: see the `hosts` suite.
-const NOT_HERE: [&str; 3] = ["output", "spool-dir", "status-file"];
+/// `output` only formats the report of `setup`. The next two need a real service: see the `hosts` suite. The endpoints that
+/// `local` and `discovery-srv` find are saved in their place, and backups read no metrics.
+const NOT_HERE: [&str; 6] =
+    ["output", "spool-dir", "status-file", "local", "discovery-srv", "metrics-urls"];
 
 /// Every setting of `run`, with the value that it would use.
 async fn settings_of_run(agent: &Agent) -> BTreeMap<String, String> {
@@ -67,6 +69,11 @@ impl Samples {
 fn word(name: &str) -> &'static str {
     match name {
         "user" => "root",
+        "dial-timeout" | "command-timeout" | "keepalive-time" | "keepalive-timeout" => "14s",
+        "max-request-bytes" | "max-recv-bytes" => "9000000",
+        "insecure-transport" | "insecure-discovery" => "false",
+        "insecure-skip-tls-verify" => "true",
+        "discovery-srv-name" => "backups",
         "stores-needed" | "object-lock-days" => "1",
         "s3-region" => "us-east-1",
         "s3-path-style" | "defrag-allow-downtime" | "ignore-v2-keys" => "true",
@@ -103,9 +110,7 @@ async fn every_setting_is_saved_from_a_flag_a_variable_and_a_config_file() {
         }
         fs::write(host.path("config"), toml::to_string(&given).unwrap()).unwrap();
         let setup = match way {
-            "flag" => given
-                .iter()
-                .fold(host.agent(), |agent, (name, value)| agent.with(&format!("--{name}"), value)),
+            "flag" => host.agent(),
             "variable" => given.iter().fold(host.agent(), |agent, (name, value)| {
                 agent.with_variable(
                     &format!("QUORATE_BACKUP_{}", name.to_uppercase().replace('-', "_")),
@@ -114,7 +119,10 @@ async fn every_setting_is_saved_from_a_flag_a_variable_and_a_config_file() {
             }),
             _ => host.agent().with("--config", text(&host.path("config"))),
         };
-        setup.backup(&["setup", "--yes"]).await.ok();
+        let flags = given.iter().map(|(name, value)| format!("--{name}={value}"));
+        let flags = Vec::from_iter(flags.filter(|_| way == "flag"));
+        let words = ["setup", "--yes"].into_iter().chain(flags.iter().map(String::as_str));
+        setup.backup(&Vec::from_iter(words)).await.ok();
 
         for (name, saved) in settings_of_run(&host.agent()).await {
             match name.as_str() {
