@@ -3,7 +3,7 @@
 use super::local::Local;
 use super::target::Target;
 use super::{cluster, flags, migration, tls, v2};
-use crate::doctor::run::Diagnosis;
+use crate::doctor::diagnosis::Diagnosis;
 use crate::doctor::session::{Format, Session, UNKNOWN};
 use crate::doctor::text;
 use quorate_client::Client;
