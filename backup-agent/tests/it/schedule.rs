@@ -126,7 +126,7 @@ async fn intervals_and_counts_have_limits() {
         ("--deadline", "0", "1..=86400"),
         ("--deadline", "18446744073709551615", "1..=86400"),
         ("--grace", "86401", "86400"),
-        ("--dial-timeout", "0", "1..=86400"),
+        ("--dial-timeout", "0", "more than 0"),
         ("--store-timeout", "86401", "1..=86400"),
         ("--stores-needed", "0", "1.."),
         ("--runs", "0", "1.."),
