@@ -22,7 +22,7 @@ pub struct Line {
 
 /// The arguments under the file name `quorate-backup-agent`. Saved cron jobs say `backup now` after it.
 pub fn of_agent(mut arguments: Vec<OsString>) -> Vec<OsString> {
-    if arguments.first().is_none_or(|word| word != "backup") {
+    if arguments.first().is_none_or(|word| word != "backup" && word != "--version") {
         arguments.insert(0, "backup".into());
     }
     arguments
@@ -33,6 +33,11 @@ impl Line {
         if arguments.first().is_some_and(|word| word == "help") {
             arguments.retain(|word| word != "help");
             arguments.push("--help".into());
+        }
+        // These describe the whole program, and not one of its commands.
+        if matches!(&arguments[..], [group, word, ..] if group == "ctl" && (word == "completion" || word == "generate"))
+        {
+            arguments.remove(0);
         }
         let first = arguments.first().and_then(|word| word.to_str());
         if matches!(first, Some("-h" | "--help" | "-V" | "--version")) {
@@ -153,6 +158,7 @@ mod tests {
             ("-v recover", "recover -v"),
             ("help backup now", "backup now --help"),
             ("help", "--help"),
+            ("ctl completion zsh", "completion zsh"),
             ("--endpoints a get k", "unknown command \"get\""),
         ] {
             let line = Line::new(&tree, typed.split_whitespace().map(OsString::from).collect());

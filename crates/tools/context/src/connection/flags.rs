@@ -56,16 +56,16 @@ pub struct EtcdctlFlags {
     #[arg(long, global = true, value_name = "DURATION", value_parser = positive)]
     pub command_timeout: Option<Duration>,
     /// Interval between keepalive pings, at least 10s
-    #[arg(long, global = true, value_name = "DURATION", value_parser = positive)]
+    #[arg(long, global = true, value_name = "DURATION", value_parser = quorate_input::duration)]
     pub keepalive_time: Option<Duration>,
     /// Timeout of a keepalive ping [default: 6s]
     #[arg(long, global = true, value_name = "DURATION", value_parser = positive)]
     pub keepalive_timeout: Option<Duration>,
     /// Maximum request size [default: 2 MiB]
-    #[arg(long, global = true, value_name = "BYTES")]
+    #[arg(long, global = true, value_name = "BYTES", value_parser = integer)]
     pub max_request_bytes: Option<i64>,
     /// Maximum response size [default: 2 GiB]
-    #[arg(long, global = true, value_name = "BYTES")]
+    #[arg(long, global = true, value_name = "BYTES", value_parser = integer)]
     pub max_recv_bytes: Option<i64>,
     /// Connect without TLS to endpoints that have no scheme [default: true]
     #[arg(long, global = true, value_name = "BOOL", value_parser = boolean)]
@@ -129,6 +129,10 @@ fn positive(text: &str) -> Result<Duration, String> {
         Ok(duration) if duration.is_zero() => Err("must be more than 0".to_owned()),
         parsed => parsed.map_err(|error| error.to_string()),
     }
+}
+
+fn integer(text: &str) -> Result<i64, &'static str> {
+    quorate_input::parse_int(text).map_err(|_| "expected a number")
 }
 
 fn boolean(text: &str) -> Result<bool, &'static str> {
