@@ -9,7 +9,9 @@ use quorate_cluster::audit::{
     Method, examine_host_alone,
 };
 use quorate_cluster::findings::Thresholds;
-use quorate_context::connection::{ConnectionFlags, Secret, unknown_etcdctl_variables};
+use quorate_context::connection::{
+    ConnectionError, ConnectionFlags, Intent, Secret, unknown_etcdctl_variables,
+};
 use quorate_context::{Context, Error, Result, Ui};
 use quorate_observe::{ClusterSnapshot, Collector, CollectorOptions, ONCE_INTERVAL};
 use std::path::PathBuf;
@@ -142,6 +144,12 @@ async fn diagnose(args: &Args, context: &Context) -> Result<u8> {
         connection if connection.is_named() => HostScope::Cluster,
         _ => HostScope::WholeHost,
     };
+    // Examining this host alone would give a verdict on a cluster that may not be meant.
+    if let Err(error @ ConnectionError::TwoClusters { .. }) =
+        context.connection.choose(Intent::Watch).await
+    {
+        return Err(error.into_error(UNKNOWN));
+    }
     let (mut cluster, session) = Box::pin(look(args, context, (&thresholds, scope))).await;
     if !args.ssh.is_empty() {
         cluster = Box::pin(with_other_hosts(ui, args, cluster, session.as_ref().ok())).await?;

@@ -25,7 +25,7 @@ fn the_key_runs_the_advised_command() {
     cluster.access.flags = vec!["--cacert=ca.pem".into(), "--user=root".into()];
     let command = started(&open(cluster).press("R"));
     assert!(
-        command.ends_with("agent recover --cacert=ca.pem --user=root --member n3"),
+        command.ends_with("quorate recover --cacert=ca.pem --user=root --member n3"),
         "{command}"
     );
     assert_eq!(command.starts_with("sudo --preserve-env="), !rustix::process::geteuid().is_root());
@@ -35,7 +35,7 @@ fn the_key_runs_the_advised_command() {
 fn only_the_command_works_without_an_outage() {
     let session = open(samples::healthy()).press("R");
     assert_eq!(started(&session), "");
-    assert!(started(&session.press(":recover --undo\n")).ends_with("agent recover --undo"));
+    assert!(started(&session.press(":recover --undo\n")).ends_with("quorate recover --undo"));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -51,6 +52,8 @@ pub struct Site {
     flags: Vec<String>,
     variables: Vec<(&'static str, String)>,
     root: TempDir,
+    /// Outside `root`, where `doctor` would report it.
+    _data: TempDir,
 }
 
 impl Cluster {
@@ -96,10 +99,11 @@ impl Site {
     pub fn new(sources: &[(Source, Which)]) -> Self {
         NetworkNamespace::create().and_then(|network| network.enter()).expect("a namespace");
         let root = tempfile::tempdir().expect("a temporary directory");
+        let data = tempfile::tempdir().expect("a temporary directory");
         let start = |name, which| {
             let is_default = sources.contains(&(Source::DefaultEndpoint, which));
             let url = if is_default { DEFAULT_URL.to_owned() } else { free_url() };
-            Cluster::start(root.path(), name, &url)
+            Cluster::start(data.path(), name, &url)
         };
         let wanted = start("alpha", Which::Wanted);
         let other = start("bravo", Which::Other);
@@ -109,7 +113,8 @@ impl Site {
         for cluster in [&wanted, &other] {
             cluster.etcdctl(&["put", &format!("/who/{}", cluster.member.name), "value"]);
         }
-        let mut site = Self { wanted, other, flags: Vec::new(), variables: Vec::new(), root };
+        let mut site =
+            Self { wanted, other, flags: Vec::new(), variables: Vec::new(), root, _data: data };
         site.write("bin/systemctl", "#!/bin/sh\n");
         let executable = fs::Permissions::from_mode(0o755);
         fs::set_permissions(site.path("bin/systemctl"), executable).expect("changed");
@@ -188,7 +193,8 @@ impl Site {
     }
 
     pub fn run_as(&self, program: &str, line: &str) -> RunOutput {
-        let mut command = Command::new(programs::named(program));
+        let mut command = Command::new(programs::quorate());
+        command.arg0(program);
         command.args(line.split_whitespace()).args(&self.flags).stdin(Stdio::null());
         command.env_clear().envs(self.variables.clone()).current_dir(self.root.path());
         command.env("HOME", self.root.path()).env("QUORATE_HOST_ROOT", self.root.path());

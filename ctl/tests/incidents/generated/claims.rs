@@ -91,7 +91,7 @@ fn run(scenario: &Scenario) {
             }
         });
     }
-    if report["findings"].to_string().contains("-agent recover") {
+    if report["findings"].to_string().contains("quorate recover") {
         assert_ne!(model["quorum"], "working", "recover is named beside a majority\n{context}");
     }
     if model["quorum"] == "broken" {

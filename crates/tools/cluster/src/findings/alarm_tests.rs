@@ -19,7 +19,7 @@ fn finding_in(cluster: &ClusterSnapshot, rule: &str) -> Finding {
 fn offered(finding: &Finding) -> Vec<&str> {
     let first = finding.remedies.iter().map(|remedy| remedy.commands.first());
     first
-        .map(|line| line.map_or("blocked", |command| command.splitn(3, ' ').last().unwrap()))
+        .map(|line| line.map_or("blocked", |command| command.splitn(4, ' ').last().unwrap()))
         .collect()
 }
 

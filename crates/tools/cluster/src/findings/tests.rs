@@ -402,7 +402,9 @@ fn unreachable_majority_is_not_quorum_loss() {
         ["quorate doctor --ssh 10.0.0.1,10.0.0.2,10.0.0.3"]
     );
     cluster.is_serving = Value::Known(true);
-    assert!(!format!("{:?}", evaluate(&cluster, &Thresholds::default())).contains("agent recover"));
+    assert!(
+        !format!("{:?}", evaluate(&cluster, &Thresholds::default())).contains("quorate recover")
+    );
     let lost = evaluate(&samples::no_quorum(), &Thresholds::default());
     assert_eq!(lost.state, ClusterState::NoQuorum);
 }

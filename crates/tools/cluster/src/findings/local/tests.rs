@@ -40,8 +40,8 @@ fn a_unit_is_not_restarted_if_that_deletes_its_data() {
 #[test]
 fn a_member_without_files_rejoins_only_a_majority() {
     for (cluster, right, wrong) in [
-        (samples::healthy(), "agent rejoin", "agent recover"),
-        (samples::one_down(), "agent recover", "agent rejoin"),
+        (samples::healthy(), "quorate rejoin", "quorate recover"),
+        (samples::one_down(), "quorate recover", "quorate rejoin"),
     ] {
         let deleted =
             Deleted { files: vec!["0.wal".into()], open_database: None, is_rewritable: false };
