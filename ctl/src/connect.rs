@@ -41,8 +41,9 @@ impl Session {
         }
         let failure = |error| failure_of(error, &context.place);
         let chosen = context.connection.choose(intent).await.map_err(failure)?;
-        // This host's member is what the operator expects, and a script gets what etcdctl prints.
-        if chosen.target.member.is_none() || (intent == Intent::Watch && !flags.is_local()) {
+        // A person must see which cluster was detected, and a script gets what etcdctl prints.
+        let is_read = context.ui.is_stderr_terminal() || intent == Intent::Watch;
+        if chosen.target.member.is_none() || (is_read && !flags.is_local()) {
             chosen.target.notes.iter().for_each(|note| context.ui.note(note));
         }
         let config =

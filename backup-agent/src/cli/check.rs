@@ -13,6 +13,7 @@ use quorate_backup::format::timeline_name::cluster_of;
 use quorate_backup::health::{AgentState, Health, Limits, Offer, StoreSummary};
 use quorate_backup::resolve::select_timeline;
 use quorate_backup::store::StoreList;
+use quorate_context::connection::Connection;
 use quorate_context::{Context, Output, Ui};
 use quorate_observe::agent_json::{self, Checked, StatusSummary};
 use serde::Serialize;
@@ -69,6 +70,16 @@ struct Report<'a> {
 }
 
 impl HealthFlags {
+    /// A verdict on a named cluster is about that cluster's backups, and not about another's in the same store.
+    pub async fn select_named_cluster(&mut self, connection: &Connection) -> Result<()> {
+        // The service's store has already been matched with its cluster, also while that is down.
+        if self.cluster_id.is_none() && connection.service_in_use().is_none() {
+            let id = connection.id_if_typed().await.map_err(super::cluster::convert)?;
+            self.cluster_id = id.map(|id| format!("{id:x}"));
+        }
+        Ok(())
+    }
+
     /// What this host's service reports, if it uses this store and does not do its work. It cannot say so in the lease if
     /// it is a standby, or if the store rejects it.
     fn failing_service(&self) -> Option<Status> {
@@ -184,9 +195,12 @@ fn local_agents_cluster() -> Option<String> {
 }
 
 impl CheckCommand {
-    pub async fn run(self, context: &Context) -> Result<()> {
-        let ui = &context.ui;
-        let place = &context.place;
+    pub async fn run(mut self, context: &Context) -> Result<()> {
+        let Context { ui, place, connection, .. } = context;
+        self.flags
+            .select_named_cluster(connection)
+            .await
+            .inspect_err(|it| print_failure(it, ui))?;
         let assessed = self.flags.assess(place).await;
         let Assessment { catalogue, health, warning, .. } =
             assessed.inspect_err(|error| print_failure(error, ui))?;

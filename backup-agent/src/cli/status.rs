@@ -78,9 +78,9 @@ struct LastBackup {
 }
 
 impl StatusCommand {
-    pub async fn run(self, context: &Context) -> Result<()> {
-        let ui = &context.ui;
-        let place = &context.place;
+    pub async fn run(mut self, context: &Context) -> Result<()> {
+        let Context { ui, place, connection, .. } = context;
+        self.flags.select_named_cluster(connection).await?;
         let mut report = Report { store: self.flags.store.describe(), ..Report::default() };
         let verdict = self.fill(&mut report, place).await;
         report.healthy = verdict.is_ok();

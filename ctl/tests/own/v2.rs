@@ -205,7 +205,7 @@ fn commands_of_the_other_api() {
     assert_eq!(output.status.code(), Some(1));
     assert!(text.starts_with("Error: unknown command \"set\" for \"quorate ctl\"\n"), "{text}");
     assert!(
-        text.contains("\tquorate ctl put foo \"it's\"\n") && text.contains("ETCDCTL_API=2"),
+        text.contains("\tquorate ctl put foo 'it'\\''s'\n") && text.contains("ETCDCTL_API=2"),
         "{text}"
     );
     let output = command(&["put", "foo", "bar"]).output().unwrap();

@@ -32,7 +32,8 @@ impl Fixture {
         for name in all_programs() {
             archive::copy(Path::new("/bin/true"), &path("built").join(name)).unwrap();
         }
-        for name in all_commands() {
+        // The service has only its settings.
+        for name in all_commands().into_iter().chain(["quorate-backup-agent"]) {
             write_stub_pages(&path("pages").join(name), name);
         }
         symbols::strip(&path("built"), &path("bin")).unwrap();

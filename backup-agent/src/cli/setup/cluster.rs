@@ -19,7 +19,8 @@ const ADDRESS_FLAGS: [Setting; 4] =
 /// Finds a cluster that allows backups, and records how to connect to it. Prompts only if detection and the current
 /// settings do not lead to a usable cluster.
 pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<()> {
-    dialogue.connection.require_same_as_service().await.map_err(convert)?;
+    let names_store = dialogue.given.get(Setting::Store).is_some();
+    dialogue.connection.require_same_as_service(names_store).await.map_err(convert)?;
     loop {
         let client = match connect_and_save(dialogue).await {
             Ok(client) => client,

@@ -92,3 +92,34 @@ fn etcdctl_rejects_a_flag_beside_its_variable() {
     assert!(refused.contains("conflicting environment variable"), "{refused}");
     site.assert_uses_wanted(&format!("ctl {line}"));
 }
+
+#[test]
+fn setup_does_not_move_the_service_to_another_cluster_unasked() {
+    let site = Site::new(&[(Service, Wanted)]);
+    let setup = format!("backup setup --dry-run --endpoints {}", site.other.url());
+    site.assert_refuses(&setup, "this host backs up only one");
+    site.assert_uses_wanted(&format!(
+        "backup setup --dry-run --endpoints {}",
+        site.wanted.second_url
+    ));
+}
+
+#[test]
+fn a_verdict_is_about_the_backups_of_the_named_cluster() {
+    let site = Site::new(&[]).with_own_store();
+    site.run(&format!("backup now --endpoints {}", site.wanted.url())).ok();
+    for command in ["backup status", "backup check"] {
+        site.run(&format!("{command} --endpoints {}", site.wanted.url())).ok();
+        site.run(&format!("{command} --endpoints {}", site.other.url())).fails(4);
+    }
+}
+
+#[test]
+fn an_undo_after_local_can_be_pasted() {
+    let site = Site::new(&[(Member, Wanted), (EtcdctlVariable, Other)]);
+    let history = site.run("history /lost --live --deletions --local --output json").ok().json();
+    let undo = history["events"][0]["undo"].as_str().expect("a command");
+    let (_, words) = undo.split_once("quorate ").expect("our command");
+    site.run(&format!("{words} --yes")).ok();
+    assert!(site.wanted.has("/lost") && !site.other.has("/lost"));
+}

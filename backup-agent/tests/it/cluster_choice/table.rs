@@ -65,12 +65,13 @@ fn check_setup(site: &Site, winner: Source) {
 /// Wherever a cluster is named, this host's member belongs to the other one.
 fn check_recovery(site: &Site, winner: Source) {
     let is_named = !matches!(winner, Local | Service | DefaultEndpoint | Member);
-    for (line, reason) in [
-        ("recover --dry-run", "is not the cluster of this host"),
-        ("rejoin --dry-run", "is a member of another cluster"),
+    for (line, reason, is_refused) in [
+        ("recover --dry-run", "is not the cluster of this host", is_named),
+        // A variable must not make an emptied host join its cluster.
+        ("rejoin --dry-run", "is a member of another cluster", matches!(winner, Flag | Profile)),
     ] {
         let RunOutput { stdout, stderr, .. } = site.run(line);
-        assert_eq!(stderr.contains(reason), is_named, "{line}:\n{stdout}\n{stderr}");
+        assert_eq!(stderr.contains(reason), is_refused, "{line}:\n{stdout}\n{stderr}");
     }
 }
 

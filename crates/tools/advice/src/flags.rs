@@ -55,7 +55,11 @@ impl Flags {
     /// The unquoted words to append to a command for `host`. Another host need not have the service.
     pub fn arguments(&self, repeat: Repeat, host: Host) -> Vec<String> {
         let is_needed = |flag: &&Flag| host == Host::Other || !flag.is_supplied;
-        let words = |flag: &Flag| [format!("--{}", flag.name), flag.value.clone()];
+        let words = |Flag { name, value, .. }: &Flag| match value.as_str() {
+            // A switch takes its value only in this form.
+            "true" | "false" => vec![format!("--{name}={value}")],
+            _ => vec![format!("--{name}"), value.clone()],
+        };
         self.select(repeat).into_iter().filter(is_needed).flat_map(words).collect()
     }
 

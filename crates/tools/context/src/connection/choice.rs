@@ -8,6 +8,7 @@ use tokio::sync::OnceCell;
 use super::chosen::{Chosen, Intent, at_default, detect, resolve};
 use super::error::{ConnectionError, Result};
 use super::flags::{ConnectionFlags, Secret};
+use super::identity::cluster_id;
 use super::profile::{Profile, ProfileError};
 use super::sources::{Origin, Purpose, Service, Sources};
 use super::target::Target;
@@ -82,19 +83,26 @@ impl Connection {
         if self.sources.origin() != Origin::EtcdctlVariables {
             sources.etcdctl_variables = ConnectionFlags::default();
         }
-        let mut saved = self.service_in_use().map(|it| it.flags.clone()).unwrap_or_default();
-        // Without the flag, the variables of this shell would choose the cluster.
-        let shell = [&self.sources.etcdctl_variables, &self.sources.backup_variables];
-        if self.sources.origin().is_typed() && shell.iter().any(|it| it.names_cluster()) {
-            saved = saved.without_address();
-        }
-        let saved = saved.settings();
+        // A command that names its cluster may not get the service's settings.
+        let service = self.service_in_use().filter(|_| self.sources.origin() == Origin::Host);
+        let saved = service.map(|service| service.flags.settings()).unwrap_or_default();
         let settings = sources.merge(self.service_in_use()).settings().into_iter();
         let with_source = |setting: (&'static str, String)| {
             let is_saved = saved.contains(&setting);
             (setting.0, setting.1, is_saved)
         };
         settings.map(with_source).collect()
+    }
+
+    /// The ID of the cluster that a flag or a profile names, for a command that otherwise only reads a store.
+    pub async fn id_if_typed(&self) -> Result<Option<u64>> {
+        if !self.sources.origin().is_typed() {
+            return Ok(None);
+        }
+        let named = self.resolve_named().await?;
+        let id = cluster_id(&named.lenient_config()).await;
+        id.map(Some)
+            .map_err(|cause| ConnectionError::Unidentified { endpoints: named.describe(), cause })
     }
 
     pub fn service_in_use(&self) -> Option<&Service> {

@@ -29,6 +29,8 @@ pub enum ConnectionError {
     Target(Box<TargetError>),
     #[error("{one} and {other} are different clusters")]
     TwoClusters { one: String, other: String },
+    #[error("{named} and {saved} are different clusters, and this host backs up only one")]
+    MovesService { named: String, saved: String },
     /// It may not be the cluster that the service's store belongs to.
     #[error("{endpoints} does not respond: {cause}")]
     Unidentified { endpoints: String, cause: String },
@@ -54,9 +56,12 @@ impl ConnectionError {
             Self::TwoClusters { .. } => {
                 "name one with --endpoints, or this host's member with --local".into()
             }
+            Self::MovesService { .. } => {
+                "run setup on another host. To end the present backups instead, pass --endpoints and --store".into()
+            }
             Self::Unidentified { .. } => "check the endpoints and the TLS files".into(),
             Self::NotThisHost { .. } => {
-                "run it on a host of that cluster, or without naming that cluster".into()
+                "run it on a host of that cluster. For this host's cluster, pass --local".into()
             }
         })
     }
@@ -72,7 +77,7 @@ impl ConnectionError {
             Self::Target(error) => {
                 matches!(**error, TargetError::Untrusted { .. } | TargetError::PortTaken { .. })
             }
-            Self::TwoClusters { .. } | Self::NotThisHost { .. } => true,
+            Self::TwoClusters { .. } | Self::MovesService { .. } | Self::NotThisHost { .. } => true,
             _ => false,
         }
     }

@@ -43,23 +43,12 @@ impl Connection {
         }
     }
 
-    /// The members that `rejoin` should ask, if the user has named any. A variable may be stale, or name only the member that
-    /// is being replaced, so it counts only if another member responds there.
+    /// The members that `rejoin` should ask, if a flag or a profile names any. A variable that was left in the shell must not
+    /// make an emptied host join another cluster, and `--local` names the member that joins.
     pub async fn members_to_join(&self) -> Result<Vec<String>> {
-        // `--local` names the member that joins, and not those that it asks.
-        if self.flags().is_local() {
+        if !self.sources.origin().is_typed() || self.flags().is_local() {
             return Ok(Vec::new());
         }
-        match self.sources.origin() {
-            Origin::Flags | Origin::Profile => Ok(self.resolve_named().await?.endpoints),
-            Origin::BackupSettings | Origin::EtcdctlVariables => {
-                let Ok(named) = self.resolve_named().await else { return Ok(Vec::new()) };
-                let local = members_urls().await.concat();
-                let mut config = named.lenient_config();
-                config.endpoints.retain(|url| !includes(&local, url));
-                Ok(cluster_id(&config).await.map(|_| config.endpoints).unwrap_or_default())
-            }
-            Origin::Service | Origin::Host => Ok(Vec::new()),
-        }
+        Ok(self.resolve_named().await?.endpoints)
     }
 }

@@ -6,7 +6,7 @@ use quorate_cluster::connection::includes;
 
 use super::choice::Connection;
 use super::chosen::{Chosen, Intent, detect, resolve};
-use super::error::Result;
+use super::error::{ConnectionError, Result};
 use super::identity::cluster_id;
 use super::sources::{Origin, Service};
 use super::target::members_urls;
@@ -56,17 +56,21 @@ impl Connection {
         }
     }
 
-    /// For `setup`: only a flag or a profile moves the service to another cluster, and never a variable of etcdctl.
-    pub async fn require_same_as_service(&self) -> Result<()> {
+    /// For `setup`, which would otherwise end one cluster's backups, and write another's into its store. Only a flag or a
+    /// profile moves the service to another cluster, and only together with a store.
+    pub async fn require_same_as_service(&self, names_store: bool) -> Result<()> {
         let service = self.sources.service.as_ref().filter(|it| it.flags.names_cluster());
-        let (Origin::EtcdctlVariables, Some(service)) = (self.sources.origin(), service) else {
+        let Some(service) = service else { return Ok(()) };
+        let origin = self.sources.origin();
+        if origin == Origin::Host || (names_store && origin != Origin::EtcdctlVariables) {
             return Ok(());
-        };
-        let saved = resolve(Origin::Service, service.flags.clone()).await;
-        match (self.resolve_named().await, saved) {
-            (Ok(named), Ok(saved)) => named.require_same_as(&saved).await,
-            _ => Ok(()),
         }
+        let saved = resolve(Origin::Service, service.flags.clone()).await;
+        let (Ok(named), Ok(saved)) = (self.resolve_named().await, saved) else { return Ok(()) };
+        named.require_same_as(&saved).await.map_err(|_| ConnectionError::MovesService {
+            named: named.describe(),
+            saved: saved.describe(),
+        })
     }
 }
 
