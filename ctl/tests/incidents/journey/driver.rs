@@ -11,7 +11,6 @@ const ROUNDS_MAX: usize = 4;
 /// Other tests can really slow this host down, and the elections of an incident are reported after it has ended.
 const NOISE: [&str; 2] = ["slow ", "frequent leader changes"];
 
-/// As the advice spells it on a test host, and on loopback, where `quorate` is not on the `PATH`.
 const DOCTOR: &str = "sudo quorate doctor";
 
 const OVER_SSH: &str = "sudo quorate doctor --ssh";

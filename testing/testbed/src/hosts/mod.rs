@@ -26,7 +26,7 @@
 //!
 //! A [`Host`] has its own network, mount, PID, UTS, IPC and cgroup namespaces. Its disk is an overlay on a shared, read-only
 //! Debian, so nothing that it does changes the real host. Hosts are named `node1`, `node2` and so on, and resolve each other's
-//! names. Root can ssh to every host as `root`, or as `admin`, who has passwordless sudo. `quorate` and the links with
+//! names. Root can ssh to every host as `root`, or as `admin`, who has passwordless sudo. `quorate` and
 //! its links are in `/usr/bin`, and the agent's unit and config file are installed but not enabled. No host has
 //! `etcdctl` or `etcdutl`. `/mnt/shared` is the same directory on all hosts, and can hold backups. The test can connect to every
 //! host's address, and the hosts reach the test at [`Lab::gateway`].
