@@ -67,7 +67,9 @@ fn write_settings(dir: &str, program: &str, keys: &[Setting], into: &Path) -> Re
     for (help, variable, default) in keys.iter().filter(|(_, variable, _)| !is_listed(variable)) {
         let _ = write!(text, "\n# {help}\n#{variable}={default}\n");
     }
-    Ok(std::fs::write(into.join(program).join(SETTINGS), text)?)
+    let output = into.join(program);
+    std::fs::create_dir_all(&output)?;
+    Ok(std::fs::write(output.join(SETTINGS), text)?)
 }
 
 fn variable(prefix: &str, flag: &str) -> String {
@@ -227,6 +229,14 @@ mod tests {
             let line = format!("#{}=", variable("ETCD", &flag.name));
             assert_eq!(text.lines().filter(|l| l.starts_with(&line)).count(), 1, "{line}");
         }
+    }
+
+    /// The service has no man page or completions, so nothing else creates its directory.
+    #[test]
+    fn the_agents_settings_are_written_into_a_new_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        write_settings("agent", "quorate-backup-agent", &[], dir.path()).unwrap();
+        assert!(dir.path().join("quorate-backup-agent").join(SETTINGS).is_file());
     }
 
     #[test]
