@@ -145,6 +145,7 @@ for program in quorate quorate-server; do
     grep -q "^#compdef $program" "$zsh/_$program" || fail "$program has no completion for zsh"
 done
 [ "$(find /usr/share/man/man1 -name 'quorate-ctl-*.1.gz' | wc -l)" -gt 50 ] || fail "man pages of commands are missing"
+[ -f /usr/share/man/man1/quorate-backup-agent.1.gz ] || fail "the man page of quorate-backup-agent is a broken link"
 has /usr/share/doc/quorate/docs/recovery.md 644 root:root
 has /etc/quorate 755 root:root
 has /var/lib/quorate 700 quorate:quorate

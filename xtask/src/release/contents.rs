@@ -100,6 +100,7 @@ const SERVER: &[Item] = &[
 const TOOLS: &[Item] = &[
     program(QUORATE, "/usr/bin/quorate"),
     link(QUORATE, "/usr/bin/quorate-backup-agent"),
+    link("quorate-backup.1.gz", "/usr/share/man/man1/quorate-backup-agent.1.gz"),
     Item { from: Source::Plugin, to: "/usr/bin/kubectl-quorate", mode: 0o777, is_config: false },
     file("packaging/kubectl/k9s.yaml", "/usr/share/doc/quorate-tools/examples/k9s.yaml"),
 ];
