@@ -96,7 +96,7 @@ def back_up_and_recover(root: Root) -> None:
     members = start_members(root, "/m1", "/m2", "/m3")
     root.run(*ctl(1, "put", "before", "backed up"))
     # On a slow host, doctor may rightly warn.
-    assert "3 of 3" in root.attempt(*ctl(1, "doctor")).stdout
+    assert "3 of 3" in root.attempt("quorate", "doctor", "--endpoints=127.0.0.1:12379").stdout
     use_dashboard(root)
     # doctor recognises a failed start by etcd's words, which are not musl's.
     for address, words in [("127.0.0.1:1", "address already in use"), ("10.231.1.1:", "cannot assign requested address")]:
