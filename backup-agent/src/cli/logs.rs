@@ -43,7 +43,7 @@ fn with_libraries(filter: &str) -> String {
     let own = filter.split(',').filter_map(|it| it.trim().strip_prefix("quorate_backup_agent"));
     own.fold(filter.to_owned(), |filter, rest| {
         let in_recovery = rest.trim_start_matches("::recover");
-        format!("{filter},quorate_backup{rest},quorate_recovery{in_recovery}")
+        format!("{filter},quorate_backup{rest},quorate_recovery{in_recovery},quorate_control{in_recovery}")
     })
 }
 

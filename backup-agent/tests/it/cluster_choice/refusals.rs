@@ -123,3 +123,11 @@ fn an_undo_after_local_can_be_pasted() {
     site.run(&format!("{words} --yes")).ok();
     assert!(site.wanted.has("/lost") && !site.other.has("/lost"));
 }
+
+#[test]
+fn old_members_at_the_services_endpoints_do_not_hide_this_hosts_cluster() {
+    let site = Site::new(&[(DefaultEndpoint, Wanted)]).with_split_service();
+    for line in ["doctor -w json", "--once", "ctl get --prefix /who/"].repeat(3) {
+        site.assert_uses_wanted(line);
+    }
+}

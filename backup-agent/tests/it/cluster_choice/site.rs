@@ -163,6 +163,15 @@ impl Site {
         }
     }
 
+    /// The service lists a member of each cluster, as when old members return after a recovery.
+    pub fn with_split_service(self) -> Self {
+        let urls = [self.other.url(), &self.wanted.second_url].join(",");
+        let saved =
+            format!("QUORATE_BACKUP_STORE={}\nQUORATE_BACKUP_ENDPOINTS={urls}\n", self.store());
+        self.write("etc/default/quorate-backup-agent", &saved);
+        self
+    }
+
     /// Names the store, so that the service's settings do not apply.
     pub fn with_own_store(mut self) -> Self {
         self.variables.push(("QUORATE_BACKUP_STORE", self.store()));

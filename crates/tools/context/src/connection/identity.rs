@@ -1,6 +1,7 @@
 //! Asks which cluster is behind some endpoints. Addresses cannot show that, because one cluster has many.
 
 use futures::future::select_ok;
+use futures::stream::{FuturesUnordered, StreamExt};
 use quorate_client::{Client, ClientError, Config, Patience};
 
 /// The ID of the cluster that responds first. The error is the last endpoint's.
@@ -12,9 +13,26 @@ pub(super) async fn cluster_id(config: &Config) -> Result<u64, String> {
     select_ok(asked).await.map(|(id, _)| id).map_err(|error| error.to_string())
 }
 
-/// Whether both respond, as different clusters.
+/// Whether one of the endpoints belongs to the cluster with this ID, or `None` if none responds. After a recovery, old members
+/// may still serve the replaced cluster at the other endpoints.
+pub(super) async fn reaches(config: &Config, id: u64) -> Option<bool> {
+    let mut asked =
+        FuturesUnordered::from_iter(config.endpoints.iter().map(|url| ask(config, url)));
+    let mut verdict = None;
+    while let Some(response) = asked.next().await {
+        match response {
+            Ok(found) if found == id => return Some(true),
+            Ok(_) => verdict = Some(false),
+            Err(_) => {}
+        }
+    }
+    verdict
+}
+
+/// Whether both respond, and no endpoint of `other` belongs to the cluster of `one`.
 pub(super) async fn are_different(one: &Config, other: &Config) -> bool {
-    matches!(tokio::try_join!(cluster_id(one), cluster_id(other)), Ok((one, other)) if one != other)
+    let Ok(id) = cluster_id(one).await else { return false };
+    reaches(other, id).await == Some(false)
 }
 
 async fn ask(config: &Config, endpoint: &str) -> Result<u64, ClientError> {

@@ -1,13 +1,12 @@
 //! Keeps the backup service's store and login with the service's cluster.
 
-use futures::TryFutureExt;
 use quorate_client::Config;
 use quorate_cluster::connection::includes;
 
 use super::choice::Connection;
 use super::chosen::{Chosen, Intent, detect, resolve};
 use super::error::{ConnectionError, Result};
-use super::identity::cluster_id;
+use super::identity::{cluster_id, reaches};
 use super::sources::{Origin, Service};
 use super::target::members_urls;
 
@@ -38,18 +37,22 @@ impl Connection {
             return Ok(());
         }
         let own = saved.map(|saved| saved.lenient_config()).unwrap_or(Config::new([""; 0]));
-        let named_config = named.lenient_config();
-        let followed = Config { endpoints: service.followed, ..own.clone() };
-        let own_id = cluster_id(&own).or_else(|_| cluster_id(&followed));
-        match tokio::join!(cluster_id(&named_config), own_id) {
-            (Ok(named), Ok(own)) if named == own => Ok(()),
+        let id = match cluster_id(&named.lenient_config()).await {
+            Ok(id) => id,
             // In an outage, the store is needed most, and nothing can be mixed up with a cluster that is never reached.
-            (Err(cause), _) => {
+            Err(cause) => {
                 self.unidentified = Some(cause);
-                Ok(())
+                return Ok(());
             }
-            (Ok(_), Ok(_)) => Err(format!("{} is another cluster", named.describe())),
-            (Ok(_), Err(_)) => Err(format!(
+        };
+        let mut is_same = reaches(&own, id).await;
+        if is_same.is_none() {
+            is_same = reaches(&Config { endpoints: service.followed, ..own }, id).await;
+        }
+        match is_same {
+            Some(true) => Ok(()),
+            Some(false) => Err(format!("{} is another cluster", named.describe())),
+            None => Err(format!(
                 "its cluster does not respond, and {} may be another",
                 named.describe()
             )),
