@@ -67,7 +67,7 @@ pub(super) fn open(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Reque
     let live_id = world.newest().cluster_id.last().filter(|_| !arguments.has("--from-backup"));
     state.cluster =
         arguments.value("--cluster-id").map(str::to_owned).or(live_id.map(ToString::to_string));
-    let query = PastQuery::Fetch { agent: world.agent.clone(), state };
+    let query = PastQuery::Fetch { agent: world.agent.clone(), state: Box::new(state) };
     Ok(ProgressDialog::open(&printable(name.as_bytes()), query, world))
 }
 

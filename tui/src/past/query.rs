@@ -21,7 +21,7 @@ pub enum PastQuery {
     /// Downloads a state from the store, and opens it.
     Fetch {
         agent: Agent,
-        state: StateChoice,
+        state: Box<StateChoice>,
     },
     /// Opens a snapshot, a database, a key file or the data directory of a stopped member.
     OpenFile(PathBuf),

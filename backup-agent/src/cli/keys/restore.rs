@@ -443,10 +443,8 @@ impl RestoreKeysCommand {
                 "the plan was not confirmed, so nothing was changed",
                 "Review it with --dry-run, then add --yes.",
             ));
-        } else if !self.yes {
-            if !ui.confirm("\nWrite these keys to the cluster?", "yes") {
-                return Err(BackupError::Cancelled);
-            }
+        } else if !self.yes && !ui.confirm("\nWrite these keys to the cluster?", "yes") {
+            return Err(BackupError::Cancelled);
         }
         Ok(!self.dry_run)
     }

@@ -55,7 +55,7 @@ impl SnapshotContent {
             hash_kv: kv.hash,
             cluster_version,
             storage_version: status.version,
-            database_sha256: digest.map(|digest| hex::encode(digest)).unwrap_or_default(),
+            database_sha256: digest.map(hex::encode).unwrap_or_default(),
         }
     }
 }
@@ -103,7 +103,7 @@ pub(crate) async fn fetch_hashed(
         hash_kv: expected.hash_kv,
         cluster_version,
         storage_version,
-        database_sha256: digest.map(|digest| hex::encode(digest)).unwrap_or_default(),
+        database_sha256: digest.map(hex::encode).unwrap_or_default(),
     };
     compare(&content, expected).map(|()| content)
 }
