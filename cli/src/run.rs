@@ -20,12 +20,12 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
 }
 
 fn run_in(mut context: Context, arguments: Vec<OsString>) -> ExitCode {
-    let tree = tree::build();
-    let line = match Line::new(&tree, arguments) {
+    let outline = tree::outline();
+    let line = match Line::new(&outline, arguments) {
         Ok(line) => line,
         Err(error) => return context.ui.report(&error, &context.place),
     };
-    match execute(tree, &line, &mut context) {
+    match execute(tree::complete_family(outline, line.family), &line, &mut context) {
         Ok(code) => code,
         Err(error) if line.gives_verdict() && error.code != 0 => {
             context.ui.report(&error.with_code(doctor::UNKNOWN), &context.place)

@@ -133,6 +133,11 @@ impl Family {
 }
 
 pub fn build() -> clap::Command {
+    outline().mut_subcommands(complete)
+}
+
+/// Every command, without the flags that they share. Only the dashboard is complete, because its flags may precede any command.
+pub fn outline() -> clap::Command {
     let root = Command::augment_subcommands(clap::Command::new(QUORATE));
     let template = first_page(&root);
     root.bin_name(QUORATE)
@@ -142,18 +147,24 @@ pub fn build() -> clap::Command {
         .after_long_help(NOTES)
         .help_template(template)
         .subcommand_required(true)
-        .mut_subcommands(complete)
+        .mut_subcommand(DASHBOARD, |command| with_short_help(command, &DASHBOARD_SHORT_HELP))
+}
+
+/// Completes only one family of the outline. The others would cost each command time, and the dashboard memory.
+pub fn complete_family(outline: clap::Command, family: Family) -> clap::Command {
+    outline.mut_subcommands(|command| {
+        if Family::of(command.get_name()) == Some(family) { complete(command) } else { command }
+    })
 }
 
 /// Adds the connection flags to a top-level command, and lays out its help.
 fn complete(command: clap::Command) -> clap::Command {
     let name = command.get_name().to_owned();
     let command = match Family::of(&name) {
-        Some(Family::Dashboard) => with_short_help(command, &DASHBOARD_SHORT_HELP),
         Some(Family::Doctor) => with_short_help(command, &DOCTOR_SHORT_HELP),
         Some(Family::Agent) => agent::with_settings(ConnectionFlags::add_to(command)),
         Some(Family::Ctl) => quorate_ctl::with_go_syntax(ConnectionFlags::add_to(command)),
-        Some(Family::Offline) | None => command,
+        Some(Family::Dashboard | Family::Offline) | None => command,
     };
     let mut listed = GROUPS.iter().flat_map(|(_, entries)| entries.iter()).enumerate();
     match listed.find(|(_, (listed, _))| *listed == name) {
