@@ -131,3 +131,10 @@ fn old_members_at_the_services_endpoints_do_not_hide_this_hosts_cluster() {
         site.assert_uses_wanted(line);
     }
 }
+
+#[test]
+fn the_service_does_not_stand_in_for_members_of_several_clusters() {
+    let site = Site::new(&[(Member, Wanted), (Service, Other)]).with_second_member();
+    site.assert_refuses("ctl put /lost value", "detect");
+    assert!(!site.wanted.has("/lost") && !site.other.has("/lost"));
+}

@@ -172,6 +172,14 @@ impl Site {
         self
     }
 
+    /// Installs a member of yet another cluster, which is stopped.
+    pub fn with_second_member(self) -> Self {
+        let start =
+            format!("/usr/bin/etcd --name n --data-dir /n --listen-client-urls {}", free_url());
+        self.write("etc/systemd/system/etcd-n.service", &format!("[Service]\nExecStart={start}\n"));
+        self
+    }
+
     /// Names the store, so that the service's settings do not apply.
     pub fn with_own_store(mut self) -> Self {
         self.variables.push(("QUORATE_BACKUP_STORE", self.store()));

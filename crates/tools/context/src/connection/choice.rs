@@ -178,8 +178,9 @@ impl Connection {
                 detected.require_same_as(&saved).await?;
                 Ok(detected)
             }
-            Err(error) if error.is_refusal() => Err(error),
-            Ok(_) | Err(_) => {
+            // This host has a member that cannot be used, and the service's cluster may be another.
+            Err(error) => Err(error),
+            Ok(_) => {
                 saved.target.notes.push(format!("using the cluster of {}", service.name));
                 Ok(saved)
             }
