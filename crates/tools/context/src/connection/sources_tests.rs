@@ -124,9 +124,13 @@ fn only_the_shell_can_contradict_itself() {
 }
 
 #[test]
-fn a_printed_command_keeps_the_flag_that_overrides_a_variable() {
-    for (shell, is_saved) in [("", true), ("; etcdctl: endpoints=b", false)] {
-        let layers = format!("flags: endpoints=a; service: endpoints=a{shell}");
+fn a_printed_command_repeats_a_cluster_that_was_named() {
+    for (named, is_saved) in [
+        ("", true),
+        ("; flags: endpoints=a", false),
+        ("; flags: endpoints=a; etcdctl: endpoints=b", false),
+    ] {
+        let layers = format!("service: endpoints=a{named}");
         let mut connection = Connection::new(sources(Purpose::Backups, &layers)).expect("valid");
         connection.use_service();
         assert_eq!(connection.to_repeat(), [("endpoints", "a".to_owned(), is_saved)]);
