@@ -229,6 +229,20 @@ mod tests {
         found
     }
 
+    fn has_flag(command: &clap::Command, typed: &str) -> bool {
+        let mut names = command.get_arguments().filter_map(clap::Arg::get_long);
+        names.any(|name| format!("--{name}") == typed)
+            || command.get_subcommands().any(|below| has_flag(below, typed))
+    }
+
+    #[test]
+    fn every_flag_that_the_code_names_exists() {
+        let tree = build();
+        for flag in <quorate_advice::Flag as strum::IntoEnumIterator>::iter() {
+            assert!(has_flag(&tree, &flag.to_string()), "no command has {flag}");
+        }
+    }
+
     #[test]
     fn every_command_has_its_help() {
         let tree = build();

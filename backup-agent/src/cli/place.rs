@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::{Arg, Args, Command};
-use quorate_advice::{Account, Alias, Flag, Flags, Place, QUORATE, Scratch};
+use quorate_advice::{Account, Alias, Flags, GivenFlag, Place, QUORATE, Scratch};
 use quorate_context::connection::Connection;
 use quorate_recovery::chart::Pod;
 
@@ -38,12 +38,12 @@ pub fn flags_to_repeat(
     // The plugin runs the next command in the same pod. On a host, sudo drops the operator's variables.
     let keeps_variables = place.workload().is_some();
     let is_inherited = |name: &str| is_service || (keeps_variables && !settings.is_typed(name));
-    let store = settings.given_in(&store).into_iter().map(|(name, value)| Flag {
+    let store = settings.given_in(&store).into_iter().map(|(name, value)| GivenFlag {
         is_supplied: is_inherited(&name) || settings.is_from_service(&name),
         name,
         value,
     });
-    let cluster = connection.to_repeat().into_iter().map(|(name, value, is_saved)| Flag {
+    let cluster = connection.to_repeat().into_iter().map(|(name, value, is_saved)| GivenFlag {
         is_supplied: is_inherited(name) || is_saved,
         name: name.to_owned(),
         value,

@@ -1,6 +1,6 @@
 //! The wizard's questions about a cluster that needs no recovery: the operator may want some keys back, or an earlier state.
 
-use quorate_advice::{Flag, Scratch};
+use quorate_advice::{GivenFlag, Scratch};
 use quorate_context::connection::ConnectionFlags;
 use quorate_context::{Context, Menu, Ui};
 use quorate_input::{environment, tidy};
@@ -112,7 +112,11 @@ impl Dialogue<'_> {
             connection = connection.with_flags(member);
             spool_dir = VOLUME.into();
             let name = Setting::Endpoints.name();
-            place.flags.cluster.push(Flag { name, value: pod.client_url(), is_supplied: false });
+            place.flags.cluster.push(GivenFlag {
+                name,
+                value: pod.client_url(),
+                is_supplied: false,
+            });
         }
         let keys = BringBack {
             prefix,

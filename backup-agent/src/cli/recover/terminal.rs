@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use quorate_advice::text::printable;
-use quorate_advice::{Flag, Person, Place};
+use quorate_advice::{GivenFlag, Person, Place};
 use quorate_backup::catalogue::lease_watch::LeaseWatch;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
@@ -32,7 +32,7 @@ use crate::cli::setting::Setting;
 pub fn repeat_flag(place: &mut Place, setting: Setting, value: Option<String>) {
     let name = setting.name();
     place.flags.store.retain(|flag| flag.name != name);
-    let flag = value.map(|value| Flag { name, value, is_supplied: false });
+    let flag = value.map(|value| GivenFlag { name, value, is_supplied: false });
     place.flags.store.extend(flag);
 }
 
@@ -279,7 +279,7 @@ impl Operator for Terminal<'_> {
         Ok(own.or(borrowed).unwrap_or_default())
     }
 
-    async fn borrow_store(&self, host: &Host, destination: &Destination) -> Result<Vec<Flag>> {
+    async fn borrow_store(&self, host: &Host, destination: &Destination) -> Result<Vec<GivenFlag>> {
         if !self.has_store() {
             self.borrow(host, destination).await?;
         }
@@ -287,7 +287,7 @@ impl Operator for Terminal<'_> {
         let settings = borrowed.iter().flat_map(|borrowed| borrowed.flags.shared_settings());
         // The CA file is a temporary copy.
         let lasting = settings.filter(|(name, _)| *name != Setting::S3Cacert);
-        let flag = |(setting, value): (Setting, _)| Flag {
+        let flag = |(setting, value): (Setting, _)| GivenFlag {
             name: setting.name(),
             value,
             is_supplied: false,
@@ -336,7 +336,7 @@ mod tests {
         assert_eq!(terminal.store_answers(), ["--s3-endpoint=http://s3.test"]);
         assert!(!format!("{:?}", terminal.store).contains("the-secret"));
 
-        let flag = |name: &str, value: &str| Flag {
+        let flag = |name: &str, value: &str| GivenFlag {
             name: name.into(),
             value: value.into(),
             is_supplied: false,

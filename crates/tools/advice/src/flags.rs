@@ -8,8 +8,8 @@ const ACCESS: [&str; 5] = ["cacert", "cert", "key", "user", "password-file"];
 /// The settings of this run. They may name files that hold secrets, but never contain a secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Flags {
-    pub store: Vec<Flag>,
-    pub cluster: Vec<Flag>,
+    pub store: Vec<GivenFlag>,
+    pub cluster: Vec<GivenFlag>,
     /// Who can use these settings, and read the files that they name.
     pub account: Account,
     pub scratch: Scratch,
@@ -25,7 +25,7 @@ pub enum Scratch {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Flag {
+pub struct GivenFlag {
     /// Without the dashes.
     pub name: String,
     pub value: String,
@@ -33,7 +33,7 @@ pub struct Flag {
     pub is_supplied: bool,
 }
 
-impl Flag {
+impl GivenFlag {
     /// Whether this store flag names a key, CA or secret on this host, which another host may lack.
     pub fn names_a_file(&self) -> bool {
         self.name.ends_with("-file") || self.name.ends_with("cacert")
@@ -54,8 +54,8 @@ pub enum Repeat {
 impl Flags {
     /// The unquoted words to append to a command for `host`. Another host need not have the service.
     pub fn arguments(&self, repeat: Repeat, host: Host) -> Vec<String> {
-        let is_needed = |flag: &&Flag| host == Host::Other || !flag.is_supplied;
-        let words = |Flag { name, value, .. }: &Flag| match value.as_str() {
+        let is_needed = |flag: &&GivenFlag| host == Host::Other || !flag.is_supplied;
+        let words = |GivenFlag { name, value, .. }: &GivenFlag| match value.as_str() {
             // A switch takes its value only in this form.
             "true" | "false" => vec![format!("--{name}={value}")],
             _ => vec![format!("--{name}"), value.clone()],
@@ -63,7 +63,7 @@ impl Flags {
         self.select(repeat).into_iter().filter(is_needed).flat_map(words).collect()
     }
 
-    fn select(&self, repeat: Repeat) -> Vec<&Flag> {
+    fn select(&self, repeat: Repeat) -> Vec<&GivenFlag> {
         match repeat {
             Repeat::Nothing => Vec::new(),
             Repeat::Store => self.store.iter().collect(),

@@ -8,6 +8,7 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 mod choose;
+mod flag;
 mod flags;
 mod hint;
 mod in_pod;
@@ -26,7 +27,8 @@ mod tip;
 mod title;
 
 pub use choose::{Choice, Data, Others, choose};
-pub use flags::{Flag, Flags, Repeat, Scratch};
+pub use flag::Flag;
+pub use flags::{Flags, GivenFlag, Repeat, Scratch};
 pub use hint::{Diagnostic, Hint};
 pub use in_pod::{Needs, SESSION_DIR_PREFIX};
 pub use person::Person;
