@@ -221,7 +221,12 @@ fn writes_continue_during_defragmentation() {
         };
         let home = tempfile::tempdir().expect("a directory");
         let terminal = open(&cluster, home.path());
-        terminal.wait_for("3 of 3 alive");
+        // Until a member's metrics have arrived, its FSYNC is unknown, and the plan takes it for etcd.
+        terminal.wait_until("every member's metrics", |screen| {
+            let rows =
+                screen.lines().filter(|row| row.contains("leader") || row.contains("follower"));
+            rows.filter(|row| !row.contains('–')).count() == 3
+        });
         terminal.type_line(":defrag");
         terminal.wait_for("y confirm");
         let before = n_written.load(Ordering::SeqCst);
