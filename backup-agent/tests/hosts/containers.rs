@@ -43,6 +43,9 @@ fn the_images_back_up_and_replace_kubeadms_etcd() -> Result<()> {
          cmp healthcheck-client.crt $mounted/client.crt; cmp healthcheck-client.key $mounted/client.key",
     )?;
 
+    deploy_released_agents(&lab)?;
+    in_pod("quorate backup now")?;
+
     let manifest = |host: usize| {
         fs::read_to_string(lab.hosts[host].path("/etc/kubernetes/manifests/etcd.yaml"))
     };
@@ -91,6 +94,21 @@ fn deploy_agents(lab: &Lab) -> Result<()> {
     ))?;
     assert_eq!(ready, lab.hosts.len().to_string());
     Ok(())
+}
+
+/// The DaemonSet as 0.4.0's plugin saved it, with today's image and the lab's store.
+fn deploy_released_agents(lab: &Lab) -> Result<()> {
+    let host = &lab.hosts[0];
+    let saved = repository().join("testing/released/114fa879/daemon-set.yaml");
+    fs::copy(saved, host.path("/root/released.yaml"))?;
+    host.run(&format!(
+        "sed -i 's/quorate-tools:0.4.0/{TOOLS_IMAGE}/' released.yaml
+         {KUBECTL} set env --local -f released.yaml QUORATE_BACKUP_S3_ENDPOINT={} -o yaml > upgraded.yaml
+         {KUBECTL} replace -f upgraded.yaml
+         {KUBECTL} rollout status daemonset/quorate-backup-agent --timeout 3m",
+        lab.s3_endpoint()
+    ))
+    .map(drop)
 }
 
 /// Runs a section's commands on the first host, or on every host.
