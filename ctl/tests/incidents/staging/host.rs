@@ -86,19 +86,20 @@ pub fn stale_backup(lab: &mut Lab) {
     lab.cluster(1, &[]);
     let status = lab.dir().join("status.json");
     lab.tool_variables = vec![("QUORATE_BACKUP_STATUS_FILE".into(), status.display().to_string())];
-    let agent = backup_agent(lab, &shifted_clock("-75h"));
-    eventually("a backup", || {
-        let status =
-            std::fs::read(&status).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        let has_backup = |status: &serde_json::Value| status["last_success_at"].is_string();
-        status.filter(has_backup).ok_or_else(|| agent.log_end())
-    });
+    backup_agent(lab, &shifted_clock("-75h"));
 }
 
 pub fn start_backup_agent(lab: &mut Lab) {
     lab.bystanders.push(backup_agent(lab, &[]));
 }
 
+fn last_backup(lab: &Lab) -> Option<String> {
+    let status = std::fs::read(lab.dir().join("status.json")).ok()?;
+    let status: serde_json::Value = serde_json::from_slice(&status).ok()?;
+    status["last_success_at"].as_str().map(String::from)
+}
+
+/// Returns once the agent has reported a new backup.
 fn backup_agent(lab: &Lab, variables: &[(String, String)]) -> Process {
     let (dir, url) = (lab.dir().display(), &lab.members[0].client_url);
     let arguments = [
@@ -111,7 +112,12 @@ fn backup_agent(lab: &Lab, variables: &[(String, String)]) -> Process {
     let agent = Process::new("agent", lab.dir(), programs::quorate(), &arguments);
     let mut agent =
         variables.iter().fold(agent, |agent, (name, value)| agent.with_variable(name, value));
+    let earlier = last_backup(lab);
     agent.start().unwrap();
+    eventually("a backup", || {
+        let is_new = |at: &String| Some(at) != earlier.as_ref();
+        last_backup(lab).filter(is_new).ok_or_else(|| agent.log_end())
+    });
     agent
 }
 
