@@ -58,7 +58,7 @@ impl Player {
     pub fn open(path: &Path, world: &mut World) -> Result<Self, PlayError> {
         let file = std::fs::read(path).map_err(ReplayError::from)?;
         let mut replay = Replay::new(file)?;
-        replay.set_program(world.settings.place.program.clone());
+        replay.set_place(world.settings.place.in_shell());
         let mut snapshot_times = Vec::new();
         let mut replies: HashMap<String, Vec<(Timestamp, Reply)>> = HashMap::new();
         for played in replay.by_ref() {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use quorate_advice::{Hint, Place};
-use quorate_advice::{PodAction, Step};
+use quorate_advice::{PodStep, Step};
 use quorate_recovery::chart::{Kubernetes, Pod};
 use quorate_recovery::error::RecoveryError;
 use serde_json::json;
@@ -55,13 +55,11 @@ impl Delay {
 
     pub fn explain(reason: &Reason, situation: &Situation, pod: &Pod) -> Self {
         let (release, name) = (&pod.release, pod.name());
-        let on_pod = |name: String, action| {
-            Step::Pod { name, action }.line(&release.place()).unwrap_or_default()
-        };
+        let on_pod = |step| Step::OnPod(step).line(&release.place()).unwrap_or_default();
         let [doctor, recover] = ["doctor", "recover"].map(|verb| release.kubectl_quorate(verb));
         let replace = format!(
             "The others have a quorum. To replace this member, run `{}`.",
-            on_pod(name.to_string(), PodAction::DiscardData)
+            on_pod(PodStep::DiscardData(name.to_string()))
         );
         // By default, a recovery uses the data of the recorded cluster.
         let unrecorded = situation.volume.cluster_id().filter(|id| !situation.record.admits(*id));
@@ -98,7 +96,7 @@ impl Delay {
             Reason::Founding(ordinal) => {
                 let other = release.pod_name(*ordinal);
                 Self::routine(format!("waiting for {other} before the cluster is founded"))
-                    .advise(format!("To see why, run `{}`.", on_pod(other, PodAction::ReadEvents)))
+                    .advise(format!("To see why, run `{}`.", on_pod(PodStep::ReadEvents(other))))
             }
             Reason::SnapshotFile => Self::problem("waiting for a snapshot (restore.waitForFile)")
                 .advise(format!("Run `{recover} --from-file FILE`.")),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use quorate_advice::{Place, Program};
+use quorate_advice::Place;
 use quorate_context::{Error, Ui};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -74,20 +74,20 @@ fn start(ui: &Ui, arguments: &Arguments) -> Result<()> {
 async fn run_and_clean_up(ui: &Ui, server: Server, arguments: &Arguments) -> Result<()> {
     // The handlers are installed before there is anything to clean up.
     let interruption = interruption().map_err(DemoError::system("handle signals"))?;
-    let program = Program::detect();
+    let place = Place::detect().in_shell();
     let scratch = Scratch::create()?;
     let outcome = tokio::select! {
         // A signal to the whole process group also makes children fail, which is not worth reporting.
         biased;
         signal = interruption => Err(DemoError::Interrupted { signal }),
-        outcome = Box::pin(play(ui, server, &program, &scratch, arguments)) => outcome,
+        outcome = Box::pin(play(ui, server, &place, &scratch, arguments)) => outcome,
     };
     scratch.remove()?;
     if matches!(outcome, Ok(()) | Err(DemoError::Interrupted { .. })) {
         ui.print("demo: stopped all processes and removed the data");
     }
     if outcome.is_ok() && arguments.headless.is_none() {
-        let command = program.command(&["--endpoints", "HOST:2379"]);
+        let command = place.command(&["--endpoints", "HOST:2379"]);
         ui.print(format!("To watch your own cluster: {command}"));
     }
     outcome
@@ -96,11 +96,11 @@ async fn run_and_clean_up(ui: &Ui, server: Server, arguments: &Arguments) -> Res
 async fn play(
     ui: &Ui,
     server: Server,
-    program: &Program,
+    place: &Place,
     scratch: &Scratch,
     arguments: &Arguments,
 ) -> Result<()> {
-    let mut env = Environment::start(ui, server, program.clone(), scratch.path()).await?;
+    let mut env = Environment::start(ui, server, place.clone(), scratch.path()).await?;
     if let Some(seconds) = arguments.headless {
         headless::run(&mut env, Duration::from_secs(seconds)).await?;
     } else {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_advice::Program;
+use quorate_advice::Place;
 use quorate_context::Ui;
 use serde_json::Value;
 
@@ -27,7 +27,7 @@ pub struct Environment {
 
 impl Environment {
     /// Returns once the first backup is stored, so that the dashboard opens without a warning.
-    pub async fn start(ui: &Ui, server: Server, program: Program, dir: &Path) -> Result<Self> {
+    pub async fn start(ui: &Ui, server: Server, place: Place, dir: &Path) -> Result<Self> {
         let name = server.path.file_name().unwrap_or_default().display();
         ui.print(format!("demo: starting {N_MEMBERS} members of {name} in {}", dir.display()));
         let cluster = Cluster::start(&server, dir).await?;
@@ -35,7 +35,7 @@ impl Environment {
 
         let store = dir.join(STORE);
         std::fs::create_dir(&store).map_err(DemoError::file("create", &store))?;
-        let tools = Tools { program, dir: dir.to_owned(), endpoints: cluster.endpoints() };
+        let tools = Tools { place, dir: dir.to_owned(), endpoints: cluster.endpoints() };
         let mut command = tools.command();
         command.args(["backup", "run", "--schedule", "* * * * *", "--delta-every", "2s"]);
         command.envs([tools.status_file()]);

@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use quorate_advice::{Program, QUORATE, own_path};
+use quorate_advice::{Place, QUORATE, own_path};
 use quorate_backup::system::child::run_with_timeout;
 use serde::de::DeserializeOwned;
 
@@ -18,7 +18,7 @@ pub const STATUS_FILE: &str = "status.json";
 
 /// Runs our tools, confined to the demo's cluster, store and directory.
 pub struct Tools {
-    pub program: Program,
+    pub place: Place,
     pub dir: PathBuf,
     pub endpoints: String,
 }
@@ -64,7 +64,7 @@ impl Tools {
 
     /// A command, as the user would type it.
     pub fn shown(&self, arguments: &[&str]) -> String {
-        self.program.command(arguments)
+        self.place.command(arguments)
     }
 
     /// Runs a command of `quorate`, and returns its output.

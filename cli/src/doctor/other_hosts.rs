@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_advice::text::printable;
-use quorate_advice::{Person, Place, Program};
+use quorate_advice::{Person, Place};
 use quorate_cluster::audit::{Gap, combine_views};
 use quorate_context::{Error, Result, Ui};
 use quorate_control::Hosts;
@@ -38,8 +38,8 @@ pub struct Request {
 #[derive(Serialize, Deserialize)]
 pub struct Reply {
     pub view: Box<ClusterSnapshot>,
-    /// How a shell on that host reaches our tools.
-    pub program: Program,
+    /// The path of `quorate`, if a shell on that host would not find it by name.
+    pub program: Option<PathBuf>,
 }
 
 /// A host to log in to.
@@ -184,7 +184,7 @@ impl Visit {
         let given = || self.name.clone().unwrap_or_else(|| self.destination.host().to_owned());
         match result {
             Ok(Reply { mut view, program }) => {
-                view.access.place = Place::shell(program);
+                view.access.place = Place { program, ..Place::default() };
                 let member = view
                     .local_members()
                     .find(|local| local.is_meant && !local.examined.name.is_empty());

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use quorate_advice::text::printable;
-use quorate_advice::{Needs, Program};
+use quorate_advice::{Needs, Place};
 use quorate_context::{Error, Result};
 
 use super::session::Agent;
@@ -36,7 +36,7 @@ impl<'a> AgentCommand<'a> {
         let words = Vec::from_iter(words.iter().map(|word| word.to_string_lossy().into_owned()));
         let mut signals = Signals::catch()?;
         if self.needs == Needs::LocalFiles {
-            let command = Program::detect().command(&["backup", self.name]);
+            let command = Place::detect().in_shell().command(&["backup", self.name]);
             let what =
                 format!("`backup {}` works on local files, so it does not run in a pod", self.name);
             return Err(Error::failed(what).hint(format!("run `{command}` with --store")));

@@ -33,7 +33,6 @@ mod wide_characters;
 
 use std::collections::BTreeMap;
 
-use quorate_advice::{Place, Program};
 use quorate_context::connection::Profile;
 use quorate_observe::{ClusterSnapshot, Value, samples};
 use quorate_tui::app::Message;
@@ -255,9 +254,7 @@ fn the_manual_shows_the_real_screens() {
         let (width, height) = size.split_once('x').expect("a size as 100x30");
         let (width, height) = (width.parse().expect("columns"), height.parse().expect("lines"));
         let keys = keys.replace("\\n", "\n").replace("\\t", "\t");
-        let mut cluster = samples::one_down();
-        cluster.access.place = Place::shell(Program::Quorate);
-        let session = Session::of(cluster, width, height).press(&keys);
+        let session = Session::of(samples::one_down(), width, height).press(&keys);
         let mut screenshot: Vec<String> = rows(&draw(&session.app, width, height)).collect();
         // Collapse runs of blank lines.
         screenshot.dedup_by(|line, before| line.is_empty() && before.is_empty());

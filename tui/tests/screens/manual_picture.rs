@@ -6,7 +6,7 @@ use std::path::Path;
 
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
-use quorate_advice::{Place, Program};
+use quorate_advice::Place;
 use quorate_cluster::timeline::Timeline;
 use quorate_observe::{Played, Replay};
 use quorate_tui::app::{App, Message, Settings, World, update};
@@ -59,7 +59,7 @@ fn replayed(recording: &Path) -> App {
 }
 
 fn replayed_until(recording: &Path, before_end: SignedDuration) -> App {
-    let place = Place::shell(Program::Quorate);
+    let place = Place::default();
     let settings = Settings {
         name: Some("demo".into()),
         place,

@@ -82,10 +82,10 @@ impl From<Tip> for Hint {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Call, Program, Via, Workload};
+    use crate::{Call, Via, Workload};
 
     fn place(via: Via) -> Place {
-        Place { via, ..Place::shell(Program::Quorate) }
+        Place { via, ..Place::default() }
     }
 
     #[test]

@@ -34,12 +34,10 @@ pub use in_pod::{Needs, SESSION_DIR_PREFIX};
 pub use person::Person;
 pub use place::{CHART_VARIABLE, Management, Place, Via, WORKLOAD_VARIABLE, Workload};
 pub use pods::PodStep;
-pub use program::{Alias, Program, QUORATE, STATE_DIR, command_for, own_command, own_path};
+pub use program::{Alias, QUORATE, STATE_DIR, command_for, own_command, own_path};
 pub use render::ByHand;
 pub use reset::Reset;
-pub use step::{
-    Account, Call, Client, Edit, Host, PodAction, Repair, Request, Start, Step, Wizard,
-};
+pub use step::{Account, Call, Client, Edit, Host, Repair, Request, Start, Step, Wizard};
 pub use supervisor::{Compose, RESTART_KUBELET, RESTART_RUNNING_KUBELET, Supervisor};
 pub use tip::Tip;
 pub use title::{Condition, Hosts, Title};

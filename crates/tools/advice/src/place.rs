@@ -1,8 +1,10 @@
 //! Where the operator types commands: in a shell on a host, or through kubectl.
 
+use std::path::{Path, PathBuf};
+
 use crate::flags::Flags;
 use crate::in_pod::{Needs, as_typed, is_for_agent};
-use crate::program::{Program, QUORATE};
+use crate::program::{QUORATE, path_to_type};
 use crate::shell::{join, quote};
 
 /// `kubectl quorate` sets these two for the tools that it runs, and the chart sets them in its pods.
@@ -15,7 +17,8 @@ const STATIC: &str = "static";
 /// Decides how a step is written. A tool finds it out once, at its start, and passes it on as a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Place {
-    pub program: Program,
+    /// The path of `quorate`, if a shell would not find it by name.
+    pub program: Option<PathBuf>,
     pub via: Via,
     /// Empty except in the agent.
     pub flags: Flags,
@@ -54,15 +57,17 @@ pub enum Management {
 }
 
 impl Place {
-    pub fn shell(program: Program) -> Self {
-        Self { program, ..Self::default() }
-    }
-
     /// Finds the place of this process. No other code reads the environment for that.
     pub fn detect() -> Self {
         let command = std::env::var(WORKLOAD_VARIABLE).unwrap_or_default();
         let workload = Workload::parse(&command, std::env::var_os(CHART_VARIABLE).is_some());
-        Self { via: workload.map_or(Via::Shell, Via::Plugin), ..Self::shell(Program::detect()) }
+        let via = workload.map_or(Via::Shell, Via::Plugin);
+        Self { program: path_to_type(), via, flags: Flags::default() }
+    }
+
+    /// A shell on the host of this process, wherever the operator is.
+    pub fn in_shell(&self) -> Self {
+        Self { program: self.program.clone(), ..Self::default() }
     }
 
     /// The command line for the cluster. `words` are what follows `quorate`.
@@ -75,9 +80,12 @@ impl Place {
             Via::Plugin(workload) if Needs::of(words) == Some(Needs::Cluster) => {
                 workload.command(words.strip_prefix(&["ctl"]).unwrap_or(words))
             }
-            Via::Shell | Via::Plugin(_) => self.program.command(words),
+            Via::Shell | Via::Plugin(_) => {
+                let program = self.program.as_deref().and_then(Path::to_str).unwrap_or(QUORATE);
+                join(&[&[program], words].concat())
+            }
             Via::Exec { namespace, pod } => {
-                exec(namespace, pod, "agent", &self.program.command(words))
+                exec(namespace, pod, "agent", &self.in_shell().command(words))
             }
         }
     }
@@ -193,6 +201,13 @@ impl Workload {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_path_and_the_words_are_quoted() {
+        assert_eq!(Place::default().command(&["ctl", "get", "a b"]), "quorate ctl get 'a b'");
+        let place = Place { program: Some("/home/a b/quorate".into()), ..Place::default() };
+        assert_eq!(place.command(&["recover"]), "'/home/a b/quorate' recover");
+    }
 
     #[test]
     fn a_workload_survives_its_variable() {

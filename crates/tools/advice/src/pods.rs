@@ -5,6 +5,11 @@ use crate::shell::quote;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PodStep {
+    ReadEvents(String),
+    /// Reads the member's log in one of the chart's pods.
+    ReadLog(String),
+    /// Deletes one of the chart's pods, and its claim.
+    DiscardData(String),
     /// Reads the log of a container's last run that has ended.
     ReadPreviousLog {
         pod: String,
@@ -34,6 +39,9 @@ impl PodStep {
             format!("patch {target} -p {}", quote(patch))
         };
         workload.kubectl(&match self {
+            Self::ReadEvents(pod) => format!("describe pod {}", quote(pod)),
+            Self::ReadLog(pod) => format!("logs {} -c etcd", quote(pod)),
+            Self::DiscardData(pod) => format!("delete pvc/data-{0} pod/{0}", quote(pod)),
             Self::ReadPreviousLog { pod, container } => {
                 format!("logs {} -c {} --previous", quote(pod), quote(container))
             }

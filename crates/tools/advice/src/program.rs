@@ -5,10 +5,6 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use serde::{Deserialize, Serialize};
-
-use crate::shell::join;
-
 /// The program that contains every tool.
 pub const QUORATE: &str = "quorate";
 
@@ -38,31 +34,11 @@ impl Alias {
     }
 }
 
-/// How printed commands name `quorate`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Program {
-    #[default]
-    Quorate,
-    /// By this path, because a shell would not find it by name.
-    At(PathBuf),
-}
-
-impl Program {
-    /// Finds out how the operator's shell reaches this program. Call it once, at the start.
-    pub fn detect() -> Self {
-        let is_on_path = which::which(QUORATE).is_ok();
-        let own = own_path();
-        if is_on_path || Alias::of_file(&own).is_some() { Self::Quorate } else { Self::At(own) }
-    }
-
-    /// The quoted command line with these words after the program.
-    pub fn command(&self, words: &[&str]) -> String {
-        let program = match self {
-            Self::Quorate => QUORATE,
-            Self::At(path) => path.to_str().unwrap_or(QUORATE),
-        };
-        join(&[&[program], words].concat())
-    }
+/// The path of this program, if the operator's shell would not find it by name.
+pub(crate) fn path_to_type() -> Option<PathBuf> {
+    let own = own_path();
+    let is_found = which::which(QUORATE).is_ok() || Alias::of_file(&own).is_some();
+    if is_found { None } else { Some(own) }
 }
 
 /// The file that this process runs. If an upgrade has replaced it, this is the `quorate` on the `PATH`.
@@ -83,16 +59,4 @@ pub fn command_for(program: impl AsRef<Path>) -> Command {
         command.arg0(QUORATE);
     }
     command
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_path_and_the_words_are_quoted() {
-        assert_eq!(Program::Quorate.command(&["ctl", "get", "a b"]), "quorate ctl get 'a b'");
-        let program = Program::At("/home/a b/quorate".into());
-        assert_eq!(program.command(&["recover"]), "'/home/a b/quorate' recover");
-    }
 }

@@ -3,11 +3,8 @@
 use crate::flags::Repeat;
 use crate::in_pod::is_for_agent;
 use crate::place::{Management, Place, Via, exec};
-use crate::program::Program;
 use crate::shell::{join, quote, script};
-use crate::step::{
-    Account, Call, Client, Edit, Host, PodAction, Repair, Request, Start, Step, Wizard,
-};
+use crate::step::{Account, Call, Client, Edit, Host, Repair, Request, Start, Step, Wizard};
 use crate::supervisor::{RESTART_KUBELET, Supervisor};
 
 /// No command does a step in this situation. The sentence, which may be empty, says what to do instead.
@@ -49,7 +46,7 @@ impl Step {
             Self::Request(request) => request.line(place),
             Self::Call(call) => call.line(place),
             Self::InInitContainer { namespace, pod, call } => {
-                exec(namespace, pod, "prepare", &call.line(&Place::shell(place.program.clone())))
+                exec(namespace, pod, "prepare", &call.line(&place.in_shell()))
             }
             Self::Start(start) => return Ok(start.commands()?.iter().map(sudo).collect()),
             Self::Stop(supervisor) => sudo(supervisor.stop_command().ok_or(
@@ -58,16 +55,10 @@ impl Step {
             Self::Recreate(supervisor) => sudo(recreate(supervisor)?),
             Self::ReadLog(supervisor) => sudo(supervisor.log_command().ok_or("")?),
             Self::Repair(repair) => repair.line(),
-            Self::RestartUnit(unit) => sudo(format!("systemctl restart {}", quote(unit))),
             Self::ReloadUnit(unit) => after_reload("restart", unit),
             Self::EnableUnit(unit) => after_reload("enable --now", unit),
             Self::Copy { from, to } => sudo(format!("cp {} {}", quote(from), quote(to))),
             Self::OnPod(step) => step.line(place.workload().ok_or("")?),
-            Self::Pod { name, action } => place.workload().ok_or("")?.kubectl(&match action {
-                PodAction::ReadEvents => format!("describe pod {}", quote(name)),
-                PodAction::ReadLog => format!("logs {} -c etcd", quote(name)),
-                PodAction::DiscardData => format!("delete pvc/data-{0} pod/{0}", quote(name)),
-            }),
             Self::ExplainBackups => {
                 Call::new(["backup", "status"]).as_root().elsewhere().line(place)
             }
@@ -118,20 +109,20 @@ impl Call {
     /// The command for a shell on its host. In a pod, it runs through `kubectl exec`, and needs no sudo.
     pub fn line(&self, place: &Place) -> String {
         let mut words = Vec::from_iter(self.words.iter().map(String::as_str));
-        let program = match (self.host, &place.via) {
+        let shell = match (self.host, &place.via) {
             (_, Via::Plugin(_)) if is_for_agent(&words) => {
                 let repeated = place.flags.arguments(self.repeat, Host::This);
                 words.extend(repeated.iter().map(String::as_str));
                 return place.command(&words);
             }
             (Host::This, Via::Exec { .. }) => return place.command(&words),
-            (Host::This, Via::Shell) => &place.program,
+            (Host::This, Via::Shell) => place.in_shell(),
             // This host's path means nothing there. The plugin's user runs it on a node.
-            (Host::Other, _) | (_, Via::Plugin(_)) => &Program::Quorate,
+            (Host::Other, _) | (_, Via::Plugin(_)) => Place::default(),
         };
         let repeated = place.flags.arguments(self.repeat, self.host);
         words.extend(repeated.iter().map(String::as_str));
-        let mut command = program.command(&words);
+        let mut command = shell.command(&words);
         if let Some((name, value)) = &self.variable {
             command = format!("{name}={} {command}", quote(value));
         }
@@ -298,7 +289,7 @@ mod tests {
 
     fn plugin(command: &str, is_chart: bool) -> Place {
         let via = Via::Plugin(Workload::parse(command, is_chart).unwrap());
-        Place { via, ..Place::shell(Program::Quorate) }
+        Place { via, ..Place::default() }
     }
 
     fn request(client: Client, variables: &[&str]) -> Request {
@@ -317,7 +308,7 @@ mod tests {
     #[test]
     fn our_flags_win_over_variables() {
         let request = request(Client::Ours, &["ETCDCTL_ENDPOINTS", "ETCDCTL_USER"]);
-        let line = request.line(&Place::shell(Program::Quorate));
+        let line = request.line(&Place::default());
         assert!(line.starts_with("quorate ctl --endpoints=a:1 "), "{line}");
         assert!(line.ends_with(" --user=root get x"), "{line}");
     }
@@ -362,7 +353,7 @@ mod tests {
         let tls = vec!["--cacert=ca.pem".to_owned()];
         let here = Wizard { account: Account::Root, tls, ..Wizard::default() };
         let elsewhere = Wizard { host: Host::Other, ..here.clone() };
-        let copied = Place::shell(Program::At("/tmp/quorate".into()));
+        let copied = Place { program: Some("/tmp/quorate".into()), ..Place::default() };
         let cases = [
             (&here, Place::default(), Some("sudo quorate recover --cacert=ca.pem")),
             (&here, copied.clone(), Some("sudo /tmp/quorate recover --cacert=ca.pem")),

@@ -33,7 +33,6 @@ pub enum Step {
     Recreate(Supervisor),
     ReadLog(Supervisor),
     Repair(Repair),
-    RestartUnit(String),
     /// Restarts a unit whose file has changed.
     ReloadUnit(String),
     /// Starts a new unit, now and at every boot.
@@ -43,13 +42,8 @@ pub enum Step {
         from: PathBuf,
         to: PathBuf,
     },
-    /// A step on a member's pod of any workload.
+    /// A step on a member's pod.
     OnPod(PodStep),
-    /// An action on a member's pod of the chart.
-    Pod {
-        name: String,
-        action: PodAction,
-    },
     /// Shows why backups fail.
     ExplainBackups,
 }
@@ -212,11 +206,4 @@ pub enum Repair {
     ReloadUnits,
     /// Makes Docker start this container at boot.
     RestartPolicy(String),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PodAction {
-    ReadEvents,
-    ReadLog,
-    DiscardData,
 }

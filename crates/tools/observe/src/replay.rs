@@ -9,7 +9,7 @@ use flate2::bufread::GzDecoder;
 use jiff::Timestamp;
 use serde_json::Value as Json;
 
-use quorate_advice::{Place, Program};
+use quorate_advice::Place;
 
 use super::assemble::assemble;
 use super::endpoint_cache::{EndpointCache, PollTime};
@@ -115,8 +115,8 @@ impl Replay {
     }
 
     /// Makes the advice in its snapshots name the programs of whoever replays it.
-    pub fn set_program(&mut self, program: Program) {
-        self.header.access.place = Place::shell(program);
+    pub fn set_place(&mut self, place: Place) {
+        self.header.access.place = place;
     }
 
     pub fn header(&self) -> &RecordHeader {

@@ -1,7 +1,7 @@
 //! Reports the verdict of the backup agent or of its `check`, without separate thresholds.
 
 use jiff::SignedDuration;
-use quorate_advice::{Step, Title};
+use quorate_advice::{Repair, Step, Title};
 use quorate_host::examination::{BACKUP_UNIT, BackupService};
 
 use super::coverage::not_audited;
@@ -83,7 +83,7 @@ fn service_down(cluster: &ClusterSnapshot) -> Finding {
     Finding::new(Rule::Backup, Severity::Warning, "this host's backup service is not running")
         .evidence(format!("{BACKUP_UNIT} is enabled, but has no process"))
         .advice("Start it, or disable it if this host should take no backups.")
-        .steps(cluster, "start it", [Step::RestartUnit(BACKUP_UNIT.to_owned())])
+        .steps(cluster, "start it", [Step::Repair(Repair::Restart(BACKUP_UNIT.to_owned()))])
         .steps(cluster, Title::when("it fails again", "show the cause"), [Step::ExplainBackups])
 }
 

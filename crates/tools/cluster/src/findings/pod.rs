@@ -1,6 +1,6 @@
 //! Advice for a member of the Helm chart that is down. Its pod rejoins automatically, so no member is replaced by hand.
 
-use quorate_advice::{PodAction, Step, Title};
+use quorate_advice::{PodStep, Step, Title};
 use quorate_net::host_of;
 
 use super::Finding;
@@ -21,16 +21,16 @@ impl<'a> Pod<'a> {
 
     /// `can_rejoin` says whether the cluster would accept the pod with an empty volume.
     pub(super) fn advise(&self, finding: Finding, can_rejoin: bool) -> Finding {
-        let step = |action| [Step::Pod { name: self.name.to_owned(), action }];
+        let step = |step: fn(String) -> PodStep| [Step::OnPod(step(self.name.to_owned()))];
         let finding = finding
             .advice("Find out why its pod does not run. If `kubectl scale` has removed the pod, scale back up.")
-            .steps(self.cluster, "read the pod's events", step(PodAction::ReadEvents))
-            .steps(self.cluster, Title::when("it keeps crashing", "read its log"), step(PodAction::ReadLog));
+            .steps(self.cluster, "read the pod's events", step(PodStep::ReadEvents))
+            .steps(self.cluster, Title::when("it keeps crashing", "read its log"), step(PodStep::ReadLog));
         if !can_rejoin {
             return finding;
         }
         let title =
             Title::when("its data is damaged", "discard it; the new pod rejoins automatically");
-        finding.steps(self.cluster, title, step(PodAction::DiscardData))
+        finding.steps(self.cluster, title, step(PodStep::DiscardData))
     }
 }

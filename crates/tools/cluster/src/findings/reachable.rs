@@ -168,7 +168,7 @@ fn no_response(
         None if silent.iter().all(is_closed_here) && has_no_member(snapshot) => format!(
             "Nothing listens on that port, and no member was found on this host. Pass the cluster's --endpoints, or start its \
              tunnel. To try everything on a temporary cluster, run `{}`.",
-            snapshot.place().program.command(&["demo"])
+            snapshot.place().in_shell().command(&["demo"])
         ),
         None if silent.iter().all(is_closed_here) => {
             "Nothing listens on that port of this host. Start the member or the tunnel, or pass the cluster's --endpoints. \

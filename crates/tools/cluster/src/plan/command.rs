@@ -199,8 +199,6 @@ fn urls(targets: &[Target]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use quorate_advice::{Place, Program};
-
     use super::*;
     use quorate_observe::{HostMember, HostReport, samples};
 
@@ -208,7 +206,6 @@ mod tests {
         let mut cluster = samples::healthy();
         cluster.access.endpoints = vec![endpoint.to_owned()];
         cluster.access.flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
-        cluster.access.place = Place::shell(Program::Quorate);
         let client_urls = vec!["https://10.0.0.1:2379".to_owned()];
         let local = HostMember {
             client_urls,

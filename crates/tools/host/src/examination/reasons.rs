@@ -255,7 +255,7 @@ impl Reason {
 
 #[cfg(test)]
 mod tests {
-    use quorate_advice::{Place, Program};
+    use quorate_advice::Place;
 
     use super::*;
 
@@ -263,7 +263,7 @@ mod tests {
         let row = |reason: &&Reason| {
             let messages = Vec::from_iter(reason.messages.iter().map(|text| format!("`{text}`")));
             let Reason { cause, fix, next, .. } = reason;
-            let fix = Place::shell(Program::Quorate).fill(fix);
+            let fix = Place::default().fill(fix);
             let replace = if *next == Replace {
                 " To run it again, [replace it](#replace-a-member)."
             } else {

@@ -1,7 +1,7 @@
 //! The steps of a recovery in a Helm release. They restore the member of one pod, and the other
 //! pods join it automatically.
 
-use quorate_advice::PodAction;
+use quorate_advice::PodStep;
 use quorate_advice::progress::report_step;
 use quorate_control::Started;
 
@@ -92,7 +92,7 @@ pub fn start_first(workspace: &Workspace) -> Step<'_> {
         let sidecar = Sidecar::current()?;
         sidecar.unblock(Some(workspace.request.cluster_id()?)).await?;
         let pod = &sidecar.pod;
-        let log = quorate_advice::Step::Pod { name: pod.name(), action: PodAction::ReadLog };
+        let log = quorate_advice::Step::OnPod(PodStep::ReadLog(pod.name()));
         Ok(Started::with_log(log.line(&pod.release.place()).unwrap_or_default()))
     });
     step.leaves("not possible, because the other pods leave the old cluster")

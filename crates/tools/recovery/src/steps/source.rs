@@ -168,7 +168,7 @@ fn export_command(place: &Place, data_dir: &Path, tail: Tail) -> String {
         arguments.push("--tail=committed-only");
     }
     arguments.extend([&data_dir, "WORK/snapshot.db"]);
-    place.program.command(&arguments)
+    place.in_shell().command(&arguments)
 }
 
 async fn join_again(

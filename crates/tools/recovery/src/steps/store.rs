@@ -87,7 +87,7 @@ pub fn take_first_backup(workspace: &Workspace) -> Option<Step<'_>> {
             }
         },
     );
-    let step = step.equivalent([workspace.place.program.command(&["backup", "now"])]);
+    let step = step.equivalent([workspace.place.in_shell().command(&["backup", "now"])]);
     Some(step.brief("took a new backup").leaves(RETAINED))
 }
 

@@ -1,6 +1,6 @@
 //! Findings about the members' pods that do not serve, for a user of `kubectl quorate`. They read like those about a host.
 
-use quorate_advice::{PodAction, PodStep, Step, Title};
+use quorate_advice::{PodStep, Step, Title};
 use quorate_host::examination::pod::{
     DataVolume, DownPod, INIT_WAITS, Joining, NO_VOLUME, PROBE, UNSCHEDULABLE,
 };
@@ -143,7 +143,7 @@ fn advise(cluster: &ClusterSnapshot, pod: &DownPod, finding: Finding, fault: &Fa
     if pod.joining == Joining::OnNode {
         return finding.examine_hosts(cluster, "on its node, get the commands for that".into());
     }
-    let events = [Step::Pod { name: pod.name.clone(), action: PodAction::ReadEvents }];
+    let events = [Step::OnPod(PodStep::ReadEvents(pod.name.clone()))];
     let log = PodStep::ReadPreviousLog {
         pod: pod.name.clone(),
         container: pod.diagnosis.container.clone(),
