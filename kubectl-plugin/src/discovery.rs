@@ -12,8 +12,8 @@ use crate::pod::Pod;
 use crate::settings::Settings;
 use crate::volumes::Objects;
 
-/// Tells the tools where the backup agent serves its metrics.
-pub const BACKUP_URL_VARIABLE: &str = "QUORATE_KUBECTL_BACKUP_URL";
+/// Tells the chart's sidecars where the backup agent serves its metrics.
+const BACKUP_URL_VARIABLE: &str = "QUORATE_KUBECTL_BACKUP_URL";
 
 /// The member pods of one workload.
 #[derive(Clone, Debug)]
@@ -62,9 +62,14 @@ impl Cluster {
     }
 
     pub fn workload(&self, kubectl: &Kubectl) -> Workload {
-        let flags = kubectl.flags.iter().filter(|flag| !flag.starts_with("--token="));
+        let mut flags = kubectl.flags.clone();
+        flags.retain(|flag| !flag.starts_with("--token="));
         let kind = if self.kind == "statefulset" { "sts" } else { &self.kind };
-        Workload::new(flags.cloned().collect(), &self.namespace, kind, &self.name, self.is_chart())
+        Workload {
+            backup_url: self.backup_url(),
+            backup_failure: self.backup_agent.as_ref().and_then(Pod::failure).map(str::to_owned),
+            ..Workload::new(flags, &self.namespace, kind, &self.name, self.is_chart())
+        }
     }
 
     fn announce(&self, ui: &Ui) {

@@ -5,7 +5,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Child, ExitCode, ExitStatus, Stdio};
 
-use quorate_advice::own_command;
+use quorate_advice::{WORKLOAD_VARIABLE, Workload, own_command};
 use quorate_context::{Error, Result};
 use rustix::process::{Pid, Signal, getpgrp, kill_process};
 use tokio::process::Command;
@@ -14,6 +14,13 @@ use tokio::signal::unix::{self, SignalKind};
 pub fn quorate() -> Command {
     let mut command = Command::from(own_command());
     command.kill_on_drop(true);
+    command
+}
+
+/// A command whose advice is for these pods.
+pub fn quorate_for(workload: &Workload) -> Command {
+    let mut command = quorate();
+    command.env(WORKLOAD_VARIABLE, serde_json::json!(workload).to_string());
     command
 }
 

@@ -1,11 +1,13 @@
 //! Connects to a cluster, and prepares the tools' environment for it.
+//!
+//! The connection settings are etcdctl's variables, because the programs that `ctl lock` and `ctl watch` start inherit those. They
+//! must reach this cluster, and not the one that the user's own variables name.
 
-use std::ffi::OsString;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_advice::{CHART_VARIABLE, WORKLOAD_VARIABLE};
+use quorate_advice::Workload;
 use quorate_context::{Error, Result};
 use tempfile::TempDir;
 use tokio::net::UnixListener;
@@ -14,25 +16,29 @@ use tokio::process::Command;
 use crate::addresses::{Member, members};
 use crate::arguments::Arguments;
 use crate::credentials::{Credentials, OWN_FILES};
-use crate::discovery::{BACKUP_URL_VARIABLE, Cluster};
+use crate::discovery::Cluster;
 use crate::down_pods::DownPods;
 use crate::process::{self, Group};
 use crate::relay::Relay;
 use crate::request::Usage;
 use crate::volumes::Objects;
 
-/// Flags whose variables are removed from the tools' environment, because the user set them for
-/// some other cluster.
-const IGNORED_FLAGS: &str = "api endpoints discovery-srv local metrics-urls cacert cert key \
+/// The user's variables for these settings are removed, because they are for some other cluster.
+const IGNORED: &str = "api endpoints discovery-srv local metrics-urls cacert cert key \
     insecure-skip-tls-verify user auth-jwt-token";
+/// These too, unless `--user` needs them.
+const PASSWORDS: [&str; 2] = ["password", "password-file"];
 
 /// Replaces the tools' defaults of 2 s. A tunnel adds the API server's and the kubelet's delays.
 const TIMEOUT: &str = "5s";
 
 pub struct Session {
-    variables: Vec<(String, OsString)>,
-    /// With `--user`, the password may be in the user's own variable.
+    /// The endpoints, the TLS files and the login that were found.
+    settings: Vec<(&'static str, String)>,
     keeps_password: bool,
+    is_audit: bool,
+    workload: Workload,
+    socket: PathBuf,
     pub group: Group,
     _socket_dir: TempDir,
 }
@@ -60,49 +66,49 @@ impl Session {
 
         let endpoints = Vec::from_iter(members.iter().map(|member| member.endpoint.url()));
         flags.push(("endpoints", endpoints.join(",")));
-        for flag in ["dial-timeout"].into_iter().chain(is_audit.then_some("command-timeout")) {
-            if std::env::var_os(variable("ETCDCTL", flag)).is_none() {
-                flags.push((flag, TIMEOUT.into()));
-            }
-        }
-        // The operator's own flags win over these variables.
-        let flags =
-            flags.into_iter().map(|(flag, value)| (variable("ETCDCTL", flag), value.into()));
-        let mut variables = Vec::from_iter(flags);
-        variables.push((quorate_client::relay::VARIABLE.into(), socket.into()));
-        variables.push((WORKLOAD_VARIABLE.into(), cluster.command(&kubectl).into()));
-        variables.extend(cluster.is_chart().then(|| (CHART_VARIABLE.into(), "1".into())));
-        variables.extend(cluster.backup_url().map(|url| (BACKUP_URL_VARIABLE.into(), url.into())));
-        let failure = cluster.backup_agent.as_ref().and_then(|agent| agent.failure());
-        variables.extend(failure.map(|why| ("QUORATE_KUBECTL_BACKUP_FAILURE".into(), why.into())));
-        let keeps_password = arguments.request.connection.etcdctl.user.is_some();
-        Ok(Self { variables, keeps_password, group, _socket_dir: dir })
+        Ok(Self {
+            settings: flags,
+            keeps_password: arguments.request.connection.etcdctl.user.is_some(),
+            is_audit,
+            workload: cluster.workload(&kubectl),
+            socket,
+            group,
+            _socket_dir: dir,
+        })
     }
 
-    /// `quorate`, connected through the tunnels.
+    /// `quorate`, connected through the tunnels. The operator's own flags win over these variables.
     pub fn quorate(&self) -> Command {
-        let mut tool = process::quorate();
-        for flag in IGNORED_FLAGS.split(' ').chain((!self.keeps_password).then_some("password")) {
-            tool.env_remove(variable("ETCDCTL", flag)).env_remove(variable("QUORATECTL", flag));
+        let mut tool = process::quorate_for(&self.workload);
+        tool.env(quorate_client::relay::VARIABLE, &self.socket);
+        self.remove_variables(&mut tool, "QUORATECTL");
+        self.replace_variables(&mut tool, "ETCDCTL");
+        let for_audit = self.is_audit.then_some("ETCDCTL_COMMAND_TIMEOUT");
+        for timeout in ["ETCDCTL_DIAL_TIMEOUT"].into_iter().chain(for_audit) {
+            if std::env::var_os(timeout).is_none() {
+                tool.env(timeout, TIMEOUT);
+            }
         }
-        tool.envs(self.variables.iter().cloned());
         tool
     }
 
-    /// Like [`Session::quorate`], for a command of the agent.
+    /// Like [`Session::quorate`], for a command of the agent, which prefers its own variables and config file to etcdctl's.
     pub fn agent(&self) -> Command {
         let mut tool = self.quorate();
-        // The agent prefers its own variables, and a server on this computer, to etcdctl's variables.
-        for flag in ["endpoints", "cacert", "cert", "key", "user", "password"] {
-            let own = variable("QUORATE_BACKUP", flag);
-            let found = self.variables.iter().find(|(name, _)| *name == variable("ETCDCTL", flag));
-            match found {
-                Some((_, value)) => _ = tool.env(own, value),
-                None if flag == "password" && self.keeps_password => {}
-                None => _ = tool.env_remove(own),
-            }
-        }
+        self.replace_variables(&mut tool, "QUORATE_BACKUP");
         tool
+    }
+
+    fn remove_variables(&self, tool: &mut Command, prefix: &str) {
+        let passwords = if self.keeps_password { &[][..] } else { &PASSWORDS[..] };
+        for setting in IGNORED.split(' ').chain(passwords.iter().copied()) {
+            tool.env_remove(variable(prefix, setting));
+        }
+    }
+
+    fn replace_variables(&self, tool: &mut Command, prefix: &str) {
+        self.remove_variables(tool, prefix);
+        tool.envs(self.settings.iter().map(|(setting, value)| (variable(prefix, setting), value)));
     }
 }
 
@@ -135,6 +141,8 @@ fn listen() -> std::io::Result<(TempDir, PathBuf, UnixListener, Group)> {
 
 /// The tool's arguments if it also connects to an address outside the cluster, and otherwise none.
 fn args_if_dialling_outside(arguments: &Arguments) -> Vec<String> {
-    let words = arguments.tool.iter().filter(|_| arguments.request.dials_outside);
-    words.map(|word| word.to_string_lossy().into_owned()).collect()
+    if !arguments.request.dials_outside {
+        return Vec::new();
+    }
+    arguments.tool.iter().map(|word| word.to_string_lossy().into_owned()).collect()
 }

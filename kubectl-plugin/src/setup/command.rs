@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::{ExitCode, Stdio};
 
-use quorate_advice::{Place, WORKLOAD_VARIABLE};
+use quorate_advice::Place;
 use quorate_context::{Error, Result, Ui};
 use quorate_host::installation::{SetupAnswers, SetupRequest, kubeadm_files};
 
@@ -102,9 +102,8 @@ async fn ask_questions(
     words: &[String],
     request: &SetupRequest,
 ) -> Result<Result<SetupAnswers, ExitCode>> {
-    let mut agent = process::quorate();
+    let mut agent = process::quorate_for(&cluster.workload(&arguments.kubectl));
     agent.env(SetupRequest::VARIABLE, serde_json::json!(request).to_string());
-    agent.env(WORKLOAD_VARIABLE, cluster.command(&arguments.kubectl));
     let child = agent
         .args(words)
         .stdout(Stdio::piped())

@@ -48,7 +48,8 @@ fn plain(laptop: &Namespace<'_>) -> Result<()> {
     expect(laptop, "kubectl quorate du", 0, "/a/")?;
     // Without an agent, the cluster's own history is enough.
     expect(laptop, "kubectl quorate ctl del /a/b", 0, "1")?;
-    let history = expect(laptop, "kubectl quorate history /a/ --live --deletions", 0, "deleted")?;
+    let list = "QUORATE_BACKUP_LOCAL=true kubectl quorate history /a/ --live --deletions";
+    let history = expect(laptop, list, 0, "deleted")?;
     let undo = history.lines().find_map(|line| line.trim().strip_prefix("undo: "));
     expect(laptop, &format!("{} --yes", undo.context("no command")?), 0, "Wrote 1 key")?;
     expect(laptop, "kubectl quorate defrag --cluster --guarded", 0, "etcd-2")?;
@@ -128,6 +129,7 @@ fn bitnami(laptop: &Namespace<'_>) -> Result<()> {
     let enable = "echo 's3cret: $HOME' | kubectl quorate user add root --interactive=false &&
         kubectl quorate auth enable && kubectl quorate put a b";
     expect(laptop, enable, 0, "OK")?;
+    expect(laptop, "ETCDCTL_PASSWORD_FILE=other kubectl quorate get a", 0, "a\nb")?;
     expect(laptop, "! kubectl quorate get a --user root:wrong", 0, "authentication failed")?;
     expect(laptop, "kubectl quorate endpoint status --cluster", 0, "http://r-etcd.bitnami.svc")?;
     wait_for("a healthy cluster", || expect(laptop, "kubectl quorate doctor", 0, "HEALTHY"))?;

@@ -2,13 +2,17 @@
 
 use std::path::{Path, PathBuf};
 
+use serde::{Deserialize, Serialize};
+
 use crate::flags::Flags;
 use crate::in_pod::{Needs, as_typed, is_for_agent};
 use crate::program::{QUORATE, path_to_type};
 use crate::shell::{join, quote};
 
-/// `kubectl quorate` sets these two for the tools that it runs, and the chart sets them in its pods.
-pub const WORKLOAD_VARIABLE: &str = "QUORATE_KUBECTL_COMMAND";
+/// The [`Workload`] that `kubectl quorate` hands to the command that it runs, as JSON.
+pub const WORKLOAD_VARIABLE: &str = "QUORATE_KUBECTL_WORKLOAD";
+/// The chart sets these two in its pods.
+const COMMAND_VARIABLE: &str = "QUORATE_KUBECTL_COMMAND";
 pub const CHART_VARIABLE: &str = "QUORATE_KUBECTL_CHART";
 
 /// The plugin's kind for static pods.
@@ -36,7 +40,7 @@ pub enum Via {
 }
 
 /// The pods that `kubectl quorate` has selected.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Workload {
     /// kubectl's connection flags, unquoted and without secrets.
     pub flags: Vec<String>,
@@ -45,9 +49,13 @@ pub struct Workload {
     pub kind: String,
     pub name: String,
     pub management: Management,
+    /// Where the backup agent serves its metrics.
+    pub backup_url: Option<String>,
+    /// Why the backup agent's pod does not run, if it cannot start.
+    pub backup_failure: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Management {
     /// Members rejoin automatically, and the plugin can recover them.
     Chart,
@@ -59,9 +67,7 @@ pub enum Management {
 impl Place {
     /// Finds the place of this process. No other code reads the environment for that.
     pub fn detect() -> Self {
-        let command = std::env::var(WORKLOAD_VARIABLE).unwrap_or_default();
-        let workload = Workload::parse(&command, std::env::var_os(CHART_VARIABLE).is_some());
-        let via = workload.map_or(Via::Shell, Via::Plugin);
+        let via = Workload::from_env().map_or(Via::Shell, Via::Plugin);
         Self { program: path_to_type(), via, flags: Flags::default() }
     }
 
@@ -157,7 +163,15 @@ impl Workload {
         join(&line)
     }
 
-    /// Reads [`WORKLOAD_VARIABLE`], which has the quoted [`Workload::words`] because released charts write it that way.
+    fn from_env() -> Option<Self> {
+        if let Ok(json) = std::env::var(WORKLOAD_VARIABLE) {
+            return serde_json::from_str(&json).ok();
+        }
+        let command = std::env::var(COMMAND_VARIABLE).ok()?;
+        Self::parse(&command, std::env::var_os(CHART_VARIABLE).is_some())
+    }
+
+    /// Reads the quoted [`Workload::words`], which released charts and images exchange.
     pub fn parse(command: &str, is_chart: bool) -> Option<Self> {
         let words = shlex::split(command)?;
         let [_, _, flags @ .., _, namespace, target] = &words[..] else { return None };
@@ -183,6 +197,8 @@ impl Workload {
             kind: kind.into(),
             name: name.into(),
             management,
+            backup_url: None,
+            backup_failure: None,
         }
     }
 
@@ -220,5 +236,8 @@ mod tests {
             "kubectl '--context=my quorate/test' -n db get pods"
         );
         assert_eq!(Workload::parse("", false), None);
+        let found = Workload { backup_url: Some("http://agent:9379".into()), ..workload };
+        let json = serde_json::json!(found).to_string();
+        assert_eq!(serde_json::from_str::<Workload>(&json).unwrap(), found);
     }
 }

@@ -26,11 +26,8 @@ const STATUS_FILE_VARIABLE: &str = "QUORATE_BACKUP_STATUS_FILE";
 /// Set in the agent's pod.
 const METRICS_ADDRESS_VARIABLE: &str = "QUORATE_BACKUP_METRICS_ADDRESS";
 
-/// Set by `kubectl quorate`, and in the pods of the Helm chart.
+/// Set in the pods of the Helm chart.
 const CHART_URL_VARIABLE: &str = "QUORATE_KUBECTL_BACKUP_URL";
-
-/// Why the agent's pod does not run, if `kubectl quorate` has found that it cannot start.
-const CHART_FAILURE_VARIABLE: &str = "QUORATE_KUBECTL_BACKUP_FAILURE";
 
 /// A running agent rewrites its status file every 10 s.
 const STATUS_STALE_AFTER: SignedDuration = SignedDuration::from_mins(2);
@@ -97,13 +94,14 @@ pub(super) async fn look_up(
     cluster: Option<ClusterId>,
     place: &Place,
 ) -> Result<BackupStatus, Gap> {
-    let source = source.cloned().or_else(local_agent);
+    let source = source.cloned().or_else(|| local_agent(place));
     let source = source.ok_or_else(|| {
         Gap::new("no backup agent on this host", PASS_BACKUP_STATUS)
             .with_kind(GapKind::NotApplicable)
     })?;
     let read = source.read(cluster).await;
-    let read = read.or_else(|cause| failing_pod(&source).map(|status| (status, None)).ok_or(cause));
+    let read =
+        read.or_else(|cause| failing_pod(&source, place).map(|status| (status, None)).ok_or(cause));
     let (status, backed_up_cluster) = read.map_err(|cause| {
         let cause = printable(cause.as_bytes());
         let mut remedy = "Check that the backup agent is running.".to_owned();
@@ -149,8 +147,8 @@ async fn add_reasons(status: &mut BackupStatus, url: &str) {
     status.warning = text("warning");
 }
 
-fn failing_pod(source: &BackupSource) -> Option<BackupStatus> {
-    let reason = std::env::var(CHART_FAILURE_VARIABLE).ok()?;
+fn failing_pod(source: &BackupSource, place: &Place) -> Option<BackupStatus> {
+    let reason = place.workload()?.backup_failure.as_ref()?;
     Some(BackupStatus {
         source: source.label(),
         is_agent_healthy: Some(false),
@@ -159,8 +157,9 @@ fn failing_pod(source: &BackupSource) -> Option<BackupStatus> {
     })
 }
 
-fn local_agent() -> Option<BackupSource> {
-    if let Ok(url) = std::env::var(CHART_URL_VARIABLE) {
+fn local_agent(place: &Place) -> Option<BackupSource> {
+    let found = place.workload().and_then(|workload| workload.backup_url.clone());
+    if let Some(url) = found.or_else(|| std::env::var(CHART_URL_VARIABLE).ok()) {
         return Some(BackupSource::Page(url));
     }
     let named = std::env::var_os(STATUS_FILE_VARIABLE).filter(|path| !path.is_empty());
