@@ -149,7 +149,7 @@ impl Flags {
 }
 
 fn theme(text: &str) -> Result<ThemeName, &'static str> {
-    ThemeName::of(&text.to_lowercase()).ok_or(ThemeName::CHOICES)
+    text.to_lowercase().parse().map_err(|_| ThemeName::CHOICES)
 }
 
 /// The minimum is 100 ms, so a typo cannot overload the cluster.

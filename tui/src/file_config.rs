@@ -38,8 +38,8 @@ pub enum FileError {
 
 fn theme<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Option<ThemeName>, D::Error> {
     let word = String::deserialize(input)?;
-    let unknown = || serde::de::Error::custom(format!("theme: {}", ThemeName::CHOICES));
-    ThemeName::of(&word.to_lowercase()).map(Some).ok_or_else(unknown)
+    let unknown = |_| serde::de::Error::custom(format!("theme: {}", ThemeName::CHOICES));
+    word.to_lowercase().parse().map(Some).map_err(unknown)
 }
 
 impl FileConfig {

@@ -2,6 +2,7 @@
 
 use quorate_client::prefix_end;
 use quorate_observe::Measure;
+use strum::IntoEnumIterator;
 
 use super::shell::{quoted_key, split};
 use super::table::{Argument, COMMANDS, FILE_COMMANDS};
@@ -73,7 +74,7 @@ fn candidates(argument: Argument, world: &World) -> Vec<(String, String)> {
             Measure::ALL.map(|measure| (measure.label().to_owned(), title(measure))).into()
         }
         Argument::Theme => {
-            ThemeName::ALL.iter().map(|name| (name.label().to_owned(), String::new())).collect()
+            ThemeName::iter().map(|name| (name.to_string(), String::new())).collect()
         }
         Argument::CommandName => COMMANDS
             .iter()

@@ -364,7 +364,7 @@ fn unknown_command(name: &str) -> String {
 }
 
 fn set_theme(word: Option<&str>, world: &mut World) -> Result<Vec<Request>, String> {
-    let name = word.and_then(ThemeName::of).ok_or(ThemeName::CHOICES)?;
+    let name = word.and_then(|word| word.parse().ok()).ok_or(ThemeName::CHOICES)?;
     world.look.change(name);
     Ok(vec![Request::Do(Effect::Redraw)])
 }

@@ -97,7 +97,8 @@ pub struct KeyDifference {
 }
 
 /// What has happened to a key since the earlier state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum DifferenceKind {
     Deleted,
     /// The value or the lease differs.
@@ -107,12 +108,4 @@ pub enum DifferenceKind {
 
 impl DifferenceKind {
     pub const ALL: [Self; 3] = [Self::Deleted, Self::Changed, Self::Added];
-
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Deleted => "deleted",
-            Self::Changed => "changed",
-            Self::Added => "added",
-        }
-    }
 }

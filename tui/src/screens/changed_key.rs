@@ -174,8 +174,7 @@ impl Screen for ChangedKey {
         let rect = area.rest();
         let mut panel = Panel::new(format!("DIFF  past {} live", look.symbols.advice), look);
         if let Some(rendered) = self.pane.rendered() {
-            panel.note =
-                Span::styled(format!("view: {}", rendered.view.label()), theme.quiet).into();
+            panel.note = Span::styled(format!("view: {}", rendered.view), theme.quiet).into();
         }
         panel.draw(look, buffer, rect);
         self.pane.draw(world, &mut Area::new(buffer, Panel::inner(rect), &look.symbols));

@@ -155,7 +155,7 @@ impl KeyScreen {
             }
             None => format!("created at {}", count(value.create_revision.unsigned_abs())),
         };
-        let view = self.pane.rendered().map_or(world.look.symbols.cut, |shown| shown.view.label());
+        let view = self.pane.rendered().map_or(world.look.symbols.cut, |shown| shown.view.into());
         let size = bytes(value.size);
         let kind = kind.unwrap_or_default();
         match self.deleted {

@@ -3,7 +3,8 @@
 
 use ratatui::style::{Color, Modifier, Style};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display, strum::EnumIter, strum::EnumString)]
+#[strum(serialize_all = "lowercase")]
 pub enum ThemeName {
     /// For an unknown background, in a terminal that does not report it.
     Neutral,
@@ -16,24 +17,8 @@ pub enum ThemeName {
 }
 
 impl ThemeName {
-    pub const ALL: [Self; 4] = [Self::Neutral, Self::Dark, Self::Light, Self::Plain];
-
     /// The error for an unknown name.
     pub const CHOICES: &str = "the themes are neutral, dark, light and plain";
-
-    /// The name used by `:theme`.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Neutral => "neutral",
-            Self::Dark => "dark",
-            Self::Light => "light",
-            Self::Plain => "plain",
-        }
-    }
-
-    pub fn of(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|name| name.label() == word)
-    }
 }
 
 /// How many colours the terminal has.

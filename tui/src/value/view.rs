@@ -9,31 +9,24 @@ use crate::style::is_printable;
 const SHOWN_MAX: usize = 256 * 1024;
 
 /// A display format.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum View {
     /// A Kubernetes object as YAML, with `managedFields` folded.
     Object,
+    #[strum(serialize = "object with managedFields")]
     FullObject,
+    #[strum(serialize = "JSON")]
     Json,
     Text,
     /// A hex dump.
     Hex,
     /// The raw bytes, with non-printable ones escaped.
+    #[strum(serialize = "raw")]
     Stored,
 }
 
 impl View {
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Object => "object",
-            Self::FullObject => "object with managedFields",
-            Self::Json => "JSON",
-            Self::Text => "text",
-            Self::Hex => "hex",
-            Self::Stored => "raw",
-        }
-    }
-
     pub fn is_object(self) -> bool {
         matches!(self, Self::Object | Self::FullObject)
     }

@@ -218,7 +218,7 @@ pub fn check_other_appearances(
         });
         faults.extend(fault.map(|(at, (dark, cell))| {
             let (x, y) = other.pos_of(at);
-            format!("{name} in {}, column {x}, line {y}: {cell:?} for {dark:?}", theme.label())
+            format!("{name} in {theme}, column {x}, line {y}: {cell:?} for {dark:?}")
         }));
     }
     let ascii = draw(&ascii_appearance);

@@ -111,7 +111,7 @@ impl Changes {
             let cells = (0..3).map(|kind| match (group.counts[kind], &group.item) {
                 (0, _) => Cell::text("", theme.quiet),
                 (_, Item::Key(_)) => {
-                    Cell::number(1.0, DifferenceKind::ALL[kind].label(), styles[kind])
+                    Cell::number(1.0, DifferenceKind::ALL[kind].to_string(), styles[kind])
                 }
                 (number, _) => Cell::count(number, styles[kind]),
             });
@@ -150,7 +150,7 @@ impl Changes {
 
         let totals = DifferenceKind::ALL.iter().enumerate().map(|(at, kind)| {
             let total = self.groups.iter().map(|group| group.counts[at]).sum();
-            format!("{} {}", count(total), kind.label())
+            format!("{} {kind}", count(total))
         });
         let filter = match self.list.filter.is_empty() {
             true => String::new(),

@@ -192,7 +192,7 @@ impl Preview {
             parts.push(value.lease_text());
         }
         if let Ok(rendered) = self.pane.visible(world) {
-            parts.push(rendered.view.label().into());
+            parts.push(rendered.view.to_string());
             if !self.pane.text.is_at_end() {
                 parts.push(format!("{} shows the rest", world.keymap.label(Action::Open, false)));
             }

@@ -112,8 +112,8 @@ fn draw_pane(screen: &LoadScreen, tabs: &[Pane], world: &World, buffer: &mut Buf
         let gap = if title.spans.is_empty() { "" } else { "  " };
         title.push_span(Span::styled(gap, theme.quiet));
         title.push_span(match *tab == pane {
-            true => Span::styled(tab.title(), theme.title),
-            false => Span::styled(tab.title().to_lowercase(), theme.quiet),
+            true => Span::styled(tab.to_string(), theme.title),
+            false => Span::styled(tab.to_string().to_lowercase(), theme.quiet),
         });
     }
     let panel = Panel {

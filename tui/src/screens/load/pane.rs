@@ -2,7 +2,9 @@
 
 use crate::widgets::{Column, Row};
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+/// In the order in which the Tab key moves through them. A pane is displayed as its title.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, strum::Display, strum::VariantArray)]
+#[strum(serialize_all = "UPPERCASE")]
 pub enum Pane {
     #[default]
     Methods,
@@ -13,20 +15,6 @@ pub enum Pane {
 }
 
 impl Pane {
-    /// In the order in which the Tab key moves through them.
-    pub const ALL: [Self; 5] =
-        [Self::Methods, Self::Prefixes, Self::Clients, Self::Slowest, Self::Members];
-
-    pub fn title(self) -> &'static str {
-        match self {
-            Self::Methods => "METHODS",
-            Self::Prefixes => "PREFIXES",
-            Self::Clients => "CLIENTS",
-            Self::Slowest => "SLOWEST",
-            Self::Members => "MEMBERS",
-        }
-    }
-
     /// Whether the pane needs the statistics of the top (heaviest) requests, which only Quorate members report.
     pub fn needs_top(self) -> bool {
         matches!(self, Self::Clients | Self::Slowest)

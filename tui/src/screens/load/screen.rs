@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use quorate_observe::MemberId;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use strum::VariantArray;
 
 use super::pane::{Pane, Table};
 use super::scope::Scope;
@@ -22,7 +23,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub struct LoadScreen {
     focus: Pane,
-    lists: [List; Pane::ALL.len()],
+    lists: [List; Pane::VARIANTS.len()],
     /// `None` shows the whole cluster.
     only: Option<MemberId>,
     sample: Option<Result<WriteSample, String>>,
@@ -39,7 +40,7 @@ impl LoadScreen {
     /// The panes that this kind of server can fill.
     pub(super) fn panes(&self, world: &World) -> Vec<Pane> {
         let runs_quorate = self.scope(world).loads().any(|load| load.top.is_some());
-        Pane::ALL.into_iter().filter(|pane| runs_quorate || !pane.needs_top()).collect()
+        Pane::VARIANTS.iter().copied().filter(|pane| runs_quorate || !pane.needs_top()).collect()
     }
 
     pub(super) fn focus(&self, world: &World) -> Pane {
@@ -205,8 +206,8 @@ impl Screen for LoadScreen {
 
     fn listing(&self, world: &World) -> Listing {
         let pane = self.focus(world);
-        let (title, table) =
-            (format!("load-{}", pane.title().to_lowercase()), self.table(pane, world));
+        let title = format!("load-{pane}").to_lowercase();
+        let table = self.table(pane, world);
         Listing::of(&title, table.columns, &table.rows, self.list_of(pane))
     }
 

@@ -2,14 +2,17 @@
 //! values, so the table does not jitter.
 
 use quorate_observe::{Measure, MemberSnapshot};
+use strum::VariantArray;
 use unicode_width::UnicodeWidthStr;
 
 use crate::style::{Align, Symbols, count};
 
-/// A column of the table.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The columns of the table, in display order. A column is displayed as its heading.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display, strum::VariantArray)]
+#[strum(serialize_all = "UPPERCASE")]
 pub enum Column {
     /// The name, or the ID if the member has none.
+    #[strum(serialize = "MEMBER")]
     Name,
     /// The role, or the member's problem.
     State,
@@ -21,6 +24,7 @@ pub enum Column {
     /// A bar of used, allocated and remaining space, and the percentage of the quota.
     Database,
     /// Bytes in use.
+    #[strum(serialize = "IN USE")]
     InUse,
     /// The size of the database file.
     Size,
@@ -29,6 +33,7 @@ pub enum Column {
     Alarms,
     /// Fsync p99.
     Fsync,
+    #[strum(serialize = "RTT")]
     RoundTrip,
     /// Duration of a linearizable read.
     Read,
@@ -71,48 +76,6 @@ const GAP: usize = 2;
 const BAR_MAX: usize = 24;
 
 impl Column {
-    /// Columns in display order.
-    pub const DISPLAY_ORDER: [Self; 16] = [
-        Column::Name,
-        Column::State,
-        Column::Id,
-        Column::Version,
-        Column::Term,
-        Column::Index,
-        Column::Lag,
-        Column::Database,
-        Column::InUse,
-        Column::Size,
-        Column::Quota,
-        Column::Alarms,
-        Column::Fsync,
-        Column::RoundTrip,
-        Column::Read,
-        Column::Endpoint,
-    ];
-
-    /// The CSV header. [`crate::style::heading`] maps it to the on-screen heading.
-    pub fn heading(self) -> &'static str {
-        match self {
-            Self::Name => "MEMBER",
-            Self::State => "STATE",
-            Self::Id => "ID",
-            Self::Version => "VERSION",
-            Self::Term => "TERM",
-            Self::Index => "INDEX",
-            Self::Lag => "LAG",
-            Self::Database => "DATABASE",
-            Self::InUse => "IN USE",
-            Self::Size => "SIZE",
-            Self::Quota => "QUOTA",
-            Self::Alarms => "ALARMS",
-            Self::Fsync => "FSYNC",
-            Self::RoundTrip => "RTT",
-            Self::Read => "READ",
-            Self::Endpoint => "ENDPOINT",
-        }
-    }
-
     /// The metric of a column whose values are rated.
     pub fn measure(self) -> Option<Measure> {
         match self {
@@ -191,7 +154,7 @@ pub fn place(members: &[MemberSnapshot], width: usize, symbols: &Symbols) -> Vec
     let mut spare = room - used;
     let mut x = LEFT;
     let mut placed = Vec::with_capacity(chosen.len());
-    for column in Column::DISPLAY_ORDER.into_iter().filter(|column| chosen.contains(column)) {
+    for column in Column::VARIANTS.iter().copied().filter(|column| chosen.contains(column)) {
         let mut width = column.width(members, width, symbols);
         if column == Column::Database {
             let more = spare.min(BAR_MAX - width);
@@ -224,6 +187,6 @@ mod tests {
         for column in [Column::Database, Column::Lag, Column::Fsync, Column::RoundTrip] {
             assert!(at(80).contains(&column), "{column:?} is missing at 80 columns");
         }
-        assert_eq!(at(200), Column::DISPLAY_ORDER);
+        assert_eq!(at(200), Column::VARIANTS);
     }
 }

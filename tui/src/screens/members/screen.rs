@@ -2,6 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use strum::VariantArray;
 
 use quorate_observe::{MemberId, MemberSnapshot};
 
@@ -30,7 +31,7 @@ pub(super) fn rows(world: &World) -> Vec<Row> {
     let row = |member: &MemberSnapshot| Row {
         id: member.id.to_string(),
         sign: Some(rating::mark(member, world)),
-        cells: Column::DISPLAY_ORDER.map(|column| cell(column, member, world)).into(),
+        cells: Column::VARIANTS.iter().map(|column| cell(*column, member, world)).collect(),
     };
     world.cluster.members.iter().map(row).collect()
 }
@@ -171,7 +172,7 @@ impl Screen for Members {
         let shown = self.list.shown(&rows);
         Listing {
             title: "members".into(),
-            headings: Column::DISPLAY_ORDER.iter().map(|column| column.heading().into()).collect(),
+            headings: Column::VARIANTS.iter().map(Column::to_string).collect(),
             at: Some(self.list.at(&shown)),
             rows: shown.into_iter().cloned().collect(),
         }

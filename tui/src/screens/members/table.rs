@@ -3,6 +3,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
+use strum::VariantArray;
 use unicode_width::UnicodeWidthStr;
 
 use quorate_observe::{MemberSnapshot, UnmatchedEndpoint, UnmatchedState};
@@ -35,8 +36,8 @@ pub fn draw(screen: &Members, world: &World, buffer: &mut Buffer, rect: Rect) {
     if !screen.list.filter.is_empty() {
         notes.push(Span::styled(format!("filter: {}", screen.list.filter.text()), theme.key));
     }
-    if let Some(column) = screen.list.order.column.and_then(|at| Column::DISPLAY_ORDER.get(at)) {
-        notes.push(Span::styled(format!("sorted by {}", column.heading()), theme.key));
+    if let Some(column) = screen.list.order.column.and_then(|at| Column::VARIANTS.get(at)) {
+        notes.push(Span::styled(format!("sorted by {column}"), theme.key));
     }
     let window = percentile_window(world.cluster.members.iter());
     notes.extend(window.map(|window| Span::styled(format!("fsync: p99 {window}"), theme.quiet)));
@@ -89,7 +90,7 @@ pub fn draw_rows(
     let mut drawn = click_targets(&columns, rect.width, area.position());
     if !members.is_empty() {
         for Placed { column, x, width } in &columns {
-            area.cell(*x, *width, column.align(), column.heading(), look.theme.quiet);
+            area.cell(*x, *width, column.align(), &column.to_string(), look.theme.quiet);
         }
         area.skip();
     } else if unmatched_endpoints.is_empty() {
@@ -130,7 +131,7 @@ pub fn draw_rows(
 fn click_targets(columns: &[Placed], width: u16, (left, top): (u16, u16)) -> Drawn {
     let heading = |placed: &Placed| {
         let x = left + placed.x as u16;
-        let at = Column::DISPLAY_ORDER.iter().position(|column| *column == placed.column);
+        let at = Column::VARIANTS.iter().position(|column| *column == placed.column);
         (x..x + placed.width as u16, at.unwrap_or(0))
     };
     Drawn {
