@@ -19,6 +19,7 @@ use quorate_cluster::audit::{AuditOptions, Auditor};
 use quorate_cluster::backups::BackupReader;
 use quorate_cluster::timeline::Timeline;
 use quorate_observe::{CollectorOptions, Recorder};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use crate::actions::{Audit, Draft, Interrupted};
@@ -26,7 +27,6 @@ use crate::app::{App, Effect, Message, World, update};
 use crate::commands::backup::connects_as_service;
 use crate::files;
 use crate::overlays::Login;
-use crate::system::{ShutdownSignal, Signals};
 use crate::terminal::{Screen, is_released, restore_terminal_without_output};
 use crate::workers::{PastWorker, QueryWorker, Runner, render};
 
@@ -379,15 +379,23 @@ fn save_report(path: &Path, text: &str, recorder: &Recorder) -> String {
 /// Sends the exit code for the first termination signal, and forces the exit if the loop does not stop in time.
 pub fn signals() -> io::Result<mpsc::Receiver<u8>> {
     let (send, receive) = mpsc::channel(1);
-    let mut signals = Signals::new()?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut hang_up = signal(SignalKind::hangup())?;
     tokio::spawn(async move {
-        let code = loop {
-            let signal = signals.next().await;
+        let kind = loop {
+            let kind = tokio::select! {
+                _ = terminate.recv() => SignalKind::terminate(),
+                _ = hang_up.recv() => SignalKind::hangup(),
+                _ = interrupt.recv() => SignalKind::interrupt(),
+            };
             // While an external program has the terminal, Ctrl-C is meant for it.
-            if signal != ShutdownSignal::Interrupt || !is_released() {
-                break signal.exit_code();
+            if kind != SignalKind::interrupt() || !is_released() {
+                break kind;
             }
         };
+        // The shell's convention.
+        let code = 128 + kind.as_raw_value();
         let _ = send.send(u8::try_from(code).unwrap_or(u8::MAX)).await;
         tokio::time::sleep(EXIT_TIMEOUT).await;
         restore_terminal_without_output();
