@@ -67,10 +67,8 @@ pub fn file(listing: Listing, why_partial: &[String], world: &World) -> Vec<Requ
     }
     let path = format!("quorate-{}-{}.csv", listing.title, stamp(world.now)).into();
     let content = csv(&listing).into_bytes();
-    vec![Request::Do(match why_partial {
-        [] => Effect::Write { path, content },
-        reasons => Effect::WritePartial { path, content, reason: reasons.join(", ") },
-    })]
+    let remark = (!why_partial.is_empty()).then(|| format!("partial ({})", why_partial.join(", ")));
+    vec![Request::Do(Effect::Write { path, content, remark })]
 }
 
 /// Puts an apostrophe before text that a spreadsheet would run as a formula. A lone `-` stands for an unknown value.

@@ -297,13 +297,19 @@ impl Keymap {
         &self.bindings
     }
 
-    /// The display name of an action's first key, or of all its keys if `all_keys`.
-    pub fn label(&self, action: Action, all_keys: bool) -> String {
+    /// The display name of an action's first key.
+    pub fn label(&self, action: Action) -> String {
+        self.keys(action).first().map(key_name).unwrap_or_default()
+    }
+
+    /// The display names of all its keys.
+    pub fn labels(&self, action: Action) -> String {
+        Vec::from_iter(self.keys(action).iter().map(key_name)).join(" ")
+    }
+
+    fn keys(&self, action: Action) -> &[Key] {
         let found = self.bindings.iter().find(|binding| binding.action == action);
-        let keys = found.map_or(&[][..], |binding| &binding.keys);
-        let names: Vec<String> =
-            keys.iter().take(if all_keys { keys.len() } else { 1 }).map(key_name).collect();
-        names.join(" ")
+        found.map_or(&[], |binding| &binding.keys)
     }
 }
 
@@ -387,17 +393,17 @@ mod tests {
         let keymap = with("menu", "o ctrl-o").unwrap();
         assert_eq!(keymap.action(press('o')), Some(Action::Menu));
         assert_eq!(keymap.action(press('a')), None);
-        assert_eq!(keymap.label(Action::Menu, true), "o Ctrl-O");
+        assert_eq!(keymap.labels(Action::Menu), "o Ctrl-O");
         assert_eq!(with("menu", "q").unwrap_err(), KeymapError::BoundTwice("menu", "quit"));
         assert_eq!(with("menu", "d").unwrap_err(), KeymapError::Reserved("d".into()));
         assert_eq!(with("fly", "f").unwrap_err(), KeymapError::UnknownAction("fly".into()));
         assert_eq!(with("menu", "u").unwrap().action(press('u')), Some(Action::Menu));
         let taken = with("menu", "?").unwrap();
         assert_eq!(taken.action(press('?')), Some(Action::Menu));
-        assert_eq!(taken.label(Action::Help, true), "F1");
+        assert_eq!(taken.labels(Action::Help), "F1");
         let twice = [("menu".into(), "o".into()), ("help".into(), "o".into())].into();
         assert_eq!(Keymap::with(&twice).unwrap_err(), KeymapError::BoundTwice("menu", "help"));
         let quit = with("quit", "Q").unwrap();
-        assert_eq!(quit.label(Action::Quit, true), "Q Ctrl-C", "Ctrl-C always quits");
+        assert_eq!(quit.labels(Action::Quit), "Q Ctrl-C", "Ctrl-C always quits");
     }
 }

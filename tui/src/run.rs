@@ -335,13 +335,9 @@ pub(crate) fn perform_local(effect: Effect, screen: &mut Screen) -> io::Result<O
         Effect::Redraw => screen.redraw()?,
         Effect::SetMouse(is_enabled) => screen.set_mouse(is_enabled)?,
         Effect::Copy(text) => screen.copy(&text)?,
-        Effect::Write { path, content } => return Ok(Some(files::write_new(&path, &content))),
-        Effect::WriteDraft { path, content } => {
+        Effect::Write { path, content, remark } => {
             let result = files::write_new(&path, &content);
-            return Ok(Some(format!("your draft of the older value: {result}")));
-        }
-        Effect::WritePartial { path, content, reason } => {
-            return Ok(Some(format!("partial ({reason}): {}", files::write_new(&path, &content))));
+            return Ok(Some(remark.map_or(result.clone(), |remark| format!("{remark}: {result}"))));
         }
         _ => {}
     }

@@ -59,7 +59,8 @@ impl Draft {
             } else {
                 // The key has changed since. Edit the new value, and save the old draft to a file.
                 let path = format!("quorate-edit-{}.txt", export::stamp(world.now)).into();
-                requests.push(Request::Do(Effect::WriteDraft { path, content: old.text }));
+                let remark = Some("your draft of the older value".into());
+                requests.push(Request::Do(Effect::Write { path, content: old.text, remark }));
             }
         }
         requests.push(Request::Do(Effect::Edit(Box::new(Self { was, text }))));
@@ -159,9 +160,10 @@ mod tests {
         edit("one", "two\n", world);
         let requests = Draft::open_editor(value("newer", 8), OldDraft::Continue, world).unwrap();
         assert_eq!(text_of(&requests), b"newer");
-        let kept = Effect::WriteDraft {
+        let kept = Effect::Write {
             path: "quorate-edit-19700101T000000Z.txt".into(),
             content: b"two".to_vec(),
+            remark: Some("your draft of the older value".into()),
         };
         assert!(matches!(&requests[0], Request::Do(effect) if *effect == kept), "{requests:?}");
         edit("one", "two\n", world);

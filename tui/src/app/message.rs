@@ -89,6 +89,11 @@ impl Request {
     pub fn open(overlay: impl Overlay + 'static) -> Self {
         Self::OpenOverlay(Box::new(overlay))
     }
+
+    /// Cancels these queries.
+    pub fn forget(query_ids: impl IntoIterator<Item = u64>) -> Vec<Self> {
+        query_ids.into_iter().map(|query_id| Self::Do(Effect::Forget(query_id))).collect()
+    }
 }
 
 /// A side effect for the main loop to perform. The update logic never waits for an effect to finish.
@@ -120,17 +125,8 @@ pub enum Effect {
         /// An existing file is never overwritten.
         path: PathBuf,
         content: Vec<u8>,
-    },
-    /// Like `Write`, for a draft whose key has changed.
-    WriteDraft {
-        path: PathBuf,
-        content: Vec<u8>,
-    },
-    /// Like `Write`, for a table that lacks rows.
-    WritePartial {
-        path: PathBuf,
-        content: Vec<u8>,
-        reason: String,
+        /// Starts the message about the result.
+        remark: Option<String>,
     },
     /// Write an incident report, plus a recording of the last hour.
     Report {

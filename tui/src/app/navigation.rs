@@ -2,7 +2,7 @@
 //!
 //! The "earlier state", or "past", is the backup, point in time or snapshot file that is open for browsing.
 
-use super::{App, Effect, Location, Request, Screen};
+use super::{App, Location, Request, Screen};
 use crate::past::{Origin, PastState};
 use crate::screens;
 
@@ -73,7 +73,7 @@ pub fn set_past(app: &mut App, past: Option<PastState>) -> Vec<Request> {
     let mut requests = leave_past(app);
     app.parked.retain(|screen| screen.location().origin() == Origin::Live);
     let closed = std::mem::replace(&mut app.world.past, past);
-    requests.extend(closed.map(|closed| Request::Do(Effect::Forget(closed.query_id))));
+    requests.extend(Request::forget(closed.map(|closed| closed.query_id)));
     if app.world.past.is_some() {
         requests.push(Request::Go(Location::PastKeys(Vec::new())));
     }

@@ -83,7 +83,7 @@ fn run_key_command(
 }
 
 fn past_is_read_only(world: &World) -> String {
-    let key = world.keymap.label(Action::Screen(4), false);
+    let key = world.keymap.label(Action::Screen(4));
     format!("the past cannot be changed. Press {key} for the live keys first")
 }
 
@@ -373,7 +373,7 @@ fn toggle_write_mode(world: &mut World) -> Vec<Request> {
     if world.mode == Mode::ReadOnly && world.settings.is_protected {
         return vec![Request::open(AllowWrite::default())];
     }
-    let menu = world.keymap.label(Action::Menu, false);
+    let menu = world.keymap.label(Action::Menu);
     let (mode, text) = match world.mode {
         Mode::ReadOnly => (
             Mode::Write,

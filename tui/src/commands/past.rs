@@ -23,7 +23,7 @@ pub const TIME_EXAMPLES: &str = "type a time: 10 minutes ago, 03:04:10 or 2026-1
 
 pub fn nothing_open(world: &World) -> String {
     let [time, backups] =
-        [Action::OpenTime, Action::Backups].map(|action| world.keymap.label(action, false));
+        [Action::OpenTime, Action::Backups].map(|action| world.keymap.label(action));
     format!("no earlier state is open. Press {time} to type a time, or {backups} to pick one")
 }
 

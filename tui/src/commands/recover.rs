@@ -20,7 +20,7 @@ pub fn is_offered(world: &World) -> bool {
 
 /// The key that carries out this remedy, if it is the advised recovery.
 pub fn key_for(remedy: &Remedy, world: &World) -> Option<String> {
-    (recovery_of(remedy)? == advised(world)?).then(|| world.keymap.label(Action::Recover, false))
+    (recovery_of(remedy)? == advised(world)?).then(|| world.keymap.label(Action::Recover))
 }
 
 pub fn on_key(world: &World) -> Request {

@@ -58,7 +58,7 @@ impl Help {
         };
         let row = |action: Action| {
             let binding = keymap.bindings().iter().find(|binding| binding.action == action)?;
-            Some(entry(&keymap.label(action, true), theme.key, binding.help, look))
+            Some(entry(&keymap.labels(action), theme.key, binding.help, look))
         };
         let heading = |text| Line::styled(text, theme.quiet);
         let mut lines = vec![heading("THIS SCREEN")];

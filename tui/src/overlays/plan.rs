@@ -331,9 +331,8 @@ impl Overlay for PlanDialog {
         let starts_name = |label: &String| {
             self.plan.confirmation == Confirmation::Typed && world.name().starts_with(label)
         };
-        let copy =
-            Some(world.keymap.label(Action::Copy, false)).filter(|label| !starts_name(label));
-        let copy = copy.unwrap_or_else(|| world.keymap.label(Action::CopyRow, false));
+        let copy = Some(world.keymap.label(Action::Copy)).filter(|label| !starts_name(label));
+        let copy = copy.unwrap_or_else(|| world.keymap.label(Action::CopyRow));
         let mut hints = vec![("Esc".into(), "cancel")];
         let can_copy = self.input.text().is_empty() && !world.name().starts_with(&copy);
         if self.plan.confirmation == Confirmation::Simple

@@ -13,7 +13,7 @@ use ratatui::text::{Line, Span};
 use super::frame::{Dialog, paragraph, text_width};
 use super::{Palette, PlanDialog};
 use crate::actions::Intent;
-use crate::app::{Effect, Overlay, Request, World};
+use crate::app::{Overlay, Request, World};
 use crate::keymap::Action;
 use crate::past::{Activity, Export, PastQuery, PastReply, PreparedRestore, Restore};
 use crate::query::{Reply, Response};
@@ -154,7 +154,7 @@ impl Overlay for ProgressDialog {
                 return vec![Request::Close, plan];
             }
             (Ok(Reply::Past(PastReply::NoStore(reason))), _) => {
-                let key = world.keymap.label(Action::Backups, false);
+                let key = world.keymap.label(Action::Backups);
                 self.state = Err(format!("{reason}. Press {key} to see what to do."));
             }
             (Ok(_), _) => {}
@@ -164,7 +164,7 @@ impl Overlay for ProgressDialog {
     }
 
     fn on_close(&mut self) -> Vec<Request> {
-        Vec::from_iter(self.query_id.take().map(|query_id| Request::Do(Effect::Forget(query_id))))
+        Request::forget(self.query_id.take())
     }
 
     fn hints(&self, _world: &World) -> Vec<(String, &'static str)> {

@@ -101,7 +101,7 @@ fn result_line(result: Span<'static>, job: &Job, world: &World) -> Line<'static>
     // The outcome covers the footer's hints.
     for (action, text) in [undo, copy, Some((Action::Back, " close"))].into_iter().flatten() {
         line.push_span("   ");
-        line.push_span(Span::styled(world.keymap.label(action, false), theme.key));
+        line.push_span(Span::styled(world.keymap.label(action), theme.key));
         line.push_span(Span::styled(text, theme.text));
     }
     line
@@ -140,7 +140,7 @@ impl Overlay for Running {
     }
 
     fn hints(&self, world: &World) -> Vec<(String, &'static str)> {
-        let (job, key) = (world.jobs.get(self.job_id), |action| world.keymap.label(action, false));
+        let (job, key) = (world.jobs.get(self.job_id), |action| world.keymap.label(action));
         let copy = job.and_then(pending_command).map(|_| (key(Action::Copy), "copy command"));
         let Some(job) = job.filter(|job| job.ended.is_none()) else {
             let undo = job.filter(|job| job.can_undo()).map(|_| (key(Action::Menu), "undo"));

@@ -71,7 +71,7 @@ impl Overlay for TimePicker {
     }
 
     fn hints(&self, world: &World) -> Vec<(String, &'static str)> {
-        let key = |action| world.keymap.label(action, false);
+        let key = |action| world.keymap.label(action);
         vec![
             (key(Action::Open), "open"),
             (key(Action::OpenTime), "type a time"),
@@ -83,7 +83,7 @@ impl Overlay for TimePicker {
         let (theme, width) = (&world.look.theme, text_width(buffer.area, WIDTH));
         let [since, until] = [self.window.since, self.window.until]
             .map(|at| world.format_time(at, "%b %d %H:%M:%S"));
-        let key = |action| world.keymap.label(action, false);
+        let key = |action| world.keymap.label(action);
         let steps = [
             (Action::Earlier, Action::Later, "second"),
             (Action::Left, Action::Right, "minute"),

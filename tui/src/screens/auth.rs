@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
-use crate::app::{Effect, Hint, Location, Request, Screen, World, with_unlabelled};
+use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
 use crate::query::{Auth, Grant, Query, Reply, Response, User};
 use crate::style::{Align, printable};
@@ -185,7 +185,7 @@ impl Screen for Access {
     }
 
     fn leave(&mut self) -> Vec<Request> {
-        Vec::from_iter(self.query_id.take().map(|query_id| Request::Do(Effect::Forget(query_id))))
+        Request::forget(self.query_id.take())
     }
 
     fn list(&mut self) -> Option<&mut List> {

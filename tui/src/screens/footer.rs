@@ -49,7 +49,7 @@ fn draw_hints(app: &App, buffer: &mut Buffer, rect: Rect) {
             let recover = recover::is_offered(world).then_some((Action::Recover, "recover"));
             let all =
                 recover.into_iter().chain(own).filter(|(_, word)| !word.is_empty()).chain(last);
-            all.map(|(action, word)| (world.keymap.label(action, false), word)).collect()
+            all.map(|(action, word)| (world.keymap.label(action), word)).collect()
         }
     };
     // A hint is its key, a space, its word and a gap of 3 columns. The last gap may overflow the row.

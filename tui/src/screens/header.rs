@@ -107,7 +107,7 @@ fn draw_not_checked(world: &World, is_interactive: bool, x: usize, area: &mut Ar
     let (sign, checks) = (world.look.symbols.unsure, several(n_checks as u64, "check"));
     let text = match is_interactive {
         true => {
-            let key = world.keymap.label(Action::NotChecked, false);
+            let key = world.keymap.label(Action::NotChecked);
             format!(" {sign} {checks} incomplete: press {key} ")
         }
         false => format!(" {sign} {checks} incomplete "),

@@ -65,7 +65,7 @@ impl KeyScreen {
     }
 
     fn read(&mut self, revision: i64, world: &mut World) -> Vec<Request> {
-        let mut requests = self.cancel_read();
+        let mut requests = Request::forget(self.query_id.take());
         self.error = None;
         let (query_id, request) =
             world.read(self.origin, Query::Value { key: self.key.clone(), revision });
@@ -79,14 +79,6 @@ impl KeyScreen {
         let (query_id, request) = world.read(self.origin, Query::Deleted { key: self.key.clone() });
         self.query_id = Some(query_id);
         vec![request]
-    }
-
-    fn cancel_read(&mut self) -> Vec<Request> {
-        self.query_id
-            .take()
-            .map(|query_id| Request::Do(Effect::Forget(query_id)))
-            .into_iter()
-            .collect()
     }
 
     /// Moves one version back, and reads that version if it is not loaded yet.
@@ -188,7 +180,7 @@ impl KeyScreen {
             (Some(_), _) => "loading".to_owned(),
             (None, Some(end)) => format!("{} {end}", symbols.unknown),
             (None, None) => {
-                format!("{} loads the previous version", world.keymap.label(Action::Earlier, false))
+                format!("{} loads the previous version", world.keymap.label(Action::Earlier))
             }
         };
         area.cell(3, area.width().saturating_sub(4), Align::Left, &text, theme.quiet);
@@ -233,7 +225,7 @@ impl Screen for KeyScreen {
     }
 
     fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
-        let mut requests = self.cancel_read();
+        let mut requests = Request::forget(self.query_id.take());
         let (key, revision) = match location {
             Location::Key(key) | Location::PastKey(key) => (key, 0),
             Location::Version { key, revision } => (key, *revision),
@@ -350,7 +342,7 @@ impl Screen for KeyScreen {
     fn leave(&mut self) -> Vec<Request> {
         // Do not keep values in memory after the screen is closed.
         (self.versions, self.pane) = Default::default();
-        self.cancel_read()
+        Request::forget(self.query_id.take())
     }
 
     fn begin_search(&mut self) -> Option<String> {
@@ -416,7 +408,7 @@ impl Screen for KeyScreen {
             View::Object | View::FullObject | View::Hex | View::Stored => "bin",
         };
         let path = format!("quorate-value-{}.{extension}", crate::export::stamp(world.now)).into();
-        Some(vec![Request::Do(Effect::Write { path, content: value.value.clone() })])
+        Some(vec![Request::Do(Effect::Write { path, content: value.value.clone(), remark: None })])
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {

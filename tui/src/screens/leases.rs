@@ -8,7 +8,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use crate::app::{Effect, Hint, Location, Request, Screen, World, with_unlabelled};
+use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::query::{Lease, Leases, Query, Reply, Response};
@@ -248,7 +248,7 @@ impl Screen for LeaseScreen {
 
     fn leave(&mut self) -> Vec<Request> {
         let queries = [self.query_id.take(), self.reread.take().map(|(query_id, _)| query_id)];
-        queries.into_iter().flatten().map(|id| Request::Do(Effect::Forget(id))).collect()
+        Request::forget(queries.into_iter().flatten())
     }
 
     fn list(&mut self) -> Option<&mut List> {

@@ -11,7 +11,7 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
 use super::frame::screen_area;
-use crate::app::{Effect, Hint, Location, Request, Screen, World, with_unlabelled};
+use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
 use crate::query::{Query, Reply, Response};
 use crate::style::{Area, clip, printable, several};
@@ -167,9 +167,7 @@ impl Screen for LogScreen {
     }
 
     fn leave(&mut self) -> Vec<Request> {
-        Vec::from_iter(
-            std::mem::take(self).query_id.map(|query_id| Request::Do(Effect::Forget(query_id))),
-        )
+        Request::forget(std::mem::take(self).query_id)
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {

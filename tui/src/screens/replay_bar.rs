@@ -32,7 +32,7 @@ pub fn draw(playing: Playing, world: &World, buffer: &mut Buffer, rect: Rect) {
     }
     area.cell(10 + column(world.now), 1, Align::Left, symbols.cursor, theme.key);
     area.skip();
-    let key = |action| world.keymap.label(action, false);
+    let key = |action| world.keymap.label(action);
     let (state, toggle) =
         if playing.is_running { ("playing", "pause") } else { ("paused", "play") };
     let hints = [

@@ -71,7 +71,7 @@ fn current(app: &App) -> Action {
 fn tabs_in(form: Form, app: &App) -> Vec<(Action, Range<usize>, Line<'static>)> {
     let (look, current, mut end) = (&app.world.look, current(app), 0);
     let tab = |(action, name, short): (Action, &str, &str)| {
-        let shortcut = app.world.keymap.label(action, false);
+        let shortcut = app.world.keymap.label(action);
         let (gap, shortcut, name) = match form {
             Form::Padded => (0, format!(" {shortcut}"), format!(" {name} ")),
             Form::Compact => {

@@ -112,7 +112,7 @@ impl ValuePane {
         let Some(wanted) = &self.wanted else { return Err("there is no value".into()) };
         if self.is_secret && !self.is_revealed {
             let size = wanted.new.as_ref().or(wanted.old.as_ref()).map_or(0, |pair| pair.size);
-            let key = world.keymap.label(Action::Reveal, false);
+            let key = world.keymap.label(Action::Reveal);
             return Err(format!("value hidden ({}); press {key} to reveal it", bytes(size)));
         }
         // Whether a value is a Secret is not known until it is rendered.

@@ -6,7 +6,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use crate::app::{Effect, Hint, Location, Request, Screen, World, with_unlabelled};
+use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::commands::quoted_key;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
@@ -234,11 +234,7 @@ impl Screen for Watch {
     }
 
     fn leave(&mut self) -> Vec<Request> {
-        self.query_id
-            .take()
-            .map(|query_id| Request::Do(Effect::Forget(query_id)))
-            .into_iter()
-            .collect()
+        Request::forget(self.query_id.take())
     }
 
     fn list(&mut self) -> Option<&mut List> {
@@ -276,7 +272,7 @@ impl Screen for Watch {
             (Some(error), _) => format!(
                 "   stopped: {}. Press {} to restart",
                 reason(error, "watch"),
-                world.keymap.label(Action::Refresh, false)
+                world.keymap.label(Action::Refresh)
             ),
             (None, false) => "   disconnected: resumes when a member responds".into(),
             (None, true) if self.n_seen_while_paused == 0 => {

@@ -136,7 +136,7 @@ impl TextView {
     }
 
     fn status(&self, world: &World) -> Option<Line<'static>> {
-        let (theme, key) = (&world.look.theme, |action| world.keymap.label(action, false));
+        let (theme, key) = (&world.look.theme, |action| world.keymap.label(action));
         let n_rows = count(self.matching_rows.len() as u64);
         let keys =
             format!("{} next, {} previous", key(Action::NextPoint), key(Action::PreviousPoint));

@@ -202,8 +202,7 @@ impl Session {
                         waiting.extend(replies.map(|reply| Message::Answer { query_id, reply }));
                     }
                     Effect::Copy(text) => self.copied.push(text),
-                    Effect::Write { path, content }
-                    | Effect::WritePartial { path, content, .. } => {
+                    Effect::Write { path, content, .. } => {
                         let content = String::from_utf8_lossy(&content).into_owned();
                         self.written.push((path.display().to_string(), content));
                     }

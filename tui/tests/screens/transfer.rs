@@ -96,12 +96,12 @@ fn new_names_follow_mv() {
 fn a_partial_table_says_so() {
     let reason = |keys| {
         after(keys).effects.into_iter().find_map(|effect| match effect {
-            Effect::WritePartial { reason, .. } => Some(reason),
+            Effect::Write { remark, .. } => remark,
             _ => None,
         })
     };
     assert_eq!(reason("e"), None);
-    assert_eq!(reason("/n2\ne").as_deref(), Some("filtered"));
+    assert_eq!(reason("/n2\ne").as_deref(), Some("partial (filtered)"));
 }
 
 #[test]

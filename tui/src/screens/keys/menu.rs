@@ -31,7 +31,7 @@ impl Keys {
         }
         if self.search.is_some() {
             let [one, all] =
-                [Action::Mark, Action::MarkAll].map(|action| world.keymap.label(action, false));
+                [Action::Mark, Action::MarkAll].map(|action| world.keymap.label(action));
             return Err(format!("mark the matches to export first, with {one} or {all}"));
         }
         Ok(KeySelection::prefix(self.root.prefix.clone()))

@@ -14,7 +14,7 @@ use ratatui::text::{Line, Span};
 use super::layout::pane_area;
 use super::space_view::{draw_prefix_size, measured_size};
 use super::tree::Node;
-use crate::app::{Effect, Request, World};
+use crate::app::{Request, World};
 use crate::keymap::Action;
 use crate::past::Origin;
 use crate::query::{Found, KeyValue, PrefixSize, Query, Reply, Response};
@@ -95,7 +95,7 @@ impl Preview {
         let subject = subject.filter(|_| !area.is_empty());
         let mut requests = Vec::new();
         if !subject.as_ref().zip(self.subject.as_ref()).is_some_and(|(a, b)| a.is_same_row(b)) {
-            requests.extend(self.clear().map(|query_id| Request::Do(Effect::Forget(query_id))));
+            requests = Request::forget(self.clear());
         }
         self.subject = subject;
         requests.extend(self.read_if_outdated(origin, world));
@@ -194,7 +194,7 @@ impl Preview {
         if let Ok(rendered) = self.pane.visible(world) {
             parts.push(rendered.view.to_string());
             if !self.pane.text.is_at_end() {
-                parts.push(format!("{} shows the rest", world.keymap.label(Action::Open, false)));
+                parts.push(format!("{} shows the rest", world.keymap.label(Action::Open)));
             }
         }
         parts.join(&format!(" {} ", world.look.symbols.dot))
@@ -230,7 +230,7 @@ impl Preview {
         let measured = usage.and_then(|usage| measured_size(usage, prefix));
         let total =
             |size: &PrefixSize| format!("{} in {}", bytes(size.bytes), several(size.n_keys, "key"));
-        let [tab, enter] = [Action::NextPart, Action::Open].map(|a| world.keymap.label(a, false));
+        let [tab, enter] = [Action::NextPart, Action::Open].map(|a| world.keymap.label(a));
         let advice = format!("{tab}, then {enter}, measures all keys");
         let (size, text) = match (read, &measured) {
             (Some(size), _) if size.n_unread == 0 => (read, total(size)),

@@ -364,7 +364,7 @@ impl Screen for Keys {
 
     fn prepare(&mut self, world: &mut World) -> Vec<Request> {
         self.follow.note_first_read(world);
-        let mut requests = self.cancel_abandoned();
+        let mut requests = Request::forget(self.abandoned.drain(..));
         requests.extend(self.load_visible_gaps(world));
         let selected = self.selected_row(world).filter(|_| !self.is_in_space);
         let subject = selected.and_then(|row| Subject::of(row.node));
@@ -383,7 +383,7 @@ impl Screen for Keys {
         self.stop_search();
         self.abandon_reads();
         self.abandoned.extend(self.preview.clear());
-        self.cancel_abandoned().into_iter().chain(self.space.stop()).collect()
+        Request::forget(self.abandoned.drain(..)).into_iter().chain(self.space.stop()).collect()
     }
 
     fn search(&mut self, text: &str, world: &mut World) -> Vec<Request> {

@@ -4,7 +4,7 @@ use ratatui::text::{Line, Span};
 
 use super::screen::{Keys, Marked};
 use super::tree::Folder;
-use crate::app::{Effect, Request, World};
+use crate::app::{Request, World};
 use crate::keymap::Action;
 use crate::query::{Query, Reply, Response, SearchEnd, reason};
 use crate::style::{count, prefix_name, several};
@@ -90,7 +90,7 @@ impl Keys {
     /// Values cost far more to read than names, so each new text starts without them.
     pub(super) fn switch_search_scope(&mut self, world: &mut World) -> Vec<Request> {
         let Some(search) = &self.search else {
-            let key = world.keymap.label(Action::Filter, false);
+            let key = world.keymap.label(Action::Filter);
             return vec![Request::ShowMessage(format!("enter a search with {key} first"))];
         };
         let scope = if search.scope == Scope::Names { Scope::NamesAndValues } else { Scope::Names };
@@ -120,10 +120,6 @@ impl Keys {
     pub(super) fn abandon_reads(&mut self) {
         self.abandoned.extend(self.root.abandon_reads());
         self.abandoned.extend(self.follow.stop());
-    }
-
-    pub(super) fn cancel_abandoned(&mut self) -> Vec<Request> {
-        self.abandoned.drain(..).map(|query_id| Request::Do(Effect::Forget(query_id))).collect()
     }
 
     pub(super) fn on_search_reply(&mut self, query_id: u64, reply: &Response) {
@@ -167,7 +163,7 @@ impl Search {
                 (format!("{n_found} found so far, {percent}% searched"), theme.quiet)
             }
             State::Stopped => {
-                let key = world.keymap.label(Action::Refresh, false);
+                let key = world.keymap.label(Action::Refresh);
                 (
                     format!("{n_found} found, stopped at {percent}%; {key} starts again"),
                     theme.warning,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_keyspace::usage::{Node, Usage};
 
-use crate::app::{Effect, Request, World};
+use crate::app::{Request, World};
 use crate::keymap::Action;
 use crate::past::Origin;
 use crate::query::{Query, Reply, Response, WatchUpdate};
@@ -137,11 +137,7 @@ impl Space {
     /// Cancels the running queries.
     pub fn stop(&mut self) -> Vec<Request> {
         self.abandon();
-        self.cancellations()
-    }
-
-    fn cancellations(&mut self) -> Vec<Request> {
-        self.to_cancel.drain(..).map(|query_id| Request::Do(Effect::Forget(query_id))).collect()
+        Request::forget(self.to_cancel.drain(..))
     }
 
     pub fn on_reply(&mut self, query_id: u64, reply: &Response) {
@@ -179,7 +175,7 @@ impl Space {
             self.watching = None;
             self.to_cancel.push(query_id);
         }
-        self.cancellations()
+        Request::forget(self.to_cancel.drain(..))
     }
 
     /// The innermost open page.

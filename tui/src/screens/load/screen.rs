@@ -12,7 +12,7 @@ use strum::VariantArray;
 use super::pane::{Pane, Table};
 use super::scope::Scope;
 use super::{layout, metrics_tables, top_tables};
-use crate::app::{Effect, Hint, Location, Request, Screen, World, with_unlabelled};
+use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
 use crate::query::{Query, Reply, Response, WriteSample};
 use crate::widgets::{List, Listing};
@@ -188,11 +188,7 @@ impl Screen for LoadScreen {
     }
 
     fn leave(&mut self) -> Vec<Request> {
-        self.query_id
-            .take()
-            .map(|query_id| Request::Do(Effect::Forget(query_id)))
-            .into_iter()
-            .collect()
+        Request::forget(self.query_id.take())
     }
 
     fn list(&mut self) -> Option<&mut List> {

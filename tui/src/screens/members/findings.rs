@@ -49,7 +49,7 @@ pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect, selected: Option<usi
     let mut panel = Panel::new("FINDINGS", look).focused(selected.is_some(), look);
     panel.note = summary(world, Panel::text_width(rect.width).saturating_sub(11));
     if n_hidden > 0 {
-        let key = world.keymap.label(Action::Screen(2), false);
+        let key = world.keymap.label(Action::Screen(2));
         panel.footer = Span::styled(format!("{n_hidden} more: press {key}"), theme.strong).into();
     }
     panel.draw(look, buffer, rect);

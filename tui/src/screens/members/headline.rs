@@ -176,7 +176,7 @@ fn backup(world: &World) -> (String, Style) {
         _ if !may_have_local_agent(world) && world.local_members().next().is_some() => {
             "none here: run setup".into()
         }
-        (Some(Err(_)), _) => format!("press {}", world.keymap.label(Action::Backups, false)),
+        (Some(Err(_)), _) => format!("press {}", world.keymap.label(Action::Backups)),
         (None, _) => symbols.unknown.into(),
     };
     let mut findings = world.report.findings.iter();
