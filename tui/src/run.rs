@@ -99,7 +99,8 @@ pub async fn run(
 ) -> io::Result<End> {
     let Session { world, options, audit, client, backup_reader, record, notes, status_message } =
         session;
-    let mut app = App::new(world).with_notice(status_message);
+    let mut app = App::new(world);
+    app.notice = status_message;
     if let Some(dir) = Audit::of_environment().journal_dir() {
         app.world.interrupted = Interrupted::all_in(&dir);
     }

@@ -11,7 +11,7 @@ use crate::keymap::Action;
 use crate::overlays::Menu;
 use crate::past::KeySelection;
 use crate::query::Response;
-use crate::widgets::{Filter, List, Listing};
+use crate::widgets::{Filter, List, Listing, TextView};
 
 /// A key that works on a screen, with its footer label. With an empty label it only appears in the help.
 pub type Hint = (Action, &'static str);
@@ -61,8 +61,8 @@ pub trait Screen: Debug + Send {
     }
 
     /// Handles Esc within the screen, such as leaving full screen. Returns `false` if there is nothing to go back from.
-    fn go_back(&mut self, _world: &mut World) -> bool {
-        false
+    fn go_back(&mut self) -> bool {
+        self.text().is_some_and(TextView::end_search)
     }
 
     /// Called when the screen is closed.
@@ -75,14 +75,24 @@ pub trait Screen: Debug + Send {
         None
     }
 
-    /// Called when the operator opens the search field. Returns its initial text, or `None` if there is nothing to search.
-    fn begin_search(&mut self) -> Option<String> {
-        self.list().map(|list| list.filter.text().to_owned())
+    /// The text that a search applies to, on a screen without a list.
+    fn text(&mut self) -> Option<&mut TextView> {
+        None
     }
 
-    /// Called for each edit of the search field. By default, it filters the list.
-    fn search(&mut self, text: &str, _world: &mut World) -> Vec<Request> {
-        if let Some(list) = self.list() {
+    /// Called when the operator opens the search field. Returns its initial text, or `None` if there is nothing to search.
+    fn begin_search(&mut self) -> Option<String> {
+        match self.text() {
+            Some(view) => view.begin_search(),
+            None => self.list().map(|list| list.filter.text().to_owned()),
+        }
+    }
+
+    /// Called for each edit of the search field. By default, it searches the text or filters the list.
+    fn search(&mut self, text: &str, world: &mut World) -> Vec<Request> {
+        if let Some(view) = self.text() {
+            view.search(text, world);
+        } else if let Some(list) = self.list() {
             list.filter = Filter::new(text);
         }
         Vec::new()

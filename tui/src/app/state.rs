@@ -38,11 +38,6 @@ impl App {
         }
     }
 
-    /// Sets a message to show until the first key press.
-    pub fn with_notice(self, notice: Option<String>) -> Self {
-        Self { notice, ..self }
-    }
-
     pub fn screen(&self) -> &dyn Screen {
         // The first screen is never popped, so the stack is not empty.
         self.stack[self.stack.len() - 1].as_ref()

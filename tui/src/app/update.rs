@@ -378,9 +378,7 @@ fn replay_action(app: &mut App, action: Action) -> Option<Vec<Request>> {
 /// Handles Esc: goes back within the screen if possible, otherwise closes it. The overview is never closed.
 fn back(app: &mut App) -> Vec<Request> {
     let Some(screen) = app.stack.last_mut() else { return Vec::new() };
-    let went_back =
-        screen.go_back(&mut app.world) || screen.list().is_some_and(|list| list.go_back());
-    if went_back {
+    if screen.go_back() || screen.list().is_some_and(|list| list.go_back()) {
         Vec::new()
     } else if app.stack.len() > 1 {
         vec![Request::Leave]

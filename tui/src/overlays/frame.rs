@@ -36,6 +36,7 @@ fn width(screen: Rect, preferred: u16) -> u16 {
     if screen.width < preferred + 8 { screen.width } else { preferred }
 }
 
+#[derive(Default)]
 pub struct Dialog<'a> {
     title: &'a str,
     /// The body. Long lines wrap.
@@ -51,16 +52,7 @@ pub struct Dialog<'a> {
 
 impl<'a> Dialog<'a> {
     pub fn new(title: &'a str, lines: &'a [Line<'static>], width: u16) -> Self {
-        Self {
-            title,
-            lines,
-            width,
-            footer: None,
-            scroll: None,
-            selected: None,
-            heading: None,
-            cursor: None,
-        }
+        Self { title, lines, width, ..Self::default() }
     }
 
     /// Names the body's last column, in the top border.

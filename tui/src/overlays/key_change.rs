@@ -246,11 +246,8 @@ impl Overlay for KeyChangeDialog {
                 Draft::open_editor(value.clone(), *old_draft, world)
             }
             (KeyChange::Edit { key, old_draft }, Ok(Reply::Value(Found::Nothing))) => {
-                Draft::open_editor(
-                    KeyValue { key: key.clone(), ..KeyValue::default() },
-                    *old_draft,
-                    world,
-                )
+                let absent = KeyValue { key: key.clone(), ..KeyValue::default() };
+                Draft::open_editor(absent, *old_draft, world)
             }
             _ => reply.clone().and_then(|reply| self.operation(&reply)).map(|operation| {
                 world.replaced = self.replaced(reply);

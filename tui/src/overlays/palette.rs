@@ -18,7 +18,7 @@ use crate::widgets::Input;
 /// The maximum number of visible completions.
 const SHOWN_MAX: usize = 10;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Palette {
     input: Input,
     /// The completion that Tab accepts.
@@ -36,15 +36,7 @@ pub struct Palette {
 
 impl Palette {
     pub fn new(text: &str) -> Self {
-        Self {
-            input: Input::new(text),
-            selected: 0,
-            has_used_arrows: false,
-            history_depth: 0,
-            origin: Origin::Live,
-            key_query: None,
-            key_choices: Vec::new(),
-        }
+        Self { input: Input::new(text), ..Self::default() }
     }
 
     pub fn with_keys_of(self, origin: Origin) -> Self {

@@ -15,7 +15,7 @@ use crate::overlays::Menu;
 use crate::past::{KeySelection, Origin};
 use crate::query::{Found, KeyValue, Query, Reply, Response};
 use crate::style::{Area, bytes, clip, count, printable};
-use crate::widgets::Panel;
+use crate::widgets::{Panel, TextView};
 
 #[derive(Debug, Default)]
 pub struct ChangedKey {
@@ -141,17 +141,8 @@ impl Screen for ChangedKey {
         self.cancel_reads()
     }
 
-    fn go_back(&mut self, _world: &mut World) -> bool {
-        self.pane.text.end_search()
-    }
-
-    fn begin_search(&mut self) -> Option<String> {
-        self.pane.text.begin_search()
-    }
-
-    fn search(&mut self, text: &str, world: &mut World) -> Vec<Request> {
-        self.pane.text.search(text, world);
-        Vec::new()
+    fn text(&mut self) -> Option<&mut TextView> {
+        Some(&mut self.pane.text)
     }
 
     fn chosen_keys(&self, _world: &World) -> Result<KeySelection, String> {

@@ -392,7 +392,7 @@ impl Screen for Findings {
         Vec::new()
     }
 
-    fn go_back(&mut self, _world: &mut World) -> bool {
+    fn go_back(&mut self) -> bool {
         std::mem::take(&mut self.is_in_detail)
     }
 

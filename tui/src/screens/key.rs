@@ -21,7 +21,7 @@ use crate::past::{KeySelection, Origin, PastReply};
 use crate::query::{Deleted, Found, KeyValue, Query, Reply, Response};
 use crate::style::{Align, Area, bytes, clip, count, printable, short_age};
 use crate::value::View;
-use crate::widgets::{Panel, Scroll, split_left};
+use crate::widgets::{Panel, Scroll, TextView, split_left};
 
 /// From this width on, the history and the value are side by side.
 const SIDE_BY_SIDE_WIDTH: u16 = 100;
@@ -335,7 +335,7 @@ impl Screen for KeyScreen {
         self.pane.show(content, Panel::inner(value).width, world)
     }
 
-    fn go_back(&mut self, _world: &mut World) -> bool {
+    fn go_back(&mut self) -> bool {
         self.pane.text.end_search() || std::mem::take(&mut self.shows_diff)
     }
 
@@ -345,13 +345,8 @@ impl Screen for KeyScreen {
         Request::forget(self.query_id.take())
     }
 
-    fn begin_search(&mut self) -> Option<String> {
-        self.pane.text.begin_search()
-    }
-
-    fn search(&mut self, text: &str, world: &mut World) -> Vec<Request> {
-        self.pane.text.search(text, world);
-        Vec::new()
+    fn text(&mut self) -> Option<&mut TextView> {
+        Some(&mut self.pane.text)
     }
 
     fn chosen_keys(&self, _world: &World) -> Result<KeySelection, String> {

@@ -242,7 +242,7 @@ impl Screen for LeaseScreen {
         vec![request]
     }
 
-    fn go_back(&mut self, _world: &mut World) -> bool {
+    fn go_back(&mut self) -> bool {
         self.linked_id.is_none() && self.open_id.take().is_some()
     }
 

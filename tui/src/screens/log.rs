@@ -157,13 +157,8 @@ impl Screen for LogScreen {
         self.text.begin_search()
     }
 
-    fn search(&mut self, text: &str, world: &mut World) -> Vec<Request> {
-        self.text.search(text, world);
-        Vec::new()
-    }
-
-    fn go_back(&mut self, _world: &mut World) -> bool {
-        self.text.end_search()
+    fn text(&mut self) -> Option<&mut TextView> {
+        Some(&mut self.text)
     }
 
     fn leave(&mut self) -> Vec<Request> {

@@ -239,7 +239,7 @@ impl Screen for Changes {
         Vec::new()
     }
 
-    fn go_back(&mut self, _world: &mut World) -> bool {
+    fn go_back(&mut self) -> bool {
         matches!(self.state, State::Done { .. }) && self.list.filter.is_empty() && self.go_up()
     }
 

@@ -222,7 +222,7 @@ impl Screen for Charts {
         Vec::new()
     }
 
-    fn go_back(&mut self, _world: &mut World) -> bool {
+    fn go_back(&mut self) -> bool {
         self.full_screen.take().is_some() || std::mem::take(&mut self.cursor) > 0
     }
 

@@ -53,7 +53,7 @@ impl Keys {
             .collect();
         let mut reads = Vec::new();
         for tree_row in self.root.rows() {
-            let id = tree_row.id();
+            let id = tree_row.node.id();
             if let Node::Gap(gap) = tree_row.node
                 && let Some((_, is_from_end)) = visible_gaps.iter().find(|(other, _)| *other == id)
             {

@@ -51,5 +51,5 @@ pub(super) fn table_row(tree_row: &TreeRow<'_>, world: &World) -> Row {
             vec![Cell::text(text, theme.quiet), n_keys, empty(), empty()]
         }
     };
-    Row::new(tree_row.id(), cells)
+    Row::new(tree_row.node.id(), cells)
 }

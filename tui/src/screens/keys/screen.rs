@@ -43,7 +43,7 @@ const SEARCH_COLUMNS: [Column; 4] = [Column::keys("KEY", 56), COLUMNS[1], COLUMN
 /// The keys that each marked row stands for, by row ID. The row itself may be collapsed or evicted.
 pub(super) type Marked = BTreeMap<String, KeySelection>;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Keys {
     pub(super) origin: Origin,
     pub(super) root: Folder,
@@ -68,21 +68,8 @@ pub struct Keys {
 
 impl Keys {
     pub fn new(origin: Origin) -> Self {
-        Self {
-            origin,
-            root: Folder::new(Vec::new(), None),
-            list: List::default(),
-            marked: BTreeMap::new(),
-            preview: Preview::default(),
-            follow: Follow::default(),
-            space: Space::new(origin),
-            is_in_space: false,
-            wants_last: false,
-            is_going_up: false,
-            read_at: None,
-            search: None,
-            abandoned: Vec::new(),
-        }
+        let root = Folder::new(Vec::new(), None);
+        Self { origin, root, space: Space::new(origin), ..Self::default() }
     }
 
     pub(super) fn rows(&self, world: &World) -> Vec<Row> {
@@ -132,7 +119,7 @@ impl Keys {
                 // Select the parent.
                 if let Some(id) =
                     selected.map(|row| format!("folder {}", row.parent.escape_ascii()))
-                    && self.root.rows().iter().any(|row| row.id() == id)
+                    && self.root.rows().iter().any(|row| row.node.id() == id)
                 {
                     self.list.select(id);
                 }
@@ -166,8 +153,9 @@ impl Keys {
     /// Updates `marked` from the list's marks, while the marked rows are still loaded.
     fn remember_marks(&mut self) {
         self.marked.retain(|id, _| self.list.marks.contains(id));
-        let marked = self.root.rows().into_iter().filter(|row| self.list.marks.contains(&row.id()));
-        self.marked.extend(marked.filter_map(|row| Some((row.id(), row.node.selection()?))));
+        let marked =
+            self.root.rows().into_iter().filter(|row| self.list.marks.contains(&row.node.id()));
+        self.marked.extend(marked.filter_map(|row| Some((row.node.id(), row.node.selection()?))));
     }
 
     /// The selected row's key or prefix.
@@ -320,7 +308,7 @@ impl Screen for Keys {
                 let marked: Vec<&str> =
                     self.list.chosen(&rows).into_iter().map(|row| row.id.as_str()).collect();
                 let tree_rows = self.root.rows();
-                let keys = tree_rows.iter().filter(|row| marked.contains(&row.id().as_str()));
+                let keys = tree_rows.iter().filter(|row| marked.contains(&row.node.id().as_str()));
                 crate::export::copy_keys(keys.filter_map(|row| row.node.key()))
             }
             Action::Copy => match self.selection(world).as_ref().and_then(KeySelection::only) {
@@ -372,7 +360,7 @@ impl Screen for Keys {
         requests
     }
 
-    fn go_back(&mut self, _world: &mut World) -> bool {
+    fn go_back(&mut self) -> bool {
         match self.is_in_space {
             true => self.space.go_back() || std::mem::take(&mut self.is_in_space),
             false => self.stop_search() || self.end_search(),
@@ -445,12 +433,12 @@ impl Screen for Keys {
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         if self.is_in_space && !is_side_by_side(rect) {
-            return self.space.draw(true, world, buffer, rect);
+            return self.space.draw(world, buffer, rect);
         }
         let (tree, pane) = split(rect);
         self.draw_tree(world, buffer, tree);
         if self.is_in_space {
-            self.space.draw(true, world, buffer, pane);
+            self.space.draw(world, buffer, pane);
         } else {
             self.preview.draw(self.space.usage.as_ref(), world, buffer, pane);
         }

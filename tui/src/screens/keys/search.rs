@@ -6,7 +6,7 @@ use super::screen::{Keys, Marked};
 use super::tree::Folder;
 use crate::app::{Request, World};
 use crate::keymap::Action;
-use crate::query::{Query, Reply, Response, SearchEnd, reason};
+use crate::query::{Matches, Query, Reply, Response, SearchEnd, reason};
 use crate::style::{count, prefix_name, several};
 use crate::widgets::{Filter, List};
 
@@ -15,9 +15,8 @@ pub(super) struct Search {
     text: String,
     scope: Scope,
     state: State,
-    n_searched: u64,
-    n_total: u64,
-    n_hidden: u64,
+    /// The latest reply. Its entries are in the tree.
+    found: Matches,
     /// The tree to return to, with its selection and marks.
     tree: (Folder, List, Marked),
 }
@@ -65,15 +64,8 @@ impl Keys {
             Some(fault) => (State::Failed(fault.to_owned()), Vec::new()),
             None => (State::Running { query_id }, vec![request]),
         };
-        self.search = Some(Search {
-            text: text.to_owned(),
-            scope,
-            state,
-            n_searched: 0,
-            n_total: 0,
-            n_hidden: 0,
-            tree,
-        });
+        let found = Matches::default();
+        self.search = Some(Search { text: text.to_owned(), scope, state, found, tree });
         self.wants_last = false;
         requests
     }
@@ -128,8 +120,7 @@ impl Keys {
             _ if !matches!(search.state, State::Running { query_id: own } if own == query_id) => {}
             Ok(Reply::Matches(found)) => {
                 self.root.set_matches(&found.entries);
-                (search.n_searched, search.n_total) = (found.n_searched, found.n_total);
-                search.n_hidden = found.n_hidden;
+                search.found = Matches { entries: Vec::new(), ..*found };
                 search.state = found.end.map_or(State::Running { query_id }, State::Ended);
             }
             Ok(_) => {}
@@ -157,7 +148,8 @@ impl Search {
     pub fn summary(&self, matches: &Folder, world: &World) -> Line<'static> {
         let theme = &world.look.theme;
         let n_found = count(matches.count().unwrap_or(0));
-        let percent = (self.n_searched * 100).checked_div(self.n_total).unwrap_or(0).min(99);
+        let Matches { n_searched, n_total, n_hidden, .. } = self.found;
+        let percent = (n_searched * 100).checked_div(n_total).unwrap_or(0).min(99);
         let (text, style) = match &self.state {
             State::Running { .. } => {
                 (format!("{n_found} found so far, {percent}% searched"), theme.quiet)
@@ -170,7 +162,7 @@ impl Search {
                 )
             }
             State::Ended(SearchEnd::Complete) => {
-                (format!("{n_found} found among {}", several(self.n_searched, "key")), theme.quiet)
+                (format!("{n_found} found among {}", several(n_searched, "key")), theme.quiet)
             }
             State::Ended(SearchEnd::TooManyMatches) => {
                 (format!("only the first {n_found}; try a longer text"), theme.warning)
@@ -178,7 +170,7 @@ impl Search {
             State::Failed(error) => (format!("search failed: {error}"), theme.warning),
         };
         let scope = if self.scope == Scope::Names { "" } else { "in names and values   " };
-        let hidden = match self.n_hidden {
+        let hidden = match n_hidden {
             0 => String::new(),
             n => format!("; {} not searched", several(n, "hidden value")),
         };

@@ -164,10 +164,9 @@ impl Space {
         }
     }
 
-    pub fn draw(&self, has_focus: bool, world: &World, buffer: &mut Buffer, rect: Rect) {
+    pub fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
-        let mut area =
-            Panel::new("SPACE", look).focused(has_focus, look).around(look, buffer, rect);
+        let mut area = Panel::new("SPACE", look).focused(true, look).around(look, buffer, rect);
         area.message(1, &Line::styled(self.status(world), theme.text));
         let Some(usage) = &self.usage else { return };
         let mut summary: Vec<_> =
@@ -177,7 +176,7 @@ impl Space {
         summary.extend(notes.map(|line| Line::styled(format!("     {line}"), theme.warning)));
         summary.iter().for_each(|line| area.line(line));
         area.skip();
-        draw_table(self.columns(), &self.rows(world), &self.list, has_focus, look, &mut area, 0);
+        draw_table(self.columns(), &self.rows(world), &self.list, true, look, &mut area, 0);
     }
 }
 

@@ -32,7 +32,7 @@ pub struct Gap {
     pub error: Option<String>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Folder {
     pub prefix: Vec<u8>,
     pub n_keys: u64,
@@ -50,13 +50,6 @@ pub struct TreeRow<'a> {
     pub parent: &'a [u8],
     pub node: &'a Node,
     pub lock_role: Option<LockRole>,
-}
-
-impl TreeRow<'_> {
-    /// A stable ID for the selection.
-    pub fn id(&self) -> String {
-        self.node.id()
-    }
 }
 
 impl Folder {
@@ -255,6 +248,7 @@ impl Folder {
 }
 
 impl Node {
+    /// A stable ID for the selection.
     pub fn id(&self) -> String {
         match self {
             Self::Folder(folder) => format!("folder {}", folder.prefix.escape_ascii()),
@@ -380,7 +374,7 @@ mod tests {
         root.fill(2, Ok(vec![key("/b/1"), key("/b/2"), key("/b/3")]));
         assert_eq!((root.rows().len(), root.n_nodes()), (8, 9));
         root.evict_outside(&(3..4));
-        let ids: Vec<String> = root.rows().iter().map(TreeRow::id).collect();
+        let ids: Vec<String> = root.rows().iter().map(|row| row.node.id()).collect();
         assert_eq!(ids, ["gap /a/", "folder /b/", "gap /b/1", "key /b/2", "gap /b/3", "gap /c"]);
         assert_eq!(root.count(), Some(19));
         let (from, to) = (b"/c".into(), vec![0]);

@@ -183,7 +183,7 @@ impl Screen for LoadScreen {
         self.sample_if_due(world)
     }
 
-    fn go_back(&mut self, _world: &mut World) -> bool {
+    fn go_back(&mut self) -> bool {
         self.lists[self.focus as usize].go_back() || self.only.take().is_some()
     }
 

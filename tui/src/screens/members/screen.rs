@@ -155,7 +155,7 @@ impl Screen for Members {
         Vec::new()
     }
 
-    fn go_back(&mut self, _world: &mut World) -> bool {
+    fn go_back(&mut self) -> bool {
         std::mem::take(&mut self.is_in_findings)
     }
 
