@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use quorate_cluster::plan::REGISTRY;
 use quorate_keyspace::Selection;
-use quorate_keyspace::restore::{Action, LeasePolicy, Review, SkipReason};
+use quorate_keyspace::restore::{Action, LeasePolicy, Options, Review, SkipReason};
 use quorate_observe::ClusterId;
 
 use super::{KeyTransfer, PastState};
@@ -38,6 +38,14 @@ pub struct KeyRestore {
     pub delete_extra: bool,
     pub leases: LeasePolicy,
     pub allow_other_cluster: bool,
+}
+
+impl KeyRestore {
+    pub fn options(&self) -> Options {
+        let Self { overwrite, delete_extra, leases, .. } = *self;
+        let source_cluster = self.from.cluster().map(|id| id.0);
+        Options { overwrite, delete_extra, leases, source_cluster }
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

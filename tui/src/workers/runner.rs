@@ -65,24 +65,17 @@ impl Runner {
         let metrics_urls = self.metrics_urls.clone();
         let place = world.settings.place.clone();
         tokio::spawn(async move {
-            let failed = |reason: String| Progress::Stopped { step: 0, reason };
-            let client = match Client::connect(config).await {
-                Ok(client) => client,
-                Err(error) => {
-                    let _ = progress.send(failed(error.message())).await;
-                    return;
-                }
+            let record = async {
+                let client = Client::connect(config).await.map_err(|error| error.message())?;
+                let confirmed = plan.confirm().map_err(|error| error.to_string())?;
+                let runner =
+                    plan::Runner::new(&client).with_metrics_urls(metrics_urls).with_place(place);
+                let runner = if is_read_only { runner.read_only() } else { runner };
+                Ok(runner.run(confirmed, progress.clone(), stopped).await.0)
             };
-            let runner =
-                plan::Runner::new(&client).with_metrics_urls(metrics_urls).with_place(place);
-            let runner = if is_read_only { runner.read_only() } else { runner };
-            match plan.confirm() {
-                Ok(confirmed) => {
-                    sink.record(runner.run(confirmed, progress, stopped).await.0).await
-                }
-                Err(error) => {
-                    let _ = progress.send(failed(error.to_string())).await;
-                }
+            match record.await {
+                Ok(record) => sink.record(record).await,
+                Err(reason) => _ = progress.send(Progress::Stopped { step: 0, reason }).await,
             }
         });
     }

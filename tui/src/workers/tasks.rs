@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::app::Message;
+use crate::past::{Activity, PastReply};
 use crate::query::{Reply, Response};
 
 /// The minimum time between progress reports. Each one redraws the screen.
@@ -52,6 +53,21 @@ impl Replier {
     pub fn report(&self, reply: Reply) {
         let _ =
             self.answers.try_send(Message::Answer { query_id: self.query_id, reply: Ok(reply) });
+    }
+
+    /// Reports what a slow query about the past is doing.
+    pub fn phase(&self, text: impl Into<String>) {
+        self.report(Reply::Past(PastReply::Busy(Activity::new(text))));
+    }
+
+    /// Starts a phase whose progress can be counted.
+    pub fn scan(&self, what: &'static str) -> Progress {
+        self.phase(what);
+        let replier = self.clone();
+        throttled(move |unit, done, total| {
+            let activity = Activity::counting(what, unit, done, total);
+            replier.report(Reply::Past(PastReply::Busy(activity)));
+        })
     }
 }
 

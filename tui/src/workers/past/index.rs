@@ -12,13 +12,13 @@ use quorate_keyspace::diff::{Difference, compare};
 use quorate_keyspace::{
     Change, ChangeKind, Entry, Error, FileView, LiveView, Progress, Selection, View,
 };
+use tempfile::TempDir;
 
-use super::scratch::Scratch;
-use super::worker::Reporter;
 use crate::past::{Comparison, DifferenceKind, KeyDifference};
 use crate::query::{Deleted, Found, KeyValue, Query, Reply, Response};
 use crate::workers::prefix::{self, KeySource, in_range};
 use crate::workers::space::file_usage;
+use crate::workers::tasks::Replier;
 use crate::workers::{preview, search};
 
 /// How zip, gzip and zstd files start.
@@ -32,16 +32,17 @@ pub struct Index {
 
 impl Index {
     /// Opens a file or a stopped member's data directory, verifies it, and lists its keys. `scratch` is the temporary
-    /// directory for a download or an export. It is deleted as soon as the file is open.
-    pub async fn open(path: &Path, scratch: Scratch, reporter: &Reporter) -> Result<Self, String> {
-        reporter.phase(if path.is_dir() { "reading the member's data and log" } else { "opening" });
+    /// directory for a download or an export. It is deleted as soon as the file is open, which stays readable through
+    /// its handle. From then on, even a killed dashboard leaves no unencrypted data behind.
+    pub async fn open(path: &Path, scratch: TempDir, replier: &Replier) -> Result<Self, String> {
+        replier.phase(if path.is_dir() { "reading the member's data and log" } else { "opening" });
         let (path, dir) = (path.to_owned(), scratch.path().to_owned());
         let file = blocking(move || open(&path, &dir)).await?;
         drop(scratch);
-        reporter.phase("verifying the checksum");
+        replier.phase("verifying the checksum");
         let checked = file.clone();
         blocking(move || checked.verify().map_err(|error| error.with_hint())).await?;
-        let (all, progress) = (Selection::Prefix(Vec::new().into()), reporter.scan("reading keys"));
+        let (all, progress) = (Selection::Prefix(Vec::new().into()), replier.scan("reading keys"));
         let entries = View::File(file.clone()).entries(&all, &progress).await;
         Ok(Self { file, entries: entries.map_err(|error| error.with_hint())? })
     }
@@ -51,33 +52,33 @@ impl Index {
     }
 
     /// Answers a key query from the file.
-    pub async fn answer(&self, query: Query, reporter: &Reporter) -> Response {
+    pub async fn answer(&self, query: Query, replier: &Replier) -> Response {
         let reply = match query {
             Query::Folder { prefix, from, to, is_from_end } => {
                 let source = KeySource::Index(&self.entries);
                 Ok(Reply::Folder(prefix::folder(source, &prefix, from, to, is_from_end).await?))
             }
             Query::Search { prefix, text } => {
-                Ok(search::in_index(&self.entries, &prefix, &text, &reporter.0).await)
+                Ok(search::in_index(&self.entries, &prefix, &text, replier).await)
             }
             Query::SearchValues { prefix, text, hide } => {
                 let file = (self.view(), &self.entries[..]);
-                search::values_in_file(file, &prefix, &text, &hide, &reporter.0).await
+                search::values_in_file(file, &prefix, &text, &hide, replier).await
             }
             Query::Preview { key } => {
                 preview::wait_for_selection_to_rest().await;
-                self.value(&key, 0, reporter).await.map(Reply::Value)
+                self.value(&key, 0, replier).await.map(Reply::Value)
             }
             Query::PrefixSize { prefix } => {
                 preview::wait_for_selection_to_rest().await;
                 Ok(Reply::PrefixSize(preview::size_in_index(&self.entries, &prefix)))
             }
             Query::Value { key, revision } => {
-                self.value(&key, revision, reporter).await.map(Reply::Value)
+                self.value(&key, revision, replier).await.map(Reply::Value)
             }
-            Query::Deleted { key } => self.deleted(&key, reporter).await.map(Reply::Deleted),
+            Query::Deleted { key } => self.deleted(&key, replier).await.map(Reply::Deleted),
             Query::Usage { prefix } => {
-                let (file, replier) = (self.file.clone(), reporter.0.clone());
+                let (file, replier) = (self.file.clone(), replier.clone());
                 return blocking(move || file_usage(&file, prefix, &replier)).await;
             }
             _ => return Err("this needs a live cluster".into()),
@@ -85,14 +86,14 @@ impl Index {
         reply.map_err(|error| error.with_hint())
     }
 
-    async fn value(&self, key: &[u8], revision: i64, reporter: &Reporter) -> Result<Found, Error> {
+    async fn value(&self, key: &[u8], revision: i64, replier: &Replier) -> Result<Found, Error> {
         let view = self.view();
         let entry = if revision == 0 {
             let at = self.entries.binary_search_by(|entry| entry.key[..].cmp(key));
             at.ok().map(|at| self.entries[at].clone())
         } else {
             let selection = Selection::key(key.to_vec().into());
-            match view.at(revision)?.entries(&selection, &reporter.scan("searching")).await {
+            match view.at(revision)?.entries(&selection, &replier.scan("searching")).await {
                 Err(Error::Compacted(_)) => return Ok(Found::Compacted),
                 entries => entries?.pop(),
             }
@@ -110,18 +111,18 @@ impl Index {
         }))
     }
 
-    async fn deleted(&self, key: &[u8], reporter: &Reporter) -> Result<Option<Deleted>, Error> {
+    async fn deleted(&self, key: &[u8], replier: &Replier) -> Result<Option<Deleted>, Error> {
         let note_deletion = |last: &mut Option<i64>, change: Change<'_>| {
             if change.kind == ChangeKind::Deleted {
                 *last = Some(change.revision);
             }
         };
         let (selection, progress) =
-            (Selection::key(key.to_vec().into()), reporter.scan("searching"));
+            (Selection::key(key.to_vec().into()), replier.scan("searching"));
         let (last, _) =
             self.view().fold_changes(&selection, 0, &progress, None, note_deletion).await?;
         let Some(at) = last else { return Ok(None) };
-        Ok(match self.value(key, at - 1, reporter).await? {
+        Ok(match self.value(key, at - 1, replier).await? {
             Found::Value(value) => Some(Deleted { value, at, is_last: true }),
             Found::Nothing | Found::Compacted => None,
         })

@@ -4,7 +4,6 @@ mod export;
 mod index;
 mod leftovers;
 mod restore;
-mod scratch;
 mod worker;
 
 pub use restore::{PlannedWrites, execute};

@@ -9,14 +9,14 @@ use std::time::Duration;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, prefix_end};
 use quorate_cluster::plan::REGISTRY;
-use quorate_keyspace::restore::{self, Journal, Options, Outcome, Plan, Safeguards, Transfer};
-use quorate_keyspace::{Error, Progress, View};
+use quorate_keyspace::Error;
+use quorate_keyspace::restore::{self, Journal, Outcome, Plan, Safeguards, Transfer};
 use quorate_observe::ClusterId;
 use tokio::sync::watch;
 
 use super::leftovers::{Left, Leftovers};
 use crate::commands::quoted;
-use crate::past::{Activity, Impact, KeyRestore, KeySample, KeyTransfer, NOTHING_WRITTEN};
+use crate::past::{Activity, Impact, KeySample, KeyTransfer, NOTHING_WRITTEN};
 use crate::style::{count, printable_path, several};
 use crate::workers::tasks::throttled;
 
@@ -40,46 +40,6 @@ pub(super) enum Steps {
 }
 
 impl Steps {
-    pub(super) async fn of_keys(
-        restore: &KeyRestore,
-        source: View,
-        undo_file: PathBuf,
-        client: &Client,
-        progress: &Progress,
-    ) -> Result<Self, Error> {
-        let options = Options {
-            overwrite: restore.overwrite,
-            delete_extra: restore.delete_extra,
-            leases: restore.leases,
-            source_cluster: restore.from.cluster().map(|id| id.0),
-        };
-        let (source, selection) = (source.at(restore.revision)?, restore.selection.to_selection());
-        let plan = Plan::new(&source, client, &selection, options, progress).await?;
-        Ok(Self::New { plan: Box::new(plan), undo_file })
-    }
-
-    pub(super) async fn of_transfer(
-        keys: &KeyTransfer,
-        undo_file: PathBuf,
-        client: &Client,
-        progress: &Progress,
-    ) -> Result<Self, Error> {
-        let plan = Plan::transfer(&keys.transfer, client, &keys.selection.to_selection(), progress)
-            .await?;
-        Ok(Self::New { plan: Box::new(plan), undo_file })
-    }
-
-    /// Plans the reversal of the restore whose undo file is `undone`. The reversal saves a new undo file, `undo_file`.
-    pub(super) async fn of_undo(
-        undone: &Path,
-        undo_file: PathBuf,
-        client: &Client,
-        progress: &Progress,
-    ) -> Result<Self, Error> {
-        let plan = Plan::undo(Journal::open(undone)?, client, progress).await?;
-        Ok(Self::New { plan: Box::new(plan), undo_file })
-    }
-
     /// Adds what only the plan of a deletion, copy or rename shows.
     pub(super) async fn describe_transfer(
         &self,

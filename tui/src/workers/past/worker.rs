@@ -7,12 +7,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_client::{Client, Config};
 use quorate_cluster::backups::{BackupReader, BackupStore, ReadError, StateChoice};
+use quorate_files::private_temp_dir;
 use quorate_host::installation::api_server_encryption_file;
-use quorate_keyspace::restore::{Journal, Safeguards};
-use quorate_keyspace::{LiveView, Progress, View};
+use quorate_keyspace::restore::{Journal, Plan, Safeguards};
+use quorate_keyspace::{LiveView, View};
 use quorate_kubernetes::EncryptionConfig;
 use quorate_observe::ClusterId;
 use quorate_observe::agent_json::Fetched;
+use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use super::PlannedWrites;
@@ -20,15 +22,12 @@ use super::export;
 use super::index::Index;
 use super::leftovers::Leftovers;
 use super::restore::Steps;
-use super::scratch::Scratch;
 use crate::app::Message;
-use crate::past::{
-    Activity, Agent, Export, Impact, PastQuery, PastReply, PastState, Restore, Source,
-};
+use crate::past::{Agent, Export, Impact, PastQuery, PastReply, PastState, Restore, Source};
 use crate::query::{Reply, Response};
 use crate::style::{bytes, printable};
 use crate::workers::source::SCAN_TIMEOUT;
-use crate::workers::tasks::{REPORT_EVERY, Replier, Tasks, throttled};
+use crate::workers::tasks::{REPORT_EVERY, Replier, Tasks};
 
 /// An open file or a planned restore, which one query creates and later queries use.
 enum Resource {
@@ -88,15 +87,14 @@ impl PastWorker {
             self.resources.lock().insert(query_id, None);
         }
         let task = Task {
-            query_id,
             config: self.config.clone().map(|config| Config { endpoints, ..config }),
             reader: Arc::clone(&self.reader),
             resources: self.resources.clone(),
-            reporter: Reporter(Replier { query_id, answers: self.answers.clone() }),
+            replier: Replier { query_id, answers: self.answers.clone() },
         };
         self.tasks.spawn(query_id, async move {
             let reply = Box::pin(task.answer(query)).await;
-            task.reporter.0.send(reply).await;
+            task.replier.send(reply).await;
         });
     }
 
@@ -118,35 +116,11 @@ impl PastWorker {
     }
 }
 
-/// Reports what a slow query is doing.
-#[derive(Clone)]
-pub(super) struct Reporter(pub Replier);
-
-impl Reporter {
-    pub fn phase(&self, text: impl Into<String>) {
-        self.send(Activity::new(text));
-    }
-
-    /// Starts a phase whose progress can be counted.
-    pub fn scan(&self, what: &'static str) -> Progress {
-        self.phase(what);
-        let reporter = self.clone();
-        throttled(move |unit, done, total| {
-            reporter.send(Activity::counting(what, unit, done, total))
-        })
-    }
-
-    fn send(&self, activity: Activity) {
-        self.0.report(Reply::Past(PastReply::Busy(activity)));
-    }
-}
-
 struct Task {
-    query_id: u64,
     config: Option<Config>,
     reader: Arc<dyn BackupReader>,
     resources: Resources,
-    reporter: Reporter,
+    replier: Replier,
 }
 
 impl Task {
@@ -158,7 +132,7 @@ impl Task {
             },
             PastQuery::Fetch { agent, state } => self.fetch(agent, &state).await?,
             PastQuery::OpenFile(path) => {
-                let index = Index::open(&path, Scratch::new()?, &self.reporter).await?;
+                let index = Index::open(&path, scratch()?, &self.replier).await?;
                 let path = absolute(&path)?;
                 let source = match index.file.cluster_id() {
                     cluster if index.file.is_key_file() => {
@@ -170,19 +144,19 @@ impl Task {
                 self.register_index(index, source, &[])
             }
             PastQuery::Read { state: opened_by, query } => {
-                return self.resources.index(opened_by)?.answer(query, &self.reporter).await;
+                return self.resources.index(opened_by)?.answer(query, &self.replier).await;
             }
             PastQuery::Compare { state: opened_by, prefix } => {
                 let (index, client) = (self.resources.index(opened_by)?, self.connect().await?);
                 let client = client.with_timeout(Some(SCAN_TIMEOUT));
-                let progress = self.reporter.scan("reading the live cluster");
+                let progress = self.replier.scan("reading the live cluster");
                 PastReply::Compared(Arc::new(index.compare(prefix, &client, &progress).await?))
             }
             PastQuery::Export(export) => PastReply::Exported(self.export(&export).await?),
             PastQuery::Plan { restore, undo_file, safeguards } => {
                 let (writes, impact) =
                     self.plan(&restore, absolute(&undo_file)?, safeguards).await?;
-                self.resources.fill_slot(self.query_id, Resource::Writes(Box::new(writes)));
+                self.resources.fill_slot(self.replier.query_id, Resource::Writes(Box::new(writes)));
                 PastReply::Planned(Box::new(impact))
             }
         };
@@ -195,7 +169,7 @@ impl Task {
     }
 
     async fn export(&self, export: &Export) -> Result<String, String> {
-        let progress = self.reporter.scan("exporting");
+        let progress = self.replier.scan("exporting");
         let view = if let Some(opened_by) = export.state {
             self.resources.index(opened_by)?.view()
         } else {
@@ -216,13 +190,13 @@ impl Task {
 
     async fn fetch(&self, agent: Agent, state: &StateChoice) -> Result<PastReply, String> {
         let store = self.store(&agent)?;
-        let scratch = Scratch::new()?;
+        let scratch = scratch()?;
         let file = scratch.path().join("snapshot.db");
         // A child process reports no progress, so the size of the files stands in for it.
         let report_size = async {
             loop {
                 tokio::time::sleep(REPORT_EVERY).await;
-                self.reporter.phase(match scratch.bytes() {
+                self.replier.phase(match bytes_under(scratch.path()) {
                     0 => "reading the store".to_owned(),
                     size => format!("downloading and verifying: {} on disk", bytes(size)),
                 });
@@ -236,14 +210,14 @@ impl Task {
             Ok(fetched) => fetched,
             Err(error) => return store_failure(error),
         };
-        let index = Index::open(&file, scratch, &self.reporter).await?;
+        let index = Index::open(&file, scratch, &self.replier).await?;
         let Fetched { id: backup, timeline, as_of, may_be_outdated, warnings, .. } = fetched;
         let source = Source::Store { agent, backup, timeline, as_of, may_be_outdated };
         Ok(self.register_index(index, source, &warnings))
     }
 
     fn register_index(&self, index: Index, source: Source, warnings: &[String]) -> PastReply {
-        let (query_id, revision) = (self.query_id, index.file.revision());
+        let (query_id, revision) = (self.replier.query_id, index.file.revision());
         let warnings = warnings.iter().chain(index.file.warnings());
         let warnings = warnings.map(|warning| printable(warning.as_bytes())).collect();
         self.resources.fill_slot(query_id, Resource::Index(Arc::new(index)));
@@ -256,22 +230,29 @@ impl Task {
         undo_file: PathBuf,
         mut safeguards: Safeguards,
     ) -> Result<(PlannedWrites, Impact), String> {
-        let (client, progress) = (self.connect().await?, self.reporter.scan("reading keys"));
+        let (client, progress) = (self.connect().await?, self.replier.scan("reading keys"));
         // The dashboard may have been given an older file, to display an earlier state.
         if let Some(path) = api_server_encryption_file(&client.endpoints())
             && let Ok(current) = EncryptionConfig::load(Some(path.as_path()))
         {
             safeguards.encryption = current;
         }
+        let new = |plan: Plan| Steps::New { plan: Box::new(plan), undo_file };
         let steps = match restore {
             Restore::Keys(restore) => {
                 let source = self.resources.index(restore.from.query_id)?.view();
-                Steps::of_keys(restore, source, undo_file, &client, &progress).await
+                let source = source.at(restore.revision).map_err(|error| error.with_hint())?;
+                let selection = restore.selection.to_selection();
+                Plan::new(&source, &client, &selection, restore.options(), &progress).await.map(new)
             }
             Restore::Transfer(keys) => {
-                Steps::of_transfer(keys, undo_file, &client, &progress).await
+                let selection = keys.selection.to_selection();
+                Plan::transfer(&keys.transfer, &client, &selection, &progress).await.map(new)
             }
-            Restore::Undo(file) => Steps::of_undo(file, undo_file, &client, &progress).await,
+            Restore::Undo(file) => {
+                let undone = Journal::open(file).map_err(|error| error.with_hint())?;
+                Plan::undo(undone, &client, &progress).await.map(new)
+            }
             Restore::Resume(file) => Journal::open(&absolute(file)?).map(Steps::Saved),
         };
         let mut steps = steps.map_err(|error| error.with_hint())?;
@@ -294,6 +275,21 @@ fn store_failure(error: ReadError) -> Result<PastReply, String> {
         ReadError::Failed(_) => Err(text),
         _ => Ok(PastReply::NoStore(text)),
     }
+}
+
+/// A private directory for a downloaded snapshot or the export of a stopped member.
+fn scratch() -> Result<TempDir, String> {
+    private_temp_dir("quorate-tui-", &std::env::temp_dir()).map_err(|error| {
+        format!("cannot create a temporary directory: {error}. Set TMPDIR to a writable one.")
+    })
+}
+
+fn bytes_under(dir: &Path) -> u64 {
+    let size = |entry: std::fs::DirEntry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => bytes_under(&entry.path()),
+        metadata => metadata.map_or(0, |metadata| metadata.len()),
+    };
+    std::fs::read_dir(dir).into_iter().flatten().flatten().map(size).sum()
 }
 
 fn absolute(path: &Path) -> Result<PathBuf, String> {
