@@ -1,10 +1,10 @@
 //! Parses a line for `kubectl quorate`, which must know what a command needs before it looks for the cluster.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
 
 use clap::{ArgMatches, FromArgMatches};
-use kubectl_quorate::{AgentRequest, Request, Usage};
+use kubectl_quorate::{Request, TypedFlags, Usage};
+use quorate_advice::Flag;
 use quorate_backup_agent::cli as agent;
 use quorate_context::connection::ConnectionFlags;
 use quorate_context::{Result, Ui};
@@ -13,9 +13,6 @@ use quorate_ctl::Access;
 use crate::doctor;
 use crate::line::Line;
 use crate::tree::{Command, Family};
-
-/// Both name keys that are best kept outside the cluster.
-const COPIED_FILES: [&str; 2] = ["--identity-file", "--encryption-config"];
 
 pub fn describe(tree: &clap::Command, words: Vec<OsString>, ui: &Ui) -> Result<Request> {
     let line = Line::new(tree, words)?;
@@ -37,7 +34,7 @@ fn parse(tree: &clap::Command, line: &Line, ui: &Ui) -> Result<Request> {
         }
     };
     let mut request = if line.family == Family::Agent {
-        of_agent(&matches)
+        of_agent(tree, &matches)
     } else {
         of_command(&Command::from_arg_matches(&matches).map_err(invalid)?)
     };
@@ -68,24 +65,12 @@ fn of_command(command: &Command) -> Request {
     }
 }
 
-/// There is no typed command yet, because required settings such as the store are in the agent's pod.
-fn of_agent(matches: &ArgMatches) -> Request {
-    let levels = std::iter::successors(matches.subcommand(), |(_, below)| below.subcommand());
-    let Some((name, given)) = levels.last() else { return Request::default() };
-    let is_set = |id: &str| matches!(given.try_get_one::<bool>(id), Ok(Some(true)));
-    let path = |id: &str| given.try_get_one::<PathBuf>(id).ok().flatten().cloned();
-    let agent = AgentRequest {
-        skips_questions: is_set("yes"),
-        is_dry_run: is_set("dry_run"),
-        selects_objects: given.try_contains_id("namespace").unwrap_or_default(),
-        has_local_source: path("from_file").or(path("from_data_dir")).is_some(),
-        earlier_undo_file: path("undo").or(path("resume")),
-        new_undo_file: path("undo_file"),
-        copied_files: &COPIED_FILES,
-    };
+fn of_agent(tree: &clap::Command, matches: &ArgMatches) -> Request {
+    let flags = TypedFlags::of(tree, matches);
+    let below = matches.subcommand().and_then(|(_, given)| given.subcommand_name());
     // The other commands that change data show a plan first.
-    let is_harmless = !agent.skips_questions && !matches!(name, "pin" | "unpin");
-    Request { is_harmless, agent, ..Request::default() }
+    let is_harmless = !flags.has(Flag::Yes) && !matches!(below, Some("pin" | "unpin"));
+    Request { is_harmless, flags, ..Request::default() }
 }
 
 #[cfg(test)]
@@ -177,19 +162,27 @@ mod tests {
 
     #[test]
     fn the_agents_flags_are_found() {
-        let agent = |line: &str| request(line).unwrap().agent;
-        assert!(agent("backup setup --dry-run").is_dry_run);
-        assert!(agent("backup get /a --from-file f").has_local_source);
-        assert!(agent("history --from-data-dir d").has_local_source);
-        assert_eq!(agent("restore-keys --undo f").earlier_undo_file, Some("f".into()));
-        assert_eq!(agent("restore-keys --resume f").earlier_undo_file, Some("f".into()));
-        assert_eq!(agent("restore-keys /a --undo-file f").new_undo_file, Some("f".into()));
+        let flags = |line: &str| request(line).unwrap().flags;
+        for (line, flag, values) in [
+            ("backup setup --dry-run", Flag::DryRun, &[][..]),
+            ("backup get /a --from-file f", Flag::FromFile, &["f"]),
+            ("history --from-data-dir d", Flag::FromDataDir, &["d"]),
+            ("restore-keys --undo f", Flag::Undo, &["f"]),
+            ("restore-keys --resume f", Flag::Resume, &["f"]),
+            ("restore-keys /a --undo-file f", Flag::UndoFile, &["f"]),
+            ("recover -y", Flag::Yes, &[]),
+            ("recover --leave-out db-1,db-2", Flag::LeaveOut, &["db-1", "db-2"]),
+        ] {
+            assert!(flags(line).has(flag), "{line}");
+            assert_eq!(flags(line).values(flag), values, "{line}");
+        }
         for command in ["history", "restore-keys", "backup keys", "backup diff", "backup export"] {
-            assert!(agent(&format!("{command} -n shop")).selects_objects, "{command}");
+            assert!(flags(&format!("{command} -n shop")).has(Flag::Namespace), "{command}");
         }
-        for flag in COPIED_FILES {
-            assert!(!agent(&format!("history {flag} f")).selects_objects);
+        for flag in [Flag::IdentityFile, Flag::EncryptionConfig] {
+            assert!(!flags(&format!("history {flag} f")).has(Flag::Namespace));
         }
+        assert!(!flags("recover").has(Flag::Wait), "a default is not typed");
     }
 
     #[test]

@@ -5,6 +5,7 @@
 use std::ffi::OsString;
 
 use clap::{Arg, Command};
+use quorate_advice::Flag;
 use quorate_context::{Error, Result, Ui};
 
 use crate::discovery::Selection;
@@ -154,7 +155,7 @@ impl Arguments {
         self.wants_version |= name == "--version";
         match name {
             "-n" | "--namespace" if is_defined => {
-                self.tool.extend(["--namespace".into(), value()?.into()]);
+                self.tool.extend([Flag::Namespace.to_string().into(), value()?.into()]);
             }
             "-n" | "--namespace" => self.kubectl.namespace = Some(value()?),
             "-A" | "--all-namespaces" => self.selection.all_namespaces = attached != Some("false"),
@@ -162,13 +163,15 @@ impl Arguments {
             "-l" | "--selector" => self.selection.selector = Some(value()?),
             "--image" => self.image = Some(value()?),
             "-s" => self.kubectl.flags.push(format!("--server={}", value()?)),
-            "--user" if is_early => match format!("--user={}", value()?) {
+            "--user" if is_early => {
+                let user = value()?;
                 // NAME:PASSWORD is for etcd, but EKS names its kubeconfig users by their ARN.
-                flag if flag.contains(':') && !flag.contains("=arn:") => {
-                    self.tool.push(flag.into())
+                if user.contains(':') && !user.starts_with("arn:") {
+                    self.tool.push(format!("{}={user}", Flag::User).into());
+                } else {
+                    self.kubectl.flags.push(format!("{name}={user}"));
                 }
-                flag => self.kubectl.flags.push(flag),
-            },
+            }
             "--insecure-skip-tls-verify" if is_early => self.kubectl.flags.push(word.to_owned()),
             _ if is_among(KUBECTL_SWITCHES, name) => self.kubectl.flags.push(word.to_owned()),
             _ if is_among(KUBECTL_FLAGS, name) || (name == "--cluster" && is_early) => {
@@ -182,6 +185,11 @@ impl Arguments {
     /// The tool's command and those below it, such as `backup` and `now`.
     pub fn names(&self) -> Vec<&str> {
         self.names.iter().map(String::as_str).collect()
+    }
+
+    /// The innermost command, such as `now`.
+    pub fn last_name(&self) -> &str {
+        self.names.last().map_or(DASHBOARD, String::as_str)
     }
 
     /// The words after `quorate`.

@@ -14,7 +14,7 @@ use tokio::process::Command;
 const LOGIN_AFTER: Duration = Duration::from_secs(2);
 
 /// Marks a denied request, as `EX_NOPERM` of `sysexits.h` does. The plugin exits with its usual code all the same.
-const FORBIDDEN: u8 = 77;
+pub const FORBIDDEN: u8 = 77;
 
 #[derive(Clone, Debug, Default)]
 pub struct Kubectl {

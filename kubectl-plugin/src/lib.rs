@@ -39,11 +39,11 @@ use std::process::ExitCode;
 use quorate_advice::{Needs, Place};
 use quorate_context::{Error, Result, Ui};
 
-use agent::AgentCommand;
 pub use arguments::Arguments;
 use arguments::DASHBOARD;
+use kubectl::FORBIDDEN;
 use process::Signals;
-pub use request::{AgentRequest, Request, Usage};
+pub use request::{Request, TypedFlags, Usage};
 use session::Session;
 
 /// The exit code for an error in `doctor` or `--check`, which use 1 and 2 for their verdicts.
@@ -63,53 +63,54 @@ pub async fn run(tree: &clap::Command, words: Vec<OsString>, describe: Describe)
     // An early exit would leave tunnels and temporary pods behind.
     ui.survive_closed_stdout();
     let outcome = Box::pin(execute(tree, &mut arguments, describe)).await;
-    let code = if arguments.request.gives_verdict { UNKNOWN } else { 1 };
-    let outcome = outcome.and_then(|code| ui.check_output().map(|()| code));
-    outcome.unwrap_or_else(|error| ui.report(&error.with_code(code), &Place::default()))
+    let with_exit_code = |error: Error| match error.code {
+        // A command has printed its own error, and this is its exit code.
+        _ if error.message.is_empty() => error,
+        _ if arguments.request.gives_verdict => error.with_code(UNKNOWN),
+        FORBIDDEN => error.with_code(1),
+        _ => error,
+    };
+    ui.finish(outcome.map_err(with_exit_code), &Place::default())
 }
 
 async fn execute(
     tree: &clap::Command,
     arguments: &mut Arguments,
     describe: Describe,
-) -> Result<ExitCode> {
+) -> Result<()> {
     let ui = arguments.ui().clone();
     let needs = Needs::of(&arguments.names());
     let command = arguments.names()[0].to_owned();
-    match command.as_str() {
-        name if (name == DASHBOARD || needs.is_none()) && arguments.wants_help => {
-            ui.write(include_str!("help.txt"));
-            return Ok(ExitCode::SUCCESS);
-        }
-        DASHBOARD if arguments.wants_version => {
-            ui.print(format!("kubectl-quorate {}", quorate_version::FULL));
-            return Ok(ExitCode::SUCCESS);
-        }
-        _ if needs.is_none() => return Err(agent::unknown_command(arguments)),
-        "recover" => return recover::run(arguments).await,
-        name if needs == Some(Needs::Host) => {
-            let place = if name == "demo" { "" } else { " with sudo on the member's node" };
-            let error = Error::failed(format!("`{name}` does not work through kubectl"));
-            return Err(error.hint(format!("run `quorate {name}`{place}")));
-        }
-        _ => {}
+    if arguments.wants_help && (command == DASHBOARD || needs.is_none()) {
+        ui.write(include_str!("help.txt"));
+        return Ok(());
     }
-    match describe(tree, arguments.words(), &ui) {
-        Ok(request) => arguments.request = request,
-        Err(error) => {
-            if needs == Some(Needs::Setup) && arguments.wants_help {
-                ui.print("\nWith kubectl quorate, --image IMAGE names the agent's image.");
-            }
-            return Ok(ui.report(&error, &Place::default()));
-        }
+    if arguments.wants_version && command == DASHBOARD {
+        ui.print(format!("kubectl-quorate {}", quorate_version::FULL));
+        return Ok(());
     }
-    match AgentCommand::of(arguments) {
-        Some(command) => command.run().await,
-        None => run_tool(arguments).await,
+    let needs = needs.ok_or_else(|| agent::unknown_command(arguments))?;
+    if command == recover::NAME {
+        arguments.request = describe(&recover::for_release(tree), arguments.words(), &ui)?;
+        return recover::run(arguments).await;
     }
+    if needs == Needs::Host {
+        let place = if command == "demo" { "" } else { " with sudo on the member's node" };
+        let error = Error::failed(format!("`{command}` does not work through kubectl"));
+        return Err(error.hint(format!("run `quorate {command}`{place}")));
+    }
+    let request = describe(tree, arguments.words(), &ui);
+    if request.is_err() && needs == Needs::Setup && arguments.wants_help {
+        ui.print("\nWith kubectl quorate, --image IMAGE names the agent's image.");
+    }
+    arguments.request = request?;
+    if needs == Needs::Cluster {
+        return run_tool(arguments).await;
+    }
+    Signals::catch()?.interruptible(Box::pin(agent::run(arguments, needs))).await
 }
 
-async fn run_tool(arguments: &Arguments) -> Result<ExitCode> {
+async fn run_tool(arguments: &Arguments) -> Result<()> {
     let mut signals = Signals::catch()?;
     let request = &arguments.request;
     if request.usage == Usage::Offline {

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
-use std::process::{Child, ExitCode, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 
 use quorate_advice::{WORKLOAD_VARIABLE, Workload, own_command};
 use quorate_context::{Error, Result};
@@ -57,7 +57,7 @@ impl Signals {
     }
 
     /// Passes signals on and waits, because the tool may need the tunnels to release a lock.
-    pub async fn run(&mut self, tool: &mut Command, group: Option<&Group>) -> Result<ExitCode> {
+    pub async fn run(&mut self, tool: &mut Command, group: Option<&Group>) -> Result<()> {
         let mut child = tool.spawn().map_err(|error| cannot_run(tool, &error))?;
         let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         group.inspect(|group| group.set_tool(child.id()));
@@ -72,14 +72,17 @@ impl Signals {
             }
         };
         group.inspect(|group| group.set_tool(None));
-        Ok(exit_code(status))
+        outcome(status)
     }
 }
 
-/// As a shell reports it.
-pub fn exit_code(status: ExitStatus) -> ExitCode {
+/// A tool that fails has printed the cause, so the error has only its exit code, as a shell reports it.
+pub fn outcome(status: ExitStatus) -> Result<()> {
+    if status.success() {
+        return Ok(());
+    }
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
-    code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from)
+    Err(Error::silent(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)))
 }
 
 fn is_in_foreground() -> bool {

@@ -1,7 +1,12 @@
 //! What the plugin must know about a line of `quorate`. The command tree parses the line, and fills this in.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::Path;
 
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Command};
+use quorate_advice::Flag;
 use quorate_context::connection::ConnectionFlags;
 
 #[derive(Debug, Default)]
@@ -15,7 +20,8 @@ pub struct Request {
     pub gives_verdict: bool,
     /// Whether the line may name an address outside the cluster.
     pub dials_outside: bool,
-    pub agent: AgentRequest,
+    /// Only for backups and recovery.
+    pub flags: TypedFlags,
 }
 
 /// How a command uses the tunnels.
@@ -31,18 +37,46 @@ pub enum Usage {
     Snapshot,
 }
 
-/// Only for `history`, `restore-keys` and the commands under `backup`.
+/// The flags that the operator has typed, with their values. A switch has none.
+///
+/// There is no typed command yet, because required settings such as the store are in the agent's pod.
 #[derive(Debug, Default)]
-pub struct AgentRequest {
-    pub skips_questions: bool,
-    pub is_dry_run: bool,
-    /// Whether it names a Kubernetes namespace.
-    pub selects_objects: bool,
-    /// Whether it reads a snapshot or a data directory, and not the store.
-    pub has_local_source: bool,
-    /// The undo file that it reverts or resumes.
-    pub earlier_undo_file: Option<PathBuf>,
-    pub new_undo_file: Option<PathBuf>,
-    /// The flags, with their dashes, whose files are copied into the pod's memory.
-    pub copied_files: &'static [&'static str],
+pub struct TypedFlags(pub(crate) BTreeMap<String, Vec<OsString>>);
+
+impl TypedFlags {
+    pub fn of(mut command: &Command, mut matches: &ArgMatches) -> Self {
+        let mut flags = BTreeMap::new();
+        while let Some((name, given)) = matches.subcommand()
+            && let Some(below) = command.find_subcommand(name)
+        {
+            for arg in below.get_arguments() {
+                let id = arg.get_id().as_str();
+                if let Some(long) = arg.get_long()
+                    && given.value_source(id) == Some(ValueSource::CommandLine)
+                {
+                    let values = flags.entry(format!("--{long}")).or_insert_with(Vec::new);
+                    if arg.get_action().takes_values() {
+                        *values =
+                            given.get_raw(id).into_iter().flatten().map(OsString::from).collect();
+                    }
+                }
+            }
+            command = below;
+            matches = given;
+        }
+        Self(flags)
+    }
+
+    pub fn has(&self, flag: Flag) -> bool {
+        self.0.contains_key(&flag.to_string())
+    }
+
+    pub fn values(&self, flag: Flag) -> Vec<String> {
+        let values = self.0.get(&flag.to_string()).into_iter().flatten();
+        values.map(|value| value.to_string_lossy().into_owned()).collect()
+    }
+
+    pub fn path(&self, flag: Flag) -> Option<&Path> {
+        self.0.get(&flag.to_string())?.last().map(Path::new)
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::process::Stdio;
 
+use quorate_advice::Flag;
 use quorate_context::{Error, Result};
 use serde_json::Value;
 use tokio::process::Command;
@@ -35,7 +36,7 @@ pub async fn most_recent(session: &Session, arguments: &Arguments) -> Result<Str
 /// Runs the tool and parses its JSON output. A non-empty list is accepted even after a failure,
 /// because `endpoint status` fails if any member is down, but still lists the others.
 async fn json(tool: &mut Command) -> Result<Value> {
-    tool.env_remove("ETCDCTL_WRITE_OUT").env_remove("QUORATECTL_WRITE_OUT").arg("--write-out=json");
+    tool.arg(format!("{}=json", Flag::WriteOut));
     let output =
         tool.stdin(Stdio::null()).output().await.map_err(|error| cannot_run(tool, &error))?;
     match serde_json::from_slice::<Value>(&output.stdout) {

@@ -29,6 +29,16 @@ fn each_file_name_is_its_tool() {
     }
 }
 
+#[test]
+fn the_plugin_recovers_only_with_the_flags_for_a_release() {
+    let help = run("kubectl-quorate recover --help").ok();
+    assert!(help.contains("--leave-out <POD>") && !help.contains("--data-dir"), "{help}");
+    for flags in ["--data-dir d", "--others-are-off", "--store /s", "--undo --revision 2"] {
+        let printed = run(&format!("kubectl-quorate recover {flags}"));
+        assert_eq!(printed.code, Some(2), "{printed:#?}");
+    }
+}
+
 /// The file has no tool beside it, and no `PATH`.
 #[test]
 fn one_renamed_file_is_every_tool() {

@@ -1,108 +1,84 @@
-//! Recognises `history`, `restore-keys` and the commands under `backup`, and runs them.
+//! Runs `history`, `restore-keys` and the commands under `backup`, each in its place.
 
-use std::process::ExitCode;
+use std::path::Path;
 
 use quorate_advice::text::printable;
-use quorate_advice::{Needs, Place};
+use quorate_advice::{Flag, Needs, Place};
 use quorate_context::{Error, Result};
 
-use super::session::Agent;
+use super::session::{Agent, Site};
 use crate::arguments::Arguments;
 use crate::discovery::{self, Cluster, Selection};
 use crate::kubectl::is_forbidden;
 use crate::pod::Pod;
-use crate::process::Signals;
+use crate::request::TypedFlags;
 use crate::session::Session;
 use crate::setup;
 
-pub struct AgentCommand<'a> {
-    arguments: &'a Arguments,
-    /// As the operator has typed it, without `backup`.
-    name: &'a str,
-    needs: Needs,
+pub async fn run(arguments: &Arguments, needs: Needs) -> Result<()> {
+    let name = arguments.last_name();
+    if needs == Needs::LocalFiles {
+        let command = Place::detect().in_shell().command(&["backup", name]);
+        let what = format!("`backup {name}` works on local files, so it does not run in a pod");
+        return Err(Error::failed(what).hint(format!("run `{command}` with --store")));
+    }
+    let cluster = select(arguments, needs).await?;
+    if name == "export" {
+        // The agent in its pod sees only a pipe.
+        quorate_files::protect_stdout().map_err(|error| {
+            Error::failed(format!("cannot make the output file private: {error}"))
+                .hint("run `umask 077` and redirect to a new file, or use a pipe")
+        })?;
+    }
+    if needs == Needs::Setup {
+        return Box::pin(setup::run(arguments, &cluster)).await;
+    }
+    Box::pin(run_in(arguments, &cluster, needs)).await
 }
 
-impl<'a> AgentCommand<'a> {
-    /// `None` for another command.
-    pub fn of(arguments: &'a Arguments) -> Option<Self> {
-        let names = arguments.names();
-        let needs =
-            Needs::of(&names).filter(|needs| !matches!(needs, Needs::Cluster | Needs::Host))?;
-        Some(Self { arguments, name: names.last().copied()?, needs })
-    }
-
-    pub async fn run(&self) -> Result<ExitCode> {
-        let words = self.arguments.words();
-        let words = Vec::from_iter(words.iter().map(|word| word.to_string_lossy().into_owned()));
-        let mut signals = Signals::catch()?;
-        if self.needs == Needs::LocalFiles {
-            let command = Place::detect().in_shell().command(&["backup", self.name]);
-            let what =
-                format!("`backup {}` works on local files, so it does not run in a pod", self.name);
-            return Err(Error::failed(what).hint(format!("run `{command}` with --store")));
+async fn run_in(arguments: &Arguments, cluster: &Cluster, needs: Needs) -> Result<()> {
+    let needs_store = needs != Needs::History;
+    match &cluster.backup_agent {
+        _ if reads_local_file(&arguments.request.flags) => {}
+        Some(pod) if pod.is_running() => {
+            return Agent::new(arguments, cluster, Site::Pod(pod)).run().await;
         }
-        let cluster = signals.interruptible(self.select()).await?;
-        if self.name == "export" {
-            // The agent in its pod sees only a pipe.
-            quorate_files::protect_stdout().map_err(|error| {
-                Error::failed(format!("cannot make the output file private: {error}"))
-                    .hint("run `umask 077` and redirect to a new file, or use a pipe")
-            })?;
-        }
-        if self.needs == Needs::Setup {
-            return signals
-                .interruptible(Box::pin(setup::run(self.arguments, &cluster, &words)))
-                .await;
-        }
-        signals.interruptible(Box::pin(self.run_in(&cluster, words))).await
-    }
-
-    async fn run_in(&self, cluster: &Cluster, words: Vec<String>) -> Result<ExitCode> {
-        let needs_store = self.needs != Needs::History;
-        match &cluster.backup_agent {
-            _ if self.reads_local_file() => {}
-            Some(pod) if pod.is_running() => {
-                return Agent::in_pod(self.arguments, cluster, pod).run(words).await;
+        Some(pod) => {
+            let error = not_running(arguments, cluster, pod).await;
+            if needs_store {
+                return Err(error);
             }
-            Some(pod) => {
-                let error = not_running(self.arguments, cluster, pod).await;
-                if needs_store {
-                    return Err(error);
-                }
-                self.arguments.ui().warn(format!("the backups are not read, because {error}"));
-            }
-            None if needs_store => return Err(no_agent(self.arguments, cluster)),
-            None => {}
+            arguments.ui().warn(format!("the backups are not read, because {error}"));
         }
-        let tunnels = Box::pin(Session::open(cluster, self.arguments)).await?;
-        Agent::here(self.arguments, cluster, &tunnels).run(words).await
+        None if needs_store => return Err(no_agent(arguments, cluster)),
+        None => {}
     }
+    let tunnels = Box::pin(Session::open(cluster, arguments)).await?;
+    Agent::new(arguments, cluster, Site::Here(&tunnels)).run().await
+}
 
-    /// An undo file that is not on this computer may be in the pod, where the image of 0.4.0 keeps it.
-    fn reads_local_file(&self) -> bool {
-        let request = &self.arguments.request.agent;
-        request.has_local_source
-            || request.earlier_undo_file.as_ref().is_some_and(|file| file.is_file())
-    }
+/// An undo file that is not on this computer may be in the pod, where the image of 0.4.0 keeps it.
+fn reads_local_file(flags: &TypedFlags) -> bool {
+    let undo_file = flags.path(Flag::Undo).or(flags.path(Flag::Resume));
+    flags.has(Flag::FromFile)
+        || flags.has(Flag::FromDataDir)
+        || undo_file.is_some_and(Path::is_file)
+}
 
-    async fn select(&self) -> Result<Cluster> {
-        let Arguments { kubectl, selection, request, .. } = self.arguments;
-        let is_for_kubernetes = self.needs == Needs::Setup || request.agent.selects_objects;
-        if is_for_kubernetes
-            && let Some(cluster) = discovery::control_plane(kubectl, selection).await
-        {
-            return Ok(cluster);
-        }
-        let prefers_agent = self.needs == Needs::Store;
-        let selection = &Selection { prefers_agent, ..selection.clone() };
-        discovery::select(kubectl, selection, request.is_harmless).await.map_err(|error| match &kubectl.namespace {
-            Some(name) if self.needs == Needs::History && !is_for_kubernetes && !is_forbidden(&error) => error.hint(format!(
-                "before the command, -n names etcd's namespace. For the objects in {name}, put it after: {} -n {name}",
-                self.name
-            )),
-            _ => error,
-        })
+async fn select(arguments: &Arguments, needs: Needs) -> Result<Cluster> {
+    let Arguments { kubectl, selection, request, .. } = arguments;
+    let is_for_kubernetes = needs == Needs::Setup || request.flags.has(Flag::Namespace);
+    if is_for_kubernetes && let Some(cluster) = discovery::control_plane(kubectl, selection).await {
+        return Ok(cluster);
     }
+    let selection = &Selection { prefers_agent: needs == Needs::Store, ..selection.clone() };
+    discovery::select(kubectl, selection, request.is_harmless).await.map_err(|error| match &kubectl.namespace {
+        Some(name) if needs == Needs::History && !is_for_kubernetes && !is_forbidden(&error) => error.hint(format!(
+            "before the command, -n names etcd's namespace. For the objects in {name}, put it after: {} -n {name}",
+            arguments.last_name()
+        )),
+        _ => error,
+    })
 }
 
 /// An agent that cannot open its store exits, so its log has the cause.

@@ -5,5 +5,5 @@ mod leader;
 mod session;
 mod undo_file;
 
-pub use command::{AgentCommand, no_agent, unknown_command};
+pub use command::{no_agent, run, unknown_command};
 pub use session::idle_command;

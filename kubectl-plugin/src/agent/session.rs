@@ -1,9 +1,9 @@
 //! Runs one command of the agent beside a session, which `backup-agent/src/cli/plugin.rs` describes.
 
 use std::collections::BTreeMap;
-use std::process::{ExitCode, Stdio};
+use std::process::Stdio;
 
-use quorate_advice::{QUORATE, SESSION_DIR_PREFIX};
+use quorate_advice::{Flag, QUORATE, SESSION_DIR_PREFIX};
 use quorate_context::{Error, Result};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
@@ -15,8 +15,12 @@ use crate::arguments::Arguments;
 use crate::discovery::Cluster;
 use crate::kubectl::{Kubectl, cannot_run, message, text};
 use crate::pod::Pod;
-use crate::recover::sidecar::{self, Failure};
+use crate::process;
+use crate::recover::sidecar;
 use crate::session::Session;
+
+/// The flags whose files are copied into the pod's memory. Both name keys that are best kept outside the cluster.
+const COPIED_FILES: [Flag; 2] = [Flag::IdentityFile, Flag::EncryptionConfig];
 
 /// Keeps a container of our image running, although that has no `sleep`: a session waits for its input. The container needs
 /// `stdin: true`.
@@ -28,10 +32,11 @@ pub struct Agent<'a> {
     arguments: &'a Arguments,
     cluster: &'a Cluster,
     kubectl: Kubectl,
-    place: Place<'a>,
+    site: Site<'a>,
 }
 
-enum Place<'a> {
+/// Where the command runs.
+pub enum Site<'a> {
     Pod(&'a Pod),
     /// On this computer, through tunnels.
     Here(&'a Session),
@@ -45,44 +50,41 @@ struct Channel {
 }
 
 impl<'a> Agent<'a> {
-    pub fn in_pod(arguments: &'a Arguments, cluster: &'a Cluster, pod: &'a Pod) -> Self {
-        Self::new(arguments, cluster, Place::Pod(pod))
-    }
-
-    pub fn here(arguments: &'a Arguments, cluster: &'a Cluster, tunnels: &'a Session) -> Self {
-        Self::new(arguments, cluster, Place::Here(tunnels))
-    }
-
-    fn new(arguments: &'a Arguments, cluster: &'a Cluster, place: Place<'a>) -> Self {
+    pub fn new(arguments: &'a Arguments, cluster: &'a Cluster, site: Site<'a>) -> Self {
         let kubectl = arguments.kubectl.in_namespace(&cluster.namespace);
-        Self { arguments, cluster, kubectl, place }
+        Self { arguments, cluster, kubectl, site }
     }
 
-    pub async fn run(&self, mut words: Vec<String>) -> Result<ExitCode> {
-        let request = &self.arguments.request.agent;
+    pub async fn run(&self) -> Result<()> {
+        let words = self.arguments.words();
+        let mut words =
+            Vec::from_iter(words.iter().map(|word| word.to_string_lossy().into_owned()));
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         let id = format!("{:x}{:x}", now.subsec_nanos(), std::process::id());
-        let (directory, files) = match self.place {
-            Place::Pod(_) => {
+        let (directory, files) = match self.site {
+            Site::Pod(_) => {
                 let directory = format!("{SESSION_DIR_PREFIX}{id}");
-                let files = take_files(&mut words, request.copied_files, &directory)?;
+                let files = take_files(&mut words, &directory)?;
                 (directory, files)
             }
-            Place::Here(_) => {
+            Site::Here(_) => {
                 let directory = std::env::temp_dir().join(format!("quorate-{id}"));
                 (directory.display().to_string(), BTreeMap::new())
             }
         };
         let mut channel = self.open(&directory, &files).await?;
         let mut wrapped = ["backup", "pod", "in-session", &directory].map(str::to_owned).to_vec();
-        wrapped.push(format!("--workload={}", self.cluster.command(&self.arguments.kubectl)));
-        wrapped.extend(self.cluster.is_chart().then(|| "--chart".to_owned()));
-        if let Place::Pod(pod) = self.place {
-            wrapped.push(format!("--pod={}", pod.name));
+        let workload = self.cluster.command(&self.arguments.kubectl);
+        wrapped.push(format!("{}={workload}", Flag::Workload));
+        if self.cluster.is_chart() {
+            wrapped.push(Flag::Chart.into());
+        }
+        if let Site::Pod(pod) = self.site {
+            wrapped.push(format!("{}={}", Flag::Pod, pod.name));
         }
         wrapped.push("--".to_owned());
         wrapped.extend(words);
-        let undo_file = UndoFile::new(request.new_undo_file.clone());
+        let undo_file = UndoFile::new(self.arguments.request.flags.path(Flag::UndoFile));
         let outcome = tokio::select! {
             outcome = self.run_command(&wrapped) => outcome,
             never = channel.serve(&self.kubectl, undo_file) => never,
@@ -93,32 +95,31 @@ impl<'a> Agent<'a> {
 
     /// `flags` are for `kubectl exec`.
     fn command(&self, flags: &[&str]) -> Command {
-        match self.place {
-            Place::Pod(pod) => {
+        match self.site {
+            Site::Pod(pod) => {
                 let container = format!("--container={}", text(&pod.container()["name"]));
                 let agent = ["--", QUORATE];
                 self.kubectl.command(&[&["exec", &pod.name, &container], flags, &agent].concat())
             }
-            Place::Here(tunnels) => tunnels.agent(),
+            Site::Here(tunnels) => tunnels.agent(),
         }
     }
 
-    async fn run_command(&self, words: &[String]) -> Result<ExitCode> {
+    async fn run_command(&self, words: &[String]) -> Result<()> {
         let ui = self.arguments.ui();
         // A terminal in the pod merges standard output and standard error.
         let has_terminal = ui.is_interactive() && ui.is_stdout_terminal();
         let mut command = self.command(has_terminal.then_some("-it").as_slice());
         command.args(words).stdin(if has_terminal { Stdio::inherit() } else { Stdio::null() });
-        let Place::Pod(pod) = self.place else {
+        let Site::Pod(pod) = self.site else {
             let status = command.status().await;
-            let status = status.map_err(|error| crate::process::cannot_run(&command, &error))?;
-            return Ok(crate::process::exit_code(status));
+            return process::outcome(
+                status.map_err(|error| process::cannot_run(&command, &error))?,
+            );
         };
-        match sidecar::run(ui, &mut command, &pod.name).await {
-            Ok(_) => Ok(ExitCode::SUCCESS),
-            Err(Failure::Agent(code)) => Ok(code),
-            Err(Failure::Plugin(error)) => Err(Error::failed(error.message)),
-        }
+        let outcome = sidecar::run(ui, &mut command, &pod.name).await;
+        // Only a recovery resumes when it is run again.
+        outcome.map(drop).map_err(|error| Error { hint: None, ..error })
     }
 
     async fn open(&self, directory: &str, files: &BTreeMap<String, String>) -> Result<Channel> {
@@ -172,21 +173,18 @@ async fn respond(request: &str, kubectl: &Kubectl, undo_file: &mut UndoFile) -> 
     }
 }
 
-/// Reads the operator's files, by their full paths, and points `flags` to the copies in `directory`.
-fn take_files(
-    words: &mut [String],
-    flags: &[&str],
-    directory: &str,
-) -> Result<BTreeMap<String, String>> {
+/// Reads the operator's files, by their full paths, and points their flags to the copies in `directory`.
+fn take_files(words: &mut [String], directory: &str) -> Result<BTreeMap<String, String>> {
     let mut files = BTreeMap::new();
+    let is_copied = |word: &str| COPIED_FILES.iter().any(|flag| flag.to_string() == word);
     let mut is_value = false;
     for word in words.iter_mut().take_while(|word| *word != "--") {
-        let attached = word.split_once('=').filter(|(flag, _)| flags.contains(flag));
+        let attached = word.split_once('=').filter(|(flag, _)| is_copied(flag));
         let (start, name) = match attached {
             Some((flag, name)) => (format!("{flag}="), name),
             None if std::mem::take(&mut is_value) => (String::new(), word.as_str()),
             None => {
-                is_value = flags.contains(&word.as_str());
+                is_value = is_copied(word.as_str());
                 continue;
             }
         };

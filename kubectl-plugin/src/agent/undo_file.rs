@@ -18,8 +18,8 @@ pub struct UndoFile {
 }
 
 impl UndoFile {
-    pub fn new(typed: Option<PathBuf>) -> Self {
-        Self { typed, file: None }
+    pub fn new(typed: Option<&Path>) -> Self {
+        Self { typed: typed.map(Path::to_owned), file: None }
     }
 
     /// Returns the file's full path. The pod only proposes a name: it cannot choose a directory, or replace a file.

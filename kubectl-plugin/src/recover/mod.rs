@@ -2,7 +2,9 @@
 //! every decision, with the backup agent's recovery library.
 
 mod command;
+mod flags;
 pub mod sidecar;
 mod survey;
 
 pub use command::run;
+pub use flags::{NAME, for_release};

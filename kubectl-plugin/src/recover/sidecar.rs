@@ -1,8 +1,8 @@
 //! Runs the backup agent in a pod's sidecar, which is up even while the member cannot start.
 
-use std::process::{ExitCode, Stdio};
+use std::process::Stdio;
 
-use quorate_context::{Error, Ui};
+use quorate_context::{Error, Result, Ui};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
@@ -12,18 +12,6 @@ use crate::kubectl::{Kubectl, cannot_run};
 pub const EXITED: &str = "command terminated with exit code ";
 
 pub const RESUME: &str = "run this command again to resume";
-
-pub enum Failure {
-    /// The agent has printed the cause.
-    Agent(ExitCode),
-    Plugin(Error),
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        Self::Plugin(error)
-    }
-}
 
 /// kubectl's arguments, to which those of `quorate` are appended.
 pub fn exec<'a>(pod: &'a str, flags: &[&'a str]) -> Vec<&'a str> {
@@ -36,7 +24,7 @@ pub async fn query(
     pod: &str,
     arguments: &[&str],
     input: Option<std::fs::File>,
-) -> Result<String, Failure> {
+) -> Result<String> {
     let mut command = kubectl.command(&exec(pod, input.as_ref().map(|_| "--stdin").as_slice()));
     command.stdin(input.map_or_else(Stdio::null, Stdio::from)).stdout(Stdio::piped());
     run(&kubectl.ui, command.args(["backup", "pod"]).args(arguments), pod).await
@@ -44,7 +32,7 @@ pub async fn query(
 
 /// Runs the command and returns its captured stdout. Forwards the agent's stderr without kubectl's
 /// line about the exit code, so that the agent's hint stays the last line.
-pub async fn run(ui: &Ui, command: &mut Command, pod: &str) -> Result<String, Failure> {
+pub async fn run(ui: &Ui, command: &mut Command, pod: &str) -> Result<String> {
     let mut child = command.stderr(Stdio::piped()).spawn().map_err(cannot_run)?;
     let mut lines = BufReader::new(child.stderr.take().expect("it is piped")).lines();
     let mut code = None;
@@ -57,10 +45,8 @@ pub async fn run(ui: &Ui, command: &mut Command, pod: &str) -> Result<String, Fa
     let output = child.wait_with_output().await.map_err(cannot_run)?;
     match code {
         _ if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).trim().into()),
-        // 130 is the operator's own cancellation, and higher codes are other signals.
-        Some(code @ ..=130) => Err(Failure::Agent(code.into())),
-        _ => {
-            Err(Error::failed(format!("the command in {pod} was interrupted")).hint(RESUME).into())
-        }
+        // The agent has printed the cause. 130 is the operator's own cancellation, and higher codes are other signals.
+        Some(code @ ..=130) => Err(Error::silent(code)),
+        _ => Err(Error::failed(format!("the command in {pod} was interrupted")).hint(RESUME)),
     }
 }

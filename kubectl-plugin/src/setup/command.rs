@@ -1,9 +1,9 @@
 //! The steps of `backup setup`: ask, show, try the settings in a temporary pod, and apply them.
 
 use std::path::PathBuf;
-use std::process::{ExitCode, Stdio};
+use std::process::Stdio;
 
-use quorate_advice::Place;
+use quorate_advice::{Flag, Place};
 use quorate_context::{Error, Result, Ui};
 use quorate_host::installation::{SetupAnswers, SetupRequest, kubeadm_files};
 
@@ -13,13 +13,12 @@ use crate::agent::no_agent;
 use crate::arguments::Arguments;
 use crate::discovery::Cluster;
 use crate::kubectl::{Kubectl, is_forbidden};
-use crate::process::{self, cannot_run, exit_code};
+use crate::process::{self, cannot_run};
 
 /// As the agent reports a declined plan.
 const CANCELLED: u8 = 130;
 
-/// `words` are what follows `quorate`.
-pub async fn run(arguments: &Arguments, cluster: &Cluster, words: &[String]) -> Result<ExitCode> {
+pub async fn run(arguments: &Arguments, cluster: &Cluster) -> Result<()> {
     let ui = arguments.ui();
     if !cluster.is_kubeadm() {
         let hint = no_agent(arguments, cluster).hint;
@@ -30,7 +29,7 @@ pub async fn run(arguments: &Arguments, cluster: &Cluster, words: &[String]) -> 
     }
     let kubectl = &arguments.kubectl.in_namespace(&cluster.namespace);
     let mut manifests =
-        Manifests::read(kubectl, cluster, arguments.request.agent.is_dry_run).await?;
+        Manifests::read(kubectl, cluster, arguments.request.flags.has(Flag::DryRun)).await?;
     let cluster_files = cluster_files(kubectl).await.unwrap_or_else(|error| {
         ui.note(format!("! Cannot find the cluster's certificates and keys: {error}.\n  To back them up, name them with --include."));
         Vec::new()
@@ -41,26 +40,23 @@ pub async fn run(arguments: &Arguments, cluster: &Cluster, words: &[String]) -> 
     loop {
         let image = match image.take() {
             Some(image) => image,
-            None if is_interactive(arguments) => {
+            None if ui.is_interactive() && !arguments.request.flags.has(Flag::Yes) => {
                 ask(ui, "The quorate-tools image", manifests.image()).await?
             }
             None => manifests.image().to_owned(),
         };
         manifests.set_image(&image);
         request.variables = manifests.variables(kubectl).await?;
-        let answers = match ask_questions(arguments, cluster, words, &request).await? {
-            Ok(answers) => answers,
-            Err(code) => return Ok(code),
-        };
+        let answers = ask_questions(arguments, cluster, &request).await?;
         manifests.apply_answers(&answers);
         if answers.is_dry_run {
             ui.write(manifests.yaml()?);
-            return Ok(ExitCode::SUCCESS);
+            return Ok(());
         }
         show_changes(ui, &manifests, cluster, answers.is_verbose)?;
         if answers.is_interactive && !confirm(ui, "Take a backup, and apply this?").await? {
             ui.note(format!("Cancelled: {}.", traces.describe()));
-            return Ok(CANCELLED.into());
+            return Err(Error::silent(CANCELLED));
         }
         match Box::pin(trial::run(kubectl, &mut manifests, &answers, &mut traces)).await {
             Ok(()) => break,
@@ -81,7 +77,7 @@ pub async fn run(arguments: &Arguments, cluster: &Cluster, words: &[String]) -> 
         cluster.command(kubectl)
     ));
     ui.print("Keep the store's address and keys outside the cluster too: a disaster takes the Secret with it.");
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// The files that the API server's pod names. Never empty.
@@ -95,26 +91,18 @@ async fn cluster_files(kubectl: &Kubectl) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// The inner error is the exit code of an agent that has printed the cause.
 async fn ask_questions(
     arguments: &Arguments,
     cluster: &Cluster,
-    words: &[String],
     request: &SetupRequest,
-) -> Result<Result<SetupAnswers, ExitCode>> {
+) -> Result<SetupAnswers> {
     let mut agent = process::quorate_for(&cluster.workload(&arguments.kubectl));
     agent.env(SetupRequest::VARIABLE, serde_json::json!(request).to_string());
-    let child = agent
-        .args(words)
-        .stdout(Stdio::piped())
-        .spawn()
-        .map_err(|error| cannot_run(&agent, &error))?;
+    agent.args(arguments.words()).stdout(Stdio::piped());
+    let child = agent.spawn().map_err(|error| cannot_run(&agent, &error))?;
     let output = child.wait_with_output().await.map_err(|error| cannot_run(&agent, &error))?;
-    if !output.status.success() {
-        return Ok(Err(exit_code(output.status)));
-    }
+    process::outcome(output.status)?;
     serde_json::from_slice(&output.stdout)
-        .map(Ok)
         .map_err(|_| Error::failed("cannot read the answers of `quorate backup setup`"))
 }
 
@@ -153,10 +141,6 @@ async fn install(kubectl: &Kubectl, manifests: &mut Manifests, cluster: &Cluster
     })?;
     kubectl.ui.print("  ✓ the agent runs on every control plane node");
     Ok(())
-}
-
-fn is_interactive(arguments: &Arguments) -> bool {
-    arguments.ui().is_interactive() && !arguments.request.agent.skips_questions
 }
 
 async fn ask(ui: &Ui, question: &str, default: &str) -> Result<String> {

@@ -3,8 +3,8 @@
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use quorate_advice::QUORATE;
 use quorate_advice::text::printable;
+use quorate_advice::{Flag, QUORATE};
 use quorate_context::{Error, Result};
 use quorate_host::installation::SetupAnswers;
 use serde_json::{Value, json};
@@ -64,9 +64,9 @@ pub async fn run(
             ui.print(format!("! {path} is not on the node, so the backups will not have it."));
         }
         manifests.set_included(&existing);
-        backup.push(format!("--include={}", existing.join(",")));
+        backup.push(format!("{}={}", Flag::Include, existing.join(",")));
     }
-    backup.push("--output=json".to_owned());
+    backup.push(format!("{}=json", Flag::Output));
     let manifest = exec(kubectl, &Vec::from_iter(backup.iter().map(String::as_str))).await?;
     *traces = Traces::Backup;
     let id = &backup_id(&manifest)?;
@@ -148,7 +148,9 @@ async fn wait_until_running(kubectl: &Kubectl, image: &str) -> Result<()> {
 /// Runs `quorate backup WORDS` in the pod, and returns its output. A failure has the agent's error and hint.
 async fn exec(kubectl: &Kubectl, words: &[&str]) -> Result<String> {
     let mut command = kubectl.command(&["exec", TRIAL, "--", QUORATE, "backup"]);
-    command.args(words).args(["--log-level=error", "--log-format=text"]);
+    command
+        .args(words)
+        .args([format!("{}=error", Flag::LogLevel), format!("{}=text", Flag::LogFormat)]);
     let output = command.stderr(Stdio::piped()).output().await.map_err(cannot_run)?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
