@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use quorate_cluster::backups::StateChoice;
 use quorate_keyspace::Unit;
+use quorate_keyspace::diff::DifferenceKind;
 use quorate_keyspace::restore::Safeguards;
 
 use super::{Agent, Backups, Export, Impact, PastState, Restore};
@@ -94,18 +95,4 @@ pub struct Comparison {
 pub struct KeyDifference {
     pub key: Vec<u8>,
     pub kind: DifferenceKind,
-}
-
-/// What has happened to a key since the earlier state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display)]
-#[strum(serialize_all = "lowercase")]
-pub enum DifferenceKind {
-    Deleted,
-    /// The value or the lease differs.
-    Changed,
-    Added,
-}
-
-impl DifferenceKind {
-    pub const ALL: [Self; 3] = [Self::Deleted, Self::Changed, Self::Added];
 }

@@ -9,7 +9,7 @@ use quorate_backup::catalogue::BackupSelector;
 use quorate_backup::error::Result;
 use quorate_context::{Context, Ui};
 use quorate_keyspace::Entry;
-use quorate_keyspace::diff::{Change, Difference, compare, difference};
+use quorate_keyspace::diff::{Change, DifferenceKind, compare, difference};
 use serde_json::{Value, json};
 
 use super::argument::KeyArgument;
@@ -126,28 +126,27 @@ impl DiffCommand {
         let mut list = ui.is_json().then(|| JsonList::begin(ui, &head, "changes"));
         let [mut added, mut changed, mut deleted, mut unchanged] = [0_u64; 4];
         for difference in compare(old, new) {
-            let key = difference.key().clone();
-            let (word, count, old, new) = match difference {
-                Difference::Added(new) => ("added", &mut added, None, Some(new)),
-                Difference::Changed { old, new } => ("changed", &mut changed, Some(old), Some(new)),
-                Difference::Deleted(old) => ("deleted", &mut deleted, Some(old), None),
-                Difference::Unchanged(_) => {
-                    unchanged += 1;
-                    continue;
-                }
+            let Some(kind) = difference.kind() else {
+                unchanged += 1;
+                continue;
             };
-            *count += 1;
-            let old = Side::read(&from, old, values).await?;
-            let new = Side::read(&to, new, values).await?;
+            match kind {
+                DifferenceKind::Added => added += 1,
+                DifferenceKind::Changed => changed += 1,
+                DifferenceKind::Deleted => deleted += 1,
+            }
+            let word = kind.to_string();
+            let old = Side::read(&from, difference.old, values).await?;
+            let new = Side::read(&to, difference.new, values).await?;
             let (old, new) = (old.as_ref(), new.as_ref());
             match &mut list {
                 Some(list) => {
                     let before = old.map(|side| side.json(new, BEFORE));
                     let after = new.map(|side| side.json(old, AFTER));
                     let change = json!({"change": word, "old": before, "new": after});
-                    list.push(&with_key(&key, change));
+                    list.push(&with_key(&difference.key, change));
                 }
-                None => print_change(ui, word, &key, old, new),
+                None => print_change(ui, &word, &difference.key, old, new),
             }
         }
         match list {

@@ -8,13 +8,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_client::{Client, prefix_end};
-use quorate_keyspace::diff::{Difference, compare};
+use quorate_keyspace::diff::compare;
 use quorate_keyspace::{
     Change, ChangeKind, Entry, Error, FileView, LiveView, Progress, Selection, View,
 };
 use tempfile::TempDir;
 
-use crate::past::{Comparison, DifferenceKind, KeyDifference};
+use crate::past::{Comparison, KeyDifference};
 use crate::query::{Deleted, Found, KeyValue, Query, Reply, Response};
 use crate::workers::prefix::{self, KeySource, in_range};
 use crate::workers::space::file_usage;
@@ -147,16 +147,12 @@ impl Index {
             let old = in_range(&self.entries, &prefix, &prefix_end(&prefix)).to_vec();
             let (mut differences, mut n_unchanged) = (Vec::new(), 0);
             for difference in compare(old, new) {
-                let kind = match difference {
-                    Difference::Deleted(_) => DifferenceKind::Deleted,
-                    Difference::Changed { .. } => DifferenceKind::Changed,
-                    Difference::Added(_) => DifferenceKind::Added,
-                    Difference::Unchanged(_) => {
-                        n_unchanged += 1;
-                        continue;
+                match difference.kind() {
+                    Some(kind) => {
+                        differences.push(KeyDifference { key: difference.key.to_vec(), kind });
                     }
-                };
-                differences.push(KeyDifference { key: difference.key().to_vec(), kind });
+                    None => n_unchanged += 1,
+                }
             }
             Ok(Comparison { live_revision, differences, n_unchanged })
         })

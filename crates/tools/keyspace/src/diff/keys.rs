@@ -6,25 +6,35 @@ use bytes::Bytes;
 
 use crate::Entry;
 
-/// What became of a key between an old and a new view.
+/// A key in an old and a new view. It is `None` in the view that lacks it.
 #[derive(Clone, Debug)]
-pub enum Difference {
-    Added(Entry),
-    Deleted(Entry),
+pub struct Difference {
+    pub key: Bytes,
+    pub old: Option<Entry>,
+    pub new: Option<Entry>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
+pub enum DifferenceKind {
+    Deleted,
     /// The value or the lease differs.
-    Changed {
-        old: Entry,
-        new: Entry,
-    },
-    /// The content is the same, although the key may have been rewritten.
-    Unchanged(Entry),
+    Changed,
+    Added,
+}
+
+impl DifferenceKind {
+    pub const ALL: [Self; 3] = [Self::Deleted, Self::Changed, Self::Added];
 }
 
 impl Difference {
-    pub fn key(&self) -> &Bytes {
-        match self {
-            Self::Added(entry) | Self::Deleted(entry) | Self::Unchanged(entry) => &entry.key,
-            Self::Changed { new, .. } => &new.key,
+    /// `None` if the content is the same, although the key may have been rewritten.
+    pub fn kind(&self) -> Option<DifferenceKind> {
+        match (&self.old, &self.new) {
+            (None, _) => Some(DifferenceKind::Added),
+            (_, None) => Some(DifferenceKind::Deleted),
+            (Some(old), Some(new)) if old.has_same_content(new) => None,
+            _ => Some(DifferenceKind::Changed),
         }
     }
 }
@@ -38,13 +48,9 @@ pub fn compare(old: Vec<Entry>, new: Vec<Entry>) -> impl Iterator<Item = Differe
             (Some(_), None) => Ordering::Less,
             (None, _) => Ordering::Greater,
         };
-        Some(match order {
-            Ordering::Less => Difference::Deleted(old.next()?),
-            Ordering::Greater => Difference::Added(new.next()?),
-            Ordering::Equal => match (old.next()?, new.next()?) {
-                (old, new) if old.has_same_content(&new) => Difference::Unchanged(new),
-                (old, new) => Difference::Changed { old, new },
-            },
-        })
+        let old = if order.is_le() { old.next() } else { None };
+        let new = if order.is_ge() { new.next() } else { None };
+        let key = old.as_ref().or(new.as_ref())?.key.clone();
+        Some(Difference { key, old, new })
     })
 }

@@ -3,5 +3,5 @@
 mod keys;
 mod lines;
 
-pub use keys::{Difference, compare};
+pub use keys::{Difference, DifferenceKind, compare};
 pub use lines::{Change, difference};

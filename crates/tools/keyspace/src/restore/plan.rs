@@ -163,14 +163,7 @@ impl Plan {
         let mut leases = Leases::new(client);
         let mut plan = Self::empty(target, Values::View(Box::new(source.clone())));
         plan.is_same_cluster = is_same_cluster;
-        for difference in compare(wanted, current) {
-            let key = difference.key().clone();
-            let (mut wanted, current) = match difference {
-                Difference::Unchanged(entry) => (Some(entry.clone()), Some(entry)),
-                Difference::Deleted(old) => (Some(old), None),
-                Difference::Added(new) => (None, Some(new)),
-                Difference::Changed { old, new } => (Some(old), Some(new)),
-            };
+        for Difference { key, old: mut wanted, new: current } in compare(wanted, current) {
             let current_lease = current.as_ref().map_or(0, |entry| entry.lease);
             // Even with `Detach`, a key that still has its original lease keeps it.
             if let Some(wanted) = wanted.as_mut().filter(|wanted| wanted.lease != current_lease)
