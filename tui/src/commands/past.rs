@@ -169,10 +169,9 @@ fn key_restore(
         overwrite: arguments.has("--overwrite"),
         delete_extra: arguments.has("--delete-extra"),
         leases: match arguments.value("--leases") {
-            None | Some("skip") => LeasePolicy::Skip,
-            Some("keep") => LeasePolicy::Keep,
-            Some("detach") => LeasePolicy::Detach,
-            Some(_) => return Err("--leases takes skip, keep or detach".into()),
+            None => LeasePolicy::Skip,
+            Some(name) => clap::ValueEnum::from_str(name, false)
+                .map_err(|_| "--leases takes skip, keep or detach")?,
         },
         allow_other_cluster: arguments.has("--allow-other-cluster"),
     })

@@ -2,6 +2,7 @@
 //!
 //! Unless they name their keys, they apply to the marked rows, or else to the selected one.
 
+use quorate_keyspace::json::Verdict;
 use quorate_keyspace::restore::{NewPrefix, Safeguards, Transfer};
 
 use super::flags::{Arguments, file, text};
@@ -9,7 +10,7 @@ use super::{quoted, quoted_key};
 use crate::app::{Request, Screen, World};
 use crate::export::stamp;
 use crate::overlays::{Palette, ProgressDialog};
-use crate::past::{Export, HiddenValues, KeySelection, KeyTransfer, Origin, Restore};
+use crate::past::{Export, KeySelection, KeyTransfer, Origin, Restore};
 use crate::style::printable;
 
 pub(super) fn export(
@@ -29,9 +30,9 @@ pub(super) fn export(
     };
     let hidden_values = match (arguments.has("--reveal"), arguments.has("--skip-secrets")) {
         (true, true) => return Err("--reveal cannot be combined with --skip-secrets".into()),
-        (true, false) => HiddenValues::Reveal,
-        (false, true) => HiddenValues::Skip,
-        (false, false) => HiddenValues::Refuse,
+        (true, false) => Verdict::Write,
+        (false, true) => Verdict::Skip,
+        (false, false) => Verdict::Refuse,
     };
     let default_name = || format!("quorate-keys-{}.json", stamp(world.now)).into();
     let export = Export {

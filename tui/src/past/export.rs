@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use quorate_keyspace::json::Exported;
+use quorate_keyspace::json::{Exported, Verdict};
 use quorate_kubernetes::EncryptionConfig;
 
 use super::KeySelection;
@@ -16,18 +16,11 @@ pub struct Export {
     pub path: PathBuf,
     /// The command that started it, for advice on repeating it.
     pub command: String,
-    pub hidden_values: HiddenValues,
+    /// What happens to Secrets and other hidden values.
+    pub hidden_values: Verdict,
     /// The settings that say which values are hidden.
     pub hide: Vec<String>,
     pub encryption: EncryptionConfig,
-}
-
-/// What an export does with Secrets and other hidden values.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HiddenValues {
-    Refuse,
-    Reveal,
-    Skip,
 }
 
 impl Export {

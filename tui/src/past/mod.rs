@@ -13,7 +13,7 @@ mod transfer;
 
 pub use agent::{Agent, is_agent, pastable};
 pub use backups::{alerts, backups_of};
-pub use export::{Export, HiddenValues};
+pub use export::Export;
 pub use query::{Activity, Comparison, KeyDifference, PastQuery, PastReply};
 pub use quorate_keyspace::diff::DifferenceKind;
 pub use quorate_observe::agent_json::{Backup, Backups};

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use jiff::Timestamp;
 use quorate_advice::{Call, Hint};
 use quorate_backup::error::{BackupError, Result};
@@ -65,7 +65,7 @@ pub struct RestoreKeysCommand {
     delete_extra: bool,
     /// What to do with keys that had a lease [default: skip, or keep for a deleted-*.json file]
     #[arg(long, value_enum)]
-    leases: Option<Leases>,
+    leases: Option<LeasePolicy>,
     /// Allow a backup of one cluster to be restored into another
     #[arg(long)]
     allow_other_cluster: bool,
@@ -92,17 +92,6 @@ pub struct RestoreKeysCommand {
     undo: Option<PathBuf>,
     #[command(flatten)]
     source: SourceFlags,
-}
-
-#[derive(Clone, Copy, Debug, Default, ValueEnum)]
-enum Leases {
-    /// Leave them out. They are usually locks or heartbeats, which their owners create again
-    #[default]
-    Skip,
-    /// Attach them to their lease if it is still alive in the same cluster, and leave out the others
-    Keep,
-    /// Restore them without a lease. They will never expire
-    Detach,
 }
 
 /// A confirmed plan.
@@ -140,7 +129,7 @@ impl RestoreKeysCommand {
         if self.source.point.from_file.as_deref().is_some_and(is_saved_deletion) {
             // The file has exactly what one deletion removed, so all of it comes back by default.
             self.all_keys |= self.keys.prefix.is_none();
-            self.leases = self.leases.or(Some(Leases::Keep));
+            self.leases = self.leases.or(Some(LeasePolicy::Keep));
         }
         if is_new {
             // Unlike the parser's error for a missing prefix, this one names --all-keys.
@@ -305,14 +294,12 @@ impl RestoreKeysCommand {
             selection =
                 source.later.deleted_after(&selection, source.view.revision(), &progress).await?;
         }
-        let leases = match self.leases.unwrap_or_default() {
-            Leases::Skip => LeasePolicy::Skip,
-            Leases::Keep => LeasePolicy::Keep,
-            Leases::Detach => LeasePolicy::Detach,
+        let options = Options {
+            overwrite: self.overwrite,
+            delete_extra: self.delete_extra,
+            leases: self.leases.unwrap_or_default(),
+            source_cluster: source.cluster_id,
         };
-        let (overwrite, delete_extra) = (self.overwrite, self.delete_extra);
-        let options =
-            Options { overwrite, delete_extra, leases, source_cluster: source.cluster_id };
         let plan = Plan::new(&source.view, client, &selection, options, &progress).await?;
         drop(progress);
         if plan.steps.is_empty() && plan.skipped.is_empty() {

@@ -4,7 +4,7 @@ use quorate_keyspace::json::{self, Verdict};
 use quorate_keyspace::{Error, Progress, View};
 
 use crate::app::Settings;
-use crate::past::{Export, HiddenValues};
+use crate::past::Export;
 use crate::style::printable;
 
 /// A page is sized by the values before it. If large values follow small ones, this limit makes the scan shrink the
@@ -18,10 +18,8 @@ pub async fn run(export: &Export, view: &View, progress: &Progress) -> Result<St
         encryption: export.encryption.clone(),
         ..Settings::new(Vec::new())
     };
-    let judge = |key: &[u8], value: &[u8]| match export.hidden_values {
-        HiddenValues::Refuse if settings.is_value_hidden(key, value) => Verdict::Refuse,
-        HiddenValues::Skip if settings.is_value_hidden(key, value) => Verdict::Skip,
-        _ => Verdict::Write,
+    let judge = |key: &[u8], value: &[u8]| {
+        if settings.is_value_hidden(key, value) { export.hidden_values } else { Verdict::Write }
     };
     let selection = export.selection.to_selection();
     match json::export(view, &selection, &export.path, judge, progress).await {

@@ -22,15 +22,16 @@ pub struct Options {
     pub source_cluster: Option<u64>,
 }
 
-/// What happens to a key that had a lease in the source.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// What happens to the keys that had a lease in the source.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum LeasePolicy {
-    /// Do not restore the key. A key with a lease usually signals that its owner is alive or holds a lock.
+    /// Leave them out. They are usually locks or heartbeats, which their owners create again
     #[default]
     Skip,
-    /// Attach it to its lease if that still exists in the same cluster, and otherwise leave it out.
+    /// Attach them to their lease if it is still alive in the same cluster, and leave out the others
     Keep,
-    /// Restore it without a lease, so that it never expires.
+    /// Restore them without a lease. They will never expire
     Detach,
 }
 
