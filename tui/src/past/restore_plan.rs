@@ -2,15 +2,16 @@
 
 use std::path::Path;
 
-use quorate_advice::QUORATE;
+use quorate_advice::{Call, Flag, QUORATE};
 use quorate_cluster::plan::{Action, Check, Confirmation, Plan, Step, Verdict, write_checks};
 use quorate_keyspace::restore::{Action as Write, LeasePolicy};
+use quorate_keyspace::with_key_argument;
 use quorate_observe::ClusterSnapshot;
 
 use super::{Impact, KeyRestore, KeySample, Restore, Source, pastable};
 use crate::app::World;
 use crate::commands::backup::backup_of;
-use crate::style::{bytes, count, is_printable, printable_path, several};
+use crate::style::{bytes, count, printable_path, several};
 
 /// How many example keys are shown for creations and skips. Overwrites and deletions show the whole sample.
 const FEW_KEYS: usize = 2;
@@ -223,7 +224,7 @@ impl PreparedRestore {
         match &self.restore {
             Restore::Keys(restore) => restore_command(restore, cluster),
             Restore::Transfer(_) => "# etcdctl has no equivalent with these checks".to_owned(),
-            Restore::Undo(file) => undo_file_command("--undo", file, cluster),
+            Restore::Undo(file) => undo_file_command(Flag::Undo, file, cluster),
             Restore::Resume(file) => resume_command(file, cluster),
         }
     }
@@ -231,12 +232,12 @@ impl PreparedRestore {
 
 /// The agent's command that finishes an interrupted restore.
 pub fn resume_command(undo_file: &Path, cluster: &ClusterSnapshot) -> String {
-    undo_file_command("--resume", undo_file, cluster)
+    undo_file_command(Flag::Resume, undo_file, cluster)
 }
 
-fn undo_file_command(flag: &str, file: &Path, cluster: &ClusterSnapshot) -> String {
-    let words = [QUORATE, "restore-keys", flag, &file.to_string_lossy()];
-    command_line(&words.map(str::to_owned), cluster)
+fn undo_file_command(flag: Flag, file: &Path, cluster: &ClusterSnapshot) -> String {
+    let call = Call::new([QUORATE, "restore-keys"]).with_value(flag, file.display());
+    command_line(&call.words, cluster)
 }
 
 fn restore_command(restore: &KeyRestore, cluster: &ClusterSnapshot) -> String {
@@ -246,30 +247,25 @@ fn restore_command(restore: &KeyRestore, cluster: &ClusterSnapshot) -> String {
             cluster.place().command(&["restore-keys"])
         );
     };
-    let hex = hex::encode(key);
-    let mut words = match std::str::from_utf8(key) {
-        Ok("") => vec!["restore-keys", "--all-keys"],
-        Ok(text) if text.chars().all(is_printable) && !text.starts_with('-') => {
-            vec!["restore-keys", text]
-        }
-        _ => vec!["restore-keys", "--hex", &hex],
-    };
-    let flags = [
-        (restore.selection.prefixes.is_empty(), "--exact"),
-        (restore.overwrite, "--overwrite"),
-        (restore.delete_extra, "--delete-extra"),
-        (restore.leases == LeasePolicy::Keep, "--leases=keep"),
-        (restore.leases == LeasePolicy::Detach, "--leases=detach"),
-        (restore.allow_other_cluster, "--allow-other-cluster"),
-    ];
-    words.extend(flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag));
-    let revision = format!("--revision={}", restore.revision);
+    let mut call = with_key_argument(Call::new(["restore-keys"]), key)
+        .with_if(restore.selection.prefixes.is_empty(), Flag::Exact)
+        .with_if(restore.overwrite, Flag::Overwrite)
+        .with_if(restore.delete_extra, Flag::DeleteExtra);
+    if restore.leases != LeasePolicy::Skip {
+        call = call.with(format!("{}={}", Flag::Leases, restore.leases));
+    }
     let source = match &restore.from.source {
-        Source::Store { backup, .. } => format!("--from-backup={backup}"),
-        Source::File(path) | Source::KeyFile(path, _) => format!("--from-file={}", path.display()),
-        Source::Directory(path, _) => format!("--from-data-dir={}", path.display()),
+        Source::Store { backup, .. } => format!("{}={backup}", Flag::FromBackup),
+        Source::File(path) | Source::KeyFile(path, _) => {
+            format!("{}={}", Flag::FromFile, path.display())
+        }
+        Source::Directory(path, _) => format!("{}={}", Flag::FromDataDir, path.display()),
     };
-    words.extend([revision.as_str(), source.as_str()]);
+    let call = call
+        .with_if(restore.allow_other_cluster, Flag::AllowOtherCluster)
+        .with(format!("{}={}", Flag::Revision, restore.revision))
+        .with(source);
+    let words = Vec::from_iter(call.words.iter().map(String::as_str));
     let command = match &restore.from.source {
         Source::Store { agent, .. } => agent.shown_command(&words),
         _ => [QUORATE].into_iter().chain(words).map(str::to_owned).collect(),

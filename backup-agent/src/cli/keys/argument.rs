@@ -1,10 +1,10 @@
-//! Keys on the command line: reading the operator's argument, and writing one into a printed command.
+//! The argument and the flags that select keys.
 
 use std::ffi::OsString;
 
 use bytes::Bytes;
 use clap::Args;
-use quorate_advice::text::{is_printable, printable};
+use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
 use quorate_keyspace::Selection;
 
@@ -76,14 +76,4 @@ pub fn key_bytes(argument: OsString, is_hex: bool) -> Result<Bytes> {
             "With --hex, write two digits per byte, such as 2f61ff00.",
         )
     })
-}
-
-/// The arguments that name `key` in a printed command. A key with unprintable characters or a leading dash is written
-/// in hexadecimal: no argument can hold a zero byte, and one that starts with a dash would be read as a flag.
-pub fn key_arguments(key: &[u8]) -> Vec<String> {
-    match std::str::from_utf8(key) {
-        Ok("") => vec!["--all-keys".into()],
-        Ok(text) if text.chars().all(is_printable) && !text.starts_with('-') => vec![text.into()],
-        _ => vec!["--hex".into(), hex::encode(key)],
-    }
 }

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 use quorate_advice::text::printable;
-use quorate_advice::{Call, Place};
+use quorate_advice::{Call, Flag, Place};
 use quorate_backup::error::{BackupError, Result};
 use quorate_context::Context;
 use quorate_keyspace::history::{Event, Newest};
@@ -199,7 +199,7 @@ impl HistoryCommand {
         place: &Place,
     ) -> String {
         let steps = Undo::of(event, deletions, source).into_iter();
-        let commands = steps.map(|undo| self.command(&["restore-keys"], &undo).line(place));
+        let commands = steps.map(|undo| self.command(Call::new(["restore-keys"]), &undo, place));
         Vec::from_iter(commands).join(" && ")
     }
 
@@ -232,8 +232,8 @@ impl HistoryCommand {
             (revision, format!("{request}{at}.{wait} To bring it back"))
         };
         let undo = Undo::all_before(revision, source);
-        let restore = self.command(&["restore-keys"], &undo).line(place);
-        let export = self.command(&["backup", "export", "--reveal"], &undo).line(place);
+        let restore = self.command(Call::new(["restore-keys"]), &undo, place);
+        let export = self.command(Call::new(["backup", "export"]).with(Flag::Reveal), &undo, place);
         let apply = place.kubectl("apply --server-side -f -");
         let encryption = match self.source_flags.encryption_config {
             Some(_) => "",
@@ -245,15 +245,10 @@ impl HistoryCommand {
     }
 
     /// Completes a command so that it reads the keys and the state of `undo`.
-    fn command(&self, start: &[&str], undo: &Undo) -> Call {
-        let mut words = Vec::from_iter(start.iter().map(|word| (*word).to_owned()));
-        words.extend(undo.keys.arguments());
-        words.extend(self.keys.namespace.arguments());
-        words.extend(undo.point.arguments());
-        if let Some(path) = &self.source_flags.encryption_config {
-            words.extend(["--encryption-config".to_owned(), absolute(path)]);
-        }
-        Call::new(words).with_cluster_and_store()
+    fn command(&self, start: Call, undo: &Undo, place: &Place) -> String {
+        let call = undo.point.add_to(self.keys.namespace.add_to(undo.keys.add_to(start)));
+        let config = self.source_flags.encryption_config.as_deref().map(absolute);
+        call.with_each(Flag::EncryptionConfig, config).with_cluster_and_store().line(place)
     }
 }
 

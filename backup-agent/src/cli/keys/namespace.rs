@@ -6,6 +6,7 @@
 use std::ops::RangeInclusive;
 
 use clap::Args;
+use quorate_advice::{Call, Flag};
 use quorate_backup::error::{BackupError, Result};
 use quorate_keyspace::restore::Finding;
 use quorate_keyspace::{Change, Namespace, Progress, Selection, View};
@@ -36,12 +37,10 @@ impl NamespaceFlags {
         Some(Namespace::new(prefix, self.namespace.as_deref()?))
     }
 
-    /// These flags, for a printed command.
-    pub fn arguments(&self) -> Vec<String> {
-        let flags = [("--namespace", &self.namespace), ("--etcd-prefix", &self.etcd_prefix)];
-        let given =
-            flags.into_iter().filter_map(|(flag, value)| Some([flag.into(), value.clone()?]));
-        given.flatten().collect()
+    /// Repeats these flags in a printed command.
+    pub fn add_to(&self, call: Call) -> Call {
+        call.with_each(Flag::Namespace, &self.namespace)
+            .with_each(Flag::EtcdPrefix, &self.etcd_prefix)
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::Timestamp;
-use quorate_advice::{Call, Hint};
+use quorate_advice::{Call, Flag, Hint};
 use quorate_backup::error::{BackupError, Result};
 use quorate_client::Client;
 use quorate_context::{Context, Output, Ui};
@@ -348,7 +348,8 @@ impl RestoreKeysCommand {
         let Context { ui, place, .. } = context;
         let path =
             std::path::absolute(journal.path()).map_err(BackupError::io("find", journal.path()))?;
-        let [resume, undo] = ["--resume", "--undo"].map(|flag| self.follow_up_command(flag, &path));
+        let resume = self.follow_up_command(Flag::Resume, &path);
+        let undo = self.follow_up_command(Flag::Undo, &path);
         // Printed before the first write, because a killed process cannot print it.
         ui.note(format!(
             "\nThe undo file is {}. If this is interrupted, run:\n  {}",
@@ -409,15 +410,15 @@ impl RestoreKeysCommand {
     }
 
     /// The `--resume` or `--undo` command for an undo file. It repeats the flags that are needed to pass the review.
-    fn follow_up_command(&self, flag: &str, undo_file: &Path) -> Call {
-        let file = undo_file.to_string_lossy();
-        let config = self.source.encryption_config.as_deref().map(Path::to_string_lossy);
-        let mut words = vec!["restore-keys", flag, &*file];
-        words.extend(config.iter().flat_map(|path| ["--encryption-config", &**path]));
-        if self.controllers_restarted && flag == "--resume" {
-            words.push("--controllers-restarted");
-        }
-        Call::new(words).with_cluster_and_store()
+    fn follow_up_command(&self, flag: Flag, undo_file: &Path) -> Call {
+        Call::new(["restore-keys"])
+            .with_value(flag, undo_file.display())
+            .with_each(
+                Flag::EncryptionConfig,
+                self.source.encryption_config.as_deref().map(Path::display),
+            )
+            .with_if(self.controllers_restarted && flag == Flag::Resume, Flag::ControllersRestarted)
+            .with_cluster_and_store()
     }
 
     /// Asks for confirmation unless `--yes` is set, and fails if it is not given. For a dry run, prints the closing

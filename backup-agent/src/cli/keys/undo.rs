@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use quorate_advice::{Call, Flag};
 use quorate_backup::catalogue::BackupSelector;
-use quorate_keyspace::ChangeKind;
 use quorate_keyspace::history::Event;
+use quorate_keyspace::{ChangeKind, with_key_argument};
 
-use super::argument::key_arguments;
 use super::source::{Point, Source};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -56,15 +56,17 @@ impl Undo {
 }
 
 impl Keys {
-    pub fn arguments(&self) -> Vec<String> {
-        let (key, flags) = match self {
-            Self::Selected => return Vec::new(),
-            Self::One(key, ChangeKind::Created) => (key, "--exact --delete-extra".to_owned()),
-            Self::One(key, ChangeKind::Changed) => (key, "--exact --overwrite".to_owned()),
-            Self::One(key, ChangeKind::Deleted) => (key, "--exact".to_owned()),
-            Self::DeletedUntil(prefix, last) => (prefix, format!("--deleted-until {last}")),
-        };
-        key_arguments(key).into_iter().chain(flags.split(' ').map(str::to_owned)).collect()
+    pub fn add_to(&self, call: Call) -> Call {
+        match self {
+            Self::Selected => call,
+            Self::One(key, kind) => with_key_argument(call, key)
+                .with(Flag::Exact)
+                .with_if(*kind == ChangeKind::Created, Flag::DeleteExtra)
+                .with_if(*kind == ChangeKind::Changed, Flag::Overwrite),
+            Self::DeletedUntil(prefix, last) => {
+                with_key_argument(call, prefix).with_value(Flag::DeletedUntil, last)
+            }
+        }
     }
 }
 
@@ -90,21 +92,14 @@ impl Source {
 }
 
 impl Point {
-    /// The flags of a point from [`Source::point_before`].
-    pub fn arguments(&self) -> Vec<String> {
-        let backup = self.from_backup.as_ref().map(|backup| match backup {
-            BackupSelector::Id(id) => id.to_string(),
-            BackupSelector::Latest => "latest".to_owned(),
-        });
-        let flags = [
-            ("--revision", self.revision.map(|revision| revision.to_string())),
-            ("--from-file", self.from_file.as_deref().map(absolute)),
-            ("--from-data-dir", self.from_data_dir.as_deref().map(absolute)),
-            ("--from-backup", backup),
-            ("--cluster-id", self.cluster_id.clone()),
-        ];
-        let given = flags.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?]));
-        given.flatten().chain(self.live.then(|| "--live".to_owned())).collect()
+    /// Adds the flags of a point from [`Source::point_before`].
+    pub fn add_to(&self, call: Call) -> Call {
+        call.with_each(Flag::Revision, self.revision)
+            .with_each(Flag::FromFile, self.from_file.as_deref().map(absolute))
+            .with_each(Flag::FromDataDir, self.from_data_dir.as_deref().map(absolute))
+            .with_each(Flag::FromBackup, &self.from_backup)
+            .with_each(Flag::ClusterId, &self.cluster_id)
+            .with_if(self.live, Flag::Live)
     }
 }
 

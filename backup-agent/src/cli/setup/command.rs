@@ -1,8 +1,7 @@
 //! The steps of `setup`, and its flags.
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use quorate_advice::Step;
-use quorate_advice::{Call, Place};
+use quorate_advice::{Call, Flag, Place, Step};
 use quorate_backup::backup::included;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::spool::Spool;
@@ -183,8 +182,9 @@ fn show_next_steps(report: &Report, settings: &Settings, place: &Place) {
         );
     }
     if !can_decrypt(settings) {
-        let verify = Call::new(["backup", "verify", "latest", "--identity-file", "FILE"]).as_root();
-        report.line(format!("To test your private key: {}", verify.line(place)));
+        let verify =
+            Call::new(["backup", "verify", "latest"]).with_value(Flag::IdentityFile, "FILE");
+        report.line(format!("To test your private key: {}", verify.as_root().line(place)));
     }
 }
 

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use quorate_advice::own_command;
+use quorate_advice::{Flag, own_command};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::child::run_with_timeout;
 use quorate_control::config_file::remove;
@@ -125,7 +125,8 @@ async fn run_agent(
     FirstBackup { deadline, .. }: FirstBackup,
 ) -> Result<serde_json::Value, String> {
     let mut command = tokio::process::Command::from(own_command());
-    command.args(arguments).args(["--output=json", "--log-level=error", "--log-format=text"]);
+    let format = [(Flag::Output, "json"), (Flag::LogLevel, "error"), (Flag::LogFormat, "text")];
+    command.args(arguments).args(format.map(|(flag, value)| format!("{flag}={value}")));
     if environment == Environment::Cleared {
         command.env_clear();
         let of_host = ["AWS_EC2_METADATA_DISABLED", "AWS_EC2_METADATA_SERVICE_ENDPOINT"];

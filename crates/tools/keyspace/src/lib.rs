@@ -32,5 +32,5 @@ pub use live::{DEFAULT_RATE, LiveView, Pacer};
 pub use namespace::Namespace;
 pub use progress::{Progress, Unit};
 pub use quorate_storage::data_dir_of_database;
-pub use selection::Selection;
+pub use selection::{Selection, with_key_argument};
 pub use view::View;

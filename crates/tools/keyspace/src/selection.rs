@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use quorate_advice::text::is_printable;
+use quorate_advice::{Call, Flag};
 use quorate_client::{from_key_end, prefix_end};
 
 use crate::Namespace;
@@ -68,6 +70,16 @@ impl Selection {
             Self::Union(parts) => merged(parts.iter().flat_map(Self::ranges).collect()),
             Self::Namespace(_, inner) => inner.ranges(),
         }
+    }
+}
+
+/// Names a key or a prefix in a printed command. A key with unprintable characters or a leading dash is written
+/// in hexadecimal: no argument can hold a zero byte, and one that starts with a dash would be read as a flag.
+pub fn with_key_argument(call: Call, key: &[u8]) -> Call {
+    match std::str::from_utf8(key) {
+        Ok("") => call.with(Flag::AllKeys),
+        Ok(text) if text.chars().all(is_printable) && !text.starts_with('-') => call.with(text),
+        _ => call.with(Flag::Hex).with(hex::encode(key)),
     }
 }
 

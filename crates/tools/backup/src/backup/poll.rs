@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use quorate_advice::{Call, Hint};
+use quorate_advice::{Call, Flag, Hint};
 use quorate_client::Client;
 use quorate_host::installation::Server;
 use quorate_observe::{
@@ -35,7 +35,7 @@ impl StatusSurvey {
                     "endpoints belong to different clusters: {first} to {own}, {endpoint} to {other}"
                 ),
                 Hint::from("List the endpoints of one cluster only. After a recovery, this can mean that the old cluster is back and accepts writes: ")
-                    .code(Call::new(["recover", "--dry-run"]).as_root().elsewhere())
+                    .code(Call::new(["recover"]).with(Flag::DryRun).as_root().elsewhere())
                     .then(" on the recovered host checks that."),
             ));
         }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_advice::{Call, Hint};
+use quorate_advice::{Call, Flag, Hint};
 use quorate_client::{Config, http_get};
 use quorate_host::installation::Server;
 
@@ -73,7 +73,7 @@ pub fn require_accepted(backup: &Manifest) -> Result<()> {
     let hint = Hint::from("A restore would lose them. To save them, run ")
         .code(Call::new(["ctl", "backup", "--data-dir", "DIR", "--backup-dir", "COPY"]).elsewhere())
         .then(" with ETCDCTL_API=2 on a member's host. To accept backups without them, run ")
-        .code(Call::new(["backup", "now", "--ignore-v2-keys"]).with_cluster_and_store())
+        .code(Call::new(["backup", "now"]).with(Flag::IgnoreV2Keys).with_cluster_and_store())
         .then(" once.");
     let what = format!(
         "backup {} lacks the cluster's v2 keys, because etcd leaves them out of its snapshots",

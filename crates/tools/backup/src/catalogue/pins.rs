@@ -6,7 +6,7 @@
 use std::fmt;
 
 use jiff::Timestamp;
-use quorate_advice::{Call, Hint};
+use quorate_advice::{Call, Flag, Hint};
 use serde::Serialize;
 
 use crate::error::Result;
@@ -75,32 +75,22 @@ impl KeyLoss {
                 .then(".");
         }
         let timeline = selector(&self.timeline);
-        let in_timeline = |words: &[&str]| {
-            Call::new([words, &["--cluster-id", &timeline]].concat()).with_cluster_and_store()
-        };
+        let in_timeline =
+            |call: Call| call.with_value(Flag::ClusterId, &timeline).with_cluster_and_store();
+        let restore_all = Call::new(["restore-keys"]).with(Flag::AllKeys);
         let choice = match self.last_good_revision {
             Some(revision) => {
                 Hint::from("To restore the last recorded state before the loss, run ")
-                    .code(in_timeline(&[
-                        "restore-keys",
-                        "--all-keys",
-                        "--revision",
-                        &revision.to_string(),
-                    ]))
+                    .code(in_timeline(restore_all.with_value(Flag::Revision, revision)))
                     .then(". If the members have lost their data, restore the whole cluster with ")
                     .code(Call::new(["recover"]).as_root().with_store())
             }
             None => {
-                let since = self.last_good_backup_at.to_string();
+                let deletions = Call::new(["history", ""]).with(Flag::Deletions);
                 Hint::from("To find the deletion and the command that undoes it, run ")
-                    .code(in_timeline(&["history", "", "--deletions", "--since", &since]))
+                    .code(in_timeline(deletions.with_value(Flag::Since, self.last_good_backup_at)))
                     .then(". If it is not listed, run ")
-                    .code(in_timeline(&[
-                        "restore-keys",
-                        "--all-keys",
-                        "--from-backup",
-                        self.last_good(),
-                    ]))
+                    .code(in_timeline(restore_all.with_value(Flag::FromBackup, self.last_good())))
             }
         };
         choice.then(". If the loss was intended or has been repaired, run ").code(unpin).then(".")

@@ -1,6 +1,6 @@
 //! The content of a notification. The webhook and the commands get the same fields.
 
-use quorate_advice::{Call, Hint};
+use quorate_advice::{Call, Flag, Hint};
 use serde::Serialize;
 
 use crate::error::BackupError;
@@ -112,7 +112,7 @@ impl Event {
             let message =
                 format!("the cluster was {what} ({}: {origin})", selector(&backup.cluster_id));
             let hint = origin.parent.as_deref().map(selector).map(|parent| {
-                let diff = Call::new(["backup", "diff", "--cluster-id", parent.as_str()]);
+                let diff = Call::new(["backup", "diff"]).with_value(Flag::ClusterId, parent);
                 Hint::from("To compare the discarded state with the live cluster, run ")
                     .code(diff.with_cluster_and_store())
                     .then(".")
@@ -124,7 +124,7 @@ impl Event {
             let message = format!(
                 "the key count went from {before} to {keys}; the last backups before the loss are pinned"
             );
-            let status = Call::new(["backup", "status", "--cluster-id", cluster_of(&backup.cluster_id)]);
+            let status = Call::new(["backup", "status"]).with_value(Flag::ClusterId, cluster_of(&backup.cluster_id));
             let hint = Hint::from("For the command that restores the keys, run ");
             let hint = Some(hint.code(status.with_store()).then("."));
             Self { hint, ..Self::new(Kind::KeyLoss, message) }
