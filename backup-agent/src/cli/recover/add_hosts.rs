@@ -4,44 +4,37 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use quorate_advice::text::short_id;
-use quorate_advice::{Call, Place};
+use quorate_advice::{Call, Flag, Place};
 use quorate_client::Credentials;
 use quorate_context::Ui;
+use quorate_control::Hosts;
 use quorate_control::ssh::Destination;
-use quorate_control::{Host, Hosts};
 use quorate_net::is_loopback;
 use quorate_recovery::Operator;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::host::{HostSurvey, Operation, OwnCommand};
+use quorate_recovery::situation::connections;
 use serde::Deserialize;
 
 use super::backup_settings::{BackupSettings, retry_failed_backup};
+use super::dialogue::Dialogue;
 use super::remote_command::run;
 use super::screen::{next_text, plan_text, warnings};
 use super::terminal::Terminal;
 use crate::cli::setting::Setting;
 
-/// The cluster that the hosts join.
-#[derive(Clone, Copy)]
-pub struct Target<'a> {
-    /// One of its client URLs.
-    pub endpoint: &'a str,
-    pub cluster_id: &'a str,
-    /// A survey has shown that any other cluster on these hosts is obsolete.
-    pub is_current: bool,
-}
-
 /// What all hosts have in common.
 struct Addition<'a> {
     ui: &'a Ui,
     connections: &'a Hosts,
-    target: Target<'a>,
+    /// A client URL of the cluster.
+    endpoint: &'a str,
     /// The variables with the cluster's user and password.
     credentials: BTreeMap<String, String>,
     backups: Option<BackupSettings>,
     place: &'a Place,
-    /// The flag that gives the plan and the rejoin the same ID.
-    id: String,
+    /// The flags that a host's plan and its rejoin share, such as their ID.
+    rejoin: Call,
 }
 
 struct HostPlan<'a> {
@@ -73,91 +66,95 @@ struct SetUp {
 }
 
 /// A host that the operator has to finish.
-struct Unfinished<'a> {
-    destination: &'a Destination,
-    /// Said in the list of next steps, before `call`.
-    task: &'static str,
-    call: Call,
+struct Unfinished {
+    host: String,
+    /// For the list of next steps.
+    step: String,
 }
 
-/// Shows each host's plan, asks for one confirmation, and adds the hosts one by one. A host that fails does not stop the
-/// others.
-///
-/// # Errors
-/// A member has not joined, or its backups were not set up. What to run on its host has been printed.
-pub async fn add_hosts(
-    terminal: &Terminal<'_>,
-    connections: &Hosts,
-    hosts: &[Destination],
-    target: Target<'_>,
-    place: &Place,
-) -> Result<()> {
-    let ui = &terminal.ui;
-    let Target { endpoint, cluster_id, .. } = target;
-    if is_loopback(endpoint) {
-        return Err(RecoveryError::refused(
-            format!("other hosts cannot reach the cluster at {endpoint}"),
-            "Make this member advertise a client URL with this host's address.",
-        ));
-    }
-    let credentials = credential_variables(terminal, endpoint)?;
-    let backups = terminal.backup_settings().await?;
-    let id = format!("--id={}", jiff::Timestamp::now());
-    let addition = Addition { ui, connections, target, credentials, backups, place, id };
-    let progress = ui.spinner("examining the hosts");
-    let planned = join_all(hosts.iter().map(|host| addition.plan(host))).await;
-    drop(progress);
+impl Dialogue<'_> {
+    /// Shows each host's plan, asks for one confirmation, and adds the hosts one by one. A host that fails does not stop the
+    /// others. `is_current` if a survey has shown that any other cluster on these hosts is obsolete.
+    ///
+    /// # Errors
+    /// A member has not joined, or its backups were not set up. What to run on its host has been printed.
+    pub async fn add_hosts(
+        &self,
+        hosts: &[Destination],
+        endpoint: &str,
+        cluster_id: &str,
+        is_current: bool,
+    ) -> Result<()> {
+        let terminal = self.terminal;
+        let ui = self.ui();
+        let connections = &connections(&self.options, terminal)?;
+        if is_loopback(endpoint) {
+            return Err(RecoveryError::refused(
+                format!("other hosts cannot reach the cluster at {endpoint}"),
+                "Make this member advertise a client URL with this host's address.",
+            ));
+        }
+        let credentials = credential_variables(terminal, endpoint)?;
+        let backups = terminal.backup_settings().await?;
+        // With `--yes`, the dry run shows the plan that will run: it removes no member but this host's.
+        let rejoin = Call::new(["rejoin"])
+            .with_value(Flag::Output, "json")
+            .with_value(Flag::Id, jiff::Timestamp::now())
+            .with_value(Flag::Endpoints, endpoint)
+            .with(Flag::Yes)
+            .with_if(is_current, Flag::LeavesCluster);
+        let place = &self.options.place;
+        let addition = Addition { ui, connections, endpoint, credentials, backups, place, rejoin };
+        let progress = ui.spinner("examining the hosts");
+        let planned = join_all(hosts.iter().map(|host| addition.plan(host))).await;
+        drop(progress);
 
-    let mut plans = Vec::new();
-    let mut unfinished = Vec::new();
-    for result in planned {
-        match result {
-            Ok(plan) => plans.push(plan),
-            Err(host) => unfinished.push(*host),
-        }
-    }
-    plans.iter().for_each(|plan| ui.write_stderr(plan.text(ui, cluster_id)));
-    if plans.iter().any(|plan| plan.rejoin.is_some() || plan.backups.is_some()) {
-        terminal.confirm(cluster_id)?;
-        ui.note("");
-    }
-    let mut next = Vec::new();
-    let mut joined = Vec::new();
-    for plan in &plans {
-        match Box::pin(addition.join(plan)).await {
-            Ok(steps) => {
-                next.extend(steps);
-                joined.push(plan);
+        let mut plans = Vec::new();
+        let mut unfinished = Vec::new();
+        for result in planned {
+            match result {
+                Ok(plan) => plans.push(plan),
+                Err(host) => unfinished.push(host),
             }
-            Err(host) => unfinished.push(*host),
         }
+        plans.iter().for_each(|plan| ui.write_stderr(plan.text(ui, cluster_id)));
+        if plans.iter().any(|plan| plan.rejoin.is_some() || plan.backups.is_some()) {
+            terminal.confirm(cluster_id)?;
+            ui.note("");
+        }
+        let mut next = Vec::new();
+        let mut joined = Vec::new();
+        for plan in &plans {
+            match Box::pin(addition.join(plan)).await {
+                Ok(steps) => {
+                    next.extend(steps);
+                    joined.push(plan);
+                }
+                Err(host) => unfinished.push(host),
+            }
+        }
+        if joined.iter().any(|plan| plan.rejoin.is_some()) {
+            retry_failed_backup();
+        }
+        // Backups come last: `setup` saves the members' URLs, and an agent fails while one of them serves the old cluster.
+        for plan in joined {
+            unfinished.extend(Box::pin(addition.schedule_backups(plan)).await.err());
+        }
+        let tasks = unfinished.iter().map(|it| it.step.clone());
+        ui.write_stderr(next_text(ui, &Vec::from_iter(tasks.chain(next))));
+        if unfinished.is_empty() {
+            return Ok(());
+        }
+        let names = Vec::from_iter(unfinished.iter().map(|it| it.host.as_str()));
+        Err(RecoveryError::host(
+            format!("cannot finish adding {}", names.join(", ")),
+            "Follow the steps above. The recovery does not have to be repeated.",
+        ))
     }
-    if joined.iter().any(|plan| plan.rejoin.is_some()) {
-        retry_failed_backup();
-    }
-    // Backups come last: `setup` saves the members' URLs, and an agent fails while one of them serves the old cluster.
-    for plan in joined {
-        unfinished.extend(Box::pin(addition.schedule_backups(plan)).await.err().map(|host| *host));
-    }
-    let tasks = unfinished.iter().map(|Unfinished { destination, task, call }| {
-        format!("On {}, {task}:\n{}", destination.host(), call.line(place))
-    });
-    ui.write_stderr(next_text(ui, &Vec::from_iter(tasks.chain(next))));
-    if unfinished.is_empty() {
-        return Ok(());
-    }
-    let names = Vec::from_iter(unfinished.iter().map(|host| host.destination.host()));
-    Err(RecoveryError::host(
-        format!("cannot finish adding {}", names.join(", ")),
-        "Follow the steps above. The recovery does not have to be repeated.",
-    ))
 }
 
 impl<'a> Addition<'a> {
-    async fn plan(
-        &'a self,
-        destination: &'a Destination,
-    ) -> Result<HostPlan<'a>, Box<Unfinished<'a>>> {
+    async fn plan(&'a self, destination: &'a Destination) -> Result<HostPlan<'a>, Unfinished> {
         let failed = |error| self.not_joined(destination, &error, "fix this, and run");
         let host = self.connections.get(Some(destination));
         let survey: HostSurvey = host.run(Operation::Survey(None)).await.map_err(failed)?;
@@ -166,9 +163,8 @@ impl<'a> Addition<'a> {
             let task = "install the member, but do NOT start it: it would form a new, empty cluster. Then run";
             return Err(self.not_joined(destination, &RecoveryError::refused(what, ""), task));
         };
-        // With `--yes`, the plan is the one that will run: it removes no member but this host's.
-        let command = self.rejoin_command(&["--yes", "--dry-run"]);
-        let rejoin: Rejoined = run(&host, destination, command).await.map_err(failed)?;
+        let command = self.command(self.rejoin.clone().with(Flag::DryRun));
+        let rejoin: Rejoined = run(self.connections, destination, command).await.map_err(failed)?;
         if rejoin.needs_edits {
             let what = format!("{destination}: its member's settings must be edited by hand");
             let task = "run this, which shows the lines to change";
@@ -180,17 +176,15 @@ impl<'a> Addition<'a> {
     }
 
     /// Returns what is left for the operator.
-    async fn join(&self, plan: &HostPlan<'a>) -> Result<Vec<String>, Box<Unfinished<'a>>> {
+    async fn join(&self, plan: &HostPlan<'a>) -> Result<Vec<String>, Unfinished> {
         if plan.rejoin.is_none() {
             return Ok(Vec::new());
         }
         let destination = plan.destination;
         let name = &plan.name;
-        let host = self.connections.get(Some(destination));
         let _progress = self.ui.spinner(format!("    adding {name}"));
-        let mut flags = vec!["--yes"];
-        flags.extend(plan.backups.map(|_| "--setup-follows"));
-        let joined: Rejoined = run(&host, destination, self.rejoin_command(&flags))
+        let rejoin = self.rejoin.clone().with_if(plan.backups.is_some(), Flag::SetupFollows);
+        let joined: Rejoined = run(self.connections, destination, self.command(rejoin))
             .await
             .map_err(|error| self.not_joined(destination, &error, "fix this, and run"))?;
         let n_voters = joined.n_voters.unwrap_or_default();
@@ -198,33 +192,21 @@ impl<'a> Addition<'a> {
         Ok(joined.afterwards.iter().map(|step| format!("On {name}: {step}")).collect())
     }
 
-    async fn schedule_backups(&self, plan: &HostPlan<'a>) -> Result<(), Box<Unfinished<'a>>> {
-        let destination = plan.destination;
-        let name = &plan.name;
-        let host = self.connections.get(Some(destination));
+    async fn schedule_backups(&self, plan: &HostPlan<'a>) -> Result<(), Unfinished> {
         let Some(backups) = plan.backups else { return Ok(()) };
-        let _progress = self.ui.spinner(format!("    setting up backups on {name}"));
-        self.set_up(&host, plan, backups).await.map_err(|error| {
-            self.report(&error);
-            let call =
-                Call::new(["backup", "setup", "--store", &backups.stores]).as_root().elsewhere();
-            Box::new(Unfinished {
-                destination,
-                task: "the member has joined. Schedule its backups",
-                call,
-            })
+        let _progress = self.ui.spinner(format!("    setting up backups on {}", plan.name));
+        self.set_up(plan, backups).await.map_err(|error| {
+            let task = "the member has joined. Schedule its backups";
+            let setup = Call::new(["backup", "setup"]).with_value(Flag::Store, &backups.stores);
+            self.give_up(plan.destination, &error, task, setup)
         })
     }
 
-    async fn set_up(
-        &self,
-        host: &Host,
-        HostPlan { destination, name, .. }: &HostPlan<'_>,
-        backups: &BackupSettings,
-    ) -> Result<()> {
+    async fn set_up(&self, plan: &HostPlan<'_>, backups: &BackupSettings) -> Result<()> {
+        let HostPlan { destination, name, .. } = plan;
         let mut command = backups.command.clone();
         command.variables.extend(self.credentials.clone());
-        let done: SetUp = run(host, destination, command).await?;
+        let done: SetUp = run(self.connections, destination, command).await?;
         if !done.is_service_started {
             let what =
                 format!("{destination}: backups are not scheduled, because systemd is not running");
@@ -237,34 +219,36 @@ impl<'a> Addition<'a> {
         Ok(())
     }
 
-    fn rejoin_command(&self, flags: &[&str]) -> OwnCommand {
-        let mut words =
-            vec!["rejoin", "--output=json", &self.id, "--endpoints", self.target.endpoint];
-        words.extend(flags);
-        words.extend(self.target.is_current.then_some("--leaves-cluster"));
-        let arguments = words.into_iter().map(str::to_owned).collect();
-        OwnCommand { arguments, variables: self.credentials.clone(), files: BTreeMap::new() }
+    fn command(&self, call: Call) -> OwnCommand {
+        OwnCommand {
+            arguments: call.words,
+            variables: self.credentials.clone(),
+            files: BTreeMap::new(),
+        }
     }
 
-    /// Prints the cause.
-    fn not_joined(
+    fn not_joined(&self, host: &Destination, error: &RecoveryError, task: &str) -> Unfinished {
+        let rejoin = Call::new(["rejoin"]).with_value(Flag::Endpoints, self.endpoint);
+        self.give_up(host, error, task, rejoin)
+    }
+
+    /// Prints the cause. The operator has to do `task` on that host, and run `call` there.
+    fn give_up(
         &self,
-        destination: &'a Destination,
+        host: &Destination,
         error: &RecoveryError,
-        task: &'static str,
-    ) -> Box<Unfinished<'a>> {
-        self.report(error);
-        let call = Call::new(["rejoin", "--endpoints", self.target.endpoint]);
-        Box::new(Unfinished { destination, task, call: call.as_root().elsewhere() })
-    }
-
-    fn report(&self, error: &RecoveryError) {
+        task: &str,
+        call: Call,
+    ) -> Unfinished {
         let hint = error.hint().unwrap_or_default().render(self.place);
         let mut text = self.ui.wrap("  ✗ ", &error.to_string());
         if !hint.is_empty() {
             text += &self.ui.wrap("    ", &hint);
         }
         self.ui.note(text.trim_end());
+        let host = host.host().to_owned();
+        let step = format!("On {host}, {task}:\n{}", call.as_root().elsewhere().line(self.place));
+        Unfinished { host, step }
     }
 }
 
@@ -289,10 +273,7 @@ impl HostPlan<'_> {
 }
 
 /// Each host finds its own TLS files.
-fn credential_variables(
-    terminal: &Terminal<'_>,
-    endpoint: &str,
-) -> Result<BTreeMap<String, String>> {
+fn credential_variables(terminal: &Terminal, endpoint: &str) -> Result<BTreeMap<String, String>> {
     Ok(match terminal.access(vec![endpoint.to_owned()])?.credentials {
         Some(Credentials::Password { user, password }) => {
             [(Setting::User.variable(), user), (Setting::Password.variable(), password)].into()

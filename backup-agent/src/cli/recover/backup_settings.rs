@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use quorate_advice::{Call, Flag};
 use quorate_backup::store::StoreList;
 use quorate_backup::system::secret::read_text;
 use quorate_context::connection::ConnectionFlags;
@@ -88,11 +89,9 @@ impl BackupSettings {
                 files.insert(name, read_text(Path::new(&path))?);
             }
         }
-        let mut arguments =
-            Vec::from(["backup", "setup", "--yes", "--output=json"].map(str::to_owned));
-        if remove_cluster_files(&mut variables) {
-            arguments.push("--include-certificates".to_owned());
-        }
+        let setup = Call::new(["backup", "setup"]).with(Flag::Yes).with_value(Flag::Output, "json");
+        let has_certificates = remove_cluster_files(&mut variables);
+        let arguments = setup.with_if(has_certificates, Flag::IncludeCertificates).words;
         Ok(Some(Self { stores, command: OwnCommand { arguments, variables, files }, origin: None }))
     }
 

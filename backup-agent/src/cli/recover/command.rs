@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate_advice::{Call, Place};
+use quorate_advice::{Call, Flag, Place};
 use quorate_backup::error::BackupError;
 use quorate_context::{Context, Output, Ui};
 use quorate_host::installation::{configured_user_recovery_dir, user_recovery_dir};
@@ -11,14 +11,14 @@ use quorate_recovery::chart::Pod;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::pods::{discard_upload, with_chart_hint};
 use quorate_recovery::{
-    Comparison, OpenQuestion, Options, Outcome, Plan, Question, RecoveryReport, Task, Undone,
+    Comparison, OpenQuestion, Options, Outcome, Plan, Question, RecoveryReport, Task,
     may_use_service_store,
 };
 use serde::Serialize;
 
-use super::dialogue::{Dialogue, Reply};
+use super::dialogue::Dialogue;
 use super::flags::RecoverCommand;
-use super::screen::{command_line, comparison_text, next_text, plan_text, warnings};
+use super::screen::{command_line, comparison_text, next_text, plan_text, say, warnings};
 use super::terminal::Terminal;
 use super::wizard;
 
@@ -60,25 +60,22 @@ impl RecoverCommand {
         result.map_err(with_chart_hint)
     }
 
-    async fn guide(&self, options: &Options, terminal: &Terminal<'_>) -> Result<()> {
+    async fn guide(&self, options: &Options, terminal: &Terminal) -> Result<()> {
         let mut dialogue = Dialogue::new(options, terminal);
         loop {
-            match Box::pin(self.recover(&mut dialogue, terminal)).await {
+            match Box::pin(self.recover(&mut dialogue)).await {
                 // A backup's users are known only once it is downloaded. Nothing has been stopped by then.
                 Err(RecoveryError::Credentials(refusal)) => {
                     let open = OpenQuestion { question: Question::Credentials, refusal: *refusal };
-                    if let Reply::Answer(answer) =
-                        Box::pin(wizard::ask(&mut dialogue, open)).await?
-                    {
-                        dialogue.apply(answer);
-                    }
+                    Box::pin(wizard::ask(&mut dialogue, open)).await?;
                 }
                 result => return result,
             }
         }
     }
 
-    async fn recover(&self, dialogue: &mut Dialogue<'_>, terminal: &Terminal<'_>) -> Result<()> {
+    async fn recover(&self, dialogue: &mut Dialogue<'_>) -> Result<()> {
+        let terminal = dialogue.terminal;
         let ui = &terminal.ui;
         let planned = wizard::plan(dialogue).await;
         let recovery = match planned.map_err(|error| dialogue.with_answers(error))? {
@@ -90,55 +87,50 @@ impl RecoverCommand {
                 return Ok(());
             }
         };
-        let (plan, sources) = (recovery.plan()?, recovery.sources.clone());
+        let plan = recovery.plan()?;
+        let sources = recovery.sources.clone();
         // Standard output is reserved for the JSON document.
         let show = |text: &str| match ui.format() {
             Output::Table => ui.print(text.trim_end()),
             Output::Json if self.yes || self.dry_run => {}
             Output::Json => ui.note(text.trim_end()),
         };
-        let options = dialogue.options();
+        let options = &dialogue.options;
         let is_undo = options.is_undo() && (options.abandon || !recovery.undoes_rollback());
         if is_undo {
             show(&undo_text(ui, &plan));
         } else {
             show(&self.plan_text(ui, &plan, sources.as_ref(), &dialogue.answers()));
         }
-        let mut printed =
-            Printed { sources: sources.as_ref(), plan: &plan, done: None, report: None };
-        let mut outcome;
-        let mut growth = None;
-        let mut failure = None;
-        if !self.dry_run {
-            let confirm = || match plan.summary.is_rollback && !is_undo {
-                true => terminal.confirm_rollback(&plan.summary.cluster_id),
-                false => terminal.confirm(&plan.summary.cluster_id),
-            };
-            if is_undo {
-                let Undone { done, closing } = Box::pin(recovery.undo(confirm)).await?;
-                ui.write_stderr(closing.iter().map(|line| ui.wrap("", line)).collect::<String>());
-                if ui.is_json() {
-                    ui.json(&Printed { done: Some(&done), ..printed });
-                }
-                return Ok(());
+        let print_json = |done: Option<&[String]>, report: Option<&RecoveryReport>| {
+            if ui.is_json() {
+                ui.json(&Printed { sources: sources.as_ref(), plan: &plan, done, report });
             }
-            confirm()?;
-            ui.note("");
-            let is_finished = Arc::new(AtomicBool::new(false));
-            tokio::spawn(explain_interruption(ui.clone(), Arc::clone(&is_finished)));
-            outcome = Box::pin(recovery.run(&plan, terminal.time_worked(), self.verbose)).await?;
-            is_finished.store(true, Ordering::Relaxed);
-            failure = outcome.failure.take();
-            (printed.done, printed.report) = (Some(&outcome.done[..]), Some(&outcome.report));
-            show(&self.outcome_text(ui, &plan, &outcome, &options.place));
-            growth = outcome.growth.as_ref().map(|growth| (growth, outcome.is_survivor));
+        };
+        if self.dry_run {
+            print_json(None, None);
+            return Ok(());
         }
-        if ui.is_json() {
-            ui.json(&printed);
+        let cluster_id = &plan.summary.cluster_id;
+        if is_undo {
+            let undone = Box::pin(recovery.undo(|| terminal.confirm(cluster_id))).await?;
+            undone.closing.iter().for_each(|line| say(ui, line));
+            print_json(Some(&undone.done), None);
+            return Ok(());
         }
-        failure.map_or(Ok(()), Err)?;
-        let Some((growth, is_survivor)) = growth else { return Ok(()) };
-        Box::pin(dialogue.offer_growth(growth, is_survivor)).await
+        // A rollback stops a working cluster, so it is not confirmed by the same word as a recovery.
+        terminal
+            .confirm_with(if plan.summary.is_rollback { "rollback-" } else { "" }, cluster_id)?;
+        ui.note("");
+        let is_finished = Arc::new(AtomicBool::new(false));
+        tokio::spawn(explain_interruption(ui.clone(), Arc::clone(&is_finished)));
+        let outcome = Box::pin(recovery.run(&plan, terminal.time_worked(), self.verbose)).await?;
+        is_finished.store(true, Ordering::Relaxed);
+        show(&self.outcome_text(ui, &plan, &outcome, &options.place));
+        print_json(Some(&outcome.done), Some(&outcome.report));
+        outcome.failure.map_or(Ok(()), Err)?;
+        let Some(growth) = &outcome.growth else { return Ok(()) };
+        Box::pin(dialogue.offer_growth(growth)).await
     }
 
     /// Whether the installed backup service's settings, such as its store, may apply to this recovery.
@@ -160,14 +152,13 @@ impl RecoverCommand {
         let summary = &plan.summary;
         let mut notes = warnings(&summary.warnings);
         notes.extend(summary.precaution.clone());
-        let details = match self.verbose {
-            true => format!("{}{plan}\n", sources.map(comparison_text).unwrap_or_default()),
-            false => {
-                let flags = command_line(&[answers, &["--dry-run".into(), "-v".into()]].concat());
-                notes.push(format!("Add {flags} to see every source, edit and step."));
-                String::new()
-            }
-        };
+        let mut details = String::new();
+        if self.verbose {
+            details = format!("{}{plan}\n", sources.map(comparison_text).unwrap_or_default());
+        } else {
+            let flags = command_line(&[answers, &[Flag::DryRun.into(), "-v".into()]].concat());
+            notes.push(format!("Add {flags} to see every source, edit and step."));
+        }
         let source = std::slice::from_ref(&summary.source);
         let rows = [
             ("Recover from", source),
@@ -177,32 +168,21 @@ impl RecoverCommand {
         details + &plan_text(ui, &summary.verdict, &rows, &notes)
     }
 
-    fn outcome_text(
-        &self,
-        ui: &Ui,
-        plan: &Plan,
-        Outcome { report, report_file, .. }: &Outcome,
-        place: &Place,
-    ) -> String {
-        let details = if self.verbose { report.to_string() } else { String::new() };
-        let work_dir = self.work_dir.iter().map(|path| format!("--work-dir={}", path.display()));
-        let undo =
-            Call::new(["recover".into(), "--undo".into()].into_iter().chain(work_dir)).with_store();
-        let undo = match report.is_in_place {
-            _ if self.undo => None,
-            true => Some(format!("\nTo undo: {}", as_caller(undo).line(place))),
-            false => plan
-                .summary
-                .is_rollback
-                .then(|| "To undo, run `recover --undo` for this release.".to_owned()),
-        };
-        let (verdict, next) = (ui.wrap("", &report.verdict), next_text(ui, &plan.next));
-        let file = report_file.as_ref().map(|path| format!("Report: {}", path.display()));
-        format!(
-            "{details}\n{verdict}{next}{}{}",
-            file.unwrap_or_default(),
-            undo.unwrap_or_default()
-        )
+    fn outcome_text(&self, ui: &Ui, plan: &Plan, outcome: &Outcome, place: &Place) -> String {
+        let report = &outcome.report;
+        let mut text = if self.verbose { report.to_string() } else { String::new() };
+        text += &format!("\n{}{}", ui.wrap("", &report.verdict), next_text(ui, &plan.next));
+        text.extend(outcome.report_file.iter().map(|path| format!("Report: {}", path.display())));
+        if !self.undo && report.is_in_place {
+            let mut undo = Call::new(["recover"]).with(Flag::Undo).with_store();
+            if let Some(path) = &self.work_dir {
+                undo = undo.with(format!("{}={}", Flag::WorkDir, path.display()));
+            }
+            text += &format!("\nTo undo: {}", as_caller(undo).line(place));
+        } else if !self.undo && plan.summary.is_rollback {
+            text += "To undo, run `recover --undo` for this release.";
+        }
+        text
     }
 }
 

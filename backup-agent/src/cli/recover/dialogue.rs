@@ -1,15 +1,17 @@
 //! The state of the wizard's dialogue: the options with the answers so far, and the store that they name.
 
-use quorate_advice::Hint;
-use quorate_backup::catalogue::Catalogue;
+use std::path::PathBuf;
+
+use jiff::Timestamp;
+use quorate_advice::{Flag, Hint};
+use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::error::BackupError;
 use quorate_context::Ui;
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::{Answer, Operator, Options, Task};
+use quorate_recovery::{Operator, Options, StoreChoice, Task, WalChoice, Wanted};
 
 use super::answers::flags_of;
-use super::screen::{command_line, say};
-use super::states::typed_path;
+use super::screen::{command_line, say, typed_path};
 use super::store::{
     ask_other_store, ask_store_access, ask_store_access_again, needs_store_access, other_stores,
 };
@@ -21,48 +23,78 @@ pub const UNCHANGED: &str = "Nothing was changed.";
 
 /// How a question has ended. A function that returns an `Option` of it returns `None` if the operator leaves.
 pub enum Reply {
-    Answer(Answer),
-    /// Plan again. Any answers have been applied already, because later questions depended on them.
+    /// Plan again. The options have the answer.
     Retry,
     Done(Task),
 }
 
+/// The state to bring back.
+#[derive(Clone)]
+pub enum State {
+    /// With the value for `--cluster-id`.
+    Backup(BackupSelector, String),
+    Time(Timestamp),
+    File(PathBuf),
+    /// The best that this other store has.
+    Store(String),
+    /// The members' own data, whatever the store has.
+    Survivor,
+    /// The two states of a member whose WAL does not continue its database.
+    Database,
+    Wal,
+}
+
 pub struct Dialogue<'a> {
-    /// Changed only by [`Self::apply`].
-    options: Options,
+    pub options: Options,
     /// The options before any answer.
     pub flags: &'a Options,
-    pub terminal: &'a Terminal<'a>,
+    pub terminal: &'a Terminal,
+    /// The identity file that was typed last.
+    typed_identity: Option<String>,
 }
 
 impl<'a> Dialogue<'a> {
-    pub fn new(flags: &'a Options, terminal: &'a Terminal<'a>) -> Self {
-        Self { options: flags.clone(), flags, terminal }
+    pub fn new(flags: &'a Options, terminal: &'a Terminal) -> Self {
+        Self { options: flags.clone(), flags, terminal, typed_identity: None }
     }
 
     pub fn ui(&self) -> &'a Ui {
         &self.terminal.ui
     }
 
-    pub fn options(&self) -> &Options {
-        &self.options
+    /// Selects a recovery in place from this state.
+    pub async fn select(&mut self, state: State) {
+        self.options.hosts.in_place = true;
+        self.select_in_any_mode(state).await;
     }
 
-    pub fn apply(&mut self, answer: Answer) {
-        answer.apply(&mut self.options, self.flags);
-    }
-
-    /// Applies the answer. If it is a store that cannot be read, asks how to reach it.
-    pub async fn answer(&mut self, answer: Answer) {
-        let is_new_store = answer.is_new_store();
-        self.apply(answer);
-        if !is_new_store {
-            return;
+    /// Replaces whatever an earlier answer or a flag has said about the state. If it is a store that cannot be read, asks
+    /// how to reach it.
+    pub async fn select_in_any_mode(&mut self, state: State) {
+        let options = &mut self.options;
+        options.source = Wanted::Best;
+        options.cluster_id.clone_from(&self.flags.cluster_id);
+        options.revision = None;
+        options.wal = WalChoice::Open;
+        match state {
+            State::Backup(id, scope) => {
+                options.source = Wanted::Backup(id);
+                options.cluster_id = Some(scope);
+            }
+            State::Time(time) => options.source = Wanted::Time(time),
+            State::File(path) => options.source = Wanted::File(path),
+            State::Survivor => options.store = StoreChoice::Ignored,
+            State::Database => options.wal = WalChoice::Without,
+            State::Wal => options.wal = WalChoice::With,
+            State::Store(url) => {
+                options.source = Wanted::Open;
+                options.store = StoreChoice::Typed(url);
+                if self.read_catalogue().await.is_err_and(|error| needs_store_access(&error)) {
+                    Box::pin(ask_store_access(self.terminal, self.options.typed_store())).await;
+                }
+                self.terminal.repeat_store_answers(&mut self.options.place);
+            }
         }
-        if self.read_catalogue().await.is_err_and(|error| needs_store_access(&error)) {
-            Box::pin(ask_store_access(self.terminal, self.options.typed_store())).await;
-        }
-        self.apply(self.store_flags());
     }
 
     /// Whether the error is about the store's URL or settings, and somebody can correct them.
@@ -70,23 +102,25 @@ impl<'a> Dialogue<'a> {
         self.terminal.is_present() && (needs_store_access(error) || other_stores(error).is_some())
     }
 
-    pub async fn repair_store(&mut self, error: &RecoveryError) -> Result<Option<Reply>> {
-        if let Some(others) = other_stores(error) {
-            let Some(url) = ask_other_store(self.ui(), others) else { return Ok(None) };
-            self.apply(Answer::OtherStore(url));
+    /// Fails with `error` if the operator leaves.
+    pub async fn repair_store(&mut self, error: RecoveryError) -> Result<Reply> {
+        let mut answered = Some(());
+        if let Some(others) = other_stores(&error) {
+            let Some(url) = ask_other_store(self.ui(), others) else { return Err(error) };
+            self.options.store = StoreChoice::Typed(url);
             self.terminal.open_store(self.options.typed_store(), false).await?;
-            return Ok(Some(Reply::Answer(self.store_flags())));
+        } else {
+            say(self.ui(), &format!("Cannot continue yet: {error}."));
+            answered = Box::pin(ask_store_access(self.terminal, self.options.typed_store())).await;
         }
-        say(self.ui(), &format!("Cannot continue yet: {error}."));
-        let answered = Box::pin(ask_store_access(self.terminal, self.options.typed_store())).await;
         // The refusal's hint repeats these flags too.
-        self.apply(self.store_flags());
-        Ok(answered.map(|()| Reply::Retry))
+        self.terminal.repeat_store_answers(&mut self.options.place);
+        answered.map(|()| Reply::Retry).ok_or(error)
     }
 
     /// A plan that has compared no sources may not have read its store. If the operator cancels the questions, the
     /// command continues without the store, because an undo must work without it.
-    pub async fn regain_store(&self, task: Task) -> Reply {
+    pub async fn regain_store(&mut self, task: Task) -> Reply {
         if let Task::Recovery(recovery) = &task
             && recovery.sources.is_none()
             && self.terminal.is_present()
@@ -94,42 +128,29 @@ impl<'a> Dialogue<'a> {
             && let Some(store) = recovery.store()
             && ask_store_access_again(self.terminal, store).await
         {
-            return Reply::Answer(self.store_flags());
+            self.terminal.repeat_store_answers(&mut self.options.place);
+            return Reply::Retry;
         }
         Reply::Done(task)
     }
 
-    /// What the operator has typed about the store.
-    fn store_flags(&self) -> Answer {
-        let mut place = self.options.place.clone();
-        self.terminal.repeat_store_answers(&mut place);
-        Answer::StoreFlags(place.flags.store)
-    }
-
-    pub fn ask_identity(&self) -> Option<Answer> {
+    /// `None` if the operator leaves.
+    pub fn ask_identity(&mut self) -> Option<()> {
+        let ui = self.ui();
         loop {
-            let answer =
-                self.ui().ask_or_leave("File with the private key (Enter to quit)", None)?;
+            let answer = ui.ask_or_leave("File with the private key (Enter to quit)", None)?;
             let path = typed_path(&answer);
-            let shown = path.display().to_string();
+            self.typed_identity = Some(path.display().to_string());
             match self.terminal.use_identity_file(path) {
-                Ok(()) => {
-                    let mut place = self.options.place.clone();
-                    repeat_flag(&mut place, Setting::IdentityFile, Some(shown));
-                    return Some(Answer::StoreFlags(place.flags.store));
-                }
-                Err(error) => self.ui().note(error),
+                Ok(()) => break,
+                Err(error) => ui.note(error),
             }
         }
+        repeat_flag(&mut self.options.place, Setting::IdentityFile, self.typed_identity.clone());
+        Some(())
     }
 
-    /// `None` without a store. A store that fails is reported, because a file may do instead.
-    pub async fn catalogue(&self) -> Option<Catalogue> {
-        let read = self.read_catalogue().await;
-        read.inspect_err(|error| say(self.ui(), &format!("No backups are listed: {error}.")))
-            .ok()?
-    }
-
+    /// `None` without a store.
     pub async fn read_catalogue(&self) -> Result<Option<Catalogue>> {
         if self.options.ignores_store() {
             return Ok(None);
@@ -152,7 +173,8 @@ impl<'a> Dialogue<'a> {
     /// The flags that the answers so far stand for.
     pub fn answers(&self) -> Vec<String> {
         let given = flags_of(self.flags);
-        let identity = self.terminal.typed_identity().map(|file| format!("--identity-file={file}"));
+        let identity =
+            self.typed_identity.iter().map(|file| format!("{}={file}", Flag::IdentityFile));
         let flags = flags_of(&self.options).into_iter().filter(|flag| !given.contains(flag));
         flags.chain(identity).chain(self.terminal.store_answers()).collect()
     }
@@ -160,4 +182,33 @@ impl<'a> Dialogue<'a> {
 
 pub fn left(hint: impl Into<Hint>) -> RecoveryError {
     BackupError::Cancelled.with_hint(Hint::from(UNCHANGED).then(" ").then(hint)).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_context::Context;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_state_replaces_the_earlier_answers() {
+        let flags = Options { wal: WalChoice::With, ..Options::default() };
+        let terminal = Terminal::new(&Context::default(), None, false);
+        let mut dialogue = Dialogue::new(&flags, &terminal);
+
+        // The WAL is offered for each file, and a host without a member leaves the mode open.
+        dialogue.select_in_any_mode(State::File("/a.db".into())).await;
+        assert_eq!(dialogue.options.wal, WalChoice::Open);
+        assert!(!dialogue.options.hosts.in_place);
+
+        // Another store reopens the choice of the state.
+        dialogue.select(State::Backup(BackupSelector::Latest, "1".into())).await;
+        dialogue.select(State::Store("/b".into())).await;
+        assert!(matches!(dialogue.options.source, Wanted::Open));
+        assert_eq!(dialogue.options.cluster_id, None);
+        assert!(dialogue.options.hosts.in_place);
+
+        dialogue.select(State::Survivor).await;
+        assert!(matches!(dialogue.options.source, Wanted::Best));
+    }
 }

@@ -10,8 +10,7 @@ use quorate_context::Ui;
 use quorate_control::ssh::Destination;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::{
-    Goal, HostOptions, ManualOptions, Options, StoreChoice, TargetOptions, WalChoice, Wanted,
-    data_dir_of,
+    Goal, HostOptions, ManualOptions, Options, StoreChoice, WalChoice, Wanted, data_dir_of,
 };
 
 use crate::cli::flags::OptionalStoreFlags;
@@ -203,11 +202,9 @@ impl RecoverCommand {
                 ..HostOptions::default()
             },
             manual: self.manual_options(),
-            target: TargetOptions {
-                token: self.initial_cluster_token.clone(),
-                bump_revision: self.bump_revision,
-                quota_bytes: self.quota_backend_bytes,
-            },
+            token: self.initial_cluster_token.clone(),
+            bump_revision: self.bump_revision,
+            quota_bytes: self.quota_backend_bytes,
             abandon: self.abandon,
             has_typed_password: false,
             others_are_off: self.others_are_off || self.rehearsal,

@@ -3,21 +3,20 @@
 use quorate_context::{Menu, Ui};
 use quorate_control::ssh::Destination;
 use quorate_recovery::error::Result;
-use quorate_recovery::situation::{Growth, connections};
+use quorate_recovery::situation::Growth;
 
-use super::add_hosts::{Target, add_hosts};
 use super::dialogue::Dialogue;
 use super::screen::say;
 
 pub const ADD_HOSTS: &str = "Add hosts over ssh, with their backups…";
 
 impl Dialogue<'_> {
-    /// After a recovery. A survivor whose peers are all off is not kept waiting for an answer.
-    pub async fn offer_growth(&self, growth: &Growth, is_survivor: bool) -> Result<()> {
-        if !self.options().is_guided || (is_survivor && growth.returned.is_empty()) {
+    /// After a recovery.
+    pub async fn offer_growth(&self, growth: &Growth) -> Result<()> {
+        if !self.options.is_guided {
             return Ok(());
         }
-        let hosts = &self.options().hosts;
+        let hosts = &self.options.hosts;
         let is_ready =
             !growth.returned.is_empty() && !hosts.skips_hosts && hosts.visited.is_empty();
         let mut entries = [("Finish", false), (ADD_HOSTS, true)];
@@ -41,14 +40,7 @@ impl Dialogue<'_> {
         let Some(hosts) = ask_hosts(self.ui(), "Hosts to add", &growth.returned) else {
             return Ok(());
         };
-        let Growth { endpoint, cluster_id, .. } = growth;
-        self.add(&hosts, Target { endpoint, cluster_id, is_current: false }).await
-    }
-
-    pub async fn add(&self, hosts: &[Destination], target: Target<'_>) -> Result<()> {
-        let connections = &connections(self.options(), self.terminal)?;
-        let place = &self.options().place;
-        Box::pin(add_hosts(self.terminal, connections, hosts, target, place)).await
+        Box::pin(self.add_hosts(&hosts, &growth.endpoint, &growth.cluster_id, false)).await
     }
 }
 

@@ -1,21 +1,22 @@
 //! The wizard's questions about a survey: which hosts to examine, and whether something gentler than a recovery will do.
 
+use std::time::Duration;
+
 use quorate_advice::text::short_id;
-use quorate_context::{Menu, Ui};
+use quorate_context::Menu;
 use quorate_control::ssh::operator_name;
 use quorate_observe::member_address::ListedBy;
 use quorate_recovery::decision::{Better, Decision};
 use quorate_recovery::error::Result;
 use quorate_recovery::facts::{Data, Host, Serving};
 use quorate_recovery::situation::{Growth, Situation, connections, visit};
-use quorate_recovery::{Answer, Task, list, rejoin};
+use quorate_recovery::{Task, list, rejoin};
 
-use super::add_hosts::Target;
-use super::dialogue::{Dialogue, Reply, WHAT_NEXT, left};
-use super::growth::{ADD_HOSTS, ask_hosts};
-use super::rejoin::Rejoining;
+use super::dialogue::{Dialogue, Reply, UNCHANGED, WHAT_NEXT, left};
+use super::growth::ask_hosts;
+use super::rejoin::run_rejoin;
 use super::screen::say;
-use super::states::{self, Occasion};
+use super::states::Occasion;
 use super::survey_screen::situation_text;
 
 impl Dialogue<'_> {
@@ -23,23 +24,21 @@ impl Dialogue<'_> {
         let ui = self.ui();
         // The operator has seen this survey, and has decided. Only the logins are missing.
         let is_untried = |index: &usize| situation.survey.hosts[*index].data == Data::NotExamined;
-        let is_decided = self.options().hosts.replaces_cluster
+        let is_decided = self.options.hosts.replaces_cluster
             && matches!(&situation.decision, Decision::Examine(hosts) if hosts.iter().all(is_untried));
         if !is_decided {
             ui.write_stderr(situation_text(ui, situation));
         }
-        Ok(match &situation.decision {
-            Decision::Examine(hosts) => self.offer_examination(situation, hosts).await?,
-            Decision::Start(hosts) => self.offer_start(situation, hosts).await?.map(Reply::Answer),
-            Decision::Stale { better, .. } => {
-                offer_replacement(ui, situation, *better).map(Reply::Answer)
-            }
+        match &situation.decision {
+            Decision::Examine(hosts) => self.offer_examination(situation, hosts).await,
+            Decision::Start(hosts) => self.offer_start(situation, hosts).await,
+            Decision::Stale { better, .. } => Ok(self.offer_replacement(situation, *better)),
             Decision::Rejoin { cluster, hosts } => {
-                self.offer_rejoin(situation, cluster, hosts).await?.map(Reply::Done)
+                self.offer_rejoin(situation, cluster, hosts).await
             }
-            Decision::Serves(cluster) => Some(self.offer_purposes(situation, cluster).await?),
-            Decision::Recover(_) => None,
-        })
+            Decision::Serves(cluster) => self.offer_purposes(situation, cluster).await.map(Some),
+            Decision::Recover(_) => Ok(None),
+        }
     }
 
     async fn offer_examination(
@@ -70,9 +69,10 @@ impl Dialogue<'_> {
         };
         let Some(answer) = menu.ask(ui, &question) else { return Ok(None) };
         let Some(is_typed) = answer else {
-            return Ok(Some(Reply::Answer(Answer::WithoutOtherHosts)));
+            self.options.hosts.skips_hosts = true;
+            return Ok(Some(Reply::Retry));
         };
-        let connections = connections(self.options(), self.terminal)?;
+        let connections = connections(&self.options, self.terminal)?;
         for index in hosts.iter().copied() {
             let address = &situation.survey.hosts[index].address;
             let mut destination = situation.destination(index);
@@ -84,21 +84,28 @@ impl Dialogue<'_> {
                 destination = typed.into_iter().next();
             }
             let Some(destination) = destination else { continue };
-            let (data, ssh) = match visit(&connections, &destination).await {
-                // This stays only if the member there has another address.
-                Ok(()) => (Data::NotInstalled, Some(destination)),
+            let data = match visit(&connections, &destination).await {
+                Ok(()) => {
+                    self.options.hosts.ssh.push(destination);
+                    // This stays only if the member there has another address.
+                    Data::NotInstalled
+                }
                 Err((data, hint)) => {
-                    hint.iter().for_each(|hint| say(ui, &hint.render(&self.options().place)));
-                    (data, None)
+                    hint.iter().for_each(|hint| say(ui, &hint.render(&self.options.place)));
+                    data
                 }
             };
-            self.apply(Answer::Visited { address: address.host().to_owned(), data, ssh });
+            self.options.hosts.visited.insert(address.host().to_owned(), data);
         }
         ui.note("");
         Ok(Some(Reply::Retry))
     }
 
-    async fn offer_start(&self, situation: &Situation, hosts: &[usize]) -> Result<Option<Answer>> {
+    async fn offer_start(
+        &mut self,
+        situation: &Situation,
+        hosts: &[usize],
+    ) -> Result<Option<Reply>> {
         let names = situation.names(hosts);
         let command = situation.start_command().filter(|_| hosts == [0]);
         let command = command.map(|command| format!(" ({command})")).unwrap_or_default();
@@ -106,20 +113,36 @@ impl Dialogue<'_> {
         menu.add(format!("Start {names}, which loses nothing{command}"), true);
         menu.add("Recover or roll back the whole cluster instead", false);
         let Some(is_wanted) = menu.ask(self.ui(), WHAT_NEXT) else { return Ok(None) };
-        if !is_wanted {
-            return Ok(Some(Answer::WithoutRepair));
+        if is_wanted {
+            Box::pin(situation.start(hosts, &self.options, self.terminal)).await?;
+            self.options.hosts.started = Some(names);
+        } else {
+            self.options.hosts.skips_repair = true;
         }
-        Box::pin(situation.start(hosts, self.options(), self.terminal)).await?;
-        Ok(Some(Answer::Started(names)))
+        Ok(Some(Reply::Retry))
     }
 
-    /// `None` if the operator leaves.
+    fn offer_replacement(&mut self, situation: &Situation, better: Better) -> Option<Reply> {
+        let holder = situation.holder(better);
+        let mut menu = Menu::new();
+        menu.add(
+            format!("Recover from {holder} (stops this cluster, and keeps its data aside)"),
+            true,
+        );
+        menu.add("Quit, and keep the cluster as it is", false);
+        if !menu.ask(self.ui(), WHAT_NEXT)? {
+            return None;
+        }
+        self.options.hosts.replaces_cluster = true;
+        Some(Reply::Retry)
+    }
+
     async fn offer_rejoin(
         &self,
         situation: &Situation,
         cluster: &Serving,
         hosts: &[usize],
-    ) -> Result<Option<Task>> {
+    ) -> Result<Option<Reply>> {
         let mut menu = Menu::new();
         let names = situation.names(hosts);
         menu.add(format!("Rejoin {names} to cluster {}", short_id(&cluster.cluster_id)), true);
@@ -130,47 +153,34 @@ impl Dialogue<'_> {
         if hosts.contains(&0) {
             let options = rejoin::Options {
                 endpoints: vec![cluster.url.clone()],
-                replace: None,
-                member: self.options().hosts.member.clone(),
-                without_later_writes: self.options().without_later_writes,
+                member: self.options.hosts.member.clone(),
+                without_later_writes: self.options.without_later_writes,
                 leaves_cluster: true,
-                id: None,
-                dry_run: false,
-                undo: false,
-                place: self.options().place.clone(),
+                wait: Duration::from_secs(self.options.wait_seconds),
+                place: self.options.place.clone(),
+                ..rejoin::Options::default()
             };
-            let wait_seconds = self.options().wait_seconds;
-            let rejoining =
-                Rejoining { options, wait_seconds, is_verbose: false, setup_follows: false };
-            Box::pin(rejoining.run(self.terminal)).await?;
+            Box::pin(run_rejoin(options, self.terminal)).await?;
         }
         let others = Vec::from_iter(hosts.iter().filter_map(|index| situation.destination(*index)));
         if !others.is_empty() {
-            let target = Target {
-                endpoint: &cluster.url,
-                cluster_id: &cluster.cluster_id,
-                is_current: true,
-            };
-            self.add(&others, target).await?;
+            Box::pin(self.add_hosts(&others, &cluster.url, &cluster.cluster_id, true)).await?;
         }
-        Ok(Some(Task::Nothing(String::new())))
+        Ok(Some(Reply::Done(Task::Nothing(String::new()))))
     }
 
     async fn offer_purposes(&mut self, situation: &Situation, cluster: &Serving) -> Result<Reply> {
-        if situation.is_empty(cluster) && !self.options().names_backup() {
+        if situation.survey.is_empty(cluster) && !self.options.names_backup() {
             let mut menu = Menu::new();
             menu.add("Bring back data from a backup or a snapshot file…", true);
             menu.add("Quit, because the cluster is new", false);
             if menu.ask(self.ui(), WHAT_NEXT) != Some(true) {
-                return Ok(Reply::Done(Task::Nothing("Nothing was changed.".to_owned())));
+                return Ok(Reply::Done(Task::Nothing(UNCHANGED.to_owned())));
             }
-            let catalogue = self.catalogue().await;
-            let place = &self.options().place;
-            let state =
-                states::ask_any(self.ui(), catalogue.as_ref(), None, Occasion::Earlier, place);
-            let state = state.ok_or_else(|| left("`recover` takes --store or --from-file."))?;
-            self.apply(Answer::ReplaceCluster);
-            return Ok(Reply::Answer(Answer::State(state)));
+            let answered = self.ask_state(None, Occasion::Earlier).await;
+            answered.ok_or_else(|| left("`recover` takes --store or --from-file."))?;
+            self.options.hosts.replaces_cluster = true;
+            return Ok(Reply::Retry);
         }
         let mut growth = None;
         if cluster.n_members < 3 && situation.can_grow() {
@@ -183,17 +193,8 @@ impl Dialogue<'_> {
                 returned: hosts.filter_map(|host| host.address.login_host().parse().ok()).collect(),
             });
         }
-        self.ask_purpose(&cluster.cluster_id, growth.as_ref().map(|growth| (ADD_HOSTS, growth)))
-            .await
+        self.ask_purpose(&cluster.cluster_id, growth.as_ref()).await
     }
-}
-
-fn offer_replacement(ui: &Ui, situation: &Situation, better: Better) -> Option<Answer> {
-    let holder = situation.holder(better);
-    let mut menu = Menu::new();
-    menu.add(format!("Recover from {holder} (stops this cluster, and keeps its data aside)"), true);
-    menu.add("Quit, and keep the cluster as it is", false);
-    menu.ask(ui, WHAT_NEXT)?.then_some(Answer::ReplaceCluster)
 }
 
 /// Names the hosts of a backup that are up, for an operator on a host without a member.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use jiff::SignedDuration;
-use quorate_advice::Call;
+use quorate_advice::{Call, Flag};
 use quorate_backup::backup::included::{IncludedFile, IncludedFiles};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::manifest::Manifest;
@@ -12,7 +12,7 @@ use quorate_backup::resolve::select_timeline;
 use quorate_context::Menu;
 use quorate_host::installation::{ClusterFile, FileRole, cluster_files, detect};
 use quorate_recovery::error::Result;
-use quorate_recovery::{Answer, Operator, Origin, Task, backups};
+use quorate_recovery::{Operator, Origin, Task, backups};
 
 use super::dialogue::Dialogue;
 use super::screen::say;
@@ -57,14 +57,10 @@ impl Dialogue<'_> {
         let Some(source) = recovery.sources.as_ref().and_then(|all| all.sources.first()) else {
             return false;
         };
-        match &source.origin {
-            Origin::Backup { id } | Origin::Recorded { id, .. } => self.check_files(id).await,
-            Origin::DataDir { .. } | Origin::File { .. } => false,
-        }
-    }
-
-    async fn check_files(&mut self, backup_id: &str) -> bool {
-        let Some((from, files)) = self.read_files(Some(backup_id), |_| true).await else {
+        let (Origin::Backup { id } | Origin::Recorded { id, .. }) = &source.origin else {
+            return false;
+        };
+        let Some((from, files)) = self.read_files(Some(id), |_| true).await else {
             return false;
         };
         let used = files_in_use();
@@ -85,7 +81,7 @@ impl Dialogue<'_> {
     }
 
     fn may_offer_files(&self) -> bool {
-        let options = self.options();
+        let options = &self.options;
         let is_local = !options.place.is_exec() && !options.is_manual();
         let is_recovery = !options.is_rollback() && !options.is_undo();
         is_local
@@ -109,30 +105,28 @@ impl Dialogue<'_> {
         let restored = match backup_id {
             Some(id) => catalogue.backups.iter().find(|backup| backup.id.as_str() == id)?,
             // This fails if the store has several clusters, and none is selected.
-            None => catalogue.newest_of(
-                select_timeline(&catalogue, self.options().cluster_id.as_deref()).ok()?,
-            )?,
+            None => catalogue
+                .newest_of(select_timeline(&catalogue, self.options.cluster_id.as_deref()).ok()?)?,
         };
         let backup = nearest_with_files(&catalogue, restored)?;
         backup.included.as_ref().filter(|included| is_worthwhile(&included.paths))?;
         if !self.terminal.keys().ok()?.decrypts() {
             say(self.ui(), "The backup includes certificates or keys, which are encrypted.");
-            let Some(identity) = self.ask_identity() else {
-                self.apply(Answer::WithoutIncludedFiles);
+            if self.ask_identity().is_none() {
+                self.options.hosts.skips_included_files = true;
                 return None;
-            };
-            self.apply(identity);
+            }
         }
         let files = self.fetch_files(backup).await.unwrap_or_else(|error| {
             say(self.ui(), &format!("Cannot read the files that the backup includes: {error}."));
-            self.apply(Answer::WithoutIncludedFiles);
+            self.options.hosts.skips_included_files = true;
             None
         });
         Some((backup.clone(), files?))
     }
 
     async fn fetch_files(&self, backup: &Manifest) -> Result<Option<IncludedFiles>> {
-        let store = self.terminal.open_store(self.options().typed_store(), true).await?;
+        let store = self.terminal.open_store(self.options.typed_store(), true).await?;
         let Some(store) = store else { return Ok(None) };
         Ok(Some(IncludedFiles::read(store.as_ref(), backup, &self.terminal.keys()?).await?))
     }
@@ -147,31 +141,25 @@ impl Dialogue<'_> {
         }
         let host =
             from.installation.as_ref().map(|it| format!(", from the host of {}", it.member_name));
-        say(
-            ui,
-            &format!(
-                "The backup of cluster {} at {} includes files that this host lacks{}:",
-                cluster_of(&from.cluster_id),
-                time(from.started_at),
-                host.unwrap_or_default()
-            ),
-        );
+        let backup =
+            format!("cluster {} at {}", cluster_of(&from.cluster_id), time(from.started_at));
+        let host = host.unwrap_or_default();
+        say(ui, &format!("The backup of {backup} includes files that this host lacks{host}:"));
         paths_by_directory(&missing).iter().for_each(|line| ui.write_stderr(ui.wrap("  ", line)));
         let mut menu = Menu::new();
         menu.add("Put them back now (no file is replaced)", true);
         menu.add("Continue without them", false);
-        let is_wanted = menu.ask(ui, "Put these files back?") == Some(true);
-        let written = is_wanted.then(|| files.put_back_missing());
-        match &written {
-            Some(Ok(())) => ui.note(format!("  ✓ put back {} files", missing.len())),
-            Some(Err(error)) => say(ui, &format!("Cannot put them back: {error}.")),
-            None => {}
+        if menu.ask(ui, "Put these files back?") == Some(true) {
+            match files.put_back_missing() {
+                Ok(()) => {
+                    ui.note(format!("  ✓ put back {} files", missing.len()));
+                    return true;
+                }
+                Err(error) => say(ui, &format!("Cannot put them back: {error}.")),
+            }
         }
-        let is_put_back = matches!(written, Some(Ok(())));
-        if !is_put_back {
-            self.apply(Answer::WithoutIncludedFiles);
-        }
-        is_put_back
+        self.options.hosts.skips_included_files = true;
+        false
     }
 
     /// They are not replaced, because this host's other certificates depend on them.
@@ -185,14 +173,13 @@ impl Dialogue<'_> {
         if paths.is_empty() {
             return;
         }
-        let fetch = Call::new(["backup", "fetch", "--included", "latest", "files.tar"])
-            .as_root()
-            .with_store();
+        let fetch = Call::new(["backup", "fetch"]).with(Flag::Included).with("latest");
+        let fetch = fetch.with("files.tar").as_root().with_store();
         let text = format!(
             "this host has other keys in {} than the backup. Unless you have rotated them, the cluster's clients, \
              tokens and encrypted Secrets need the old ones: `{}` saves those.",
             summarize_paths(&paths),
-            fetch.line(&self.options().place)
+            fetch.line(&self.options.place)
         );
         self.terminal.notify(self.ui().wrap("warning: ", &text).trim_end());
     }

@@ -7,8 +7,7 @@ use quorate_recovery::{
     Comparison, Directory, Origin, RecoverySource, check_data_dir, data_dir_of,
 };
 
-use super::screen::comparison_text;
-use super::states::typed_path;
+use super::screen::{comparison_text, typed_path};
 
 /// The answer that selects no further data directory.
 const NONE: &str = "none";

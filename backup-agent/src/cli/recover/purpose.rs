@@ -1,16 +1,18 @@
 //! The wizard's questions about a cluster that needs no recovery: the operator may want some keys back, or an earlier state.
 
-use quorate_advice::{GivenFlag, Scratch};
+use quorate_advice::Scratch;
 use quorate_context::connection::ConnectionFlags;
 use quorate_context::{Context, Menu, Ui};
 use quorate_input::{environment, tidy};
 use quorate_recovery::chart::{Pod, VOLUME};
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::situation::Growth;
-use quorate_recovery::{Answer, Options, Task};
+use quorate_recovery::{Goal, Options, Task};
 
 use super::dialogue::{Dialogue, Reply, UNCHANGED, WHAT_NEXT, left};
-use super::states::{self, Occasion};
+use super::growth::ADD_HOSTS;
+use super::states::Occasion;
+use super::terminal::typed_flag;
 use crate::cli::keys::{BringBack, Point};
 use crate::cli::setting::Setting;
 
@@ -22,11 +24,11 @@ enum Purpose<'a> {
 }
 
 impl Dialogue<'_> {
-    /// `growth` has the menu's line for adding hosts, if the cluster has too few.
+    /// `growth` is set if the cluster has too few members.
     pub async fn ask_purpose(
         &mut self,
         cluster_id: &str,
-        growth: Option<(&str, &Growth)>,
+        growth: Option<&Growth>,
     ) -> Result<Reply> {
         let mut entries = vec![
             ("Quit", Purpose::Quit),
@@ -36,9 +38,9 @@ impl Dialogue<'_> {
                 Purpose::RollBack,
             ),
         ];
-        if let Some((label, growth)) = growth {
+        if let Some(growth) = growth {
             let position = if growth.returned.is_empty() { entries.len() } else { 0 };
-            entries.insert(position, (label, Purpose::Grow(growth)));
+            entries.insert(position, (ADD_HOSTS, Purpose::Grow(growth)));
         }
         let mut menu = Menu::new();
         entries.into_iter().for_each(|(label, purpose)| menu.add(label, purpose));
@@ -50,33 +52,27 @@ impl Dialogue<'_> {
                 self.grow(growth).await.map(|()| Reply::Done(Task::Nothing(String::new())))
             }
             Some(Purpose::RollBack) => {
-                self.apply(Answer::RollBack);
-                self.ask_state(cluster_id, Occasion::Earlier, "recover --roll-back").await
+                self.options.goal = Goal::RollBack;
+                self.require_state(cluster_id, Occasion::Earlier, "recover --roll-back").await
             }
             Some(Purpose::Keys) => {
-                if !self.options().names_backup()
-                    && ask_for_backup(self.ui()).ok_or_else(no_keys)?
-                {
-                    self.ask_state(cluster_id, Occasion::Keys, "restore-keys PREFIX").await?;
+                if !self.options.names_backup() && ask_for_backup(self.ui()).ok_or_else(no_keys)? {
+                    self.require_state(cluster_id, Occasion::Keys, "restore-keys PREFIX").await?;
                 }
                 self.restore_keys().await
             }
         }
     }
 
-    async fn ask_state(
+    async fn require_state(
         &mut self,
         cluster_id: &str,
         occasion: Occasion,
         command: &str,
     ) -> Result<Reply> {
-        while !self.options().names_backup() {
-            let catalogue = self.catalogue().await;
-            let place = &self.options().place;
-            let state =
-                states::ask_any(self.ui(), catalogue.as_ref(), Some(cluster_id), occasion, place);
+        while !self.options.names_backup() {
             let hint = format!("`{command}` takes --time, --from-backup or --from-file.");
-            self.answer(Answer::State(state.ok_or_else(|| left(hint))?)).await;
+            self.ask_state(Some(cluster_id), occasion).await.ok_or_else(|| left(hint))?;
         }
         Ok(Reply::Retry)
     }
@@ -92,7 +88,7 @@ impl Dialogue<'_> {
         menu.add("The changed ones too", true);
         let includes_changed = menu.ask(self.ui(), "Which keys?").ok_or_else(no_keys)?;
 
-        let options = self.options();
+        let options = &self.options;
         let store = self.terminal.store_flags(options.typed_store())?;
         let mut place = options.place.clone();
         place.flags.scratch = Scratch::SpoolDir;
@@ -111,12 +107,7 @@ impl Dialogue<'_> {
             member.etcdctl.endpoints.push(pod.client_url());
             connection = connection.with_flags(member);
             spool_dir = VOLUME.into();
-            let name = Setting::Endpoints.name();
-            place.flags.cluster.push(GivenFlag {
-                name,
-                value: pod.client_url(),
-                is_supplied: false,
-            });
+            place.flags.cluster.push(typed_flag(Setting::Endpoints, pod.client_url()));
         }
         let keys = BringBack {
             prefix,

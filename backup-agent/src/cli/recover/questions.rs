@@ -1,12 +1,11 @@
 //! Asks for what a plan lacks: a prompt or a menu for each of the planner's questions.
 
-use jiff::Timestamp;
 use quorate_advice::text::short_id;
 use quorate_backup::format::manifest::Manifest;
-use quorate_context::{Menu, Ui};
+use quorate_context::Menu;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::facts::ClusterSurvey;
-use quorate_recovery::{Answer, Goal, Question};
+use quorate_recovery::{Goal, Question};
 
 use super::dialogue::{Dialogue, Reply, WHAT_NEXT};
 use super::growth::ask_hosts;
@@ -18,6 +17,9 @@ use super::states::{self, Occasion};
 use super::survey_screen::hosts_text;
 use crate::cli::print::time;
 
+const MANUAL: &str = "Only write a data directory, and start the member myself";
+const WHICH_MEMBER: &str = "Which member do you want to recover from? The first has the most data.";
+
 enum WithoutMember {
     Store,
     Explain,
@@ -27,60 +29,75 @@ enum WithoutMember {
 }
 
 impl Dialogue<'_> {
-    pub async fn ask(
-        &mut self,
-        question: Question,
-        reason: &RecoveryError,
-    ) -> Result<Option<Reply>> {
+    /// Puts the answer into the options. Fails with `refusal` if the operator leaves.
+    pub async fn ask(&mut self, question: Question, refusal: RecoveryError) -> Result<Reply> {
         let ui = self.ui();
-        self.explain(&question, reason);
-        let answer = match question {
-            Question::Situation(situation) => return Box::pin(self.handle(&situation)).await,
+        self.explain(&question, &refusal);
+        let options = &mut self.options;
+        match question {
+            Question::Situation(situation) => {
+                return Box::pin(self.handle(&situation)).await?.ok_or(refusal);
+            }
             Question::Purpose { cluster_id } => {
-                say(
-                    ui,
-                    &format!(
-                        "Cluster {} has a quorum, and needs no recovery.",
-                        short_id(&cluster_id)
-                    ),
-                );
-                return self.ask_purpose(&cluster_id, None).await.map(Some);
+                let id = short_id(&cluster_id);
+                say(ui, &format!("Cluster {id} has a quorum, and needs no recovery."));
+                return self.ask_purpose(&cluster_id, None).await;
             }
             Question::NotInstalled { survey, backup } => {
-                return Ok(self.ask_without_member(&survey, backup.as_deref()).await);
+                self.ask_without_member(&survey, backup.as_deref()).await.ok_or(refusal)?;
             }
             Question::Interrupted { began, is_rollback, undoes_rollback, was_undoing } => {
-                ask_resumption(
-                    ui,
-                    began,
-                    is_rollback,
-                    was_undoing,
-                    Answer::Undo { undoes_rollback },
-                )
+                let kind = if is_rollback { "rollback" } else { "recovery" };
+                say(ui, &format!("The {kind} of {} is not finished.", time(began)));
+                let mut menu = Menu::new();
+                if !was_undoing {
+                    menu.add("Resume it", true);
+                }
+                menu.add("Undo it, and bring back the old data and settings (--undo)", false);
+                if menu.ask(ui, WHAT_NEXT).ok_or(refusal)? {
+                    options.hosts.resumes = true;
+                } else {
+                    options.goal = Goal::Undo;
+                    options.abandon = undoes_rollback;
+                }
             }
-            Question::Survivors(own) => ask_survivors(ui, own.as_ref()).map(Answer::Survivors),
+            Question::Survivors(own) => {
+                options.manual.survivors = Some(ask_survivors(ui, own.as_ref()).ok_or(refusal)?);
+            }
             Question::NewDataDir(survivors) => {
-                ask_new_data_dir(ui, &survivors).map(Answer::NewDataDir)
+                options.manual.data_dir = Some(ask_new_data_dir(ui, &survivors).ok_or(refusal)?);
             }
-            Question::Member(names) => ask_member(ui, &names),
-            Question::Hosts(hosts) => ask_hosts(ui, "Hosts for ssh", &hosts).map(Answer::Hosts),
-            Question::Identity => self.ask_identity(),
+            Question::Member(names) => {
+                let mut menu = Menu::new();
+                names.iter().for_each(|name| menu.add(name, name.clone()));
+                options.hosts.member = Some(menu.ask(ui, WHICH_MEMBER).ok_or(refusal)?);
+            }
+            Question::Hosts(hosts) => {
+                options.hosts.ssh = ask_hosts(ui, "Hosts for ssh", &hosts).ok_or(refusal)?;
+            }
+            Question::Identity => self.ask_identity().ok_or(refusal)?,
             Question::Credentials => {
-                self.terminal.ask_for_credentials().map(|()| Answer::Credentials)
+                self.terminal.ask_for_credentials().ok_or(refusal)?;
+                options.has_typed_password = true;
             }
-            Question::Source { .. } if self.flags.is_undo() => None,
+            Question::Source { .. } if self.flags.is_undo() => return Err(refusal),
             Question::Source { cluster_id, has_survivor } => {
-                self.ask_source(cluster_id.as_deref(), has_survivor).await
+                let has_survivor = has_survivor && !options.ignores_store();
+                let occasion = match options.goal {
+                    Goal::RollBack => Occasion::Earlier,
+                    _ => Occasion::Refusal { has_survivor },
+                };
+                self.ask_state(cluster_id.as_deref(), occasion).await.ok_or(refusal)?;
             }
-        };
-        Ok(answer.map(Reply::Answer))
+        }
+        Ok(Reply::Retry)
     }
 
-    /// Says why the question is asked, unless it has an introduction of its own.
+    /// Says why the question is asked.
     fn explain(&self, question: &Question, reason: &RecoveryError) {
         let ui = self.ui();
         let is_blank = || {
-            !self.options().names_backup()
+            !self.options.names_backup()
                 && !self.terminal.has_store()
                 && !self.flags.place.is_exec()
         };
@@ -99,24 +116,9 @@ impl Dialogue<'_> {
             Question::Member(_) | Question::Identity | Question::Credentials => {
                 say(ui, &format!("Cannot continue yet: {reason}."));
             }
-            Question::Situation(_)
-            | Question::Purpose { .. }
-            | Question::NotInstalled { .. }
-            | Question::Interrupted { .. }
-            | Question::Survivors(_)
-            | Question::NewDataDir(_) => {}
+            // The others have an introduction of their own.
+            _ => {}
         }
-    }
-
-    async fn ask_source(&self, cluster_id: Option<&str>, has_survivor: bool) -> Option<Answer> {
-        let has_survivor = has_survivor && !self.options().ignores_store();
-        let occasion = match self.options().goal {
-            Goal::RollBack => Occasion::Earlier,
-            _ => Occasion::Refusal { has_survivor },
-        };
-        let catalogue = self.catalogue().await;
-        states::ask_any(self.ui(), catalogue.as_ref(), cluster_id, occasion, &self.flags.place)
-            .map(Answer::State)
     }
 
     /// The backups say what to install, so they come first.
@@ -124,22 +126,18 @@ impl Dialogue<'_> {
         &mut self,
         survey: &ClusterSurvey,
         backup: Option<&Manifest>,
-    ) -> Option<Reply> {
+    ) -> Option<()> {
         let ui = self.ui();
-        const MANUAL: &str = "Only write a data directory, and start the member myself";
         let mut answer = WithoutMember::Explain;
         if let Some(backup) = backup {
             Box::pin(self.offer_files_to_blank_host(backup)).await;
         }
-        if backup.is_none() && self.options().file().is_none() {
-            say(
-                ui,
-                if self.options().is_rehearsal {
-                    "This host has no etcd member."
-                } else {
-                    "This host has no etcd member. If one of the cluster's hosts is up, run this command there."
-                },
-            );
+        if backup.is_none() && self.options.file().is_none() {
+            let mut text = "This host has no etcd member.".to_owned();
+            if !self.options.is_rehearsal {
+                text += " If one of the cluster's hosts is up, run this command there.";
+            }
+            say(ui, &text);
             let mut menu = Menu::new();
             menu.add("Name the backup store… (--store)", WithoutMember::Store);
             menu.add("Show what to install, for a snapshot file", WithoutMember::Explain);
@@ -150,9 +148,8 @@ impl Dialogue<'_> {
             if backup.is_some() {
                 ui.note(hosts_text(ui, survey));
             }
-            ui.note(install_text(backup, &self.options().place));
-            let better =
-                if self.options().is_rehearsal { None } else { better_hosts(&survey.hosts) };
+            ui.note(install_text(backup, &self.options.place));
+            let better = if self.options.is_rehearsal { None } else { better_hosts(&survey.hosts) };
             if let Some(advice) = &better {
                 say(ui, advice);
             }
@@ -165,35 +162,11 @@ impl Dialogue<'_> {
             answer = menu.ask(ui, WHAT_NEXT)?;
         }
         match answer {
-            WithoutMember::Store => {
-                Some(Reply::Answer(Answer::StateWithoutMember(states::ask_store(ui)?)))
-            }
-            WithoutMember::Manual => Some(Reply::Answer(Answer::Manual)),
-            WithoutMember::Installed => Some(Reply::Retry),
-            WithoutMember::Quit | WithoutMember::Explain => None,
+            WithoutMember::Store => self.select_in_any_mode(states::ask_store(ui)?).await,
+            WithoutMember::Manual => self.options.manual.is_chosen = true,
+            WithoutMember::Installed => {}
+            WithoutMember::Quit | WithoutMember::Explain => return None,
         }
+        Some(())
     }
-}
-
-fn ask_member(ui: &Ui, names: &[String]) -> Option<Answer> {
-    let mut menu = Menu::new();
-    names.iter().for_each(|name| menu.add(name, Answer::Member(name.clone())));
-    menu.ask(ui, "Which member do you want to recover from? The first has the most data.")
-}
-
-fn ask_resumption(
-    ui: &Ui,
-    began: Timestamp,
-    is_rollback: bool,
-    was_undoing: bool,
-    undo: Answer,
-) -> Option<Answer> {
-    let kind = if is_rollback { "rollback" } else { "recovery" };
-    say(ui, &format!("The {kind} of {} is not finished.", time(began)));
-    let mut menu = Menu::new();
-    if !was_undoing {
-        menu.add("Resume it", Answer::Resume);
-    }
-    menu.add("Undo it, and bring back the old data and settings (--undo)", undo);
-    menu.ask(ui, WHAT_NEXT)
 }

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::Timestamp;
+use quorate_advice::Call;
 use quorate_advice::text::short_id;
-use quorate_advice::{Call, Place};
 use quorate_context::{Context, Output, Ui};
-use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::rejoin::{Findings, Next, Options, Prepared, Question, Rejoin, prepare};
+use quorate_input::split_list;
+use quorate_recovery::error::Result;
+use quorate_recovery::rejoin::{Next, Options, Prepared, Question, Rejoin, prepare};
 use quorate_recovery::{Operator, id_at, section};
 use serde::Serialize;
 
@@ -69,158 +70,123 @@ struct Printed {
     afterwards: Vec<String>,
 }
 
-/// A rejoin, by its own command or as the wizard's answer.
-pub(super) struct Rejoining {
-    pub options: Options,
-    pub wait_seconds: u64,
-    pub is_verbose: bool,
-    /// The caller schedules this host's backups next.
-    pub setup_follows: bool,
+/// Asks for what the plan lacks.
+async fn plan(options: &mut Options, terminal: &Terminal) -> Result<Prepared> {
+    let ui = &terminal.ui;
+    loop {
+        let (question, refusal) = match Box::pin(prepare(options, terminal)).await? {
+            Next::Plan(prepared) => return Ok(*prepared),
+            Next::Ask { refusal, .. } if !terminal.is_present() => return Err(refusal),
+            Next::Ask { question, refusal } => (question, refusal),
+        };
+        say(ui, &refusal.to_string());
+        match question {
+            Question::Credentials => terminal.ask_for_credentials().ok_or(refusal)?,
+            Question::Endpoints => {
+                let recover = Call::new(["recover"]).line(&options.place);
+                say(
+                    ui,
+                    &format!("If no member is healthy, leave this empty, and run `{recover}`."),
+                );
+                let prompt = "Client URL of a healthy member of the cluster to join";
+                let answer = ui.ask_or_leave(prompt, None).ok_or(refusal)?;
+                options.endpoints = split_list(&answer).map(str::to_owned).collect();
+            }
+        }
+    }
 }
 
-impl Rejoining {
-    /// Asks for what the plan lacks.
-    async fn prepare(&mut self, terminal: &Terminal<'_>) -> Result<Prepared> {
-        loop {
-            match Box::pin(prepare(&self.options, terminal)).await? {
-                Next::Plan(prepared) => return Ok(*prepared),
-                Next::Ask { question, refusal } => {
-                    self.ask(question, &refusal, terminal).ok_or(refusal)?;
-                }
+/// A rejoin, by its own command or as the wizard's answer.
+pub async fn run_rejoin(mut options: Options, terminal: &Terminal) -> Result<()> {
+    let ui = &terminal.ui;
+    let prepared = plan(&mut options, terminal).await?;
+    let Options { ref place, dry_run, undo, wait, is_verbose, setup_follows, .. } = options;
+    let findings = &prepared.findings;
+    let found = [findings.found.clone(), warnings(&findings.warnings)].concat();
+    let mut printed = Printed { found, lost: findings.lost.clone(), ..Printed::default() };
+    match &prepared.rejoin {
+        None => {
+            // Stopping one of fewer than three voters would cost the quorum, or the only copy of the data.
+            let next = match findings.n_voters {
+                3.. => "To replace its data, stop it first.",
+                _ => "To add another member on this host, name it with --member.",
+            };
+            ui.note(format!("Nothing to do: this host's member is a voter already. {next}"));
+            printed.n_voters = Some(findings.n_voters);
+        }
+        Some((rejoin, access)) if undo => {
+            ui.note("This abandons the rejoin.");
+            terminal.confirm(&rejoin.cluster_id().to_string())?;
+            Box::pin(rejoin.undo(access, wait, place)).await?;
+        }
+        Some((rejoin, access)) => {
+            printed.edits = rejoin.edits()?;
+            printed.steps = rejoin.steps(access);
+            printed.warnings.clone_from(&findings.warnings);
+            printed.changes = rejoin.changes()?;
+            printed.needs_edits = rejoin.needs_edits()?;
+            let text = printed.text(ui, rejoin, is_verbose);
+            match ui.format() {
+                Output::Table => ui.write(text),
+                Output::Json if !terminal.is_present() || dry_run => {}
+                Output::Json => ui.write_stderr(text),
             }
-        }
-    }
-
-    /// `None` if nobody can answer, or if the operator leaves.
-    fn ask(
-        &mut self,
-        question: Question,
-        reason: &RecoveryError,
-        terminal: &Terminal<'_>,
-    ) -> Option<()> {
-        if !terminal.is_present() {
-            return None;
-        }
-        say(&terminal.ui, &reason.to_string());
-        match question {
-            Question::Credentials => terminal.ask_for_credentials(),
-            Question::Endpoints => self.ask_endpoints(&terminal.ui),
-        }
-    }
-
-    fn ask_endpoints(&mut self, ui: &Ui) -> Option<()> {
-        let recover = Call::new(["recover"]).line(&self.options.place);
-        say(ui, &format!("If no member is healthy, leave this empty, and run `{recover}`."));
-        let answer =
-            ui.ask_or_leave("Client URL of a healthy member of the cluster to join", None)?;
-        self.options.endpoints = quorate_input::split_list(&answer).map(str::to_owned).collect();
-        Some(())
-    }
-
-    pub async fn run(mut self, terminal: &Terminal<'_>) -> Result<()> {
-        let ui = &terminal.ui;
-        let prepared = self.prepare(terminal).await?;
-        let Options { place, dry_run, undo, .. } = &self.options;
-        let (findings, wait) = (&prepared.findings, Duration::from_secs(self.wait_seconds));
-        let found = [findings.found.clone(), warnings(&findings.warnings)].concat();
-        let mut printed = Printed { found, lost: findings.lost.clone(), ..Printed::default() };
-        match &prepared.rejoin {
-            None => {
-                // Stopping one of fewer than three voters would cost the quorum, or the only copy of the data.
-                let next = match findings.n_voters {
-                    3.. => "To replace its data, stop it first.",
-                    _ => "To add another member on this host, name it with --member.",
-                };
-                ui.note(format!("Nothing to do: this host's member is a voter already. {next}"));
-                printed.n_voters = Some(findings.n_voters);
-            }
-            Some((rejoin, access)) if *undo => {
-                ui.note("This abandons the rejoin.");
+            if !dry_run {
                 terminal.confirm(&rejoin.cluster_id().to_string())?;
-                Box::pin(rejoin.undo(access, wait, place)).await?;
-            }
-            Some((rejoin, access)) => {
-                (printed.edits, printed.steps) = (rejoin.edits()?, rejoin.steps(access));
-                printed.warnings.clone_from(&findings.warnings);
-                printed.changes = rejoin.changes()?;
-                printed.needs_edits = rejoin.needs_edits()?;
-                let text = self.plan_text(ui, rejoin, findings, &printed)?;
-                match ui.format() {
-                    Output::Table => ui.write(text),
-                    Output::Json if !terminal.is_present() || *dry_run => {}
-                    Output::Json => ui.write_stderr(text),
-                }
-                if !dry_run {
-                    terminal.confirm(&rejoin.cluster_id().to_string())?;
-                    printed.n_voters =
-                        Some(Box::pin(rejoin.run(access, wait, self.is_verbose)).await?);
-                    printed.afterwards =
-                        rejoin.afterwards(access, place, self.setup_follows).await?;
-                }
+                printed.n_voters = Some(Box::pin(rejoin.run(access, wait, is_verbose)).await?);
+                printed.afterwards = rejoin.afterwards(access, place, setup_follows).await?;
             }
         }
-        match (ui.format(), printed.n_voters) {
-            (Output::Json, _) => ui.json(&printed),
-            (Output::Table, None) => {}
-            (Output::Table, Some(n_voters)) => {
-                let hint = if n_voters == 2 { " Add a third to tolerate a failure." } else { "" };
-                ui.print(format!("This host is one of {n_voters} voting members.{hint}"));
-                ui.write(next_text(ui, &printed.afterwards));
-            }
-        }
-        Ok(())
     }
+    match (ui.format(), printed.n_voters) {
+        (Output::Json, _) => ui.json(&printed),
+        (Output::Table, None) => {}
+        (Output::Table, Some(n_voters)) => {
+            let hint = if n_voters == 2 { " Add a third to tolerate a failure." } else { "" };
+            ui.print(format!("This host is one of {n_voters} voting members.{hint}"));
+            ui.write(next_text(ui, &printed.afterwards));
+        }
+    }
+    Ok(())
+}
 
-    fn plan_text(
-        &self,
-        ui: &Ui,
-        rejoin: &Rejoin,
-        findings: &Findings,
-        printed: &Printed,
-    ) -> Result<String> {
-        let sections =
-            [("Found", &printed.found), ("Edits", &printed.edits), ("Steps", &printed.steps)];
-        let details =
-            sections.iter().filter(|_| self.is_verbose).map(|(title, lines)| section(title, lines));
-        let (name, id) = (rejoin.member.name(), rejoin.cluster_id());
-        let verdict = format!("{name} can join cluster {} at {}.", short_id(&id), rejoin.endpoint);
-        let rows = [("Set aside", &findings.lost[..]), ("Changes", &rejoin.changes()?)];
-        Ok(details.collect::<String>()
-            + &plan_text(ui, &verdict, &rows, &warnings(&findings.warnings)))
+impl Printed {
+    fn text(&self, ui: &Ui, rejoin: &Rejoin, is_verbose: bool) -> String {
+        let mut text = String::new();
+        if is_verbose {
+            text += &section("Found", &self.found);
+            text += &section("Edits", &self.edits);
+            text += &section("Steps", &self.steps);
+        }
+        let id = short_id(&rejoin.cluster_id());
+        let verdict =
+            format!("{} can join cluster {id} at {}.", rejoin.member.name(), rejoin.endpoint);
+        let rows = [("Set aside", &self.lost[..]), ("Changes", &self.changes)];
+        text + &plan_text(ui, &verdict, &rows, &warnings(&self.warnings))
     }
 }
 
 impl RejoinCommand {
     pub async fn run(self, context: &Context) -> Result<()> {
         context.ui.survive_closed_stdout();
-        let place = &context.place;
         let endpoints = context.connection.members_to_join().await;
-        let rejoining = Rejoining {
-            options: self.options(endpoints.map_err(crate::cli::cluster::convert)?, place),
-            wait_seconds: self.wait,
-            is_verbose: self.verbose,
-            setup_follows: self.setup_follows,
-        };
-        Box::pin(rejoining.run(&Terminal::new(context, None, self.yes))).await
-    }
-
-    fn options(&self, endpoints: Vec<String>, place: &Place) -> Options {
-        let items = |lists: &[String]| -> Vec<String> {
-            let items = lists.iter().flat_map(|list| quorate_input::split_list(list));
-            items.map(str::to_owned).collect()
-        };
-        Options {
-            endpoints,
+        let named = self.replace.iter().flat_map(|list| split_list(list)).map(str::to_owned);
+        let options = Options {
+            endpoints: endpoints.map_err(crate::cli::cluster::convert)?,
             // `None` lets the plan propose an unresponsive member for removal. `--yes` rules that out, because only an
             // operator who reads the plan can tell a failed member from one that is cut off.
-            replace: (self.yes || !self.replace.is_empty()).then(|| items(&self.replace)),
+            replace: (self.yes || !self.replace.is_empty()).then(|| named.collect()),
             member: self.member.clone(),
             without_later_writes: self.without_later_writes,
             leaves_cluster: self.leaves_cluster,
             id: self.id.map(id_at),
+            setup_follows: self.setup_follows,
+            wait: Duration::from_secs(self.wait),
+            is_verbose: self.verbose,
             dry_run: self.dry_run,
             undo: self.undo,
-            place: place.clone(),
-        }
+            place: context.place.clone(),
+        };
+        Box::pin(run_rejoin(options, &Terminal::new(context, None, self.yes))).await
     }
 }

@@ -2,7 +2,7 @@
 
 use quorate_advice::Hint;
 use quorate_advice::text::is_printable;
-use quorate_control::Host;
+use quorate_control::Hosts;
 use quorate_control::ssh::Destination;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::host::{CommandError, CommandOutput, Operation, OwnCommand};
@@ -10,11 +10,11 @@ use serde::de::DeserializeOwned;
 
 /// Runs a command that prints JSON. If it fails, returns its error and its hint.
 pub async fn run<T: DeserializeOwned>(
-    host: &Host,
+    hosts: &Hosts,
     destination: &Destination,
     command: OwnCommand,
 ) -> Result<T> {
-    let output: CommandOutput = host.run(Operation::Run(command)).await?;
+    let output: CommandOutput = hosts.get(Some(destination)).run(Operation::Run(command)).await?;
     if output.exit_code != Some(0) {
         let (what, hint) = error_and_hint(&output);
         return Err(RecoveryError::host(format!("{destination}: {what}"), hint));

@@ -1,5 +1,7 @@
 //! Lays out a plan and its outcome for a terminal of 24 lines.
 
+use std::path::PathBuf;
+
 use jiff::Timestamp;
 use quorate_advice::text::ago;
 use quorate_cluster::plan::shell_word;
@@ -68,4 +70,12 @@ pub fn command_line(arguments: &[String]) -> String {
 
 pub fn say(ui: &Ui, text: &str) {
     ui.write_stderr(ui.wrap("", text));
+}
+
+/// No shell has expanded it.
+pub fn typed_path(text: &str) -> PathBuf {
+    let home = std::env::var_os("SUDO_HOME").map(PathBuf::from).or_else(std::env::home_dir);
+    let path =
+        home.zip(text.strip_prefix("~/")).map_or(text.into(), |(home, rest)| home.join(rest));
+    std::path::absolute(&path).unwrap_or(path)
 }

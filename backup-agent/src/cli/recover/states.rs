@@ -1,7 +1,6 @@
 //! The wizard's questions about which state to bring back.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 
 use jiff::Timestamp;
 use quorate_advice::Place;
@@ -11,8 +10,10 @@ use quorate_backup::format::import_facts::DateSource;
 use quorate_backup::format::timeline_name::{cluster_of, selector};
 use quorate_backup::resolve::windows;
 use quorate_context::{Menu, Ui};
-use quorate_recovery::{Comparison, Origin, RecoverySource, State, Trust, backups};
+use quorate_recovery::{Comparison, Origin, RecoverySource, Trust, backups};
 
+use super::dialogue::{Dialogue, State};
+use super::screen::{say, typed_path};
 use crate::cli::print::time;
 use crate::cli::selection::parse_time;
 
@@ -140,8 +141,22 @@ pub enum Occasion {
 /// The backups that the first menu lists, so that the other choices stay in sight.
 const RECENT: usize = 4;
 
-/// Offers the store's backups, and every other source.
-pub fn ask_any(
+impl Dialogue<'_> {
+    /// Offers the store's backups and every other source, and applies the answer. `None` if the operator leaves.
+    pub async fn ask_state(&mut self, cluster_id: Option<&str>, occasion: Occasion) -> Option<()> {
+        // A store that fails is reported, because a file may do instead.
+        let catalogue = self.read_catalogue().await.unwrap_or_else(|error| {
+            say(self.ui(), &format!("No backups are listed: {error}."));
+            None
+        });
+        let place = &self.options.place;
+        let state = ask_any(self.ui(), catalogue.as_ref(), cluster_id, occasion, place)?;
+        self.select(state).await;
+        Some(())
+    }
+}
+
+fn ask_any(
     ui: &Ui,
     catalogue: Option<&Catalogue>,
     cluster_id: Option<&str>,
@@ -245,12 +260,4 @@ pub fn ask_store(ui: &Ui) -> Option<State> {
         path if path.is_dir() => State::Store(path.display().to_string()),
         _ => State::Store(answer),
     })
-}
-
-/// No shell has expanded it.
-pub fn typed_path(text: &str) -> PathBuf {
-    let home = std::env::var_os("SUDO_HOME").map(PathBuf::from).or_else(std::env::home_dir);
-    let path =
-        home.zip(text.strip_prefix("~/")).map_or(text.into(), |(home, rest)| home.join(rest));
-    std::path::absolute(&path).unwrap_or(path)
 }

@@ -6,8 +6,7 @@ use quorate_context::{Menu, Ui};
 use quorate_recovery::error::RecoveryError;
 
 use super::borrowed_store::CHECK_TIMEOUT;
-use super::screen::say;
-use super::states::typed_path;
+use super::screen::{say, typed_path};
 use super::terminal::Terminal;
 use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::saved_access::SavedAccess;
@@ -51,7 +50,7 @@ pub fn ask_other_store(ui: &Ui, urls: &[String]) -> Option<String> {
 /// Asks until the store can be listed, and keeps the answers in `terminal`. `url` replaces the configured store.
 ///
 /// Returns `None` if the operator leaves, or if there is nothing to ask.
-pub async fn ask_store_access(terminal: &Terminal<'_>, url: Option<&str>) -> Option<()> {
+pub async fn ask_store_access(terminal: &Terminal, url: Option<&str>) -> Option<()> {
     let ui = &terminal.ui;
     let mut flags = terminal.store_flags(url).ok()??;
     let bucket = flags.buckets().next()?.location.to_string();
@@ -79,13 +78,13 @@ pub async fn ask_store_access(terminal: &Terminal<'_>, url: Option<&str>) -> Opt
 
 /// Typed keys are never saved, so a run that resumes or undoes a recovery asks for them again, unless it can read the store.
 /// Returns whether it has got them.
-pub async fn ask_store_access_again(terminal: &Terminal<'_>, store: &dyn SnapshotStore) -> bool {
+pub async fn ask_store_access_again(terminal: &Terminal, store: &dyn SnapshotStore) -> bool {
     // The search for an instance role may be what takes so long.
     let lacks_access = match tokio::time::timeout(CHECK_TIMEOUT, store.list()).await {
         Ok(listed) => listed.is_err_and(|error| is_about_access(&error)),
         Err(_) => true,
     };
-    let url = terminal.typed_store();
+    let url = terminal.typed_store.borrow().clone();
     lacks_access && Box::pin(ask_store_access(terminal, url.as_deref())).await.is_some()
 }
 

@@ -137,7 +137,7 @@ fn with_quorum(situation: &Situation, cluster: &Serving) -> String {
         );
     }
     match situation.decision {
-        Decision::Serves(_) if situation.is_empty(cluster) => {
+        Decision::Serves(_) if situation.survey.is_empty(cluster) => {
             format!("Cluster {id} has a quorum, but is empty: no key was ever written to it.")
         }
         Decision::Serves(_) if cluster.n_members == 1 => {
@@ -158,7 +158,7 @@ fn stale(situation: &Situation, cluster: &Serving, better: Better) -> String {
              does not serve. If that one only has to be started or reconnected, quit and do so.",
             short_id(&replacement.new)
         ),
-        None if situation.is_empty(cluster) => {
+        None if situation.survey.is_empty(cluster) => {
             format!("Cluster {id} has a quorum, but is empty, and {holder} has data.")
         }
         None => format!(

@@ -2,7 +2,7 @@
 //! come from prompts on the terminal, or from flags.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -30,26 +30,27 @@ use crate::cli::setting::Setting;
 
 /// Makes printed commands have this flag of the store. `None` removes it.
 pub fn repeat_flag(place: &mut Place, setting: Setting, value: Option<String>) {
-    let name = setting.name();
-    place.flags.store.retain(|flag| flag.name != name);
-    let flag = value.map(|value| GivenFlag { name, value, is_supplied: false });
-    place.flags.store.extend(flag);
+    place.flags.store.retain(|flag| flag.name != setting.name());
+    place.flags.store.extend(value.map(|value| typed_flag(setting, value)));
 }
 
-pub struct Terminal<'a> {
+pub fn typed_flag(setting: Setting, value: String) -> GivenFlag {
+    GivenFlag { name: setting.name(), value, is_supplied: false }
+}
+
+pub struct Terminal {
     pub ui: Ui,
     pub connection: Connection,
-    /// The store's flags before any answer.
-    given_store: Option<&'a OptionalStoreFlags>,
+    /// The store's settings before any answer.
+    given_settings: Vec<(Setting, String)>,
     store: RefCell<Option<OptionalStoreFlags>>,
-    /// The URL that replaced the configured store when a store was last opened.
-    typed_store: RefCell<Option<String>>,
+    /// The URL that replaced the configured store when one was last opened. A run that is resumed may have typed it.
+    pub typed_store: RefCell<Option<String>>,
     /// Stands in for `store`, until the operator types a URL.
     borrowed: RefCell<Option<BorrowedStore>>,
     /// Set by `--yes`.
     is_confirmed: bool,
     typed_credentials: RefCell<Option<Credentials>>,
-    typed_identity: RefCell<Option<String>>,
     hosts: RefCell<Option<Hosts>>,
     leases: LeaseWatch,
     /// What has been said, so that a new round of planning does not repeat it.
@@ -57,18 +58,17 @@ pub struct Terminal<'a> {
     launched: Instant,
 }
 
-impl<'a> Terminal<'a> {
-    pub fn new(context: &Context, store: Option<&'a OptionalStoreFlags>, yes: bool) -> Self {
+impl Terminal {
+    pub fn new(context: &Context, store: Option<&OptionalStoreFlags>, yes: bool) -> Self {
         Self {
             ui: context.ui.clone(),
             connection: context.connection.clone(),
-            given_store: store,
+            given_settings: store.map(OptionalStoreFlags::shared_settings).unwrap_or_default(),
             store: RefCell::new(store.cloned()),
             typed_store: RefCell::default(),
             borrowed: RefCell::default(),
             is_confirmed: yes,
             typed_credentials: RefCell::default(),
-            typed_identity: RefCell::default(),
             hosts: RefCell::default(),
             leases: LeaseWatch::default(),
             notified: RefCell::default(),
@@ -81,16 +81,6 @@ impl<'a> Terminal<'a> {
         self.launched.elapsed().saturating_sub(self.ui.time_waited())
     }
 
-    /// Asks for the cluster's ID. A typo does not cancel the plan: the question is repeated.
-    pub fn confirm(&self, cluster_id: &str) -> Result<()> {
-        self.confirm_with("", cluster_id)
-    }
-
-    /// A rollback stops a working cluster, so it is not confirmed by the same word as a recovery.
-    pub fn confirm_rollback(&self, cluster_id: &str) -> Result<()> {
-        self.confirm_with("rollback-", cluster_id)
-    }
-
     /// Asks for the credentials that [`Operator::access`] returns from then on. `None` if the operator leaves.
     pub fn ask_for_credentials(&self) -> Option<()> {
         let user = self.ui.ask_or_leave("User with the root role, or q to quit", Some("root"))?;
@@ -101,17 +91,11 @@ impl<'a> Terminal<'a> {
 
     /// Fails unless the file has a private key.
     pub fn use_identity_file(&self, path: PathBuf) -> Result<()> {
-        self.typed_identity.replace(Some(path.display().to_string()));
         Keys::new(Vec::new(), Some(&path))?;
         if let Some(store) = &mut *self.store.borrow_mut() {
             store.set_identity_file(path);
         }
         Ok(())
-    }
-
-    /// The identity file that was typed last.
-    pub fn typed_identity(&self) -> Option<String> {
-        self.typed_identity.borrow().clone()
     }
 
     /// The store's flags with the answers so far. `url` replaces the configured store.
@@ -139,27 +123,13 @@ impl<'a> Terminal<'a> {
         if let Some(settings) = BackupSettings::of_this_host()?.or_else(borrowed) {
             return Ok(Some(settings));
         }
-        BackupSettings::of_store(self.store_variables().await.into_iter().collect())
-    }
-
-    /// The URL that was typed in this run, or in the run that it resumes.
-    pub fn typed_store(&self) -> Option<String> {
-        self.typed_store.borrow().clone()
+        BackupSettings::of_store(self.store_variables().await)
     }
 
     /// Whether a store is configured, typed or borrowed.
     pub fn has_store(&self) -> bool {
         let flags = self.store_flags(self.typed_store.borrow().as_deref()).ok().flatten();
         flags.is_some_and(|flags| flags.is_set())
-    }
-
-    async fn borrow(&self, host: &Host, destination: &Destination) -> Result<()> {
-        let Some(settings) = BackupSettings::fetch(host, destination).await? else { return Ok(()) };
-        let notice =
-            format!("using the backup store of {}, {}", destination.host(), settings.stores);
-        self.borrowed.replace(Some(Box::pin(BorrowedStore::open(settings)).await?));
-        self.notify(&printable(notice.as_bytes()));
-        Ok(())
     }
 
     /// The answers about the bucket, as `--flag=value`. Keys have no flag.
@@ -178,7 +148,7 @@ impl<'a> Terminal<'a> {
 
     /// `None` stands for a flag that an answer has unset.
     fn changed_store_settings(&self) -> Vec<(Setting, Option<String>)> {
-        let given = self.given_store.map(OptionalStoreFlags::shared_settings).unwrap_or_default();
+        let given = &self.given_settings;
         let current = self.store.borrow().as_ref().map(OptionalStoreFlags::shared_settings);
         let current = current.unwrap_or_default();
         let unset = given.iter().filter(|(flag, _)| current.iter().all(|(own, _)| own != flag));
@@ -187,13 +157,13 @@ impl<'a> Terminal<'a> {
         unset.map(|(flag, _)| (*flag, None)).chain(set).collect()
     }
 
-    /// The environment in which `setup` on another host uses this command's store. Empty without a store.
+    /// The environment in which `setup` on another host uses this command's store.
     ///
     /// It includes the S3 keys, unless they expire or come from a role, so it must stay out of arguments
     /// and logs. A directory or a CA file is named by its path on this host.
-    async fn store_variables(&self) -> Vec<(String, String)> {
+    async fn store_variables(&self) -> BTreeMap<String, String> {
         let Ok(Some(mut flags)) = self.store_flags(self.typed_store.borrow().as_deref()) else {
-            return Vec::new();
+            return BTreeMap::new();
         };
         let mut keys = None;
         if flags.buckets().next().is_some()
@@ -202,20 +172,23 @@ impl<'a> Terminal<'a> {
             keys = options.access_keys().await.ok().flatten();
             flags.set_access(options);
         }
-        let settings = flags.shared_settings();
-        if settings.iter().all(|(flag, _)| *flag != Setting::Store) {
-            return Vec::new();
-        }
+        let settings = flags.shared_settings().into_iter();
         let mut variables =
-            Vec::from_iter(settings.into_iter().map(|(flag, value)| (flag.variable(), value)));
+            BTreeMap::from_iter(settings.map(|(flag, value)| (flag.variable(), value)));
         if let Some(keys) = keys {
-            variables.push(("AWS_ACCESS_KEY_ID".to_owned(), keys.id));
-            variables.push(("AWS_SECRET_ACCESS_KEY".to_owned(), keys.secret));
+            variables.insert("AWS_ACCESS_KEY_ID".to_owned(), keys.id);
+            variables.insert("AWS_SECRET_ACCESS_KEY".to_owned(), keys.secret);
         }
         variables
     }
 
-    fn confirm_with(&self, prefix: &str, cluster_id: &str) -> Result<()> {
+    /// Asks for the cluster's ID. A typo does not cancel the plan: the question is repeated.
+    pub fn confirm(&self, cluster_id: &str) -> Result<()> {
+        self.confirm_with("", cluster_id)
+    }
+
+    /// Asks for the cluster's ID after `prefix`.
+    pub fn confirm_with(&self, prefix: &str, cluster_id: &str) -> Result<()> {
         let ui = &self.ui;
         if self.is_confirmed {
             return Ok(());
@@ -243,7 +216,7 @@ impl<'a> Terminal<'a> {
 }
 
 #[async_trait(?Send)]
-impl Operator for Terminal<'_> {
+impl Operator for Terminal {
     fn is_present(&self) -> bool {
         self.ui.is_interactive() && !self.is_confirmed
     }
@@ -280,19 +253,19 @@ impl Operator for Terminal<'_> {
     }
 
     async fn borrow_store(&self, host: &Host, destination: &Destination) -> Result<Vec<GivenFlag>> {
-        if !self.has_store() {
-            self.borrow(host, destination).await?;
+        if !self.has_store()
+            && let Some(settings) = BackupSettings::fetch(host, destination).await?
+        {
+            let notice =
+                format!("using the backup store of {}, {}", destination.host(), settings.stores);
+            self.borrowed.replace(Some(Box::pin(BorrowedStore::open(settings)).await?));
+            self.notify(&printable(notice.as_bytes()));
         }
         let borrowed = self.borrowed.borrow();
         let settings = borrowed.iter().flat_map(|borrowed| borrowed.flags.shared_settings());
         // The CA file is a temporary copy.
         let lasting = settings.filter(|(name, _)| *name != Setting::S3Cacert);
-        let flag = |(setting, value): (Setting, _)| GivenFlag {
-            name: setting.name(),
-            value,
-            is_supplied: false,
-        };
-        Ok(lasting.map(flag).collect())
+        Ok(lasting.map(|(setting, value)| typed_flag(setting, value)).collect())
     }
 
     async fn open_store(&self, url: Option<&str>, must_exist: bool) -> Result<Store> {
@@ -336,15 +309,10 @@ mod tests {
         assert_eq!(terminal.store_answers(), ["--s3-endpoint=http://s3.test"]);
         assert!(!format!("{:?}", terminal.store).contains("the-secret"));
 
-        let flag = |name: &str, value: &str| GivenFlag {
-            name: name.into(),
-            value: value.into(),
-            is_supplied: false,
-        };
         let mut place = Place::default();
-        place.flags.store.push(flag("s3-region", "old"));
+        place.flags.store.push(typed_flag(Setting::S3Region, "old".into()));
         terminal.repeat_store_answers(&mut place);
-        assert_eq!(place.flags.store, [flag("s3-endpoint", "http://s3.test")]);
+        assert_eq!(place.flags.store, [typed_flag(Setting::S3Endpoint, "http://s3.test".into())]);
 
         let variables = terminal.store_variables().await;
         for (name, value) in [
@@ -352,7 +320,7 @@ mod tests {
             ("QUORATE_BACKUP_S3_ENDPOINT", "http://s3.test"),
             ("AWS_SECRET_ACCESS_KEY", "the-secret"),
         ] {
-            assert!(variables.contains(&(name.into(), value.into())), "{name}");
+            assert_eq!(variables[name], value);
         }
     }
 }

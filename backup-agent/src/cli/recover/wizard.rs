@@ -9,16 +9,12 @@ use super::dialogue::{Dialogue, Reply};
 
 pub async fn plan(dialogue: &mut Dialogue<'_>) -> Result<Task> {
     loop {
-        let next = Box::pin(quorate_recovery::plan(dialogue.options(), dialogue.terminal)).await;
-        match Box::pin(respond(dialogue, next)).await? {
-            Reply::Answer(answer) => dialogue.answer(answer).await,
-            Reply::Retry => {}
-            Reply::Done(task) => {
-                // The plan was made without the files.
-                if !Box::pin(dialogue.puts_files_back(&task)).await {
-                    return Ok(task);
-                }
-            }
+        let next = Box::pin(quorate_recovery::plan(&dialogue.options, dialogue.terminal)).await;
+        // Files that are put back change the plan.
+        if let Reply::Done(task) = Box::pin(respond(dialogue, next)).await?
+            && !Box::pin(dialogue.puts_files_back(&task)).await
+        {
+            return Ok(task);
         }
     }
 }
@@ -36,22 +32,21 @@ async fn respond(dialogue: &mut Dialogue<'_>, next: Result<Next>) -> Result<Repl
     }
 }
 
-/// The only place where a question becomes its refusal: if nobody can answer, or if the operator leaves.
+/// A question becomes its refusal if nobody can answer, or if the operator leaves.
 pub async fn ask(dialogue: &mut Dialogue<'_>, open: OpenQuestion) -> Result<Reply> {
     let OpenQuestion { question, refusal } = open;
-    let reply = if dialogue.may_repair_store(&refusal) {
-        Box::pin(dialogue.repair_store(&refusal)).await?
+    if dialogue.may_repair_store(&refusal) {
+        Box::pin(dialogue.repair_store(refusal)).await
     } else if may_ask(dialogue, &question) {
-        Box::pin(dialogue.ask(question, &refusal)).await?
+        Box::pin(dialogue.ask(question, refusal)).await
     } else {
-        None
-    };
-    reply.ok_or(refusal)
+        Err(refusal)
+    }
 }
 
 /// A dry run on a terminal is asked only what it cannot do without.
 fn may_ask(dialogue: &Dialogue<'_>, question: &Question) -> bool {
-    let options = dialogue.options();
+    let options = &dialogue.options;
     let is_essential = match question {
         Question::Source { has_survivor, .. } => !has_survivor && !dialogue.flags.names_backup(),
         Question::Credentials => !options.place.is_exec(),
@@ -63,10 +58,11 @@ fn may_ask(dialogue: &Dialogue<'_>, question: &Question) -> bool {
 
 /// The planner knows neither the store's settings nor the files that a backup includes, but either may fix an error.
 async fn remedy(dialogue: &mut Dialogue<'_>, error: RecoveryError) -> Result<Reply> {
-    let reply = if dialogue.may_repair_store(&error) {
-        Box::pin(dialogue.repair_store(&error)).await?
+    if dialogue.may_repair_store(&error) {
+        Box::pin(dialogue.repair_store(error)).await
+    } else if Box::pin(dialogue.offer_missing_files()).await {
+        Ok(Reply::Retry)
     } else {
-        Box::pin(dialogue.offer_missing_files()).await.then_some(Reply::Retry)
-    };
-    reply.ok_or(error)
+        Err(error)
+    }
 }

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use quorate_advice::{Call, Hint, Place, Step};
+use quorate_advice::{Call, Flag, Hint, Place, Step};
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_control::MemberSetup;
 use quorate_control::edit::{Reconfiguration, has_service};
@@ -81,9 +81,8 @@ fn after_in_place(workspace: &Workspace, plan: &InPlace) -> Result<Vec<String>> 
         ));
     }
     if let Some(rollback) = &workspace.request.rollback {
-        let file = rollback.saved_state.to_string_lossy();
-        let restore =
-            Call::new(["restore-keys", "PREFIX", "--from-file", &file]).as_root().with_access();
+        let restore = Call::new(["restore-keys", "PREFIX"]).as_root().with_access();
+        let restore = restore.with_value(Flag::FromFile, rollback.saved_state.display());
         lines.push(format!("To bring back some of the later writes:\n{}", restore.line(place)));
     }
     // A rollback has saved all of its later writes in one file.
@@ -179,8 +178,8 @@ fn back_up_unless_rehearsal(workspace: &Workspace) -> Option<String> {
 
 /// The dry run that lists the keys in an old data directory that the cluster lacks.
 pub fn list_old_keys(data_dir: &Path) -> Call {
-    let flags = ["--all-keys", "--allow-other-cluster", "--dry-run", "--from-data-dir"];
-    Call::new([&["restore-keys"], &flags[..], &[&data_dir.to_string_lossy()]].concat()).as_root()
+    let list = Call::new(["restore-keys"]).with(Flag::AllKeys).with(Flag::AllowOtherCluster);
+    list.with(Flag::DryRun).with_value(Flag::FromDataDir, data_dir.display()).as_root()
 }
 
 /// This is left to the operator, because a cluster manager may start a unit that is disabled on purpose.
@@ -216,7 +215,8 @@ fn rejoin_services(first: &MemberSetup, lost: &[&MemberFacts], place: &Place) ->
         let ran_here = has_only_local_peers || hosts.iter().any(|host| own_hosts.contains(host));
         let service = hosts.iter().chain([&old.name]).find(is_sibling).filter(|_| ran_here)?;
         let create = compose.create_command(&container.runtime, service);
-        let rejoin = Call::new(["rejoin", "--member", &old.name]).as_root().with_access();
+        let rejoin =
+            Call::new(["rejoin"]).with_value(Flag::Member, &old.name).as_root().with_access();
         Some(format!("\nsudo {create}\n{}", rejoin.line(place)))
     };
     let commands: String = lost.iter().map(commands).collect::<Option<_>>()?;
@@ -263,25 +263,19 @@ fn after_manual(workspace: &Workspace) -> Vec<String> {
 /// The command that adds a host to the cluster of `member`, on a host that can reach that member.
 pub fn rejoin_command(member: &MemberSetup) -> Call {
     match member.client_url() {
-        Some(url) if !member.is_unexposed => {
-            Call::new(["rejoin", "--endpoints", url]).as_root().elsewhere()
-        }
-        _ => Call::new(["rejoin", "--member", "NAME"]).as_root(),
+        Some(url) if !member.is_unexposed => rejoin_at(url).elsewhere(),
+        _ => Call::new(["rejoin"]).with_value(Flag::Member, "NAME").as_root(),
     }
 }
 
+pub fn rejoin_at(endpoint: &str) -> Call {
+    Call::new(["rejoin"]).with_value(Flag::Endpoints, endpoint).as_root()
+}
+
 pub fn add_by_hand() -> Hint {
+    let add = Call::new(["ctl", "member", "add", "NAME"]).with_value(Flag::PeerUrls, "URL");
     Hint::from("To add a member that you start by hand, run ")
-        .code(Call::new([
-            "ctl",
-            "member",
-            "add",
-            "NAME",
-            "--peer-urls",
-            "URL",
-            "--learner",
-            "--guarded",
-        ]))
+        .code(add.with(Flag::Learner).with(Flag::Guarded))
         .then(", start it with no data, and run ")
         .code(Call::new(["ctl", "member", "promote", "ID"]))
         .then(". With authentication, add --user to both.")

@@ -4,7 +4,7 @@
 //! ```text
 //! Options ──plan──► Next ─┬─► Recovery ──(the operator confirms its Plan)──► run ──► Outcome
 //!    ▲                    └─► Question or Offer ─┐
-//!    └──────────────── Answer ◄──────────────────┘
+//!    └──────────── an answer changes ────────────┘
 //! ```
 //!
 //! The modules form layers. Each imports only those that are named after it in this table, which `cargo xtask check` enforces.
@@ -16,7 +16,7 @@
 //! | checks | `situation`, `pods`, `write_test`, `succession`, `preflight`, `examined` | Whether the cluster is lost, and whether the new one takes its place. A `situation` has the gentler remedies. `pods` finds the pod of a Helm release that recovers, and controls the others. |
 //! | workspace | `afterwards`, `summary`, `losses`, `snapshot`, `workspace` | What the steps share, and its description for the operator. |
 //! | request | `rollback`, `journal`, `request`, `in_pods`, `in_place` | What is stored, so that an interrupted recovery resumes, or is undone. |
-//! | choice | `decision`, `sources`, `answer`, `options` | What the operator wants, the ranking of the sources, and the pure decision that follows from a survey. |
+//! | choice | `decision`, `sources`, `options` | What the operator wants, the ranking of the sources, and the pure decision that follows from a survey. |
 //! | hosts | `addresses`, `host`, `survivor`, `member`, `operator`, `access`, `prober` | Reads members and their data, and moves that data. `quorate_control` stops, edits and starts them. |
 //! | basics | `hook_processes`, `chart`, `k3s`, `inventory`, `facts`, `text`, `error` | Types and helpers that know nothing of a plan. |
 //!
@@ -27,7 +27,6 @@
 mod access;
 mod addresses;
 mod afterwards;
-mod answer;
 pub mod chart;
 pub mod decision;
 pub mod error;
@@ -67,12 +66,10 @@ mod workspace;
 mod write_test;
 
 pub use access::Access;
-pub use answer::{Answer, State};
 pub use in_place::id_at;
 pub use operator::{Operator, Store};
 pub use options::{
-    Directory, Goal, HostOptions, ManualOptions, Options, StoreChoice, TargetOptions, WalChoice,
-    Wanted,
+    Directory, Goal, HostOptions, ManualOptions, Options, StoreChoice, WalChoice, Wanted,
 };
 pub use plan::Plan;
 pub use planner::{

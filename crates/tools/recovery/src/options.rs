@@ -13,7 +13,7 @@ use crate::facts::Data;
 use crate::survivor::Tail;
 
 /// The help of `recover` describes the fields that have a flag's name.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Options {
     pub goal: Goal,
     pub source: Wanted,
@@ -25,7 +25,10 @@ pub struct Options {
     pub store: StoreChoice,
     pub hosts: HostOptions,
     pub manual: ManualOptions,
-    pub target: TargetOptions,
+    /// `--initial-cluster-token`.
+    pub token: Option<String>,
+    pub bump_revision: Option<u64>,
+    pub quota_bytes: Option<u64>,
     pub abandon: bool,
     /// The credentials were typed at a prompt, and may have a typo.
     pub has_typed_password: bool,
@@ -44,8 +47,9 @@ pub struct Options {
     pub place: Place,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Goal {
+    #[default]
     Recover,
     RollBack,
     Undo,
@@ -54,9 +58,10 @@ pub enum Goal {
 }
 
 /// The state to bring back.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub enum Wanted {
     /// As [`Self::Best`], but a person is offered any real alternatives first.
+    #[default]
     Open,
     /// The newest that any source has.
     Best,
@@ -66,9 +71,10 @@ pub enum Wanted {
 }
 
 /// What to do with the member's WAL, if its database cannot use it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WalChoice {
     /// As [`Self::Automatic`], but a person who names a snapshot file is offered the WAL first.
+    #[default]
     Open,
     Automatic,
     /// `--with-wal`.
@@ -77,8 +83,9 @@ pub enum WalChoice {
     Without,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum StoreChoice {
+    #[default]
     Configured,
     /// The operator has named this one at a prompt.
     Typed(String),
@@ -128,14 +135,6 @@ pub struct ManualOptions {
 
 /// A data directory, and its separate WAL directory if it has one.
 pub type Directory = (PathBuf, Option<PathBuf>);
-
-/// The new cluster.
-#[derive(Clone, Debug, Default)]
-pub struct TargetOptions {
-    pub token: Option<String>,
-    pub bump_revision: Option<u64>,
-    pub quota_bytes: Option<u64>,
-}
 
 impl Options {
     /// Whether something is set that only a manual recovery has.

@@ -41,10 +41,8 @@ pub struct Outcome {
     pub report: RecoveryReport,
     /// `None` in a pod, whose image cannot display a file.
     pub report_file: Option<PathBuf>,
-    /// `None` if the cluster is whole.
+    /// `None` unless the operator should be offered to add hosts.
     pub growth: Option<Growth>,
-    /// The data was this host's own.
-    pub is_survivor: bool,
     /// Set if the test write has failed.
     pub failure: Option<RecoveryError>,
 }
@@ -65,7 +63,7 @@ impl Recovery {
 
     /// Whether `--undo` is carried out by [`Self::run`], and not by [`Self::undo`].
     pub fn undoes_rollback(&self) -> bool {
-        self.workspace.request.rollback.iter().any(|rollback| rollback.is_undo)
+        self.workspace.request.undoes_rollback()
     }
 
     pub(super) fn new(
@@ -125,8 +123,8 @@ impl Recovery {
                 report_step("The recovery is not finished. Run this command again to resume it.");
             }
             (_, Phase::Restoring) => {
-                let is_undo = workspace.request.rollback.iter().any(|rollback| rollback.is_undo);
-                let flags = if is_undo { "--undo --abandon" } else { "--undo" };
+                let flags =
+                    if workspace.request.undoes_rollback() { "--undo --abandon" } else { "--undo" };
                 report_step(&format!("{resume}, or add {flags} to roll it back."));
             }
             (_, Phase::Serving) => report_step(&format!("{resume}.")),
@@ -148,9 +146,7 @@ impl Recovery {
         }
         let report_file = Some(report.write(workspace, plan)?).filter(|_| is_on_host);
         let growth = Growth::after(workspace).await;
-        let is_survivor =
-            workspace.request.source_member() == Some(&workspace.request.first().name);
-        Ok(Outcome { done, report, report_file, growth, is_survivor, failure })
+        Ok(Outcome { done, report, report_file, growth, failure })
     }
 }
 

@@ -188,6 +188,10 @@ impl RecoverRequest {
         matches!(self.source, SourceRequest::DataDir { tail: Tail::Keep, .. })
     }
 
+    pub fn undoes_rollback(&self) -> bool {
+        self.rollback.as_ref().is_some_and(|rollback| rollback.is_undo)
+    }
+
     /// The member that is restored.
     pub fn first(&self) -> &MemberTarget {
         &self.members[0]

@@ -12,6 +12,7 @@ use quorate_control::{Hosts, Managed, MemberSetup, check_start};
 use quorate_observe::member_address::ListedBy;
 
 use crate::addresses::address_of;
+use crate::afterwards::rejoin_at;
 use crate::decision::{Better, Decision};
 use crate::error::{RecoveryError, Result};
 use crate::examined::{SurveyedHost, member_of};
@@ -46,7 +47,8 @@ pub struct Growth {
 }
 
 impl Growth {
-    /// `None` unless a finished recovery has left out members that other hosts could replace.
+    /// `None` unless a finished recovery has left out members that other hosts could replace. A survivor whose
+    /// peers are all off is not kept waiting for an answer.
     pub(crate) async fn after(workspace: &Workspace) -> Option<Self> {
         let Mode::InPlace(plan) = workspace.request.mode() else { return None };
         if workspace.request.succession == Succession::Rehearsal {
@@ -58,11 +60,13 @@ impl Growth {
         let others = find_old_members(&workspace.access, &workspace.prober, plan).await;
         let up = others.iter().filter(|other| other.reply > Reply::Silent && !other.is_local);
         let addresses = up.map(|other| address_of(other.member, ListedBy::Data));
-        Some(Self {
-            endpoint: plan.first().client_url()?.clone(),
-            cluster_id: workspace.request.cluster_id().ok()?.to_string(),
-            returned: addresses.filter_map(|address| address.login_host().parse().ok()).collect(),
-        })
+        let returned = Vec::from_iter(addresses.filter_map(|it| it.login_host().parse().ok()));
+        let request = &workspace.request;
+        if returned.is_empty() && request.source_member() == Some(&request.first().name) {
+            return None;
+        }
+        let endpoint = plan.first().client_url()?.clone();
+        Some(Self { endpoint, cluster_id: request.cluster_id().ok()?.to_string(), returned })
     }
 }
 
@@ -116,11 +120,6 @@ impl Situation {
     /// Whether members on other hosts could join this host's.
     pub fn can_grow(&self) -> bool {
         self.members(&[0]).all(|(_, own)| own.accepts_other_hosts())
-    }
-
-    /// Whether no key was ever written to this cluster.
-    pub fn is_empty(&self, cluster: &Serving) -> bool {
-        self.survey.is_empty(cluster)
     }
 
     /// The hosts that serve in another cluster than `current`.
@@ -203,7 +202,7 @@ impl Situation {
 
     fn serves(&self, cluster: &Serving) -> RecoveryError {
         let rivals = self.rivals(cluster);
-        let rejoin = Call::new(["rejoin", "--endpoints", &cluster.url]).as_root().elsewhere();
+        let rejoin = rejoin_at(&cluster.url).elsewhere();
         if !rivals.is_empty() {
             let rivals = self.names(&rivals);
             return RecoveryError::refused(

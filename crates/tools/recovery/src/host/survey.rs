@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
-use quorate_advice::{Call, Hint};
+use quorate_advice::{Call, Flag, Hint};
 use quorate_backup::system::space::free_bytes;
 use quorate_control::state::{self, detect_members};
 use quorate_control::supervisor::is_unit_started;
@@ -198,7 +198,7 @@ fn reject_obstacles(member: &MemberSetup) -> Result<()> {
                 path.display()
             ),
             Hint::from("Point the member's --data-dir and --wal-dir at ordinary directories. Or work manually: `recover --from-data-dir`, or ")
-                .code(Call::new(["ctl", "member", "add", "--learner"]))
+                .code(Call::new(["ctl", "member", "add"]).with(Flag::Learner))
                 .then(" in place of `rejoin`."),
         )),
     }

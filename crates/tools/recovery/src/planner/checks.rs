@@ -3,8 +3,8 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use quorate_advice::Hint;
 use quorate_advice::text::short_id;
-use quorate_advice::{Call, Hint};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::policy::quota::QUOTA_DEFAULT;
 use quorate_backup::system::space::existing_ancestor;
@@ -14,6 +14,7 @@ use quorate_control::{Hosts, check_start};
 use super::context::Planner;
 use super::question::{Planning, Question, ask};
 use crate::access::Access;
+use crate::afterwards::rejoin_at;
 use crate::error::{RecoveryError, Result};
 use crate::examined::{SurveyedHost, WithData};
 use crate::facts::{ClusterSurvey, Host};
@@ -68,7 +69,6 @@ pub fn reject_serving_successor(survey: &ClusterSurvey, rollback: &Rollback) -> 
     let Some(successor) = clusters.find(|new| survey.is_replaced(old, &new.cluster_id)) else {
         return Ok(());
     };
-    let rejoin = Call::new(["rejoin", "--endpoints", &successor.url]).as_root();
     Err(RecoveryError::refused(
         format!(
             "cannot roll back cluster {}: a recovery has replaced it with cluster {}, which serves at {}",
@@ -77,7 +77,7 @@ pub fn reject_serving_successor(survey: &ClusterSurvey, rollback: &Rollback) -> 
             successor.url
         ),
         Hint::from("Roll back on one of that cluster's hosts. To move this host into it, run ")
-            .code(rejoin)
+            .code(rejoin_at(&successor.url))
             .then("."),
     ))
 }

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use quorate_advice::Flag;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::manifest::MemberFacts;
 use quorate_backup::policy::quota::{QUOTA_DEFAULT, quota_for};
@@ -56,7 +57,7 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Planning<R
         named => stop.or_ask(Question::Hosts(named.iter().map(ToString::to_string).collect())),
     })?;
     let local = &local_member(&examined[0].survey, true)?.setup;
-    reject_inside(&planner.work_dir, &local.data_dir(), "--work-dir")?;
+    reject_inside(&planner.work_dir, &local.data_dir(), Flag::WorkDir)?;
     let access = planner.operator.access_to(local)?;
     let lenders = examined.iter().filter(|host| host.survey.has_backup_service);
     let lenders = lenders.filter_map(|host| host.ssh.as_ref()).collect();
@@ -270,7 +271,7 @@ fn request(
             catalogue.current_timeline(&rollback.cluster_id).map_or(0, |name| catalogue.tip(name));
         request.known_revision = stored.max(host_revision_max);
     }
-    request.quota_bytes = options.target.quota_bytes.or(quota(&in_place));
+    request.quota_bytes = options.quota_bytes.or(quota(&in_place));
     (request.rollback, request.in_place) = (rollback, Some(Box::new(in_place)));
     Ok(request)
 }

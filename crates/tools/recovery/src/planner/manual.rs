@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use futures::future::OptionFuture;
+use quorate_advice::Flag;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::import_facts::IMPORTED;
@@ -67,7 +68,7 @@ async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Planning<Recov
     let directories = directories(planner)?;
     let survivors =
         Vec::from_iter(directories.iter().map(|(path, wal)| DataDir::new(path, wal.as_deref())));
-    survivors.iter().try_for_each(|own| reject_inside(&planner.work_dir, own, "--work-dir"))?;
+    survivors.iter().try_for_each(|own| reject_inside(&planner.work_dir, own, Flag::WorkDir))?;
     let candidates = read_all(&directories).await?;
     let needs_backup = directories.is_empty() && options.file().is_none();
     let catalogue = match store.as_deref() {
@@ -149,10 +150,10 @@ async fn resume(planner: &Planner<'_>, earlier: &RecoverRequest) -> Result<Recov
             };
             request.data_dir = check_data_dir(path, survivor.as_slice())?;
         }
-        request.token = options.target.token.clone().unwrap_or(request.token);
+        request.token = options.token.clone().unwrap_or(request.token);
         request.bump_revision =
-            options.target.bump_revision.or(earlier.bump_revision).filter(|by| *by > 0);
-        request.quota_bytes = options.target.quota_bytes.or(earlier.quota_bytes);
+            options.bump_revision.or(earlier.bump_revision).filter(|by| *by > 0);
+        request.quota_bytes = options.quota_bytes.or(earlier.quota_bytes);
         request.server_binary =
             options.manual.server_binary.clone().unwrap_or(request.server_binary);
         request.start_hook.clone_from(&options.manual.start_hook);
@@ -293,7 +294,7 @@ pub fn check_data_dir(path: PathBuf, survivors: &[Directory]) -> Result<PathBuf>
     }
     for (root, wal_dir) in survivors {
         let survivor = &DataDir::new(root, wal_dir.as_deref());
-        reject_inside(&path, survivor, "--data-dir")?;
+        reject_inside(&path, survivor, Flag::DataDir)?;
         if resolve(&path).starts_with(resolve(survivor.root())) {
             let (path, source) = (path.display(), survivor.root().display());
             return Err(RecoveryError::refused(

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_advice::Flag;
 use quorate_backup::catalogue::BackupSelector::{Id, Latest};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::backup_id::BackupId;
@@ -51,12 +52,9 @@ pub fn new_request(
         members,
         dropped: Vec::new(),
         data_dir,
-        token: options.target.token.clone().unwrap_or(random_token),
-        bump_revision: Some(options.target.bump_revision.unwrap_or(bump)).filter(|bump| *bump > 0),
-        quota_bytes: options
-            .target
-            .quota_bytes
-            .or(quota_for(inventory.size_bytes()).max(old_quota)),
+        token: options.token.clone().unwrap_or(random_token),
+        bump_revision: Some(options.bump_revision.unwrap_or(bump)).filter(|bump| *bump > 0),
+        quota_bytes: options.quota_bytes.or(quota_for(inventory.size_bytes()).max(old_quota)),
         known_revision: compared.as_ref().map_or(0, |compared| compared.revision_beyond(source)),
         server_binary: options
             .manual
@@ -108,7 +106,7 @@ fn source_request(options: &Options, choice: &Choice) -> Result<SourceRequest> {
 }
 
 /// Fails if `path`, the value of `flag`, is among a member's own files, however it is spelled.
-pub fn reject_inside(path: &Path, member: &DataDir, flag: &str) -> Result<()> {
+pub fn reject_inside(path: &Path, member: &DataDir, flag: Flag) -> Result<()> {
     let is_parent = |directory: &PathBuf| resolve(path).starts_with(resolve(directory));
     let Some(parent) = [member.member(), member.wal()].into_iter().find(is_parent) else {
         return Ok(());

@@ -33,7 +33,7 @@ use crate::preflight::{check_certificates, check_peer_connection, check_storage}
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The flags of `rejoin`, whose help describes them.
-#[derive(Clone)]
+#[derive(Default)]
 pub struct Options {
     pub endpoints: Vec<String>,
     /// `None` lets the plan propose the removal of a single failed member.
@@ -44,6 +44,10 @@ pub struct Options {
     pub leaves_cluster: bool,
     /// Names the directory of the old data. An earlier dry run may have shown it.
     pub id: Option<String>,
+    /// The caller schedules this host's backups next.
+    pub setup_follows: bool,
+    pub wait: Duration,
+    pub is_verbose: bool,
     pub dry_run: bool,
     pub undo: bool,
     pub place: Place,

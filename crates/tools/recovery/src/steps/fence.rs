@@ -6,7 +6,7 @@
 
 use futures::future::{join, join_all};
 use quorate_advice::progress::report_warning;
-use quorate_advice::{Call, Hint};
+use quorate_advice::{Call, Flag, Hint};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::format::import_facts::is_imported;
 use quorate_backup::format::manifest::MemberFacts;
@@ -164,7 +164,7 @@ pub async fn check_old_members(workspace: &Workspace, in_place: &InPlace) -> Res
 pub async fn reject_old_quorum(workspace: &Workspace, in_place: &InPlace) -> Result<()> {
     let (returned, store_check) =
         join(probe_old_members(workspace, in_place), reject_new_writes(workspace)).await;
-    let undo = Call::new(["recover", "--undo"]);
+    let undo = Call::new(["recover"]).with(Flag::Undo);
     match returned? {
         (names, true) => Err(RecoveryError::refused(
             format!("the old cluster is back: a majority of it runs on {names}"),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::{join as both, join_all};
 use quorate_advice::progress::report_step;
-use quorate_advice::{Call, Hint};
+use quorate_advice::{Call, Flag, Hint};
 use quorate_backup::system::waiting::Waiting;
 use quorate_control::{Action, Managed};
 use quorate_files::durable::write_atomic;
@@ -206,8 +206,8 @@ async fn wait_for_quorum(workspace: &Workspace) -> Result<()> {
             return Err(RecoveryError::refused(
                 format!("cannot continue with the recovered cluster: {condition}"),
                 Hint::from("If you can start its members, do that and run this command again. Otherwise run ")
-.code(Call::new(["recover", "--abandon"]))
-.then(", which recovers from its current data. --undo would discard every write that it has accepted."),
+                    .code(Call::new(["recover"]).with(Flag::Abandon))
+                    .then(", which recovers from its current data. --undo would discard every write that it has accepted."),
             ));
         }
     }

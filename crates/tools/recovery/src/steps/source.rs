@@ -4,7 +4,7 @@ use std::path::Path;
 
 use futures::future::OptionFuture;
 use quorate_advice::progress::report_step;
-use quorate_advice::{Place, Tip};
+use quorate_advice::{Flag, Place, Tip};
 use quorate_backup::backup::import::ExternalSnapshot;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
@@ -163,9 +163,10 @@ pub fn export_survivor<'a>(
 /// The manual equivalent of the export.
 fn export_command(place: &Place, data_dir: &Path, tail: Tail) -> String {
     let data_dir = data_dir.to_string_lossy();
+    let committed_only = format!("{}=committed-only", Flag::Tail);
     let mut arguments = vec!["ctl", "snapshot", "export"];
     if tail == Tail::CommittedOnly {
-        arguments.push("--tail=committed-only");
+        arguments.push(&committed_only);
     }
     arguments.extend([&data_dir, "WORK/snapshot.db"]);
     place.in_shell().command(&arguments)
