@@ -1,27 +1,29 @@
-//! Makes other hosts' members join a serving cluster, by running `rejoin` and `setup` there over ssh.
+//! Offers to make other hosts' members join a serving cluster, and does so by running `rejoin` and `setup` there over ssh.
 
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use quorate_advice::text::short_id;
-use quorate_advice::{Call, Flag, Place};
+use quorate_advice::text::{is_printable, short_id};
+use quorate_advice::{Call, Flag, Hint, Place};
 use quorate_client::Credentials;
-use quorate_context::Ui;
+use quorate_context::{Menu, Ui};
 use quorate_control::Hosts;
 use quorate_control::ssh::Destination;
 use quorate_net::is_loopback;
 use quorate_recovery::Operator;
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::host::{HostSurvey, Operation, OwnCommand};
-use quorate_recovery::situation::connections;
+use quorate_recovery::host::{CommandError, CommandOutput, HostSurvey, Operation, OwnCommand};
+use quorate_recovery::situation::{Growth, connections};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use super::backup_settings::{BackupSettings, retry_failed_backup};
 use super::dialogue::Dialogue;
-use super::remote_command::run;
-use super::screen::{next_text, plan_text, warnings};
+use super::screen::{next_text, plan_text, say, warnings};
 use super::terminal::Terminal;
 use crate::cli::setting::Setting;
+
+pub const ADD_HOSTS: &str = "Add hosts over ssh, with their backups…";
 
 /// What all hosts have in common.
 struct Addition<'a> {
@@ -73,6 +75,38 @@ struct Unfinished {
 }
 
 impl Dialogue<'_> {
+    /// After a recovery.
+    pub async fn offer_growth(&self, growth: &Growth) -> Result<()> {
+        if !self.options.is_guided {
+            return Ok(());
+        }
+        let hosts = &self.options.hosts;
+        let is_ready =
+            !growth.returned.is_empty() && !hosts.skips_hosts && hosts.visited.is_empty();
+        let mut entries = [("Finish", false), (ADD_HOSTS, true)];
+        if is_ready {
+            entries.reverse();
+        }
+        let mut menu = Menu::new();
+        entries.into_iter().for_each(|(label, adds)| menu.add(label, adds));
+        self.ui().note("");
+        if menu.ask(self.ui(), "The cluster is not whole yet.") == Some(true) {
+            self.grow(growth).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn grow(&self, growth: &Growth) -> Result<()> {
+        say(
+            self.ui(),
+            "Each host needs its member installed, with its own name and addresses, and not started.",
+        );
+        let Some(hosts) = ask_hosts(self.ui(), "Hosts to add", &growth.returned) else {
+            return Ok(());
+        };
+        Box::pin(self.add_hosts(&hosts, &growth.endpoint, &growth.cluster_id, false)).await
+    }
+
     /// Shows each host's plan, asks for one confirmation, and adds the hosts one by one. A host that fails does not stop the
     /// others. `is_current` if a survey has shown that any other cluster on these hosts is obsolete.
     ///
@@ -280,4 +314,45 @@ fn credential_variables(terminal: &Terminal, endpoint: &str) -> Result<BTreeMap<
         }
         Some(Credentials::Token(_)) | None => BTreeMap::new(),
     })
+}
+
+/// Runs a command that prints JSON. If it fails, returns its error and its hint.
+async fn run<T: DeserializeOwned>(
+    hosts: &Hosts,
+    destination: &Destination,
+    command: OwnCommand,
+) -> Result<T> {
+    let output: CommandOutput = hosts.get(Some(destination)).run(Operation::Run(command)).await?;
+    if output.exit_code != Some(0) {
+        let (what, hint) = error_and_hint(&output);
+        return Err(RecoveryError::host(format!("{destination}: {what}"), hint));
+    }
+    serde_json::from_str(&output.stdout).map_err(|error| {
+        let what = format!("{destination}: cannot parse the command's output: {error}");
+        RecoveryError::host(what, "Install the same release of Quorate on all hosts.")
+    })
+}
+
+fn error_and_hint(output: &CommandOutput) -> (String, Hint) {
+    let printable =
+        |text: &str| String::from_iter(text.chars().filter(|it| *it == '\n' || is_printable(*it)));
+    let Some(CommandError { what, hint }) = &output.error else {
+        let last = output.stderr.trim_end().lines().last().unwrap_or_default();
+        return (format!("the command ended unexpectedly. {}", printable(last)), Hint::default());
+    };
+    (printable(what), printable(hint.as_deref().unwrap_or_default()).into())
+}
+
+/// `None` if the operator leaves.
+pub fn ask_hosts(ui: &Ui, subject: &str, default: &[impl ToString]) -> Option<Vec<Destination>> {
+    let default = Vec::from_iter(default.iter().map(ToString::to_string)).join(",");
+    let question = format!("{subject} (as [USER@]HOST, or q to quit)");
+    loop {
+        let answer =
+            ui.ask_or_leave(&question, Some(default.as_str()).filter(|it| !it.is_empty()))?;
+        match answer.split([',', ' ']).filter(|word| !word.is_empty()).map(str::parse).collect() {
+            Ok(hosts) => return Some(hosts),
+            Err(reason) => ui.note(format!("Invalid host: {reason}")),
+        }
+    }
 }

@@ -1,24 +1,32 @@
-//! The settings with which `setup` on one host schedules the same backups as another host.
+//! The settings with which `setup` on one host schedules the same backups as another host. A recovery on a host without
+//! a store borrows that store.
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use quorate_advice::{Call, Flag};
-use quorate_backup::store::StoreList;
+use quorate_backup::catalogue::Catalogue;
+use quorate_backup::error::BackupError;
+use quorate_backup::format::encryption::Keys;
+use quorate_backup::store::{AccessKeys, S3Options, StoreList};
 use quorate_backup::system::secret::read_text;
+use quorate_backup::system::spool::Spool;
 use quorate_context::connection::ConnectionFlags;
 use quorate_control::protocol::Kind;
 use quorate_control::ssh::Destination;
 use quorate_control::{Host, Operation, program};
+use quorate_files::durable::write_atomic;
 use quorate_host::installation::{cluster_files, detect};
 use quorate_input::split_list;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::host::{OwnCommand, has_backup_service};
 use serde::{Deserialize, Serialize};
 
+use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::service::{self, UNIT};
 use crate::cli::setting::{Setting, variable_of};
-use crate::cli::setup::require_usable_directory;
+use crate::cli::setup::{Settings, require_usable_directory};
 
 /// The flags and the variables that name a file which the other host lacks. `setup` installs a copy of each.
 const FILE_FLAGS: [Setting; 6] = [
@@ -146,4 +154,78 @@ fn of_service() -> Result<BTreeMap<String, String>> {
     }
     variables.retain(|name, _| !name.starts_with("ETCDCTL_"));
     Ok(variables)
+}
+
+/// A mistyped endpoint, or a missing metadata service, must not cost the whole of `--store-timeout`.
+pub const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The store of another host's backup service. Its S3 keys and its private key stay in memory.
+pub struct BorrowedStore {
+    pub settings: BackupSettings,
+    pub flags: OptionalStoreFlags,
+    pub keys: Keys,
+    /// Holds the CA file that `flags` name.
+    _spool: Spool,
+}
+
+impl BorrowedStore {
+    /// Fails unless this host finds backups there. A directory of the same name may be another one.
+    pub async fn open(settings: BackupSettings) -> Result<Self> {
+        let spool = Spool::open(&std::env::temp_dir())?;
+        let mut flags: OptionalStoreFlags =
+            Settings::of_variables(&settings.command.variables).parse()?;
+        let files = &settings.command.files;
+        let ca_names = [&Setting::S3Cacert.variable(), "AWS_CA_BUNDLE", "SSL_CERT_FILE"];
+        let mut ca_file = None;
+        if let Some(text) = ca_names.into_iter().find_map(|name| files.get(name)) {
+            write_atomic(ca_file.insert(spool.path().join("ca.pem")), text.as_bytes())?;
+        }
+        let typed_keys = access_keys(&settings);
+        flags.set_access(S3Options { ca_file, typed_keys, ..flags.s3_options() });
+        let keys = read_keys(&flags, &settings, &spool)?;
+        let no_response = BackupError::store_outage(settings.stores.clone(), "no response");
+        let checked = tokio::time::timeout(CHECK_TIMEOUT, Box::pin(require_backups(&flags))).await;
+        checked.unwrap_or(Err(no_response))?;
+        Ok(Self { settings, flags, keys, _spool: spool })
+    }
+}
+
+fn access_keys(settings: &BackupSettings) -> Option<AccessKeys> {
+    let command = &settings.command;
+    let find = |flag: Setting, name: &str| {
+        let text = command.files.get(&flag.variable()).or(command.variables.get(name))?;
+        Some(quorate_input::tidy(text.lines().next()?).value.to_owned())
+    };
+    Some(AccessKeys {
+        id: find(Setting::S3AccessKeyIdFile, "AWS_ACCESS_KEY_ID")?,
+        secret: find(Setting::S3SecretAccessKeyFile, "AWS_SECRET_ACCESS_KEY")?,
+    })
+}
+
+/// The private key is a file only while it is parsed, because an interrupted command deletes nothing.
+fn read_keys(
+    flags: &OptionalStoreFlags,
+    settings: &BackupSettings,
+    parent: &Spool,
+) -> Result<Keys> {
+    let mut flags = flags.clone();
+    let spool = Spool::open(parent.path())?;
+    if let Some(text) = settings.command.files.get(&Setting::IdentityFile.variable()) {
+        let file = spool.path().join("identity");
+        write_atomic(&file, text.as_bytes())?;
+        flags.set_identity_file(file);
+    }
+    Ok(flags.keys()?)
+}
+
+async fn require_backups(flags: &OptionalStoreFlags) -> Result<(), BackupError> {
+    let empty = || BackupError::NotFound { what: "it has no backups here".to_owned() };
+    if flags.directories().any(|path| !path.exists()) {
+        return Err(empty());
+    }
+    let store = flags.open().await?.ok_or_else(empty)?;
+    if Catalogue::read(store.as_ref()).await?.backups.is_empty() {
+        return Err(empty());
+    }
+    Ok(())
 }

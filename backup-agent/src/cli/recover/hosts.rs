@@ -12,8 +12,8 @@ use quorate_recovery::facts::{Data, Host, Serving};
 use quorate_recovery::situation::{Growth, Situation, connections, visit};
 use quorate_recovery::{Task, list, rejoin};
 
+use super::add_hosts::ask_hosts;
 use super::dialogue::{Dialogue, Reply, UNCHANGED, WHAT_NEXT, left};
-use super::growth::ask_hosts;
 use super::rejoin::run_rejoin;
 use super::screen::say;
 use super::states::Occasion;

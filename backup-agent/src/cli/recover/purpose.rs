@@ -9,8 +9,8 @@ use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::situation::Growth;
 use quorate_recovery::{Goal, Options, Task};
 
+use super::add_hosts::ADD_HOSTS;
 use super::dialogue::{Dialogue, Reply, UNCHANGED, WHAT_NEXT, left};
-use super::growth::ADD_HOSTS;
 use super::states::Occasion;
 use super::terminal::typed_flag;
 use crate::cli::keys::{BringBack, Point};

@@ -7,8 +7,8 @@ use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::facts::ClusterSurvey;
 use quorate_recovery::{Goal, Question};
 
+use super::add_hosts::ask_hosts;
 use super::dialogue::{Dialogue, Reply, WHAT_NEXT};
-use super::growth::ask_hosts;
 use super::hosts::better_hosts;
 use super::install::install_text;
 use super::manual::{ask_new_data_dir, ask_survivors};

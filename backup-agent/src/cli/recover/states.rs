@@ -6,13 +6,18 @@ use jiff::Timestamp;
 use quorate_advice::Place;
 use quorate_advice::text::{ago, short_age, short_id};
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
+use quorate_backup::error::BackupError;
 use quorate_backup::format::import_facts::DateSource;
 use quorate_backup::format::timeline_name::{cluster_of, selector};
 use quorate_backup::resolve::windows;
 use quorate_context::{Menu, Ui};
-use quorate_recovery::{Comparison, Origin, RecoverySource, Trust, backups};
+use quorate_recovery::error::Result;
+use quorate_recovery::{
+    Comparison, Offer, Origin, Recovery, RecoverySource, Task, Trust, WalChoice, Wanted, backups,
+};
 
-use super::dialogue::{Dialogue, State};
+use super::dialogue::{Dialogue, Reply, State, left};
+use super::manual::pick_source;
 use super::screen::{say, typed_path};
 use crate::cli::print::time;
 use crate::cli::selection::parse_time;
@@ -33,7 +38,7 @@ fn state_of(source: &RecoverySource) -> Option<State> {
     })
 }
 
-pub enum Pick {
+enum Pick {
     /// The state that the plan has.
     Best,
     Other(State),
@@ -41,7 +46,7 @@ pub enum Pick {
 }
 
 /// Offers the best source of each kind.
-pub fn ask_among_best(ui: &Ui, compared: &Comparison, place: &Place) -> Option<Pick> {
+fn ask_among_best(ui: &Ui, compared: &Comparison, place: &Place) -> Option<Pick> {
     let (mut menu, mut kinds) = (Menu::new(), Vec::new());
     let has_mismatch = compared.sources.iter().any(|source| source.trust == Trust::Mismatched);
     for source in &compared.sources {
@@ -140,21 +145,6 @@ pub enum Occasion {
 
 /// The backups that the first menu lists, so that the other choices stay in sight.
 const RECENT: usize = 4;
-
-impl Dialogue<'_> {
-    /// Offers the store's backups and every other source, and applies the answer. `None` if the operator leaves.
-    pub async fn ask_state(&mut self, cluster_id: Option<&str>, occasion: Occasion) -> Option<()> {
-        // A store that fails is reported, because a file may do instead.
-        let catalogue = self.read_catalogue().await.unwrap_or_else(|error| {
-            say(self.ui(), &format!("No backups are listed: {error}."));
-            None
-        });
-        let place = &self.options.place;
-        let state = ask_any(self.ui(), catalogue.as_ref(), cluster_id, occasion, place)?;
-        self.select(state).await;
-        Some(())
-    }
-}
 
 fn ask_any(
     ui: &Ui,
@@ -260,4 +250,70 @@ pub fn ask_store(ui: &Ui) -> Option<State> {
         path if path.is_dir() => State::Store(path.display().to_string()),
         _ => State::Store(answer),
     })
+}
+
+impl Dialogue<'_> {
+    /// Offers the store's backups and every other source, and applies the answer. `None` if the operator leaves.
+    pub async fn ask_state(&mut self, cluster_id: Option<&str>, occasion: Occasion) -> Option<()> {
+        // A store that fails is reported, because a file may do instead.
+        let catalogue = self.read_catalogue().await.unwrap_or_else(|error| {
+            say(self.ui(), &format!("No backups are listed: {error}."));
+            None
+        });
+        let place = &self.options.place;
+        let state = ask_any(self.ui(), catalogue.as_ref(), cluster_id, occasion, place)?;
+        self.select(state).await;
+        Some(())
+    }
+
+    /// A plan that is not chosen is dropped here, which releases its lock on an earlier journal.
+    pub async fn choose(&mut self, offer: Offer) -> Result<Reply> {
+        match offer {
+            Offer::States(recovery, compared) => self.choose_state(recovery, &compared).await,
+            Offer::ManualSources(recovery, compared) => {
+                let picked = pick_source(self.ui(), &compared).ok_or(BackupError::Cancelled)?;
+                self.options.manual.picked = Some(picked);
+                Ok(if picked == 0 { Reply::Done(Task::Recovery(recovery)) } else { Reply::Retry })
+            }
+            Offer::FileWithWal(task) => self.choose_wal(task),
+            Offer::FileAlone(reason) => {
+                if let Some(reason) = reason {
+                    say(self.ui(), &format!("Only the file can be used: {reason}."));
+                }
+                self.options.wal = WalChoice::Automatic;
+                Ok(Reply::Retry)
+            }
+        }
+    }
+
+    async fn choose_state(&mut self, best: Box<Recovery>, compared: &Comparison) -> Result<Reply> {
+        // The default is applied first, so that the menu is shown only once.
+        self.options.source = Wanted::Best;
+        let unchosen = || left("`recover --dry-run -v` compares all sources.");
+        match ask_among_best(self.ui(), compared, &self.flags.place).ok_or_else(unchosen)? {
+            Pick::Best => return Ok(Reply::Done(Task::Recovery(best))),
+            Pick::Other(state) => self.select(state).await,
+            Pick::Earlier => {
+                let cluster_id = &compared.sources[0].cluster_id;
+                self.ask_state(Some(cluster_id), Occasion::Earlier).await.ok_or_else(unchosen)?;
+            }
+        }
+        Ok(Reply::Retry)
+    }
+
+    fn choose_wal(&mut self, with_wal: Task) -> Result<Reply> {
+        // The default is applied first, so that the menu is shown only once.
+        self.options.wal = WalChoice::Automatic;
+        let mut menu = Menu::new();
+        menu.add("The file, and the later writes in the member's WAL (--with-wal)", true);
+        menu.add("Only the file, without the later writes", false);
+        let is_wanted = menu
+            .ask(self.ui(), QUESTION)
+            .ok_or_else(|| left("Add --dry-run to see either plan."))?;
+        if !is_wanted {
+            return Ok(Reply::Retry);
+        }
+        self.options.wal = WalChoice::With;
+        Ok(Reply::Done(with_wal))
+    }
 }

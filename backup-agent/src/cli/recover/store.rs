@@ -5,7 +5,7 @@ use quorate_backup::store::{RequiredSetting, S3Flag, S3Options, SnapshotStore};
 use quorate_context::{Menu, Ui};
 use quorate_recovery::error::RecoveryError;
 
-use super::borrowed_store::CHECK_TIMEOUT;
+use super::backup_settings::CHECK_TIMEOUT;
 use super::screen::{say, typed_path};
 use super::terminal::Terminal;
 use crate::cli::flags::OptionalStoreFlags;

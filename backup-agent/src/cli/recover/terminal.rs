@@ -23,8 +23,7 @@ use quorate_control::{Host, Hosts};
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::{Access, Operator, Store};
 
-use super::backup_settings::BackupSettings;
-use super::borrowed_store::BorrowedStore;
+use super::backup_settings::{BackupSettings, BorrowedStore};
 use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::setting::Setting;
 
