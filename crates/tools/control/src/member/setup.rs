@@ -1,7 +1,7 @@
 //! A member as it was found: who it is, where its data is, and what starts it.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorate_etcd_files::datadir::DataDir;
 use quorate_host::installation::{Compose, Control, Installation};
@@ -37,6 +37,22 @@ pub struct MemberSetup {
 }
 
 impl MemberSetup {
+    /// Nothing has been read from the host yet.
+    pub(crate) fn new(real_data_dir: PathBuf, installation: Installation) -> Self {
+        Self {
+            installation: Box::new(installation),
+            real_data_dir,
+            is_mount_point: false,
+            files: BTreeMap::new(),
+            container: None,
+            launcher: None,
+            was_started: true,
+            enable_command: None,
+            external_url: None,
+            is_unexposed: false,
+        }
+    }
+
     /// Whether k3s or RKE2 manages it.
     pub fn is_embedded(&self) -> bool {
         matches!(self.installation.control, Control::Embedded { .. })
@@ -68,14 +84,8 @@ impl MemberSetup {
 
     /// The host's path of a file that a setting names.
     pub fn setting_path(&self, name: &str) -> Option<PathBuf> {
-        let path = Path::new(self.setting(name)?);
-        let mounts = self.installation.mounts.iter();
-        let inside =
-            mounts.filter_map(|mount| Some((mount, path.strip_prefix(&mount.container).ok()?)));
-        Some(match inside.max_by_key(|(mount, _)| mount.container.as_os_str().len()) {
-            Some((mount, below)) => mount.host.join(below).components().collect(),
-            None => path.to_owned(),
-        })
+        let path = self.setting(name)?;
+        Some(self.installation.host_path(path).unwrap_or_else(|| path.into()))
     }
 
     /// Whether a later detection has found this member. One unit may own several containers.
@@ -116,17 +126,7 @@ impl MemberSetup {
             "peer_urls": ["https://10.0.0.1:2380"], "metrics_urls": [], "data_dir": "/var/lib/etcd", "control": control,
             "settings": settings.collect::<serde_json::Map<_, _>>(), "mounts": [],
         });
-        Self {
-            installation: serde_json::from_value(installation).expect("an installation"),
-            real_data_dir: "/var/lib/etcd".into(),
-            is_mount_point: false,
-            files: BTreeMap::new(),
-            container: None,
-            launcher: None,
-            was_started: true,
-            enable_command: None,
-            external_url: None,
-            is_unexposed: false,
-        }
+        let installation = serde_json::from_value(installation).expect("an installation");
+        Self::new("/var/lib/etcd".into(), installation)
     }
 }

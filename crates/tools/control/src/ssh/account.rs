@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::{env, fs, io};
 
 use quorate_input::environment;
+
+use crate::program::variables_of;
 
 /// How many ancestors of this process are searched for the user's environment.
 const ANCESTORS_MAX: usize = 32;
@@ -113,16 +115,8 @@ fn environment_before_sudo(name: &str) -> Option<Environment> {
         is_name("USER") && !is_name("SUDO_USER")
     };
     let ancestors = std::iter::successors(Some(std::process::id()), parent).take(ANCESTORS_MAX);
-    let files = ancestors.filter_map(|pid| fs::read(format!("/proc/{pid}/environ")).ok());
-    files.map(|bytes| parse_environment(&bytes)).find(is_users)
-}
-
-fn parse_environment(bytes: &[u8]) -> Environment {
-    let variable = |entry: &[u8]| {
-        let (name, rest) = entry.split_at(entry.iter().position(|byte| *byte == b'=')?);
-        Some((OsStr::from_bytes(name).to_owned(), OsStr::from_bytes(&rest[1..]).to_owned()))
-    };
-    bytes.split(|byte| *byte == 0).filter_map(variable).collect()
+    let all = ancestors.filter_map(|pid| variables_of(Path::new(&format!("/proc/{pid}"))));
+    all.map(Environment::from_iter).find(is_users)
 }
 
 fn login_variables(name: &str) -> Environment {

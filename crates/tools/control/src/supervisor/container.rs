@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use quorate_advice::shell::quote;
+use quorate_host::examination::supervisor_of;
 
 use super::engine::Engine;
 use super::interface::{Commands, Observed, SETTLE_TIME, Supervisor};
@@ -39,12 +40,7 @@ impl Supervisor for Container<'_> {
 
     fn commands(&self) -> Commands {
         let runtime = self.engine.0;
-        let container = quorate_advice::Supervisor::Container {
-            runtime: runtime.to_owned(),
-            name: self.name.to_owned(),
-            compose: None,
-        };
-        let commands = Commands::of(&container);
+        let commands = Commands::of(&supervisor_of(&self.member.installation));
         let stop =
             format!("{runtime} update --restart=no {} && {}", quote(self.name), commands.stop);
         Commands { stop, ..commands }

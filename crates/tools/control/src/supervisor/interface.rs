@@ -10,6 +10,7 @@ use crate::member::ContainerSpec;
 
 /// Longer than the default restart delays of systemd and supervisord.
 pub const SETTLE_TIME: Duration = Duration::from_millis(1500);
+pub const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Every method that changes the host must be safe to repeat.
 pub trait Supervisor {
@@ -41,7 +42,7 @@ pub trait Supervisor {
     }
     /// How long the member may take to release its data after [`Self::stop`].
     fn stop_timeout(&self) -> Duration {
-        Duration::from_secs(60)
+        STOP_TIMEOUT
     }
     /// How long to watch the stopped member, because something unknown may start it again.
     fn settle_time(&self) -> Duration {

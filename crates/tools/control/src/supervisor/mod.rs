@@ -1,19 +1,18 @@
 //! Stops and starts this host's member through whatever runs it.
 //!
-//! `select` chooses the implementation of the `interface`: `static_pod`, `systemd`, `container`, `wrapped` (a container in a
-//! unit), `embedded`, `user_process` or `by_hand`. `engine` and `compose` run those programs.
+//! `select` chooses the implementation of the `interface`: `static_pod`, `unit`, `container` or `process`.
+//! `systemd`, `engine` and `compose` run those programs, and `launch` starts a process again.
 
-mod by_hand;
 pub(crate) mod compose;
 mod container;
-mod embedded;
 pub(crate) mod engine;
 mod interface;
+mod launch;
+mod process;
 mod select;
 pub(crate) mod static_pod;
 pub(crate) mod systemd;
-mod user_process;
-mod wrapped;
+mod unit;
 
 pub use interface::{Commands, Observed, Supervisor};
 pub use select::{check_stopped, stop, unblock};

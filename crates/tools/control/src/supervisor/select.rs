@@ -1,20 +1,16 @@
 //! Selects a member's supervisor, and reads, edits, stops and starts the member through it.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use quorate_etcd_files::datadir::resolve;
 use quorate_host::installation::{Control, Installation};
 
-use super::by_hand::ByHand;
 use super::container::Container;
-use super::embedded::Embedded;
 use super::engine::Engine;
 use super::interface::Supervisor;
+use super::process::Process;
 use super::static_pod::{self, StaticPod};
-use super::systemd::Unit;
-use super::user_process::UserProcess;
-use super::wrapped::Wrapped;
+use super::unit::Unit;
 use crate::edit::{Change, Reconfiguration};
 use crate::error::{ControlError, Result};
 use crate::member::{MemberSetup, is_in_use};
@@ -28,43 +24,24 @@ impl MemberSetup {
         let member = self;
         match &self.installation.control {
             Control::StaticPod { manifest } => Box::new(StaticPod { member, manifest }),
-            Control::Systemd { unit } => match &self.installation.container {
-                Some(own) => Box::new(Wrapped {
-                    unit: Unit { member, unit },
-                    container: Container { member, engine: Engine(&own.runtime), name: &own.name },
-                }),
-                None => Box::new(Unit { member, unit }),
-            },
+            Control::Systemd { unit } | Control::Embedded { unit, .. } => {
+                Box::new(Unit { member, unit })
+            }
             Control::Container { runtime, name } => {
                 Box::new(Container { member, engine: Engine(runtime), name })
             }
-            Control::Embedded { product, unit, data_dir } => {
-                Box::new(Embedded { service: Unit { member, unit }, product: *product, data_dir })
-            }
-            Control::Unmanaged if self.installation.is_user_process() => {
-                Box::new(UserProcess(member))
-            }
-            Control::Unmanaged => Box::new(ByHand(member)),
+            Control::Unmanaged => Box::new(Process(member)),
         }
     }
 
     pub fn read(installation: Installation) -> Result<Self> {
-        let real_data_dir = resolve(&installation.data_dir);
-        let mut setup = Self {
-            is_mount_point: is_mount_point(&real_data_dir),
-            real_data_dir,
-            installation: Box::new(installation),
-            files: BTreeMap::new(),
-            container: None,
-            launcher: None,
-            was_started: true,
-            enable_command: None,
-            external_url: None,
-            is_unexposed: false,
-        };
+        let mut setup = Self::new(resolve(&installation.data_dir), installation);
+        setup.is_mount_point = is_mount_point(&setup.real_data_dir);
         let observed = setup.supervisor().observe()?;
-        (setup.was_started, setup.container) = (observed.was_started, observed.container);
-        (setup.launcher, setup.enable_command) = (observed.launcher, observed.enable_command);
+        setup.was_started = observed.was_started;
+        setup.container = observed.container;
+        setup.launcher = observed.launcher;
+        setup.enable_command = observed.enable_command;
         let settings = setup.installation.settings.values();
         for path in settings.filter_map(|setting| setting.source.file()).chain(observed.file) {
             let text = config_file::read(&setup.supervisor().location(&path))?;
