@@ -13,7 +13,7 @@ use quorate_cluster::audit::{Gap, combine_views};
 use quorate_context::{Error, Result, Ui};
 use quorate_control::Hosts;
 use quorate_control::protocol::{Kind, call_once};
-use quorate_control::ssh::{Destination, SshError, SshOptions};
+use quorate_control::ssh::{Destination, SshError};
 use quorate_net::{is_local, is_on_every_host};
 use quorate_observe::member_address::{Address, ListedBy};
 use quorate_observe::{ClusterSnapshot, OtherHost};
@@ -60,7 +60,7 @@ pub(super) async fn examine(
     request: &Request,
 ) -> Result<ClusterSnapshot> {
     let person = io::stdin().is_terminal().then(|| Arc::new(ui.clone()) as Arc<dyn Person>);
-    let connections = Hosts::new(SshOptions { config, person });
+    let connections = Hosts::new(config, person);
     ui.show_library_progress();
     let mut seen = BTreeSet::from_iter(peer_urls(&own));
     let mut hosts = Vec::new();

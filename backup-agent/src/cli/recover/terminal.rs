@@ -18,7 +18,7 @@ use quorate_backup::store::S3Options;
 use quorate_client::{Config, Credentials};
 use quorate_context::connection::Connection;
 use quorate_context::{Context, Ui};
-use quorate_control::ssh::{Destination, SshOptions};
+use quorate_control::ssh::Destination;
 use quorate_control::{Host, Hosts};
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::{Access, Operator, Store};
@@ -237,7 +237,7 @@ impl Operator for Terminal {
         let mut hosts = self.hosts.borrow_mut();
         hosts.take_if(|open| open.ssh_config() != config.as_deref());
         let person = self.ui.is_interactive().then(|| Arc::new(self.ui.clone()) as Arc<dyn Person>);
-        hosts.get_or_insert_with(|| Hosts::new(SshOptions { config, person })).clone()
+        hosts.get_or_insert_with(|| Hosts::new(config, person)).clone()
     }
 
     fn leases(&self) -> LeaseWatch {

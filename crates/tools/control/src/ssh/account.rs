@@ -134,3 +134,9 @@ fn stdout_of(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output();
     output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
 }
+
+/// The user who has started this command, also under sudo.
+pub fn operator_name() -> String {
+    let name = env::var("SUDO_USER").or_else(|_| env::var("USER"));
+    name.unwrap_or_else(|_| "root".to_owned())
+}

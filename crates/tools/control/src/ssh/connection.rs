@@ -1,11 +1,11 @@
 //! One local account's multiplexed connection to a host, and the `ssh` command lines that use it.
 
-use std::fs::Permissions;
 use std::io::{self, Read, Seek};
-use std::os::unix::fs::{PermissionsExt, chown};
-use std::path::PathBuf;
+use std::os::unix::fs::chown;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use quorate_files::private_temp_dir;
 use tempfile::TempDir;
 
 use super::account::Account;
@@ -103,10 +103,8 @@ impl Drop for Connection {
 }
 
 fn socket_dir(account: &Account) -> io::Result<TempDir> {
-    let mut builder = tempfile::Builder::new();
-    builder.prefix("quorate-ssh-").permissions(Permissions::from_mode(0o700));
     // `$TMPDIR` may be too long for a socket's name.
-    let dir = builder.tempdir_in("/tmp")?;
+    let dir = private_temp_dir("quorate-ssh-", Path::new("/tmp"))?;
     chown(dir.path(), account.uid(), None)?;
     Ok(dir)
 }

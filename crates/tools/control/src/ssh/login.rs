@@ -1,5 +1,6 @@
 //! Finds a login that works: as the current user, then as the user who has run `sudo`, and then with prompts.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,6 @@ use super::account::Account;
 use super::connection::Connection;
 use super::destination::Destination;
 use super::error::{Cause, last_line};
-use super::options::SshOptions;
 use super::process::{Finished, Process};
 use super::prompts::Prompts;
 
@@ -36,12 +36,12 @@ pub(super) type Keeper = Option<Process>;
 
 pub(super) async fn log_in(
     destination: &Destination,
-    options: &SshOptions,
+    config: Option<&PathBuf>,
     invoker: Option<&Account>,
     prompts: Option<&Prompts>,
 ) -> Result<(Login, Keeper), Cause> {
     let connect =
-        |account| Arc::new(Connection::new(destination.clone(), options.config.clone(), account));
+        |account| Arc::new(Connection::new(destination.clone(), config.cloned(), account));
     let current = connect(Account::Current);
     let invoker = invoker.cloned().map(connect);
     let (connection, cause) = match without_prompts(current, invoker).await {
@@ -52,7 +52,7 @@ pub(super) async fn log_in(
     if !cause.needs_prompt() {
         return Err(cause);
     }
-    let turn = prompts.turn().await;
+    let turn = prompts.lock().await;
     // The prompt for a passphrase does not name the host.
     report_step(&format!("Logging in to {destination} with ssh."));
     let prompting = Arc::clone(&connection);

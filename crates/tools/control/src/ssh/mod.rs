@@ -11,16 +11,15 @@ mod connection;
 mod destination;
 mod error;
 mod login;
-mod options;
 mod process;
 mod prompts;
 mod release;
 mod remote;
 mod sudo;
 
+pub use account::operator_name;
 pub use destination::Destination;
 pub use error::{Cause, SshError};
-pub use options::{SshOptions, operator_name};
 pub(crate) use process::Process;
 pub use release::{COMMAND, PROBE_FLAG, protocol};
 pub use remote::{Hosts, Remote};

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, PoisonError};
 
 use quorate_advice::progress::report_step;
-use quorate_advice::{QUORATE, STATE_DIR};
+use quorate_advice::{Person, QUORATE, STATE_DIR};
 use quorate_version::RELEASE;
 use tokio::sync::Mutex;
 
@@ -14,9 +14,8 @@ use super::account::Account;
 use super::destination::Destination;
 use super::error::{Cause, SshError, last_line};
 use super::login::{Keeper, Login, log_in};
-use super::options::SshOptions;
 use super::process::Process;
-use super::prompts::Prompts;
+use super::prompts::{Prompts, Terminal};
 use super::release::{COMMAND, PROBE_FLAG, protocol};
 use super::sudo::{SUDO, Sudo};
 
@@ -29,7 +28,7 @@ pub struct Hosts {
 
 #[derive(Default)]
 struct Shared {
-    options: SshOptions,
+    config: Option<PathBuf>,
     invoker: OnceLock<Option<Account>>,
     prompts: Option<Prompts>,
 }
@@ -58,14 +57,15 @@ enum Elevation {
 }
 
 impl Hosts {
-    pub fn new(options: SshOptions) -> Self {
-        let prompts = options.person.clone().map(Prompts::new);
-        let shared = Shared { options, invoker: OnceLock::new(), prompts };
+    /// `config` is the value of `--ssh-config`. Without a `person` at a terminal, nothing may prompt.
+    pub fn new(config: Option<PathBuf>, person: Option<Arc<dyn Person>>) -> Self {
+        let prompts = person.map(Terminal::new).map(Prompts::new);
+        let shared = Shared { config, invoker: OnceLock::new(), prompts };
         Self { shared: Arc::new(shared), known: Arc::default() }
     }
 
     pub fn ssh_config(&self) -> Option<&Path> {
-        self.shared.options.config.as_deref()
+        self.shared.config.as_deref()
     }
 
     pub fn remote(&self, destination: &Destination) -> Arc<Remote> {
@@ -108,9 +108,10 @@ impl Remote {
         if let Some((session, _)) = &*open {
             return Ok(Arc::clone(session));
         }
-        let Shared { options, invoker, prompts, .. } = &*self.shared;
+        let Shared { config, invoker, prompts } = &*self.shared;
         let invoker = invoker.get_or_init(Account::invoker).as_ref();
-        let (login, keeper) = log_in(&self.destination, options, invoker, prompts.as_ref()).await?;
+        let (login, keeper) =
+            log_in(&self.destination, config.as_ref(), invoker, prompts.as_ref()).await?;
         let (elevation, program) = self.find_program(&login).await?;
         let session = Arc::new(Session { login, elevation, program });
         *open = Some((Arc::clone(&session), keeper));

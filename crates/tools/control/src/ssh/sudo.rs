@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use quorate_advice::progress::report_step;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, MutexGuard};
 
 use super::error::Cause;
 use super::login::Login;
 use super::process::{Process, TEXT_BYTES_MAX};
-use super::prompts::{Prompts, Turn};
+use super::prompts::{Prompts, Terminal};
 
 /// Its messages are read, so they must not be translated.
 pub(super) const SUDO: &str = "env LC_ALL=C sudo";
@@ -51,7 +51,7 @@ impl Sudo<'_> {
         let command = format!("{SUDO} -S -p {PROMPT} sh -c 'echo {STARTED}; {script}'");
         let mut process = self.login.connection.start(&command)?;
         // The turn lasts until sudo has decided, so that the next host can use the password.
-        let mut turn: Option<Turn<'_>> = None;
+        let mut turn: Option<MutexGuard<'_, Terminal>> = None;
         let mut sent: Option<(Origin, String)> = None;
         for n_prompts in 0.. {
             match next_event(&mut process, n_prompts).await? {
@@ -67,7 +67,7 @@ impl Sudo<'_> {
                 _ => {
                     let held = match turn.take() {
                         Some(held) => held,
-                        None => self.prompts.turn().await,
+                        None => self.prompts.lock().await,
                     };
                     let rejected = sent.map(|(origin, _)| origin);
                     self.next_password(turn.insert(held), rejected).await?
@@ -79,7 +79,7 @@ impl Sudo<'_> {
         }
         if let Some((_, password)) = sent {
             if let Some(turn) = &mut turn {
-                turn.passwords.accepted.insert(self.login.user.clone(), password.clone());
+                turn.passwords.insert(self.login.user.clone(), password.clone());
             }
             *known = Some(password);
         }
@@ -88,18 +88,18 @@ impl Sudo<'_> {
 
     async fn next_password(
         &self,
-        turn: &mut Turn<'_>,
+        turn: &mut Terminal,
         rejected: Option<Origin>,
     ) -> Result<(Origin, String), Cause> {
         let user = &self.login.user;
         match rejected {
-            None if !turn.passwords.differ_by_host => {
-                if let Some(password) = turn.passwords.accepted.get(user) {
+            None if !turn.passwords_differ => {
+                if let Some(password) = turn.passwords.get(user) {
                     return Ok((Origin::OtherHost, password.clone()));
                 }
             }
             None => {}
-            Some(Origin::OtherHost) => turn.passwords.differ_by_host = true,
+            Some(Origin::OtherHost) => turn.passwords_differ = true,
             Some(Origin::ThisHost | Origin::Typed) => {
                 report_step(&format!("sudo on {} rejected the password.", self.host));
             }
