@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use crate::json::KeyFile;
 use crate::{Change, ChangeKind, Entry, Error, FileView, LiveView, Progress, Result, Selection};
 
 /// The keys at one revision, and the changes that led to it. Cheap to clone.
@@ -24,17 +25,14 @@ impl View {
 
     /// See [`FileView::is_key_file`].
     pub fn is_key_file(&self) -> bool {
-        matches!(self, Self::File(view) if view.is_key_file())
+        self.key_file().is_some()
     }
 
-    /// Whether it is a key file in which all values are empty, as after `etcdctl get --keys-only`.
-    pub(crate) fn lacks_values(&self) -> bool {
-        matches!(self, Self::File(view) if view.lacks_values)
-    }
-
-    /// Whether it is a key file that has fewer keys than it counts, as after `etcdctl get --limit`.
-    pub(crate) fn lacks_keys(&self) -> bool {
-        matches!(self, Self::File(view) if view.lacks_keys)
+    pub(crate) fn key_file(&self) -> Option<&KeyFile> {
+        match self {
+            Self::File(view) => view.key_file.as_ref(),
+            Self::Live(_) => None,
+        }
     }
 
     /// The same source at an earlier revision. Reading it fails if that revision has been compacted.

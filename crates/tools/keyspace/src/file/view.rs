@@ -33,13 +33,8 @@ pub struct FileView {
     pub(crate) revision: i64,
     warnings: Vec<String>,
     cluster_id: Option<u64>,
-    is_key_file: bool,
-    /// Whether it is a key file in which all values are empty.
-    pub(crate) lacks_values: bool,
-    /// Whether it is a key file that has fewer keys than it counts.
-    pub(crate) lacks_keys: bool,
-    /// See [`json::is_saved_deletion`].
-    pub(crate) is_saved_deletion: bool,
+    /// Set if the view was converted from a key file.
+    pub(crate) key_file: Option<json::KeyFile>,
     /// Keeps a server from opening a bare database while it is read.
     _lock: Arc<FileLock>,
     /// Holds the snapshot that a stopped member or a key file was converted to.
@@ -88,10 +83,7 @@ impl FileView {
             revision,
             warnings,
             cluster_id: None,
-            is_key_file: false,
-            lacks_values: false,
-            lacks_keys: false,
-            is_saved_deletion: false,
+            key_file: None,
             _lock: Arc::new(lock),
             export: None,
         })
@@ -103,12 +95,9 @@ impl FileView {
         let converted = json::convert(path, &file, scratch)?;
         Ok(Self {
             revision: converted.revision,
-            warnings: converted.warnings,
+            warnings: converted.warnings.clone(),
             cluster_id: converted.cluster_id,
-            is_key_file: true,
-            lacks_values: converted.lacks_values,
-            lacks_keys: converted.lacks_keys,
-            is_saved_deletion: converted.is_saved_deletion,
+            key_file: Some(converted),
             export: Some(Arc::new(export)),
             ..Self::open_file(&file)?
         })
@@ -140,7 +129,7 @@ impl FileView {
 
     /// Whether it has only the keys that someone chose to export, and not all keys of a cluster.
     pub fn is_key_file(&self) -> bool {
-        self.is_key_file
+        self.key_file.is_some()
     }
 
     /// A data directory and a key file record their cluster, but a snapshot does not.

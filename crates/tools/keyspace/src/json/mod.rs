@@ -7,7 +7,7 @@ mod read;
 mod text;
 mod write;
 
-pub(crate) use read::convert;
+pub(crate) use read::{KeyFile, convert};
 pub(crate) use text::is_json;
 pub use text::is_saved_deletion;
 pub use write::{Exported, Verdict, export};

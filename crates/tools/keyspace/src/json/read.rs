@@ -21,17 +21,20 @@ use super::text;
 use crate::{Error, Result};
 
 /// What a key file says about itself.
-pub(crate) struct Converted {
+#[derive(Clone, Debug)]
+pub(crate) struct KeyFile {
     pub revision: i64,
     pub cluster_id: Option<u64>,
     pub warnings: Vec<String>,
+    /// All values are empty, as after `etcdctl get --keys-only`.
     pub lacks_values: bool,
+    /// It has fewer keys than it counts, as after `etcdctl get --limit`.
     pub lacks_keys: bool,
     pub is_saved_deletion: bool,
 }
 
 /// Writes the keys of the file at `path` to the new file `database`. The spool file is in `scratch`.
-pub(crate) fn convert(path: &Path, database: &Path, scratch: &Path) -> Result<Converted> {
+pub(crate) fn convert(path: &Path, database: &Path, scratch: &Path) -> Result<KeyFile> {
     let mut parsed = Parsed::new(tempfile::tempfile_in(scratch).map_err(Error::Scratch)?);
     let text = text::open(path).map_err(FileError::io("open", path))?;
     let mut json = serde_json::Deserializer::from_reader(BufReader::new(text));
@@ -50,7 +53,7 @@ pub(crate) fn convert(path: &Path, database: &Path, scratch: &Path) -> Result<Co
         return Err(parsed.spool_error.map_or_else(|| invalid(path, &error), Error::Scratch));
     }
     let newest = parsed.rows.iter().map(|row| row.revision).max().unwrap_or(1);
-    let converted = Converted {
+    let converted = KeyFile {
         revision: parsed.header.revision.max(newest),
         cluster_id: Some(parsed.header.cluster_id).filter(|id| *id != 0),
         warnings: parsed.warnings(),

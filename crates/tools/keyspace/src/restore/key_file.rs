@@ -4,15 +4,17 @@ use bytes::Bytes;
 
 use super::review::name_keys;
 use super::{Action, Finding, Plan, Review, Step};
+use crate::json::KeyFile;
 use crate::{Entry, Progress, Result, Selection, View};
 
 pub(super) async fn check(source: &View, plan: &Plan, review: &mut Review) -> Result<()> {
+    let Some(file) = source.key_file() else { return Ok(()) };
     let steps = &plan.steps;
     let empties = |step: &&Step| {
         step.action() == Action::Overwrite && step.current.as_ref().is_some_and(|now| now.size > 0)
     };
     let emptied = Vec::from_iter(steps.iter().filter(empties).map(|step| step.key.clone()));
-    if source.lacks_values() && !emptied.is_empty() {
+    if file.lacks_values && !emptied.is_empty() {
         review.blockers.push(Finding::new(
             format!(
                 "all values in the file are empty, so this would erase the value of {}",
@@ -41,7 +43,7 @@ pub(super) async fn check(source: &View, plan: &Plan, review: &mut Review) -> Re
                 format!("Select no more than {prefix}."),
             ));
         }
-        Some(_) => review.blockers.extend(why_partial(source, plan).map(|what| {
+        Some(_) => review.blockers.extend(why_partial(file, source.revision(), plan).map(|what| {
             Finding::new(
                 what,
                 "Omit --delete-extra, or restore from a snapshot or a backup, which has all keys.",
@@ -52,13 +54,12 @@ pub(super) async fn check(source: &View, plan: &Plan, review: &mut Review) -> Re
 }
 
 /// The file does not record what was selected. Only its own cluster can show that an extra key is newer than the export.
-fn why_partial(source: &View, plan: &Plan) -> Option<String> {
+fn why_partial(file: &KeyFile, revision: i64, plan: &Plan) -> Option<String> {
     let deletions = plan.steps.iter().filter(|step| step.action() == Action::Delete);
-    let is_older = |step: &&Step| {
-        step.current.as_ref().is_some_and(|now| now.create_revision <= source.revision())
-    };
+    let is_older =
+        |step: &&Step| step.current.as_ref().is_some_and(|now| now.create_revision <= revision);
     let left_out = Vec::from_iter(deletions.filter(is_older).map(|step| step.key.clone()));
-    if source.lacks_keys() {
+    if file.lacks_keys {
         Some("the file has only some of the keys that it counts, and --delete-extra would delete the others".to_owned())
     } else if !plan.is_same_cluster {
         Some(

@@ -160,7 +160,8 @@ impl Plan {
         let is_same_cluster = options.source_cluster == Some(target.cluster_id());
         // A deletion's file does not name its cluster, and exists to be restored into it.
         let has_own_leases =
-            is_same_cluster || matches!(source, View::File(file) if file.is_saved_deletion);
+            is_same_cluster || source.key_file().is_some_and(|file| file.is_saved_deletion);
+        let lacks_values = source.key_file().is_some_and(|file| file.lacks_values);
         let mut leases = Leases::new(client);
         let mut plan = Self::empty(target, Values::View(Box::new(source.clone())));
         plan.is_same_cluster = is_same_cluster;
@@ -179,9 +180,7 @@ impl Plan {
                     continue;
                 }
                 _ if current_lease != 0 && current_lease != lease => Some(SkipReason::OtherOwner),
-                (Some(_), Some(now))
-                    if !options.overwrite && source.lacks_values() && now.size > 0 =>
-                {
+                (Some(_), Some(now)) if !options.overwrite && lacks_values && now.size > 0 => {
                     Some(SkipReason::NoValue)
                 }
                 (Some(_), Some(_)) if !options.overwrite => Some(SkipReason::Changed),

@@ -100,15 +100,13 @@ impl Plan {
                 return Ok(review);
             }
         }
-        if let Values::View(source) = &self.values
-            && source.is_key_file()
-        {
-            key_file::check(source, self, &mut review).await?;
-        }
         let source = match &self.values {
             Values::View(source) => Some(&**source),
             Values::Journal(..) => None,
         };
+        if let Some(source) = source {
+            key_file::check(source, self, &mut review).await?;
+        }
         let foreign_source = if self.is_same_cluster { None } else { source };
         let mut ranks = HashMap::new();
         let mut obsolete = HashSet::new();
