@@ -8,16 +8,6 @@ use super::registry::Owner;
 use super::{Item, Registry, decode};
 use crate::{Progress, Result, Selection};
 
-/// Whether an owner exists in the target cluster.
-#[derive(Clone)]
-enum Presence {
-    /// The key, and the revision that created it.
-    Created(Bytes, i64),
-    Replaced,
-    Missing,
-    Unknown,
-}
-
 /// What the garbage collector finds for an owner reference after the restore.
 pub enum OwnerState {
     /// This restore or an earlier one brings the owner back at this key, so the collector may remember it as deleted.
@@ -39,7 +29,8 @@ impl OwnerState {
 pub struct LiveOwners {
     /// For each directory, whether all its objects could be decoded.
     is_readable: HashMap<String, bool>,
-    by_uid: HashMap<String, Presence>,
+    /// The key of each object, and the revision that created it.
+    by_uid: HashMap<String, (Bytes, i64)>,
     /// The kind, namespace and name of each object.
     names: HashSet<[String; 3]>,
     /// The cached results of `is_recreated`, by the owner's step index.
@@ -61,17 +52,7 @@ impl LiveOwners {
             }
             return Ok(OwnerState::IntactOrUnknown);
         }
-        Ok(match self.find(registry, item, owner).await? {
-            // An owner that is newer than the reference to it comes from an earlier restore.
-            Presence::Created(key, at)
-                if item.source_revision.is_some_and(|source| at > source) =>
-            {
-                OwnerState::Recreated(key)
-            }
-            Presence::Created(..) | Presence::Unknown => OwnerState::IntactOrUnknown,
-            Presence::Replaced => OwnerState::Replaced,
-            Presence::Missing => OwnerState::Missing,
-        })
+        self.find(registry, item, owner).await
     }
 
     /// Whether writing `owner` brings back a UID that the cluster does not have now.
@@ -85,7 +66,13 @@ impl LiveOwners {
         Ok(is_recreated)
     }
 
-    async fn find(&mut self, registry: &Registry, item: &Item, owner: &Owner) -> Result<Presence> {
+    /// Classifies an owner that the restore does not write.
+    async fn find(
+        &mut self,
+        registry: &Registry,
+        item: &Item,
+        owner: &Owner,
+    ) -> Result<OwnerState> {
         let namespace = registry.namespace_of(item).unwrap_or_default();
         let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
         let directory = match (group, &*owner.kind) {
@@ -95,7 +82,7 @@ impl LiveOwners {
                 format!("{}s/{namespace}/", kind.to_lowercase())
             }
             _ if group.contains('.') && !group.ends_with(".k8s.io") => format!("{group}/"),
-            _ => return Ok(Presence::Unknown),
+            _ => return Ok(OwnerState::IntactOrUnknown),
         };
         if !self.is_readable.contains_key(&directory) {
             let is_opaque = |item: &Item| item.is_opaque() && registry.is_in(item, &directory);
@@ -105,9 +92,8 @@ impl LiveOwners {
             let scan = registry.live.scan(&selection, &progress, |kv| {
                 match decode(&kv.key, &kv.value, &registry.encryption) {
                     Some(object) => {
-                        let presence =
-                            Presence::Created(kv.key.to_vec().into(), kv.create_revision);
-                        self.by_uid.insert(object.uid().to_owned(), presence);
+                        let created = (kv.key.to_vec().into(), kv.create_revision);
+                        self.by_uid.insert(object.uid().to_owned(), created);
                         let namespace = object.json()["metadata"]["namespace"].as_str();
                         let name = [object.kind(), namespace.unwrap_or_default(), object.name()];
                         self.names.insert(name.map(str::to_owned));
@@ -122,13 +108,14 @@ impl LiveOwners {
         let is_replaced = [namespace, ""].into_iter().any(|namespace| {
             self.names.contains(&[&*owner.kind, namespace, &*owner.name].map(str::to_owned))
         });
-        let otherwise = if is_replaced {
-            Presence::Replaced
-        } else if self.is_readable[&directory] {
-            Presence::Missing
-        } else {
-            Presence::Unknown
-        };
-        Ok(self.by_uid.get(&owner.uid).cloned().unwrap_or(otherwise))
+        Ok(match self.by_uid.get(&owner.uid) {
+            // An owner that is newer than the reference to it comes from an earlier restore.
+            Some((key, at)) if item.source_revision.is_some_and(|source| *at > source) => {
+                OwnerState::Recreated(key.clone())
+            }
+            None if is_replaced => OwnerState::Replaced,
+            None if self.is_readable[&directory] => OwnerState::Missing,
+            _ => OwnerState::IntactOrUnknown,
+        })
     }
 }
