@@ -10,7 +10,7 @@ use quorate_advice::{Call, Flag};
 use quorate_backup::error::{BackupError, Result};
 use quorate_keyspace::restore::Finding;
 use quorate_keyspace::{Change, Namespace, Progress, Selection, View};
-use quorate_kubernetes::{EncryptionConfig, Object, Resource};
+use quorate_kubernetes::{EncryptionConfig, Resource};
 
 #[derive(Args, Debug, Default)]
 pub struct NamespaceFlags {
@@ -61,10 +61,6 @@ pub fn is_named(namespace: &Namespace, key: &[u8], argument: &[u8]) -> bool {
     key == argument || is_resource && (group.is_empty() || group == wanted_group)
 }
 
-fn decode(key: &[u8], value: &[u8], encryption: &EncryptionConfig) -> Option<Object> {
-    Object::decode(&encryption.decrypt(key, value).ok()?)
-}
-
 /// The revisions of each deletion of the namespace, from the request to the removal. A range ends at `i64::MAX` if the
 /// namespace is still terminating.
 pub async fn deletion_ranges(
@@ -74,7 +70,7 @@ pub async fn deletion_ranges(
 ) -> Result<Vec<RangeInclusive<i64>>> {
     type State = (Vec<RangeInclusive<i64>>, EncryptionConfig);
     let fold = |(deletions, encryption): &mut State, change: Change<'_>| {
-        let object = decode(change.key, change.value, encryption);
+        let object = encryption.decode(change.key, change.value);
         let is_terminating = object.is_some_and(|object| object.deletion_time().is_some());
         let unfinished = deletions.last_mut().filter(|last| *last.end() == i64::MAX);
         match unfinished {

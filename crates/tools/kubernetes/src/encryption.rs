@@ -14,7 +14,7 @@ use salsa20::XSalsa20;
 use salsa20::cipher::{KeyIvInit as _, StreamCipher as _};
 use serde_yaml_ng::Value;
 
-use crate::{Resource, kind_of};
+use crate::{Object, Resource, kind_of};
 
 const PREFIX: &[u8] = b"k8s:enc:";
 
@@ -220,6 +220,11 @@ impl EncryptionConfig {
         }
         let mut used = entries.iter().filter(|entry| entry.closeness(resource) == closest);
         Some(used.any(|entry| entry.can_read(key, value)))
+    }
+
+    /// `None` unless the value is an object, and this file can decrypt it if it is encrypted.
+    pub fn decode(&self, key: &[u8], value: &[u8]) -> Option<Object> {
+        Object::decode(&self.decrypt(key, value).ok()?)
     }
 
     /// The plaintext of the value that is stored under `key`. A value that is not encrypted is returned as it is.

@@ -8,9 +8,7 @@ use bytes::Bytes;
 use quorate_client::Client;
 use quorate_kubernetes::{Encrypted, EncryptionConfig};
 
-use super::kubernetes::{
-    Registry, Writes, addresses, collector, decode, encryption, namespaces, volumes,
-};
+use super::kubernetes::{Registry, Writes, addresses, collector, encryption, namespaces, volumes};
 use super::plan::Values;
 use super::{Journal, Leader, Plan, SkipReason, key_file};
 use crate::{Namespace, Progress, Result, Selection, View};
@@ -200,7 +198,8 @@ impl Review {
         if encryption.decrypt(&key, &value).is_err() {
             encryption::report_undecrypted(&key, Encrypted::of(&value).as_ref(), self);
         }
-        Ok(decode(&key, &value, encryption)
+        Ok(encryption
+            .decode(&key, &value)
             .and_then(|object| object.deletion_time().map(str::to_owned)))
     }
 }

@@ -13,7 +13,7 @@ use quorate_client::Client;
 
 use super::executor::write;
 use super::journal::CONCURRENT_READS;
-use super::kubernetes::{Item, Registry, Writes, addresses, decode, volumes};
+use super::kubernetes::{Item, Registry, Writes, addresses, volumes};
 use super::{Finding, Journal, LostClaim, Outcome, Review, Safeguards};
 use crate::{Error, Progress, Result};
 
@@ -146,7 +146,9 @@ async fn if_vanished(
     let Some(written) = journal.written_at(step).filter(|_| is_permanent) else { return Ok(None) };
     let is_gone = client.kv().get(record.key.clone()).await?.kvs.pop().is_none_or(|kv| {
         kv.create_revision > written
-            || decode(&kv.key, &kv.value, &safeguards.encryption)
+            || safeguards
+                .encryption
+                .decode(&kv.key, &kv.value)
                 .is_some_and(|object| object.deletion_time().is_some())
     });
     Ok(is_gone.then(|| record.key.to_vec().into()))

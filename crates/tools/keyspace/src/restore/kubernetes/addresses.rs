@@ -14,8 +14,8 @@ use prost::Message;
 use quorate_kubernetes::{Encrypted, Object};
 use quorate_proto::mvccpb::KeyValue;
 
+use super::Registry;
 use super::encryption::report_undecrypted;
-use super::{Registry, decode};
 use crate::restore::frame::Record;
 use crate::restore::review::{Finding, Review};
 use crate::restore::transaction::guarded;
@@ -100,7 +100,7 @@ pub async fn check(registry: &Registry, review: &mut Review) -> Result<()> {
     let mut unreadable = None;
     let mut taken = None;
     if !wanted.is_empty() {
-        let visit = |kv: &KeyValue| match decode(&kv.key, &kv.value, &registry.encryption) {
+        let visit = |kv: &KeyValue| match registry.encryption.decode(&kv.key, &kv.value) {
             _ if registry.keys.contains(&kv.key) => {}
             None => unreadable = Some(kv.clone()),
             Some(other) => {

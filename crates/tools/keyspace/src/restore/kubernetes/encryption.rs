@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use quorate_kubernetes::{Encrypted, Resource};
 use quorate_proto::mvccpb::KeyValue;
 
-use super::{Item, Registry, decode};
+use super::{Item, Registry};
 use crate::restore::review::{Finding, Review, name_keys};
 use crate::{Progress, Result, Selection, View};
 
@@ -177,7 +177,7 @@ async fn is_same_kubernetes(registry: &Registry, source: &View) -> Result<bool> 
         return Ok(false);
     };
     let stored = source.value(entry).await?;
-    let decoded = |value: &[u8]| decode(&key, value, &registry.encryption);
+    let decoded = |value: &[u8]| registry.encryption.decode(&key, value);
     let objects = decoded(&stored).zip(decoded(&live.value));
     Ok(stored == live.value || objects.is_some_and(|(then, now)| then.uid() == now.uid()))
 }

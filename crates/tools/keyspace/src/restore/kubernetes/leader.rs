@@ -7,7 +7,7 @@ use quorate_client::Client;
 use quorate_kubernetes::EncryptionConfig;
 use quorate_proto::mvccpb::KeyValue;
 
-use super::{Registry, decode};
+use super::Registry;
 use crate::restore::review::{Finding, Review};
 use crate::{Error, Progress, Result, Selection, View};
 
@@ -38,7 +38,7 @@ impl Leader {
 }
 
 fn holder_of(stored: &KeyValue, encryption: &EncryptionConfig) -> Option<String> {
-    let lease = decode(&stored.key, &stored.value, encryption)?;
+    let lease = encryption.decode(&stored.key, &stored.value)?;
     Some(lease.json()["spec"]["holderIdentity"].as_str().unwrap_or_default().to_owned())
 }
 

@@ -9,4 +9,4 @@ mod owners;
 mod registry;
 pub(super) mod volumes;
 
-pub(super) use registry::{Item, Registry, Writes, decode, root_in_use};
+pub(super) use registry::{Item, Registry, Writes, root_in_use};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Item, Registry, decode};
+use super::{Item, Registry};
 use crate::Result;
 use crate::restore::review::{Finding, Review, name_keys};
 
@@ -50,7 +50,7 @@ pub async fn check_others(registry: &Registry, review: &mut Review) -> Result<()
             continue;
         }
         let stored = registry.live.get(&key).await?;
-        match stored.map(|kv| decode(&key, &kv.value, &registry.encryption)) {
+        match stored.map(|kv| registry.encryption.decode(&key, &kv.value)) {
             None => missing.push(key),
             Some(Some(object)) if object.deletion_time().is_some() => {
                 review.blockers.push(Finding::still_terminating(name));

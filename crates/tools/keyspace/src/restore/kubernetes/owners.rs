@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use bytes::Bytes;
 
 use super::registry::Owner;
-use super::{Item, Registry, decode};
+use super::{Item, Registry};
 use crate::{Progress, Result, Selection};
 
 /// What the garbage collector finds for an owner reference after the restore.
@@ -90,7 +90,7 @@ impl LiveOwners {
             let selection = Selection::Prefix(registry.key(&directory));
             let progress = Progress::default();
             let scan = registry.live.scan(&selection, &progress, |kv| {
-                match decode(&kv.key, &kv.value, &registry.encryption) {
+                match registry.encryption.decode(&kv.key, &kv.value) {
                     Some(object) => {
                         let created = (kv.key.to_vec().into(), kv.create_revision);
                         self.by_uid.insert(object.uid().to_owned(), created);

@@ -69,7 +69,7 @@ impl Writes<'_> {
             ),
             ..Item::default()
         };
-        Ok(match decode(key, &value, encryption) {
+        Ok(match encryption.decode(key, &value) {
             Some(object) => Some(item.with_object(&object)),
             None => item.encrypted.is_some().then_some(item),
         })
@@ -130,10 +130,6 @@ impl Item {
     pub fn is_opaque(&self) -> bool {
         self.kind.is_empty()
     }
-}
-
-pub fn decode(key: &[u8], value: &[u8], encryption: &EncryptionConfig) -> Option<Object> {
-    Object::decode(&encryption.decrypt(key, value).ok()?)
 }
 
 /// The directory of the key's resource, without the prefix. Empty if the key has none.
@@ -200,7 +196,7 @@ impl Registry {
 
     /// The object in the target cluster, if it exists and can be decoded.
     pub async fn object(&self, key: &Bytes) -> Result<Option<Object>> {
-        Ok(self.live.get(key).await?.and_then(|kv| decode(key, &kv.value, &self.encryption)))
+        Ok(self.live.get(key).await?.and_then(|kv| self.encryption.decode(key, &kv.value)))
     }
 }
 

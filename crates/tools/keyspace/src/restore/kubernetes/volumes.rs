@@ -4,13 +4,13 @@
 //! `pkg/controller/volume/persistentvolume`). It deletes the data of a volume whose claim is gone, if the volume's reclaim
 //! policy is `Delete`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 
 use bytes::Bytes;
 use quorate_kubernetes::Object;
 
-use super::{Item, Registry, decode};
+use super::{Item, Registry};
 use crate::Result;
 use crate::restore::review::{Finding, Review, name_keys};
 
@@ -86,8 +86,9 @@ pub async fn check(registry: &Registry, review: &mut Review) -> Result<()> {
         let key = registry.key(&format!("persistentvolumeclaims/{claim}"));
         let is_other = match (restored.get(&key), registry.live.get(&key).await?) {
             (Some(claim), _) => !claim.is_opaque() && claim.uid != *uid,
-            (None, Some(kv)) => decode(&key, &kv.value, &registry.encryption)
-                .is_some_and(|claim| claim.uid() != uid),
+            (None, Some(kv)) => {
+                registry.encryption.decode(&key, &kv.value).is_some_and(|claim| claim.uid() != uid)
+            }
             (None, None) => true,
         };
         if is_other {
@@ -108,17 +109,18 @@ pub async fn check(registry: &Registry, review: &mut Review) -> Result<()> {
 
 /// The restored claims whose volume is neither restored too, nor still theirs.
 pub async fn lost_claims(registry: &Registry) -> Result<Vec<LostClaim>> {
-    let restored: HashMap<&Bytes, &Item> =
-        registry.items.iter().map(|item| (&item.key, item)).collect();
+    let restored: HashSet<&Bytes> = registry.items.iter().map(|item| &item.key).collect();
     let mut lost = Vec::new();
     for item in &registry.items {
         let Some(Binding::Claim { volume }) = &item.binding else { continue };
         let key = registry.key(&format!("persistentvolumes/{volume}"));
-        if restored.contains_key(&key) {
+        if restored.contains(&key) {
             continue;
         }
         let reason = match registry.live.get(&key).await? {
-            Some(kv) => decode(&key, &kv.value, &registry.encryption)
+            Some(kv) => registry
+                .encryption
+                .decode(&key, &kv.value)
                 .and_then(|volume| why_unusable(&volume, &item.uid)),
             None => Some("no longer exists"),
         };
