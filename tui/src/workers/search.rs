@@ -42,11 +42,7 @@ pub async fn in_cluster(
         ControlFlow::Continue(())
     };
     let (prefix, pacer) = (prefix.to_vec().into(), source.pacer.clone());
-    let listed = if hide.is_some() {
-        LiveView::list_values(&member, prefix, pacer, visit).await
-    } else {
-        LiveView::list_keys(&member, prefix, pacer, visit).await
-    };
+    let listed = LiveView::list(&member, prefix, hide.is_none(), pacer, visit).await;
     listed.map_err(|error| error.to_string())?;
     Ok(search.finish())
 }

@@ -48,29 +48,17 @@ impl LiveView {
         Self::open(client, selection, true).await
     }
 
-    /// Lists the keys under `prefix` without their values, and without needing a quorum. `visit` gets each page in order, and
-    /// the number of keys in all pages.
-    pub async fn list_keys(
+    /// Lists the keys under `prefix`, without needing a quorum. `visit` gets each page in order, and the number of keys in
+    /// all pages.
+    pub async fn list(
         client: &Client,
         prefix: Bytes,
+        is_keys_only: bool,
         pacer: Pacer,
         visit: impl FnMut(&[KeyValue], u64) -> ControlFlow<()> + Send,
     ) -> Result<()> {
         let selection = Selection::Prefix(prefix);
-        let view =
-            Self { pacer, is_keys_only: true, ..Self::best_effort(client, &selection).await? };
-        view.scan_pages(&selection, visit).await.map(drop)
-    }
-
-    /// Like [`LiveView::list_keys`], with the values.
-    pub async fn list_values(
-        client: &Client,
-        prefix: Bytes,
-        pacer: Pacer,
-        visit: impl FnMut(&[KeyValue], u64) -> ControlFlow<()> + Send,
-    ) -> Result<()> {
-        let selection = Selection::Prefix(prefix);
-        let view = Self { pacer, ..Self::best_effort(client, &selection).await? };
+        let view = Self { pacer, is_keys_only, ..Self::best_effort(client, &selection).await? };
         view.scan_pages(&selection, visit).await.map(drop)
     }
 

@@ -86,11 +86,7 @@ impl Journal {
             if record.guard() != planned_guard {
                 conflicts.push(index);
             }
-            self.steps.push(StepState {
-                offset: self.length,
-                status: Status::Pending,
-                revision: 0,
-            });
+            self.add_step();
             self.append(&Frame { record: Some(record), ..Frame::default() }.to_bytes())?;
             progress.report(Unit::Keys, index as u64 + 1, plan.steps.len() as u64);
         }
@@ -107,6 +103,11 @@ impl Journal {
         let absolute = std::path::absolute(&self.path).map_err(failed(&self.path))?;
         quorate_files::sync_directory(absolute.parent().unwrap_or(&absolute))
             .map_err(failed(&self.path))
+    }
+
+    /// Adds the step whose record is the next frame.
+    fn add_step(&mut self) {
+        self.steps.push(StepState { offset: self.length, status: Status::Pending, revision: 0 });
     }
 
     pub fn open(path: &Path) -> Result<Self> {
@@ -142,11 +143,7 @@ impl Journal {
         self.length = MAGIC.len() as u64;
         while let Some((frame, length)) = Frame::read(&mut input, size - self.length)? {
             if frame.record.is_some() {
-                self.steps.push(StepState {
-                    offset: self.length,
-                    status: Status::Pending,
-                    revision: 0,
-                });
+                self.add_step();
             }
             self.seal = frame.seal.unwrap_or(self.seal);
             self.is_undone |= frame.undone;
@@ -221,13 +218,13 @@ impl Journal {
         let (expected, found) = (self.seal.cluster_id, cluster.cluster_id());
         let reached =
             self.steps.iter().map(|step| step.revision).fold(self.seal.revision, i64::max);
-        match () {
-            () if found != expected => Err(Error::OtherCluster { expected, found }),
-            () if cluster.revision() < reached => {
-                Err(Error::RolledBack { from: reached, to: cluster.revision() })
-            }
-            () => Ok(()),
+        if found != expected {
+            return Err(Error::OtherCluster { expected, found });
         }
+        if cluster.revision() < reached {
+            return Err(Error::RolledBack { from: reached, to: cluster.revision() });
+        }
+        Ok(())
     }
 
     pub(super) fn cluster_id(&self) -> u64 {

@@ -68,7 +68,7 @@ pub async fn count_lacking(
     let mut current = vec![None; keys.len()];
     let mut absent = Vec::new();
     let client = access.connect([&cluster.endpoint]).await?;
-    let listed = LiveView::list_keys(&client, Vec::new().into(), Pacer::default(), |page, _| {
+    let listed = LiveView::list(&client, Vec::new().into(), true, Pacer::default(), |page, _| {
         for live in page {
             match keys.binary_search_by(|own: &Entry| own.key.cmp(&live.key)) {
                 Ok(index) => current[index] = Some(live.mod_revision),
