@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_advice::{Alias, Place, QUORATE, Workload};
+use quorate_advice::{Alias, Flag, Place, QUORATE, Workload};
 use quorate_cluster::backups::agent_for;
 
 /// These wrappers run the agent on another host or as another user, where the dashboard cannot read the files that it
@@ -63,7 +63,7 @@ impl Agent {
 
     /// The same agent with another store, and without the options of the previous one. A pod's keys are not for that store.
     pub fn with_store(&self, store: &str) -> Self {
-        let words = ["backup".to_owned(), "now".to_owned(), format!("--store={store}")];
+        let words = ["backup".to_owned(), "now".to_owned(), format!("{}={store}", Flag::Store)];
         Self { backup: [self.program(), &words].concat(), workload: None, ..self.clone() }
     }
 

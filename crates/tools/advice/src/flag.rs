@@ -15,6 +15,7 @@ pub enum Flag {
     Check,
     Cluster,
     ClusterId,
+    Config,
     ControllersRestarted,
     DataDir,
     DeleteExtra,

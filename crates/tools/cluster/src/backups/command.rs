@@ -2,7 +2,10 @@
 
 use std::fs::canonicalize;
 
-use quorate_advice::{Alias, QUORATE};
+use quorate_advice::{Alias, Flag, QUORATE};
+
+/// How the names of all S3 flags start.
+const S3_FLAGS: &str = "--s3-";
 
 /// The words before and after `backup now`. `None` if the command is not the agent's.
 fn split(backup: &[String]) -> Option<(&[String], &[String])> {
@@ -35,11 +38,13 @@ fn is_this_program(program: &str) -> bool {
 }
 
 fn store_flags(words: &[String]) -> Vec<String> {
-    let names = ["--store", "--s3-", "--config", "--identity-file"];
+    // Prefixes: `--store` also stands for `--store-timeout` and `--stores-needed`.
+    let names: [String; 4] =
+        [Flag::Store.into(), S3_FLAGS.into(), Flag::Config.into(), Flag::IdentityFile.into()];
     let mut flags = Vec::new();
     let mut words = words.iter().peekable();
     while let Some(word) = words.next() {
-        if names.iter().any(|name| word.starts_with(name)) {
+        if names.iter().any(|name| word.starts_with(name.as_str())) {
             flags.push(word.clone());
             // The flag's value may be a separate argument.
             let value = words.next_if(|next| !word.contains('=') && !next.starts_with("--"));

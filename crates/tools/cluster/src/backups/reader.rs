@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::path::PathBuf;
 
 use futures::future::BoxFuture;
+use quorate_advice::Flag;
 use quorate_observe::ClusterId;
 use quorate_observe::agent_json::{Backups, Checked, Fetched, Rejected, Rejection};
 
@@ -38,9 +39,9 @@ impl StateChoice {
     pub fn arguments(&self) -> Vec<String> {
         let arguments = [
             self.backup.clone(),
-            self.revision.map(|revision| format!("--revision={revision}")),
-            self.time.as_ref().map(|time| format!("--time={time}")),
-            self.cluster.as_ref().map(|id| format!("--cluster-id={id}")),
+            self.revision.map(|revision| format!("{}={revision}", Flag::Revision)),
+            self.time.as_ref().map(|time| format!("{}={time}", Flag::Time)),
+            self.cluster.as_ref().map(|id| format!("{}={id}", Flag::ClusterId)),
         ];
         arguments.into_iter().flatten().collect()
     }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 use std::sync::Arc;
 
+use quorate_advice::Flag;
 use quorate_observe::ClusterId;
 use quorate_observe::agent_json::{Backups, Checked, Fetched, Rejected};
 use serde::de::DeserializeOwned;
@@ -20,32 +21,40 @@ const EXIT_NO_BACKUP: i32 = 4;
 const LINES_SHOWN: usize = 6;
 
 #[derive(Clone, Debug)]
-pub struct BackupStore {
-    backup: Vec<String>,
-    reader: Arc<dyn BackupReader>,
+pub enum BackupStore {
+    /// With the store's flags.
+    InProcess(Arc<dyn BackupReader>, Vec<String>),
+    /// With the other program's `backup now` command.
+    Program(Vec<String>),
 }
 
 impl BackupStore {
     /// The store that `backup` writes to. `None` if that is not the agent's command.
     pub fn of(backup: &[String], reader: &Arc<dyn BackupReader>) -> Option<Self> {
-        agent_for(backup, &[]).map(|_| Self { backup: backup.to_vec(), reader: Arc::clone(reader) })
+        match own_store(backup) {
+            Some(store) => Some(Self::InProcess(Arc::clone(reader), store)),
+            None => agent_for(backup, &[]).map(|_| Self::Program(backup.to_vec())),
+        }
     }
 
     pub async fn list(&self) -> Result<Backups, ReadError> {
-        match own_store(&self.backup) {
-            Some(store) => self.reader.list(store).await,
-            None => parse(&self.run("list", &[]).await?),
+        match self {
+            Self::InProcess(reader, store) => reader.list(store.clone()).await,
+            Self::Program(backup) => parse(&run(backup, "list", &[]).await?),
         }
     }
 
     /// Writes the state to `file`, as a verified snapshot.
     pub async fn fetch(&self, state: &StateChoice, file: &Path) -> Result<Fetched, ReadError> {
-        if let Some(store) = own_store(&self.backup) {
-            return self.reader.fetch(store, state.clone(), file.to_owned()).await;
-        }
+        let backup = match self {
+            Self::InProcess(reader, store) => {
+                return reader.fetch(store.clone(), state.clone(), file.to_owned()).await;
+            }
+            Self::Program(backup) => backup,
+        };
         let mut arguments = state.arguments();
         arguments.push(file.display().to_string());
-        let fetched = parse(&self.run("fetch", &arguments).await?)?;
+        let fetched = parse(&run(backup, "fetch", &arguments).await?)?;
         if !file.exists() {
             return Err(ReadError::Failed(format!(
                 "the agent wrote {} on another host or in a container. Copy that file here and use :open --from-file, or delete it: it is not encrypted.",
@@ -57,32 +66,34 @@ impl BackupStore {
 
     /// `None` if the store has no backup.
     pub async fn check(&self, cluster: Option<ClusterId>) -> Result<Option<Checked>, ReadError> {
-        if let Some(store) = own_store(&self.backup) {
-            return self.reader.check(store, cluster).await;
-        }
-        let scope = Vec::from_iter(cluster.map(|id| format!("--cluster-id={id}")));
-        let output = self.run("check", &scope).await?;
+        let backup = match self {
+            Self::InProcess(reader, store) => return reader.check(store.clone(), cluster).await,
+            Self::Program(backup) => backup,
+        };
+        let scope = Vec::from_iter(cluster.map(|id| format!("{}={id}", Flag::ClusterId)));
+        let output = run(backup, "check", &scope).await?;
         if output.status.code() == Some(EXIT_NO_BACKUP) {
             return Ok(None);
         }
         // A check that fails has a report too.
         serde_json::from_slice(&output.stdout).map(Some).map_err(|_| failure(&output))
     }
+}
 
-    /// The child does not interfere with the terminal, and is killed when the future is dropped.
-    async fn run(&self, command: &str, arguments: &[String]) -> Result<Output, ReadError> {
-        let mut words = vec!["backup", command, "--output=json"];
-        words.extend(arguments.iter().map(String::as_str));
-        let line = agent_for(&self.backup, &words).unwrap_or_default();
-        let (program, arguments) = line.split_first().ok_or(ReadError::NoStore)?;
-        let mut child = Command::new(program);
-        // A separate process group keeps the terminal's signals away from the agent.
-        child.args(arguments).stdin(Stdio::null()).process_group(0).kill_on_drop(true);
-        child.output().await.map_err(|error| match error.kind() {
-            ErrorKind::NotFound => ReadError::NotInstalled(program.clone()),
-            _ => ReadError::Failed(format!("cannot start {program}: {error}")),
-        })
-    }
+/// The child does not interfere with the terminal, and is killed when the future is dropped.
+async fn run(backup: &[String], command: &str, arguments: &[String]) -> Result<Output, ReadError> {
+    let as_json = format!("{}=json", Flag::Output);
+    let mut words = vec!["backup", command, &as_json];
+    words.extend(arguments.iter().map(String::as_str));
+    let line = agent_for(backup, &words).unwrap_or_default();
+    let (program, arguments) = line.split_first().ok_or(ReadError::NoStore)?;
+    let mut child = Command::new(program);
+    // A separate process group keeps the terminal's signals away from the agent.
+    child.args(arguments).stdin(Stdio::null()).process_group(0).kill_on_drop(true);
+    child.output().await.map_err(|error| match error.kind() {
+        ErrorKind::NotFound => ReadError::NotInstalled(program.clone()),
+        _ => ReadError::Failed(format!("cannot start {program}: {error}")),
+    })
 }
 
 fn parse<T: DeserializeOwned>(output: &Output) -> Result<T, ReadError> {
@@ -111,37 +122,12 @@ fn failure(output: &Output) -> ReadError {
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
     use super::*;
-    use crate::backups::Reading;
-
-    #[derive(Debug)]
-    struct NoStore;
-
-    fn no_store<T: 'static>() -> Reading<T> {
-        Box::pin(async { Err(ReadError::NoStore) })
-    }
-
-    impl BackupReader for NoStore {
-        fn list(&self, _: Vec<String>) -> Reading<Backups> {
-            no_store()
-        }
-
-        fn fetch(&self, _: Vec<String>, _: StateChoice, _: PathBuf) -> Reading<Fetched> {
-            no_store()
-        }
-
-        fn check(&self, _: Vec<String>, _: Option<ClusterId>) -> Reading<Option<Checked>> {
-            no_store()
-        }
-    }
 
     impl BackupStore {
         /// A store whose agent is a shell script.
         pub(crate) fn of_script(script: &str) -> Self {
-            let backup = ["sh", "-c", script, "backup", "now"].map(str::to_owned).into();
-            Self { backup, reader: Arc::new(NoStore) }
+            Self::Program(["sh", "-c", script, "backup", "now"].map(str::to_owned).into())
         }
     }
 
