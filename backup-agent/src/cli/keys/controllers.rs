@@ -13,8 +13,6 @@ const POLL_PAUSE: Duration = Duration::from_secs(2);
 /// The kubelet delays a container's restart by up to five minutes.
 const LEADER_WAIT: Duration = Duration::from_secs(330);
 
-pub const PLAN: &str = "kube-controller-manager is restarted first, because it would delete the restored objects again.\nWorkloads keep running, but no controller acts until it has a new leader, usually within 30 s.";
-
 pub struct Restart {
     plugin: Plugin,
     leader: Leader,
@@ -62,7 +60,7 @@ impl Restart {
         let restarted = Safeguards { controllers_restarted: true, ..safeguards.clone() };
         let review = Box::pin(journal.review(client, &restarted)).await?;
         match review.blockers.into_iter().next() {
-            Some(blocker) => Err(BackupError::refused(blocker.what, blocker.hint)),
+            Some(blocker) => Err(blocker.into()),
             None => Ok(()),
         }
     }

@@ -6,12 +6,13 @@ use clap::Args;
 use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
 use quorate_context::{Context, Output, Ui};
+use quorate_keyspace::restore::Finding;
 use quorate_keyspace::{Namespace, Selection};
 use quorate_kubernetes::Object;
 use quorate_kubernetes::export::{Export, Manifest};
 use serde_json::json;
 
-use super::namespace::{NamespaceFlags, partly_deleted};
+use super::namespace::NamespaceFlags;
 use super::source::{Source, SourceFlags};
 
 /// How many problems an error lists.
@@ -108,7 +109,7 @@ impl ExportCommand {
             {
                 Ok(Some(object)) => match object.deletion_time() {
                     Some(since) if entry.key == namespace_key => {
-                        return Err(partly_deleted(name, since));
+                        return Err(Finding::partly_deleted(name, since).into());
                     }
                     _ => objects.push(object),
                 },
@@ -156,10 +157,9 @@ fn count_objects(count: usize) -> String {
 
 fn print_manifest(ui: &Ui, manifest: &Manifest) {
     ui.print("---");
-    manifest
-        .lost_fields
-        .iter()
-        .for_each(|field| ui.print(format!("# INCOMPLETE: {field} is missing")));
+    for field in &manifest.lost_fields {
+        ui.print(format!("# INCOMPLETE: {field} is missing"));
+    }
     ui.print(manifest.object.full_yaml().join("\n"));
 }
 
@@ -175,9 +175,8 @@ fn print_summary(ui: &Ui, export: &Export, written: &[&Manifest]) {
         ui.note(format!("Left out {total} {reason}: {}.", Vec::from_iter(kinds).join(", ")));
     }
     for manifest in written {
-        manifest
-            .notes
-            .iter()
-            .for_each(|note| ui.note(format!("{}: {note}.", name(&manifest.object))));
+        for note in &manifest.notes {
+            ui.note(format!("{}: {note}.", name(&manifest.object)));
+        }
     }
 }

@@ -7,8 +7,7 @@ use std::ops::RangeInclusive;
 
 use clap::Args;
 use quorate_advice::{Call, Flag};
-use quorate_backup::error::{BackupError, Result};
-use quorate_keyspace::restore::Finding;
+use quorate_backup::error::Result;
 use quorate_keyspace::{Change, Namespace, Progress, Selection, View};
 use quorate_kubernetes::{EncryptionConfig, Resource};
 
@@ -84,12 +83,6 @@ pub async fn deletion_ranges(
     let (state, _) =
         view.fold_changes(&selection, 0, &progress, (Vec::new(), encryption), fold).await?;
     Ok(state.0)
-}
-
-/// The error for a source in which the namespace is terminating.
-pub fn partly_deleted(name: &str, since: &str) -> BackupError {
-    let Finding { what, hint } = Finding::partly_deleted(name, since);
-    BackupError::refused(what, hint)
 }
 
 #[cfg(test)]

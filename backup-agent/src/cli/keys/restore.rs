@@ -13,20 +13,17 @@ use quorate_backup::error::{BackupError, Result};
 use quorate_client::Client;
 use quorate_context::{Context, Output, Ui};
 use quorate_keyspace::json::is_saved_deletion;
-use quorate_keyspace::restore::{
-    self, Action, Journal, LeasePolicy, Options, Plan, Review, Safeguards,
-};
+use quorate_keyspace::restore::{self, Action, Journal, LeasePolicy, Options, Plan, Safeguards};
 use quorate_keyspace::{ChangeKind, Progress, Selection};
 use serde_json::{Value, json};
 
 use super::api_server;
 use super::argument::KeyArgument;
-use super::controllers::{self, Restart};
+use super::controllers::Restart;
 use super::display::count_keys;
 use super::recent::Search;
 use super::restore_report::{
-    finish_unchanged, outcome_json, plan_json, print_outcome, print_plan, report_unverifiable,
-    report_warnings,
+    enforce_review, finish_unchanged, outcome_json, plan_json, print_outcome, print_plan,
 };
 use super::source::{Point, Source, SourceFlags};
 use super::undo::{Keys, undo_file_name};
@@ -218,7 +215,7 @@ impl RestoreKeysCommand {
                 print_plan(ui, &plan, source.as_ref(), &client.current_endpoint(), self.dry_run)
             }
         }
-        enforce_review(review, restart.as_ref(), &mut document, ui)?;
+        enforce_review(review, restart.is_some(), &mut document, ui)?;
         // An undo that skips keys ends with an error, after it has written the others.
         let n_unreverted =
             if self.undo.is_some() && !self.dry_run { plan.skipped.len() } else { 0 };
@@ -278,7 +275,7 @@ impl RestoreKeysCommand {
             let remaining = count_keys(journal.remaining());
             ui.print(format!("{remaining} of the plan in {} remain.", path.display()));
         }
-        enforce_review(review, restart.as_ref(), &mut document, ui)?;
+        enforce_review(review, restart.is_some(), &mut document, ui)?;
         if !self.is_confirmed(ui, &document)? {
             return Ok(());
         }
@@ -449,26 +446,6 @@ fn reject_outdated_time(plan: &Plan, source: &Source) -> Result<()> {
             "the state at that time was not recorded, so this could revert earlier changes too",
             format!("To go back to the last recorded state before it, use --time {as_of}"),
         ));
-    }
-    Ok(())
-}
-
-/// Fails with the review's first blocker, or adds its warnings to the plan.
-fn enforce_review(
-    review: Review,
-    restart: Option<&Restart>,
-    document: &mut Value,
-    ui: &Ui,
-) -> Result<()> {
-    if let Some(blocker) = review.blockers.into_iter().next() {
-        return Err(BackupError::refused(blocker.what, blocker.hint));
-    }
-    report_warnings(&review.warnings, document, ui);
-    report_unverifiable(&review.unverifiable, document, ui);
-    match (restart, ui.format()) {
-        (None, _) => {}
-        (Some(_), Output::Json) => document["restarts_controller_manager"] = true.into(),
-        (Some(_), Output::Table) => ui.print(format!("\n{}", controllers::PLAN)),
     }
     Ok(())
 }

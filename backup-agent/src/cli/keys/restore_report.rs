@@ -6,9 +6,10 @@ use std::path::Path;
 use bytes::Bytes;
 use quorate_advice::Place;
 use quorate_advice::text::printable;
+use quorate_backup::error::Result;
 use quorate_cluster::plan::shell_word;
 use quorate_context::{Output, Ui};
-use quorate_keyspace::restore::{Action, Finding, Journal, Outcome, Plan, SkipReason};
+use quorate_keyspace::restore::{Action, Finding, Journal, Outcome, Plan, Review, SkipReason};
 use serde_json::{Value, json};
 
 use super::display::{count_keys, with_key};
@@ -58,34 +59,29 @@ pub fn print_plan(ui: &Ui, plan: &Plan, source: Option<&Source>, endpoint: &str,
     }
 }
 
-pub fn report_warnings(warnings: &[Finding], document: &mut Value, ui: &Ui) {
-    match ui.format() {
-        Output::Json => {
-            let warnings =
-                warnings.iter().map(|Finding { what, hint }| json!({"what": what, "hint": hint}));
-            document["warnings"] = warnings.collect();
-        }
-        Output::Table => {
-            for Finding { what, hint } in warnings {
-                ui.print(format!("\nwarning: {what}\n{hint}"));
-            }
-        }
+/// Fails with the review's first blocker, or adds its warnings to the plan. `restarts` is whether the command restarts
+/// the controller manager.
+pub fn enforce_review(review: Review, restarts: bool, document: &mut Value, ui: &Ui) -> Result<()> {
+    if let Some(blocker) = review.blockers.into_iter().next() {
+        return Err(blocker.into());
     }
-}
-
-/// Warns about keys that a resume or an undo will create without checking their history, which has been compacted.
-pub fn report_unverifiable(keys: &[Bytes], document: &mut Value, ui: &Ui) {
-    match ui.format() {
-        Output::Json => {
-            document["unverifiable"] = keys.iter().map(|key| with_key(key, json!({}))).collect()
+    if ui.is_json() {
+        document["warnings"] = json!(review.warnings);
+        document["unverifiable"] = keys_json(&review.unverifiable);
+        if restarts {
+            document["restarts_controller_manager"] = true.into();
         }
-        Output::Table => print_keys(
-            ui,
-            "warning: the history since the restore has been compacted. These keys will be created, even if another client has created and deleted them since",
-            &Vec::from_iter(keys),
-            usize::MAX,
-        ),
+        return Ok(());
     }
+    for Finding { what, hint } in review.warnings {
+        ui.print(format!("\nwarning: {what}\n{hint}"));
+    }
+    let heading = "warning: the history since the restore has been compacted. These keys will be created, even if another client has created and deleted them since";
+    print_keys(ui, heading, &review.unverifiable, usize::MAX);
+    if restarts {
+        ui.print("\nkube-controller-manager is restarted first, because it would delete the restored objects again.\nWorkloads keep running, but no controller acts until it has a new leader, usually within 30 s.");
+    }
+    Ok(())
 }
 
 pub fn print_outcome(
@@ -98,18 +94,13 @@ pub fn print_outcome(
 ) {
     print_skipped(ui, "Skipped", &outcome.skipped, usize::MAX);
     let heading = "Restored, although another client created and deleted them moments before";
-    print_keys(ui, heading, &Vec::from_iter(&outcome.recreated), usize::MAX);
+    print_keys(ui, heading, &outcome.recreated, usize::MAX);
     if let Some(reason) = outcome.unchecked {
         ui.print(format!(
             "\nA key that another client created and deleted since the plan may exist again: {reason}."
         ));
     }
-    print_keys(
-        ui,
-        "Deleted again after the restore",
-        &Vec::from_iter(&outcome.vanished),
-        usize::MAX,
-    );
+    print_keys(ui, "Deleted again after the restore", &outcome.vanished, usize::MAX);
     let undo = match journal.created_namespace() {
         Some(name) => place.kubectl(&format!("delete namespace {}", shell_word(name.as_bytes()))),
         None => undo.to_owned(),
@@ -128,12 +119,12 @@ fn print_skipped(ui: &Ui, verb: &str, skipped: &[(Bytes, SkipReason)], limit: us
     }
 }
 
-fn print_keys(ui: &Ui, heading: &str, keys: &[&Bytes], limit: usize) {
+fn print_keys(ui: &Ui, heading: &str, keys: &[impl AsRef<[u8]>], limit: usize) {
     if keys.is_empty() {
         return;
     }
     ui.print(format!("\n{heading}:"));
-    keys.iter().take(limit).for_each(|key| ui.print(format!("  {}", printable(key))));
+    keys.iter().take(limit).for_each(|key| ui.print(format!("  {}", printable(key.as_ref()))));
     if keys.len() > limit {
         ui.print(format!("  and {} more (--dry-run lists all)", keys.len() - limit));
     }
@@ -155,15 +146,19 @@ pub fn outcome_json(outcome: &Outcome, undo_file: &Path, undo: &str) -> Value {
     json!({
         "written": outcome.written,
         "skipped": skipped_json(&outcome.skipped),
-        "recreated": Value::from_iter(outcome.recreated.iter().map(|key| with_key(key, json!({})))),
+        "recreated": keys_json(&outcome.recreated),
         "unchecked": outcome.unchecked,
         "watched_seconds": outcome.watched.as_secs(),
-        "vanished": Value::from_iter(outcome.vanished.iter().map(|key| with_key(key, json!({})))),
+        "vanished": keys_json(&outcome.vanished),
         "address_conflict": outcome.address_conflict,
         "lost_claims": Value::from_iter(outcome.lost_claims.iter().map(|claim| with_key(&claim.key, json!({"volume": claim.volume})))),
         "undo_file": undo_file.to_string_lossy(),
         "undo": undo,
     })
+}
+
+fn keys_json(keys: &[Bytes]) -> Value {
+    keys.iter().map(|key| with_key(key, json!({}))).collect()
 }
 
 fn skipped_json(skipped: &[(Bytes, SkipReason)]) -> Value {

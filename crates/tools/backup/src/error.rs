@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use quorate_advice::{Call, Hint, Tip, shell};
 use quorate_client::{ClientError, EtcdError, Obstacle};
 use quorate_files::FileError;
+use quorate_keyspace::restore::Finding;
 use quorate_net::is_lookup_failure;
 use quorate_observe::Refusal;
 use rustix::io::Errno;
@@ -342,6 +343,12 @@ impl From<quorate_keyspace::Error> for BackupError {
             ) => Self::Integrity { what, hint: hint.unwrap_or("Use another source.").into() },
             (_, hint) => Self::refused(what, hint.unwrap_or_default()),
         }
+    }
+}
+
+impl From<Finding> for BackupError {
+    fn from(blocker: Finding) -> Self {
+        Self::refused(blocker.what, blocker.hint)
     }
 }
 

@@ -23,7 +23,7 @@ pub struct Safeguards {
     pub watch: Option<Duration>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Finding {
     pub what: String,
     pub hint: String,
