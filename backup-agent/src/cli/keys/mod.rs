@@ -20,10 +20,10 @@ mod source;
 mod undo;
 mod value;
 
-pub use bring_back::BringBack;
+pub use bring_back::bring_back;
 pub use diff::DiffCommand;
 pub use export::ExportCommand;
 pub use history::HistoryCommand;
 pub use list::{GetCommand, KeysCommand};
 pub use restore::RestoreKeysCommand;
-pub use source::Point;
+pub use source::{Point, SourceFlags};

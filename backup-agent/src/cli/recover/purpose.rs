@@ -13,7 +13,7 @@ use super::add_hosts::ADD_HOSTS;
 use super::dialogue::{Dialogue, Reply, UNCHANGED, WHAT_NEXT, left};
 use super::states::Occasion;
 use super::terminal::typed_flag;
-use crate::cli::keys::{BringBack, Point};
+use crate::cli::keys::{Point, SourceFlags, bring_back};
 use crate::cli::setting::Setting;
 
 enum Purpose<'a> {
@@ -109,15 +109,11 @@ impl Dialogue<'_> {
             spool_dir = VOLUME.into();
             place.flags.cluster.push(typed_flag(Setting::Endpoints, pod.client_url()));
         }
-        let keys = BringBack {
-            prefix,
-            includes_changed,
-            point: point(options),
-            store: store.ok_or_else(RecoveryError::no_store)?,
-            spool_dir,
-        };
-        keys.run(&Context { ui: self.terminal.ui.clone(), place, connection, session: None })
-            .await?;
+        let store = store.ok_or_else(RecoveryError::no_store)?;
+        let source =
+            SourceFlags { encryption_config: None, point: point(options), spool_dir, store };
+        let context = Context { ui: self.terminal.ui.clone(), place, connection, session: None };
+        bring_back(prefix, includes_changed, source, &context).await?;
         Ok(Reply::Done(Task::Nothing(String::new())))
     }
 }
