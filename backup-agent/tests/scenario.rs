@@ -5,27 +5,27 @@
 #[path = "it/support/mod.rs"]
 mod support;
 
-use support::{Agent, Cluster, Hook, QUORATE, S3Server, client, get_all, put_many, text};
+use support::{Agent, Cluster, Hook, QUORATE, S3Server, client, get_all, put_many, temp_dir, text};
 use testbed::{Member, programs};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_in_s3_restores_every_key() {
     let (cluster, s3) = (Cluster::start(QUORATE, 1).await, S3Server::start().await);
-    let (original, agent) = (client(&cluster.endpoints()).await, Agent::with_s3(&s3, "scenario"));
+    let (original, agent) = (cluster.client().await, Agent::with_s3(&s3, "scenario"));
     put_many(&original, "before", 100, 2_000).await;
-    agent.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
+    agent.at(&cluster).backup(&["now"]).await.ok();
     let (expected, _) = get_all(&original).await;
     put_many(&original, "after", 1, 1).await;
     drop(cluster);
 
-    let dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir();
     let member = Member::new(programs::server(), dir.path(), "restored").single_node();
     let agent = agent
         .with("--name", &member.name)
         .with("--data-dir", text(&member.data_dir))
         .with("--initial-cluster", &format!("restored={}", member.peer_url))
         .with("--initial-advertise-peer-urls", &member.peer_url);
-    agent.run(&["backup", "restore", "latest"]).await.ok();
+    agent.backup(&["restore", "latest"]).await.ok();
     let member = member.started();
     assert_eq!(get_all(&client(&member.client_url).await).await.0, expected);
 }
@@ -36,21 +36,20 @@ async fn one_survivor_brings_back_three_members_with_every_key() {
     let original = client(&cluster.members[0].client_url).await;
     put_many(&original, "before", 100, 20).await;
     let (expected, _) = get_all(&original).await;
-    (0..3).for_each(|index| cluster.kill(index));
+    cluster.kill_all();
     for lost in &cluster.members[1..] {
         std::fs::remove_dir_all(&lost.data_dir).unwrap();
     }
 
-    let (dir, hook) = (tempfile::tempdir().unwrap(), Hook::new(QUORATE));
+    let (dir, hook) = (temp_dir(), Hook::new(QUORATE));
     let agent = Agent::default()
-        .with("--from-data-dir", text(&cluster.members[0].data_dir))
-        .with("--data-dir", text(&dir.path().join("new")))
-        .with("--work-dir", text(&dir.path().join("work")))
+        .with_survivor(&cluster.members[0])
+        .recovering_into(dir.path())
         .with("--server-binary", text(programs::server()))
-        .with("--start-hook", &hook.command());
+        .with_hook(&hook);
     agent.run(&["recover", "--yes"]).await.ok();
     for member in &cluster.members {
         assert_eq!(get_all(&client(&member.client_url).await).await.0, expected, "{}", member.name);
     }
-    put_many(&client(&cluster.endpoints()).await, "after", 1, 1).await;
+    put_many(&cluster.client().await, "after", 1, 1).await;
 }

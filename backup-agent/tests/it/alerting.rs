@@ -1,33 +1,26 @@
 //! Health, metrics and notifications when backups stop or the cluster loses its data.
 
-use std::os::unix::fs::PermissionsExt;
-
 use serde_json::Value;
 
-use crate::support::{Agent, Cluster, Inbox, Observed, YEARLY, client, put_many, text};
+use crate::support::{
+    Agent, Cluster, Inbox, Observed, Stage, YEARLY, assert_shows, put_many, temp_dir, text,
+    write_script,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hung_drill_makes_the_next_backup_overdue() {
-    let cluster = Cluster::start("3.7.4", 1).await;
-    let (directory, inbox) = (tempfile::tempdir().expect("a directory"), Inbox::start().await);
-    let server = directory.path().join("server");
+    let Stage { agent, dir, .. } = &Stage::start("3.7.4", 1).await;
+    let inbox = Inbox::start().await;
+    let server = dir.path().join("server");
     // Hangs until the test deletes it.
-    std::fs::write(
-        &server,
-        "#!/bin/sh\nfor i in $(seq 600); do [ -e \"$0\" ] || exit 1; sleep 0.2; done\n",
-    )
-    .expect("written");
-    std::fs::set_permissions(&server, PermissionsExt::from_mode(0o755)).expect("executable");
-    let agent = Agent::with_directory(&directory.path().join("store"))
-        .with("--endpoints", &cluster.endpoints())
-        .with("--drill-schedule", "@weekly")
-        .with("--server-binary", text(&server));
+    let script = "#!/bin/sh\nfor i in $(seq 600); do [ -e \"$0\" ] || exit 1; sleep 0.2; done\n";
+    write_script(&server, script);
+    let agent = agent.with("--drill-schedule", "@weekly").with("--server-binary", text(&server));
     let running = Observed::start(
-        &inbox.attach(agent),
+        &inbox.attach(&agent),
         &["--schedule", "@every 2s", "--overdue-after", "2s"],
     );
-    let status =
-        running.until(|status| status["problem"].to_string().contains("waiting for a drill")).await;
+    let status = running.until_problem("waiting for a drill").await;
     assert_eq!(status["healthy"], false);
     assert!(running.get("/health").await.contains(" 503 "));
     running.assert_metrics(&["overdue 1", "healthy 0"]).await;
@@ -41,24 +34,21 @@ async fn a_hung_drill_makes_the_next_backup_overdue() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_backup_without_quorum_is_a_failure() {
-    let mut cluster = Cluster::start("3.7.4", 2).await;
-    let (store, inbox) = (tempfile::tempdir().expect("a directory"), Inbox::start().await);
-    let agent = Agent::with_directory(store.path()).with("--endpoints", &cluster.endpoints());
+    let Stage { cluster, store, agent, .. } = &mut Stage::start("3.7.4", 2).await;
+    let inbox = Inbox::start().await;
     let running = Observed::start(
         &inbox.attach(agent),
         &["--schedule", "@every 2s", "--delta-every", "1s", "--overdue-after", "15s"],
     );
     running.until_healthy("active").await;
     cluster.kill(1);
-    let failing =
-        running.until(|status| status["problem"].to_string().contains("has no quorum")).await;
+    let failing = running.until_problem("has no quorum").await;
     let later =
         running.until(|status| status["n_failed"].as_u64() > failing["n_failed"].as_u64()).await;
     assert_eq!(later["last_success_at"], failing["last_success_at"]);
     running.assert_metrics(&["failing 1", "healthy 0"]).await;
     inbox.wait_for("recording_failed").await;
-    let shown =
-        Agent::with_directory(store.path()).backup(&["status", "--max-age", "1s"]).await.fails(9);
+    let shown = store.backup(&["status", "--max-age", "1s"]).await.fails(9);
     assert!(shown.stdout.contains("from a member without quorum, "), "{}", shown.stdout);
     assert!(shown.stderr.contains("quorate doctor"), "{}", shown.stderr);
     cluster.restart(1).await;
@@ -70,21 +60,17 @@ async fn a_backup_without_quorum_is_a_failure() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_loss_is_reported_until_it_is_unpinned() {
     let mut cluster = Cluster::start("3.7.4", 1).await;
-    put_many(&client(&cluster.endpoints()).await, "k", 20, 10).await;
-    let (store, inbox) = (tempfile::tempdir().expect("a directory"), Inbox::start().await);
-    let agent = Agent::with_directory(store.path()).with("--endpoints", &cluster.endpoints());
-    let running = Observed::start(
-        &inbox.attach(agent.clone()),
-        &[YEARLY[0], YEARLY[1], "--delta-every", "1s"],
-    );
+    put_many(&cluster.client().await, "k", 20, 10).await;
+    let (store, inbox) = (temp_dir(), Inbox::start().await);
+    let agent = Agent::with_directory(store.path()).at(&cluster);
+    let running =
+        Observed::start(&inbox.attach(&agent), &[YEARLY[0], YEARLY[1], "--delta-every", "1s"]);
     let good = running.until_healthy("active").await;
     running.until(|status| status["n_stored"] == 1).await;
     let store_only = Agent::with_directory(store.path());
-    let last = put_many(&client(&cluster.endpoints()).await, "late", 3, 10).await;
+    let last = put_many(&cluster.client().await, "late", 3, 10).await;
     store_only.wait_recorded(last).await;
-    cluster.kill(0);
-    std::fs::remove_dir_all(&cluster.members[0].data_dir).expect("removed");
-    cluster.restart(0).await;
+    cluster.restart_empty(0).await;
     let timeline = inbox.wait_for("new_timeline").await["timeline"].clone();
     let loss = inbox.wait_for("key_loss").await;
     assert_eq!((&loss["keys_before_loss"], &loss["keys"]), (&20.into(), &0.into()));
@@ -95,14 +81,13 @@ async fn a_key_loss_is_reported_until_it_is_unpinned() {
         hint.as_str().and_then(|text| text.split('`').nth(1)).expect("a command").to_owned()
     };
     let diff = command(&inbox.wait_for("new_timeline").await["hint"]);
-    assert!(Agent::shell(&diff).await.ok().stdout.contains("late"));
+    Agent::shell(&diff).await.ok().prints("late");
     let revision = format!("--revision {last}");
-    assert!(Agent::shell(&command(&loss["hint"])).await.fails(3).stderr.contains(&revision));
+    Agent::shell(&command(&loss["hint"])).await.fails_with(3, &revision);
     let restore = format!("{} --dry-run", command(&alert["key_loss"]));
-    assert!(Agent::shell(&restore).await.ok().stdout.contains("Create 23 keys"));
+    Agent::shell(&restore).await.ok().prints("Create 23 keys");
     let latest = Agent::shell(&restore.replace(&revision, "--from-backup latest")).await.ok();
-    assert!(latest.stdout.contains("Create 23 keys"), "{}", latest.stdout);
-    assert!(latest.stdout.contains(&format!("from revision {last} ")), "{}", latest.stdout);
+    assert_shows(&latest.stdout, &["Create 23 keys", &format!("from revision {last} ")]);
     // An ID is that backup alone. The plan names its revision, and the newer deltas need no warning.
     let id = good["last_backup_id"].as_str().expect("an id");
     let alone = Agent::shell(&restore.replace(&revision, &format!("--from-backup {id}"))).await;
@@ -129,29 +114,29 @@ async fn a_key_loss_is_reported_until_it_is_unpinned() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_now_notifies_and_runs_commands() {
-    let mut cluster = Cluster::start("3.7.4", 1).await;
-    put_many(&client(&cluster.endpoints()).await, "k", 20, 10).await;
-    let (directory, inbox) = (tempfile::tempdir().expect("a directory"), Inbox::start().await);
-    let log = directory.path().join("log");
+    let Stage { cluster, client, store, dir, .. } = &mut Stage::start("3.7.4", 1).await;
+    put_many(client, "k", 20, 10).await;
+    let inbox = Inbox::start().await;
+    let log = dir.path().join("log");
     let hook = |name: &str| {
         format!("echo {name} $QUORATE_NOTIFY_EVENT $QUORATE_NOTIFY_KEYS | tee -a {log:?}; exit 1")
     };
     let agent = inbox
-        .attach(Agent::with_directory(&directory.path().join("store")))
-        .with("--endpoints", &cluster.endpoints())
-        .with("--spool-dir", text(directory.path()))
+        .attach(store)
+        .at(cluster)
+        .with("--spool-dir", text(dir.path()))
         .with("--on-success", &hook("good"))
         .with_variable("QUORATE_BACKUP_ON_FAILURE", &hook("bad"));
-    let output = agent.run(&["backup", "now", "--output", "json"]).await.ok();
+    let output = agent.backup(&["now", "--output", "json"]).await.ok();
     assert!(
         output.json()["id"].is_string() && output.stderr.contains("--on-success command failed")
     );
     cluster.kill(0);
-    let output = agent.run(&["backup", "now", "--log-level", "debug"]).await.fails(5);
+    let output = agent.backup(&["now", "--log-level", "debug"]).await.fails(5);
     assert!(!output.stderr.contains(Inbox::SECRET));
     std::fs::remove_dir_all(&cluster.members[0].data_dir).expect("removed");
     cluster.restart(0).await;
-    agent.run(&["backup", "now"]).await.ok();
+    agent.backup(&["now"]).await.ok();
     assert_eq!(inbox.events(), ["backup_failed", "new_timeline", "key_loss", "backup_recovered"]);
     assert!(
         inbox.wait_for("backup_failed").await["text"].to_string().contains("no usable endpoint")

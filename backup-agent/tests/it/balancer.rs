@@ -2,29 +2,22 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_client::proto::etcdserverpb::CompactionRequest;
 use rustix::process::Signal;
 use testbed::Process;
 use testbed::wait::{Polling, until};
 
 use crate::cross_check::requests;
-use crate::rollbacks::{put, restore_from_snapshot, restored, save};
-use crate::support::{Agent, Cluster, Running, client, free_ports, put_many, text, tool};
+use crate::rollbacks::{restore_from_snapshot, restored};
+use crate::support::{
+    Agent, Cluster, Running, Stage, client, compact, free_ports, put, put_many, temp_dir, text,
+    tool,
+};
 
 const POLLING: Polling = Polling::secs(60).every_ms(200);
 
-/// Starts `etcd gateway` or `etcd grpc-proxy` in front of all members.
+/// Starts `etcd gateway` or `etcd grpc-proxy` in front of all members. With a URL to advertise, the gRPC proxy lists itself as
+/// the only member.
 async fn balancer(
-    kind: &str,
-    cluster: &Cluster,
-    port: u16,
-    directory: &std::path::Path,
-) -> Process {
-    advertising_balancer(kind, cluster, port, directory, "").await
-}
-
-/// With a URL to advertise, the gRPC proxy lists itself as the only member.
-async fn advertising_balancer(
     kind: &str,
     cluster: &Cluster,
     port: u16,
@@ -57,16 +50,16 @@ async fn advertising_balancer(
 #[ignore = "long"]
 async fn a_member_never_confirms_its_own_snapshot() {
     let cluster = Cluster::start("3.7.4", 3).await;
-    put_many(&client(&cluster.endpoints()).await, "k", 5, 10).await;
+    put_many(&cluster.client().await, "k", 5, 10).await;
     for kind in ["gateway", "grpc-proxy"] {
-        let (directory, [port]) = (tempfile::tempdir().expect("a directory"), free_ports());
-        let _balancer = balancer(kind, &cluster, port, directory.path()).await;
+        let (directory, [port]) = (temp_dir(), free_ports());
+        let _balancer = balancer(kind, &cluster, port, directory.path(), "").await;
         let agent = Agent::with_directory(&directory.path().join("store"))
             .with("--endpoints", &format!("http://127.0.0.1:{port}"));
         // The balancer's rotation decides which member the endpoint reaches.
         for _ in 0..3 {
             let before = requests(&cluster).await;
-            let manifest = agent.run(&["backup", "now", "--output", "json"]).await.ok().json();
+            let manifest = agent.back_up().await;
             assert_eq!(manifest["proof"]["verdict"], "confirmed", "{manifest}");
             let leader = &cluster.members[cluster.leader().await].name;
             let after = requests(&cluster).await;
@@ -83,12 +76,12 @@ async fn a_member_never_confirms_its_own_snapshot() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_that_advertise_only_the_balancer_confirm_each_others_snapshot() {
-    let (directory, [port]) = (tempfile::tempdir().expect("a directory"), free_ports());
+    let (directory, [port]) = (temp_dir(), free_ports());
     let url = format!("http://127.0.0.1:{port}");
     let cluster = Cluster::start_with("3.7.4", 3, &["--advertise-client-urls", &url]).await;
-    let _gateway = balancer("gateway", &cluster, port, directory.path()).await;
+    let _gateway = balancer("gateway", &cluster, port, directory.path(), "").await;
     let agent = Agent::with_directory(&directory.path().join("store")).with("--endpoints", &url);
-    let manifest = agent.run(&["backup", "now", "--output", "json"]).await.ok().json();
+    let manifest = agent.back_up().await;
     assert_eq!(manifest["proof"]["verdict"], "confirmed", "{manifest}");
     let leader = &cluster.members[cluster.leader().await].name;
     for (member, served) in cluster.members.iter().zip(requests(&cluster).await) {
@@ -101,21 +94,20 @@ async fn members_that_advertise_only_the_balancer_confirm_each_others_snapshot()
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_paused_member_behind_the_balancer_does_not_fail_a_backup() {
-    let (directory, [port]) = (tempfile::tempdir().expect("a directory"), free_ports());
+    let (directory, [port]) = (temp_dir(), free_ports());
     let url = format!("http://127.0.0.1:{port}");
     let cluster = Cluster::start_with("3.7.4", 3, &["--advertise-client-urls", &url]).await;
-    let _gateway = balancer("gateway", &cluster, port, directory.path()).await;
+    let _gateway = balancer("gateway", &cluster, port, directory.path(), "").await;
     let paused = &cluster.members[(cluster.leader().await + 1) % 3];
     paused.pause();
     let agent = Agent::with_directory(&directory.path().join("store"));
     for _ in 0..3 {
-        let run = agent.clone().with("--endpoints", &url);
-        let manifest = run.run(&["backup", "now", "--output", "json"]).await.ok().json();
+        let run = agent.with("--endpoints", &url);
+        let manifest = run.back_up().await;
         assert_eq!(manifest["proof"]["verdict"], "confirmed", "{manifest}");
     }
 
-    let failed =
-        agent.with("--endpoints", &paused.client_url).run(&["backup", "now"]).await.fails(5);
+    let failed = agent.with("--endpoints", &paused.client_url).backup(&["now"]).await.fails(5);
     assert!(failed.stderr.contains("no usable endpoint"), "{}", failed.stderr);
 }
 
@@ -125,11 +117,10 @@ async fn a_cluster_hidden_by_a_grpc_proxy_is_backed_up_and_recorded() {
     let [port] = free_ports();
     let url = format!("http://127.0.0.1:{port}");
     let cluster = Cluster::start_with("3.7.4", 3, &["--advertise-client-urls", &url]).await;
-    let direct = client(&cluster.endpoints()).await;
+    let direct = cluster.client().await;
     for advertised in [url.as_str(), ""] {
-        let directory = tempfile::tempdir().expect("a directory");
-        let _proxy =
-            advertising_balancer("grpc-proxy", &cluster, port, directory.path(), advertised).await;
+        let directory = temp_dir();
+        let _proxy = balancer("grpc-proxy", &cluster, port, directory.path(), advertised).await;
         // The proxy connects to the members one by one.
         let (proxy, mut seen) = (client(&url).await, std::collections::BTreeSet::new());
         let deadline = Instant::now() + Duration::from_secs(60);
@@ -141,13 +132,13 @@ async fn a_cluster_hidden_by_a_grpc_proxy_is_backed_up_and_recorded() {
             );
         }
         let store = Agent::with_directory(&directory.path().join("store"));
-        let agent = store.clone().with("--endpoints", &url);
+        let agent = store.with("--endpoints", &url);
         let _recorder = Running::recorder(&agent, "200ms");
         store.wait_for_backups(1).await;
         let last = put_many(&direct, "k", 5, 10).await;
         store.wait_recorded(last).await;
 
-        let taken = agent.run(&["backup", "now", "--output", "json"]).await.ok();
+        let taken = agent.backup(&["now", "--output", "json"]).await.ok();
         assert!(!taken.stderr.contains("could confirm"), "{}", taken.stderr);
         let manifest = taken.json();
         assert_eq!(manifest["proof"]["verdict"], "unconfirmed", "{manifest}");
@@ -163,26 +154,25 @@ async fn a_cluster_hidden_by_a_grpc_proxy_is_backed_up_and_recorded() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_restore_behind_a_grpc_proxy_does_not_mix_histories() {
-    let mut cluster = Cluster::start("3.7.4", 1).await;
-    let (directory, [port]) = (tempfile::tempdir().expect("a directory"), free_ports());
-    let _proxy = balancer("grpc-proxy", &cluster, port, directory.path()).await;
-    let (url, snapshot) = (format!("http://127.0.0.1:{port}"), directory.path().join("empty.db"));
-    let store = Agent::with_directory(&directory.path().join("store"));
-    save(&cluster, &snapshot);
+    let Stage { cluster, store, dir, .. } = &mut Stage::start("3.7.4", 1).await;
+    let [port] = free_ports();
+    let _proxy = balancer("grpc-proxy", cluster, port, dir.path(), "").await;
+    let (url, snapshot) = (format!("http://127.0.0.1:{port}"), dir.path().join("empty.db"));
+    cluster.save(&snapshot);
     let proxy = client(&url).await;
     until("the proxy", POLLING, async || proxy.maintenance().status().await).await;
-    let recorder = Running::recorder(&store.clone().with("--endpoints", &url), "1s");
+    let recorder = Running::recorder(&store.with("--endpoints", &url), "1s");
     store.wait_for_backups(1).await;
-    let direct = client(&cluster.endpoints()).await;
+    let direct = cluster.client().await;
     let revision = put_many(&direct, "old", 3, 1).await;
     store.wait_recorded(revision).await;
-    direct.kv().compact(CompactionRequest { revision, physical: true }).await.expect("compacted");
+    compact(&direct, revision).await;
     let undone = put(&direct, "old", "1").await;
     store.wait_recorded(undone).await;
 
     recorder.signal(Signal::STOP);
-    restore_from_snapshot(&mut cluster, &snapshot).await;
-    let direct = client(&cluster.endpoints()).await;
+    restore_from_snapshot(cluster, &snapshot).await;
+    let direct = cluster.client().await;
     // Leases lengthen the Raft log, so that only the changes themselves reveal the restore.
     for id in 1..=10 {
         direct.lease().grant(3600, id).await.expect("a lease");
@@ -193,7 +183,7 @@ async fn a_restore_behind_a_grpc_proxy_does_not_mix_histories() {
     store.wait_for_backups(2).await;
     let last = put(&direct, "new", "2").await;
     store.wait_recorded_of(".2", last).await;
-    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.list().await;
     assert_eq!(listed["timelines"][0]["windows"][0]["to"], undone, "{listed}");
-    assert_eq!(restored(&store, "3.7.4", &["--revision", &last.to_string()]).await, ["new=2"]);
+    assert_eq!(restored(store, "3.7.4", &["--revision", &last.to_string()]).await, ["new=2"]);
 }

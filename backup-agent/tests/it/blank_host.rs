@@ -3,10 +3,10 @@
 
 use std::fs;
 
-use serde_json::Value;
-
-use crate::setup::{Host, assert_shows, converse};
-use crate::support::{ACCESS_KEY, Agent, Cluster, S3Server, SECRET_KEY, text};
+use crate::setup::{Host, converse};
+use crate::support::{
+    ACCESS_KEY, Agent, Cluster, S3Server, SECRET_KEY, assert_shows, temp_dir, text,
+};
 
 const UNIT: &str = "etc/systemd/system/etcd.service";
 /// With a developer's own keys, the first request would go to AWS.
@@ -22,10 +22,10 @@ const NO_KEYS: [(&str, &str); 5] = [
 async fn the_wizard_asks_for_the_endpoint_and_the_keys_until_they_work() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let s3 = S3Server::start().await;
-    let agent = Agent::with_s3(&s3, "prod").with("--endpoints", &cluster.endpoints());
-    let backup = agent.run(&["backup", "now", "--output", "json"]).await.ok().json();
+    let agent = Agent::with_s3(&s3, "prod").at(&cluster);
+    let backup = agent.back_up().await;
     drop(cluster);
-    let host = tempfile::tempdir().expect("a temporary directory");
+    let host = temp_dir();
     let root = text(host.path());
     let recover = |prefix: &str| {
         let store = s3.store(prefix);
@@ -86,11 +86,6 @@ fn without_keys() -> Agent {
     NO_KEYS.iter().fold(Agent::default(), |agent, (name, value)| agent.with_variable(name, value))
 }
 
-/// Takes a backup with the host's saved settings, and returns its manifest.
-async fn back_up(host: &Host) -> Value {
-    host.agent().run(&["backup", "now", "--output", "json"]).await.ok().json()
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_records_its_members_settings_without_secrets() {
     let host = Host::new();
@@ -106,7 +101,7 @@ async fn a_backup_records_its_members_settings_without_secrets() {
         Agent::with_s3(&s3, "prod").with_variable("QUORATE_HOST_ROOT", text(&host.path("")));
     setup.backup(&["setup", "--yes"]).await.ok();
 
-    let manifest = back_up(&host).await;
+    let manifest = host.agent().back_up().await;
     let recorded = &manifest["installation"];
     assert_eq!(
         [&recorded["server"], &recorded["version"], &recorded["kind"]],
@@ -124,19 +119,19 @@ async fn a_backup_records_its_members_settings_without_secrets() {
 
     // The current settings win over the saved ones.
     fs::write(host.path(UNIT), unit.replace("ops 512", "ops 1024")).expect("written");
-    assert_eq!(back_up(&host).await["installation"]["settings"]["max-txn-ops"], "1024");
+    assert_eq!(host.agent().back_up().await["installation"]["settings"]["max-txn-ops"], "1024");
 
     // An agent that cannot see the member records the saved settings, and their date.
     fs::remove_file(host.path(UNIT)).expect("removed");
-    let recorded = back_up(&host).await["installation"].take();
+    let recorded = host.agent().back_up().await["installation"].take();
     assert_eq!(recorded["settings"]["max-txn-ops"], "512");
     assert!(recorded["saved_at"].is_string(), "{recorded}");
 
     // This host's member says nothing about another cluster, although the names are the same.
     fs::write(host.path(UNIT), &unit).expect("written");
     let other = Cluster::start("3.7.4", 1).await;
-    let agent = setup.with("--endpoints", &other.endpoints());
-    let manifest = agent.run(&["backup", "now", "--output", "json"]).await.ok().json();
+    let agent = setup.at(&other);
+    let manifest = agent.back_up().await;
     assert_eq!(manifest["members"][0]["name"], **name);
     assert!(manifest["installation"].is_null(), "{manifest}");
 }

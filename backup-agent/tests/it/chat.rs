@@ -4,7 +4,7 @@ use futures::future::join_all;
 
 use crate::support::ChatService::{Dingtalk, Feishu, Slack, Wecom};
 use crate::support::{
-    Agent, Chat, ChatFault, ChatService, Cluster, Observed, S3Server, YEARLY, text,
+    Agent, Chat, ChatFault, ChatService, Cluster, Observed, S3Server, YEARLY, temp_dir, text,
 };
 
 const FORMATS: [(ChatService, &str); 4] =
@@ -12,7 +12,7 @@ const FORMATS: [(ChatService, &str); 4] =
 
 /// Runs a backup that fails at once, with a long message that has mentions in it. Returns the log.
 async fn fail_a_backup(chat: &Chat, flags: &[&str]) -> String {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = temp_dir();
     let missing = directory.path().join(format!("<!channel><@all>{}", "/集群".repeat(400)));
     let agent = Agent::with_directory(directory.path())
         .with("--endpoints", "http://127.0.0.1:1")
@@ -63,7 +63,7 @@ async fn a_rejection_is_an_error_with_its_cause() {
 #[ignore = "long"]
 async fn the_service_reports_a_rejection_in_its_status() {
     let chat = Chat::start(Dingtalk, ChatFault::None).await;
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = temp_dir();
     let agent = Agent::with_directory(directory.path())
         .with("--endpoints", "http://127.0.0.1:1")
         .with("--spool-dir", text(directory.path()))
@@ -76,7 +76,7 @@ async fn the_service_reports_a_rejection_in_its_status() {
 #[tokio::test(flavor = "multi_thread")]
 async fn setup_saves_a_webhook_that_accepts_its_test_message() {
     let (mut cluster, s3) = (Cluster::start("3.7.4", 1).await, S3Server::start().await);
-    let root = tempfile::tempdir().expect("a directory");
+    let root = temp_dir();
     std::fs::create_dir(root.path().join("etc")).expect("created");
     let on_host = |agent: Agent| {
         let agent = agent.with_variable("AWS_EC2_METADATA_DISABLED", "true");
@@ -87,7 +87,7 @@ async fn setup_saves_a_webhook_that_accepts_its_test_message() {
     let chat = Chat::start(Feishu, ChatFault::None).await;
     let setup = on_host(Agent::with_s3(&s3, "p"))
         .with("--s3-region", "us-east-1")
-        .with("--endpoints", &cluster.endpoints())
+        .at(&cluster)
         .with("--notify-url-file", chat.url_file());
     let planned = setup.backup(&["setup", "--dry-run", "-v"]).await.ok().stdout;
     assert!(
@@ -96,8 +96,7 @@ async fn setup_saves_a_webhook_that_accepts_its_test_message() {
     );
     assert_eq!(chat.n_requests(), 0);
 
-    let rejected = setup.backup(&["setup", "--yes"]).await.fails(7).stderr;
-    assert!(rejected.contains("set --notify-format"), "{rejected}");
+    setup.backup(&["setup", "--yes"]).await.fails_with(7, "set --notify-format");
     assert_eq!(root.path().join("etc").read_dir().expect("a directory").count(), 0);
 
     let done =
@@ -115,6 +114,6 @@ async fn setup_saves_a_webhook_that_accepts_its_test_message() {
 
     std::fs::write(&settings, saved).expect("written");
     cluster.kill(0);
-    on_host(Agent::default()).run(&["backup", "now"]).await.fails(5);
+    on_host(Agent::default()).backup(&["now"]).await.fails(5);
     assert!(chat.messages()[1].starts_with("Quorate: Backup failed"), "{:?}", chat.messages());
 }

@@ -2,17 +2,27 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Command;
 
-use crate::support::{Agent, text};
+use quorate_client::proto::mvccpb::KeyValue;
+use tempfile::TempDir;
 
-fn unpack_store(release: &Path) -> tempfile::TempDir {
-    let archive = release.join("backup-store.tar.gz");
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut unpack = Command::new("tar");
-    unpack.arg("-xzf").arg(&archive).arg("-C").arg(dir.path());
-    assert!(unpack.status().expect("tar").success(), "{}", archive.display());
-    dir
+use crate::point_in_time::keys_in;
+use crate::support::{Agent, temp_dir, text, unpack};
+
+fn unpack_store(release: impl AsRef<Path>) -> (TempDir, Agent) {
+    let release = testbed::repository().join("testing/released").join(release);
+    let dir = unpack(&release.join("backup-store.tar.gz"));
+    let store = Agent::with_directory(&dir.path().join("store"));
+    (dir, store)
+}
+
+/// The keys that a restore to `revision` gives.
+async fn keys_at(store: &Agent, revision: i64) -> BTreeMap<Vec<u8>, KeyValue> {
+    let dir = temp_dir();
+    let data_dir = dir.path().join("data");
+    let restore = store.with("--data-dir", text(&data_dir));
+    restore.backup(&["restore", "--revision", &revision.to_string()]).await.ok();
+    keys_in(&data_dir)
 }
 
 /// Every backup of every release verifies, and the newest one restores.
@@ -21,16 +31,15 @@ async fn stores_of_every_release_restore() {
     let releases = testbed::repository().join("testing/released");
     let mut opened = 0;
     for release in std::fs::read_dir(&releases).expect("the releases") {
-        let dir = unpack_store(&release.expect("a release").path());
-        let store = Agent::with_directory(&dir.path().join("store"));
-        let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
+        let (dir, store) = unpack_store(release.expect("a release").path());
+        let listed = store.list().await;
         let backups = listed["backups"].as_array().or(listed.as_array()).expect("a list");
         assert!(!backups.is_empty(), "{listed}");
         for backup in backups {
             store.backup(&["verify", backup["id"].as_str().expect("an id")]).await.ok();
         }
         let data_dir = dir.path().join("new");
-        let restore = store.with("--data-dir", data_dir.to_str().expect("text"));
+        let restore = store.with("--data-dir", text(&data_dir));
         let restore =
             restore.with("--name", "m1").with("--initial-cluster", "m1=http://127.0.0.1:2380");
         restore.backup(&["restore", "latest"]).await.ok();
@@ -43,15 +52,14 @@ async fn stores_of_every_release_restore() {
 /// The store of f015747 has a snapshot at revision 11 and deltas up to 31. Revision N put the key `/app/N-1`.
 #[tokio::test(flavor = "multi_thread")]
 async fn released_deltas_restore_to_a_revision() {
-    let dir = unpack_store(&testbed::repository().join("testing/released/f015747"));
-    let store = Agent::with_directory(&dir.path().join("store"));
+    let (dir, store) = unpack_store("f015747");
     for revision in [20, 31] {
         let data_dir = dir.path().join(revision.to_string());
-        let restore = store.clone().with("--data-dir", data_dir.to_str().expect("text"));
+        let restore = store.with("--data-dir", text(&data_dir));
         let restore = restore.with("--revision", &revision.to_string());
-        let restored = restore.backup(&["restore", "--output", "json"]).await.ok().json();
+        let restored = restore.report(&["restore"]).await;
         assert_eq!(restored["state_revision"], revision);
-        let keys = crate::point_in_time::keys_in(&data_dir);
+        let keys = keys_in(&data_dir);
         assert_eq!(keys.len() as i64, revision - 1);
         assert_eq!(keys[format!("/app/{}", revision - 1).as_bytes()].mod_revision, revision);
     }
@@ -60,13 +68,9 @@ async fn released_deltas_restore_to_a_revision() {
 /// The store of 51b29e9 has 30 keys at revision 31. Revisions 32 to 56 overwrote `/app/1` to `/app/25`, and 57 deleted `/app/3`.
 #[tokio::test(flavor = "multi_thread")]
 async fn released_deltas_with_a_checkpoint_restore_to_a_revision() {
-    let dir = unpack_store(&testbed::repository().join("testing/released/51b29e9"));
-    let store = Agent::with_directory(&dir.path().join("store"));
+    let (_dir, store) = unpack_store("51b29e9");
     for (revision, n_keys, last_put) in [(39, 30, 39), (57, 29, 56)] {
-        let data_dir = dir.path().join(revision.to_string());
-        let restore = store.clone().with("--data-dir", data_dir.to_str().expect("text"));
-        restore.backup(&["restore", "--revision", &revision.to_string()]).await.ok();
-        let keys = crate::point_in_time::keys_in(&data_dir);
+        let keys = keys_at(&store, revision).await;
         assert_eq!(keys.len(), n_keys);
         assert_eq!(keys.values().map(|key| key.mod_revision).max(), Some(last_put));
         assert_eq!(keys[format!("/app/{}", last_put - 31).as_bytes()].mod_revision, last_put);
@@ -84,15 +88,13 @@ async fn released_store_keeps_its_pin_and_every_value() {
 /// The store has a pinned backup at revision 31, in which `/app/N` is `before N` for N up to 30. Revisions 32 to 56
 /// set `/app/1` to `/app/25` to `after N`, and 57 deleted `/app/3`.
 async fn assert_pin_and_values(release: &str, pinned: &str) {
-    let dir = unpack_store(&testbed::repository().join("testing/released").join(release));
-    let store = Agent::with_directory(&dir.path().join("store"));
-    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
+    let (_dir, store) = unpack_store(release);
+    let listed = store.list().await;
     assert_eq!(listed["pinned"], serde_json::json!([pinned]));
     // Revision 39 is in the middle of a delta.
     for revision in [31_i64, 39, 57] {
-        let data_dir = dir.path().join(revision.to_string());
-        let restore = store.clone().with("--data-dir", text(&data_dir));
-        restore.backup(&["restore", "--revision", &revision.to_string()]).await.ok();
+        let keys = keys_at(&store, revision).await;
+
         let mut expected = BTreeMap::new();
         for n in (1..=30_i64).filter(|n| (*n, revision) != (3, 57)) {
             let is_overwritten = n <= 25 && 31 + n <= revision;
@@ -101,7 +103,6 @@ async fn assert_pin_and_values(release: &str, pinned: &str) {
             expected.insert(format!("/app/{n}"), (format!("{word} {n}"), modified));
         }
         let string = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let keys = crate::point_in_time::keys_in(&data_dir);
         let found = keys.values().map(|kv| (string(&kv.key), (string(&kv.value), kv.mod_revision)));
         assert_eq!(found.collect::<BTreeMap<_, _>>(), expected, "{release}, revision {revision}");
     }
@@ -112,11 +113,10 @@ async fn assert_pin_and_values(release: &str, pinned: &str) {
 async fn a_store_with_many_unproved_timelines_opens_whole() {
     // The results must not depend on the age of the store.
     const FOREVER: &str = "36500d";
-    let dir = unpack_store(&testbed::repository().join("testing/released/51b29e9/later-build"));
-    let store = Agent::with_directory(&dir.path().join("store"));
+    let (_dir, store) = unpack_store("51b29e9/later-build");
     let backups = async || {
         store.backup(&["check", "--max-age", FOREVER, "--max-recording-age", FOREVER]).await.ok();
-        let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
+        let listed = store.list().await;
         listed["backups"].as_array().expect("backups").clone()
     };
     let all = backups().await;
@@ -130,10 +130,7 @@ async fn a_store_with_many_unproved_timelines_opens_whole() {
         assert!(history.contains(&format!("/app/{round:02}")), "{history}");
     }
     for (revision, n_keys) in [(3, 2), (15, 8), (25, 13), (26, 13)] {
-        let data_dir = dir.path().join(revision.to_string());
-        let restore = store.clone().with("--data-dir", text(&data_dir));
-        restore.backup(&["restore", "--revision", &revision.to_string()]).await.ok();
-        let keys = crate::point_in_time::keys_in(&data_dir);
+        let keys = keys_at(&store, revision).await;
         assert_eq!(keys.len(), n_keys);
         assert_eq!(keys.values().map(|key| key.mod_revision).max(), Some(revision));
     }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use quorate_client::proto::etcdserverpb::CompactionRequest;
 use quorate_client::{Config, http_get};
 use serde_json::Value;
 
-use crate::support::{Agent, Cluster, client, get_all, put_many, server_binary, text};
+use crate::support::{
+    Agent, Cluster, client, compact, get_all, put_many, server_binary, temp_dir, text,
+};
 
 const VERSION: &str = "3.7.4";
 
@@ -58,14 +59,14 @@ struct Lab {
 impl Lab {
     async fn start(n: usize) -> Self {
         let cluster = Cluster::start_with(VERSION, n, &["--election-timeout=3000"]).await;
-        put_many(&client(&cluster.endpoints()).await, "k", 20, 100).await;
+        put_many(&cluster.client().await, "k", 20, 100).await;
         // Followers at the same revision are used in the order of the endpoints.
         for member in &cluster.members {
             get_all(&client(&member.client_url).await).await;
         }
         let leader = cluster.leader().await;
         let order = (0..n).map(|offset| (leader + offset) % n).collect();
-        Self { cluster, order, store: tempfile::tempdir().expect("a directory") }
+        Self { cluster, order, store: temp_dir() }
     }
 
     /// Runs the agent, and checks how often each member hashes.
@@ -101,11 +102,7 @@ async fn the_leader_hashes_only_if_the_followers_are_too_few() {
     lab.back_up(&[0, 0, 1]).await;
     // The drill must simulate this compaction on its file.
     let follower = client(&lab.cluster.members[lab.order[1]].client_url).await;
-    follower
-        .kv()
-        .compact(CompactionRequest { revision: 9, physical: true })
-        .await
-        .expect("compacted");
+    compact(&follower, 9).await;
     lab.drill(&[0, 1, 0]).await;
     lab.cluster.kill(lab.order[2]);
     lab.back_up(&[1, 0, 0]).await;

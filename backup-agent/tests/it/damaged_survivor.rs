@@ -8,23 +8,21 @@ use std::time::{Duration, Instant};
 
 use prost::Message;
 use quorate_backup::snapshot::inspect;
-use quorate_client::Client;
-use quorate_client::proto::{etcdserverpb as pb, mvccpb};
+use quorate_client::proto::mvccpb;
 use quorate_etcd_files::datadir::{self, DataDir, InitialCluster, RestoreOptions, TailPolicy};
 use quorate_etcd_files::rows::{RevisionKey, bucket};
 use quorate_etcd_files::snapfile::SnapshotFile;
 use quorate_storage::{Exported, StoppedError, StoppedMember};
 use serde_json::Value;
 
-use crate::support::{Agent, Cluster, QUORATE, client, get_all, text};
+use crate::support::{
+    Agent, Cluster, Keys, QUORATE, client, compact, delete, get_all, put_leased, temp_dir, text,
+};
 
 const PAGE: usize = 4096;
 pub const ETCD_3_4: &str = "3.4.23";
 pub const ETCD_3_5: &str = "3.5.1";
 const ETCD_3_7: &str = "3.7.4";
-
-/// Each key's value and modification revision.
-type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64)>;
 
 #[derive(Clone, Copy, Debug)]
 enum Damage {
@@ -115,14 +113,14 @@ impl Survivor {
     /// A restored member's log lacks its first keys, as that of any long-lived cluster does.
     async fn running(version: &'static str, is_restored: bool) -> Survivor {
         let cluster = Cluster::start_with(version, 1, &["--snapshot-count=100"]).await;
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let dir = temp_dir();
         let (keys, changed) = Default::default();
         let mut survivor =
             Survivor { version, cluster, dir, keys, revision: 0, changed, backup_revision: 0 };
         survivor.write(0..50).await;
         if is_restored {
             // etcd 3.5.1 can acknowledge a write before it logs it. A linearizable read waits for that.
-            get_all(&client(&survivor.cluster.endpoints()).await).await;
+            get_all(&survivor.cluster.client().await).await;
             survivor.cluster.kill(0);
             let (file, restored) = (survivor.path("first.db"), survivor.path("restored"));
             export(survivor.data_dir(), None, &file).expect("an export");
@@ -132,7 +130,7 @@ impl Survivor {
         survivor.write(50..70).await;
         let (endpoints, backup) = (survivor.cluster.endpoints(), survivor.path("backup.db"));
         let store = Agent::with_directory(&survivor.path("store"));
-        store.with("--endpoints", &endpoints).run(&["backup", "now"]).await.ok();
+        store.with("--endpoints", &endpoints).backup(&["now"]).await.ok();
         // The export is rejected while the member commits the last writes to its database.
         let deadline = Instant::now() + Duration::from_secs(30);
         while let Err(error) = export(survivor.data_dir(), None, &backup) {
@@ -141,8 +139,7 @@ impl Survivor {
         survivor.backup_revision = survivor.revision;
         survivor.write(70..90).await;
         let client = client(&endpoints).await;
-        let compaction = pb::CompactionRequest { revision: survivor.revision, physical: true };
-        client.kv().compact(compaction).await.expect("compacted");
+        compact(&client, survivor.revision).await;
         survivor.write(90..130).await;
         // Let the member commit its database, so that only the last writes are pending.
         tokio::time::sleep(Duration::from_millis(1500)).await;
@@ -153,8 +150,8 @@ impl Survivor {
 
     /// Each round creates a key. Some also overwrite or delete an old one, or use a lease.
     async fn write(&mut self, rounds: std::ops::Range<usize>) {
-        let client: Client = client(&self.cluster.endpoints()).await;
-        let key = |number: usize| format!("key/{number:03}").into_bytes();
+        let client = self.cluster.client().await;
+        let key = |number: usize| format!("key/{number:03}");
         for round in rounds {
             let lease = if round % 10 == 0 { round as i64 } else { 0 };
             if lease != 0 {
@@ -163,19 +160,13 @@ impl Survivor {
             for number in [round, round / 2].into_iter().take(if round % 3 == 0 { 2 } else { 1 }) {
                 // Some values span several pages.
                 let length = if round % 40 == 7 { 9000 } else { 300 };
-                let value = format!("{round}-{}", "v".repeat(length)).into();
-                let put =
-                    pb::PutRequest { key: key(number).into(), value, lease, ..Default::default() };
-                let header = client.kv().put(put).await.expect("a put").header;
-                self.revision = header.expect("a header").revision;
-                self.changed.insert(key(number), self.revision);
+                let value = format!("{round}-{}", "v".repeat(length));
+                self.revision = put_leased(&client, &key(number), &value, lease).await;
+                self.changed.insert(key(number).into(), self.revision);
             }
             if round % 4 == 1 {
-                let delete =
-                    pb::DeleteRangeRequest { key: key(round / 3).into(), ..Default::default() };
-                let header = client.kv().delete(delete).await.expect("a delete").header;
-                self.revision = header.expect("a header").revision;
-                self.changed.insert(key(round / 3), self.revision);
+                self.revision = delete(&client, &key(round / 3)).await;
+                self.changed.insert(key(round / 3).into(), self.revision);
             }
         }
     }
@@ -214,8 +205,7 @@ impl Survivor {
         link_tree(&self.path("store"), &self.path("case/store"));
         let agent = Agent::with_directory(&self.path("case/store"))
             .with("--from-data-dir", text(&self.path("case/copy")))
-            .with("--data-dir", text(&self.path("case/new")))
-            .with("--work-dir", text(&self.path("case/work")))
+            .recovering_into(&self.path("case"))
             // An unknown name has no client URL, so the recovery ends without a start.
             .with("--initial-cluster", "new=http://127.0.0.1:2380");
         let done = agent.run(&["recover", "--yes", "--output", "json"]).await.ok().json();
@@ -399,14 +389,10 @@ async fn an_export_fills_gaps_from_the_log_and_the_backup() {
             survivor.check(&filled, &case);
             n_filled_by_backup += 1;
             if n_filled_by_backup == 1 {
-                restore(
-                    &survivor.path("case/export.db"),
-                    &survivor.path("case/new"),
-                    "http://127.0.0.1:2380",
-                );
-                let member =
-                    Cluster::boot(survivor.version, &survivor.path("case/new"), "m1").await;
-                let served = get_all(&client(&member.endpoints()).await).await;
+                let data_dir = survivor.path("case/new");
+                restore(&survivor.path("case/export.db"), &data_dir, "http://127.0.0.1:2380");
+                let member = Cluster::boot(survivor.version, &data_dir, "m1").await;
+                let served = get_all(&member.client().await).await;
                 assert!(served == (survivor.keys.clone(), survivor.revision), "{case}");
             }
         }
@@ -440,8 +426,7 @@ async fn a_plan_with_losses_and_no_store_suggests_one() {
     let survivor = Survivor::new(ETCD_3_7, false).await;
     let agent = Agent::default()
         .with("--from-data-dir", text(&survivor.path("case/copy")))
-        .with("--data-dir", text(&survivor.path("case/new")))
-        .with("--work-dir", text(&survivor.path("case/work")));
+        .recovering_into(&survivor.path("case"));
     let suggests_store =
         async || agent.run(&["recover", "--dry-run"]).await.ok().stdout.contains("add --store:");
     let files = survivor.copy();

@@ -1,12 +1,13 @@
 //! `run --defrag-schedule` against real clusters.
 
 use quorate_client::proto::etcdserverpb as pb;
-use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 use testbed::wait::{Polling, require, until};
 
-use crate::support::{Agent, Cluster, Inbox, Observed, QUORATE, YEARLY, client, put_many};
+use crate::support::{
+    Agent, Cluster, Inbox, Observed, QUORATE, YEARLY, client, compact, put_many, temp_dir, text,
+};
 
 const MIB: i64 = 1 << 20;
 const OFTEN: &str = "--defrag-schedule=@every 2s";
@@ -24,9 +25,9 @@ struct Fixture {
 impl Fixture {
     async fn start(version: &str, n_members: usize) -> Self {
         let (cluster, inbox) = (Cluster::start(version, n_members).await, Inbox::start().await);
-        let directory = tempfile::tempdir().expect("a temporary directory");
+        let directory = temp_dir();
         let store = Agent::with_directory(directory.path());
-        let agent = inbox.attach(store.clone().with("--endpoints", &cluster.endpoints()));
+        let agent = inbox.attach(&store.at(&cluster));
         Self { cluster, store, agent, inbox, directory }
     }
 
@@ -47,22 +48,21 @@ impl Fixture {
 
     /// Leaves about 4 MiB free in every database. Returns a revision in the history that remains.
     async fn fragment(&self) -> i64 {
-        let cluster = client(&self.cluster.endpoints()).await;
+        let cluster = self.cluster.client().await;
         for _ in 0..16 {
             put_many(&cluster, "large", 1, 256 << 10).await;
         }
         // Values that are compacted before a flush never reach the file.
         self.write_until(|size, _| size >= 4 * MIB).await;
         let revision = put_many(&cluster, "large", 1, 1).await;
-        let request = pb::CompactionRequest { revision, physical: true };
-        cluster.kv().compact(request).await.expect("compacted");
+        compact(&cluster, revision).await;
         self.write_until(|size, in_use| size - in_use > 3 * MIB).await;
         revision
     }
 
     /// Waits for every member's sizes. etcd counts pages as free only after later commits.
     async fn write_until(&self, is_reached: fn(i64, i64) -> bool) {
-        let cluster = client(&self.cluster.endpoints()).await;
+        let cluster = self.cluster.client().await;
         until("the sizes", Polling::secs(60).every_ms(200), async || {
             put_many(&cluster, "small", 1, 1).await;
             let sizes = self.sizes().await;
@@ -100,7 +100,7 @@ async fn until_run(agent: &Observed, outcome: &str, text: &str) -> Value {
 async fn reclaims_space_quietly(version: &str) {
     let fixture = Fixture::start(version, 3).await;
     let oldest = fixture.fragment().await;
-    let agent = fixture.agent.clone().with_variable("QUORATE_BACKUP_DEFRAG_MIN_MIB", "2\r");
+    let agent = fixture.agent.with_variable("QUORATE_BACKUP_DEFRAG_MIN_MIB", "2\r");
     let arguments = [&YEARLY[..], &[OFTEN, "--delta-every=200ms"]].concat();
     let active = Observed::start(&agent, &arguments);
     active.until(|status| status["role"] == "active").await;
@@ -115,7 +115,7 @@ async fn reclaims_space_quietly(version: &str) {
     active.until_healthy("active").await;
     active.assert_metrics(&["defrag_failing 0", "defrag_last_run_timestamp_seconds 1"]).await;
     fixture.status_shows(&["OK file:", "Defragmentation not needed"]).await;
-    let cluster = client(&fixture.cluster.endpoints()).await;
+    let cluster = fixture.cluster.client().await;
     fixture.store.wait_recorded(put_many(&cluster, "after", 1, 1).await).await;
     let history = pb::RangeRequest { key: "large".into(), revision: oldest, ..Default::default() };
     cluster.kv().range(history).await.expect("the agent has not compacted");
@@ -140,8 +140,7 @@ async fn it_is_off_by_default_and_leaves_small_gains_alone() {
     let mut agent = fixture.run(&[]);
     assert_eq!(agent.until_healthy("active").await["defrag"], Value::Null);
     assert!(!agent.get("/metrics").await.contains("defrag"));
-    agent.signal(Signal::TERM);
-    agent.until(|status| status["state"] == "stopped").await;
+    agent.stop().await;
     agent = fixture.run(&[OFTEN]);
     until_run(&agent, "not_needed", "40% and 50 MiB").await;
     assert!(fixture.sizes().await[0].0 > 3 * MIB);
@@ -195,14 +194,13 @@ async fn a_single_etcd_member_needs_consent() {
     agent.until_healthy("active").await;
     agent.assert_metrics(&["defrag_failing 1"]).await;
     fixture.status_shows(&["WARNING file:", "set --defrag-allow-downtime"]).await;
-    agent.signal(Signal::TERM);
-    agent.until(|status| status["state"] == "stopped").await;
+    agent.stop().await;
 
     let config = tempfile::NamedTempFile::new().expect("a file");
     let settings =
         "[defrag]\nschedule = '@every 2s'\nmin-percent = '0%'\nmin-mib = 0\nallow-downtime = true";
     std::fs::write(config.path(), settings).expect("written");
-    let agent = fixture.run(&["--config", crate::support::text(config.path())]);
+    let agent = fixture.run(&["--config", text(config.path())]);
     until_run(&agent, "done", "on 1 member").await;
     assert_eq!(fixture.inbox.events(), ["defrag_failed"]);
 }
@@ -220,7 +218,7 @@ async fn an_unsafe_release_is_not_defragmented() {
 async fn a_user_without_the_root_role_is_reported() {
     for version in ["3.4.23", "3.7.4"] {
         let mut fixture = Fixture::start(version, 1).await;
-        let auth = client(&fixture.cluster.endpoints()).await.auth();
+        let auth = fixture.cluster.client().await.auth();
         auth.user_add("app", Some("secret")).await.expect("a user");
         fixture.cluster.enable_auth("other").await;
         let agent = fixture.agent.with("--user", "app");
@@ -253,8 +251,7 @@ async fn sigterm_ends_a_run_without_an_alarm() {
     // On a busy host, the run can be over before the signal arrives.
     for _ in 0..10 {
         let agent = stuck_in_a_run(&fixture).await;
-        agent.signal(Signal::TERM);
-        let status = agent.until(|status| status["state"] == "stopped").await;
+        let status = agent.stop().await;
         fixture.cluster.members[2].resume();
         if status["defrag"]["last_run"]["message"] == "the agent was stopped" {
             return assert_eq!(fixture.inbox.events(), [""; 0]);
@@ -278,8 +275,7 @@ async fn losing_the_lease_ends_a_run_without_an_alarm() {
         status["role"] == "standby"
     };
     agent.until(has_stepped_down).await;
-    agent.signal(Signal::TERM);
-    agent.until(|status| status["state"] == "stopped").await;
+    agent.stop().await;
     assert_eq!(fixture.inbox.events(), [""; 0]);
 }
 

@@ -14,9 +14,8 @@ use rand::{Rng, SeedableRng};
 use testbed::wait::{Polling, until};
 use testbed::{Pair, Pki, Plan};
 
-use crate::support::{Agent, Hook, QUORATE, get_all, server_binary, text};
+use crate::support::{Agent, Hook, PASSWORD, QUORATE, get_all, server_binary, temp_dir, text};
 
-const PASSWORD: &str = "a word for tests";
 const N_WRITERS: usize = 4;
 /// Purges the WAL after a few entries, so that no member has the start of the log.
 const PURGE: [&str; 2] = ["--snapshot-count=100", "--max-wals=1"];
@@ -169,7 +168,7 @@ async fn round(version: &str, seed: u64) {
         // Its bug needs a password, and matters most while several members have just joined.
         (disaster.has_auth, disaster.n_members) = (true, 5);
     }
-    let work = tempfile::tempdir().expect("a temporary directory");
+    let work = temp_dir();
     let access = Access::new(&disaster, work.path());
     let mut extra: Vec<String> = Vec::new();
     if disaster.is_purged {
@@ -214,8 +213,7 @@ async fn round(version: &str, seed: u64) {
     let survivors: Vec<_> = left.iter().cycle().skip(first).take(disaster.n_survivors).collect();
     let hook = Hook::with_flags(version, &access.server_flags());
     let mut agent = Agent::with_directory(&work.path().join("store"))
-        .with("--data-dir", text(&work.path().join("new")))
-        .with("--work-dir", text(&work.path().join("work")))
+        .recovering_into(work.path())
         .with("--server-binary", text(&program))
         .with("--start-hook", &idempotent(&hook))
         .with("--wait", "90");

@@ -2,14 +2,12 @@
 
 use std::path::Path;
 
-use quorate_client::proto::etcdserverpb::CompactionRequest;
-use rustix::process::Signal;
 use serde_json::Value;
 use testbed::wait::{Polling, until};
 
 use crate::support::{
-    Agent, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, QUORATE, Running, S3Server, YEARLY,
-    client, put_many, server_binary, text,
+    Agent, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, QUORATE, Running, S3Server, Stage,
+    YEARLY, compact, delete_prefix, flip_a_bit, put_many, temp_dir, text,
 };
 
 /// Probes the store every second. A loaded host may also make such an agent report an overdue backup.
@@ -23,7 +21,7 @@ async fn status(store: &Agent) -> Value {
 
 /// Starts an agent on a store that has a backup, so that a healthy status proves that the agent has seen it.
 async fn start(agent: &Agent, flags: &[&str]) -> Observed {
-    agent.run(&["backup", "now"]).await.ok();
+    agent.backup(&["now"]).await.ok();
     let running = Observed::start(agent, flags);
     running.until_healthy("active").await;
     running.until(|status| status["next_run_at"].is_string()).await;
@@ -32,7 +30,7 @@ async fn start(agent: &Agent, flags: &[&str]) -> Observed {
 
 /// Moves each timeline away in one step, because the agent keeps writing its lease.
 fn empty(store: &Path) {
-    let trash = tempfile::tempdir().expect("a directory");
+    let trash = temp_dir();
     let entries: Vec<_> = std::fs::read_dir(store).expect("a store").flatten().collect();
     for entry in entries {
         std::fs::rename(entry.path(), trash.path().join(entry.file_name())).expect("moved");
@@ -42,13 +40,13 @@ fn empty(store: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 async fn status_follows_the_store_and_the_agent() {
     let cluster = Cluster::start(QUORATE, 1).await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = temp_dir();
     let store = Agent::with_directory(dir.path());
     assert!(store.backup(&["status"]).await.fails(4).stdout.starts_with("FAILING  file://"));
     assert_eq!(status(&store).await["problems"][0], "the store has no backups");
-    assert!(store.backup(&["check"]).await.fails(4).stderr.contains("backup now"));
+    store.backup(&["check"]).await.fails_with(4, "backup now");
 
-    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let agent = store.at(&cluster);
     let running = start(&agent, &[YEARLY[0], YEARLY[1], "--lease-duration", "3s"]).await;
     until("the schedule", POLLING, async || {
         status(&store).await["agent"]["next_backup_at"].is_string()
@@ -58,7 +56,7 @@ async fn status_follows_the_store_and_the_agent() {
     assert!(shown.starts_with("OK  ") && shown.contains("Next backup     in "), "{shown}");
     assert_eq!(shown.lines().count(), 5, "{shown}");
 
-    let strict = store.clone().with("--max-drill-age", "1h").with("--output", "json");
+    let strict = store.with("--max-drill-age", "1h").with("--output", "json");
     let (shown, checked) = (strict.backup(&["status"]).await, strict.backup(&["check"]).await);
     let problem = checked.fails(9).json()["problem"].clone();
     assert!(problem.is_string() && shown.fails(9).json()["problems"][0] == problem);
@@ -66,8 +64,7 @@ async fn status_follows_the_store_and_the_agent() {
     // A renewal that is in flight can defeat the release, so stop an agent that rarely renews.
     drop(running);
     let running = start(&agent, &[YEARLY[0], YEARLY[1], "--lease-duration", "10m"]).await;
-    running.signal(Signal::TERM);
-    running.until(|status| status["state"] == "stopped").await;
+    running.stop().await;
     let shown = store.backup(&["status"]).await.ok().stdout;
     assert!(shown.starts_with("WARNING  ") && shown.contains("stopped"), "{shown}");
 }
@@ -77,7 +74,7 @@ async fn an_emptied_bucket_is_unhealthy_until_it_has_a_new_backup() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     let (s3, inbox) = (S3Server::start().await, Inbox::start().await);
     let store = Agent::with_s3(&s3, "p");
-    let agent = inbox.attach(store.clone()).with("--endpoints", &cluster.endpoints());
+    let agent = inbox.attach(&store).at(&cluster);
     let running = start(&agent, &EAGER).await;
     empty(&s3.object_path("p"));
     running.until(|status| status["n_stored"] == 1 && status["healthy"] == true).await;
@@ -98,18 +95,12 @@ async fn an_emptied_bucket_is_unhealthy_until_it_has_a_new_backup() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_newest_backup_is_replaced_although_the_agent_never_saw_it_intact() {
-    let cluster = Cluster::start(QUORATE, 1).await;
-    let dir = tempfile::tempdir().expect("a directory");
-    let store = Agent::with_directory(dir.path());
-    let agent = store.clone().with("--endpoints", &cluster.endpoints());
-    let running = start(&agent, &EAGER).await;
-    let backup = agent.run(&["backup", "now", "--output=json"]).await.ok().json();
+    let Stage { store, agent, store_dir, .. } = &Stage::start(QUORATE, 1).await;
+    let running = start(agent, &EAGER).await;
+    let backup = agent.back_up().await;
     let id = backup["id"].as_str().expect("an ID");
-    let path = dir.path().join(backup["snapshot"]["object"].as_str().expect("an object"));
-    let mut bytes = std::fs::read(&path).expect("readable");
-    let middle = bytes.len() / 2;
-    bytes[middle] ^= 1;
-    std::fs::write(path, bytes).expect("written");
+    let path = store_dir.join(backup["snapshot"]["object"].as_str().expect("an object"));
+    flip_a_bit(&path);
     store.backup(&["verify", id]).await.fails(3);
 
     let listed = store.backup(&["list"]).await.ok().stdout;
@@ -121,30 +112,24 @@ async fn a_damaged_newest_backup_is_replaced_although_the_agent_never_saw_it_int
 #[tokio::test(flavor = "multi_thread")]
 async fn a_loss_is_reported_if_a_backup_precedes_the_probe_but_pruning_is_not() {
     let cluster = Cluster::start(QUORATE, 1).await;
-    let (dir, inbox) = (tempfile::tempdir().expect("a directory"), Inbox::start().await);
-    let agent = Agent::with_directory(dir.path()).with("--endpoints", &cluster.endpoints());
-    let agent = inbox.attach(agent);
+    let (dir, inbox) = (temp_dir(), Inbox::start().await);
+    let agent = Agent::with_directory(dir.path()).at(&cluster);
+    let agent = inbox.attach(&agent);
     let flags = ["--schedule", "@every 2s", "--keep-last", "1", "--overdue-after", "1h"];
     let running = Observed::start(&agent, &flags);
     running.until(|status| status["n_stored"].as_u64() >= Some(3)).await;
     assert_eq!(inbox.events(), [""; 0]);
     drop(running);
 
-    let (dir, member) =
-        (tempfile::tempdir().expect("a directory"), client(&cluster.endpoints()).await);
+    let (dir, member) = (temp_dir(), cluster.client().await);
     put_many(&member, "k", 30, 1).await;
-    let agent = Agent::with_directory(dir.path()).with("--endpoints", &cluster.endpoints());
+    let agent = Agent::with_directory(dir.path()).at(&cluster);
     let flags = [YEARLY[0], YEARLY[1], "--delta-every", "1s", "--overdue-after", "1h"];
-    let running = start(&inbox.attach(agent), &flags).await;
+    let running = start(&inbox.attach(&agent), &flags).await;
     running.until(|status| status["recorded_at"].is_string()).await;
     empty(dir.path());
     // A mass deletion makes the recorder request a backup at once.
-    let request = quorate_client::proto::etcdserverpb::DeleteRangeRequest {
-        key: "k".into(),
-        range_end: "l".into(),
-        prev_kv: false,
-    };
-    member.kv().delete(request).await.expect("deleted");
+    delete_prefix(&member, "k").await;
     let event = inbox.wait_for("backup_failed").await;
     assert!(event["message"].to_string().contains("have disappeared"), "{event}");
 }
@@ -152,11 +137,11 @@ async fn a_loss_is_reported_if_a_backup_precedes_the_probe_but_pruning_is_not() 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_empty_store_of_two_is_reported_at_the_start_and_refilled_later() {
     let cluster = Cluster::start(QUORATE, 1).await;
-    let [first, second] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let [first, second] = [(); 2].map(|()| temp_dir());
     let stores = format!("file://{},file://{}", text(first.path()), text(second.path()));
     let both = Agent::default().with("--store", &stores);
-    let agent = both.clone().with("--endpoints", &cluster.endpoints());
-    agent.run(&["backup", "now"]).await.ok();
+    let agent = both.at(&cluster);
+    agent.backup(&["now"]).await.ok();
     empty(second.path());
     let running = Observed::start(&agent, &YEARLY);
     let started = running.until(|status| status["next_run_at"].is_string()).await;
@@ -178,11 +163,10 @@ async fn only_a_long_store_outage_is_notified() {
     let cluster = Cluster::start(QUORATE, 1).await;
     let (s3, inbox) = (S3Server::start().await, Inbox::start().await);
     let proxy = FaultyS3Proxy::start(&s3.url).await;
-    let agent =
-        |prefix| Agent::with_s3_at(&proxy.url, prefix).with("--endpoints", &cluster.endpoints());
+    let agent = |prefix| Agent::with_s3_at(&proxy.url, prefix).at(&cluster);
     let eager = start(&agent("eager"), &EAGER).await;
     let flags = [YEARLY[0], YEARLY[1], "--lease-duration", "6s", "--overdue-after", "1h"];
-    let patient = inbox.attach(agent("patient"));
+    let patient = inbox.attach(&agent("patient"));
     let pair = [start(&patient, &flags).await, Observed::start(&patient, &flags)];
     let are_ready = || pair.iter().all(|agent| agent.status()["ready"] == true);
     until("a ready standby", POLLING, async || are_ready()).await;
@@ -209,8 +193,8 @@ async fn a_failed_delta_and_a_first_failed_backup_alert_nobody() {
     let (s3, inbox) = (S3Server::start().await, Inbox::start().await);
     let proxy = FaultyS3Proxy::start(&s3.url).await;
     let agent = |prefix| {
-        let agent = Agent::with_s3_at(&proxy.url, prefix).with("--endpoints", &cluster.endpoints());
-        inbox.attach(agent)
+        let agent = Agent::with_s3_at(&proxy.url, prefix).at(&cluster);
+        inbox.attach(&agent)
     };
     let flags = [YEARLY[0], YEARLY[1], "--delta-every", "1s", "--overdue-after", "1h"];
     let recorder = start(&agent("deltas"), &flags).await;
@@ -220,7 +204,7 @@ async fn a_failed_delta_and_a_first_failed_backup_alert_nobody() {
 
     // A server error that, unlike 503, the S3 client does not retry for half a minute.
     proxy.set(ProxyFault::Refuse("PUT", 521, "ServerDown"));
-    let last = put_many(&client(&cluster.endpoints()).await, "k", 1, 1).await;
+    let last = put_many(&cluster.client().await, "k", 1, 1).await;
     assert_eq!(frequent.until(|status| status["n_failed"] == 1).await["healthy"], true);
     drop(frequent);
     assert_eq!(
@@ -234,33 +218,29 @@ async fn a_failed_delta_and_a_first_failed_backup_alert_nobody() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_verdict_looks_past_an_unknown_boundary() {
-    let cluster = Cluster::start(QUORATE, 1).await;
-    let (dir, member) =
-        (tempfile::tempdir().expect("a directory"), client(&cluster.endpoints()).await);
-    let store = Agent::with_directory(dir.path());
-    let agent = store.clone().with("--endpoints", &cluster.endpoints());
-    put_many(&member, "k", 1, 1).await;
-    let first = agent.run(&["backup", "now", "--output", "json"]).await.ok().json();
-    store.backup(&["drill", "--server-binary", text(&server_binary(QUORATE))]).await.ok();
-    let recorder = Running::recorder(&agent, "1h");
+    let Stage { client, store, agent, store_dir, .. } = &Stage::start(QUORATE, 1).await;
+    put_many(client, "k", 1, 1).await;
+    let first = agent.back_up().await;
+    store.with_server(QUORATE).backup(&["drill"]).await.ok();
+    let recorder = Running::recorder(agent, "1h");
     store.wait_recording().await;
     drop(recorder);
-    let revision = put_many(&member, "k", 2, 1).await;
-    member.kv().compact(CompactionRequest { revision, physical: true }).await.expect("compacted");
-    let second = agent.run(&["backup", "now", "--output", "json"]).await.ok().json();
+    let revision = put_many(client, "k", 2, 1).await;
+    compact(client, revision).await;
+    let second = agent.back_up().await;
     assert_eq!(second["lineage"]["origin"]["cause"], "unproved");
     store.backup(&["check", "--max-drill-age", "1h"]).await.ok();
-    assert_eq!(status(&store).await["oldest_backup_at"], first["lineage"]["captured_at"]);
+    assert_eq!(status(store).await["oldest_backup_at"], first["lineage"]["captured_at"]);
 
-    let path = dir.path().join(first["cluster_id"].as_str().expect("an ID")).join("notes.json");
+    let path = store_dir.join(first["cluster_id"].as_str().expect("an ID")).join("notes.json");
     let mut notes: Value =
         serde_json::from_slice(&std::fs::read(&path).expect("notes")).expect("JSON");
     notes["pruning_fails"] = serde_json::json!({"since": first["started_at"], "error": "denied"});
     std::fs::write(path, notes.to_string()).expect("written");
-    assert!(status(&store).await["problems"][0].to_string().contains("pruning has been failing"));
+    assert!(status(store).await["problems"][0].to_string().contains("pruning has been failing"));
 
     store.backup(&["prune", "--keep-last", "1", "--yes"]).await.ok();
-    assert_eq!(status(&store).await["oldest_backup_at"], second["lineage"]["captured_at"]);
+    assert_eq!(status(store).await["oldest_backup_at"], second["lineage"]["captured_at"]);
     store.backup(&["check", "--max-drill-age", "1h"]).await.ok();
 }
 
@@ -290,8 +270,8 @@ async fn a_store_that_is_emptied_during_a_backup_is_reported() {
     let (s3, inbox) = (S3Server::start().await, Inbox::start().await);
     let proxy = FaultyS3Proxy::start(&s3.url).await;
     proxy.set(ProxyFault::Rewrite(empty_after_upload));
-    let agent = inbox.attach(Agent::with_s3_at(&proxy.url, "p"));
-    let agent = agent.with("--endpoints", &cluster.endpoints());
+    let agent = inbox.attach(&Agent::with_s3_at(&proxy.url, "p"));
+    let agent = agent.at(&cluster);
     let flags = ["--schedule", "@every 1s", "--keep-last", "1", "--overdue-after", "1h"];
     let running = Observed::start(&agent, &flags);
     running.until(|status| status["n_stored"].as_u64() >= Some(3)).await;

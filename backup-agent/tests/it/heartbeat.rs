@@ -8,7 +8,7 @@ use testbed::{Leaf, Pki};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use crate::support::{Agent, Cluster, StrictS3};
+use crate::support::{Agent, Cluster, Stage, StrictS3, temp_dir, text};
 
 const SECRET: &str = "d0a0e5c1-secret-path";
 
@@ -45,20 +45,20 @@ async fn monitor(answer: Option<&'static str>) -> (String, Arc<Mutex<Vec<String>
 #[tokio::test(flavor = "multi_thread")]
 async fn only_successful_backups_send_a_heartbeat() {
     let cluster = Cluster::start("3.7.4", 1).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = temp_dir();
     let (url, calls) = monitor(Some("200 OK")).await;
     let file = dir.path().join("heartbeat");
     std::fs::write(&file, format!("{url}/{SECRET}?from=agent\r\n")).expect("written");
     let agent = Agent::with_directory(&dir.path().join("store"))
-        .with("--heartbeat-url-file", file.to_str().expect("text"))
+        .with("--heartbeat-url-file", text(&file))
         .with("--log-level", "debug");
-    let take = agent.clone().with("--endpoints", &cluster.endpoints());
-    let run = take.clone().with("--schedule", "* * * * * *");
+    let take = agent.at(&cluster);
+    let run = take.with("--schedule", "* * * * * *");
     let output = run.backup(&["run", "--runs", "2"]).await.ok();
     assert!(!output.stderr.contains(SECRET), "{}", output.stderr);
-    take.run(&["backup", "now"]).await.ok();
+    take.backup(&["now"]).await.ok();
     let down = agent.with("--endpoints", "http://127.0.0.1:1").with("--dial-timeout", "1");
-    down.run(&["backup", "now"]).await.fails(5);
+    down.backup(&["now"]).await.fails(5);
     let line = format!("GET /{SECRET}?from=agent HTTP/1.1");
     assert_eq!(*calls.lock().expect("the lock"), [line.clone(), line.clone(), line]);
 }
@@ -69,15 +69,14 @@ async fn only_successful_backups_send_a_heartbeat() {
 async fn an_unresponsive_monitor_does_not_fail_the_backup() {
     let cluster = Cluster::start("3.7.4", 1).await;
     for (answer, message) in [(None, "no answer within"), (Some("404 Not Found"), "answered 404")] {
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let dir = temp_dir();
         let (url, _) = monitor(answer).await;
         let status_file = dir.path().join("status.json");
         let store = Agent::with_directory(&dir.path().join("store"));
         let run = store
-            .clone()
             .with_variable("QUORATE_BACKUP_HEARTBEAT_URL", &format!("{url}/{SECRET}"))
-            .with("--endpoints", &cluster.endpoints())
-            .with("--status-file", status_file.to_str().expect("text"));
+            .at(&cluster)
+            .with("--status-file", text(&status_file));
         let began = Instant::now();
         let output = run.backup(&["run", "--runs", "1"]).await.ok();
         assert!(began.elapsed() < Duration::from_secs(40), "{:?}", began.elapsed());
@@ -94,19 +93,17 @@ async fn an_unresponsive_monitor_does_not_fail_the_backup() {
 /// The certificate is verified against the system's CAs.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_https_certificate_is_verified() {
-    let cluster = Cluster::start("3.7.4", 1).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let Stage { agent, dir, .. } = &Stage::start("3.7.4", 1).await;
     let pki = Pki::new(dir.path()).expect("an authority");
     let pair = pki.issue(&Leaf { file: "monitor", ..Leaf::default() }).expect("a certificate");
     // The S3 server's health endpoint serves as the monitor.
     let server = StrictS3::start_with(Some((&pair.cert, &pair.key))).await;
-    let take = Agent::with_directory(&dir.path().join("store"))
-        .with("--endpoints", &cluster.endpoints())
-        .with_variable("QUORATE_BACKUP_HEARTBEAT_URL", &format!("{}/health", server.url));
-    let distrusted = take.run(&["backup", "now"]).await.ok();
+    let take =
+        agent.with_variable("QUORATE_BACKUP_HEARTBEAT_URL", &format!("{}/health", server.url));
+    let distrusted = take.backup(&["now"]).await.ok();
     assert!(distrusted.stderr.contains("heartbeat URL is unreachable"), "{}", distrusted.stderr);
-    let trusted = take.with_variable("SSL_CERT_FILE", pki.ca().to_str().expect("text"));
+    let trusted = take.with_variable("SSL_CERT_FILE", text(&pki.ca()));
     let trusted = trusted.with_variable("SSL_CERT_DIR", "/nonexistent");
-    let message = trusted.run(&["backup", "now"]).await.ok();
+    let message = trusted.backup(&["now"]).await.ok();
     assert!(!message.stderr.contains("heartbeat"), "{}", message.stderr);
 }

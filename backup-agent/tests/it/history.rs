@@ -2,32 +2,17 @@
 
 use std::process::{Command, Output};
 
-use quorate_client::Client;
-use quorate_client::proto::etcdserverpb as pb;
-use tempfile::TempDir;
+use crate::support::{Agent, Running, S3Server, Stage, compact, get_all, put_many, temp_dir, text};
 
-use crate::support::{Agent, Cluster, Running, S3Server, client, get_all, put_many, text};
-
-struct Stage {
-    client: Client,
-    store: Agent,
-    agent: Agent,
-    s3: S3Server,
-    _cluster: Cluster,
+async fn start() -> (Stage, S3Server) {
+    let s3 = S3Server::start().await;
+    let stage = Stage::start("3.7.4", 1).await.with_store(Agent::with_s3(&s3, "prod"));
+    (Stage { client: stage.client.with_timeout(None), ..stage }, s3)
 }
 
 impl Stage {
-    async fn start() -> Self {
-        let cluster = Cluster::start("3.7.4", 1).await;
-        let s3 = S3Server::start().await;
-        let store = Agent::with_s3(&s3, "prod");
-        let agent = store.clone().with("--endpoints", &cluster.endpoints());
-        let client = client(&cluster.endpoints()).await.with_timeout(None);
-        Self { client, store, agent, s3, _cluster: cluster }
-    }
-
     /// Records a restore window that starts with backup number `n_backups`, and has these writes to one key.
-    async fn record(&self, n_backups: usize, prefix: &str, n_writes: usize, size: usize) {
+    async fn record_window(&self, n_backups: usize, prefix: &str, n_writes: usize, size: usize) {
         let mut recorder = Running::recorder(&self.agent, "1s");
         self.store.wait_for_backups(n_backups).await;
         for _ in 0..n_writes {
@@ -37,16 +22,15 @@ impl Stage {
         recorder.terminate();
     }
 
-    async fn compact(&self) {
+    async fn end_window(&self) {
         let revision = put_many(&self.client, "/other", 3, 1).await;
-        let request = pb::CompactionRequest { revision, physical: true };
-        self.client.kv().compact(request).await.expect("a compaction");
+        compact(&self.client, revision).await;
     }
 
     /// Runs the agent with a spool on a disk that has 16 MB free, apart from the reserve.
     async fn on_small_disk(&self, arguments: &[&str]) -> Output {
-        let disk = TempDir::new().expect("a directory");
-        let agent = self.store.clone().with("--spool-dir", text(disk.path())).command(arguments);
+        let disk = temp_dir();
+        let agent = self.store.with("--spool-dir", text(disk.path())).command(arguments);
         let script = r#"mount -t tmpfs -o size=200000000 none "$0" && fallocate -l 120000000 "$0/member" && exec "$@""#;
         let mut command = Command::new("unshare");
         command.args(["--mount", "sh", "-c", script, text(disk.path())]);
@@ -59,8 +43,8 @@ impl Stage {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_small_disk_suffices_for_the_list_and_keeps_its_reserve() {
-    let stage = Stage::start().await;
-    stage.record(1, "/app", 30, 1_000_000).await;
+    let (stage, _s3) = start().await;
+    stage.record_window(1, "/app", 30, 1_000_000).await;
     let listed = stage.on_small_disk(&["history", "/app/"]).await;
     let lines = String::from_utf8_lossy(&listed.stdout);
     assert!(listed.status.success() && lines.contains("10 older events"), "{listed:?}");
@@ -72,20 +56,20 @@ async fn a_small_disk_suffices_for_the_list_and_keeps_its_reserve() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn an_unreadable_store_is_not_reported_as_having_no_changes() {
-    let stage = Stage::start().await;
-    stage.record(1, "/app", 2, 1).await;
-    let listed = stage.store.backup(&["list", "--output", "json"]).await.ok().json();
-    stage.compact().await;
-    stage.record(2, "/later", 1, 1).await;
+    let (stage, s3) = start().await;
+    stage.record_window(1, "/app", 2, 1).await;
+    let listed = stage.store.list().await;
+    stage.end_window().await;
+    stage.record_window(2, "/later", 1, 1).await;
     let history = ["history", "/app/"];
-    assert!(stage.store.run(&history).await.ok().stdout.contains("changed  /app/00000"));
+    stage.store.run(&history).await.ok().prints("changed  /app/00000");
 
-    let rejected = stage.agent.clone().with_variable("AWS_SECRET_ACCESS_KEY", "mistyped");
+    let rejected = stage.agent.with_variable("AWS_SECRET_ACCESS_KEY", "mistyped");
     let screen = rejected.on_terminal(&["restore-keys", "/app/"], &[]).await.fails(6).stdout;
     assert!(!screen.contains("has no deletion"), "{screen}");
 
     let object = listed["backups"][0]["snapshot"]["object"].as_str().expect("an object");
-    let path = stage.s3.object_path(&format!("prod/{object}"));
+    let path = s3.object_path(&format!("prod/{object}"));
     let size = std::fs::read(&path).expect("the first backup").len();
     std::fs::write(&path, vec![0; size]).expect("a file");
     let failed = stage.store.run(&history).await.fails(3);
@@ -98,10 +82,10 @@ async fn an_unreadable_store_is_not_reported_as_having_no_changes() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn damaged_deltas_are_not_reported_as_having_no_changes() {
-    let stage = Stage::start().await;
-    stage.record(1, "/app", 2, 1).await;
-    stage.compact().await;
-    let mut pending = vec![stage.s3.object_path("prod")];
+    let (stage, s3) = start().await;
+    stage.record_window(1, "/app", 2, 1).await;
+    stage.end_window().await;
+    let mut pending = vec![s3.object_path("prod")];
     while let Some(path) = pending.pop() {
         if let Ok(entries) = path.read_dir() {
             pending.extend(entries.map(|entry| entry.expect("an entry").path()));

@@ -6,18 +6,15 @@ use std::process::Command;
 use serde_json::{Value, json};
 use testbed::programs;
 
-use crate::support::{Agent, Cluster, Hook, client, get_all, put_many, server_binary, text, tool};
+use crate::support::{Agent, Cluster, Hook, Stage, get_all, put_many, temp_dir, text, tool};
 
 const VERSION: &str = "3.5.1";
 
 /// Runs a shell command with `quorate` in its `PATH`, and returns standard output.
 pub fn shell(directory: &Path, line: &str) -> String {
-    let path = programs::path();
-    let mut command = Command::new("sh");
-    let output = command.args(["-ec", line]).env("PATH", path).current_dir(directory).output();
-    let output = output.expect("sh runs");
-    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("text")
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", line]).env("PATH", programs::path()).current_dir(directory);
+    testbed::output(&mut shell).expect("the command succeeds")
 }
 
 fn save(cluster: &Cluster, directory: &Path, name: &str) -> PathBuf {
@@ -52,19 +49,15 @@ fn zip(content: &[u8], is_zip64: bool) -> Vec<u8> {
     [&body[..], &entry, if is_zip64 { &zip64[..] } else { &[] }, b"PK\x05\x06", &end].concat()
 }
 
-async fn json_of(agent: &Agent, arguments: &[&str]) -> Value {
-    agent.run(&[arguments, &["--output", "json"]].concat()).await.ok().json()
-}
-
 async fn import(store: &Agent, file: &Path) -> Value {
-    json_of(store, &["backup", "import", text(file)]).await["imported"][0].clone()
+    store.report(&["import", text(file)]).await["imported"][0].clone()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_are_recognised_verified_dated_and_imported_once() {
     let mut cluster = Cluster::start(VERSION, 1).await;
-    let revision = put_many(&client(&cluster.endpoints()).await, "k", 5, 10).await;
-    let directory = tempfile::tempdir().expect("a temporary directory");
+    let revision = put_many(&cluster.client().await, "k", 5, 10).await;
+    let directory = temp_dir();
     let path = |name: &str| directory.path().join(name);
     let store = Agent::with_directory(&path("store"));
     let bytes = std::fs::read(save(&cluster, directory.path(), "plain")).expect("read");
@@ -108,13 +101,12 @@ async fn files_are_recognised_verified_dated_and_imported_once() {
         (&json!("2024-01-01T00:00:00Z"), &json!(5))
     );
     let id = bare["id"].as_str().expect("an ID");
-    let restored =
-        json_of(&store, &["backup", "restore", id, "--data-dir", text(&path("data"))]).await;
+    let restored = store.report(&["restore", id, "--data-dir", text(&path("data"))]).await;
     for warnings in [&bare["warnings"], &restored["warnings"]] {
         assert!(warnings.to_string().contains("write-ahead log"), "{warnings}");
     }
-    let recover = store.clone().with("--data-dir", text(&path("new"))).with("--from-backup", id);
-    let done = json_of(&recover, &["recover", "--yes", "--work-dir", text(&path("work"))]).await;
+    let recover = store.recovering_into(directory.path()).with("--from-backup", id);
+    let done = recover.run(&["recover", "--yes", "--output", "json"]).await.ok().json();
     assert!(done["report"]["lost"].to_string().contains("write-ahead log"), "{done}");
     // Modification times cannot order the imported files, so `latest` is rejected.
     store.backup(&["verify", "latest"]).await.fails(7);
@@ -122,48 +114,45 @@ async fn files_are_recognised_verified_dated_and_imported_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn imports_are_kept_separate_from_a_real_cluster() {
-    let cluster = Cluster::start(VERSION, 1).await;
-    let writer = client(&cluster.endpoints()).await;
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&directory.path().join("store"));
+    let Stage { cluster, client, store, agent, dir, .. } = &Stage::start(VERSION, 1).await;
     let mut ids = Vec::new();
     for name in ["on-demand-m1-1700000000", "on-demand-m1-1700000100"] {
-        put_many(&writer, name, 2, 10).await;
-        ids.push(import(&store, &save(&cluster, directory.path(), name)).await["id"].clone());
+        put_many(client, name, 2, 10).await;
+        ids.push(import(store, &save(cluster, dir.path(), name)).await["id"].clone());
     }
-    assert_eq!(json_of(&store, &["backup", "verify", "latest"]).await["id"], ids[1]);
-    let out = directory.path().join("out");
+    assert_eq!(store.report(&["verify", "latest"]).await["id"], ids[1]);
+    let out = dir.path().join("out");
     store.backup(&["fetch", "--revision", "3", text(&out)]).await.fails(7);
     let refused =
         store.backup(&["fetch", "--time", "2024-01-01T00:00:00Z", text(&out)]).await.fails(7);
     let advice = refused.stderr.split('`').nth(1).expect("a command");
-    assert!(shell(directory.path(), advice).contains(ids[0].as_str().expect("an ID")));
+    assert!(shell(dir.path(), advice).contains(ids[0].as_str().expect("an ID")));
 
     // Import a file with a higher revision but an older date. Either its date is wrong, or the
     // cluster was rolled back.
-    put_many(&writer, "third", 2, 10).await;
-    let third = save(&cluster, directory.path(), "third");
+    put_many(client, "third", 2, 10).await;
+    let third = save(cluster, dir.path(), "third");
     store.backup(&["import", text(&third), "--taken-at", "2999-01-01T00:00:00Z"]).await.fails(2);
     store.backup(&["import", text(&third), "--taken-at", "2021-01-01T00:00:00Z"]).await.ok();
     store.backup(&["import", text(&third), "--taken-at", "2021-01-01T00:00:00Z"]).await.ok();
     store.backup(&["import", text(&third), "--taken-at", "2022-01-01T00:00:00Z"]).await.fails(7);
     store.backup(&["verify", "latest"]).await.fails(7);
 
-    let take = store.clone().with("--endpoints", &cluster.endpoints());
-    let real = json_of(&take, &["backup", "now"]).await;
+    let real = agent.back_up().await;
     assert_eq!(real["lineage"]["origin"]["cause"], "first_backup");
-    put_many(&writer, "newest", 2, 10).await;
-    import(&store, &save(&cluster, directory.path(), "newest")).await;
-    assert_eq!(json_of(&store, &["backup", "verify", "latest"]).await["id"], real["id"]);
+    put_many(client, "newest", 2, 10).await;
+    import(store, &save(cluster, dir.path(), "newest")).await;
+    assert_eq!(store.report(&["verify", "latest"]).await["id"], real["id"]);
 
     let n_imported = async || {
-        let listed = json_of(&store, &["backup", "list", "--cluster-id", "imported"]).await;
+        let listed = store.report(&["list", "--cluster-id", "imported"]).await;
         listed["backups"].as_array().expect("backups").len()
     };
     store.backup(&["prune", "--keep-last", "1"]).await.ok();
     assert_eq!(n_imported().await, 4);
     store.backup(&["unpin", ids[0].as_str().expect("an ID")]).await.ok();
-    take.backup(&["run", "--schedule", "* * * * * *", "--runs", "1", "--keep-last", "1"])
+    agent
+        .backup(&["run", "--schedule", "* * * * * *", "--runs", "1", "--keep-last", "1"])
         .await
         .ok();
     assert_eq!(n_imported().await, 4);
@@ -174,9 +163,9 @@ async fn imports_are_kept_separate_from_a_real_cluster() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_is_verified_drilled_restored_and_recovered_without_a_store() {
     let mut cluster = Cluster::start(VERSION, 1).await;
-    put_many(&client(&cluster.endpoints()).await, "k", 5, 10).await;
-    let (before, revision) = get_all(&client(&cluster.endpoints()).await).await;
-    let directory = tempfile::tempdir().expect("a temporary directory");
+    put_many(&cluster.client().await, "k", 5, 10).await;
+    let (before, revision) = get_all(&cluster.client().await).await;
+    let directory = temp_dir();
     let path = |name: &str| directory.path().join(name);
     save(&cluster, directory.path(), "my snapshot");
     shell(directory.path(), "gzip 'my snapshot'");
@@ -184,72 +173,58 @@ async fn a_file_is_verified_drilled_restored_and_recovered_without_a_store() {
     Agent::default().backup(&["verify", "latest"]).await.fails(2);
     agent.backup(&["verify", "latest"]).await.fails(2);
 
-    let verified = json_of(&agent, &["backup", "verify"]).await;
+    let verified = agent.report(&["verify"]).await;
     assert_eq!(verified["revision"], revision);
-    let binary = server_binary(VERSION);
-    let drilled = json_of(&agent, &["backup", "drill", "--server-binary", text(&binary)]).await;
+    let drilled = agent.with_server(VERSION).report(&["drill"]).await;
     assert_eq!(drilled["hash_kv"], verified["hash_kv"]);
 
     let two = "a=http://127.0.0.1:1,b=http://127.0.0.1:2";
-    let restore = agent.clone().with("--initial-cluster", two).with("--name", "a");
-    let restored = json_of(&restore, &["backup", "restore", "--data-dir", text(&path("a"))]).await;
+    let restore = agent.with("--initial-cluster", two).with("--name", "a");
+    let restored = restore.report(&["restore", "--data-dir", text(&path("a"))]).await;
     shell(directory.path(), "touch -d 2024-01-01 'my snapshot.gz'");
     let command = restored["other_members"][0]["command"].as_str().expect("a command");
     let printed = shell(Path::new("/"), command);
     assert!(printed.contains(restored["cluster_id"].as_str().expect("an ID")), "{printed}");
 
     let in_work_dir = Agent::default().with("--work-dir", text(&path("work")));
-    let recover = agent.with("--work-dir", text(&path("work")));
-    let recover = recover.with("--data-dir", text(&path("new")));
-    let refused = recover.run(&["recover", "--yes"]).await.fails(7);
-    assert!(refused.stderr.contains("old members are still running: m1"), "{}", refused.stderr);
+    let recover = agent.recovering_into(directory.path());
+    recover.run(&["recover", "--yes"]).await.fails_with(7, "old members are still running: m1");
     cluster.kill(0);
     // This release of etcd keeps no client URLs in its database.
     let offline = recover.run(&["recover", "--yes"]).await.ok().stdout;
     assert!(offline.contains("again with:\n       --client-urls m1=URL"), "{offline}");
     std::fs::remove_file(path("my snapshot.gz")).expect("removed");
     let hook = Hook::new(VERSION);
-    let resume = in_work_dir.with("--start-hook", &hook.command()).with("--wait", "60");
+    let resume = in_work_dir.with_hook(&hook).with("--wait", "60");
     let resume = resume.with("--client-urls", &format!("m1={}", cluster.endpoints()));
     cluster.restart(0).await;
-    let refused = resume.run(&["recover", "--yes"]).await.fails(7);
-    assert!(refused.stderr.contains("runs on its old data"), "{}", refused.stderr);
+    resume.run(&["recover", "--yes"]).await.fails_with(7, "runs on its old data");
     cluster.kill(0);
     resume.run(&["recover", "--yes"]).await.ok();
-    assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0, before);
+    assert_eq!(get_all(&cluster.client().await).await.0, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pins_outlast_retention_and_the_printed_unpin_ends_a_key_loss_alert() {
-    let cluster = Cluster::start(VERSION, 1).await;
-    let writer = client(&cluster.endpoints()).await;
-    put_many(&writer, "k", 12, 10).await;
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&directory.path().join("store"));
-    let take = store.clone().with("--endpoints", &cluster.endpoints());
-    let first = json_of(&take, &["backup", "now"]).await["id"].clone();
+    let Stage { cluster, client, store, agent, dir, .. } = &Stage::start(VERSION, 1).await;
+    put_many(client, "k", 12, 10).await;
+    let first = agent.back_up().await["id"].clone();
     let unknown = "20200101T000000Z-1-00000000";
     store.backup(&["pin", "latest", unknown]).await.fails(4);
     store.backup(&["unpin", unknown]).await.fails(4);
-    assert_eq!(json_of(&store, &["backup", "list"]).await["pinned"], json!([]));
+    assert_eq!(store.list().await["pinned"], json!([]));
     store.backup(&["pin", "latest"]).await.ok();
-    put_many(&writer, "more", 1, 10).await;
-    take.run(&["backup", "now"]).await.ok();
-    assert_eq!(
-        json_of(&store, &["backup", "prune", "--keep-last", "1"]).await["done"]["n_backups"],
-        0
-    );
-    assert_eq!(json_of(&store, &["backup", "list"]).await["pinned"], json!([first]));
+    put_many(client, "more", 1, 10).await;
+    agent.backup(&["now"]).await.ok();
+    assert_eq!(store.report(&["prune", "--keep-last", "1"]).await["done"]["n_backups"], 0);
+    assert_eq!(store.list().await["pinned"], json!([first]));
 
     let etcdctl = tool(VERSION, "etcdctl");
     let delete = format!("{} --endpoints {} del --prefix k", text(&etcdctl), cluster.endpoints());
-    shell(directory.path(), &delete);
-    take.run(&["backup", "now"]).await.ok();
+    shell(dir.path(), &delete);
+    agent.backup(&["now"]).await.ok();
     let alert = store.backup(&["check"]).await.fails(3).stderr;
-    shell(directory.path(), alert.split('`').nth_back(1).expect("a command"));
+    shell(dir.path(), alert.split('`').nth_back(1).expect("a command"));
     store.backup(&["check"]).await.ok();
-    assert_eq!(
-        json_of(&store, &["backup", "prune", "--keep-last", "1"]).await["done"]["n_backups"],
-        2
-    );
+    assert_eq!(store.report(&["prune", "--keep-last", "1"]).await["done"]["n_backups"], 2);
 }

@@ -1,36 +1,32 @@
 //! `--include`: the files are stored encrypted next to a backup, are copied and pruned with it, and can be extracted
 //! with `tar`.
 
-use age::secrecy::ExposeSecret;
-
 use crate::import::shell;
-use crate::support::{Agent, Cluster, text};
+use crate::support::{Agent, Cluster, temp_dir, text, write_age_key};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn included_files_are_stored_with_their_backup_and_restored() {
     let cluster = Cluster::start("3.5.1", 1).await;
-    let directory = tempfile::tempdir().expect("a temporary directory");
+    let directory = temp_dir();
     let (root, path) = (directory.path(), |name: &str| directory.path().join(name));
     let long = "n".repeat(120);
     shell(root, &format!("mkdir -p pki/etcd; echo key > 'pki/etcd/c a.key'; echo x > pki/{long}"));
     shell(root, "chmod 600 pki/etcd/*; echo secret > real; ln -s real token; ln -s .. pki/etcd/up");
-    let identity = age::pq::Identity::generate();
-    std::fs::write(path("key"), identity.to_string().expose_secret()).expect("written");
+    let recipient = write_age_key(&path("key"));
     let store = Agent::with_directory(&path("one"));
-    let take = store.clone().with("--endpoints", &cluster.endpoints());
+    let take = store.at(&cluster);
     let take = take.with("--include", text(&path("pki"))).with("--include", text(&path("token")));
     for command in
         [&["backup", "now"][..], &["backup", "run", "--schedule", "0 0 1 1 *", "--runs", "1"]]
     {
-        let refused = take.run(command).await.fails(2);
-        assert!(refused.stderr.contains("--encrypt-to"), "{}", refused.stderr);
+        take.run(command).await.fails_with(2, "--encrypt-to");
     }
-    let take = take.with("--encrypt-to", &identity.to_public().to_string());
-    take.run(&["backup", "now"]).await.ok();
+    let take = take.with("--encrypt-to", &recipient);
+    take.backup(&["now"]).await.ok();
     assert_eq!(shell(root, "head -c 18 one/*/*.included.*"), "age-encryption.org");
 
     let second = format!("file://{}", text(&path("two")));
-    store.clone().with("--store", &second).backup(&["copy"]).await.ok();
+    store.with("--store", &second).backup(&["copy"]).await.ok();
     let copy = Agent::with_directory(&path("two"));
     let archive = path("files.tar");
     let fetch = ["backup", "fetch", "--included", "latest", text(&archive)];
@@ -54,8 +50,7 @@ async fn included_files_are_stored_with_their_backup_and_restored() {
     shell(root, "rm real");
     let once = ["backup", "run", "--schedule", "* * * * * *", "--runs", "1", "--keep-last", "1"];
     for command in [&["backup", "now"][..], &once] {
-        let failed = take.run(command).await.fails(2);
-        assert!(failed.stderr.contains("is stored without"), "{}", failed.stderr);
+        take.run(command).await.fails_with(2, "is stored without");
     }
     assert_eq!(shell(root, "ls one/*/*.included.* one/*/*.manifest.json | wc -l").trim(), "2");
 }

@@ -15,13 +15,10 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use serde_json::Value;
 
-use crate::support::{Agent, Cluster, QUORATE, Running, client, get_all, text};
+use crate::support::{Agent, Cluster, Keys, QUORATE, Running, compact, get_all, temp_dir, text};
 
 /// Prefixes that are hard to quote, hard to type, or have no upper bound as a key range.
 const PREFIXES: [&[u8]; 4] = [b"/a/", b"/it's $HOME/", b"-\x00\x1b[2J/", b"\xff\xff"];
-
-/// The value and the modification revision of each key.
-type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64)>;
 
 struct Model {
     /// Indexed by revision.
@@ -272,19 +269,17 @@ async fn check_restore(model: &mut Model, agent: &Agent, revision: usize, undo_f
 
 async fn random_history(version: &str, seed: u64) {
     println!("QUORATE_KEYS_SEED={seed}");
-    let directory = tempfile::tempdir().expect("a temporary directory");
+    let directory = temp_dir();
     let limits = ["--max-txn-ops=5", "--max-request-bytes=300000"];
     let mut cluster = Cluster::start_with(version, 1, &limits).await;
-    let (client, random) =
-        (client(&cluster.endpoints()).await.with_timeout(None), StdRng::seed_from_u64(seed));
+    let (client, random) = (cluster.client().await.with_timeout(None), StdRng::seed_from_u64(seed));
     let mut model = Model { states: vec![Keys::new(); 2], random, client };
     let agent = Agent::with_directory(&directory.path().join("store"));
-    let online = agent.clone().with("--endpoints", &cluster.endpoints());
+    let online = agent.at(&cluster);
 
     model.write(15).await;
     let compacted = model.last();
-    let compaction = pb::CompactionRequest { revision: compacted as i64, physical: true };
-    model.client.kv().compact(compaction).await.expect("compacted");
+    compact(&model.client, compacted as i64).await;
     model.write(15).await;
     let (base, mut recorder) = (model.last(), Running::recorder(&online, "100ms"));
     agent.wait_for_backups(1).await;

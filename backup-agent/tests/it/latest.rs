@@ -6,54 +6,21 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use quorate_client::Client;
-use quorate_client::proto::etcdserverpb as pb;
 use serde_json::Value;
-use tempfile::TempDir;
 use testbed::wait::{Polling, until};
 
 use crate::support::{
-    Agent, Cluster, FaultyS3Proxy, ProxyFault, RunOutput, Running, StrictS3, client, get_all,
-    put_many, server_binary, text, tool,
+    Agent, Cluster, FaultyS3Proxy, ProxyFault, RunOutput, Running, Stage, StrictS3, client,
+    delete_prefix, flip_a_bit, get_all, put_many, response, server_binary, temp_dir, text, tool,
 };
 
 const ETCD: &str = "3.7.4";
 
-struct Stage {
-    cluster: Cluster,
-    member: Client,
-    store: Agent,
-    dir: TempDir,
-}
-
 impl Stage {
-    async fn with_store(store: Agent) -> Self {
-        let cluster = Cluster::start(ETCD, 1).await;
-        let member = client(&cluster.endpoints()).await;
-        Self { cluster, member, store, dir: tempfile::tempdir().expect("a directory") }
-    }
-
-    async fn with_directory() -> Self {
-        let stage = Self::with_store(Agent::default()).await;
-        Self { store: Agent::with_directory(&stage.path("store")), ..stage }
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
-
-    fn agent(&self) -> Agent {
-        self.store.clone().with("--endpoints", &self.cluster.endpoints())
-    }
-
-    async fn back_up(&self) -> Value {
-        self.agent().run(&["backup", "now", "--output=json"]).await.ok().json()
-    }
-
     /// Writes `n` keys, and records them as deltas. Returns the last revision.
     async fn record(&self, prefix: &str, n: usize) -> i64 {
-        let mut recorder = Running::recorder(&self.agent(), "200ms");
-        let last = put_many(&self.member, prefix, n, 10).await;
+        let mut recorder = Running::recorder(&self.agent, "200ms");
+        let last = put_many(&self.client, prefix, n, 10).await;
         self.store.wait_recorded(last).await;
         recorder.terminate();
         last
@@ -62,7 +29,7 @@ impl Stage {
     async fn restore(&self, arguments: &[&str]) -> RunOutput {
         let data_dir = self.path("restored");
         let _ = fs::remove_dir_all(&data_dir);
-        let restore = self.store.clone().with("--data-dir", text(&data_dir));
+        let restore = self.store.with("--data-dir", text(&data_dir));
         let output = restore.backup(&[&["restore", "--output=json"], arguments].concat()).await;
         assert_eq!(data_dir.exists(), output.code == 0, "{}", output.stderr);
         output
@@ -75,18 +42,14 @@ impl Stage {
     /// The files of a directory store whose names contain `part`, in order.
     fn objects(&self, part: &str) -> Vec<PathBuf> {
         let list = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten();
-        let timeline = list(self.path("store")).next().expect("a timeline").path();
+        let timeline = list(self.store_dir.clone()).next().expect("a timeline").path();
         let all = list(timeline.join("deltas")).chain(list(timeline)).map(|entry| entry.path());
         let found = BTreeSet::from_iter(all.filter(|path| text(path).contains(part)));
         Vec::from_iter(found)
     }
 
     fn damage(&self, part: &str) {
-        let path = self.objects(part).pop().expect("an object");
-        let mut bytes = fs::read(&path).expect("readable");
-        let middle = bytes.len() / 2;
-        bytes[middle] ^= 1;
-        fs::write(path, bytes).expect("written");
+        flip_a_bit(&self.objects(part).pop().expect("an object"));
     }
 }
 
@@ -104,11 +67,11 @@ fn advised<'a>(hint: &'a str, words: &str) -> [&'a str; 2] {
 #[tokio::test(flavor = "multi_thread")]
 async fn latest_has_the_recorded_writes_and_ends_old_watches() {
     let server = StrictS3::start().await;
-    let stage = Stage::with_store(Agent::with_s3_at(&server.url, "b")).await;
-    put_many(&stage.member, "/a", 20, 10).await;
-    let backup = stage.back_up().await;
+    let stage = Stage::start(ETCD, 1).await.with_store(Agent::with_s3_at(&server.url, "b"));
+    put_many(&stage.client, "/a", 20, 10).await;
+    let backup = stage.agent.back_up().await;
     let last = stage.record("/b", 30).await;
-    let seen = put_many(&stage.member, "/lost", 5, 10).await;
+    let seen = put_many(&stage.client, "/lost", 5, 10).await;
 
     let file = stage.path("latest.db");
     let binary = server_binary(ETCD);
@@ -124,7 +87,7 @@ async fn latest_has_the_recorded_writes_and_ends_old_watches() {
     stage.store.backup(&["get", "/b/00029", "--from-backup", "latest"]).await.ok();
     stage.store.backup(&["get", "/b/00029", "--from-backup", id(&backup)]).await.fails(4);
     let unchanged = ["restore-keys", "/b/", "--from-backup", "latest", "--dry-run"];
-    let refusal = stage.agent().run(&unchanged).await.fails(7).stderr;
+    let refusal = stage.agent.run(&unchanged).await.fails(7).stderr;
     assert!(refusal.contains("are the same") && !refusal.contains("deletions"), "{refusal}");
 
     let first = stage.restore(&["latest"]).await.ok().json();
@@ -133,7 +96,7 @@ async fn latest_has_the_recorded_writes_and_ends_old_watches() {
         (&last.into(), &Value::Array(vec![]))
     );
     let restored = Cluster::boot(ETCD, &stage.path("restored"), "default").await;
-    let (keys, revision) = get_all(&client(&restored.endpoints()).await).await;
+    let (keys, revision) = get_all(&restored.client().await).await;
     assert_eq!((keys.len(), revision), (50, last + 1_000_000_000));
     // A client resumes its watch after the last revision that it has seen.
     let mut watch = std::process::Command::new("timeout");
@@ -152,8 +115,8 @@ async fn latest_has_the_recorded_writes_and_ends_old_watches() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_that_restore_latest_one_by_one_form_one_cluster() {
-    let stage = Stage::with_directory().await;
-    stage.back_up().await;
+    let stage = Stage::start(ETCD, 1).await;
+    stage.agent.back_up().await;
     let members = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3";
     let restore = async |name, state: &[&str]| {
         stage.restore(&[state, &["--initial-cluster", members, "--name", name]].concat()).await
@@ -183,21 +146,20 @@ async fn members_that_restore_latest_one_by_one_form_one_cluster() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn copy_and_pin_take_the_deltas_of_latest() {
-    let stage = Stage::with_directory().await;
-    let backup = stage.back_up().await;
+    let stage = Stage::start(ETCD, 1).await;
+    let backup = stage.agent.back_up().await;
     let last = stage.record("a", 3).await.to_string();
     let other = format!("file://{}", text(&stage.path("other")));
     stage.store.backup(&["copy", "latest", "--store", &other]).await.ok();
     let copy = Agent::with_directory(&stage.path("other"));
     copy.backup(&["get", "a/00002", "--from-backup", "latest"]).await.ok();
 
-    let shown = stage.store.backup(&["pin", "latest"]).await.ok().stdout;
-    assert!(shown.contains(&format!("--revision {last}")), "{shown}");
-    put_many(&stage.member, "b", 1, 10).await;
+    stage.store.backup(&["pin", "latest"]).await.ok().prints(&format!("--revision {last}"));
+    put_many(&stage.client, "b", 1, 10).await;
     // Retention takes a longer pause between the last three backups for a clock jump.
     let expire_deltas = async || {
         for _ in 0..5 {
-            stage.back_up().await;
+            stage.agent.back_up().await;
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         stage.store.backup(&["prune", "--keep-last=1", "--keep-deltas=4s", "--yes"]).await.ok();
@@ -211,21 +173,19 @@ async fn copy_and_pin_take_the_deltas_of_latest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_key_loss_latest_names_the_state_before_it() {
-    let stage = Stage::with_directory().await;
-    put_many(&stage.member, "k/a", 20, 10).await;
-    let good = stage.back_up().await;
+    let stage = Stage::start(ETCD, 1).await;
+    put_many(&stage.client, "k/a", 20, 10).await;
+    let good = stage.agent.back_up().await;
     stage.record("k/b", 5).await;
-    let recorder = Running::recorder(&stage.agent(), "200ms");
-    let range_end = quorate_client::prefix_end(b"k");
-    let delete = pb::DeleteRangeRequest { key: "k".into(), range_end, ..Default::default() };
-    stage.member.kv().delete(delete).await.expect("deleted");
+    let recorder = Running::recorder(&stage.agent, "200ms");
+    delete_prefix(&stage.client, "k").await;
     stage.store.wait_for_backups(2).await;
     drop(recorder);
 
     let follow_the_advice = async || {
         stage.store.backup(&["fetch", "latest", text(&stage.path("s.db"))]).await.fails(7);
         let undo = ["restore-keys", "k", "--from-backup", "latest", "--yes"];
-        assert!(stage.agent().run(&undo).await.fails(7).stderr.contains(id(&good)));
+        stage.agent.run(&undo).await.fails_with(7, id(&good));
         let hint = stage.restore(&["latest"]).await.fails(7).stderr;
         let [flag, before] = advised(&hint, "with 25 keys, add");
         assert_eq!(stage.n_restored(&["latest", flag, before]).await, 25);
@@ -233,8 +193,7 @@ async fn after_a_key_loss_latest_names_the_state_before_it() {
         assert_eq!(stage.n_restored(&["latest", flag, after]).await, 0);
     };
     follow_the_advice().await;
-    let recover = stage.store.clone().with("--data-dir", text(&stage.path("new")));
-    let recover = recover.with("--work-dir", text(&stage.path("work")));
+    let recover = stage.store.recovering_into(stage.dir.path());
     let hint = recover.run(&["recover", "--yes", "--from-backup", "latest"]).await.fails(7).stderr;
     let [flag, before] = advised(&hint, "with 25 keys, add");
     recover.run(&["recover", "--dry-run", flag, before]).await.ok();
@@ -253,20 +212,15 @@ fn is_first_download(seen: &Mutex<BTreeSet<String>>, request: &str) -> bool {
     line.starts_with("GET") && is_data && seen.lock().expect("the lock").insert(line.to_owned())
 }
 
-fn response(status: u16, body: &str) -> String {
-    let length = body.len();
-    format!("HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}")
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_or_garbled_download_never_gives_an_older_backup() {
     static SEEN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let server = StrictS3::start().await;
     let proxy = FaultyS3Proxy::start(&server.url).await;
-    let stage = Stage::with_store(Agent::with_s3_at(&proxy.url, "b")).await;
-    stage.back_up().await;
-    put_many(&stage.member, "a", 20, 10).await;
-    stage.back_up().await;
+    let stage = Stage::start(ETCD, 1).await.with_store(Agent::with_s3_at(&proxy.url, "b"));
+    stage.agent.back_up().await;
+    put_many(&stage.client, "a", 20, 10).await;
+    stage.agent.back_up().await;
     stage.record("b", 1).await;
 
     let faults: [fn(&str, u16) -> Option<String>; 3] = [
@@ -295,18 +249,18 @@ async fn a_failed_or_garbled_download_never_gives_an_older_backup() {
     }));
     stage.restore(&["latest", "--store-timeout", "2"]).await.fails(6);
     proxy.set(ProxyFault::None);
-    let listed = stage.store.backup(&["list", "--output=json"]).await.ok().json();
+    let listed = stage.store.list().await;
     assert_eq!(listed["damaged"], Value::Array(vec![]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_backup_is_used_silently_only_for_the_same_state() {
-    let stage = Stage::with_directory().await;
-    put_many(&stage.member, "a", 2, 10).await;
-    stage.back_up().await;
+    let stage = Stage::start(ETCD, 1).await;
+    put_many(&stage.client, "a", 2, 10).await;
+    stage.agent.back_up().await;
     stage.record("b", 3).await;
     stage.record("c", 4).await;
-    let newest = stage.back_up().await;
+    let newest = stage.agent.back_up().await;
     stage.damage(&format!("{}.snapshot.", id(&newest)));
     let same = stage.restore(&["latest"]).await.ok();
     assert_eq!(same.json()["total_keys"], 9);
@@ -329,33 +283,32 @@ async fn an_older_backup_is_used_silently_only_for_the_same_state() {
     for (answer, code) in [("no", 130), ("yes", 0)] {
         let asked =
             stage.store.on_terminal(&["backup", "fetch", "latest", text(&file)], &[answer]).await;
-        assert!(asked.fails(code).stdout.contains("anyway, with"));
+        asked.fails(code).prints("anyway, with");
         assert_eq!(file.exists(), code == 0);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_deltas_newer_users_and_an_unreadable_store_are_not_ignored() {
-    let stage = Stage::with_directory().await;
-    stage.back_up().await;
-    stage.member.auth().user_add("anna", Some("a word for tests")).await.expect("a user");
-    let newest = stage.back_up().await;
+    let stage = Stage::start(ETCD, 1).await;
+    stage.agent.back_up().await;
+    stage.client.auth().user_add("anna", Some("a word for tests")).await.expect("a user");
+    let newest = stage.agent.back_up().await;
 
     fs::write(stage.path("other"), "not a directory").expect("written");
     let other = format!("file://{}", text(&stage.path("other")));
-    let hint = stage.restore(&["latest", "--store", &other]).await.fails(1).stderr;
-    assert!(hint.contains("anyway, add --revision 1."), "{hint}");
+    stage.restore(&["latest", "--store", &other]).await.fails_with(1, "anyway, add --revision 1.");
 
     stage.record("k", 3).await;
     let deltas = stage.objects(".delta.");
     let away = |delta: &PathBuf| stage.dir.path().join(delta.file_name().expect("a name"));
     deltas.iter().for_each(|delta| fs::rename(delta, away(delta)).expect("moved"));
-    assert!(stage.restore(&["latest"]).await.fails(3).stderr.contains("are missing"));
+    stage.restore(&["latest"]).await.fails_with(3, "are missing");
     deltas.iter().for_each(|delta| fs::rename(away(delta), delta).expect("moved back"));
 
     stage.damage(&format!("{}.snapshot.", id(&newest)));
     stage.restore(&["latest"]).await.fails(3);
-    assert!(stage.restore(&["latest"]).await.fails(3).stderr.contains("users and roles"));
+    stage.restore(&["latest"]).await.fails_with(3, "users and roles");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -370,12 +323,11 @@ async fn a_member_without_quorum_is_backed_up_only_on_request() {
         survivor.maintenance().status().await.is_ok_and(|status| status.leader == 0)
     })
     .await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = temp_dir();
     let store = Agent::with_directory(dir.path());
     let agent = store.with("--endpoints", &cluster.members[0].client_url);
     for command in [&["backup", "now"][..], &["backup", "now", "--pin"]] {
-        let refused = agent.run(command).await.fails(5).stderr;
-        assert!(refused.contains("add --without-quorum"), "{refused}");
+        agent.run(command).await.fails_with(5, "add --without-quorum");
     }
     assert_eq!(fs::read_dir(dir.path()).expect("a store").count(), 0);
     let forced = ["backup", "now", "--pin", "--without-quorum", "--output=json"];
@@ -384,9 +336,9 @@ async fn a_member_without_quorum_is_backed_up_only_on_request() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_result_says_whether_it_has_deltas() {
-    let stage = Stage::with_directory().await;
-    put_many(&stage.member, "a", 2, 10).await;
-    let backup = stage.back_up().await;
+    let stage = Stage::start(ETCD, 1).await;
+    put_many(&stage.client, "a", 2, 10).await;
+    let backup = stage.agent.back_up().await;
     stage.record("b", 3).await;
     for (number, (source, has_deltas)) in
         [("latest", true), (id(&backup), false)].iter().enumerate()
@@ -405,28 +357,26 @@ async fn the_result_says_whether_it_has_deltas() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_advice_for_a_recorded_mistake_keeps_the_writes_before_it() {
-    let stage = Stage::with_directory().await;
-    put_many(&stage.member, "kept", 20, 10).await;
-    put_many(&stage.member, "k/a", 2, 10).await;
-    stage.back_up().await;
+    let stage = Stage::start(ETCD, 1).await;
+    put_many(&stage.client, "kept", 20, 10).await;
+    put_many(&stage.client, "k/a", 2, 10).await;
+    stage.agent.back_up().await;
     let last = stage.record("k/b", 3).await;
-    let before = get_all(&stage.member).await.0;
-    let recorder = Running::recorder(&stage.agent(), "200ms");
-    let range_end = quorate_client::prefix_end(b"k/");
-    let delete = pb::DeleteRangeRequest { key: "k/".into(), range_end, ..Default::default() };
-    stage.member.kv().delete(delete).await.expect("deleted");
+    let before = get_all(&stage.client).await.0;
+    let recorder = Running::recorder(&stage.agent, "200ms");
+    delete_prefix(&stage.client, "k/").await;
     stage.store.wait_recorded(last + 1).await;
     drop(recorder);
 
     let undo = ["restore-keys", "k/", "--from-backup", "latest", "--yes"];
-    let hint = stage.agent().run(&undo).await.fails(7).stderr;
+    let hint = stage.agent.run(&undo).await.fails(7).stderr;
     assert!(hint.contains("history") && !hint.contains("--from-backup"), "{hint}");
-    let history = stage.agent().run(&["history", "k/"]).await.ok().stdout;
+    let history = stage.agent.run(&["history", "k/"]).await.ok().stdout;
     let (_, rest) = history.rsplit_once("--revision ").expect(&history);
     let revision = rest.split_whitespace().next().expect("a revision");
     let undo_file = stage.path("undo");
     let undo =
         ["restore-keys", "k/", "--revision", revision, "--yes", "--undo-file", text(&undo_file)];
-    stage.agent().run(&undo).await.ok();
-    assert!(get_all(&stage.member).await.0.keys().eq(before.keys()));
+    stage.agent.run(&undo).await.ok();
+    assert!(get_all(&stage.client).await.0.keys().eq(before.keys()));
 }

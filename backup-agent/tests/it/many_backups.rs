@@ -6,7 +6,7 @@ use std::time::Instant;
 use quorate_backup::format::backup_id::BackupId;
 use quorate_backup::format::manifest::Manifest;
 
-use crate::support::{Agent, Cluster, StrictS3, client, put_many, text};
+use crate::support::{Agent, Cluster, StrictS3, put_many, temp_dir, text};
 
 const N_BACKUPS: u32 = 10_000;
 
@@ -33,7 +33,7 @@ fn multiply(store: &Path) {
 }
 
 async fn measure(what: &str, agent: &Agent, take: &Agent, store: &Path) {
-    take.run(&["backup", "now"]).await.ok();
+    take.backup(&["now"]).await.ok();
     multiply(store);
     for index in ["without an index", "with the index"] {
         for command in ["list", "check"] {
@@ -44,7 +44,7 @@ async fn measure(what: &str, agent: &Agent, take: &Agent, store: &Path) {
             assert!(command != "list" || output.stdout.lines().count() > N_BACKUPS as usize);
         }
         // Taking a backup writes the index if it is missing.
-        take.run(&["backup", "now"]).await.ok();
+        take.backup(&["now"]).await.ok();
     }
 }
 
@@ -53,13 +53,13 @@ async fn measure(what: &str, agent: &Agent, take: &Agent, store: &Path) {
 #[ignore = "long"]
 async fn ten_thousand_backups() {
     let cluster = Cluster::start("3.7.4", 1).await;
-    put_many(&client(&cluster.endpoints()).await, "k", 3, 10).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    put_many(&cluster.client().await, "k", 3, 10).await;
+    let dir = temp_dir();
     let agent = Agent::with_directory(dir.path());
-    let take = agent.clone().with("--endpoints", &cluster.endpoints());
+    let take = agent.at(&cluster);
     measure("a directory", &agent, &take, dir.path()).await;
     let server = StrictS3::start().await;
     let agent = Agent::with_s3_at(&server.url, "b");
-    let take = agent.clone().with("--endpoints", &cluster.endpoints());
+    let take = agent.at(&cluster);
     measure("S3", &agent, &take, &server.bucket().join("b")).await;
 }

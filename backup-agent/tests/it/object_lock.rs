@@ -4,9 +4,11 @@ use aws_sdk_s3::types::{
     DefaultRetention, ObjectLockConfiguration, ObjectLockEnabled, ObjectLockMode,
     ObjectLockRetentionMode, ObjectLockRule,
 };
-use quorate_backup::store::{S3Options, StoreLocation, VERSIONS_MAX, open_store};
+use quorate_backup::store::{StoreLocation, VERSIONS_MAX, open_store};
 
-use crate::support::{Agent, BUCKET, Cluster, StrictS3, client, key_files, put_many};
+use crate::support::{
+    Agent, BUCKET, Cluster, StrictS3, assert_shows, put_many, s3_options, temp_dir,
+};
 
 /// Snapshots and manifests are locked at upload, including multipart uploads. Notes are not. `prune` keeps locked backups and reports when
 /// their locks expire, and their versions cannot be deleted.
@@ -14,19 +16,18 @@ use crate::support::{Agent, BUCKET, Cluster, StrictS3, client, key_files, put_ma
 #[ignore = "long"]
 async fn backups_are_locked_for_the_configured_days() {
     let cluster = Cluster::start("3.7.4", 1).await;
-    put_many(&client(&cluster.endpoints()).await, "k", 20, 1_000_000).await;
+    put_many(&cluster.client().await, "k", 20, 1_000_000).await;
     for has_versions in [true, false] {
         let server = StrictS3::start_with_lock(has_versions).await;
         let agent = Agent::with_s3_at(&server.url, "b");
         let take = agent
-            .clone()
-            .with("--endpoints", &cluster.endpoints())
+            .at(&cluster)
             .with("--object-lock-days", "3")
             .with("--object-lock-mode", "compliance");
-        let parts = take.run(&["backup", "now", "--compression", "none", "--output", "json"]).await;
+        let parts = take.backup(&["now", "--compression", "none", "--output", "json"]).await;
         let parts = parts.ok().json();
         assert!(parts["snapshot"]["size_bytes"].as_u64().expect("a size") > 16 << 20);
-        let whole = take.run(&["backup", "now", "--s3-checksum", "none", "--output", "json"]).await;
+        let whole = take.backup(&["now", "--s3-checksum", "none", "--output", "json"]).await;
         let whole = whole.ok();
         assert!(!whole.stderr.contains("shows no lock"), "{}", whole.stderr);
         let s3 = server.client();
@@ -46,9 +47,8 @@ async fn backups_are_locked_for_the_configured_days() {
 
         let pruned = agent.backup(&["prune", "--keep-last", "1", "--yes"]).await.ok().stdout;
         let id = parts["id"].as_str().expect("an id");
-        assert!(pruned.contains(&format!("{id} stays until ")), "{pruned}");
-        assert!(pruned.contains("0 backups deleted"), "{pruned}");
-        let listed = agent.backup(&["list", "--output", "json"]).await.ok().json();
+        assert_shows(&pruned, &[&format!("{id} stays until "), "0 backups deleted"]);
+        let listed = agent.list().await;
         assert_eq!(listed["backups"].as_array().expect("backups").len(), 2);
         agent.backup(&["check"]).await.ok();
     }
@@ -69,15 +69,14 @@ async fn start_with_default_retention() -> StrictS3 {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn an_overwritten_object_moves_on_only_in_a_versioned_bucket() {
-    let (keys, name) = (tempfile::tempdir().expect("a temporary directory"), "c/lease.json");
+    let (keys, name) = (temp_dir(), "c/lease.json");
     let location = StoreLocation::S3 { bucket: BUCKET.into(), prefix: "b".into() };
     let full = VERSIONS_MAX as usize;
     for (server, expected) in [
         (Box::pin(start_with_default_retention()).await, vec![full, full, 1]),
         (StrictS3::start().await, vec![1]),
     ] {
-        let (endpoint, key_files) = (Some(server.url.clone()), Some(key_files(keys.path())));
-        let options = S3Options { endpoint, key_files, ..S3Options::default() };
+        let options = s3_options(&server.url, keys.path());
         let store = open_store(&location, &options).await.expect("a store");
         store.put_bytes(name, "first".into()).await.expect("written");
         for n in 0..full {
@@ -101,8 +100,8 @@ async fn an_overwritten_object_moves_on_only_in_a_versioned_bucket() {
 async fn a_bucket_without_object_lock_is_reported() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start().await;
-    let agent = Agent::with_s3_at(&server.url, "b").with("--endpoints", &cluster.endpoints());
-    let output = agent.run(&["backup", "now", "--object-lock-days", "3"]).await.fails(6);
+    let agent = Agent::with_s3_at(&server.url, "b").at(&cluster);
+    let output = agent.backup(&["now", "--object-lock-days", "3"]).await.fails(6);
     assert!(output.stderr.contains("--object-lock-enabled-for-bucket"), "{}", output.stderr);
-    agent.run(&["backup", "now", "--object-lock-days", "0"]).await.fails(2);
+    agent.backup(&["now", "--object-lock-days", "0"]).await.fails(2);
 }

@@ -2,42 +2,31 @@
 
 use std::sync::Mutex;
 
-use age::secrecy::ExposeSecret;
-use quorate_client::proto::etcdserverpb::CompactionRequest;
 use rustix::process::{Pid, Signal, kill_process};
 use testbed::wait::{Polling, until};
 
-use crate::rollbacks::put;
 use crate::support::{
-    Agent, BUCKET, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, Running, StrictS3, YEARLY,
-    client, put_many, text,
+    Agent, BUCKET, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, Running, Stage, StrictS3,
+    YEARLY, compact, put, put_many, response, temp_dir, text, write_age_key,
 };
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_new_key_starts_with_a_new_backup() {
-    let cluster = Cluster::start("3.7.4", 1).await;
-    let (member, dir) =
-        (client(&cluster.endpoints()).await, tempfile::tempdir().expect("a directory"));
-    let store = Agent::with_directory(&dir.path().join("store"));
+    let Stage { client, store, agent, dir, .. } = &Stage::start("3.7.4", 1).await;
     let (mut keys, mut last) = (Vec::new(), 0);
     for n in 1..=2 {
-        let (identity, file) = (age::pq::Identity::generate(), dir.path().join(format!("key{n}")));
-        std::fs::write(&file, identity.to_string().expose_secret()).expect("written");
-        let agent = store.clone().with("--endpoints", &cluster.endpoints());
-        let mut recorder = Running::recorder(
-            &agent.with("--encrypt-to", &identity.to_public().to_string()),
-            "100ms",
-        );
+        let file = dir.path().join(format!("key{n}"));
+        let mut recorder =
+            Running::recorder(&agent.with("--encrypt-to", &write_age_key(&file)), "100ms");
         store.wait_for_backups(n).await;
-        last = put(&member, "a", "1").await;
+        last = put(client, "a", "1").await;
         store.wait_recorded(last).await;
         recorder.terminate();
-        keys.push(store.clone().with("--identity-file", text(&file)));
+        keys.push(store.with("--identity-file", text(&file)));
     }
-    let status =
-        async |agent: &Agent| agent.backup(&["status", "--output", "json"]).await.ok().json();
-    let (all, new) = (status(&store).await, status(&keys[1]).await);
+    let status = async |agent: &Agent| agent.report(&["status"]).await;
+    let (all, new) = (status(store).await, status(&keys[1]).await);
     assert_eq!(
         (&all["restorable"]["from"], all["keys"].as_array().map(Vec::len)),
         (&1.into(), Some(2))
@@ -46,12 +35,12 @@ async fn a_new_key_starts_with_a_new_backup() {
         (&new["restorable"]["from"], new["keys"].as_array().map(Vec::len)),
         (&2.into(), Some(1))
     );
-    assert!(keys[0].backup(&["status"]).await.fails(7).stdout.contains("nothing recent"));
-    assert!(keys[0].backup(&["check"]).await.fails(7).stderr.contains("has no key"));
+    keys[0].backup(&["status"]).await.fails(7).prints("nothing recent");
+    keys[0].backup(&["check"]).await.fails_with(7, "has no key");
     let restore = ["backup", "restore", "--time", "now", "--output", "json", "--data-dir"];
     let data_dir = dir.path().join("new");
     let restore = [&restore[..], &[text(&data_dir)]].concat();
-    assert!(keys[0].run(&restore).await.fails(7).stderr.contains("the backup for age1pq1"));
+    keys[0].run(&restore).await.fails_with(7, "the backup for age1pq1");
     assert_eq!(keys[1].run(&restore).await.ok().json()["state_revision"], last);
     assert_eq!(store.backup(&["status"]).await.stdout.matches("Needs key").count(), 2);
 }
@@ -70,19 +59,15 @@ fn archive(request: &str, _: u16) -> Option<String> {
         }
         _ => return None,
     };
-    Some(format!(
-        "HTTP/1.1 {status} X\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
-        body.len()
-    ))
+    Some(response(status, body))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_archived_backup_is_not_offered_until_it_is_retrieved() {
     let (cluster, server) = (Cluster::start("3.7.4", 1).await, StrictS3::start().await);
-    let (proxy, dir) =
-        (FaultyS3Proxy::start(&server.url).await, tempfile::tempdir().expect("a directory"));
+    let (proxy, dir) = (FaultyS3Proxy::start(&server.url).await, temp_dir());
     let store = Agent::with_s3_at(&proxy.url, "b");
-    store.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
+    store.at(&cluster).backup(&["now"]).await.ok();
     let objects = server.client().list_objects_v2().bucket(BUCKET).send().await.expect("listed");
     let listing = |restore_status: &str| {
         let entries = objects.contents().iter().map(|object| {
@@ -98,7 +83,7 @@ async fn an_archived_backup_is_not_offered_until_it_is_retrieved() {
     assert!(
         status.stdout.contains("nothing recent") && status.stderr.contains("archived (GLACIER)")
     );
-    assert!(store.backup(&["list"]).await.ok().stdout.contains("archived"));
+    store.backup(&["list"]).await.ok().prints("archived");
     let fetched = store.backup(&["fetch", "latest", text(&dir.path().join("s.db"))]).await.fails(6);
     assert!(fetched.stderr.contains("restore-object"), "{}", fetched.stderr);
 
@@ -111,15 +96,14 @@ async fn an_archived_backup_is_not_offered_until_it_is_retrieved() {
 #[ignore = "long"]
 async fn a_denied_store_is_reported_although_one_is_enough() {
     let (cluster, server) = (Cluster::start("3.7.4", 1).await, StrictS3::start().await);
-    let (proxy, dir) =
-        (FaultyS3Proxy::start(&server.url).await, tempfile::tempdir().expect("a directory"));
+    let (proxy, dir) = (FaultyS3Proxy::start(&server.url).await, temp_dir());
     proxy.set(ProxyFault::Refuse("", 403, "AccessDenied"));
     let both = Agent::with_s3_at(&proxy.url, "b")
         .with("--store", text(dir.path()))
         .with("--stores-needed", "1");
     let (inbox, endpoints) = (Inbox::start().await, cluster.endpoints());
-    let agent = inbox.attach(both.clone()).with("--endpoints", &endpoints);
-    agent.run(&["backup", "now"]).await.ok();
+    let agent = inbox.attach(&both).with("--endpoints", &endpoints);
+    agent.backup(&["now"]).await.ok();
     assert_eq!(inbox.events(), ["store_failed"]);
     let shown = both.backup(&["status"]).await.ok().stdout;
     assert!(shown.starts_with("WARNING") && shown.contains("AccessDenied"), "{shown}");
@@ -135,8 +119,7 @@ async fn a_denied_store_is_reported_although_one_is_enough() {
 async fn changes_during_a_slow_upload_are_recorded() {
     static FREEZE: Mutex<Option<Pid>> = Mutex::new(None);
     let (cluster, server) = (Cluster::start("3.7.4", 1).await, StrictS3::start().await);
-    let (proxy, dir) =
-        (FaultyS3Proxy::start(&server.url).await, tempfile::tempdir().expect("a directory"));
+    let (proxy, dir) = (FaultyS3Proxy::start(&server.url).await, temp_dir());
     let pid = Pid::from_raw(server.pid().cast_signed()).expect("a process ID");
     *FREEZE.lock().expect("the lock") = Some(pid);
     proxy.set(ProxyFault::Rewrite(|request, _| {
@@ -145,24 +128,20 @@ async fn changes_during_a_slow_upload_are_recorded() {
         }
         None
     }));
-    let (member, store) = (client(&cluster.endpoints()).await, Agent::with_s3_at(&server.url, "b"));
-    let agent = Agent::with_s3_at(&proxy.url, "b").with("--endpoints", &cluster.endpoints());
+    let (member, store) = (cluster.client().await, Agent::with_s3_at(&server.url, "b"));
+    let agent = Agent::with_s3_at(&proxy.url, "b").at(&cluster);
     let _recorder = Running::recorder(&agent.with("--store-timeout", "600"), "200ms");
     until("the upload", Polling::secs(60), async || FREEZE.lock().expect("the lock").is_none())
         .await;
     let first = put_many(&member, "large", 20, 1_000_000).await;
     // The watch must have had time to deliver what is compacted.
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
-    member
-        .kv()
-        .compact(CompactionRequest { revision: first, physical: true })
-        .await
-        .expect("compacted");
+    compact(&member, first).await;
     kill_process(pid, Signal::CONT).expect("resumed");
 
     let last = put(&member, "a", "1").await;
     store.wait_recorded(last).await;
-    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.list().await;
     assert_eq!(listed["backups"].as_array().map(Vec::len), Some(1), "{listed}");
     let restore = ["backup", "restore", "--revision", &last.to_string(), "--output", "json"];
     let restored =

@@ -14,8 +14,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::support::{
-    Agent, Cluster, FaultyS3Proxy, ProxyFault, Running, S3Server, client, put_many, server_binary,
-    text,
+    Agent, Cluster, FaultyS3Proxy, ProxyFault, Running, S3Server, put_many, server_binary,
+    temp_dir, text,
 };
 
 const ETCD: &str = "3.6.18";
@@ -27,7 +27,7 @@ const EARLY: &str = "early-key";
 
 async fn filled_cluster() -> Cluster {
     let cluster = Cluster::start_with(ETCD, 1, &["--backend-batch-limit=1"]).await;
-    let live = client(&cluster.endpoints()).await;
+    let live = cluster.client().await;
     put_many(&live, EARLY, 1, 1000).await;
     put_many(&live, "later", 20, 1000).await;
     cluster
@@ -44,7 +44,7 @@ fn damage_pages(database: &Path) {
 }
 
 async fn assert_no_backup(agent: &Agent) {
-    let listed = agent.backup(&["list", "--output", "json"]).await.ok().json();
+    let listed = agent.list().await;
     assert_eq!(listed["backups"], serde_json::json!([]), "{listed}");
 }
 
@@ -52,9 +52,9 @@ async fn assert_no_backup(agent: &Agent) {
 async fn a_corrupt_source_gets_no_manifest() {
     let cluster = filled_cluster().await;
     damage_pages(&cluster.members[0].data_dir.join("member/snap/db"));
-    let store = tempfile::tempdir().expect("a temporary directory");
+    let store = temp_dir();
     let agent = Agent::with_directory(store.path());
-    agent.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.fails(DAMAGED);
+    agent.at(&cluster).backup(&["now"]).await.fails(DAMAGED);
     assert_no_backup(&agent).await;
 }
 
@@ -68,8 +68,8 @@ async fn a_store_that_returns_other_bytes_gets_no_manifest() {
         is_download.then(|| "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nother".to_owned())
     }));
     let agent = Agent::with_s3_at(&proxy.url, "b");
-    let output = agent.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await;
-    assert!(output.fails(DAMAGED).stderr.contains("reads back with"));
+    let output = agent.at(&cluster).backup(&["now"]).await;
+    output.fails_with(DAMAGED, "reads back with");
     assert_no_backup(&agent).await;
 }
 
@@ -93,11 +93,10 @@ struct Stored {
 
 impl Stored {
     async fn take(cluster: &Cluster, compression: &str) -> Self {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        let agent = Agent::with_directory(directory.path())
-            .with("--endpoints", &cluster.endpoints())
-            .with("--compression", compression);
-        let manifest = agent.run(&["backup", "now", "--output", "json"]).await.ok().json();
+        let directory = temp_dir();
+        let agent =
+            Agent::with_directory(directory.path()).at(&cluster).with("--compression", compression);
+        let manifest = agent.back_up().await;
         Self { directory, manifest }
     }
 
@@ -143,7 +142,7 @@ impl Stored {
 
     /// Runs a command on a copy of the store, because finding damage marks the backup.
     async fn assert_rejected(&self, command: &[&str], case: &str) {
-        let work = tempfile::tempdir().expect("a temporary directory");
+        let work = temp_dir();
         let mut copy = Command::new("cp");
         copy.arg("-a").arg(self.directory.path()).arg(work.path().join("store"));
         assert!(copy.status().expect("cp").success());
@@ -167,7 +166,7 @@ async fn every_fault_in_a_stored_backup_is_caught() {
     let server = server_binary(ETCD);
     for compression in ["none", "zstd"] {
         let other = Stored::take(&cluster, compression).await;
-        put_many(&client(&cluster.endpoints()).await, compression, 1, 10).await;
+        put_many(&cluster.client().await, compression, 1, 10).await;
         for (fault, stops_restore) in [
             (Fault::FlippedBit, true),
             (Fault::Truncated, true),
@@ -200,24 +199,16 @@ async fn every_fault_in_a_stored_backup_is_caught() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_power_loss_leaves_a_whole_restore_or_none() {
     let cluster = filled_cluster().await;
-    let work = tempfile::tempdir().expect("a temporary directory");
+    let work = temp_dir();
     let agent = Agent::with_directory(&work.path().join("store"));
-    let _recorder =
-        Running::recorder(&agent.clone().with("--endpoints", &cluster.endpoints()), "1s");
+    let _recorder = Running::recorder(&agent.at(&cluster), "1s");
     agent.wait_for_backups(1).await;
-    let last = put_many(&client(&cluster.endpoints()).await, "recorded", 5, 1000).await;
+    let last = put_many(&cluster.client().await, "recorded", 5, 1000).await;
     agent.wait_recorded(last).await;
     for revision in [last - 5, last] {
         let data_dir = work.path().join(revision.to_string());
-        let arguments = [
-            "backup",
-            "restore",
-            "--revision",
-            &revision.to_string(),
-            "--data-dir",
-            text(&data_dir),
-        ];
-        let restore = agent.command(&arguments);
+        let restore = agent.with("--data-dir", text(&data_dir));
+        let restore = restore.command(&["backup", "restore", "--revision", &revision.to_string()]);
         let trace = work.path().join("trace");
         let mut strace = Command::new("strace");
         strace.args(["-fyo", text(&trace), "-e", "trace=/write|sync|rename|truncate|copy_file"]);

@@ -3,9 +3,9 @@
 use std::fs;
 use std::process::Command;
 
-use quorate_client::proto::etcdserverpb as pb;
-
-use crate::support::{Agent, Cluster, Pod, Running, YEARLY, client, get_all, put_many, text, tool};
+use crate::support::{
+    Agent, Cluster, Pod, Running, YEARLY, delete_prefix, flip_a_bit, get_all, put_many, text, tool,
+};
 
 const ETCD: &str = "3.7.4";
 const REFUSED: i32 = 7;
@@ -23,22 +23,22 @@ async fn boot(pod: &Pod) -> Cluster {
 }
 
 fn agent(pod: &Pod, cluster: &Cluster) -> Agent {
-    Agent::with_directory(&pod.path("store")).with("--endpoints", &cluster.endpoints())
+    Agent::with_directory(&pod.path("store")).at(&cluster)
 }
 
 async fn put(cluster: &Cluster, prefix: &str, n: usize) {
-    put_many(&client(&cluster.endpoints()).await, prefix, n, 10).await;
+    put_many(&cluster.client().await, prefix, n, 10).await;
 }
 
 /// Returns the backup's ID.
 async fn back_up(pod: &Pod, cluster: &Cluster) -> String {
-    let backup = agent(pod, cluster).run(&["backup", "now", "--output=json"]).await.ok().json();
+    let backup = agent(pod, cluster).back_up().await;
     backup["id"].as_str().expect("an ID").to_owned()
 }
 
 async fn n_keys_on_volume(pod: &Pod) -> usize {
     let cluster = boot(pod).await;
-    get_all(&client(&cluster.endpoints()).await).await.0.len()
+    get_all(&cluster.client().await).await.0.len()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,7 +71,7 @@ async fn a_swapped_database_and_its_wal_are_separate_states() {
         put(&cluster, "early", 3).await;
         back_up(&pod, &cluster).await;
         let store = Agent::with_directory(&pod.path("store"));
-        store.run(&["backup", "fetch", "latest", text(&pod.path("saved.db"))]).await.ok();
+        store.backup(&["fetch", "latest", text(&pod.path("saved.db"))]).await.ok();
         put(&cluster, "late", 2).await;
         cluster.kill(0);
         let mut restore = Command::new(tool(ETCD, "etcdutl"));
@@ -110,10 +110,7 @@ async fn founding_refuses_a_damaged_newest_state() {
     let entries = fs::read_dir(pod.path("store")).expect("a store").flatten();
     let mut snapshots = entries.map(|entry| entry.path().join(format!("{newest}.snapshot.db.zst")));
     let snapshot = snapshots.find(|path| path.exists()).expect("a snapshot");
-    let mut bytes = fs::read(&snapshot).expect("readable");
-    let middle = bytes.len() / 2;
-    bytes[middle] ^= 1;
-    fs::write(snapshot, bytes).expect("written");
+    flip_a_bit(&snapshot);
 
     assert_advises(&pod, &intact, &format!("The newest usable one is {intact}")).await;
 }
@@ -125,9 +122,7 @@ async fn founding_refuses_an_emptied_newest_state() {
     let mut cluster = boot(&pod).await;
     put(&cluster, "key", 20).await;
     let full = back_up(&pod, &cluster).await;
-    let range_end = quorate_client::prefix_end(b"key");
-    let delete = pb::DeleteRangeRequest { key: "key".into(), range_end, ..Default::default() };
-    client(&cluster.endpoints()).await.kv().delete(delete).await.expect("deleted");
+    delete_prefix(&cluster.client().await, "key").await;
     back_up(&pod, &cluster).await;
     cluster.kill(0);
 

@@ -17,7 +17,7 @@ use quorate_etcd_files::rows::{RevisionKey, bucket};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::support::{Agent, Cluster, QUORATE, Running, client};
+use crate::support::{QUORATE, Running, Stage, text};
 
 /// The number of restores by revision, and also the number of restores by time.
 const N_RESTORE_POINTS: usize = 50;
@@ -133,21 +133,17 @@ async fn restores_to_any_point_in_time(version: &str) {
     let seed = seed.unwrap_or_else(rand::random::<u64>);
     println!("QUORATE_MOMENTS_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
-    let cluster = Cluster::start(version, 1).await;
-    let member = client(&cluster.endpoints()).await;
-    let lease = member.lease().grant(600, 0).await.expect("a lease").id;
+    let Stage { client, store, agent, dir, .. } = &Stage::start(version, 1).await;
+    let lease = client.lease().grant(600, 0).await.expect("a lease").id;
     let mut model = Model { revisions: BTreeMap::from([(1, Keys::new())]), written: Vec::new() };
     for _ in 0..20 {
-        model.change(&member, lease, &mut random).await;
+        model.change(client, lease, &mut random).await;
     }
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&dir.path().join("store"));
-    let take = store.clone().with("--endpoints", &cluster.endpoints());
-    let recorder = Running::recorder(&take, "300ms");
+    let recorder = Running::recorder(agent, "300ms");
     store.wait_for_backups(1).await;
     let (first, from) = (model.last(), Timestamp::now());
     for _ in 0..WRITES {
-        model.change(&member, lease, &mut random).await;
+        model.change(client, lease, &mut random).await;
         tokio::time::sleep(Duration::from_millis(random.random_range(0..60))).await;
     }
     let (last, until) = (model.last(), model.written.last().expect("a write").0);
@@ -156,19 +152,19 @@ async fn restores_to_any_point_in_time(version: &str) {
 
     let restore = async |flag: &str, value: &str| {
         let data_dir = dir.path().join("restored");
-        let path = data_dir.to_str().expect("text");
+        let path = text(&data_dir);
         let arguments =
             ["backup", "restore", "--bump-revision=0", "--output", "json", "--data-dir", path];
-        let report = store.clone().with(flag, value).run(&arguments).await.ok().json();
+        let report = store.with(flag, value).run(&arguments).await.ok().json();
         let keys = keys_in(&data_dir);
         std::fs::remove_dir_all(&data_dir).expect("removed");
         (report["revision"].as_i64().expect("a revision"), report["hash_kv"].clone(), keys)
     };
-    for _ in 0..N_RESTORE_POINTS {
+    for _ in 0..N_REstorePOINTS {
         let wanted = random.random_range(first..=last);
         let (revision, hash, keys) = restore("--revision", &wanted.to_string()).await;
         assert_eq!((revision, &keys), (wanted, &model.revisions[&wanted]));
-        assert_eq!(hash, member.maintenance().hash_kv(wanted).await.expect("a hash").hash);
+        assert_eq!(hash, client.maintenance().hash_kv(wanted).await.expect("a hash").hash);
 
         let wanted = random.random_range(from.as_millisecond()..until.as_millisecond());
         let wanted = Timestamp::from_millisecond(wanted).expect("a time");
@@ -176,13 +172,12 @@ async fn restores_to_any_point_in_time(version: &str) {
         let meant = model.at(wanted);
         assert!(meant.contains(&revision), "{wanted} is {revision}, not {meant:?}");
         assert_eq!(keys, model.revisions[&revision]);
-        assert_eq!(hash, member.maintenance().hash_kv(revision).await.expect("a hash").hash);
+        assert_eq!(hash, client.maintenance().hash_kv(revision).await.expect("a hash").hash);
     }
     let later = (last + 1).to_string();
     let data_dir = dir.path().join("later");
-    let arguments = ["backup", "restore", "--data-dir", data_dir.to_str().expect("text")];
-    let output = store.clone().with("--revision", &later).run(&arguments).await.fails(4);
-    assert!(output.stderr.contains(&format!("up to {last}")), "{}", output.stderr);
+    let arguments = ["backup", "restore", "--data-dir", text(&data_dir)];
+    store.with("--revision", &later).run(&arguments).await.fails_with(4, &format!("up to {last}"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use age::secrecy::ExposeSecret;
-use quorate_client::proto::etcdserverpb::{CompactionRequest, PutRequest};
-
-use crate::support::{Agent, Cluster, QUORATE, Running, client, put_many, text};
+use crate::support::{
+    Agent, Cluster, QUORATE, Running, Stage, compact, put_leased, put_many, temp_dir, text,
+    write_age_key,
+};
 
 /// Names of the objects that hold changes.
 fn deltas(store: &Path) -> Vec<String> {
@@ -21,17 +21,13 @@ fn deltas(store: &Path) -> Vec<String> {
 #[ignore = "long"]
 async fn encrypted_deltas_are_merged_without_a_key() {
     let cluster = Cluster::start(QUORATE, 1).await;
-    let member = client(&cluster.endpoints()).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let identity = age::pq::Identity::generate();
+    let member = cluster.client().await;
+    let dir = temp_dir();
     let key = dir.path().join("key.txt");
-    std::fs::write(&key, identity.to_string().expose_secret()).expect("written");
+    let recipient = write_age_key(&key);
     let root = dir.path().join("store");
     let store = Agent::with_directory(&root);
-    let take = store
-        .clone()
-        .with("--endpoints", &cluster.endpoints())
-        .with("--encrypt-to", &identity.to_public().to_string());
+    let take = store.at(&cluster).with("--encrypt-to", &recipient);
     let recorder = Running::recorder(&take, "100ms");
     store.wait_for_backups(1).await;
     let mut last = 0;
@@ -45,19 +41,18 @@ async fn encrypted_deltas_are_merged_without_a_key() {
     drop(recorder);
 
     let n_before = deltas(&root).len();
-    let next = take.clone().with("--schedule", "* * * * * *").with("--delta-every", "1h");
+    let next = take.with("--schedule", "* * * * * *").with("--delta-every", "1h");
     next.backup(&["run", "--runs", "1"]).await.ok();
     let after = deltas(&root);
     assert!(after.len() < 5, "{n_before} objects became {after:?}");
     assert!(after.iter().any(|name| name.ends_with(".age.joined")), "{after:?}");
 
-    let reader = store.clone().with("--identity-file", text(&key));
+    let reader = store.with("--identity-file", text(&key));
     for revision in [last / 3, last / 2, last - 1] {
         let data_dir = dir.path().join(format!("data-{revision}"));
-        let restore = reader.clone().with("--data-dir", text(&data_dir));
+        let restore = reader.with("--data-dir", text(&data_dir));
         let restore = restore.with("--revision", &revision.to_string());
-        let restored =
-            restore.backup(&["restore", "--bump-revision=0", "--output", "json"]).await.ok().json();
+        let restored = restore.report(&["restore", "--bump-revision=0"]).await;
         let hash = member.maintenance().hash_kv(revision).await.expect("a hash").hash;
         assert_eq!(restored["hash_kv"], hash, "revision {revision}");
     }
@@ -67,46 +62,32 @@ async fn encrypted_deltas_are_merged_without_a_key() {
 /// A restore to a revision in the gap fails with an error that lists the available ranges.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compacted_gap_needs_a_backup() {
-    let cluster = Cluster::start("3.7.4", 1).await;
-    let member = client(&cluster.endpoints()).await;
-    put_many(&member, "k", 5, 10).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&dir.path().join("store"));
-    let take = store.clone().with("--endpoints", &cluster.endpoints());
+    let Stage { client, store, agent, dir, .. } = &Stage::start("3.7.4", 1).await;
+    put_many(client, "k", 5, 10).await;
+    let take = agent;
     let recorder = Running::recorder(&take, "200ms");
     store.wait_for_backups(1).await;
-    let before = put_many(&member, "k", 5, 10).await;
+    let before = put_many(client, "k", 5, 10).await;
     store.wait_recorded(before).await;
     drop(recorder);
 
-    let in_gap = put_many(&member, "k", 5, 10).await;
-    let revision = put_many(&member, "k", 5, 10).await;
-    let compact = CompactionRequest { revision, physical: true };
-    member.kv().compact(compact).await.expect("a compaction");
+    let in_gap = put_many(client, "k", 5, 10).await;
+    let revision = put_many(client, "k", 5, 10).await;
+    compact(client, revision).await;
     let recorder = Running::recorder(&take, "200ms");
     store.wait_recording().await;
-    let last = put_many(&member, "later", 5, 10).await;
+    let last = put_many(client, "later", 5, 10).await;
     store.wait_recorded(last).await;
     drop(recorder);
 
-    let restore = |revision: i64| {
+    let restore = async |revision: i64| {
         let data_dir = dir.path().join(format!("data-{revision}"));
-        let agent = store.clone().with("--revision", &revision.to_string());
-        async move {
-            let flags = [
-                "backup",
-                "restore",
-                "--bump-revision=0",
-                "--output",
-                "json",
-                "--data-dir",
-                text(&data_dir),
-            ];
-            agent.run(&flags).await
-        }
+        let agent =
+            store.with("--revision", &revision.to_string()).with("--data-dir", text(&data_dir));
+        agent.backup(&["restore", "--bump-revision=0", "--output", "json"]).await
     };
     let restored = restore(last).await.ok().json();
-    let hash = member.maintenance().hash_kv(last).await.expect("a hash").hash;
+    let hash = client.maintenance().hash_kv(last).await.expect("a hash").hash;
     assert_eq!((restored["revision"].as_i64(), &restored["hash_kv"]), (Some(last), &hash.into()));
     let refused = restore(in_gap).await.fails(4);
     assert!(
@@ -120,24 +101,20 @@ async fn a_compacted_gap_needs_a_backup() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn changed_users_are_backed_up() {
-    let cluster = Cluster::start("3.7.4", 1).await;
-    let member = client(&cluster.endpoints()).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&dir.path().join("store"));
-    let take = store.clone().with("--endpoints", &cluster.endpoints());
-    let recorder = Running::recorder(&take, "200ms");
+    let Stage { client, store, agent, dir, .. } = &Stage::start("3.7.4", 1).await;
+    let recorder = Running::recorder(agent, "200ms");
     store.wait_for_backups(1).await;
     // Let the recorder read the auth revision before it changes.
-    store.wait_recorded(put_many(&member, "before", 1, 10).await).await;
-    member.auth().user_add("anna", Some("a word for tests")).await.expect("a user");
+    store.wait_recorded(put_many(client, "before", 1, 10).await).await;
+    client.auth().user_add("anna", Some("a word for tests")).await.expect("a user");
     store.wait_for_backups(2).await;
     drop(recorder);
 
     // A change made while no agent runs is noticed too.
-    member.auth().user_add("ben", Some("a word for tests")).await.expect("a user");
-    let recorder = Running::recorder(&take, "200ms");
+    client.auth().user_add("ben", Some("a word for tests")).await.expect("a user");
+    let recorder = Running::recorder(agent, "200ms");
     store.wait_for_backups(3).await;
-    let last = put_many(&member, "k", 5, 10).await;
+    let last = put_many(client, "k", 5, 10).await;
     store.wait_recorded(last).await;
     drop(recorder);
 
@@ -145,7 +122,7 @@ async fn changed_users_are_backed_up() {
     let restore = store.with("--data-dir", text(&data_dir)).with("--revision", &last.to_string());
     restore.backup(&["restore"]).await.ok();
     let booted = Cluster::boot("3.7.4", &data_dir, "default").await;
-    let users = client(&booted.endpoints()).await.auth().user_list().await.expect("users").users;
+    let users = booted.client().await.auth().user_list().await.expect("users").users;
     assert_eq!(users, ["anna", "ben"]);
 }
 
@@ -154,12 +131,11 @@ async fn changed_users_are_backed_up() {
 #[ignore = "long"]
 async fn changes_during_a_store_outage_keep_their_times() {
     let cluster = Cluster::start("3.7.4", 1).await;
-    let member = client(&cluster.endpoints()).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let member = cluster.client().await;
+    let dir = temp_dir();
     let (root, away) = (dir.path().join("store"), dir.path().join("away"));
     let store = Agent::with_directory(&root);
-    let recorder =
-        Running::recorder(&store.clone().with("--endpoints", &cluster.endpoints()), "200ms");
+    let recorder = Running::recorder(&store.at(&cluster), "200ms");
     store.wait_for_backups(1).await;
     store.wait_recorded(put_many(&member, "before", 3, 10).await).await;
 
@@ -183,50 +159,44 @@ async fn changes_during_a_store_outage_keep_their_times() {
     let (_, last) = points[points.len() - 1];
     store.wait_recorded(last).await;
     drop(recorder);
-    let status = store.backup(&["status", "--output", "json"]).await.ok().json();
+    let status = store.report(&["status"]).await;
     assert_eq!(status["any_time"]["gaps"], serde_json::json!([]), "{status:#}");
 
     for (at, revision) in checked.map(|index| points[index]) {
         let data_dir = dir.path().join(format!("data-{revision}"));
-        let restore = store.clone().with("--time", &at.to_string());
+        let restore = store.with("--time", &at.to_string());
         let restore = restore.with("--data-dir", text(&data_dir));
-        let restored = restore.backup(&["restore", "--output", "json"]).await.ok().json();
+        let restored = restore.report(&["restore"]).await;
         assert_eq!(restored["state_revision"].as_i64(), Some(revision), "at {at}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_reports_what_it_approximates() {
-    let cluster = Cluster::start("3.7.4", 1).await;
-    let member = client(&cluster.endpoints()).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&dir.path().join("store"));
-    let take = store.clone().with("--endpoints", &cluster.endpoints());
-    member.auth().user_add("anna", Some("a word for tests")).await.expect("a user");
-    member.lease().grant(3600, 1).await.expect("a lease");
-    let base = put_many(&member, "k", 5, 10).await;
-    let shown = take.run(&["backup", "now"]).await.ok().stdout;
-    assert!(shown.contains("content   verified"), "{shown}");
+    let Stage { client, store, agent, dir, .. } = &Stage::start("3.7.4", 1).await;
+    client.auth().user_add("anna", Some("a word for tests")).await.expect("a user");
+    client.lease().grant(3600, 1).await.expect("a lease");
+    let base = put_many(client, "k", 5, 10).await;
+    agent.backup(&["now"]).await.ok().prints("content   verified");
 
     // The backup has lease 1, and the recorder can read lease 2. Only the TTL of lease 3 is unknown.
     for lease in 1..=3 {
         if lease > 1 {
-            member.lease().grant(3600, lease).await.expect("a lease");
+            client.lease().grant(3600, lease).await.expect("a lease");
         }
-        let put = PutRequest { key: format!("lock{lease}").into(), lease, ..Default::default() };
-        member.kv().put(put).await.expect("a put");
+        put_leased(client, &format!("lock{lease}"), "", lease).await;
     }
     for lease in [1, 3] {
-        member.lease().revoke(lease).await.expect("revoked");
+        client.lease().revoke(lease).await.expect("revoked");
     }
-    let (leased, last) = (base + 3, put_many(&member, "k", 1, 10).await);
-    let recorder = Running::recorder(&take, "200ms");
+    let (leased, last) = (base + 3, put_many(client, "k", 1, 10).await);
+    let recorder = Running::recorder(agent, "200ms");
     store.wait_recorded(last).await;
     drop(recorder);
 
     let data_dir = dir.path().join("data");
     let restore = async |arguments: &[&str]| {
-        let output = store.clone().with("--data-dir", text(&data_dir)).run(arguments).await.ok();
+        let output = store.with("--data-dir", text(&data_dir)).run(arguments).await.ok();
         std::fs::remove_dir_all(&data_dir).expect("removed");
         output
     };
@@ -239,12 +209,12 @@ async fn a_restore_reports_what_it_approximates() {
     assert!(both.contains("key lock3 will expire 60 s") && both.contains("users and"), "{both}");
 
     // The next backup shows whether users have changed.
-    put_many(&member, "k", 1, 10).await;
-    take.run(&["backup", "now"]).await.ok();
+    put_many(client, "k", 1, 10).await;
+    agent.backup(&["now"]).await.ok();
     assert_eq!(warnings(last).await, "[]");
     let before_deletion = jiff::Timestamp::now().to_string();
-    member.auth().user_delete("anna").await.expect("deleted");
-    take.run(&["backup", "now"]).await.ok();
+    client.auth().user_delete("anna").await.expect("deleted");
+    agent.backup(&["now"]).await.ok();
     let logged = restore(&["backup", "restore", "--time", &before_deletion]).await.stderr;
     assert!(logged.contains("users and roles"), "{logged}");
 }

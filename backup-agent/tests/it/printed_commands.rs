@@ -28,7 +28,7 @@ async fn host_with_service() -> Host {
     }
     fs::create_dir_all(host.path("etc/default")).expect("the host is writable");
     fs::write(host.path(SETTINGS), settings).expect("the host is writable");
-    host.agent().run(&["backup", "now"]).await.ok();
+    host.agent().backup(&["now"]).await.ok();
     host
 }
 
@@ -123,7 +123,7 @@ async fn a_command_for_another_host_names_the_store() {
     let members = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.2:1";
     let restore = agent(&host).with("--initial-cluster", members).with("--name", "a");
     let restore = restore.with("--data-dir", text(&host.path("restored")));
-    let restored = restore.backup(&["restore", "latest", "--output", "json"]).await.ok().json();
+    let restored = restore.report(&["restore", "latest"]).await;
     let [here, elsewhere] =
         [0, 1].map(|index| restored["other_members"][index]["command"].as_str().unwrap());
     assert!(!here.contains("--store"), "{here}");

@@ -4,52 +4,35 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tempfile::TempDir;
 use testbed::wait::{Polling, until};
 
-use crate::rollbacks::put;
 use crate::support::{
-    Agent, Cluster, QUORATE, StrictS3, YEARLY, client, get_all, server_binary, text,
+    Agent, Cluster, QUORATE, Running, StrictS3, YEARLY, client, get_all, put, server_binary,
+    temp_dir, text, write_script,
 };
 
 const POLLING: Polling = Polling::secs(60).every_ms(50);
 
-/// An agent that runs with a umask of 0, and is killed on drop.
-struct Careless(Child);
-
-impl Careless {
-    fn start(agent: &Agent, arguments: &[&str]) -> Self {
-        let inner = agent.command(arguments);
-        let mut command = Command::new("sh");
-        command.args(["-c", r#"umask 0; exec "$@""#, "sh"]);
-        command.arg(inner.get_program()).args(inner.get_args()).stdout(Stdio::null());
-        command.envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))));
-        Self(command.spawn().expect("the agent starts"))
-    }
-
-    async fn run(agent: &Agent, arguments: &[&str]) {
-        assert_eq!(Self::start(agent, arguments).exit_code().await, Some(0), "{arguments:?}");
-    }
-
-    fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.0), signal).expect("signalled");
-    }
-
-    async fn exit_code(&mut self) -> Option<i32> {
-        until("the agent's exit", POLLING, async || self.0.try_wait().expect("a child"))
-            .await
-            .code()
-    }
+fn start_with_umask_0(agent: &Agent, arguments: &[&str]) -> Running {
+    let inner = agent.command(arguments);
+    let mut command = Command::new("sh");
+    command.args(["-c", r#"umask 0; exec "$@""#, "sh"]);
+    command.arg(inner.get_program()).args(inner.get_args()).stdout(Stdio::null());
+    command.envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    Running::spawn(&mut command)
 }
 
-impl Drop for Careless {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+async fn run_with_umask_0(agent: &Agent, arguments: &[&str]) {
+    let mut running = start_with_umask_0(agent, arguments);
+    assert_eq!(exit_code(&mut running).await, Some(0), "{arguments:?}");
+}
+
+async fn exit_code(running: &mut Running) -> Option<i32> {
+    until("the agent's exit", POLLING, async || running.0.try_wait().expect("a child")).await.code()
 }
 
 /// `root` and everything below it.
@@ -63,7 +46,7 @@ fn is_private(path: &Path) -> bool {
 }
 
 /// A server that runs while its drill is paused, as if the database were large.
-struct Stage {
+struct PausedDrill {
     dir: TempDir,
     agent: Agent,
     server: PathBuf,
@@ -73,34 +56,33 @@ struct Stage {
     _s3: StrictS3,
 }
 
-impl Stage {
+impl PausedDrill {
     async fn new(version: &str) -> Self {
         let cluster = Cluster::start(version, 1).await;
-        put(&client(&cluster.endpoints()).await, "secret", "planted").await;
+        put(&cluster.client().await, "secret", "planted").await;
         let s3 = StrictS3::start().await;
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = temp_dir();
         let spool = dir.path().join("spool".repeat(20));
-        let agent = Agent::with_s3_at(&s3.url, "p").with("--endpoints", &cluster.endpoints());
+        let agent = Agent::with_s3_at(&s3.url, "p").at(&cluster);
         let agent = agent.with("--spool-dir", text(&spool));
-        agent.run(&["backup", "now"]).await.ok();
+        agent.backup(&["now"]).await.ok();
         let server = server_binary(version);
         let script = format!(
             "#!/bin/sh\nkill -STOP $PPID\necho $$ >\"$0.pid\"\nexec {} \"$@\"\n",
             server.display()
         );
         let pausing = dir.path().join("pausing");
-        fs::write(&pausing, script).expect("written");
-        fs::set_permissions(&pausing, PermissionsExt::from_mode(0o755)).expect("executable");
+        write_script(&pausing, &script);
         Self { dir, agent, server, spool, cluster, _s3: s3 }
     }
 
     /// Returns the agent, and its server's directory in `/proc`.
-    async fn start(&self, arguments: &[&str]) -> (Careless, PathBuf) {
+    async fn start(&self, arguments: &[&str]) -> (Running, PathBuf) {
         let pid_file = self.dir.path().join("pausing.pid");
         let _ = fs::remove_file(&pid_file);
         let pausing = self.dir.path().join("pausing");
-        let agent = self.agent.clone().with("--server-binary", text(&pausing));
-        let running = Careless::start(&agent, arguments);
+        let agent = self.agent.with("--server-binary", text(&pausing));
+        let running = start_with_umask_0(&agent, arguments);
         let read_pid = async || fs::read_to_string(&pid_file).ok()?.trim().parse::<u32>().ok();
         let process =
             PathBuf::from(format!("/proc/{}", until("a server", POLLING, read_pid).await));
@@ -145,7 +127,7 @@ async fn wait_until_gone(process: &Path) {
 }
 
 async fn the_server_is_private_and_ends_with_its_drill(version: &str) {
-    let stage = Stage::new(version).await;
+    let stage = PausedDrill::new(version).await;
     let member = format!("/proc/{}", stage.cluster.members[0].process.pid().expect("it runs"));
     assert!(!sockets(Path::new(&member), "tcp", 9, 1).is_empty(), "ports would be found");
 
@@ -156,7 +138,7 @@ async fn the_server_is_private_and_ends_with_its_drill(version: &str) {
     assert!(sockets(&server, "unix", 6, 7).iter().eq(["localhost:0", "localhost:1"]), "{version}");
     assert!(is_private(&server.join("cwd")) && stage.spools().iter().all(|it| is_private(it)));
     drill.signal(Signal::KILL);
-    assert_eq!(drill.exit_code().await, None);
+    assert_eq!(exit_code(&mut drill).await, None);
     wait_until_gone(&server).await;
     assert_eq!(stage.spools().len(), 1);
 
@@ -179,12 +161,12 @@ async fn other_servers_are_private_and_end_with_their_drill() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_drill_leaves_neither_a_server_nor_data() {
-    let stage = Stage::new("3.7.4").await;
+    let stage = PausedDrill::new("3.7.4").await;
     for signal in [Signal::TERM, Signal::INT] {
         let (mut drill, server) = stage.start(&["backup", "drill"]).await;
         drill.signal(signal);
         drill.signal(Signal::CONT);
-        assert_eq!(drill.exit_code().await, Some(130));
+        assert_eq!(exit_code(&mut drill).await, Some(130));
         assert!(!server.exists() && stage.spools().is_empty());
     }
     let scheduled = ["backup", "run", "--schedule=@every 1s", "--drill-schedule=@weekly"];
@@ -196,20 +178,20 @@ async fn an_interrupted_drill_leaves_neither_a_server_nor_data() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_file_with_keys_is_private() {
     let mut cluster = Cluster::start("3.7.4", 1).await;
-    let member = client(&cluster.endpoints()).await;
-    let dir = tempfile::tempdir().expect("a directory");
+    let member = cluster.client().await;
+    let dir = temp_dir();
     let path = |name: &str| text(&dir.path().join(name)).to_owned();
     let store = Agent::with_directory(&dir.path().join("stores/first"));
     let store = store.with_variable("TMPDIR", text(dir.path()));
-    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let agent = store.at(&cluster);
     put(&member, "secret", "1").await;
-    Careless::run(&agent, &["backup", "now"]).await;
+    run_with_umask_0(&agent, &["backup", "now"]).await;
     let mut recorder =
-        Careless::start(&agent, &["backup", "run", YEARLY[0], YEARLY[1], "--delta-every=1s"]);
+        start_with_umask_0(&agent, &["backup", "run", YEARLY[0], YEARLY[1], "--delta-every=1s"]);
     let revision = put(&member, "secret", "2").await;
     store.wait_recorded(revision).await;
     recorder.signal(Signal::TERM);
-    recorder.exit_code().await;
+    exit_code(&mut recorder).await;
     cluster.kill(0);
 
     let revision = revision.to_string();
@@ -222,12 +204,12 @@ async fn every_file_with_keys_is_private() {
         &["backup", "import", &path("full.db")],
     ];
     for arguments in commands {
-        Careless::run(&store, arguments).await;
+        run_with_umask_0(&store, arguments).await;
     }
     // It writes the data directory, and then waits in vain for somebody to start the member.
     let recover = store.with("--data-dir", &path("recovered")).with("--work-dir", &path("work"));
     let arguments = ["recover", "--yes", "--wait=1", "--from-data-dir", survivor];
-    Careless::start(&recover, &arguments).exit_code().await;
+    exit_code(&mut start_with_umask_0(&recover, &arguments)).await;
     assert!(dir.path().join("recovered/member/snap/db").exists());
     let mut written = tree(dir.path());
     written.pop();

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use testbed::programs;
 
-use crate::support::{Agent, Cluster, Running, client, put_many, text};
+use crate::support::{Running, Stage, put_many, text};
 
 /// Runs `prune` on a terminal, calls `at_prompt`, and confirms. Returns the screen.
 fn prune_on_terminal(store: &Path, at_prompt: impl FnOnce()) -> String {
@@ -34,32 +34,28 @@ fn prune_on_terminal(store: &Path, at_prompt: impl FnOnce()) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_loss_pin_keeps_its_deltas() {
-    let cluster = Cluster::start("3.7.4", 1).await;
-    let directory = tempfile::tempdir().expect("a directory");
-    let store = Agent::with_directory(directory.path());
-    let agent = store.clone().with("--endpoints", &cluster.endpoints());
-    let first = agent.run(&["backup", "now", "--output", "json"]).await.ok().json();
-    let mut recorder = Running::recorder(&agent, "100ms");
+    let Stage { client, store, agent, store_dir, .. } = &Stage::start("3.7.4", 1).await;
+    let first = agent.back_up().await;
+    let mut recorder = Running::recorder(agent, "100ms");
     store.wait_recording().await;
-    let last = put_many(&client(&cluster.endpoints()).await, "k", 5, 1).await;
+    let last = put_many(client, "k", 5, 1).await;
     store.wait_recorded(last).await;
     recorder.terminate();
     for _ in 0..2 {
-        agent.run(&["backup", "now"]).await.ok();
+        agent.backup(&["now"]).await.ok();
     }
-    let timeline = directory.path().join(first["cluster_id"].as_str().expect("an ID"));
+    let timeline = store_dir.join(first["cluster_id"].as_str().expect("an ID"));
     let pin = timeline.join(format!("{}.key-loss.pin", first["id"].as_str().expect("an ID")));
     let n_deltas = || timeline.join("deltas").read_dir().map_or(0, Iterator::count);
 
-    let shown =
-        prune_on_terminal(directory.path(), || std::fs::write(&pin, "{}\n").expect("written"));
+    let shown = prune_on_terminal(store_dir, || std::fs::write(&pin, "{}\n").expect("written"));
     assert!(shown.contains("objects with changes"), "{shown}");
     let between = (last - 1).to_string();
     store.backup(&["get", "k/00003", "--revision", &between]).await.ok();
 
     std::fs::remove_file(&pin).expect("removed");
-    agent.run(&["backup", "now"]).await.ok();
+    agent.backup(&["now"]).await.ok();
     assert_ne!(n_deltas(), 0);
-    prune_on_terminal(directory.path(), || {});
+    prune_on_terminal(store_dir, || {});
     assert_eq!(n_deltas(), 0);
 }

@@ -5,34 +5,23 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use quorate_client::Client;
-use quorate_client::proto::etcdserverpb as pb;
-use rustix::process::Signal;
 use testbed::wait::{Polling, require, until};
 
-use crate::rollbacks::put;
 use crate::support::{
-    Agent, BUCKET, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, Running, StrictS3, client,
-    get_all, put_many, text,
+    Agent, BUCKET, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, Running, Stage, StrictS3,
+    assert_shows, client, compact, delete, get_all, put, put_leased, put_many, temp_dir, text,
 };
-
-async fn compact(member: &Client, revision: i64) {
-    let request = pb::CompactionRequest { revision, physical: true };
-    member.kv().compact(request).await.expect("compacted");
-}
 
 /// Returns the timeline of the first backup that includes the revision.
 async fn backed_up(store: &Agent, revision: i64) -> String {
-    until(
-        &format!("a backup of revision {revision}"),
-        Polling::secs(90).every_ms(200),
-        async || {
-            let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
-            let mut backups = listed["backups"].as_array().expect("backups").iter();
-            let found =
-                backups.find(|backup| backup["snapshot"]["revision"].as_i64() >= Some(revision));
-            found.map(|found| found["cluster_id"].to_string()).ok_or_else(|| listed.to_string())
-        },
-    )
+    let what = format!("a backup of revision {revision}");
+    until(&what, Polling::secs(90).every_ms(200), async || {
+        let listed = store.list().await;
+        let mut backups = listed["backups"].as_array().expect("backups").iter();
+        let found =
+            backups.find(|backup| backup["snapshot"]["revision"].as_i64() >= Some(revision));
+        found.map(|found| found["cluster_id"].to_string()).ok_or_else(|| listed.to_string())
+    })
     .await
 }
 
@@ -41,12 +30,7 @@ async fn churn_leases(member: &Client, day: i64) {
     if day % 2 == 1 {
         member.lease().grant(3600, day).await.expect("a lease");
         for n in 0..20 {
-            let request = pb::PutRequest {
-                key: format!("event{n}").into(),
-                lease: day,
-                ..Default::default()
-            };
-            member.kv().put(request).await.expect("a put");
+            put_leased(member, &format!("event{n}"), "", day).await;
         }
     } else {
         member.lease().revoke(day - 1).await.expect("revoked");
@@ -56,59 +40,48 @@ async fn churn_leases(member: &Client, day: i64) {
 /// Each day has a few writes, a compaction and a backup.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compressed_week_raises_no_alarm() {
-    let cluster = Cluster::start("3.7.4", 1).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let (store, alarms) =
-        (Agent::with_directory(&dir.path().join("store")), dir.path().join("alarms"));
+    let Stage { client, store, agent, dir, .. } = &Stage::start("3.7.4", 1).await;
+    let alarms = dir.path().join("alarms");
     let hook = format!("echo $QUORATE_NOTIFY_TEXT >> {}", text(&alarms));
-    let agent = store.clone().with("--endpoints", &cluster.endpoints()).with("--on-failure", &hook);
-    let member = client(&cluster.endpoints()).await;
-    put_many(&member, "permanent", 12, 1).await;
-    agent.run(&["backup", "now"]).await.ok();
+    let agent = agent.with("--on-failure", &hook);
+    put_many(client, "permanent", 12, 1).await;
+    agent.backup(&["now"]).await.ok();
     let mut running =
         Running::start(&agent, &["--schedule", "@every 2s", "--delta-every", "200ms"]);
     store.wait_recording().await;
-    let timeline = backed_up(&store, put(&member, "a", "0").await).await;
+    let timeline = backed_up(store, put(client, "a", "0").await).await;
     for day in 1..=7_i64 {
-        churn_leases(&member, day).await;
-        let revision = put(&member, "a", "1").await;
+        churn_leases(client, day).await;
+        let revision = put(client, "a", "1").await;
         store.wait_recorded(revision).await;
-        compact(&member, revision).await;
-        assert_eq!(backed_up(&store, put(&member, "a", "2").await).await, timeline, "day {day}");
+        compact(client, revision).await;
+        assert_eq!(backed_up(store, put(client, "a", "2").await).await, timeline, "day {day}");
     }
     running.terminate();
-    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.list().await;
     assert_eq!(listed["key_losses"], serde_json::json!([]));
     assert_eq!(std::fs::read_to_string(alarms).unwrap_or_default(), "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_past_is_readable_across_unknown_boundaries() {
-    let cluster = Cluster::start("3.7.4", 1).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&dir.path().join("store"));
-    let agent = store.clone().with("--endpoints", &cluster.endpoints());
-    let member = client(&cluster.endpoints()).await;
-    let first = put(&member, "/app/gone", "1").await.to_string();
-    agent.run(&["backup", "now"]).await.ok();
-    let delete = pb::DeleteRangeRequest { key: "/app/gone".into(), ..Default::default() };
-    member.kv().delete(delete).await.expect("deleted");
+    let Stage { client, store, agent, dir, .. } = &Stage::start("3.7.4", 1).await;
+    let first = put(client, "/app/gone", "1").await.to_string();
+    agent.backup(&["now"]).await.ok();
+    delete(client, "/app/gone").await;
     let mut last = 0;
     for _ in 0..3 {
-        let mut recorder = Running::recorder(&agent, "200ms");
-        store.wait_recorded(put(&member, "/app/a", "recorded").await).await;
+        let mut recorder = Running::recorder(agent, "200ms");
+        store.wait_recorded(put(client, "/app/a", "recorded").await).await;
         recorder.terminate();
-        last = put(&member, "/app/a", "missed").await;
-        compact(&member, last).await;
-        let taken = agent.run(&["backup", "now", "--output", "json"]).await.ok();
+        last = put(client, "/app/a", "missed").await;
+        compact(client, last).await;
+        let taken = agent.backup(&["now", "--output", "json"]).await.ok();
         assert_eq!(taken.json()["lineage"]["origin"]["cause"], "unproved");
         assert!(!taken.stderr.contains("new timeline"), "{}", taken.stderr);
     }
     let history = store.run(&["history", "/app/", "--deletions"]).await.ok().stdout;
-    assert!(
-        history.contains("deleted  /app/gone") && history.contains("5-5, 7-7, 9-9"),
-        "{history}"
-    );
+    assert_shows(&history, &["deleted  /app/gone", "5-5, 7-7, 9-9"]);
     let diff = store
         .backup(&["diff", "/app/", "--revision", &first, "--to-revision", &last.to_string()])
         .await;
@@ -132,7 +105,7 @@ struct Fleet {
 impl Fleet {
     async fn start_agent(&self) {
         let flags = ["--delta-every=500ms", "--keep-deltas=15s", "--lease-duration=10s"];
-        let agent = self.agent.clone().with("--keep-last", &KEEP_LAST.to_string());
+        let agent = self.agent.with("--keep-last", &KEEP_LAST.to_string());
         let started = Observed::start(&agent.with("--schedule", "@every 3s"), &flags);
         started
             .until(|status| status["healthy"] == true && status["recorded_at"].is_string())
@@ -142,8 +115,7 @@ impl Fleet {
 
     async fn restart_oldest_agent(&self) {
         let oldest = self.running.lock().expect("the lock").remove(0);
-        oldest.signal(Signal::TERM);
-        oldest.until(|status| status["state"] == "stopped").await;
+        oldest.stop().await;
         self.start_agent().await;
     }
 
@@ -190,7 +162,7 @@ impl Fleet {
     async fn week(&self, cluster: &mut Cluster) {
         for day in 1..=7 {
             eprintln!("day {day}");
-            churn_leases(&client(&cluster.endpoints()).await, day).await;
+            churn_leases(&cluster.client().await, day).await;
             for index in 0..3 {
                 match day {
                     1 => cluster.restart_as(index, "3.6.18").await,
@@ -216,7 +188,7 @@ impl Fleet {
         }
         // Retention also keeps the base of the deltas, and its successor.
         until("retention", Polling::secs(60).every_ms(500), async || {
-            let listed = self.store.backup(&["list", "--output", "json"]).await.ok().json();
+            let listed = self.store.list().await;
             require(listed["backups"].as_array().expect("backups").len() <= KEEP_LAST + 2, listed)
         })
         .await;
@@ -243,11 +215,11 @@ async fn move_leader(cluster: &Cluster) {
 #[ignore = "long"]
 async fn a_week_of_maintenance_raises_no_alarm() {
     let mut cluster = Cluster::start("3.6.18", 3).await;
-    put_many(&client(&cluster.endpoints()).await, "permanent", 12, 1).await;
+    put_many(&cluster.client().await, "permanent", 12, 1).await;
     let (server, inbox) = (StrictS3::start().await, Inbox::start().await);
     let proxy = FaultyS3Proxy::start(&server.url).await;
-    let agent = Agent::with_s3_at(&proxy.url, "b").with("--endpoints", &cluster.endpoints());
-    let (agent, store) = (inbox.attach(agent), Agent::with_s3_at(&server.url, "b"));
+    let agent = Agent::with_s3_at(&proxy.url, "b").at(&cluster);
+    let (agent, store) = (inbox.attach(&agent), Agent::with_s3_at(&server.url, "b"));
     let fleet = Fleet { store, proxy, agent, running: Mutex::default(), alarms: Mutex::default() };
     for _ in 0..3 {
         fleet.start_agent().await;
@@ -264,10 +236,10 @@ async fn a_week_of_maintenance_raises_no_alarm() {
     alarms.extend(inbox.events());
     assert!(alarms.is_empty(), "{alarms:#?}");
 
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = temp_dir();
     let data_dir = dir.path().join("data");
     fleet.store.backup(&["restore", "latest", "--data-dir", text(&data_dir)]).await.ok();
     let restored = crate::point_in_time::keys_in(&data_dir);
-    let (live, _) = get_all(&client(&cluster.endpoints()).await).await;
+    let (live, _) = get_all(&cluster.client().await).await;
     assert!(restored.values().map(|kv| kv.mod_revision).eq(live.values().map(|live| live.1)));
 }

@@ -10,7 +10,8 @@ use quorate_client::proto::etcdserverpb as pb;
 use testbed::wait::until;
 
 use crate::support::{
-    Agent, Cluster, Hook, QUORATE, S3Server, client, get_all, put_many, server_binary, text,
+    Agent, Cluster, Hook, QUORATE, S3Server, assert_shows, client, get_all, put_many, temp_dir,
+    text,
 };
 
 /// Every file below a directory with its bytes.
@@ -80,7 +81,7 @@ async fn one_quorate_survivor_recovers_every_acknowledged_write() {
 
 async fn survivor_recovers_every_acknowledged_write(version: &str, n_back: usize) {
     let mut cluster = Cluster::start(version, 3).await;
-    put_many(&client(&cluster.endpoints()).await, "before", 50, 20).await;
+    put_many(&cluster.client().await, "before", 50, 20).await;
     let leader = cluster.leader().await;
     let (lost, survivor) = ((leader + 1) % 3, (leader + 2) % 3);
     // With one member down, every acknowledged write is on both remaining members.
@@ -104,13 +105,12 @@ async fn survivor_recovers_every_acknowledged_write(version: &str, n_back: usize
     let before = tree(&source);
     let hook = Hook::new(version);
     let server = S3Server::start().await;
-    let work = tempfile::tempdir().expect("a temporary directory");
+    let work = temp_dir();
     let agent = Agent::with_s3(&server, "rescue")
         .with("--from-data-dir", text(&source))
-        .with("--data-dir", text(&work.path().join("new")))
-        .with("--work-dir", text(&work.path().join("work")))
-        .with("--server-binary", text(&server_binary(version)))
-        .with("--start-hook", &hook.command())
+        .recovering_into(work.path())
+        .with_server(version)
+        .with_hook(&hook)
         .with("--wait", "30");
     let survivor = &cluster.members[survivor];
     let agent = match n_back {
@@ -144,7 +144,7 @@ async fn survivor_recovers_every_acknowledged_write(version: &str, n_back: usize
 
     // Both the rescued state and the fresh one are in the store now.
     let store = Agent::with_s3(&server, "rescue");
-    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.list().await;
     assert_eq!(listed["backups"].as_array().expect("backups").len(), 2, "{listed}");
     // The two backups belong to different clusters, and `check` selects the live one.
     store.backup(&["check"]).await.ok();
@@ -156,20 +156,17 @@ async fn survivor_recovers_every_acknowledged_write(version: &str, n_back: usize
 #[tokio::test(flavor = "multi_thread")]
 async fn a_live_member_stops_the_recovery() {
     let mut cluster = Cluster::start("3.7.4", 3).await;
-    put_many(&client(&cluster.endpoints()).await, "k", 3, 3).await;
-    let work = tempfile::tempdir().expect("a temporary directory");
+    put_many(&cluster.client().await, "k", 3, 3).await;
+    let work = temp_dir();
     let agent = Agent::default()
-        .with("--from-data-dir", text(&cluster.members[0].data_dir))
-        .with("--data-dir", text(&work.path().join("new")))
-        .with("--work-dir", text(&work.path().join("work")))
-        .with("--server-binary", text(&server_binary("3.7.4")));
-    let output = agent.run(&["recover", "--yes"]).await.fails(7);
-    assert!(output.stderr.contains("running server"), "{}", output.stderr);
+        .with_survivor(&cluster.members[0])
+        .recovering_into(work.path())
+        .with_server("3.7.4");
+    agent.run(&["recover", "--yes"]).await.fails_with(7, "running server");
 
     cluster.kill(0);
     let output = agent.run(&["recover", "--yes"]).await.fails(7);
-    assert!(output.stderr.contains("old members are still running: m2, m3"), "{}", output.stderr);
-    assert!(output.stderr.contains("majority responds"), "{}", output.stderr);
+    assert_shows(&output.stderr, &["old members are still running: m2, m3", "majority responds"]);
     assert!(!work.path().join("new").exists());
 }
 
@@ -178,46 +175,38 @@ async fn a_live_member_stops_the_recovery() {
 #[ignore = "long"]
 async fn recovery_from_a_backup_can_be_resumed_and_undone() {
     let mut cluster = Cluster::start("3.5.1", 1).await;
-    let revision = put_many(&client(&cluster.endpoints()).await, "k", 20, 10).await;
+    let revision = put_many(&cluster.client().await, "k", 20, 10).await;
     let server = S3Server::start().await;
     let store = Agent::with_s3(&server, "b");
-    let take = store.clone().with("--endpoints", &cluster.endpoints());
-    take.run(&["backup", "now"]).await.ok();
+    let take = store.at(&cluster);
+    take.backup(&["now"]).await.ok();
     cluster.kill(0);
 
     let hook = Hook::new("3.5.1");
     let works = std::fs::read_to_string(hook.script()).expect("the script");
     hook.write("exit 3\n");
-    let work = tempfile::tempdir().expect("a temporary directory");
+    let work = temp_dir();
     let data_dir = work.path().join("new");
     let agent = store
-        .clone()
         .with("--from-backup", "latest")
         .with("--data-dir", text(&data_dir))
         .with("--work-dir", text(&work.path().join("work")))
-        .with("--server-binary", text(&server_binary("3.5.1")))
-        .with("--start-hook", &hook.command())
+        .with_server("3.5.1")
+        .with_hook(&hook)
         .with("--wait", "30");
-    let output = agent.run(&["recover", "--yes"]).await.fails(8);
-    assert!(output.stderr.contains("start hook of m1 failed with"), "{}", output.stderr);
+    agent.run(&["recover", "--yes"]).await.fails_with(8, "start hook of m1 failed with");
     hook.write(&works);
     let output = agent.run(&["recover", "--yes", "-v"]).await.ok();
     assert!(output.stderr.contains("already done"), "{}", output.stderr);
 
-    let (pairs, now) = get_all(&client(&cluster.endpoints()).await).await;
+    let (pairs, now) = get_all(&cluster.client().await).await;
     assert_eq!((pairs.len(), now), (20, revision + 1_000_000_000));
 
-    let refused = agent.run(&["recover", "--yes", "--undo"]).await.fails(7);
-    assert!(refused.stderr.contains("is still running"), "{}", refused.stderr);
+    agent.run(&["recover", "--yes", "--undo"]).await.fails_with(7, "is still running");
     drop(hook);
     // The journal has the original flags, so --work-dir is enough.
     let work_dir = work.path().join("work");
-    store
-        .clone()
-        .with("--work-dir", text(&work_dir))
-        .run(&["recover", "--yes", "--undo"])
-        .await
-        .ok();
+    store.with("--work-dir", text(&work_dir)).run(&["recover", "--yes", "--undo"]).await.ok();
     assert!(!data_dir.exists());
     let aside = std::fs::read_dir(work.path()).expect("a directory").filter_map(|entry| {
         let name = entry.expect("an entry").file_name().into_string().expect("text");
@@ -225,21 +214,20 @@ async fn recovery_from_a_backup_can_be_resumed_and_undone() {
     });
     assert_eq!(aside.count(), 1);
 
-    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.list().await;
     let given_up = listed["backups"][1]["cluster_id"].as_str().expect("the recovery's backup");
     assert_eq!(listed["undone"], serde_json::json!([given_up]));
-    let table = store.backup(&["list"]).await.ok().stdout;
-    assert!(table.contains(&format!("undone: cluster {given_up} ")), "{table}");
+    store.backup(&["list"]).await.ok().prints(&format!("undone: cluster {given_up} "));
 
     // After the undo, `latest` refers to the old cluster again, both before and after its next backup.
     let latest = async |name: &str| {
-        let restore = store.clone().with("--data-dir", text(&work.path().join(name)));
-        let made = restore.backup(&["restore", "latest", "--output", "json"]).await.ok().json();
+        let restore = store.with("--data-dir", text(&work.path().join(name)));
+        let made = restore.report(&["restore", "latest"]).await;
         made["state_revision"].as_i64()
     };
     assert_eq!(latest("before").await, Some(revision));
     cluster.restart(0).await;
-    let later = put_many(&client(&cluster.endpoints()).await, "later", 1, 10).await;
-    take.run(&["backup", "now"]).await.ok();
+    let later = put_many(&cluster.client().await, "later", 1, 10).await;
+    take.backup(&["now"]).await.ok();
     assert_eq!(latest("after").await, Some(later));
 }

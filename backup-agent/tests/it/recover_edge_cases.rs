@@ -3,30 +3,23 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorate_client::{Client, Config, Credentials};
 use testbed::wait::{Polling, until};
 
 use crate::support::{
-    Agent, Cluster, Hook, QUORATE, client, get_all, put_many, server_binary, text,
+    Agent, Cluster, Hook, PASSWORD, QUORATE, assert_shows, client, get_all, put_many, root_client,
+    server_binary, temp_dir, text,
 };
 
 /// Quorate starts to commit a write to its database within a second. The rest allows for a busy disk.
 const FLUSH_TIME: Duration = Duration::from_secs(3);
-
-const PASSWORD: &str = "a word for tests";
 
 /// Enough 1 MB values to fill more than one WAL segment.
 const N_LARGE: usize = 100;
 
 /// A recovery of the member `m1` into `work`.
 fn recovery(version: &str, cluster: &Cluster, work: &Path, hook: &Hook) -> Agent {
-    Agent::default()
-        .with("--from-data-dir", text(&cluster.members[0].data_dir))
-        .with("--data-dir", text(&work.join("new")))
-        .with("--work-dir", text(&work.join("work")))
-        .with("--server-binary", text(&server_binary(version)))
-        .with("--start-hook", &hook.command())
-        .with("--wait", "60")
+    let agent = Agent::default().with_survivor(&cluster.members[0]);
+    agent.manual_recovery(work, hook).with_server(version)
 }
 
 /// A busy cluster has purged the start of its WAL, including the entries that added the members.
@@ -35,7 +28,7 @@ fn recovery(version: &str, cluster: &Cluster, work: &Path, hook: &Hook) -> Agent
 async fn recovers_from_a_purged_wal() {
     let purge = ["--snapshot-count=10", "--snapshot-catchup-entries=5", "--max-wals=1"];
     let mut cluster = Cluster::start_with(QUORATE, 3, &purge).await;
-    let revision = put_many(&client(&cluster.endpoints()).await, "k", N_LARGE, 1_000_000).await;
+    let revision = put_many(&cluster.client().await, "k", N_LARGE, 1_000_000).await;
     let wal = cluster.members[0].data_dir.join("member/wal");
     let first = wal.join("0000000000000000-0000000000000000.wal");
     until("the log to be purged", Polling::secs(60).every_ms(100), async || !first.exists()).await;
@@ -44,8 +37,8 @@ async fn recovers_from_a_purged_wal() {
     let survivor = client(&cluster.members[0].client_url).await;
     let has_quorum = async || survivor.lease().grant(600, 0).await.is_ok();
     until("a quorum", Polling::secs(60).every_ms(100), has_quorum).await;
-    (0..3).for_each(|index| cluster.kill(index));
-    let work = tempfile::tempdir().expect("a temporary directory");
+    cluster.kill_all();
+    let work = temp_dir();
     let hook = Hook::new(QUORATE);
     let agent = recovery(QUORATE, &cluster, work.path(), &hook);
     agent.run(&["recover", "--yes"]).await.ok();
@@ -69,46 +62,38 @@ async fn recovers_etcd_with_password_auth() {
     recovers_with_password_auth("3.7.4").await;
 }
 
-async fn root_client(url: &str) -> Client {
-    let mut config = Config::new([url]);
-    config.credentials =
-        Some(Credentials::Password { user: "root".into(), password: PASSWORD.into() });
-    Client::connect(config).await.expect("a client")
-}
-
 async fn recovers_with_password_auth(version: &str) {
     let mut cluster = Cluster::start(version, 3).await;
-    put_many(&client(&cluster.endpoints()).await, "k", 20, 10).await;
+    put_many(&cluster.client().await, "k", 20, 10).await;
     cluster.enable_auth(PASSWORD).await;
     // Every acknowledged write is on two of the three members, but the first member may not be one of them. The read
     // waits until it has caught up, and the pause lets it log the writes.
-    get_all(&root_client(&cluster.members[0].client_url).await).await;
+    get_all(&root_client(&cluster.members[0].client_url, PASSWORD).await).await;
     tokio::time::sleep(Duration::from_millis(500)).await;
-    (0..3).for_each(|index| cluster.kill(index));
-    let work = tempfile::tempdir().expect("a temporary directory");
+    cluster.kill_all();
+    let work = temp_dir();
     let hook = Hook::new(version);
     let password = work.path().join("password");
     let login = |agent: Agent| agent.with_variable("ETCDCTL_USER", &format!("root:{PASSWORD}"));
     let inheriting = login(recovery(version, &cluster, work.path(), &hook));
-    let agent = inheriting.clone().with("--user", "root").with("--password-file", text(&password));
+    let agent = inheriting.with("--user", "root").with("--password-file", text(&password));
 
     // A wrong password is reported at once, without retries. The flags win over etcdctl's variables.
     std::fs::write(&password, "wrong\n").expect("written");
     let began = Instant::now();
-    let output = agent.run(&["recover", "--yes"]).await.fails(7);
-    assert!(output.stderr.contains("--password-file"), "{}", output.stderr);
+    agent.run(&["recover", "--yes"]).await.fails_with(7, "--password-file");
     assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
 
     std::fs::write(&password, format!("{PASSWORD}\r\n")).expect("written");
     let agent = if version == QUORATE { agent } else { inheriting };
     let report = agent.run(&["recover", "--yes", "-v"]).await.ok().stdout;
     assert!(!report.contains("pass --user"), "{report}");
-    let drill = login(Agent::default()).with("--server-binary", text(&server_binary(version)));
+    let drill = login(Agent::default()).with_server(version);
     let snapshot = work.path().join("work/snapshot.db");
     let drilled =
         drill.backup(&["drill", "--from-file", text(&snapshot), "--output", "json"]).await;
     assert!(drilled.ok().json()["hash_kv"].is_u64(), "only root may request a hash");
-    let recovered = root_client(&cluster.members[1].client_url).await;
+    let recovered = root_client(&cluster.members[1].client_url, PASSWORD).await;
     assert_eq!(get_all(&recovered).await.0.len(), 20);
     let members = recovered.cluster().member_list().await.expect("a list").members;
     assert_eq!(members.iter().filter(|member| !member.is_learner).count(), 3);
@@ -119,11 +104,11 @@ async fn recovers_with_password_auth(version: &str) {
 #[ignore = "long"]
 async fn a_crash_at_startup_is_reported_immediately() {
     let mut cluster = Cluster::start(QUORATE, 3).await;
-    put_many(&client(&cluster.endpoints()).await, "k", 3, 10).await;
+    put_many(&cluster.client().await, "k", 3, 10).await;
     // The members' client URLs are in the database shortly after they were published.
     tokio::time::sleep(FLUSH_TIME).await;
-    (0..3).for_each(|index| cluster.kill(index));
-    let work = tempfile::tempdir().expect("a temporary directory");
+    cluster.kill_all();
+    let work = temp_dir();
     let hook = Hook::new(QUORATE);
     let works = std::fs::read_to_string(hook.script()).expect("the script");
     let agent = recovery(QUORATE, &cluster, work.path(), &hook);
@@ -140,11 +125,7 @@ async fn a_crash_at_startup_is_reported_immediately() {
         hook.write(&broken);
         let began = Instant::now();
         let output = agent.run(&["recover", "--yes"]).await.fails(8);
-        assert!(
-            output.stderr.contains(&format!("{name} exited with exit code")),
-            "{}",
-            output.stderr
-        );
+        assert_shows(&output.stderr, &[&format!("{name} exited with exit code")]);
         assert!(output.stderr.contains("no-such-flag"), "its log is shown: {}", output.stderr);
         assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
     }
@@ -157,19 +138,18 @@ async fn a_crash_at_startup_is_reported_immediately() {
 #[ignore = "long"]
 async fn a_truncated_log_is_reported() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
-    let member = client(&cluster.endpoints()).await;
+    let member = cluster.client().await;
     put_many(&member, "k", 50, 10).await;
     // Wait until the database has every write.
     tokio::time::sleep(FLUSH_TIME).await;
     cluster.kill(0);
     cut_log(&cluster.members[0].data_dir);
-    let work = tempfile::tempdir().expect("a temporary directory");
+    let work = temp_dir();
     let hook = Hook::new(QUORATE);
     let agent = recovery(QUORATE, &cluster, work.path(), &hook);
-    let plan = agent.run(&["recover", "--dry-run"]).await.ok().stdout;
-    assert!(plan.contains("this disk has lost"), "{plan}");
+    agent.run(&["recover", "--dry-run"]).await.ok().prints("this disk has lost");
     agent.run(&["recover", "--yes"]).await.ok();
-    assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0.len(), 50);
+    assert_eq!(get_all(&cluster.client().await).await.0.len(), 50);
 }
 
 /// A quota that is too small is reported at once, before a client hits it. A given quota appears in the start commands and is passed to the
@@ -177,18 +157,16 @@ async fn a_truncated_log_is_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_insufficient_quota_is_reported() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
-    put_many(&client(&cluster.endpoints()).await, "k", 20, 1_000_000).await;
+    put_many(&cluster.client().await, "k", 20, 1_000_000).await;
     tokio::time::sleep(FLUSH_TIME).await;
     cluster.kill(0);
-    let work = tempfile::tempdir().expect("a temporary directory");
+    let work = temp_dir();
     let hook = Hook::new(QUORATE);
     let small =
         recovery(QUORATE, &cluster, work.path(), &hook).with("--quota-backend-bytes", "8000000");
-    let plan = small.run(&["recover", "--dry-run", "-v"]).await.ok().stdout;
-    assert!(plan.contains("--quota-backend-bytes 8000000"), "{plan}");
+    small.run(&["recover", "--dry-run", "-v"]).await.ok().prints("--quota-backend-bytes 8000000");
     let output = small.run(&["recover", "--yes"]).await.fails(7);
-    assert!(output.stderr.contains("m1 rejects writes"), "{}", output.stderr);
-    assert!(output.stderr.contains("larger --quota-backend-bytes"), "{}", output.stderr);
+    assert_shows(&output.stderr, &["m1 rejects writes", "larger --quota-backend-bytes"]);
 }
 
 /// For a database above the default quota, the start commands set a larger one, and the cluster accepts writes at once.
@@ -208,14 +186,14 @@ async fn a_large_database_gets_its_quota() {
     }
     tokio::time::sleep(Duration::from_secs(2)).await;
     cluster.kill(0);
-    let work = tempfile::tempdir().expect("a temporary directory");
+    let work = temp_dir();
     let hook = Hook::new(QUORATE);
     let agent = recovery(QUORATE, &cluster, work.path(), &hook);
     let plan = agent.run(&["recover", "--dry-run", "-v"]).await.ok().stdout;
     assert!(plan.contains("--quota-backend-bytes 8589934592"), "{plan}");
     let report = agent.run(&["recover", "--yes", "-v"]).await.ok().stdout;
     println!("{report}");
-    put_many(&client(&cluster.endpoints()).await, "after", 3, 1_000_000).await;
+    put_many(&cluster.client().await, "after", 3, 1_000_000).await;
 }
 
 /// Zeroes the second half of the written WAL, like a disk that ignores fsync.

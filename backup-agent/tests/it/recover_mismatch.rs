@@ -1,7 +1,6 @@
 //! A member's database was replaced by one that was restored elsewhere, so its WAL does not continue it. No command
 //! may join the two.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -15,12 +14,9 @@ use testbed::wait::{Polling, until};
 use testbed::{Member, programs};
 
 use crate::damaged_survivor::{ETCD_3_4, ETCD_3_5, keys_in};
-use crate::support::{Agent, Cluster, Hook, client, get_all, put_many, text, tool};
+use crate::support::{Agent, Cluster, Hook, Keys, get_all, put_many, temp_dir, text, tool};
 
 const ETCD: &str = "3.7.4";
-
-/// Each key's value and modification revision.
-pub type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64)>;
 
 /// Puts or deletes a key as Kubernetes does, if it still has the revision that was read.
 pub async fn compare_and_swap(client: &Client, key: &str, value: Option<&str>) {
@@ -52,8 +48,8 @@ struct Botched {
 impl Botched {
     async fn new(version: &'static str) -> Self {
         let mut cluster = Cluster::start_with(version, 1, &["--snapshot-count=20"]).await;
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let writer = client(&cluster.endpoints()).await;
+        let dir = temp_dir();
+        let writer = cluster.client().await;
         for number in 0..10 {
             compare_and_swap(&writer, &format!("kept{number}"), Some("v1")).await;
             compare_and_swap(&writer, &format!("gone{number}"), Some("v1")).await;
@@ -61,7 +57,7 @@ impl Botched {
         }
         let at_snapshot = get_all(&writer).await.0;
         let store = Agent::with_directory(&dir.path().join("store"));
-        store.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
+        store.at(&cluster).backup(&["now"]).await.ok();
         let saved = dir.path().join("saved.db");
         store.backup(&["fetch", "latest", text(&saved)]).await.ok();
         for number in 0..10 {
@@ -91,8 +87,7 @@ impl Botched {
     fn recovery(&self, agent: Agent) -> Agent {
         agent
             .with("--from-data-dir", text(self.data_dir()))
-            .with("--data-dir", text(&self.path("new")))
-            .with("--work-dir", text(&self.path("work")))
+            .recovering_into(self.dir.path())
             .with("--client-urls", &format!("m1={}", self.cluster.endpoints()))
     }
 
@@ -102,7 +97,7 @@ impl Botched {
         let done = agent.run(&["recover", "--yes", flag, "--start-hook", &hook.command()]).await;
         let plan = done.ok().stdout;
         assert!(!plan.contains("Data loss      none"), "{plan}");
-        let keys = get_all(&client(&self.cluster.endpoints()).await).await.0;
+        let keys = get_all(&self.cluster.client().await).await.0;
         hook.kill_all();
         for name in ["new", "work"] {
             fs::remove_dir_all(self.path(name)).expect("removed");
@@ -172,7 +167,7 @@ async fn a_swapped_database_is_neither_exported_nor_migrated() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_does_not_stop_silently_at_a_hole() {
     let mut cluster = Cluster::start(ETCD, 1).await;
-    let writer = client(&cluster.endpoints()).await;
+    let writer = cluster.client().await;
     put_many(&writer, "early", 30, 1000).await;
     writer.maintenance().defragment().await.expect("flushed");
     put_many(&writer, "late", 3, 10).await;
@@ -190,8 +185,8 @@ async fn an_export_does_not_stop_silently_at_a_hole() {
 async fn an_export_keeps_the_last_write_after_all_members_have_crashed() {
     let flags = ["--backend-batch-interval=1h", "--election-timeout=3000"];
     let mut cluster = Cluster::start_with(ETCD, 3, &flags).await;
-    put_many(&client(&cluster.endpoints()).await, "key", 5, 10).await;
-    (0..3).for_each(|index| cluster.kill(index));
+    put_many(&cluster.client().await, "key", 5, 10).await;
+    cluster.kill_all();
     let n_complete = |name: &str, flags: &[&str]| {
         let is_complete = |member: &&Member| {
             let file = member.data_dir.join(name);

@@ -19,8 +19,11 @@ use rand::{Rng, SeedableRng};
 use testbed::wait::{Polling, until};
 
 use crate::damaged_survivor::{ETCD_3_4, ETCD_3_5, export, keys_in, restore};
-use crate::recover_mismatch::{Keys, compare_and_swap};
-use crate::support::{Cluster, Hook, QUORATE, client, free_ports, get_all};
+use crate::recover_mismatch::compare_and_swap;
+use crate::support::{
+    Cluster, Hook, Keys, QUORATE, client, compact_all, delete, free_ports, get_all, put,
+    put_leased, temp_dir,
+};
 
 /// A copy of a data directory, and the keys that its member had.
 struct Copy {
@@ -46,7 +49,7 @@ impl Generator {
         Self {
             version,
             cluster: Cluster::start_with(version, 1, &["--snapshot-count=10"]).await,
-            dir: tempfile::tempdir().expect("a temporary directory"),
+            dir: temp_dir(),
             rng: StdRng::seed_from_u64(seed),
             n_values: 0,
             history: 0,
@@ -67,14 +70,11 @@ impl Generator {
             5 | 6 => compare_and_swap(client, &key, None).await,
             7 => {
                 self.n_values += 1;
-                let value = format!("value {}", self.n_values).into();
-                let put = pb::PutRequest { key: key.into(), value, ..Default::default() };
-                client.kv().put(put).await.expect("a put");
+                put(client, &key, &format!("value {}", self.n_values)).await;
             }
             8 => {
                 let lease = client.lease().grant(3600, 0).await.expect("a lease").id;
-                let put = pb::PutRequest { key: key.into(), lease, ..Default::default() };
-                client.kv().put(put).await.expect("a put");
+                put_leased(client, &key, "", lease).await;
                 client.lease().revoke(lease).await.expect("revoked");
             }
             9 => {
@@ -105,7 +105,7 @@ impl Generator {
     }
 
     async fn live_and_crash(&mut self) {
-        let client = client(&self.cluster.endpoints()).await;
+        let client = self.cluster.client().await;
         for _ in 0..2 {
             self.update(&client, "leader").await;
         }
@@ -294,7 +294,7 @@ async fn a_snapshot_from_the_leader_is_the_members_own_database() {
         let mut generator = Generator::new(version, 1).await;
         generator.live_and_crash().await;
         generator.begin_history(Some(0)).await;
-        let writer = client(&generator.cluster.endpoints()).await;
+        let writer = generator.cluster.client().await;
         let [url, peer_url] = free_ports().map(|port| format!("http://127.0.0.1:{port}"));
         writer.cluster().member_add_learner(vec![peer_url.clone()]).await.expect("added");
         let members = format!("{},learner={peer_url}", generator.cluster.initial_cluster());
@@ -335,7 +335,7 @@ enum Writes {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_that_hides_the_logs_writes_is_not_joined() {
     let mut generator = Generator::new("3.7.4", 1).await;
-    let first = client(&generator.cluster.endpoints()).await;
+    let first = generator.cluster.client().await;
     for key in ["old0", "old1", "old2"] {
         generator.update(&first, key).await;
     }
@@ -343,7 +343,7 @@ async fn a_database_that_hides_the_logs_writes_is_not_joined() {
     for writes in [Writes::Updates, Writes::Creations, Writes::Deletions] {
         for is_foreign in [false, true] {
             generator.begin_history(Some(0)).await;
-            let writer = client(&generator.cluster.endpoints()).await;
+            let writer = generator.cluster.client().await;
             for number in 0..3 {
                 let key = match writes {
                     Writes::Updates => "old0".to_owned(),
@@ -356,9 +356,7 @@ async fn a_database_that_hides_the_logs_writes_is_not_joined() {
                     generator.update(&writer, &key).await;
                 }
             }
-            let revision = get_all(&writer).await.1;
-            let compaction = pb::CompactionRequest { revision, physical: true };
-            writer.kv().compact(compaction).await.expect("compacted");
+            compact_all(&writer).await;
             generator.save(&writer).await;
             generator.crash(&writer).await;
         }
@@ -374,24 +372,22 @@ async fn a_restored_member_is_joined_after_many_deletions() {
     let mut generator = Generator::new("3.7.4", 1).await;
     generator.live_and_crash().await;
     generator.begin_history(Some(0)).await;
-    let writer = client(&generator.cluster.endpoints()).await;
+    let writer = generator.cluster.client().await;
     generator.update(&writer, "leader").await;
     generator.update(&writer, "leader").await;
     // With values of this size, about 12 revisions are compared.
-    let value = bytes::Bytes::from(vec![b'x'; 1 << 20]);
-    let put = pb::PutRequest { key: "large".into(), value, ..Default::default() };
+    let value = "x".repeat(1 << 20);
     for _ in 0..40 {
-        writer.kv().put(put.clone()).await.expect("a put");
+        put(&writer, "large", &value).await;
     }
     let keys = Vec::from_iter((0..40).map(|number| format!("gone{number}")));
-    let small = |key: &String| pb::PutRequest { key: key.clone().into(), ..Default::default() };
+
     for key in &keys {
-        writer.kv().put(small(key)).await.expect("a put");
+        put(&writer, key, "").await;
     }
     generator.save(&writer).await;
     for key in &keys {
-        let delete = pb::DeleteRangeRequest { key: key.clone().into(), ..Default::default() };
-        writer.kv().delete(delete).await.expect("a deletion");
+        delete(&writer, key).await;
     }
     generator.crash(&writer).await;
     assert!(generator.check(&generator.crashed[1], &generator.crashed[1]));
@@ -403,7 +399,7 @@ async fn the_unsaved_first_writes_after_a_restore_are_reported_as_lost() {
     let mut generator = Generator::new("3.7.4", 1).await;
     generator.live_and_crash().await;
     generator.begin_history(Some(0)).await;
-    let writer = client(&generator.cluster.endpoints()).await;
+    let writer = generator.cluster.client().await;
     generator.update(&writer, "leader").await;
     generator.save(&writer).await;
     generator.crash(&writer).await;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use testbed::wait::{Polling, until};
 
-use crate::support::{Agent, Cluster, Hook, QUORATE, client, get_all, put_many, text};
+use crate::support::{Agent, Cluster, Hook, QUORATE, client, get_all, put_many, temp_dir, text};
 
 /// The flags that all these tests share: the source and target directories.
 fn recovery(cluster: &Cluster, dir: &Path, name: &str) -> Agent {
@@ -23,25 +23,25 @@ fn recovery(cluster: &Cluster, dir: &Path, name: &str) -> Agent {
 #[ignore = "long"]
 async fn the_source_of_an_earlier_recovery_is_rejected() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
-    put_many(&client(&cluster.endpoints()).await, "early", 3, 10).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    put_many(&cluster.client().await, "early", 3, 10).await;
+    let dir = temp_dir();
     let store = format!("file://{}", dir.path().join("store").display());
-    let take = Agent::default().with("--store", &store).with("--endpoints", &cluster.endpoints());
+    let take = Agent::default().with("--store", &store).at(&cluster);
     cluster.kill(0);
     let hook = Hook::new(QUORATE);
     let first = recovery(&cluster, dir.path(), "first").with("--store", &store);
-    first.with("--start-hook", &hook.command()).run(&["recover", "--yes"]).await.ok();
-    put_many(&client(&cluster.endpoints()).await, "late", 3, 10).await;
-    take.run(&["backup", "now"]).await.ok();
+    first.with_hook(&hook).run(&["recover", "--yes"]).await.ok();
+    put_many(&cluster.client().await, "late", 3, 10).await;
+    take.backup(&["now"]).await.ok();
     drop(hook);
 
     let hook = Hook::new(QUORATE);
-    let second = recovery(&cluster, dir.path(), "second").with("--start-hook", &hook.command());
-    let refused = second.clone().with("--store", &store).run(&["recover", "--yes"]).await.fails(7);
+    let second = recovery(&cluster, dir.path(), "second").with_hook(&hook);
+    let refused = second.with("--store", &store).run(&["recover", "--yes"]).await.fails(7);
     assert!(refused.stderr.contains("--from-backup latest --cluster-id"), "{}", refused.stderr);
     // The operator can still choose the old state.
     second.run(&["recover", "--yes"]).await.ok();
-    assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0.len(), 3);
+    assert_eq!(get_all(&cluster.client().await).await.0.len(), 3);
 }
 
 /// Between two runs of `recover`, the old member ran with a quorum. The writes that it acknowledged must not be
@@ -49,24 +49,22 @@ async fn the_source_of_an_earlier_recovery_is_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_between_two_runs_are_not_dropped() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
-    put_many(&client(&cluster.endpoints()).await, "early", 3, 10).await;
+    put_many(&cluster.client().await, "early", 3, 10).await;
     cluster.kill(0);
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = temp_dir();
     let agent = recovery(&cluster, dir.path(), "new");
-    agent.clone().with("--start-hook", "false").run(&["recover", "--yes"]).await.fails(8);
+    agent.with("--start-hook", "false").run(&["recover", "--yes"]).await.fails(8);
 
     let hook = Hook::new(QUORATE);
-    let agent = agent.with("--start-hook", &hook.command());
+    let agent = agent.with_hook(&hook);
     cluster.restart(0).await;
-    put_many(&client(&cluster.endpoints()).await, "between", 3, 10).await;
-    let refused = agent.run(&["recover", "--yes"]).await.fails(7);
-    assert!(refused.stderr.contains("a running server has"), "{}", refused.stderr);
+    put_many(&cluster.client().await, "between", 3, 10).await;
+    agent.run(&["recover", "--yes"]).await.fails_with(7, "a running server has");
     cluster.kill(0);
-    let refused = agent.run(&["recover", "--yes"]).await.fails(7);
-    assert!(refused.stderr.contains("has new writes since"), "{}", refused.stderr);
+    agent.run(&["recover", "--yes"]).await.fails_with(7, "has new writes since");
 
     agent.run(&["recover", "--yes", "--without-later-writes"]).await.ok();
-    assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0.len(), 3);
+    assert_eq!(get_all(&cluster.client().await).await.0.len(), 3);
 }
 
 /// A rebooted host starts its old member before the recovery adds it.
@@ -74,11 +72,9 @@ async fn writes_between_two_runs_are_not_dropped() {
 #[ignore = "long"]
 async fn an_old_member_is_not_mistaken_for_a_new_one() {
     let mut cluster = Cluster::start(QUORATE, 3).await;
-    put_many(&client(&cluster.endpoints()).await, "k", 3, 10).await;
-    for index in 0..3 {
-        cluster.kill(index);
-    }
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    put_many(&cluster.client().await, "k", 3, 10).await;
+    cluster.kill_all();
+    let dir = temp_dir();
     let hook = Hook::new(QUORATE);
     // The hook starts the first member only; the others are left to their old units.
     let only_first = format!("test -z \"$QUORATE_RECOVER_DATA_DIR\" || {}", hook.command());
@@ -94,6 +90,5 @@ async fn an_old_member_is_not_mistaken_for_a_new_one() {
     if !command.is_finished() {
         cluster.restart_all(&[1, 2]).await;
     }
-    let refused = command.await.expect("a run").fails(7);
-    assert!(refused.stderr.contains("runs on its old data"), "{}", refused.stderr);
+    command.await.expect("a run").fails_with(7, "runs on its old data");
 }

@@ -3,64 +3,44 @@
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_client::Client;
-use quorate_client::proto::etcdserverpb::DeleteRangeRequest;
 use testbed::wait::{Polling, require, until};
 
 use crate::support::{
-    Agent, Cluster, Hook, QUORATE, Running, client, free_ports, get_all, put_many, server_binary,
-    text,
+    Agent, Cluster, Hook, QUORATE, Running, Stage, assert_shows, client, delete, free_ports,
+    get_all, n_keys, put_many, temp_dir, text,
 };
-
-/// A recovery into `work`, without a source.
-fn recovery(store: Agent, work: &Path, hook: &Hook) -> Agent {
-    store
-        .with("--data-dir", text(&work.join("new")))
-        .with("--work-dir", text(&work.join("work")))
-        .with("--server-binary", text(&server_binary(QUORATE)))
-        .with("--start-hook", &hook.command())
-        .with("--wait", "60")
-}
-
-async fn n_keys(client: &Client, prefix: &str) -> usize {
-    let (pairs, _) = get_all(client).await;
-    pairs.keys().filter(|key| key.starts_with(prefix.as_bytes())).count()
-}
 
 /// Two of five members survive. The stale one is listed first, but the other is chosen. On a terminal, the operator
 /// sees why and can override it. The report shows the possible data loss and the step durations.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn the_more_up_to_date_survivor_is_chosen() {
-    let mut cluster = Cluster::start(QUORATE, 5).await;
+    let Stage { cluster, store, agent, dir, .. } = &mut Stage::start(QUORATE, 5).await;
     let writer = client(&cluster.members[0].client_url).await;
     put_many(&writer, "early", 20, 10).await;
-    let work = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&work.path().join("store"));
     let leader = cluster.leader().await;
     let (behind, ahead) = ((leader + 1) % 5, (leader + 2) % 5);
     // The backup and this member have the same revision, so the newer one ranks higher. Stop its WAL writes first.
     cluster.kill(behind);
-    store.clone().with("--endpoints", &cluster.endpoints()).run(&["backup", "now"]).await.ok();
+    agent.backup(&["now"]).await.ok();
     let writer = client(&cluster.members[leader].client_url).await;
     let revision = put_many(&writer, "late", 30, 10).await;
     // The writes can commit without the survivor. The read waits until it has them, and the pause lets it log them.
     get_all(&client(&cluster.members[ahead].client_url).await).await;
     tokio::time::sleep(Duration::from_millis(500)).await;
-    (0..5).for_each(|index| cluster.kill(index));
+    cluster.kill_all();
 
     let hook = Hook::new(QUORATE);
     let (behind, ahead) = (&cluster.members[behind], &cluster.members[ahead]);
-    let agent = recovery(store, work.path(), &hook)
-        .with("--from-data-dir", text(&behind.data_dir))
-        .with("--from-data-dir", text(&ahead.data_dir));
+    let agent = store
+        .manual_recovery(dir.path(), &hook)
+        .with_server(QUORATE)
+        .with_survivor(behind)
+        .with_survivor(ahead);
 
     // On a terminal the operator chooses. This is only a dry run.
     let shown = agent.on_terminal(&["recover", "--dry-run"], &["2"]).await.ok().stdout;
-    assert!(
-        shown.contains("Recommended: source 1, because it has the most up-to-date log"),
-        "{shown}"
-    );
+    assert_shows(&shown, &["Recommended: source 1, because it has the most up-to-date log"]);
     assert!(shown.contains("Recover from   backup"), "the second is the backup: {shown}");
     assert!(shown.contains("confirmed by members"), "{shown}");
 
@@ -75,11 +55,8 @@ async fn the_more_up_to_date_survivor_is_chosen() {
     let first = done["report"]["first_write_seconds"].as_f64().expect("a time");
     let all = done["report"]["all_members_seconds"].as_f64().expect("a time");
     assert!(first > 0.0 && first < all, "{first} {all}");
-    let report = std::fs::read_to_string(work.path().join("work/report.txt")).expect("a report");
-    assert!(
-        report.contains(&format!("from revision {} on: writes that", revision + 1)),
-        "{report}"
-    );
+    let report = std::fs::read_to_string(dir.path().join("work/report.txt")).expect("a report");
+    assert_shows(&report, &[&format!("from revision {} on: writes that", revision + 1)]);
     assert!(report.contains("s  until first write"), "{report}");
 
     let back = client(&ahead.client_url).await;
@@ -101,17 +78,19 @@ fn damage_a_value(data_dir: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_survivor_with_a_damaged_value_is_not_chosen() {
-    let mut cluster = Cluster::start(QUORATE, 3).await;
-    put_many(&client(&cluster.endpoints()).await, "rotting", 20, 10).await;
+    let Stage { cluster, store, dir, .. } = &mut Stage::start(QUORATE, 3).await;
+    put_many(&cluster.client().await, "rotting", 20, 10).await;
     // Let every member commit its database.
     tokio::time::sleep(Duration::from_secs(3)).await;
-    (0..3).for_each(|index| cluster.kill(index));
+    cluster.kill_all();
     damage_a_value(&cluster.members[0].data_dir);
 
-    let (work, hook) = (tempfile::tempdir().expect("a temporary directory"), Hook::new(QUORATE));
-    let agent = recovery(Agent::with_directory(&work.path().join("store")), work.path(), &hook)
-        .with("--from-data-dir", text(&cluster.members[0].data_dir))
-        .with("--from-data-dir", text(&cluster.members[1].data_dir));
+    let hook = Hook::new(QUORATE);
+    let agent = store
+        .manual_recovery(dir.path(), &hook)
+        .with_server(QUORATE)
+        .with_survivor(&cluster.members[0])
+        .with_survivor(&cluster.members[1]);
     let done = agent.run(&["recover", "--yes", "--output", "json"]).await.ok().json();
     assert!(done["plan"]["found"].to_string().contains("checksum"), "{done}");
     assert_eq!(n_keys(&client(&cluster.members[1].client_url).await, "rotting").await, 20);
@@ -133,39 +112,35 @@ fn copy(from: &Path, to: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn choosing_an_older_source_shows_the_data_loss() {
-    let mut cluster = Cluster::start(QUORATE, 1).await;
-    let writer = client(&cluster.endpoints()).await;
+    let Stage { cluster, store, agent, dir, .. } = &mut Stage::start(QUORATE, 1).await;
+    let writer = cluster.client().await;
     put_many(&writer, "k", 5, 10).await;
-    let work = tempfile::tempdir().expect("a temporary directory");
-    let old = work.path().join("old");
-    let store = Agent::with_directory(&work.path().join("store"));
-    let take = store.clone().with("--endpoints", &cluster.endpoints());
-    take.run(&["backup", "now"]).await.ok();
+    let old = dir.path().join("old");
+    let take = agent;
+    take.backup(&["now"]).await.ok();
     cluster.kill(0);
     copy(&cluster.members[0].data_dir, &old);
     // The copy's log gets more entries than the store has revisions, but they change nothing.
     cluster.restart(0).await;
-    let writer = client(&cluster.endpoints()).await;
+    let writer = cluster.client().await;
     for _ in 0..60 {
-        let absent = DeleteRangeRequest { key: "absent".into(), ..DeleteRangeRequest::default() };
-        writer.kv().delete(absent).await.expect("a deletion");
+        delete(&writer, "absent").await;
     }
     cluster.kill(0);
     copy(&cluster.members[0].data_dir.join("member/wal"), &old.join("member"));
     cluster.restart(0).await;
-    let writer = client(&cluster.endpoints()).await;
+    let writer = cluster.client().await;
     let revision = put_many(&writer, "k", 40, 10).await;
-    take.run(&["backup", "now"]).await.ok();
-    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
+    take.backup(&["now"]).await.ok();
+    let listed = store.list().await;
     let first = listed["backups"][0]["id"].as_str().expect("an id").to_owned();
     cluster.kill(0);
 
     let hook = Hook::new(QUORATE);
-    let agent = recovery(store, work.path(), &hook);
-    let named = agent.clone().with("--from-data-dir", text(&old));
+    let agent = store.manual_recovery(dir.path(), &hook).with_server(QUORATE);
+    let named = agent.with("--from-data-dir", text(&old));
     let plan = named.run(&["recover", "--dry-run", "--yes"]).await.ok().stdout;
-    assert!(plan.contains(&format!("(revision {revision}; the")), "{plan}");
-    assert!(plan.contains("Recover from   backup"), "{plan}");
+    assert_shows(&plan, &[&format!("(revision {revision}; the"), "Recover from   backup"]);
 
     let agent = agent.with("--from-backup", &first);
     let plan = agent.run(&["recover", "--dry-run"]).await.ok().stdout;
@@ -176,36 +151,32 @@ async fn choosing_an_older_source_shows_the_data_loss() {
     let lost = "from revision 7 on: all writes after";
     assert!(report.contains(lost), "{report}");
     // A resumed run reports the same.
-    let again = agent.run(&["recover", "--yes"]).await.ok().stdout;
-    assert!(again.contains(lost), "{again}");
+    agent.run(&["recover", "--yes"]).await.ok().prints(lost);
 }
 
 /// With only the store, all deltas are recovered, and the report shows the first lost revision.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn recovery_from_the_store_includes_deltas() {
-    let mut cluster = Cluster::start(QUORATE, 1).await;
-    let writer = client(&cluster.endpoints()).await;
-    put_many(&writer, "early", 5, 10).await;
-    let work = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&work.path().join("store"));
-    let take = store.clone().with("--endpoints", &cluster.endpoints());
+    let Stage { cluster, client, store, agent, dir, .. } = &mut Stage::start(QUORATE, 1).await;
+    put_many(client, "early", 5, 10).await;
+    let take = agent;
     let recorder = Running::recorder(&take, "200ms");
     store.wait_for_backups(1).await;
-    let revision = put_many(&writer, "late", 10, 10).await;
+    let revision = put_many(client, "late", 10, 10).await;
     store.wait_recorded(revision).await;
     drop(recorder);
     cluster.kill(0);
 
     let hook = Hook::new(QUORATE);
-    let agent = recovery(store, work.path(), &hook).with("--from-backup", "latest");
+    let agent = store
+        .manual_recovery(dir.path(), &hook)
+        .with_server(QUORATE)
+        .with("--from-backup", "latest");
     let report = agent.run(&["recover", "--yes"]).await.ok().stdout;
     assert!(report.contains("and its deltas"), "{report}");
-    assert!(
-        report.contains(&format!("from revision {} on: all writes after", revision + 1)),
-        "{report}"
-    );
-    let back = client(&cluster.endpoints()).await;
+    assert_shows(&report, &[&format!("from revision {} on: all writes after", revision + 1)]);
+    let back = cluster.client().await;
     assert_eq!((n_keys(&back, "early/").await, n_keys(&back, "late/").await), (5, 10));
     let again = agent.run(&["recover", "--yes", "-v"]).await.ok();
     assert!(again.stderr.contains("already done"), "{}", again.stderr);
@@ -216,7 +187,7 @@ async fn recovery_from_the_store_includes_deltas() {
 #[ignore = "long"]
 async fn recovers_from_a_learner() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
-    let writer = client(&cluster.endpoints()).await;
+    let writer = cluster.client().await;
     let [client_port, peer_port] = free_ports();
     let (url, peer_url) =
         (format!("http://127.0.0.1:{client_port}"), format!("http://127.0.0.1:{peer_port}"));
@@ -239,12 +210,13 @@ async fn recovers_from_a_learner() {
     cluster.kill(0);
     learner.kill_all();
 
-    let work = tempfile::tempdir().expect("a temporary directory");
+    let work = temp_dir();
     let hook = Hook::new(QUORATE);
-    let agent = recovery(Agent::default(), work.path(), &hook)
+    let agent = Agent::default()
+        .manual_recovery(work.path(), &hook)
+        .with_server(QUORATE)
         .with("--from-data-dir", text(&learner.data_dir("learner")));
-    let told = agent.run(&["recover", "--yes"]).await.ok().stdout;
-    assert!(told.contains("learner was a learner and is now a voter"), "{told}");
+    agent.run(&["recover", "--yes"]).await.ok().prints("learner was a learner and is now a voter");
     let back = client(&url).await;
     assert_eq!(n_keys(&back, "k/").await, 12);
     let members = back.cluster().member_list().await.expect("a list").members;
@@ -255,27 +227,25 @@ async fn recovers_from_a_learner() {
 /// and the survivor has a third.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_survivor_of_an_unknown_history_is_not_assigned_a_timeline() {
-    let mut cluster = Cluster::start(QUORATE, 1).await;
-    let work = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&work.path().join("store"));
+    let Stage { cluster, store, agent, dir, .. } = &mut Stage::start(QUORATE, 1).await;
     for (prefix, n_keys) in [("first", 3), ("second", 8)] {
-        put_many(&client(&cluster.endpoints()).await, prefix, n_keys, 1).await;
-        store.clone().with("--endpoints", &cluster.endpoints()).run(&["backup", "now"]).await.ok();
-        cluster.kill(0);
-        std::fs::remove_dir_all(&cluster.members[0].data_dir).expect("wiped");
-        cluster.restart(0).await;
+        put_many(&cluster.client().await, prefix, n_keys, 1).await;
+        agent.backup(&["now"]).await.ok();
+        cluster.restart_empty(0).await;
     }
-    put_many(&client(&cluster.endpoints()).await, "third", 4, 1).await;
+    put_many(&cluster.client().await, "third", 4, 1).await;
     cluster.kill(0);
 
     let hook = Hook::new(QUORATE);
-    let agent = recovery(store, work.path(), &hook)
-        .with("--from-data-dir", text(&cluster.members[0].data_dir));
+    let agent = store
+        .manual_recovery(dir.path(), &hook)
+        .with_server(QUORATE)
+        .with_survivor(&cluster.members[0]);
     let printed = agent.run(&["recover", "--yes"]).await.ok();
     let (plan, progress) = (&printed.stdout, &printed.stderr);
     assert!(plan.contains("contradicts all of") && !plan.contains("belongs to"), "{plan}");
     assert!(progress.contains("not stored"), "{progress}");
-    assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0.len(), 4);
+    assert_eq!(get_all(&cluster.client().await).await.0.len(), 4);
 }
 
 /// The store shows that the survivor lacks the writes of a restored cluster, even after its own backups have expired.
@@ -283,23 +253,24 @@ async fn a_survivor_of_an_unknown_history_is_not_assigned_a_timeline() {
 #[ignore = "long"]
 async fn the_survivor_of_a_replaced_cluster_is_rejected() {
     let mut old = Cluster::start(QUORATE, 1).await;
-    let work = tempfile::tempdir().expect("a temporary directory");
+    let work = temp_dir();
     let store = Agent::with_directory(&work.path().join("store"));
-    put_many(&client(&old.endpoints()).await, "old", 3, 1).await;
-    store.run(&["backup", "now", "--endpoints", &old.endpoints()]).await.ok();
+    put_many(&old.client().await, "old", 3, 1).await;
+    store.at(&old).backup(&["now"]).await.ok();
     let mut timelines = std::fs::read_dir(work.path().join("store")).expect("a store").flatten();
     let timeline = timelines.find(|entry| entry.path().is_dir()).expect("a timeline").path();
     old.kill(0);
     let restored = work.path().join("restored");
     store.backup(&["restore", "latest", "--data-dir", text(&restored)]).await.ok();
     let new = Cluster::boot(QUORATE, &restored, "default").await;
-    store.run(&["backup", "now", "--endpoints", &new.endpoints()]).await.ok();
+    store.at(&new).backup(&["now"]).await.ok();
 
-    let agent = recovery(store, work.path(), &Hook::new(QUORATE))
-        .with("--from-data-dir", text(&old.members[0].data_dir));
+    let agent = store
+        .manual_recovery(work.path(), &Hook::new(QUORATE))
+        .with_server(QUORATE)
+        .with_survivor(&old.members[0]);
     let assert_rejected = async || {
-        let error = agent.run(&["recover", "--dry-run"]).await.fails(7).stderr;
-        assert!(error.contains("is out of date"), "{error}");
+        agent.run(&["recover", "--dry-run"]).await.fails_with(7, "is out of date");
     };
     assert_rejected().await;
     for file in std::fs::read_dir(timeline).expect("a timeline").flatten() {

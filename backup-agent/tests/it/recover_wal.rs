@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use crate::damaged_survivor::{ETCD_3_4, ETCD_3_5, export, restore};
 use crate::support::{
-    Agent, Cluster, FaultyS3Proxy, Hook, ProxyFault, QUORATE, S3Server, client, get_all, put_many,
-    text,
+    Agent, Cluster, FaultyS3Proxy, Hook, ProxyFault, QUORATE, S3Server, assert_shows, compact_all,
+    get_all, put_many, temp_dir, text, write_age_key,
 };
 
 const ETCD: &str = "3.7.4";
@@ -25,11 +25,11 @@ struct Member {
 impl Member {
     async fn start(version: &str) -> Self {
         let mut cluster = Cluster::start(version, 1).await;
-        let writer = client(&cluster.endpoints()).await;
+        let writer = cluster.client().await;
         put_many(&writer, "first", 5, 10).await;
         get_all(&writer).await;
         cluster.kill(0);
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let dir = temp_dir();
         let first = dir.path().join("first.db");
         export(&cluster.members[0].data_dir, None, &first).expect("an export");
         let mut member = Self { cluster, dir };
@@ -52,13 +52,9 @@ impl Member {
         &self.cluster.members[0].data_dir
     }
 
-    async fn client(&self) -> Client {
-        client(&self.cluster.endpoints()).await
-    }
-
     async fn back_up(&self) {
         let store = Agent::with_directory(&self.path("store"));
-        store.run(&["backup", "now", "--endpoints", &self.cluster.endpoints()]).await.ok();
+        store.at(&self.cluster).backup(&["now"]).await.ok();
     }
 
     fn lose_database(&mut self) {
@@ -85,10 +81,7 @@ impl Member {
     }
 
     fn recovery_with(&self, store: Agent) -> Agent {
-        store
-            .with("--from-data-dir", text(self.data_dir()))
-            .with("--data-dir", text(&self.path("new")))
-            .with("--work-dir", text(&self.path("work")))
+        store.with("--from-data-dir", text(self.data_dir())).recovering_into(self.dir.path())
     }
 
     async fn plan(&self) -> Value {
@@ -118,14 +111,9 @@ async fn create(client: &Client, keys: &[&str], lease: i64) {
     }
 }
 
-async fn compact(client: &Client) {
-    let compaction = pb::CompactionRequest { revision: get_all(client).await.1, physical: true };
-    client.kv().compact(compaction).await.expect("compacted");
-}
-
 async fn every_write_is_recovered(version: &str, is_compacted: bool) {
     let mut member = Member::start(version).await;
-    let writer = member.client().await;
+    let writer = member.cluster.client().await;
     for (lease, key) in [(1, "revoked early"), (2, "revoked late")] {
         writer.lease().grant(600, lease).await.expect("a lease");
         create(&writer, &[key, key], lease).await;
@@ -133,29 +121,28 @@ async fn every_write_is_recovered(version: &str, is_compacted: bool) {
     put_many(&writer, "early", 5, 10).await;
     writer.lease().revoke(1).await.expect("revoked");
     if is_compacted {
-        compact(&writer).await;
+        compact_all(&writer).await;
     }
     member.back_up().await;
     create(&writer, &["first/00001", "late"], 0).await;
     writer.lease().revoke(2).await.expect("revoked");
-    compact(&writer).await;
+    compact_all(&writer).await;
     put_many(&writer, "early", 9, 20).await;
     let expected = get_all(&writer).await;
     member.lose_database();
 
     let agent = member.recovery();
     let plan = agent.run(&["recover", "--dry-run"]).await.ok().stdout;
-    assert!(plan.contains("Recover from   the backup of 2"), "{plan}");
-    assert!(plan.contains("Data loss      none\n"), "{plan}");
+    assert_shows(&plan, &["Recover from   the backup of 2", "Data loss      none\n"]);
     let interrupted = ["recover", "--yes", "--start-hook", "false"];
     agent.run(&interrupted).await.fails(8);
     agent.run(&["recover", "--undo", "--yes"]).await.ok();
     agent.run(&interrupted).await.fails(8);
     let hook = Hook::new(version);
-    let agent = agent.with("--start-hook", &hook.command());
+    let agent = agent.with_hook(&hook);
     let done = agent.run(&["recover", "--yes", "--output", "json"]).await.ok().json();
     assert_eq!(done["report"]["lost"], json!([]));
-    assert_eq!(get_all(&member.client().await).await, expected);
+    assert_eq!(get_all(&member.cluster.client().await).await, expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -181,14 +168,14 @@ async fn a_fully_compacted_backup_is_continued() {
 async fn another_history_with_the_same_ids_is_not_joined() {
     for version in [ETCD, QUORATE] {
         let mut member = Member::start(version).await;
-        create(&member.client().await, &["a", "b", "c", "a"], 0).await;
+        create(&member.cluster.client().await, &["a", "b", "c", "a"], 0).await;
         member.back_up().await;
         member.cluster.kill(0);
         // They differ in the last write, in an earlier one, and in one that changed nothing there.
         for keys in [["a", "b", "x", "a"], ["a", "x", "c", "a"], ["a", "b", "c", "x"]] {
             member.begin_history().await;
-            create(&member.client().await, &keys, 0).await;
-            put_many(&member.client().await, "late", 5, 10).await;
+            create(&member.cluster.client().await, &keys, 0).await;
+            put_many(&member.cluster.client().await, "late", 5, 10).await;
             member.lose_database();
             member.assert_not_joined("another history: the snapshot lacks").await;
         }
@@ -199,9 +186,9 @@ async fn another_history_with_the_same_ids_is_not_joined() {
 async fn a_wal_with_a_gap_is_not_joined() {
     for version in [ETCD, QUORATE] {
         let mut member = Member::start(version).await;
-        put_many(&member.client().await, "early", 5, 10).await;
+        put_many(&member.cluster.client().await, "early", 5, 10).await;
         member.back_up().await;
-        put_many(&member.client().await, "late", 30, 1000).await;
+        put_many(&member.cluster.client().await, "late", 30, 1000).await;
         member.lose_database();
         assert!(member.plan().await["sources"]["sources"][0]["base"].is_string());
         let segment = member.data_dir().join("member/wal/0000000000000000-0000000000000000.wal");
@@ -214,12 +201,12 @@ async fn a_wal_with_a_gap_is_not_joined() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_database_is_not_filled_from_another_history() {
     let mut member = Member::start(ETCD).await;
-    put_many(&member.client().await, "one", 5, 300).await;
+    put_many(&member.cluster.client().await, "one", 5, 300).await;
     member.back_up().await;
     member.cluster.kill(0);
     member.begin_history().await;
-    put_many(&member.client().await, "other", 40, 300).await;
-    member.client().await.maintenance().defragment().await.expect("defragmented");
+    put_many(&member.cluster.client().await, "other", 40, 300).await;
+    member.cluster.client().await.maintenance().defragment().await.expect("defragmented");
     member.lose_bucket_list();
     member.assert_not_joined("another history").await;
     member.recovery().run(&["recover", "--yes"]).await.fails(7);
@@ -229,18 +216,17 @@ async fn a_damaged_database_is_not_filled_from_another_history() {
 #[tokio::test(flavor = "multi_thread")]
 async fn compacted_revisions_are_not_listed_as_lost() {
     let mut member = Member::start(ETCD).await;
-    let writer = member.client().await;
+    let writer = member.cluster.client().await;
     for round in 0..50 {
         put_many(&writer, &format!("kept{round}"), 1, 300).await;
         put_many(&writer, "overwritten", 1, 300).await;
     }
-    compact(&writer).await;
+    compact_all(&writer).await;
     writer.maintenance().defragment().await.expect("defragmented");
     member.back_up().await;
     member.lose_bucket_list();
 
-    let plan = member.recovery().run(&["recover", "--dry-run"]).await.ok().stdout;
-    assert!(plan.contains("Data loss      none\n"), "{plan}");
+    member.recovery().run(&["recover", "--dry-run"]).await.ok().prints("Data loss      none\n");
     let alone = export(member.data_dir(), None, &member.path("alone.db")).expect("an export");
     let ranges = alone.findings.missing.iter().filter(|line| line.starts_with("revision"));
     assert_eq!(ranges.count(), 1, "{:#?}", alone.findings.missing);
@@ -253,9 +239,9 @@ async fn a_store_error_does_not_pass_for_rows_that_no_backup_has() {
     let s3 = S3Server::start().await;
     let proxy = FaultyS3Proxy::start(&s3.url).await;
     let store = Agent::with_s3_at(&proxy.url, "prod");
-    let writer = member.client().await;
+    let writer = member.cluster.client().await;
     put_many(&writer, "stored", 40, 300).await;
-    store.run(&["backup", "now", "--endpoints", &member.cluster.endpoints()]).await.ok();
+    store.at(&member.cluster).backup(&["now"]).await.ok();
     put_many(&writer, "later", 1, 10).await;
     writer.maintenance().defragment().await.expect("defragmented");
     member.lose_pages_with(b"first/");
@@ -274,8 +260,7 @@ async fn a_store_error_does_not_pass_for_rows_that_no_backup_has() {
 
         proxy.set(ProxyFault::RefuseSnapshotReads);
         for flag in ["--dry-run", "--yes"] {
-            let refused = recovery.run(&["recover", flag]).await.fails(7).stderr;
-            assert!(refused.contains("cannot use the backup store"), "{refused}");
+            recovery.run(&["recover", flag]).await.fails_with(7, "cannot use the backup store");
         }
         assert!(!member.path("new").exists());
         assert!(lacks_rows(&["recover", "--dry-run", "--no-store"]).await);
@@ -284,16 +269,14 @@ async fn a_store_error_does_not_pass_for_rows_that_no_backup_has() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_that_only_an_encrypted_backup_has_are_not_dropped_unasked() {
-    use age::secrecy::ExposeSecret;
     let mut member = Member::start(ETCD).await;
-    let identity = age::pq::Identity::generate();
     let key = member.path("key.txt");
-    fs::write(&key, identity.to_string().expose_secret()).expect("written");
+    let recipient = write_age_key(&key);
     let store = Agent::with_directory(&member.path("encrypted"));
-    let writer = member.client().await;
+    let writer = member.cluster.client().await;
     put_many(&writer, "stored", 40, 300).await;
-    let take = store.clone().with("--encrypt-to", &identity.to_public().to_string());
-    take.run(&["backup", "now", "--endpoints", &member.cluster.endpoints()]).await.ok();
+    let take = store.with("--encrypt-to", &recipient);
+    take.at(&member.cluster).backup(&["now"]).await.ok();
     put_many(&writer, "later", 1, 10).await;
     writer.maintenance().defragment().await.expect("defragmented");
     member.lose_pages_with(b"first/");

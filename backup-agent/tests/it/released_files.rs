@@ -8,20 +8,12 @@ use std::process::Command;
 
 use quorate_host::installation::syntax::{parse_environment_file, parse_unit};
 use serde_json::Value;
-use tempfile::TempDir;
 use testbed::{output, programs, repository};
 
-use crate::support::{Agent, Cluster, client, get_all, text};
+use crate::support::{Agent, Cluster, pairs, text, unpack};
 
 fn saved(name: &str) -> PathBuf {
     repository().join("testing/released/114fa879").join(name)
-}
-
-fn unpack(archive: &str) -> TempDir {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut tar = Command::new("tar");
-    output(tar.arg("-xzf").arg(saved(archive)).arg("-C").arg(dir.path())).expect("unpacked");
-    dir
 }
 
 fn read(path: &Path) -> String {
@@ -30,20 +22,17 @@ fn read(path: &Path) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_undo_file_reverts_its_restore() {
-    let dir = unpack("undo.tar.gz");
+    let dir = unpack(&saved("undo.tar.gz"));
     let cluster = Cluster::boot("3.6.18", &dir.path().join("m1"), "m1").await;
-    let agent = Agent::default().with("--endpoints", &cluster.endpoints());
+    let agent = Agent::default().at(&cluster);
     let file = dir.path().join("keys.undo");
     let redo = dir.path().join("redo.undo");
     agent
         .run(&["restore-keys", "--undo", text(&file), "--undo-file", text(&redo), "--yes"])
         .await
         .ok();
-    let (keys, _) = get_all(&client(&cluster.endpoints()).await).await;
-    let pairs = keys
-        .iter()
-        .map(|(key, (value, _))| format!("{}={}", key.escape_ascii(), value.escape_ascii()));
-    assert_eq!(Vec::from_iter(pairs), ["/app/added=new", "/app/changed=new", "/app/kept=old"]);
+    let restored = pairs(&cluster.client().await).await;
+    assert_eq!(restored, ["/app/added=new", "/app/changed=new", "/app/kept=old"]);
 }
 
 /// Asserts that the command starts the service, and that each of the agent's variables keeps its value.
@@ -69,7 +58,7 @@ fn released_units_and_settings_are_accepted() {
         ("agent-setup-tarball.tar.gz", true),
         ("agent-setup-one-file.tar.gz", true),
     ] {
-        let dir = unpack(archive);
+        let dir = unpack(&saved(archive));
         let packaged = repository().join("packaging/agent/quorate-backup-agent.service");
         let unit = parse_unit(&read(&if has_unit { dir.path().join(UNIT) } else { packaged }));
         let values = |key| unit.iter().filter(move |directive| directive.key == key);

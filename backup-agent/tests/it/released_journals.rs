@@ -4,9 +4,8 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::process::Command;
 
-use crate::support::{Agent, Hook, client, get_all, text};
+use crate::support::{Agent, Hook, client, get_all, text, unpack};
 
 /// The directory in which the release ran. Journals hold absolute paths.
 const SAVED_ROOT: &str = "/srv/recovery";
@@ -23,22 +22,15 @@ struct Expected {
 
 /// Repeats the interrupted command, whose source flags are `source`, in a copy of its directory.
 async fn assert_resumes(release: &str, name: &str, source: &[&str], expected: Expected) {
-    let dir = tempfile::tempdir().expect("a temporary directory");
     let archive = format!("testing/released/{release}/journals/{name}.tar.gz");
-    let mut unpack = Command::new("tar");
-    unpack.arg("-xzf").arg(testbed::repository().join(archive)).arg("-C").arg(dir.path());
-    testbed::output(&mut unpack).expect("the saved state");
+    let dir = unpack(&testbed::repository().join(archive));
     let relocate = |saved: &str| saved.replace(SAVED_ROOT, text(dir.path()));
     let journal = dir.path().join("work/journal.jsonl");
     let saved = fs::read_to_string(&journal).expect("a journal");
     fs::write(&journal, relocate(&saved)).expect("a journal");
 
     let hook = Hook::new("3.6.18");
-    let agent = Agent::default()
-        .with("--work-dir", text(&dir.path().join("work")))
-        .with("--data-dir", text(&dir.path().join("new")))
-        .with("--start-hook", &hook.command())
-        .with("--wait", "120");
+    let agent = Agent::default().recovering_into(dir.path()).with_hook(&hook).with("--wait", "120");
     let source: Vec<_> = source.iter().map(|word| relocate(word)).collect();
     let words = ["recover", "--yes"].into_iter().chain(source.iter().map(String::as_str));
     agent.run(&words.collect::<Vec<_>>()).await.ok();

@@ -6,87 +6,44 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;
-use quorate_client::{Client, prefix_end};
 use quorate_keyspace::restore::{Journal, Options, Plan, SkipReason, execute};
 use quorate_keyspace::{LiveView, Progress, Selection, View};
 use serde_json::Value;
-use tempfile::TempDir;
 use testbed::wait::{Polling, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
-use crate::support::{Agent, Cluster, QUORATE, RunOutput, client, get_all, text, tool};
+use crate::support::{
+    QUORATE, RunOutput, Stage, assert_shows, compact, compact_all, delete_prefix, get_all, pairs,
+    put, put_leased, text,
+};
 
 const ETCD: &str = "3.7.4";
 /// The keys of [`Stage::lose_keys`] are restored in three batches. This key is in the second one.
 const TRIGGER_KEY: &str = "/k/240";
 
-/// A cluster with a store.
-struct Stage {
-    cluster: Cluster,
-    client: Client,
-    store: Agent,
-    directory: TempDir,
+async fn start(version: &str, flags: &[&str]) -> Stage {
+    let stage = Stage::start_with(version, 1, flags).await;
+    Stage { client: stage.client.with_timeout(None), ..stage }
 }
 
 impl Stage {
-    async fn start(version: &str, flags: &[&str]) -> Self {
-        let (cluster, directory) =
-            (Cluster::start_with(version, 1, flags).await, TempDir::new().expect("a directory"));
-        let client = client(&cluster.endpoints()).await.with_timeout(None);
-        Self {
-            store: Agent::with_directory(&directory.path().join("store")),
-            cluster,
-            client,
-            directory,
-        }
-    }
-
-    fn path(&self, name: &str) -> String {
-        text(&self.directory.path().join(name)).to_owned()
-    }
-
     /// Runs a command line, which is split at spaces, against this cluster.
     async fn run(&self, line: &str) -> RunOutput {
-        let agent = self.store.clone().with("--endpoints", &self.cluster.endpoints());
-        agent.run(&Vec::from_iter(line.split(' '))).await
-    }
-
-    async fn put(&self, key: &str, value: &str, lease: i64) {
-        let (key, value) = (key.to_owned().into(), value.to_owned().into());
-        self.client
-            .kv()
-            .put(pb::PutRequest { key, value, lease, ..Default::default() })
-            .await
-            .expect("a put");
-    }
-
-    async fn delete(&self, prefix: &str) {
-        let (range_end, key) = (prefix_end(prefix.as_bytes()), prefix.to_owned().into());
-        self.client
-            .kv()
-            .delete(pb::DeleteRangeRequest { key, range_end, prev_kv: false })
-            .await
-            .expect("deleted");
-    }
-
-    /// All keys, as `key=value`.
-    async fn keys(&self) -> Vec<String> {
-        let keys = get_all(&self.client).await.0.into_iter();
-        keys.map(|(key, (value, _))| format!("{}={}", key.escape_ascii(), value.escape_ascii()))
-            .collect()
+        self.agent.run(&Vec::from_iter(line.split(' '))).await
     }
 
     /// Backs up 300 keys and deletes them. Returns what they were.
     async fn lose_keys(&self) -> Vec<String> {
         for n in 100..400 {
-            self.put(&format!("/k/{n}"), &format!("value-{n}"), 0).await;
+            put(&self.client, &format!("/k/{n}"), &format!("value-{n}")).await;
         }
-        let keys = self.keys().await;
+        let keys = pairs(&self.client).await;
         self.run("backup now").await.ok();
-        self.delete("/k/").await;
+        delete_prefix(&self.client, "/k/").await;
         keys
     }
 }
@@ -148,14 +105,14 @@ async fn wait_for_key(client: &Client, key: &'static str) {
 
 #[tokio::test]
 async fn only_missing_keys_are_created_unless_more_is_asked_for() {
-    let stage = Stage::start(ETCD, &[]).await;
+    let stage = start(ETCD, &[]).await;
     for key in ["/a/changed", "/a/lost", "/a/same", "/b"] {
-        stage.put(key, "one\ntwo", 0).await;
+        put(&stage.client, key, "one\ntwo").await;
     }
     stage.run("backup now").await.ok();
-    stage.delete("/a/lost").await;
+    delete_prefix(&stage.client, "/a/lost").await;
     for key in ["/a/changed", "/a/extra", "/b"] {
-        stage.put(key, "one\n2", 0).await;
+        put(&stage.client, key, "one\n2").await;
     }
     let diff = stage.run("backup diff /a/ --values").await.ok().stdout;
     assert!(
@@ -163,26 +120,18 @@ async fn only_missing_keys_are_created_unless_more_is_asked_for() {
         "{diff}"
     );
 
-    let (before, undo) = (stage.keys().await, stage.path("undo"));
+    let (before, undo) = (pairs(&stage.client).await, stage.path_text("undo"));
     let restore = format!("restore-keys /a/ --from-backup latest --undo-file {undo}");
-    assert!(
-        stage
-            .run(&format!("{restore} --dry-run"))
-            .await
-            .ok()
-            .stdout
-            .contains("Create 1 key:\n  /a/lost")
-    );
+    stage.run(&format!("{restore} --dry-run")).await.ok().prints("Create 1 key:\n  /a/lost");
     stage.run(&restore).await.fails(7);
     stage.run("restore-keys /a/ --yes").await.fails(2);
     stage.run("restore-keys  --from-backup latest --delete-extra --yes").await.fails(2);
-    assert_eq!(stage.keys().await, before);
+    assert_eq!(pairs(&stage.client).await, before);
 
-    let agent = stage.store.clone().with("--endpoints", &stage.cluster.endpoints());
     let now = ["restore-keys", "/a/", "--time", "0 seconds ago", "--undo-file", &undo];
-    agent.on_terminal(&now, &["yes"]).await.ok();
+    stage.agent.on_terminal(&now, &["yes"]).await.ok();
     assert_eq!(
-        stage.keys().await,
+        pairs(&stage.client).await,
         [&before[..2], &[r"/a/lost=one\ntwo".to_owned()], &before[2..]].concat()
     );
     assert_eq!(
@@ -190,32 +139,27 @@ async fn only_missing_keys_are_created_unless_more_is_asked_for() {
         0o600
     );
 
-    // The undo leaves a key alone that was written after the restore, even with the same value.
-    stage.put("/a/lost", "one\ntwo", 0).await;
-    let report = stage
-        .run(&format!("restore-keys --undo {undo} --yes --output json"))
-        .await
-        .fails(10)
-        .json();
+    // The undo leaves a key alone that was written after the restore, even with the same put_leased(&value.client, &stage.client, "/a/lost", "one\ntwo").await;
+    let line = format!("restore-keys --undo {undo} --yes --output json");
+    let report = stage.run(&line).await.fails(10).json();
     assert_eq!(skipped(&report["plan"]), ["/a/lost:conflict"]);
-    let exists = stage.run(&format!("{restore} --overwrite --yes")).await.fails(1);
-    assert!(exists.stderr.contains("File exists"), "{}", exists.stderr);
+    stage.run(&format!("{restore} --overwrite --yes")).await.fails_with(1, "File exists");
 }
 
 #[tokio::test]
 async fn writes_made_after_planning_are_not_overwritten() {
     for version in ["3.5.1", ETCD, QUORATE] {
-        let stage = Stage::start(version, &[]).await;
+        let stage = start(version, &[]).await;
         let lease = stage.client.lease().grant(600, 0).await.expect("a lease").id;
         for key in ["/created", "/flicker", "/plain", "/rewritten"] {
-            stage.put(key, "old", 0).await;
+            put(&stage.client, key, "old").await;
         }
-        stage.put("/leased", "old", lease).await;
+        put_leased(&stage.client, "/leased", "old", lease).await;
         let (all, progress) = (Selection::Prefix("/".into()), Progress::default());
         let source = LiveView::pin(&stage.client, &all).await.expect("a view");
-        stage.delete("/").await;
-        stage.put("/rewritten", "new", 0).await;
-        stage.put("/extra", "new", 0).await;
+        delete_prefix(&stage.client, "/").await;
+        put(&stage.client, "/rewritten", "new").await;
+        put(&stage.client, "/extra", "new").await;
 
         let (leases, source_cluster) =
             (quorate_keyspace::restore::LeasePolicy::Keep, Some(source.cluster_id()));
@@ -223,16 +167,16 @@ async fn writes_made_after_planning_are_not_overwritten() {
         let plan = Plan::new(&View::Live(source), &stage.client, &all, options, &progress)
             .await
             .expect("a plan");
-        stage.put("/extra", "theirs", 0).await;
-        let path = stage.directory.path().join("undo");
+        put(&stage.client, "/extra", "theirs").await;
+        let path = stage.path("undo");
         let mut journal = Journal::create(&path, &plan, &progress).await.expect("a journal");
         assert!(
             Journal::open(&path).is_err_and(|error| error.to_string().contains("another process"))
         );
         for key in ["/created", "/flicker", "/rewritten"] {
-            stage.put(key, "theirs", 0).await;
+            put(&stage.client, key, "theirs").await;
         }
-        stage.delete("/flicker").await;
+        delete_prefix(&stage.client, "/flicker").await;
         stage.client.lease().revoke(lease).await.expect("revoked");
 
         let outcome =
@@ -240,7 +184,7 @@ async fn writes_made_after_planning_are_not_overwritten() {
                 .await
                 .expect("executed");
         assert_eq!(
-            stage.keys().await,
+            pairs(&stage.client).await,
             ["/created=theirs", "/extra=theirs", "/plain=old", "/rewritten=theirs"]
         );
         assert_eq!(
@@ -259,50 +203,39 @@ async fn writes_made_after_planning_are_not_overwritten() {
 #[ignore = "long"]
 async fn a_lost_response_and_a_killed_process_lose_nothing() {
     for is_killed in [false, true] {
-        let stage = Stage::start(ETCD, &[]).await;
-        let (keys, undo) = (stage.lose_keys().await, stage.path("undo"));
+        let stage = start(ETCD, &[]).await;
+        let (keys, undo) = (stage.lose_keys().await, stage.path_text("undo"));
         let proxy = LossyProxy::start(&stage.cluster.endpoints(), TRIGGER_KEY.as_bytes()).await;
-        let agent = stage.store.clone().with("--endpoints", &proxy.url);
-        let mut command = agent.command(&[
-            "restore-keys",
-            "/k/",
-            "--from-backup=latest",
-            "-y",
-            "--undo-file",
-            &undo,
-        ]);
+        let agent = stage.store.with("--endpoints", &proxy.url);
+        let arguments = ["restore-keys", "/k/", "--from-backup=latest", "-y", "--undo-file", &undo];
+        let mut command = agent.command(&arguments);
         let mut restore = command.stdout(Stdio::null()).spawn().expect("the agent starts");
         wait_for_key(&stage.client, TRIGGER_KEY).await;
         if is_killed {
             restore.kill().expect("killed");
         }
         proxy.close.notify_one();
-        let status = tokio::task::spawn_blocking(move || restore.wait())
-            .await
-            .expect("a task")
-            .expect("it ends");
+        let ended = tokio::task::spawn_blocking(move || restore.wait());
+        let status = ended.await.expect("a task").expect("it ends");
         assert_eq!(status.success(), !is_killed);
         if is_killed {
-            assert!(stage.keys().await.len() < keys.len());
+            assert!(pairs(&stage.client).await.len() < keys.len());
             // A crash can also tear the last frame.
             let torn = [std::fs::read(&undo).expect("read"), vec![9, 0, 0, 0, 1]].concat();
             std::fs::write(&undo, torn).expect("written");
         }
-        let report = stage
-            .run(&format!("restore-keys --resume {undo} --yes --output json"))
-            .await
-            .ok()
-            .json();
+        let line = format!("restore-keys --resume {undo} --yes --output json");
+        let report = stage.run(&line).await.ok().json();
         assert_eq!(
             (report["remaining"] != 0, &report["result"]["written"]),
             (is_killed, &keys.len().into())
         );
-        assert_eq!(stage.keys().await, keys);
+        assert_eq!(pairs(&stage.client).await, keys);
         assert_eq!(stage.client.kv().get(TRIGGER_KEY).await.expect("a read").kvs[0].version, 1);
         let undone =
             stage.run(&format!("restore-keys --undo {undo} --yes --undo-file {undo}2")).await;
-        assert!(undone.ok().stdout.contains("\nReverted "));
-        assert_eq!(stage.keys().await, [""; 0]);
+        undone.ok().prints("\nReverted ");
+        assert_eq!(pairs(&stage.client).await, [""; 0]);
         let resumed = stage.run(&format!("restore-keys --resume {undo} --yes")).await.fails(7);
         assert!(resumed.stderr.contains("has been undone"), "{}", resumed.stderr);
     }
@@ -310,141 +243,111 @@ async fn a_lost_response_and_a_killed_process_lose_nothing() {
 
 #[tokio::test]
 async fn leased_keys_need_an_explicit_choice() {
-    let stage = Stage::start(ETCD, &[]).await;
+    let stage = start(ETCD, &[]).await;
     for (key, lease) in [("/alive", 1), ("/expired", 2), ("/taken", 3)] {
         stage.client.lease().grant(600, lease).await.expect("a lease");
-        stage.put(key, "old", lease).await;
+        put_leased(&stage.client, key, "old", lease).await;
     }
     stage.run("backup now").await.ok();
-    stage.delete("/").await;
+    delete_prefix(&stage.client, "/").await;
     stage.client.lease().revoke(2).await.expect("revoked");
-    stage.put("/taken", "theirs", 1).await;
+    put_leased(&stage.client, "/taken", "theirs", 1).await;
     let restore = "restore-keys / --from-backup latest --overwrite --yes --output json --undo-file";
     let run = async |policy: &str| {
         let report =
-            stage.run(&format!("{restore} {} --leases {policy}", stage.path(policy))).await;
+            stage.run(&format!("{restore} {} --leases {policy}", stage.path_text(policy))).await;
         skipped(&report.ok().json()["plan"])
     };
     assert_eq!(run("skip").await, ["/alive:had_lease", "/expired:had_lease", "/taken:other_owner"]);
     assert_eq!(run("keep").await, ["/expired:lease_expired", "/taken:other_owner"]);
     assert_eq!(run("detach").await, ["/taken:other_owner"]);
     stage.client.lease().revoke(1).await.expect("revoked");
-    assert_eq!(stage.keys().await, ["/expired=old"]);
+    assert_eq!(pairs(&stage.client).await, ["/expired=old"]);
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn another_cluster_with_lower_limits_is_handled_explicitly() {
-    let origin = Stage::start(ETCD, &[]).await;
+    let origin = start(ETCD, &[]).await;
     for (key, size) in
         [("/big/1", 40_000), ("/big/2", 40_000), ("/big/huge", 700_000), ("/small", 1)]
     {
-        origin.put(key, &"x".repeat(size), 0).await;
+        put(&origin.client, key, &"x".repeat(size)).await;
     }
     origin.run("backup now").await.ok();
     let restore = "restore-keys / --from-backup latest --yes --undo-file";
     for version in [ETCD, QUORATE] {
-        let target = Stage {
-            store: origin.store.clone(),
-            ..Stage::start(version, &["--max-request-bytes=60000"]).await
-        };
-        let undo = target.path("undo");
-        assert!(
-            target
-                .run(&format!("{restore} {undo}"))
-                .await
-                .fails(7)
-                .stderr
-                .contains("--allow-other-cluster")
-        );
+        let target =
+            start(version, &["--max-request-bytes=60000"]).await.with_store(origin.store.clone());
+        let undo = target.path_text("undo");
+        target.run(&format!("{restore} {undo}")).await.fails_with(7, "--allow-other-cluster");
         let report =
             target.run(&format!("{restore} {undo} --allow-other-cluster --output json")).await;
         assert_eq!(skipped(&report.fails(10).json()["result"]), ["/big/huge:too_large"]);
-        assert_eq!(target.keys().await.len(), 3);
+        assert_eq!(pairs(&target.client).await.len(), 3);
         origin.run(&format!("restore-keys --undo {undo} --yes")).await.fails(7);
         origin.run(&format!("restore-keys --resume {undo} --yes")).await.fails(7);
     }
     for version in ["3.5.1", ETCD, QUORATE] {
-        let small = Stage::start(version, &["--quota-backend-bytes=700000"]).await;
-        let small = Stage { store: origin.store.clone(), ..small };
-        let refused =
-            small.run(&format!("{restore} {} --allow-other-cluster", small.path("undo"))).await;
+        let small = start(version, &["--quota-backend-bytes=700000"]).await;
+        let small = small.with_store(origin.store.clone());
+        let refused = small
+            .run(&format!("{restore} {} --allow-other-cluster", small.path_text("undo")))
+            .await;
         assert!(refused.fails(7).stderr.contains("would fill the database"), "{version}");
-        assert_eq!(small.keys().await, [""; 0]);
+        assert_eq!(pairs(&small.client).await, [""; 0]);
     }
     // A compaction frees pages, but the alarm stays.
-    let full = Stage::start(ETCD, &["--quota-backend-bytes=2000000"]).await;
-    let full = Stage { store: origin.store.clone(), ..full };
+    let full = start(ETCD, &["--quota-backend-bytes=2000000"]).await;
+    let full = full.with_store(origin.store.clone());
     let put =
         pb::PutRequest { key: "/a".into(), value: vec![0; 500_000].into(), ..Default::default() };
     while full.client.kv().put(put.clone()).await.is_ok() {}
-    full.delete("/a").await;
-    let revision = get_all(&full.client).await.1;
-    full.client
-        .kv()
-        .compact(pb::CompactionRequest { revision, physical: true })
-        .await
-        .expect("compacted");
+    delete_prefix(&full.client, "/a").await;
+    compact_all(&full.client).await;
     full.client.maintenance().defragment().await.expect("defragmented");
-    let line = format!("{restore} {} --allow-other-cluster", full.path("undo"));
+    let line = format!("{restore} {} --allow-other-cluster", full.path_text("undo"));
     let error = full.run(&line).await.fails(10).stderr;
-    assert!(
-        error.contains("space exceeded") && error.contains("disarm") && error.contains("--resume"),
-        "{error}"
-    );
+    assert_shows(&error, &["space exceeded", "disarm", "--resume"]);
 }
 
 #[tokio::test]
 async fn a_data_directory_of_another_cluster_is_rejected() {
-    let (mut origin, target) = (Stage::start(ETCD, &[]).await, Stage::start(ETCD, &[]).await);
-    origin.put("/a", "old", 0).await;
+    let (mut origin, target) = (start(ETCD, &[]).await, start(ETCD, &[]).await);
+    put(&origin.client, "/a", "old").await;
     origin.cluster.kill(0);
     let line = format!(
         "restore-keys / --dry-run --from-data-dir {}",
         text(&origin.cluster.members[0].data_dir)
     );
-    assert!(target.run(&line).await.fails(7).stderr.contains("--allow-other-cluster"));
+    target.run(&line).await.fails_with(7, "--allow-other-cluster");
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_rejected_restore_has_nothing_to_undo_and_warns_before_a_late_resume() {
-    let stage = Stage::start(ETCD, &[]).await;
-    let (keys, undo) = (stage.lose_keys().await, stage.path("undo"));
-    let etcdctl = |line: &str| {
-        let mut command = std::process::Command::new(tool(ETCD, "etcdctl"));
-        testbed::output(
-            command.args(["--endpoints", &stage.cluster.endpoints()]).args(line.split(' ')),
-        )
-        .expect(line)
-    };
+    let stage = start(ETCD, &[]).await;
+    let (keys, undo) = (stage.lose_keys().await, stage.path_text("undo"));
     for line in ["user add reader:secret", "role add reader", "user grant-role reader reader"] {
-        etcdctl(line);
+        stage.cluster.etcdctl(line);
     }
-    etcdctl("role grant-permission reader read /k/ --prefix");
+    stage.cluster.etcdctl("role grant-permission reader read /k/ --prefix");
     stage.cluster.enable_auth("secret").await;
     let (restore, password) =
-        ("restore-keys /k/ --from-backup latest --yes --undo-file", stage.path("password"));
+        ("restore-keys /k/ --from-backup latest --yes --undo-file", stage.path_text("password"));
     std::fs::write(&password, "secret").expect("a file");
-    stage
-        .run(&format!("{restore} {undo} --user reader --password-file {password}"))
-        .await
-        .fails(10);
-    etcdctl("--user root:secret auth disable");
+    let as_reader = format!("{restore} {undo} --user reader --password-file {password}");
+    stage.run(&as_reader).await.fails(10);
+    stage.cluster.etcdctl("--user root:secret auth disable");
     stage.run(&format!("{restore} {undo}2")).await.ok();
     stage.run(&format!("restore-keys --undo {undo} --yes --undo-file {undo}3")).await.ok();
-    assert_eq!(stage.keys().await, keys);
+    assert_eq!(pairs(&stage.client).await, keys);
 
     let resume = format!("restore-keys --resume {undo} --dry-run");
     assert!(!stage.run(&resume).await.ok().stdout.contains("compacted"));
-    stage.delete("/k/").await;
+    delete_prefix(&stage.client, "/k/").await;
     let revision = get_all(&stage.client).await.1;
-    stage
-        .client
-        .kv()
-        .compact(pb::CompactionRequest { revision, physical: true })
-        .await
-        .expect("compacted");
+    compact(&stage.client, revision).await;
     let warned = stage.run(&resume).await.ok().stdout;
     assert!(warned.contains("has been compacted") && warned.contains(TRIGGER_KEY), "{warned}");
 
@@ -455,5 +358,5 @@ async fn a_rejected_restore_has_nothing_to_undo_and_warns_before_a_late_resume()
     let last = (0..file.len() - 8).rfind(is_last_frame).expect("a frame");
     file[last + 2] = 1;
     std::fs::write(&undo, file).expect("written");
-    assert!(stage.run(&resume).await.fails(1).stderr.contains("it is damaged"));
+    stage.run(&resume).await.fails_with(1, "it is damaged");
 }

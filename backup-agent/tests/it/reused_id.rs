@@ -2,7 +2,6 @@
 //! cluster that the recovery has replaced.
 
 use std::fs;
-use std::process::Command;
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_backup::catalogue::Catalogue;
@@ -11,7 +10,7 @@ use quorate_backup::store::DirectoryStore;
 use tempfile::TempDir;
 use testbed::wait::{Polling, until};
 
-use crate::support::{Agent, Cluster, Observed, YEARLY, client, put_many, text, tool};
+use crate::support::{Agent, Cluster, Observed, YEARLY, put_many, temp_dir, text};
 
 const ETCD: &str = "3.7.4";
 const POLLING: Polling = Polling::secs(60).every_ms(100);
@@ -27,7 +26,7 @@ struct Replaced {
 }
 
 async fn id_of(cluster: &Cluster) -> String {
-    let status = client(&cluster.endpoints()).await.maintenance().status().await;
+    let status = cluster.client().await.maintenance().status().await;
     format!("{:x}", status.expect("a status").header.expect("a header").cluster_id)
 }
 
@@ -36,11 +35,11 @@ impl Replaced {
         let mut cluster = Cluster::start(ETCD, 1).await;
         let successor = Cluster::start(ETCD, 1).await;
         let id = id_of(&cluster).await;
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = temp_dir();
         let root = dir.path().join("store");
-        let agent = Agent::with_directory(&root).with("--endpoints", &cluster.endpoints());
-        put_many(&client(&cluster.endpoints()).await, "k", 20, 10).await;
-        agent.run(&["backup", "now"]).await.ok();
+        let agent = Agent::with_directory(&root).at(&cluster);
+        put_many(&cluster.client().await, "k", 20, 10).await;
+        agent.backup(&["now"]).await.ok();
         let snapshot = dir.path().join("snapshot.db");
         Agent::with_directory(&root).backup(&["fetch", "latest", text(&snapshot)]).await.ok();
         cluster.kill(0);
@@ -64,7 +63,7 @@ impl Replaced {
     async fn is_stopped_on_return(&mut self) -> bool {
         self.cluster.restart(0).await;
         assert_eq!(id_of(&self.cluster).await, self.id);
-        let member = client(&self.cluster.endpoints()).await;
+        let member = self.cluster.client().await;
         let has_alarm =
             async || !member.maintenance().alarm_list().await.expect("a list").alarms.is_empty();
         let _running = Observed::start(&self.agent, &YEARLY);
@@ -74,10 +73,6 @@ impl Replaced {
         })
         .await;
         has_alarm().await
-    }
-
-    fn wipe(&self) {
-        fs::remove_dir_all(&self.cluster.members[0].data_dir).expect("removed");
     }
 }
 
@@ -90,7 +85,7 @@ async fn the_replaced_cluster_is_stopped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_is_created_with_the_same_flags_is_not_stopped() {
     let mut replaced = Box::pin(Replaced::new()).await;
-    replaced.wipe();
+    fs::remove_dir_all(&replaced.cluster.members[0].data_dir).expect("removed");
     // Retention deletes the old cluster's backups, but not the record.
     let timeline = replaced.dir.path().join("store").join(&replaced.id);
     for entry in fs::read_dir(timeline).expect("a directory") {
@@ -105,13 +100,6 @@ async fn a_cluster_that_is_created_with_the_same_flags_is_not_stopped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_is_restored_with_the_same_flags_is_not_stopped() {
     let mut replaced = Box::pin(Replaced::new()).await;
-    replaced.wipe();
-    let member = &replaced.cluster.members[0];
-    let mut restore = Command::new(tool(ETCD, "etcdutl"));
-    restore.args(["snapshot", "restore"]).arg(replaced.dir.path().join("snapshot.db"));
-    restore.arg("--name").arg(&member.name).arg("--data-dir").arg(&member.data_dir);
-    restore.arg("--initial-cluster").arg(replaced.cluster.initial_cluster());
-    restore.arg("--initial-advertise-peer-urls").arg(&member.peer_url);
-    testbed::output(&mut restore).expect("restored");
+    replaced.cluster.replace_data(&replaced.dir.path().join("snapshot.db"));
     assert!(!Box::pin(replaced.is_stopped_on_return()).await);
 }

@@ -2,81 +2,52 @@
 //! store stay separate.
 
 use std::path::Path;
-use std::process::Command;
 
-use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;
 use testbed::wait::{Polling, require, until};
 
-use crate::support::{Agent, Cluster, QUORATE, Running, client, get_all, put_many, text, tool};
-
-fn run(command: &mut Command) {
-    let output = command.output().expect("it starts");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-}
-
-pub async fn put(client: &Client, key: &'static str, value: &'static str) -> i64 {
-    let request = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
-    client.kv().put(request).await.expect("a put").header.expect("a header").revision
-}
-
-/// Saves a snapshot with etcdctl.
-pub fn save(cluster: &Cluster, file: &Path) {
-    let mut save = Command::new(tool("3.7.4", "etcdctl"));
-    save.env("ETCDCTL_ENDPOINTS", cluster.endpoints());
-    run(save.args(["snapshot", "save"]).arg(file));
-}
+use crate::support::{
+    Agent, Cluster, QUORATE, Running, Stage, compact, pairs, put, put_many, temp_dir, text,
+};
 
 /// Stops a single-node cluster and restarts it from a snapshot, following etcd's documentation.
 pub async fn restore_from_snapshot(cluster: &mut Cluster, snapshot: &Path) {
     cluster.kill(0);
-    let member = &cluster.members[0];
-    std::fs::remove_dir_all(&member.data_dir).expect("removed");
-    let mut restore = Command::new(tool("3.7.4", "etcdutl"));
-    restore.args(["snapshot", "restore"]).arg(snapshot).args(["--name", &member.name]);
-    restore.arg("--data-dir").arg(&member.data_dir);
-    restore.args(["--initial-cluster", &cluster.initial_cluster()]);
-    run(restore.args(["--initial-advertise-peer-urls", &member.peer_url]));
+    cluster.replace_data(snapshot);
     cluster.restart(0).await;
 }
 
 /// The keys that `restore` produces with these arguments.
 pub async fn restored(store: &Agent, version: &str, arguments: &[&str]) -> Vec<String> {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = temp_dir();
     let data_dir = dir.path().join("restored");
-    let restore = store.clone().with("--data-dir", text(&data_dir));
+    let restore = store.with("--data-dir", text(&data_dir));
     restore.backup(&[&["restore"], arguments].concat()).await.ok();
     let cluster = Cluster::boot(version, &data_dir, "default").await;
-    let (pairs, _) = get_all(&client(&cluster.endpoints()).await).await;
-    let word = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    pairs.iter().map(|(key, (value, _))| format!("{}={}", word(key), word(value))).collect()
+    pairs(&cluster.client().await).await
 }
 
 /// `latest` selects the current timeline, even though a backup from before the rollback has a higher revision. That
 /// backup can still be restored by its ID.
 async fn rolled_back_writes_do_not_return(version: &str) {
-    let mut cluster = Cluster::start(version, 1).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let (good, store) = (dir.path().join("good.db"), dir.path().join("store"));
-    let store = Agent::with_directory(&store);
-    let take = store.clone().with("--endpoints", &cluster.endpoints());
-    let member = client(&cluster.endpoints()).await;
-    put(&member, "state", "good").await;
-    save(&cluster, &good);
+    let Stage { cluster, client, store, agent, dir, .. } = &mut Stage::start(version, 1).await;
+    let good = dir.path().join("good.db");
+    put(client, "state", "good").await;
+    cluster.save(&good);
     for _ in 0..5 {
-        put(&member, "state", "bad").await;
+        put(client, "state", "bad").await;
     }
-    let first = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
-    restore_from_snapshot(&mut cluster, &good).await;
-    put(&client(&cluster.endpoints()).await, "new", "yes").await;
-    let taken = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
+    let first = agent.back_up().await;
+    restore_from_snapshot(cluster, &good).await;
+    put(&cluster.client().await, "new", "yes").await;
+    let taken = agent.back_up().await;
     assert_eq!(taken["cluster_id"], format!("{}.2", first["cluster_id"].as_str().expect("an id")));
-    assert_eq!(restored(&store, version, &["latest"]).await, ["new=yes", "state=good"]);
+    assert_eq!(restored(store, version, &["latest"]).await, ["new=yes", "state=good"]);
     // The next backup continues the same timeline.
-    let again = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
+    let again = agent.back_up().await;
     assert_eq!(again["cluster_id"], taken["cluster_id"]);
     let undone = first["id"].as_str().expect("an id");
-    assert_eq!(restored(&store, version, &[undone]).await, ["state=bad"]);
+    assert_eq!(restored(store, version, &[undone]).await, ["state=bad"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,15 +63,12 @@ async fn rolled_back_writes_do_not_return_on_etcd() {
 
 /// Deltas from before and after a rollback are never mixed, whether or not the agent was running during it.
 async fn recorded_changes_are_not_mixed(version: &str, is_agent_stopped: bool) {
-    let mut cluster = Cluster::start(version, 1).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let (good, store) = (dir.path().join("good.db"), dir.path().join("store"));
-    let store = Agent::with_directory(&store);
-    let take = store.clone().with("--endpoints", &cluster.endpoints());
-    let member = client(&cluster.endpoints()).await;
+    let Stage { cluster, store, agent, dir, .. } = &mut Stage::start(version, 1).await;
+    let good = dir.path().join("good.db");
+    let member = cluster.client().await;
     put(&member, "a", "good").await;
-    save(&cluster, &good);
-    let mut recorder = Some(Running::recorder(&take, "200ms"));
+    cluster.save(&good);
+    let mut recorder = Some(Running::recorder(agent, "200ms"));
     store.wait_for_backups(1).await;
     for value in ["1", "2", "3"] {
         put(&member, "ghost", value).await;
@@ -110,11 +78,11 @@ async fn recorded_changes_are_not_mixed(version: &str, is_agent_stopped: bool) {
     if is_agent_stopped {
         drop(recorder.take());
     }
-    restore_from_snapshot(&mut cluster, &good).await;
-    let member = client(&cluster.endpoints()).await;
+    restore_from_snapshot(cluster, &good).await;
+    let member = cluster.client().await;
     let last = put_many(&member, "new", 10, 1).await;
     assert!(last > undone);
-    let recorder = recorder.unwrap_or_else(|| Running::recorder(&take, "200ms"));
+    let recorder = recorder.unwrap_or_else(|| Running::recorder(agent, "200ms"));
     put(&member, "more", "x").await;
     // The agent has to detect the rollback and take a backup before it records again.
     until("a new timeline", Polling::secs(60).every_ms(300), async || {
@@ -129,7 +97,7 @@ async fn recorded_changes_are_not_mixed(version: &str, is_agent_stopped: bool) {
     let last = put(&member, "last", "x").await;
     store.wait_recorded_of(".2", last).await;
     drop(recorder);
-    let keys = restored(&store, version, &["--revision", &last.to_string()]).await;
+    let keys = restored(store, version, &["--revision", &last.to_string()]).await;
     assert_eq!(keys.len(), 13, "{keys:?}");
     assert!(keys[0] == "a=good" && !keys.iter().any(|key| key.starts_with("ghost")), "{keys:?}");
 }
@@ -149,37 +117,29 @@ async fn a_restarted_recorder_detects_a_rollback() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn check_claims_no_recording_for_a_timeline_that_was_never_recorded() {
-    let mut cluster = Cluster::start("3.7.4", 1).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let Stage { cluster, client, store, agent, dir, .. } = &mut Stage::start("3.7.4", 1).await;
     let good = dir.path().join("good.db");
-    let store = Agent::with_directory(&dir.path().join("store"));
-    let take = store.clone().with("--endpoints", &cluster.endpoints());
-    let member = client(&cluster.endpoints()).await;
-    put(&member, "a", "good").await;
-    save(&cluster, &good);
-    put(&member, "a", "bad").await;
-    let recorder = Running::recorder(&take, "200ms");
+    put(client, "a", "good").await;
+    cluster.save(&good);
+    put(client, "a", "bad").await;
+    let recorder = Running::recorder(agent, "200ms");
     store.wait_for_backups(1).await;
     store.wait_recording().await;
     drop(recorder);
     let check = ["backup", "check", "--output", "json"];
     assert!(store.run(&check).await.ok().json()["recorded_at"].is_string());
 
-    restore_from_snapshot(&mut cluster, &good).await;
-    take.run(&["backup", "now"]).await.ok();
+    restore_from_snapshot(cluster, &good).await;
+    agent.backup(&["now"]).await.ok();
     assert!(store.run(&check).await.json()["recorded_at"].is_null());
 }
 
 /// etcd 3.5 omits the deletions at the compact revision, so an agent that resumed exactly there would miss them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_key_stays_deleted() {
-    let cluster = Cluster::start("3.5.1", 1).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&dir.path().join("store"));
-    let take = store.clone().with("--endpoints", &cluster.endpoints());
-    let member = client(&cluster.endpoints()).await;
-    put(&member, "secret", "x").await;
-    let recorder = Running::recorder(&take, "200ms");
+    let Stage { client, store, agent, .. } = &Stage::start("3.5.1", 1).await;
+    put(client, "secret", "x").await;
+    let recorder = Running::recorder(agent, "200ms");
     store.wait_for_backups(1).await;
     drop(recorder);
     let delete = pb::DeleteRangeRequest { key: "secret".into(), ..Default::default() };
@@ -189,16 +149,15 @@ async fn a_deleted_key_stays_deleted() {
         pb::request_op::Request::RequestPut(put_b),
     ];
     let success = both.map(|one| pb::RequestOp { request: Some(one) }).into();
-    let changed = member.kv().txn(pb::TxnRequest { success, ..Default::default() }).await;
+    let changed = client.kv().txn(pb::TxnRequest { success, ..Default::default() }).await;
     let revision = changed.expect("a transaction").header.expect("a header").revision;
-    let compact = pb::CompactionRequest { revision, physical: true };
-    member.kv().compact(compact).await.expect("compacted");
-    let recorder = Running::recorder(&take, "200ms");
+    compact(client, revision).await;
+    let recorder = Running::recorder(agent, "200ms");
     store.wait_for_backups(2).await;
-    let last = put(&member, "c", "1").await;
+    let last = put(client, "c", "1").await;
     store.wait_recorded(last).await;
     drop(recorder);
-    assert_eq!(restored(&store, "3.5.1", &["--revision", &last.to_string()]).await, ["b=1", "c=1"]);
+    assert_eq!(restored(store, "3.5.1", &["--revision", &last.to_string()]).await, ["b=1", "c=1"]);
 }
 
 /// etcd can neither replay nor hash the compact revision once a write has followed it.
@@ -206,18 +165,13 @@ async fn a_deleted_key_stays_deleted() {
 #[ignore = "long"]
 async fn recording_resumes_from_a_backup_at_the_compact_revision() {
     for version in ["3.4.23", "3.5.1", "3.7.4", QUORATE] {
-        let cluster = Cluster::start(version, 1).await;
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let store = Agent::with_directory(&dir.path().join("store"));
-        let take = store.clone().with("--endpoints", &cluster.endpoints());
-        let member = client(&cluster.endpoints()).await;
+        let Stage { client, store, agent, .. } = &Stage::start(version, 1).await;
         // More than one page of keys.
-        let revision = put_many(&member, "k", 210, 1).await;
-        let compact = pb::CompactionRequest { revision, physical: true };
-        member.kv().compact(compact).await.expect("compacted");
-        take.run(&["backup", "now"]).await.ok();
-        let last = put(&member, "c", "1").await;
-        let _recorder = Running::recorder(&take, "200ms");
+        let revision = put_many(client, "k", 210, 1).await;
+        compact(client, revision).await;
+        agent.backup(&["now"]).await.ok();
+        let last = put(client, "c", "1").await;
+        let _recorder = Running::recorder(agent, "200ms");
         store.wait_recorded(last).await;
     }
 }
@@ -226,24 +180,24 @@ async fn recording_resumes_from_a_backup_at_the_compact_revision() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn clusters_share_a_store() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = temp_dir();
     let path = dir.path().join("store");
     let store = Agent::with_directory(&path);
     let (ours, theirs) = (Cluster::start(QUORATE, 1).await, Cluster::start("3.7.4", 1).await);
-    put(&client(&theirs.endpoints()).await, "a", "1").await;
+    put(&theirs.client().await, "a", "1").await;
     for _ in 0..3 {
-        let take = store.clone().with("--endpoints", &theirs.endpoints());
-        take.run(&["backup", "now"]).await.ok();
+        let take = store.at(&theirs);
+        take.backup(&["now"]).await.ok();
     }
-    let member = client(&ours.endpoints()).await;
+    let member = ours.client().await;
     put(&member, "b", "1").await;
-    let take = store.clone().with("--endpoints", &ours.endpoints()).with("--keep-last", "1");
+    let take = store.at(&ours).with("--keep-last", "1");
     let recorder = Running::recorder(&take, "200ms");
     store.wait_for_backups(4).await;
     let last = put(&member, "b", "2").await;
     store.wait_recorded(last).await;
     drop(recorder);
-    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
+    let listed = store.list().await;
     assert_eq!(listed["backups"].as_array().expect("backups").len(), 4, "{listed}");
 
     let other = dir.path().join("other");

@@ -1,11 +1,11 @@
 //! Secrets that are replaced while `run` is running.
 
-use quorate_client::proto::etcdserverpb as pb;
 use rustix::process::Signal;
 use testbed::{Leaf, Pki};
 
 use crate::support::{
-    Agent, Cluster, Observed, StrictS3, YEARLY, client, key_files, put_many, text,
+    Agent, Cluster, Observed, StrictS3, YEARLY, compact, key_files, put, put_many, root_client,
+    temp_dir, text,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -13,7 +13,7 @@ use crate::support::{
 async fn rotated_secrets_reach_backups_and_the_recorder() {
     let cluster = Cluster::start("3.7.4", 1).await;
     cluster.enable_auth("old").await;
-    let directory = tempfile::tempdir().expect("a temporary directory");
+    let directory = temp_dir();
     let pki = Pki::new(&directory.path().join("pki")).expect("a CA");
     let pair = pki.issue(&Leaf { file: "store", ..Leaf::default() }).expect("a certificate");
     let server = StrictS3::start_with(Some((&pair.cert, &pair.key))).await;
@@ -22,16 +22,14 @@ async fn rotated_secrets_reach_backups_and_the_recorder() {
     std::fs::write(&password, "old").expect("written");
     std::fs::copy(pki.ca(), &ca).expect("copied");
     let agent = Agent::with_s3_at(&server.url, "b")
-        .with("--endpoints", &cluster.endpoints())
+        .at(&cluster)
         .with("--user", "root")
         .with("--password-file", text(&password))
         .with("--s3-cacert", text(&ca))
         .with("--s3-access-key-id-file", text(&id))
         .with("--s3-secret-access-key-file", text(&secret));
-    let running = Observed::start(
-        &agent,
-        &[YEARLY[0], YEARLY[1], "--delta-every", "200ms", "--store-timeout", "10"],
-    );
+    let flags = [YEARLY[0], YEARLY[1], "--delta-every", "200ms", "--store-timeout", "10"];
+    let running = Observed::start(&agent, &flags);
     running.until(|status| status["recorded_at"].is_string()).await;
 
     // The S3 server's secret key and certificate do not change. So if a wrong secret or CA in the
@@ -55,12 +53,7 @@ async fn rotated_secrets_reach_backups_and_the_recorder() {
         running.until_healthy("active").await;
     }
 
-    let root = async |password: &str| {
-        let mut config = quorate_client::Config::new([cluster.endpoints()]);
-        let (user, password) = ("root".to_owned(), password.to_owned());
-        config.credentials = Some(quorate_client::Credentials::Password { user, password });
-        quorate_client::Client::connect(config).await.expect("a client")
-    };
+    let root = async |password: &str| root_client(&cluster.endpoints(), password).await;
     let n_stored = running.status()["n_stored"].as_u64();
     root("old").await.auth().user_change_password("root", "new").await.expect("changed");
     std::fs::write(&password, "new").expect("written");
@@ -73,7 +66,7 @@ async fn rotated_secrets_reach_backups_and_the_recorder() {
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_that_wait_for_a_new_ca_are_kept() {
     let cluster = Cluster::start("3.7.4", 1).await;
-    let directory = tempfile::tempdir().expect("a temporary directory");
+    let directory = temp_dir();
     let issue = || {
         let pki = Pki::new(&directory.path().join("pki")).expect("a CA");
         (pki.ca(), pki.issue(&Leaf { file: "store", ..Leaf::default() }).expect("a certificate"))
@@ -83,23 +76,18 @@ async fn changes_that_wait_for_a_new_ca_are_kept() {
     let mut server = StrictS3::start_with(Some((&pair.cert, &pair.key))).await;
     let [store, agent] =
         [(); 2].map(|()| Agent::with_s3_at(&server.url, "b").with("--s3-cacert", text(&trusted)));
-    let agent = agent.with("--endpoints", &cluster.endpoints());
+    let agent = agent.at(&cluster);
     let running = Observed::start(&agent, &[YEARLY[0], YEARLY[1], "--delta-every", "200ms"]);
     running.until(|status| status["recorded_at"].is_string()).await;
 
     issue();
     server.restart().await;
-    let client = client(&cluster.endpoints()).await;
+    let client = cluster.client().await;
     put_many(&client, "first", 1, 10).await;
     running.until(|status| status["recording_error"].to_string().contains("x509")).await;
-    let put = pb::PutRequest { key: "buffered".into(), value: "kept".into(), ..Default::default() };
-    let buffered = client.kv().put(put).await.expect("a put").header.expect("a header").revision;
+    let buffered = put(&client, "buffered", "kept").await;
     let revision = put_many(&client, "last", 3, 10).await;
-    client
-        .kv()
-        .compact(pb::CompactionRequest { revision, physical: true })
-        .await
-        .expect("compacted");
+    compact(&client, revision).await;
 
     std::fs::copy(&ca, &trusted).expect("copied");
     running.until(|status| status["recorded_revision"] == revision).await;

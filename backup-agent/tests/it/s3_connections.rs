@@ -7,11 +7,13 @@ use testbed::{Leaf, Pki};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
-use crate::support::{Agent, BUCKET, FaultyS3Proxy, StrictS3, credentials, key_files, text};
+use crate::support::{
+    Agent, BUCKET, FaultyS3Proxy, StrictS3, credentials, s3_options, temp_dir, text,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_self_signed_certificate_is_trusted_once_it_is_named() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = temp_dir();
     let line = "req -x509 -newkey rsa:2048 -nodes -keyout key -out cert -subj /CN=store -addext subjectAltName=IP:127.0.0.1";
     let mut openssl = Command::new("openssl");
     testbed::output(openssl.args(line.split(' ')).current_dir(&dir)).expect("a certificate");
@@ -31,7 +33,7 @@ async fn a_self_signed_certificate_is_trusted_once_it_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bad_certificate_is_explained_and_not_retried() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = temp_dir();
     let [ours, other] = ["a", "b"].map(|name| Pki::new(&dir.path().join(name)).expect("a CA"));
     let leaf = || Leaf { file: "store", names: &["store.test"], ..Leaf::default() };
     for (issuer, leaf, words) in [
@@ -51,12 +53,7 @@ async fn a_bad_certificate_is_explained_and_not_retried() {
         assert_eq!(proxy.n_tunnels(), 1);
 
         // A restore would skip an unreadable backup, and take an older one.
-        let options = S3Options {
-            endpoint: Some(server.url.clone()),
-            key_files: Some(key_files(dir.path())),
-            ca_file: Some(ours.ca()),
-            ..S3Options::default()
-        };
+        let options = S3Options { ca_file: Some(ours.ca()), ..s3_options(&server.url, dir.path()) };
         let store = S3Store::open(BUCKET, "b", &options).await.expect("a store");
         assert!(!store.stat("a").await.expect_err("a rejection").is_unreadable_object());
     }
@@ -64,7 +61,7 @@ async fn a_bad_certificate_is_explained_and_not_retried() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_is_used_except_for_loopback_and_no_proxy() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = temp_dir();
     let pki = Pki::new(dir.path()).expect("an authority");
     let leaf = Leaf { file: "store", names: &["store.test", "127.0.0.1"], ..Leaf::default() };
     let pair = pki.issue(&leaf).expect("a certificate");

@@ -7,8 +7,8 @@ use futures::future::try_join_all;
 use quorate_backup::store::{S3Options, S3Store, SnapshotStore};
 
 use crate::support::{
-    Agent, BUCKET, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, StrictS3, client,
-    key_files, put_many,
+    Agent, BUCKET, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, StrictS3, put_many,
+    response, s3_options, temp_dir, text,
 };
 
 /// A server as strict as AWS accepts small and large backups with every checksum mode, and returns them intact.
@@ -18,15 +18,15 @@ async fn a_strict_store_accepts_all_uploads() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start().await;
     let agent = Agent::with_s3_at(&server.url, "prod");
-    let take = agent.clone().with("--endpoints", &cluster.endpoints());
-    take.run(&["backup", "now"]).await.ok();
-    put_many(&client(&cluster.endpoints()).await, "k", 40, 1_000_000).await;
-    take.run(&["backup", "now"]).await.ok();
+    let take = agent.at(&cluster);
+    take.backup(&["now"]).await.ok();
+    put_many(&cluster.client().await, "k", 40, 1_000_000).await;
+    take.backup(&["now"]).await.ok();
     agent.backup(&["verify", "latest"]).await.ok();
     // Without compression, this is a multipart upload.
     let take = take.with("--compression", "none");
     for checksum in ["auto", "crc32c", "sha256", "none"] {
-        take.clone().with("--s3-checksum", checksum).run(&["backup", "now"]).await.ok();
+        take.with("--s3-checksum", checksum).backup(&["now"]).await.ok();
         agent.backup(&["verify", "latest"]).await.ok();
     }
     agent.backup(&["prune", "--keep-last", "1"]).await.ok();
@@ -40,11 +40,11 @@ async fn an_unresponsive_store_times_out() {
     let server = StrictS3::start().await;
     let proxy = FaultyS3Proxy::start(&server.url).await;
     let agent = Agent::with_s3_at(&proxy.url, "b").with("--store-timeout", "2");
-    let take = agent.clone().with("--endpoints", &cluster.endpoints());
-    take.run(&["backup", "now"]).await.ok();
-    let target = tempfile::tempdir().expect("a temporary directory");
+    let take = agent.at(&cluster);
+    take.backup(&["now"]).await.ok();
+    let target = temp_dir();
     let data_dir = target.path().join("data");
-    let restore = ["backup", "restore", "latest", "--data-dir", data_dir.to_str().expect("text")];
+    let restore = ["backup", "restore", "latest", "--data-dir", text(&data_dir)];
     let commands: [&[&str]; 5] = [
         &["backup", "check"],
         &["backup", "list"],
@@ -56,8 +56,7 @@ async fn an_unresponsive_store_times_out() {
         proxy.set(fault.clone());
         for command in commands {
             let began = Instant::now();
-            let output = agent.run(command).await.fails(6);
-            assert!(output.stderr.contains("hint:"), "{}", output.stderr);
+            agent.run(command).await.fails_with(6, "hint:");
             let waited = began.elapsed();
             assert!(waited < Duration::from_secs(10), "{fault:?} {command:?}: {waited:?}");
         }
@@ -71,12 +70,12 @@ async fn an_unresponsive_store_times_out() {
 #[ignore = "long"]
 async fn a_broken_download_is_resumed() {
     let cluster = Cluster::start("3.7.4", 1).await;
-    put_many(&client(&cluster.endpoints()).await, "k", 5, 1_000_000).await;
+    put_many(&cluster.client().await, "k", 5, 1_000_000).await;
     let server = StrictS3::start().await;
     let proxy = FaultyS3Proxy::start(&server.url).await;
     let agent = Agent::with_s3_at(&proxy.url, "b");
-    let take = agent.clone().with("--endpoints", &cluster.endpoints());
-    take.run(&["backup", "now", "--compression", "none"]).await.ok();
+    let take = agent.at(&cluster);
+    take.backup(&["now", "--compression", "none"]).await.ok();
     // The limit is larger than any listing or manifest in this test, so only the snapshot download is interrupted.
     proxy.set(ProxyFault::CutAfter(1_000_000));
     let output = agent.backup(&["verify", "latest"]).await.ok();
@@ -107,13 +106,9 @@ async fn only_our_unfinished_uploads_are_aborted() {
     for id in ours {
         begin(format!("{id}.snapshot.db")).await.expect("begun");
     }
-    let keys = tempfile::tempdir().expect("a temporary directory");
-    let options = S3Options {
-        region: Some("us-east-1".into()),
-        endpoint: Some(server.url.clone()),
-        key_files: Some(key_files(keys.path())),
-        ..S3Options::default()
-    };
+    let keys = temp_dir();
+    let options =
+        S3Options { region: Some("us-east-1".into()), ..s3_options(&server.url, keys.path()) };
     let store = S3Store::open(BUCKET, "", &options).await.expect("a store");
     let before = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(1);
     assert_eq!(store.sweep_unfinished(before).await.expect("swept"), ours.len());
@@ -130,12 +125,12 @@ async fn missing_checksum_support_is_detected() {
     let proxy = FaultyS3Proxy::start(&server.url).await;
     proxy.set(ProxyFault::RefuseChecksums);
     let agent = Agent::with_s3_at(&proxy.url, "b");
-    let take = agent.clone().with("--endpoints", &cluster.endpoints());
-    let output = take.run(&["backup", "now"]).await.ok();
+    let take = agent.at(&cluster);
+    let output = take.backup(&["now"]).await.ok();
     assert!(output.stderr.contains("--s3-checksum none"), "{}", output.stderr);
     assert_eq!(proxy.n_refused(), 1, "the result must be cached");
     agent.backup(&["verify", "latest"]).await.ok();
-    let output = take.with("--s3-checksum", "crc32c").run(&["backup", "now"]).await.fails(6);
+    let output = take.with("--s3-checksum", "crc32c").backup(&["now"]).await.fails(6);
     assert!(output.stderr.contains("hint: ") && output.stderr.contains("--s3-checksum none"));
 }
 
@@ -145,15 +140,14 @@ async fn denied_deletions_are_reported() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start().await;
     let proxy = FaultyS3Proxy::start(&server.url).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = temp_dir();
     let status_file = dir.path().join("status.json");
     let agent = Agent::with_s3_at(&proxy.url, "b");
     let run = agent
-        .clone()
-        .with("--endpoints", &cluster.endpoints())
+        .at(&cluster)
         .with("--schedule", "* * * * * *")
         .with("--keep-last", "1")
-        .with("--status-file", status_file.to_str().expect("text"));
+        .with("--status-file", text(&status_file));
     let status = || -> serde_json::Value {
         serde_json::from_slice(&std::fs::read(&status_file).expect("a status")).expect("JSON")
     };
@@ -165,8 +159,7 @@ async fn denied_deletions_are_reported() {
         "{reported}"
     );
     assert!(reported["last_success_at"].is_string() && reported["n_failures"] == 0, "{reported}");
-    let checked = agent.backup(&["check"]).await.fails(6);
-    assert!(checked.stderr.contains("pruning has been failing since"), "{}", checked.stderr);
+    agent.backup(&["check"]).await.fails_with(6, "pruning has been failing since");
 
     proxy.set(ProxyFault::None);
     run.backup(&["run", "--runs", "1"]).await.ok();
@@ -174,7 +167,7 @@ async fn denied_deletions_are_reported() {
     agent.backup(&["check"]).await.ok();
 
     let inbox = Inbox::start().await;
-    let notifying = inbox.attach(agent.with("--endpoints", &cluster.endpoints()));
+    let notifying = inbox.attach(&agent.at(&cluster));
     let running = Observed::start(&notifying, &["--schedule", "@every 2s", "--keep-last", "1"]);
     running.until_healthy("active").await;
     proxy.set(ProxyFault::Refuse("DELETE", 403, "AccessDenied"));
@@ -191,14 +184,13 @@ async fn a_prune_resumes_after_an_outage() {
     let proxy = FaultyS3Proxy::start(&server.url).await;
     let store = Agent::with_s3_at(&proxy.url, "b");
     for _ in 0..2 {
-        store.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
+        store.at(&cluster).backup(&["now"]).await.ok();
     }
     proxy.set(ProxyFault::Rewrite(|request, _| {
         let is_delete = request.starts_with("DELETE");
         let has_begun = HAS_BEGUN.fetch_or(is_delete, Ordering::SeqCst);
         let has_ended = HAS_ENDED.fetch_or(has_begun && !is_delete, Ordering::SeqCst);
-        let response = "HTTP/1.1 503 X\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
-        (is_delete && !has_ended).then(|| response.to_owned())
+        (is_delete && !has_ended).then(|| response(503, ""))
     }));
     store.backup(&["prune", "--keep-last", "1"]).await.ok();
     assert!(proxy.n_refused() > 0);

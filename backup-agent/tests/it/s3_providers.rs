@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use quorate_backup::store::{ObjectFacts, Observed, S3Checksum, S3Options, S3Store, SnapshotStore};
 
-use crate::support::{Agent, BUCKET, FaultyS3Proxy, ProxyFault, StrictS3, key_files, text};
+use crate::support::{
+    Agent, BUCKET, FaultyS3Proxy, ProxyFault, StrictS3, key_files, response, s3_options, temp_dir,
+    text,
+};
 
 const TRUNCATED: &str = "<IsTruncated>true</IsTruncated>";
 
@@ -20,12 +23,10 @@ impl Provider {
     async fn start() -> Self {
         let server = StrictS3::start().await;
         let proxy = FaultyS3Proxy::start(&server.url).await;
-        let directory = tempfile::tempdir().expect("a temporary directory");
+        let directory = temp_dir();
         let options = S3Options {
             region: Some("us-east-1".into()),
-            endpoint: Some(proxy.url.clone()),
-            key_files: Some(key_files(directory.path())),
-            ..S3Options::default()
+            ..s3_options(&proxy.url, directory.path())
         };
         let provider = Self { proxy, options, directory, server };
         let store = provider.open(|_, _| None).await;
@@ -39,11 +40,6 @@ impl Provider {
         self.proxy.set(ProxyFault::Rewrite(rewrite));
         Box::pin(S3Store::open(BUCKET, "p", &self.options)).await.expect("a store")
     }
-}
-
-fn response(status: u16, body: &str) -> String {
-    let length = body.len();
-    format!("HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}")
 }
 
 fn rejection(status: u16, code: &str) -> String {

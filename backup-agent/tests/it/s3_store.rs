@@ -2,15 +2,13 @@
 
 use quorate_backup::store::{S3Checksum, S3Options, S3Store, SnapshotStore};
 
-use crate::support::{BUCKET, Fault, S3Server, key_files};
+use crate::support::{BUCKET, Fault, S3Server, key_files, s3_options, temp_dir};
 
 async fn open(server: &S3Server, keys: &tempfile::TempDir, checksum: S3Checksum) -> S3Store {
     let options = S3Options {
         region: Some("us-east-1".into()),
-        endpoint: Some(server.url.clone()),
-        key_files: Some(key_files(keys.path())),
         checksum,
-        ..S3Options::default()
+        ..s3_options(&server.url, keys.path())
     };
     S3Store::open(BUCKET, "p", &options).await.expect("a store")
 }
@@ -19,7 +17,7 @@ async fn open(server: &S3Server, keys: &tempfile::TempDir, checksum: S3Checksum)
 #[tokio::test(flavor = "multi_thread")]
 async fn small_objects() {
     let server = S3Server::start().await;
-    let keys = tempfile::tempdir().expect("a temporary directory");
+    let keys = temp_dir();
     for checksum in [S3Checksum::Crc32c, S3Checksum::Sha256, S3Checksum::None] {
         let store = open(&server, &keys, checksum).await;
         store.put_bytes("c/one", "first".into()).await.expect("written");
@@ -43,7 +41,7 @@ async fn small_objects() {
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_to_an_overloaded_server_are_retried() {
     let server = S3Server::start().await;
-    let keys = tempfile::tempdir().expect("a temporary directory");
+    let keys = temp_dir();
     let store = open(&server, &keys, S3Checksum::Crc32c).await;
     server.set_fault(Fault::Flaky);
     for index in 0..3 {
@@ -56,15 +54,10 @@ async fn requests_to_an_overloaded_server_are_retried() {
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_credentials_are_reported() {
     let server = S3Server::start().await;
-    let keys = tempfile::tempdir().expect("a temporary directory");
-    let files = key_files(keys.path());
-    std::fs::write(&files.1, "not the secret").expect("written");
-    let options = S3Options {
-        region: Some("us-east-1".into()),
-        endpoint: Some(server.url.clone()),
-        key_files: Some(files),
-        ..S3Options::default()
-    };
+    let keys = temp_dir();
+    let options =
+        S3Options { region: Some("us-east-1".into()), ..s3_options(&server.url, keys.path()) };
+    std::fs::write(key_files(keys.path()).1, "not the secret").expect("written");
     let store = S3Store::open(BUCKET, "", &options).await.expect("a store");
     let error = store.list().await.expect_err("refused");
     assert!(error.to_string().contains("SignatureDoesNotMatch"), "{error}");

@@ -4,25 +4,19 @@ use std::time::Duration;
 
 use testbed::wait::{Polling, require, until};
 
-use crate::support::{Agent, Cluster, Observed, QUORATE, StrictS3, free_ports, server_binary};
+use crate::support::{
+    Agent, Cluster, Observed, QUORATE, Running, Stage, StrictS3, free_ports, temp_dir, text,
+};
 
 /// An empty store gets a backup at once, and later ones follow the schedule and are pruned. SIGTERM exits with 0. The status file reports
 /// all of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_follow_the_schedule_until_sigterm() {
-    let cluster = Cluster::start("3.7.4", 1).await;
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let status_file = directory.path().join("status.json");
-    let store = Agent::with_directory(&directory.path().join("store"));
-    let mut agent = store
-        .clone()
-        .with("--endpoints", &cluster.endpoints())
-        .with("--schedule", "* * * * * *")
-        .with("--keep-last", "2")
-        .with("--status-file", status_file.to_str().expect("text"))
-        .command(&["backup", "run"])
-        .spawn()
-        .expect("the agent starts");
+    let Stage { store, agent, dir, .. } = &Stage::start("3.7.4", 1).await;
+    let status_file = dir.path().join("status.json");
+    let flags =
+        ["--schedule", "* * * * * *", "--keep-last", "2", "--status-file", text(&status_file)];
+    let mut running = Running::start(agent, &flags);
 
     let read_status = || -> Option<serde_json::Value> {
         serde_json::from_slice(&std::fs::read(&status_file).ok()?).ok()
@@ -35,35 +29,22 @@ async fn backups_follow_the_schedule_until_sigterm() {
         require(ids.len() >= 4, format!("only {ids:?}"))
     })
     .await;
-    let pid = rustix::process::Pid::from_raw(agent.id().try_into().expect("a pid")).expect("a pid");
-    rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("signalled");
-    let ended = tokio::task::spawn_blocking(move || agent.wait()).await.expect("a task");
-    assert_eq!(ended.expect("an end").code(), Some(0));
+    running.terminate();
 
     let status = read_status().expect("a status");
     assert_eq!(status["state"], "stopped");
     assert_eq!(status["n_failures"], 0);
-    let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
-    let n_left = listed["backups"].as_array().expect("backups").len();
+    let n_left = store.n_backups().await;
     assert!((2..=3).contains(&n_left), "retention keeps 2, got {n_left}");
 }
 
 /// A due drill runs after the backup, is recorded in the store for `check`, and appears in the metrics.
 #[tokio::test(flavor = "multi_thread")]
 async fn drills_follow_their_schedule() {
-    let cluster = Cluster::start(QUORATE, 1).await;
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&directory.path().join("store"));
+    let Stage { store, agent, .. } = &Stage::start(QUORATE, 1).await;
     let [port] = free_ports();
-    let mut agent = store
-        .clone()
-        .with("--endpoints", &cluster.endpoints())
-        .with("--drill-schedule", "@weekly")
-        .with("--server-binary", server_binary(QUORATE).to_str().expect("text"))
-        .with("--metrics-address", &format!("127.0.0.1:{port}"))
-        .command(&["backup", "run"])
-        .spawn()
-        .expect("the agent starts");
+    let agent = agent.with_server(QUORATE).with("--metrics-address", &format!("127.0.0.1:{port}"));
+    let running = Running::start(&agent, &["--drill-schedule", "@weekly"]);
     let page = |path: &str| {
         let url = format!("http://127.0.0.1:{port}{path}");
         let run_output = std::process::Command::new("curl").args(["-s", &url]).output();
@@ -76,8 +57,7 @@ async fn drills_follow_their_schedule() {
     .await;
     assert!(page("/metrics").contains("quorate_backup_stored_total 1\n"));
     assert_eq!(page("/health"), r#"{"health":"true","reason":""}"#);
-    agent.kill().expect("killed");
-    agent.wait().expect("ended");
+    drop(running);
     store.backup(&["check", "--max-drill-age", "8d"]).await.ok();
     store.backup(&["check", "--max-drill-age", "0s"]).await.fails(9);
 }
@@ -85,14 +65,11 @@ async fn drills_follow_their_schedule() {
 /// An unreachable cluster is reported in the status file, and the agent keeps retrying instead of exiting.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_is_down_is_reported() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
+    let directory = temp_dir();
     let status_file = directory.path().join("status.json");
-    let mut agent = Agent::with_directory(&directory.path().join("store"))
-        .with("--endpoints", "http://127.0.0.1:1")
-        .with("--status-file", status_file.to_str().expect("text"))
-        .command(&["backup", "run"])
-        .spawn()
-        .expect("the agent starts");
+    let agent = Agent::with_directory(&directory.path().join("store"));
+    let flags = ["--endpoints", "http://127.0.0.1:1", "--status-file", text(&status_file)];
+    let _running = Running::start(&agent, &flags);
     let status = until("a failure", Duration::from_secs(20), async || {
         let status = std::fs::read(&status_file).ok()?;
         let status: serde_json::Value = serde_json::from_slice(&status).ok()?;
@@ -100,8 +77,6 @@ async fn a_cluster_that_is_down_is_reported() {
     })
     .await;
     assert!(status["last_error"].as_str().expect("text").contains("no usable endpoint"));
-    agent.kill().expect("killed");
-    agent.wait().expect("ended");
 }
 
 /// Users of gardener's etcd-backup-restore turn deltas off like this.
@@ -109,7 +84,7 @@ async fn a_cluster_that_is_down_is_reported() {
 async fn a_delta_interval_of_zero_turns_recording_off() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let s3 = StrictS3::start().await;
-    let agent = Agent::with_s3_at(&s3.url, "p").with("--endpoints", &cluster.endpoints());
+    let agent = Agent::with_s3_at(&s3.url, "p").at(&cluster);
     let running = Observed::start(&agent, &["--delta-every", "0s"]);
     running.until_healthy("active").await;
     tokio::time::sleep(Duration::from_secs(2)).await;
@@ -118,7 +93,7 @@ async fn a_delta_interval_of_zero_turns_recording_off() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn intervals_and_counts_have_limits() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
+    let directory = temp_dir();
     let agent = Agent::with_directory(directory.path());
     for (flag, value, limit) in [
         ("--delta-every", "1ms", "100ms"),
@@ -138,6 +113,5 @@ async fn intervals_and_counts_have_limits() {
         let error = agent.backup(&["run", "--print-config", flag, value]).await.fails(2).stderr;
         assert!(error.contains(flag) && error.contains(limit), "{error}");
     }
-    let error = agent.run(&["recover", "--dry-run", "--wait", "86401"]).await.fails(2).stderr;
-    assert!(error.contains("86400"), "{error}");
+    agent.run(&["recover", "--dry-run", "--wait", "86401"]).await.fails_with(2, "86400");
 }

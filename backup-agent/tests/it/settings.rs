@@ -1,43 +1,41 @@
 //! The config file, and its precedence relative to variables and flags.
 
-use crate::support::Agent;
+use crate::support::{Agent, Cluster, RunOutput, assert_shows, temp_dir, text};
 
 /// Flags override variables, which override the file. An unknown key is rejected with a suggestion.
 #[tokio::test(flavor = "multi_thread")]
 async fn flags_and_variables_override_the_config_file() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = temp_dir();
     let config = dir.path().join("backup.toml");
     let store = |name: &str| format!("file://{}/{name}", dir.path().display());
     std::fs::write(&config, format!("\u{feff}store = \"{}\"\r\n", store("a"))).expect("written");
-    let agent = Agent::default().with("--config", config.to_str().expect("text"));
-    let stdout_of = |output: crate::support::RunOutput| output.ok().stdout;
+    let agent = Agent::default().with("--config", text(&config));
+    let stdout_of = |output: RunOutput| output.ok().stdout;
     assert!(stdout_of(agent.backup(&["list"]).await).contains(&store("a")));
     let agent = agent.with_variable("QUORATE_BACKUP_STORE", &store("b"));
     assert!(stdout_of(agent.backup(&["list"]).await).contains(&store("b")));
     assert!(stdout_of(agent.backup(&["list", "--store", &store("c")]).await).contains(&store("c")));
 
     std::fs::write(&config, "keep-weakly = 5\n").expect("written");
-    let output = agent.backup(&["list"]).await.fails(2);
-    assert!(output.stderr.contains("keep-weekly"), "{}", output.stderr);
+    agent.backup(&["list"]).await.fails_with(2, "keep-weekly");
 }
 
 /// `--print-config` shows every setting, and its output is an equivalent config file.
 #[tokio::test(flavor = "multi_thread")]
 async fn print_config_output_is_a_valid_config_file() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = temp_dir();
     let config = dir.path().join("backup.toml");
     let printed = Agent::default()
         .backup(&["run", "--print-config", "--keep-daily", "7", "--store", "file:///b"])
         .await
         .ok()
         .stdout;
-    assert!(printed.contains("\nkeep-daily = 7\n"), "{printed}");
-    assert!(printed.contains("\n# keep-last = 0\n"), "{printed}");
+    assert_shows(&printed, &["\nkeep-daily = 7\n", "\n# keep-last = 0\n"]);
     let n_settings = printed.lines().filter(|line| line.contains(" = ")).count();
     assert!(n_settings > 30, "{n_settings}");
     std::fs::write(&config, &printed).expect("written");
     let again = Agent::default()
-        .with("--config", config.to_str().expect("text"))
+        .with("--config", text(&config))
         .backup(&["run", "--print-config"])
         .await
         .ok()
@@ -48,32 +46,31 @@ async fn print_config_output_is_a_valid_config_file() {
 /// An empty recipient list may come from a failed template.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_stored_with_an_empty_recipient_list() {
-    let cluster = crate::support::Cluster::start("3.7.4", 1).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let dir = temp_dir();
     let config = dir.path().join("backup.toml");
     let store = format!("store = \"file://{}/b\"\n", dir.path().display());
     std::fs::write(&config, format!("{store}encrypt_to = \"\"\n")).expect("written");
-    let agent = Agent::default().with("--config", config.to_str().expect("text"));
+    let agent = Agent::default().with("--config", text(&config));
     let now = ["backup", "now", "--endpoints", &cluster.endpoints()];
     let run = ["backup", "run", "--runs=1", "--endpoints", &cluster.endpoints()];
     for arguments in [&now[..], &run, &["backup", "import", "snapshot.db"]] {
-        let error = agent.run(arguments).await.fails(2).stderr;
-        assert!(error.contains("encrypt-to in the config file is empty"), "{error}");
+        agent.run(arguments).await.fails_with(2, "encrypt-to in the config file is empty");
     }
     assert!(!dir.path().join("b").exists());
     agent.backup(&["list"]).await.ok();
 
     let key = age::pq::Identity::generate().to_public().to_string();
-    agent.clone().with_variable("QUORATE_BACKUP_ENCRYPT_TO", &key).run(&now).await.ok();
+    agent.with_variable("QUORATE_BACKUP_ENCRYPT_TO", &key).run(&now).await.ok();
     std::fs::write(&config, store).expect("written");
     let blank = agent.with_variable("QUORATE_BACKUP_ENCRYPT_TO", " ");
-    assert!(blank.run(&now).await.fails(2).stderr.contains("QUORATE_BACKUP_ENCRYPT_TO is empty"));
+    blank.run(&now).await.fails_with(2, "QUORATE_BACKUP_ENCRYPT_TO is empty");
 }
 
 /// The order is the caller, the service's variables, and the service's config file.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_service_is_a_layer_and_its_variables_reach_hooks() {
-    let root = tempfile::tempdir().expect("a temporary directory");
+    let root = temp_dir();
     let path = |name: &str| root.path().join(name).display().to_string();
     let config =
         format!("store = '{}'\nkeep-last = 1\nkeep-daily = 1\nkeep-weekly = 1\n", path("store"));
@@ -96,14 +93,9 @@ async fn the_service_is_a_layer_and_its_variables_reach_hooks() {
         .with_variable("QUORATE_BACKUP_KEEP_LAST", "3")
         .with_variable("TZ", "CET");
     let printed = agent.backup(&["run", "--print-config"]).await.ok().stdout;
-    assert!(printed.contains("\nkeep-last = 3\n"), "{printed}");
-    assert!(
-        printed.contains("\nkeep-daily = 2\n") && printed.contains("\nkeep-weekly = 1\n"),
-        "{printed}"
-    );
+    assert_shows(&printed, &["\nkeep-last = 3\n", "\nkeep-daily = 2\n", "\nkeep-weekly = 1\n"]);
 
-    let log = agent.run(&["backup", "now"]).await.fails(1).stderr;
-    assert!(log.contains("[a $b \"c\"] [CET] [2]\n"), "{log}");
-    assert!(log.contains("KEEP_DAYLY is not a known setting"), "{log}");
+    let log = agent.backup(&["now"]).await.fails(1).stderr;
+    assert_shows(&log, &["[a $b \"c\"] [CET] [2]\n", "KEEP_DAYLY is not a known setting"]);
     assert!(log.matches("using the settings").count() == 1 && !log.contains("except"), "{log}");
 }

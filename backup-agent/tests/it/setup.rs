@@ -11,7 +11,7 @@ use testbed::{Cluster, Pki, Plan, Version, programs, reference};
 
 use crate::support::{
     ACCESS_KEY, Agent, BUCKET, FaultyS3Proxy, ProxyFault, S3Server, SECRET_KEY, StrictS3,
-    start_instance_role, text,
+    assert_shows, start_instance_role, temp_dir, text,
 };
 
 pub const SETTINGS: &str = "etc/default/quorate-backup-agent";
@@ -24,7 +24,7 @@ pub struct Host {
 
 impl Host {
     pub fn new() -> Self {
-        let root = tempfile::tempdir().expect("a temporary directory");
+        let root = temp_dir();
         let pki = Pki::new(&root.path().join("pki")).expect("a CA");
         let program = reference(Version::V3_7_4, "etcd");
         let plan = Plan { program: &program, members: 1, dir: root.path(), extra: &[] };
@@ -97,13 +97,6 @@ pub fn converse(
     }
     screen.read_to_end(&mut shown).expect("read");
     (child.wait().expect("ends").code(), String::from_utf8_lossy(&shown).replace('\r', ""))
-}
-
-#[track_caller]
-pub fn assert_shows(screen: &str, parts: &[&str]) {
-    for part in parts {
-        assert!(screen.contains(part), "no {part:?} in:\n{screen}");
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -217,7 +210,7 @@ async fn the_plan_and_the_result_fit_on_one_screen() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_v2_api_is_not_mentioned_while_it_has_no_keys() {
     for extra in [vec![], vec!["--enable-v2".to_owned()]] {
-        let root = tempfile::tempdir().expect("a temporary directory");
+        let root = temp_dir();
         let program = reference(Version::V3_5_1, "etcd");
         let plan = Plan { program: &program, members: 1, dir: root.path(), extra: &extra };
         let cluster = Cluster::start(&plan).expect("etcd starts");
@@ -235,7 +228,7 @@ async fn a_second_run_shows_its_changes_and_keeps_the_previous_file() {
     let (host, s3) = (Host::new(), S3Server::start().await);
     let first = Agent::with_s3(&s3, "prod").with("--s3-region", "us-east-1");
     let first = first.with_variable("QUORATE_HOST_ROOT", text(host.root.path()));
-    assert_shows(&first.backup(&["setup"]).await.fails(2).stderr, &["--yes"]);
+    first.backup(&["setup"]).await.fails_with(2, "--yes");
     let done = first.backup(&["setup", "--yes", "--output", "json"]).await.ok();
     assert!(!done.stdout.contains(SECRET_KEY), "{}", done.stdout);
     let (report, listed) =
@@ -272,18 +265,18 @@ async fn a_second_run_shows_its_changes_and_keeps_the_previous_file() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_services_settings_apply_only_to_its_own_store_and_only_if_trusted() {
-    let root = tempfile::tempdir().expect("a temporary directory");
+    let root = temp_dir();
     let file = root.path().join(SETTINGS);
     fs::create_dir_all(root.path().join("etc/default")).expect("created");
     fs::write(&file, "QUORATE_BACKUP_CONFIG='/dev/null'\r\nQUORATE_BACKUP_KEEP_LAST=3\r\n")
         .expect("written");
     let agent = Agent::default().with_variable("QUORATE_HOST_ROOT", text(root.path()));
     let print = async |agent: Agent| agent.backup(&["run", "--print-config"]).await.ok();
-    assert_shows(&print(agent.clone()).await.stdout, &["\nkeep-last = 3\n"]);
-    let own = agent.clone().with_variable("QUORATE_BACKUP_KEEP_LAST", "4");
-    assert_shows(&print(own).await.stdout, &["\nkeep-last = 4\n"]);
-    let other = agent.clone().with("--store", "file:///other");
-    assert_shows(&print(other).await.stdout, &["\n# keep-last = 0\n"]);
+    print(agent.clone()).await.prints("\nkeep-last = 3\n");
+    let own = agent.with_variable("QUORATE_BACKUP_KEEP_LAST", "4");
+    print(own).await.prints("\nkeep-last = 4\n");
+    let other = agent.with("--store", "file:///other");
+    print(other).await.prints("\n# keep-last = 0\n");
 
     fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).expect("changed");
     let untrusted = print(agent).await;
@@ -293,7 +286,7 @@ async fn the_services_settings_apply_only_to_its_own_store_and_only_if_trusted()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_services_login_is_used_only_for_its_own_cluster() {
-    let root = tempfile::tempdir().expect("a temporary directory");
+    let root = temp_dir();
     fs::create_dir_all(root.path().join("etc/default")).expect("created");
     let config = root.path().join("backup.toml");
     let toml = "store = 'file:///b'\nendpoints = ['127.0.0.1:1', '127.0.0.1:2']\nuser = 'root'\n";
@@ -305,11 +298,11 @@ async fn the_services_login_is_used_only_for_its_own_cluster() {
     for settings in [variables, &format!("QUORATE_BACKUP_CONFIG={}\n", text(&config))] {
         fs::write(root.path().join(SETTINGS), settings).expect("written");
         let (store, no_user) = ("\nstore = \"file:///b\"\n", "\n# user = \"\"\n");
-        let same = print(agent.clone().with("--endpoints", "localhost:2")).await;
+        let same = print(agent.with("--endpoints", "localhost:2")).await;
         assert_shows(&same, &[store, "\nuser = \"root\"\n"]);
-        let other = print(agent.clone().with("--endpoints", "127.0.0.1:3")).await;
+        let other = print(agent.with("--endpoints", "127.0.0.1:3")).await;
         assert_shows(&other, &[store, no_user]);
-        let other = print(agent.clone().with_variable("ETCDCTL_ENDPOINTS", "127.0.0.1:3")).await;
+        let other = print(agent.with_variable("ETCDCTL_ENDPOINTS", "127.0.0.1:3")).await;
         assert_shows(&other, &[store, no_user, "\nendpoints = \"127.0.0.1:3\"\n"]);
     }
 
@@ -326,11 +319,11 @@ async fn the_services_login_is_used_only_for_its_own_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_inside_a_container_are_not_saved() {
-    let root = tempfile::tempdir().expect("a temporary directory");
+    let root = temp_dir();
     let agent = Agent::default().with_variable("QUORATE_HOST_ROOT", text(root.path()));
     let agent = agent.with("--cacert", text(&root.path().join("proc/500/root/ca.crt")));
     let refused = agent.backup(&["setup", "--dry-run", "--endpoints", "https://127.0.0.1:1"]).await;
-    assert_shows(&refused.fails(2).stderr, &["ca.crt: it exists only while the container runs"]);
+    refused.fails_with(2, "ca.crt: it exists only while the container runs");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

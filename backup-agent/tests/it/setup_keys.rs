@@ -4,10 +4,10 @@ use std::fs;
 
 use age::secrecy::ExposeSecret;
 
-use crate::setup::{Host, SETTINGS, assert_shows, converse};
+use crate::setup::{Host, SETTINGS, converse};
 use crate::support::{
     ACCESS_KEY, Agent, FaultyS3Proxy, Inbox, NEXT_KEYS, ProxyFault, S3Server, SECRET_KEY,
-    start_instance_role, text,
+    assert_shows, start_instance_role, text,
 };
 
 const FIRST_KEYS: (&str, &str) = (ACCESS_KEY, SECRET_KEY);
@@ -99,17 +99,17 @@ async fn the_store_is_checked_only_with_what_the_service_will_have() {
         ["backup", "setup", "--dry-run", "--store", &s3.store("p"), "--s3-endpoint", &s3.url];
     let temporary =
         with_keys(&host, Way::Variables, FIRST_KEYS).with_variable("AWS_SESSION_TOKEN", "t");
-    assert_shows(&temporary.run(&dry_run).await.fails(6).stderr, &["because it expires"]);
+    temporary.run(&dry_run).await.fails_with(6, "because it expires");
     let with_role = temporary
         .with_variable("AWS_EC2_METADATA_DISABLED", "false")
         .with_variable("AWS_EC2_METADATA_SERVICE_ENDPOINT", &start_instance_role().await);
-    assert_shows(&with_role.run(&dry_run).await.ok().stdout, &["with this host's role"]);
+    with_role.run(&dry_run).await.ok().prints("with this host's role");
 
     first_setup(&host, &s3, Way::Files).await;
     let other = FaultyS3Proxy::start(&s3.url).await;
     other.set(ProxyFault::Refuse("", 403, "AccessDenied"));
     let moved = setup(&host).backup(&["setup", "--yes", "--s3-endpoint", &other.url]).await;
-    assert_shows(&moved.fails(6).stderr, &["was left out, because it is for"]);
+    moved.fails_with(6, "was left out, because it is for");
     for agent in [setup(&host), with_keys(&host, Way::Variables, NEXT_KEYS)] {
         let in_shell = agent.with_variable("AWS_ENDPOINT_URL", &other.url);
         let shown = in_shell.backup(&["setup", "--yes"]).await.ok().stdout;

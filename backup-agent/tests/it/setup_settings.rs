@@ -7,9 +7,10 @@ use std::os::unix::fs::PermissionsExt;
 use age::secrecy::ExposeSecret;
 use testbed::{Version, reference};
 
-use crate::setup::{Host, SETTINGS, assert_shows};
+use crate::setup::{Host, SETTINGS};
 use crate::support::{
-    ACCESS_KEY, Agent, BUCKET, Cluster, Inbox, Observed, S3Server, SECRET_KEY, text,
+    ACCESS_KEY, Agent, BUCKET, Cluster, Inbox, Observed, S3Server, SECRET_KEY, assert_shows,
+    temp_dir, text,
 };
 
 /// `output` only formats the report of `setup`. The next two need a real service: see the `hosts` suite. The endpoints that
@@ -181,10 +182,10 @@ async fn a_dry_run_rejects_what_the_service_would() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_host_takes_the_retention_of_the_first() {
     let (cluster, s3) = (Cluster::start("3.7.4", 1).await, S3Server::start().await);
-    let agent = Agent::with_s3(&s3, "p").with("--endpoints", &cluster.endpoints());
+    let agent = Agent::with_s3(&s3, "p").at(&cluster);
     let first = Observed::start(&agent, &["--schedule=@daily", "--keep-daily=90"]);
     first.until_healthy("active").await;
-    let root = tempfile::tempdir().unwrap();
+    let root = temp_dir();
     let second = agent.with_variable("QUORATE_HOST_ROOT", text(root.path()));
     let shown = second.backup(&["setup", "--dry-run"]).await.ok().stdout;
     assert_shows(&shown, &["Schedule   @daily", "keep daily 90, and"]);

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use testbed::docs;
 
-use crate::support::{Agent, Cluster, client, get_all, put_many, text, tool};
+use crate::support::{Agent, Cluster, get_all, put_many, temp_dir, text, tool};
 
 const PAGE: &str = "docs/restore-standard-tools.md";
 const ETCD: &str = "3.7.4";
@@ -30,15 +30,15 @@ async fn every_kind_of_backup_is_restored_by_the_page() {
         panic!("the page has other steps")
     };
     let cluster = Cluster::start(ETCD, 1).await;
-    let source = client(&cluster.endpoints()).await;
+    let source = cluster.client().await;
     put_many(&source, "k", 20, 100).await;
     // In the order of the page's commands: the compression, and whether the backup is encrypted.
     let kinds = [("zstd", false), ("zstd", true), ("none", true), ("none", false)];
     assert_eq!(unpack.lines().count(), kinds.len());
     for ((compression, is_encrypted), unpack) in kinds.into_iter().zip(unpack.lines()) {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = temp_dir();
         let (store, data_dir) = (directory.path().join("store"), directory.path().join("data"));
-        let mut agent = Agent::with_directory(&store).with("--endpoints", &cluster.endpoints());
+        let mut agent = Agent::with_directory(&store).at(&cluster);
         if is_encrypted {
             let key = shell(directory.path(), "age-keygen -o key.txt; age-keygen -y key.txt");
             agent = agent.with("--encrypt-to", key.trim());
@@ -67,7 +67,7 @@ async fn every_kind_of_backup_is_restored_by_the_page() {
         if (compression, is_encrypted) == ("zstd", true) {
             let restored = Cluster::boot(ETCD, &data_dir, "m1").await;
             let (keys, revision) = get_all(&source).await;
-            let found = get_all(&client(&restored.endpoints()).await).await;
+            let found = get_all(&restored.client().await).await;
             assert_eq!(found, (keys, revision + 1_000_000_000));
         }
     }

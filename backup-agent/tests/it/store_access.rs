@@ -6,14 +6,9 @@ use std::os::unix::process::CommandExt;
 
 use serde_json::Value;
 
-use crate::support::{Agent, BUCKET, Cluster, FaultyS3Proxy, ProxyFault, StrictS3, text};
+use crate::support::{Agent, BUCKET, Cluster, FaultyS3Proxy, ProxyFault, StrictS3, temp_dir, text};
 
 const NOBODY: u32 = 65_534;
-
-async fn back_up(store: &Agent, cluster: &Cluster) -> Value {
-    let flags = ["backup", "now", "--output", "json", "--endpoints", &cluster.endpoints()];
-    store.run(&flags).await.ok().json()
-}
 
 fn object(backup: &Value, suffix: &str) -> String {
     let field = |name: &str| backup[name].as_str().expect("text");
@@ -24,7 +19,7 @@ fn object(backup: &Value, suffix: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn files_keep_their_owner_and_unreadable_ones_are_skipped() {
     let cluster = Cluster::start("3.7.4", 1).await;
-    let directory = tempfile::tempdir().expect("a temporary directory");
+    let directory = temp_dir();
     let (root, is_root) = (directory.path(), rustix::process::geteuid().is_root());
     if is_root {
         chown(root, Some(NOBODY), Some(NOBODY)).expect("an owner");
@@ -42,7 +37,7 @@ async fn files_keep_their_owner_and_unreadable_ones_are_skipped() {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).expect("text")
     };
-    let manifest = root.join(object(&back_up(&store, &cluster).await, "manifest.json"));
+    let manifest = root.join(object(&store.at(&cluster).back_up().await, "manifest.json"));
     let owner = |path: &std::path::Path| {
         fs::metadata(path).map(|metadata| (metadata.uid(), metadata.gid())).ok()
     };
@@ -55,27 +50,14 @@ async fn files_keep_their_owner_and_unreadable_ones_are_skipped() {
         fs::set_permissions(path, PermissionsExt::from_mode(0o000)).expect("closed");
     }
     as_owner(&["backup", "now", "--endpoints", &cluster.endpoints()]);
-    as_owner(&[
-        "backup",
-        "run",
-        "--runs",
-        "1",
-        "--schedule",
-        "@every 1s",
-        "--endpoints",
-        &cluster.endpoints(),
-    ]);
+    let once = ["backup", "run", "--runs", "1", "--schedule", "@every 1s"];
+    as_owner(&[&once[..], &["--endpoints", &cluster.endpoints()]].concat());
     let listed = as_owner(&["backup", "list"]);
     assert_eq!(listed.matches("unreadable").count(), 2, "{listed}");
     assert!(listed.contains("abc123") && !listed.contains("lost+found"), "{listed}");
-    let restored = as_owner(&[
-        "backup",
-        "restore",
-        "latest",
-        "--output=json",
-        "--data-dir",
-        text(&root.join("restored")),
-    ]);
+    let data_dir = root.join("restored");
+    let restored =
+        as_owner(&["backup", "restore", "latest", "--output=json", "--data-dir", text(&data_dir)]);
 
     // The restored cluster's backups would be the newer ones.
     let restored: Value = serde_json::from_str(&restored).expect("JSON");
@@ -96,18 +78,18 @@ async fn an_archived_manifest_is_skipped_and_snapshots_are_read_back() {
     let server = StrictS3::start().await;
     let proxy = FaultyS3Proxy::start(&server.url).await;
     let store = Agent::with_s3_at(&proxy.url, "b");
-    let old = object(&back_up(&store, &cluster).await, "manifest.json");
+    let old = object(&store.at(&cluster).back_up().await, "manifest.json");
     let request = format!("GET /{BUCKET}/b/{old}").leak();
     proxy.set(ProxyFault::Refuse(request, 403, "InvalidObjectState"));
-    back_up(&store, &cluster).await;
+    store.at(&cluster).back_up().await;
     let listed = store.backup(&["list"]).await.ok().stdout;
     assert!(listed.contains("unreadable") && listed.contains("InvalidObjectState"), "{listed}");
     store.backup(&["verify", "latest"]).await.ok();
 
     proxy.set(ProxyFault::RefuseSnapshotReads);
-    let take = store.with("--endpoints", &cluster.endpoints());
-    take.run(&["backup", "now"]).await.fails(6);
-    take.run(&["backup", "now", "--verify", "head"]).await.ok();
+    let take = store.at(&cluster);
+    take.backup(&["now"]).await.fails(6);
+    take.backup(&["now", "--verify", "head"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -116,44 +98,38 @@ async fn locked_backups_are_found_under_delete_markers() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start_with_lock(true).await;
     let store = Agent::with_s3_at(&server.url, "b");
-    let locked = back_up(&store.clone().with("--object-lock-days", "1"), &cluster).await;
-    back_up(&store, &cluster).await;
+    let locked = store.with("--object-lock-days", "1").at(&cluster).back_up().await;
+    store.at(&cluster).back_up().await;
     let s3 = server.client();
     let objects = s3.list_objects_v2().bucket(BUCKET).send().await.expect("listed");
     for object in objects.contents() {
         s3.delete_object().bucket(BUCKET).set_key(object.key.clone()).send().await.expect("hidden");
     }
     let ids = async || {
-        let listed = store.backup(&["list", "--output", "json"]).await.ok().json();
-        listed["backups"]
-            .as_array()
-            .expect("backups")
-            .iter()
-            .map(|backup| backup["id"].clone())
-            .collect::<Vec<_>>()
+        let listed = store.list().await;
+        let backups = listed["backups"].as_array().expect("backups");
+        Vec::from_iter(backups.iter().map(|backup| backup["id"].clone()))
     };
     assert_eq!(ids().await, [locked["id"].clone()]);
-    let target = tempfile::tempdir().expect("a temporary directory");
+    let target = temp_dir();
     store
         .backup(&["restore", "latest", "--data-dir", text(&target.path().join("data"))])
         .await
         .ok();
-    let new = back_up(&store, &cluster).await;
-    let pruned = store.backup(&["prune", "--keep-last", "1", "--yes"]).await.ok().stdout;
-    assert!(pruned.contains("0 backups deleted"), "{pruned}");
+    let new = store.at(&cluster).back_up().await;
+    store.backup(&["prune", "--keep-last", "1", "--yes"]).await.ok().prints("0 backups deleted");
     assert_eq!(ids().await, [locked["id"].clone(), new["id"].clone()]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pin_in_one_store_applies_to_all_stores() {
     let cluster = Cluster::start("3.7.4", 1).await;
-    let directory = tempfile::tempdir().expect("a temporary directory");
+    let directory = temp_dir();
     let (near, far) = (directory.path().join("near"), directory.path().join("far"));
     let both = Agent::with_directory(&near).with("--store", &format!("file://{}", far.display()));
-    let (pinned, other) = (back_up(&both, &cluster).await, back_up(&both, &cluster).await);
+    let (pinned, other) = (both.at(&cluster).back_up().await, both.at(&cluster).back_up().await);
     fs::write(far.join(object(&pinned, "pin")), "{}").expect("pinned");
-    let run =
-        both.clone().with("--endpoints", &cluster.endpoints()).with("--schedule", "@every 1s");
+    let run = both.at(&cluster).with("--schedule", "@every 1s");
     run.backup(&["run", "--runs", "1", "--keep-last", "1"]).await.ok();
     both.backup(&["prune", "--keep-last", "1", "--yes"]).await.ok();
     assert!(!near.join(object(&other, "manifest.json")).exists());
@@ -166,7 +142,7 @@ async fn a_pin_in_one_store_applies_to_all_stores() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broken_ca_file_is_a_configuration_error() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
+    let directory = temp_dir();
     let pem =
         fs::read_to_string(testbed::Pki::new(directory.path()).expect("a CA").ca()).expect("PEM");
     let (file, server) = (directory.path().join("broken.pem"), StrictS3::start().await);
@@ -174,6 +150,6 @@ async fn a_broken_ca_file_is_a_configuration_error() {
     for content in [&pem[..pem.len() / 2], no_certificate, ""] {
         fs::write(&file, content).expect("written");
         let store = Agent::with_s3_at(&server.url, "b").with("--s3-cacert", text(&file));
-        assert!(store.backup(&["list"]).await.fails(2).stderr.contains("broken.pem"));
+        store.backup(&["list"]).await.fails_with(2, "broken.pem");
     }
 }

@@ -5,9 +5,10 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-use crate::setup::{SETTINGS, assert_shows};
+use crate::setup::SETTINGS;
 use crate::support::{
-    ACCESS_KEY, Agent, BUCKET, Cluster, FaultyS3Proxy, ProxyFault, SECRET_KEY, StrictS3, text,
+    ACCESS_KEY, Agent, BUCKET, Cluster, FaultyS3Proxy, ProxyFault, SECRET_KEY, StrictS3,
+    assert_shows, temp_dir, text,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +47,7 @@ struct Laptop(TempDir);
 
 impl Laptop {
     fn new() -> Self {
-        Self(tempfile::tempdir().expect("a temporary directory"))
+        Self(temp_dir())
     }
 
     fn write(&self, name: &str, content: &str) -> String {
@@ -119,9 +120,8 @@ impl Laptop {
 async fn bucket_with_a_backup() -> (StrictS3, Access) {
     let (cluster, server) =
         (Cluster::start("3.7.4", 1).await, StrictS3::start_in("eu-west-1").await);
-    let agent =
-        Agent::with_s3_at(&server.url, "etcd/prod").with("--endpoints", &cluster.endpoints());
-    agent.run(&["backup", "now"]).await.ok();
+    let agent = Agent::with_s3_at(&server.url, "etcd/prod").at(&cluster);
+    agent.backup(&["now"]).await.ok();
     let endpoint = server.url.replace("127.0.0.1", "localhost");
     let store = format!("s3://{BUCKET}/etcd/prod");
     (server, Access { endpoint, store, id: ACCESS_KEY, secret: SECRET_KEY })
@@ -204,12 +204,11 @@ async fn missing_credentials_are_explained_without_the_sdks_text() {
         ("AWS_PROFILE", "half", "aws_secret_access_key"),
         ("AWS_ACCESS_KEY_ID", "a", "AWS_SECRET_ACCESS_KEY is not set"),
     ] {
-        let shown =
-            agent.clone().with_variable(name, value).backup(&["list"]).await.fails(6).stderr;
+        let shown = agent.with_variable(name, value).backup(&["list"]).await.fails(6).stderr;
         assert_shows(&shown, &[expected]);
         assert!(shown.lines().count() == 2 && !shown.contains("store is running"), "{shown}");
     }
-    assert_shows(&agent.backup(&["list", "-v"]).await.fails(6).stderr, &["chain"]);
+    agent.backup(&["list", "-v"]).await.fails_with(6, "chain");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -228,7 +227,7 @@ async fn saved_keys_go_only_to_their_own_endpoint() {
         with_store().with("--s3-endpoint", &other.url),
         with_store().with_variable("AWS_ENDPOINT_URL", &other.url),
     ] {
-        assert_shows(&agent.backup(&["list"]).await.fails(6).stderr, &[&left_out]);
+        agent.backup(&["list"]).await.fails_with(6, &left_out);
     }
     laptop.agent().with_variable("AWS_ENDPOINT_URL", &other.url).backup(&["status"]).await.ok();
     assert_eq!(other.n_refused(), 0);
@@ -237,10 +236,7 @@ async fn saved_keys_go_only_to_their_own_endpoint() {
     own.backup(&["status"]).await.ok();
     let wrong =
         own.with_variable("AWS_ACCESS_KEY_ID", "a").with_variable("AWS_SECRET_ACCESS_KEY", "b");
-    assert_shows(
-        &wrong.backup(&["list"]).await.fails(6).stderr,
-        &["saved is used only if no other"],
-    );
+    wrong.backup(&["list"]).await.fails_with(6, "saved is used only if no other");
 
     // 0.3.0 saved the shell's variable as it was.
     let settings =
@@ -280,7 +276,7 @@ async fn every_command_finds_the_backups_under_another_prefix() {
         );
     }
     for prefix in ["etcd", "etcd/prdo", "other/place", &too_deep] {
-        assert_shows(&in_bucket(prefix).backup(&["status"]).await.fails(4).stderr, &[&right.store]);
+        in_bucket(prefix).backup(&["status"]).await.fails_with(4, &right.store);
     }
     let found = format!("pass --store {}/etcd/prod\n", text(&directory));
     for below in ["", "etcd/prdo", &too_deep] {
@@ -313,9 +309,9 @@ async fn uploads_without_a_checksum_have_content_md5() {
         lacks_md5.then(|| "HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n".to_owned())
     };
     let agent = Agent::with_s3_at(&proxy_with(&server, ProxyFault::Rewrite(rewrite)).await, "p");
-    let agent = agent.with("--endpoints", &cluster.endpoints());
-    agent.run(&["backup", "now"]).await.fails(6);
-    agent.run(&["backup", "now", "--s3-checksum=none"]).await.ok();
+    let agent = agent.at(&cluster);
+    agent.backup(&["now"]).await.fails(6);
+    agent.backup(&["now", "--s3-checksum=none"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,7 @@ use testbed::Member;
 
 use crate::damaged_survivor::{ETCD_3_4, ETCD_3_5, export, restore};
 use crate::import::shell;
-use crate::support::{Agent, Cluster, client, put_many, server_binary, text};
+use crate::support::{Agent, Cluster, Stage, client, put_many, server_binary, temp_dir, text};
 
 /// Sends a request to the v2 API, and returns the node in the response.
 async fn v2(url: &str, method: &str, path: &str) -> Value {
@@ -40,7 +40,7 @@ async fn an_export_keeps_v2_keys_for_the_restored_member_and_later_ones() {
         };
         let expected = list(&url).await;
         old.kill(0);
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let dir = temp_dir();
         let file = dir.path().join("export.db");
         let exported = export(&old.members[0].data_dir, None, &file).expect("an export").findings;
         assert_eq!((exported.n_v2_keys, exported.missing), (4, Vec::new()));
@@ -68,10 +68,9 @@ async fn an_export_keeps_v2_keys_for_the_restored_member_and_later_ones() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_newer_backup_does_not_displace_the_v2_keys_unasked() {
-    let mut cluster = Cluster::start_with(ETCD_3_5, 1, &["--enable-v2"]).await;
+    let Stage { cluster, store, dir, .. } =
+        &mut Stage::start_with(ETCD_3_5, 1, &["--enable-v2"]).await;
     let url = cluster.endpoints();
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&dir.path().join("store"));
     let backup = ["backup", "now", "--ignore-v2-keys", "--endpoints", url.as_str()];
     v2(&url, "PUT", "/net/config?value=1").await;
     put_many(&client(&url).await, "early", 3, 10).await;
@@ -83,14 +82,11 @@ async fn a_newer_backup_does_not_displace_the_v2_keys_unasked() {
     store.run(&backup).await.ok();
     cluster.kill(0);
 
-    let agent = store
-        .with("--data-dir", text(&dir.path().join("new")))
-        .with("--work-dir", text(&dir.path().join("work")));
-    let both = agent.clone().with("--from-data-dir", text(&dir.path().join("behind")));
+    let agent = store.recovering_into(dir.path());
+    let both = agent.with("--from-data-dir", text(&dir.path().join("behind")));
     let refused = both.run(&["recover", "--yes", "--start-hook", "false"]).await.fails(7).stderr;
     assert!(refused.contains("keys of the v2 API") && refused.contains("--no-store"), "{refused}");
     assert!(!dir.path().join("new").exists());
     let chosen = ["recover", "--yes", "--dry-run", "--from-backup", "latest"];
-    let plan = agent.run(&chosen).await.ok().stdout;
-    assert!(plan.contains("all keys of the v2 API"), "{plan}");
+    agent.run(&chosen).await.ok().prints("all keys of the v2 API");
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::support::{Agent, S3Server};
+use crate::support::{Agent, S3Server, temp_dir, text};
 
 const UNIT: &str = include_str!("../../../packaging/agent/quorate-backup-agent.service");
 
@@ -28,7 +28,7 @@ fn the_unit_is_portable_and_preserves_its_status_file() {
 #[tokio::test(flavor = "multi_thread")]
 async fn blank_credentials_are_ignored() {
     let server = S3Server::start().await;
-    let credentials = tempfile::tempdir().expect("a temporary directory");
+    let credentials = temp_dir();
     let names = [
         "s3-access-key-id",
         "s3-secret-access-key",
@@ -41,7 +41,7 @@ async fn blank_credentials_are_ignored() {
     for name in names {
         std::fs::write(credentials.path().join(name), "\n").expect("written");
     }
-    let directory = credentials.path().to_str().expect("text");
+    let directory = text(credentials.path());
     let agent = Agent::with_s3(&server, "b").with_variable("CREDENTIALS_DIRECTORY", directory);
     agent.backup(&["list"]).await.ok();
 }

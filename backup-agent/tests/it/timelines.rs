@@ -12,47 +12,23 @@ use testbed::programs;
 use testbed::wait::{Polling, until};
 
 use crate::point_in_time::keys_in;
-use crate::rollbacks::{put, restore_from_snapshot, restored};
+use crate::rollbacks::{restore_from_snapshot, restored};
 use crate::support::{
-    Agent, Cluster, Hook, QUORATE, Running, client, put_many, server_binary, text,
+    Agent, Hook, QUORATE, Running, Stage, assert_shows, client, compact, delete_prefix, get_all,
+    put, put_many,
 };
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 const THREE: &str = "m1=http://127.0.0.1:1380,m2=http://127.0.0.1:2380,m3=http://127.0.0.1:3380";
 
-struct Fixture {
-    cluster: Cluster,
-    temp_dir: tempfile::TempDir,
-    /// The agent with only the store.
-    store: Agent,
-    /// The agent with the store and the endpoints.
-    agent: Agent,
+/// The store's name has a space, which a printed command must quote.
+async fn start(version: &str, n_members: usize) -> Stage {
+    let stage = Stage::start(version, n_members).await;
+    let store = Agent::with_directory(&stage.path("the store"));
+    stage.with_store(store)
 }
 
-impl Fixture {
-    async fn start(version: &str, n_members: usize) -> Self {
-        let cluster = Cluster::start(version, n_members).await;
-        let temp_dir = tempfile::tempdir().expect("a temporary directory");
-        let store = Agent::with_directory(&temp_dir.path().join("the store"));
-        let agent = store.clone().with("--endpoints", &cluster.endpoints());
-        Self { cluster, temp_dir, store, agent }
-    }
-
-    fn path(&self, name: &str) -> String {
-        text(&self.temp_dir.path().join(name)).to_owned()
-    }
-
-    async fn backup(&self) -> Value {
-        self.agent.run(&["backup", "now", "--output", "json"]).await.ok().json()
-    }
-
-    async fn delete(&self, prefix: &'static str) {
-        let range_end = quorate_client::prefix_end(prefix.as_bytes());
-        let request =
-            pb::DeleteRangeRequest { key: prefix.into(), range_end, ..Default::default() };
-        client(&self.cluster.endpoints()).await.kv().delete(request).await.expect("deleted");
-    }
-
+impl Stage {
     /// Waits until the status file satisfies a condition.
     async fn status(&self, predicate: impl Fn(&Value) -> bool) -> Value {
         until("the agent's status", Polling::new(WAIT_TIMEOUT).every_ms(50), async || {
@@ -64,21 +40,16 @@ impl Fixture {
     }
 
     fn recorder(&self, every: &str) -> Running {
-        Running::recorder(
-            &self.agent.clone().with("--status-file", &self.path("status.json")),
-            every,
-        )
+        let agent = self.agent.with("--status-file", &self.path_text("status.json"));
+        Running::recorder(&agent, every)
     }
 }
 
 /// Runs a printed command in a shell that has none of the agent's settings, and returns its output.
 fn run_as_printed(command: &str) -> String {
-    let programs = programs::dir();
-    let output =
-        Command::new("/bin/sh").env_clear().env("PATH", programs).args(["-c", command]).output();
-    let output = output.expect("a shell");
-    assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("text")
+    let mut shell = Command::new("/bin/sh");
+    shell.env_clear().env("PATH", programs::dir()).args(["-c", command]);
+    testbed::output(&mut shell).expect("the command succeeds")
 }
 
 fn printed_commands(output: &str) -> Vec<&str> {
@@ -92,25 +63,21 @@ fn field<'a>(output: &'a str, name: &str) -> &'a str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn printed_commands_restore_the_same_state_on_every_member() {
-    let fixture = Fixture::start("3.7.4", 1).await;
-    let recorder = fixture.recorder("100ms");
-    fixture.store.wait_for_backups(1).await;
-    let last = put_many(&client(&fixture.cluster.endpoints()).await, "k", 5, 10).await;
-    fixture.store.wait_recorded(last).await;
+    let stage = start("3.7.4", 1).await;
+    let recorder = stage.recorder("100ms");
+    stage.store.wait_for_backups(1).await;
+    let last = put_many(&stage.cluster.client().await, "k", 5, 10).await;
+    stage.store.wait_recorded(last).await;
     drop(recorder);
 
-    let restore =
-        fixture.store.clone().with("--initial-cluster", THREE).with("--initial-cluster-token", "t");
+    let restore = stage.store.with("--initial-cluster", THREE).with("--initial-cluster-token", "t");
     let member = |name: &str, dir: &str| {
-        restore.clone().with("--name", name).with("--data-dir", &fixture.path(dir))
+        restore.with("--name", name).with("--data-dir", &stage.path_text(dir))
     };
     let (now, bump) =
         (Timestamp::now().to_string(), ["--bump-revision", "1000", "--mark-compacted"]);
-    let first = member("m1", "m1")
-        .backup(&[&["restore", "--time", &now][..], &bump].concat())
-        .await
-        .ok()
-        .stdout;
+    let arguments = [&["restore", "--time", &now][..], &bump].concat();
+    let first = member("m1", "m1").backup(&arguments).await.ok().stdout;
     let commands = printed_commands(&first);
     assert_eq!(commands.len(), 2, "{first}");
     for (command, name) in commands.into_iter().zip(["m2", "m3"]) {
@@ -118,51 +85,48 @@ async fn printed_commands_restore_the_same_state_on_every_member() {
         assert_eq!(field(&other, "cluster"), field(&first, "cluster"));
         assert_eq!(field(&other, "revision"), (last + 1000).to_string());
         assert_eq!(field(&other, "keys"), "5");
-        assert!(Path::new(&fixture.path(name)).join("member").is_dir());
+        assert!(&stage.path(name).join("member").is_dir());
     }
 
     // With the same token but another state or bump, a member gets another cluster id and cannot join.
-    let listed = fixture.store.backup(&["list", "--output", "json"]).await.ok().json();
+    let listed = stage.store.list().await;
     let id = listed["backups"][0]["id"].as_str().expect("an id");
     let base =
         member("m2", "base").backup(&[&["restore", id][..], &bump].concat()).await.ok().stdout;
-    let unbumped = member("m2", "unbumped")
-        .backup(&["restore", "--time", &now, "--bump-revision=0"])
-        .await
-        .ok()
-        .stdout;
+    let arguments = ["restore", "--time", &now, "--bump-revision=0"];
+    let unbumped = member("m2", "unbumped").backup(&arguments).await.ok().stdout;
     assert_ne!(field(&base, "cluster"), field(&first, "cluster"));
     assert_ne!(field(&unbumped, "cluster"), field(&first, "cluster"));
 }
 
 async fn a_rollback_starts_a_timeline(version: &str) {
-    let mut fixture = Fixture::start(version, 1).await;
-    let member = client(&fixture.cluster.endpoints()).await;
+    let mut stage = start(version, 1).await;
+    let member = stage.cluster.client().await;
     put(&member, "a", "1").await;
-    let recorder = fixture.recorder("100ms");
-    fixture.store.wait_for_backups(1).await;
-    let first = fixture.backup().await["cluster_id"].as_str().expect("an id").to_owned();
-    let snapshot = fixture.path("snap.db");
-    fixture.store.backup(&["fetch", "latest", &snapshot]).await.ok();
+    let recorder = stage.recorder("100ms");
+    stage.store.wait_for_backups(1).await;
+    let first = stage.agent.back_up().await["cluster_id"].as_str().expect("an id").to_owned();
+    let snapshot = stage.path_text("snap.db");
+    stage.store.backup(&["fetch", "latest", &snapshot]).await.ok();
     let undone = put_many(&member, "undone", 3, 1).await;
-    fixture.store.wait_recorded(undone).await;
+    stage.store.wait_recorded(undone).await;
 
-    restore_from_snapshot(&mut fixture.cluster, Path::new(&snapshot)).await;
-    fixture.store.wait_for_backups(3).await;
-    let last = put_many(&client(&fixture.cluster.endpoints()).await, "new", 6, 1).await;
-    fixture.store.wait_recorded_of(".2", last).await;
-    fixture.status(|status| status["recorded_revision"] == last).await;
+    restore_from_snapshot(&mut stage.cluster, Path::new(&snapshot)).await;
+    stage.store.wait_for_backups(3).await;
+    let last = put_many(&stage.cluster.client().await, "new", 6, 1).await;
+    stage.store.wait_recorded_of(".2", last).await;
+    stage.status(|status| status["recorded_revision"] == last).await;
     drop(recorder);
 
-    let keys = restored(&fixture.store, version, &["--revision", &last.to_string()]).await;
+    let keys = restored(&stage.store, version, &["--revision", &last.to_string()]).await;
     assert!(keys.len() == 7 && !keys.iter().any(|key| key.starts_with("undone")), "{keys:?}");
-    let old = fixture.store.clone().with("--cluster-id", &format!("{first}.1"));
-    old.backup(&["fetch", "--revision", &last.to_string(), &fixture.path("mixed.db")])
+    let old = stage.store.with("--cluster-id", &format!("{first}.1"));
+    old.backup(&["fetch", "--revision", &last.to_string(), &stage.path_text("mixed.db")])
         .await
         .fails(4);
     let keys = restored(&old, version, &["--revision", &undone.to_string()]).await;
     assert!(keys.len() == 4 && !keys.iter().any(|key| key.starts_with("new")), "{keys:?}");
-    let listed = fixture.store.backup(&["list", "--output", "json"]).await.ok().json();
+    let listed = stage.store.list().await;
     let origin = &listed["timelines"][1]["origin"];
     assert_eq!(
         (&origin["parent"], &origin["fork_revision"]),
@@ -187,44 +151,40 @@ async fn a_rollback_of_quorate_starts_a_timeline() {
 #[ignore = "long"]
 async fn compaction_between_backups_keeps_the_timeline() {
     for version in ["3.4.23", "3.5.1", "3.7.4", QUORATE] {
-        let fixture = Fixture::start(version, 1).await;
-        let member = client(&fixture.cluster.endpoints()).await;
+        let stage = start(version, 1).await;
+        let member = stage.cluster.client().await;
         put_many(&member, "stable", 3, 1).await;
         for _ in 0..3 {
             let revision = put_many(&member, "churn", 20, 1).await;
-            member
-                .kv()
-                .compact(pb::CompactionRequest { revision, physical: true })
-                .await
-                .expect("compacted");
-            let timeline = fixture.backup().await["cluster_id"].to_string();
+            compact(&member, revision).await;
+            let timeline = stage.agent.back_up().await["cluster_id"].to_string();
             assert!(!timeline.contains('.'), "{version}: {timeline}");
         }
     }
 }
 
 async fn status_follows_the_quorum(version: &str) {
-    let mut fixture = Fixture::start(version, 3).await;
-    let _recorder = fixture.recorder("100ms");
-    fixture.status(|status| status["recorded_at"].is_string()).await;
+    let mut stage = start(version, 3).await;
+    let _recorder = stage.recorder("100ms");
+    stage.status(|status| status["recorded_at"].is_string()).await;
 
     // The member that serves the watch still answers, but has lost its peers.
-    fixture.cluster.kill(1);
-    fixture.cluster.kill(2);
+    stage.cluster.kill(1);
+    stage.cluster.kill(2);
     let cut_at = Timestamp::now();
-    let failing = fixture.status(|status| status["recording_error"].is_string()).await;
+    let failing = stage.status(|status| status["recording_error"].is_string()).await;
     let recorded_at: Timestamp =
         failing["recorded_at"].as_str().expect("a time").parse().expect("a time");
     assert!(recorded_at <= cut_at, "{failing}");
-    fixture.store.backup(&["check", "--max-recording-age", "1s"]).await.fails(9);
+    stage.store.backup(&["check", "--max-recording-age", "1s"]).await.fails(9);
 
-    fixture.cluster.kill(0);
-    fixture.cluster.restart_all(&[1, 2]).await;
-    let last = put_many(&client(&fixture.cluster.members[1].client_url).await, "k", 5, 1).await;
-    fixture
+    stage.cluster.kill(0);
+    stage.cluster.restart_all(&[1, 2]).await;
+    let last = put_many(&client(&stage.cluster.members[1].client_url).await, "k", 5, 1).await;
+    stage
         .status(|status| status["recorded_revision"] == last && status["recording_error"].is_null())
         .await;
-    fixture.store.backup(&["check"]).await.ok();
+    stage.store.backup(&["check"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -239,24 +199,23 @@ async fn status_follows_the_quorum_of_quorate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_time_between_backups_gives_the_earlier_state() {
-    let fixture = Fixture::start("3.7.4", 1).await;
-    let member = client(&fixture.cluster.endpoints()).await;
+    let stage = start("3.7.4", 1).await;
+    let member = stage.cluster.client().await;
     let too_early = Timestamp::now().to_string();
     put(&member, "a", "1").await;
-    fixture.backup().await;
+    stage.agent.back_up().await;
     let between = Timestamp::now().to_string();
-    fixture.delete("a").await;
-    fixture.backup().await;
-    let recorder = fixture.recorder("100ms");
-    fixture.store.wait_recorded(put(&member, "b", "1").await).await;
+    delete_prefix(&stage.client, "a").await;
+    stage.agent.back_up().await;
+    let recorder = stage.recorder("100ms");
+    stage.store.wait_recorded(put(&member, "b", "1").await).await;
     drop(recorder);
 
-    let restore = fixture.store.clone().with("--data-dir", &fixture.path("r"));
+    let restore = stage.store.with("--data-dir", &stage.path_text("r"));
     restore.backup(&["restore", "--time", &too_early]).await.fails(4);
     restore.backup(&["restore", "--time", "2999-01-01T00:00:00Z"]).await.fails(4);
-    let result =
-        restore.backup(&["restore", "--time", &between, "--output", "json"]).await.ok().json();
-    assert_eq!(keys_in(Path::new(&fixture.path("r"))).into_keys().collect::<Vec<_>>(), [b"a"]);
+    let result = restore.report(&["restore", "--time", &between]).await;
+    assert_eq!(keys_in(&stage.path("r")).into_keys().collect::<Vec<_>>(), [b"a"]);
     let time = |text: &str| text.parse::<Timestamp>().expect("a time");
     assert!(time(result["as_of"].as_str().expect("a time")) <= time(&between));
     assert!(
@@ -268,52 +227,40 @@ async fn a_time_between_backups_gives_the_earlier_state() {
 /// `n_new` is the number of revisions written after the wipe. It may be smaller or larger than the number written
 /// before the wipe.
 async fn an_empty_cluster_does_not_become_latest(version: &str, n_new: usize) {
-    let mut fixture = Fixture::start(version, 3).await;
-    put_many(&client(&fixture.cluster.endpoints()).await, "k", 20, 1).await;
-    let good = fixture.backup().await;
-    (0..3).for_each(|index| fixture.cluster.kill(index));
-    for member in &fixture.cluster.members[..2] {
+    let mut stage = start(version, 3).await;
+    put_many(&stage.cluster.client().await, "k", 20, 1).await;
+    let good = stage.agent.back_up().await;
+    stage.cluster.kill_all();
+    for member in &stage.cluster.members[..2] {
         std::fs::remove_dir_all(&member.data_dir).expect("wiped");
     }
-    fixture.cluster.restart_all(&[0, 1]).await;
-    let member = client(&fixture.cluster.members[0].client_url).await;
+    stage.cluster.restart_all(&[0, 1]).await;
+    let member = client(&stage.cluster.members[0].client_url).await;
     for _ in 0..n_new {
         put(&member, "new", "x").await;
     }
-    fixture.backup().await;
-    (0..2).for_each(|index| fixture.cluster.kill(index));
+    stage.agent.back_up().await;
+    (0..2).for_each(|index| stage.cluster.kill(index));
 
     let old = format!("{}.1", good["cluster_id"].as_str().expect("an id"));
-    let asked = fixture
+    let asked = stage
         .store
-        .backup(&["restore", "latest", "--data-dir", &fixture.path("r")])
+        .backup(&["restore", "latest", "--data-dir", &stage.path_text("r")])
         .await
         .fails(7);
-    assert!(
-        asked.stderr.contains(&format!("--cluster-id {old} for the data from before")),
-        "{}",
-        asked.stderr
-    );
-    assert_eq!(
-        restored(&fixture.store, version, &["latest", "--cluster-id", &old]).await.len(),
-        20
-    );
-    fixture.store.backup(&["check"]).await.fails(3);
+    assert_shows(&asked.stderr, &[&format!("--cluster-id {old} for the data from before")]);
+    assert_eq!(restored(&stage.store, version, &["latest", "--cluster-id", &old]).await.len(), 20);
+    stage.store.backup(&["check"]).await.fails(3);
 
     let hook = Hook::new(version);
-    let recover = (fixture.store.clone())
-        .with("--from-data-dir", text(&fixture.cluster.members[2].data_dir))
-        .with("--data-dir", &fixture.path("new"))
-        .with("--work-dir", &fixture.path("work"))
-        .with("--server-binary", text(&server_binary(version)))
-        .with("--start-hook", &hook.command());
-    let recovered = recover.run(&["recover", "--yes"]).await.ok();
-    assert!(
-        recovered.stdout.contains(&format!("belongs to timeline {old}")),
-        "{}",
-        recovered.stdout
-    );
-    let (keys, _) = crate::support::get_all(&client(&fixture.cluster.endpoints()).await).await;
+    let recover = stage
+        .store
+        .with_survivor(&stage.cluster.members[2])
+        .recovering_into(stage.dir.path())
+        .with_server(version)
+        .with_hook(&hook);
+    recover.run(&["recover", "--yes"]).await.ok().prints(&format!("belongs to timeline {old}"));
+    let (keys, _) = get_all(&stage.cluster.client().await).await;
     assert_eq!(keys.len(), 20);
 }
 
@@ -331,44 +278,43 @@ async fn an_empty_quorate_does_not_become_latest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mass_deletion_raises_an_alert_and_protects_the_last_backup() {
-    let fixture = Fixture::start(QUORATE, 1).await;
-    put_many(&client(&fixture.cluster.endpoints()).await, "k", 30, 1).await;
-    let recorder = Running::recorder(&fixture.agent.clone().with("--keep-last", "1"), "100ms");
-    fixture.store.wait_for_backups(1).await;
-    fixture.delete("k").await;
+    let stage = start(QUORATE, 1).await;
+    put_many(&stage.cluster.client().await, "k", 30, 1).await;
+    let recorder = Running::recorder(&stage.agent.with("--keep-last", "1"), "100ms");
+    stage.store.wait_for_backups(1).await;
+    delete_prefix(&stage.client, "k").await;
     // The schedule is yearly, so the second backup can only have been requested by the recorder.
-    fixture.store.wait_for_backups(2).await;
+    stage.store.wait_for_backups(2).await;
     drop(recorder);
-    fixture.backup().await;
-    fixture.store.backup(&["prune", "--keep-last", "1"]).await.ok();
-    let listed = fixture.store.backup(&["list", "--output", "json"]).await.ok().json();
+    stage.agent.back_up().await;
+    stage.store.backup(&["prune", "--keep-last", "1"]).await.ok();
+    let listed = stage.store.list().await;
     let backups = listed["backups"].as_array().expect("backups").iter();
     assert_eq!(
         backups.map(|backup| &backup["snapshot"]["total_keys"]).collect::<Vec<_>>(),
         [30, 0]
     );
-    let alert = fixture.store.backup(&["check"]).await.fails(3).stderr;
-    assert!(alert.contains("lost most of its keys"), "{alert}");
+    stage.store.backup(&["check"]).await.fails_with(3, "lost most of its keys");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_stores_the_changes_received_so_far() {
-    let fixture = Fixture::start(QUORATE, 1).await;
-    let mut recorder = fixture.recorder("1h");
-    fixture.status(|status| status["recorded_at"].is_string()).await;
-    let last = put_many(&client(&fixture.cluster.endpoints()).await, "k", 5, 1).await;
+    let stage = start(QUORATE, 1).await;
+    let mut recorder = stage.recorder("1h");
+    stage.status(|status| status["recorded_at"].is_string()).await;
+    let last = put_many(&stage.cluster.client().await, "k", 5, 1).await;
     recorder.terminate();
     let fetch =
-        ["fetch", "--revision", &last.to_string(), &fixture.path("s.db"), "--output", "json"];
-    assert_eq!(fixture.store.backup(&fetch).await.ok().json()["revision"], last);
+        ["fetch", "--revision", &last.to_string(), &stage.path_text("s.db"), "--output", "json"];
+    assert_eq!(stage.store.backup(&fetch).await.ok().json()["revision"], last);
 }
 
 /// The response is far above the size at which etcd would split it into fragments.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn one_revision_with_many_deletions_is_recorded() {
-    let cluster = Cluster::start_with("3.7.4", 1, &["--max-request-bytes", "65536"]).await;
-    let member = client(&cluster.endpoints()).await;
+    let stage = Stage::start_with("3.7.4", 1, &["--max-request-bytes", "65536"]).await;
+    let member = &stage.client;
     for batch in 0..40 {
         let put = |n| {
             let key = format!("k/{batch}/{n:0300}").into();
@@ -379,29 +325,15 @@ async fn one_revision_with_many_deletions_is_recorded() {
         let success = (0..100).map(put).collect();
         member.kv().txn(pb::TxnRequest { success, ..Default::default() }).await.expect("written");
     }
-    let temp_dir = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&temp_dir.path().join("store"));
-    let agent = store.clone().with("--endpoints", &cluster.endpoints());
-    let fixture = Fixture { cluster, temp_dir, store, agent };
-    let _recorder = fixture.recorder("100ms");
-    fixture.status(|status| status["recorded_at"].is_string()).await;
-    fixture.delete("k").await;
-    fixture.store.wait_recorded(42).await;
-    let listed = fixture.store.backup(&["list", "--output", "json"]).await.ok().json();
+
+    let _recorder = stage.recorder("100ms");
+    stage.status(|status| status["recorded_at"].is_string()).await;
+    delete_prefix(&stage.client, "k").await;
+    stage.store.wait_recorded(42).await;
+    let listed = stage.store.list().await;
     let base = listed["backups"][0]["id"].as_str().expect("an id");
-    let restore = [
-        "backup",
-        "restore",
-        base,
-        "--revision",
-        "42",
-        "--data-dir",
-        &fixture.path("r"),
-        "--output",
-        "json",
-    ];
-    let restored =
-        fixture.store.clone().with("--bump-revision", "0").run(&restore).await.ok().json();
+    let restore = ["restore", base, "--revision", "42", "--data-dir", &stage.path_text("r")];
+    let restored = stage.store.with("--bump-revision", "0").report(&restore).await;
     assert_eq!(restored["hash_kv"], member.maintenance().hash_kv(42).await.expect("a hash").hash);
     assert_eq!(restored["total_keys"], 0);
 }
@@ -409,42 +341,39 @@ async fn one_revision_with_many_deletions_is_recorded() {
 /// The keys were lost within the old timeline, so its newest backup is the empty one.
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_repair_the_alert_names_the_last_good_backup() {
-    let mut fixture = Fixture::start("3.7.4", 1).await;
-    put_many(&client(&fixture.cluster.endpoints()).await, "k", 20, 1).await;
-    let good = fixture.backup().await["id"].as_str().expect("an id").to_owned();
-    fixture.delete("k").await;
-    fixture.backup().await;
+    let mut stage = start("3.7.4", 1).await;
+    put_many(&stage.cluster.client().await, "k", 20, 1).await;
+    let good = stage.agent.back_up().await["id"].as_str().expect("an id").to_owned();
+    delete_prefix(&stage.client, "k").await;
+    stage.agent.back_up().await;
     let refused =
-        fixture.store.backup(&["fetch", "latest", &fixture.path("empty.db")]).await.fails(7);
+        stage.store.backup(&["fetch", "latest", &stage.path_text("empty.db")]).await.fails(7);
     assert!(refused.stderr.contains("with 20 keys, add --revision 21."), "{}", refused.stderr);
-    let emptied = fixture.store.backup(&["check"]).await.fails(3);
+    let emptied = stage.store.backup(&["check"]).await.fails(3);
     assert!(emptied.stderr.contains(&format!("--from-backup {good}")), "{}", emptied.stderr);
     let history = emptied.stderr.split('`').find(|part| part.starts_with("quorate history"));
     assert!(run_as_printed(history.expect("a command")).contains("--deleted-until"));
 
-    let snapshot = fixture.path("good.db");
-    fixture.store.backup(&["fetch", &good, &snapshot]).await.ok();
-    restore_from_snapshot(&mut fixture.cluster, Path::new(&snapshot)).await;
-    fixture.backup().await;
-    assert_eq!(restored(&fixture.store, "3.7.4", &["latest"]).await.len(), 20);
-    let alert = fixture.store.backup(&["check"]).await.fails(3).stderr;
-    assert!(alert.contains(&format!("--from-backup {good}")), "{alert}");
+    let snapshot = stage.path_text("good.db");
+    stage.store.backup(&["fetch", &good, &snapshot]).await.ok();
+    restore_from_snapshot(&mut stage.cluster, Path::new(&snapshot)).await;
+    stage.agent.back_up().await;
+    assert_eq!(restored(&stage.store, "3.7.4", &["latest"]).await.len(), 20);
+    stage.store.backup(&["check"]).await.fails_with(3, &format!("--from-backup {good}"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_cluster_is_noticed_even_if_it_has_filled_up_again() {
-    let mut fixture = Fixture::start(QUORATE, 1).await;
-    put_many(&client(&fixture.cluster.endpoints()).await, "old", 5, 1).await;
-    fixture.backup().await;
-    fixture.cluster.kill(0);
-    std::fs::remove_dir_all(&fixture.cluster.members[0].data_dir).expect("wiped");
-    fixture.cluster.restart(0).await;
-    put_many(&client(&fixture.cluster.endpoints()).await, "new", 8, 1).await;
-    fixture.backup().await;
-    fixture.store.backup(&["fetch", "latest", &fixture.path("s.db")]).await.fails(7);
+    let mut stage = start(QUORATE, 1).await;
+    put_many(&stage.cluster.client().await, "old", 5, 1).await;
+    stage.agent.back_up().await;
+    stage.cluster.restart_empty(0).await;
+    put_many(&stage.cluster.client().await, "new", 8, 1).await;
+    stage.agent.back_up().await;
+    stage.store.backup(&["fetch", "latest", &stage.path_text("s.db")]).await.fails(7);
 
     let missing =
-        fixture.store.backup(&["verify", "20000101T000000Z-1-00000000"]).await.fails(4).stderr;
+        stage.store.backup(&["verify", "20000101T000000Z-1-00000000"]).await.fails(4).stderr;
     let list = missing.split('`').find(|part| part.starts_with("quorate backup list"));
     assert!(run_as_printed(list.expect("a command")).contains("no common history found"));
 }
@@ -452,43 +381,42 @@ async fn a_wiped_cluster_is_noticed_even_if_it_has_filled_up_again() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_damaged_delta_is_reported_and_recorded_again() {
-    let fixture = Fixture::start(QUORATE, 1).await;
-    let member = client(&fixture.cluster.endpoints()).await;
-    let _recorder = fixture.recorder("100ms");
-    fixture.status(|status| status["recorded_at"].is_string()).await;
+    let stage = start(QUORATE, 1).await;
+    let member = stage.cluster.client().await;
+    let _recorder = stage.recorder("100ms");
+    stage.status(|status| status["recorded_at"].is_string()).await;
     let first = put(&member, "a", "1").await;
-    fixture.store.wait_recorded(first).await;
-    let timeline = std::fs::read_dir(fixture.path("the store")).expect("a store").flatten();
+    stage.store.wait_recorded(first).await;
+    let timeline = std::fs::read_dir(stage.path("the store")).expect("a store").flatten();
     let deltas = timeline.filter_map(|entry| std::fs::read_dir(entry.path().join("deltas")).ok());
     let delta = deltas.flatten().flatten().next().expect("a delta").path();
     for value in ["2", "3"] {
-        fixture.store.wait_recorded(put(&member, "a", value).await).await;
+        stage.store.wait_recorded(put(&member, "a", value).await).await;
     }
     std::fs::write(delta, "damaged").expect("written");
 
     let last = (first + 2).to_string();
-    fixture.store.backup(&["fetch", "--revision", &last, &fixture.path("s.db")]).await.fails(3);
-    let alert = fixture.store.backup(&["check"]).await.fails(3).stderr;
-    assert!(alert.contains("can restore only revision 1"), "{alert}");
-    let passes = async || fixture.store.backup(&["check"]).await.code == 0;
+    stage.store.backup(&["fetch", "--revision", &last, &stage.path_text("s.db")]).await.fails(3);
+    stage.store.backup(&["check"]).await.fails_with(3, "can restore only revision 1");
+    let passes = async || stage.store.backup(&["check"]).await.code == 0;
     until("the gap to be filled", Polling::new(2 * WAIT_TIMEOUT).every_ms(2000), passes).await;
-    fixture.store.backup(&["fetch", "--revision", &last, &fixture.path("s.db")]).await.ok();
+    stage.store.backup(&["fetch", "--revision", &last, &stage.path_text("s.db")]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_time_at_which_the_agent_was_frozen_gives_a_warning() {
-    let fixture = Fixture::start(QUORATE, 1).await;
-    let recorder = fixture.recorder("100ms");
-    fixture.status(|status| status["recorded_at"].is_string()).await;
+    let stage = start(QUORATE, 1).await;
+    let recorder = stage.recorder("100ms");
+    stage.status(|status| status["recorded_at"].is_string()).await;
     recorder.signal(rustix::process::Signal::STOP);
-    let revision = put(&client(&fixture.cluster.endpoints()).await, "a", "1").await;
+    let revision = put(&stage.cluster.client().await, "a", "1").await;
     tokio::time::sleep(Duration::from_secs(16)).await;
     let frozen_at = Timestamp::now().to_string();
     recorder.signal(rustix::process::Signal::CONT);
-    fixture.store.wait_recorded(revision).await;
+    stage.store.wait_recorded(revision).await;
     let fetch =
-        ["backup", "fetch", "--time", &frozen_at, &fixture.path("s.db"), "--output", "json"];
-    let fetched = fixture.store.run(&fetch).await.ok().json();
+        ["backup", "fetch", "--time", &frozen_at, &stage.path_text("s.db"), "--output", "json"];
+    let fetched = stage.store.run(&fetch).await.ok().json();
     assert!(fetched["revision"] == 1 && fetched["warnings"][0].is_string(), "{fetched}");
 }

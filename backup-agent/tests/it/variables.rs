@@ -1,6 +1,6 @@
 //! Settings with the formatting that is common in environment files and config files.
 
-use crate::support::{Agent, text};
+use crate::support::{Agent, temp_dir, text};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn variables_tolerate_quotes_whitespace_and_case() {
@@ -24,7 +24,7 @@ async fn variables_tolerate_quotes_whitespace_and_case() {
     ] {
         assert!(printed.contains(&format!("\n{line}\n")), "{line}: {printed}");
     }
-    let store = tempfile::tempdir().expect("a temporary directory");
+    let store = temp_dir();
     let listed =
         agent.backup(&["list", "--store", &format!("file://{}", text(store.path()))]).await;
     assert!(listed.ok().json()["backups"].is_array());

@@ -9,10 +9,10 @@ use serde_json::Value;
 use testbed::programs;
 use testbed::wait::{Polling, require, until};
 
-use crate::setup::{SETTINGS, assert_shows, converse};
+use crate::setup::{SETTINGS, converse};
 use crate::support::{
-    Agent, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, QUORATE, StrictS3, YEARLY,
-    server_binary, text,
+    Agent, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, QUORATE, Stage, StrictS3, YEARLY,
+    assert_shows, credentials, temp_dir, text,
 };
 
 const POLLING: Polling = Polling::secs(60).every_ms(200);
@@ -59,11 +59,11 @@ async fn assert_all_fail(
     why: &str,
     code: i32,
 ) {
-    running.until(|status| status["problem"].to_string().contains(why)).await;
+    running.until_problem(why).await;
     assert_shows(&running.get("/health").await, &[" 503 ", why]);
     assert_shows(&running.probe().await, &[" 200 "]);
     running.assert_metrics(&["healthy 0"]).await;
-    assert_shows(&store.backup(&["check"]).await.fails(code).stderr, &[why]);
+    store.backup(&["check"]).await.fails_with(code, why);
     assert!(store.backup(&["status"]).await.fails(code).stdout.starts_with("FAILING  "));
     findings(cluster, running).iter().for_each(|found| assert_shows(found, &["warning", why]));
     assert_shows(&dashboard(cluster, running), &["backup agent"]);
@@ -75,7 +75,7 @@ async fn a_failing_drill_fails_everywhere_but_leaves_the_agents_ready() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let s3 = StrictS3::start().await;
     let store = Agent::with_s3_at(&s3.url, "p");
-    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let agent = store.at(&cluster);
     let agent = agent.with("--drill-schedule", "@yearly").with("--server-binary", "/bin/false");
     let running = Observed::start(&agent, &EAGER);
     assert_all_fail(&cluster, &store, &running, "the last restore drill failed", 9).await;
@@ -86,7 +86,7 @@ async fn a_failing_drill_fails_everywhere_but_leaves_the_agents_ready() {
     assert!(status["role"] == "standby" && status["healthy"] == false, "{status}");
     assert_shows(&standby.probe().await, &[" 200 "]);
 
-    store.backup(&["drill", "--server-binary", text(&server_binary("3.7.4"))]).await.ok();
+    store.with_server("3.7.4").backup(&["drill"]).await.ok();
     store.backup(&["check"]).await.ok();
     assert_all_ok(&cluster, &store, &running).await;
     standby.until_healthy("standby").await;
@@ -100,14 +100,14 @@ async fn a_store_that_is_down_shows_at_once_but_notifies_nobody() {
     let proxy = FaultyS3Proxy::start(&s3.url).await;
     let inbox = Inbox::start().await;
     let store = Agent::with_s3_at(&proxy.url, "p");
-    let agent = inbox.attach(store.clone()).with("--endpoints", &cluster.endpoints());
+    let agent = inbox.attach(&store).at(&cluster);
     let running = Observed::start(&agent, &YEARLY);
     assert_all_ok(&cluster, &store, &running).await;
 
     proxy.set(ProxyFault::Hang);
     let is_unhealthy = async || running.status()["healthy"] == false;
     until("the outage to show", Polling::secs(40), is_unhealthy).await;
-    let impatient = store.clone().with("--store-timeout", "1");
+    let impatient = store.with("--store-timeout", "1");
     assert_all_fail(&cluster, &impatient, &running, "s3://backups/p", 6).await;
     let checked = impatient.backup(&["check", "--output", "json"]).await.fails(6).json();
     assert!(checked["problem"].is_string() && checked["age_seconds"].is_null(), "{checked}");
@@ -119,7 +119,7 @@ async fn a_failed_backup_fails_the_check() {
     let mut cluster = Cluster::start("3.7.4", 1).await;
     let s3 = StrictS3::start().await;
     let store = Agent::with_s3_at(&s3.url, "p");
-    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let agent = store.at(&cluster);
     let running = Observed::start(&agent, &["--schedule=@every 2s", "--lease-duration=6s"]);
     running.until_healthy("active").await;
     cluster.kill(0);
@@ -138,38 +138,34 @@ async fn a_stopped_agent_fails_the_check_until_cron_has_taken_over() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let s3 = StrictS3::start().await;
     let store = Agent::with_s3_at(&s3.url, "p");
-    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let agent = store.at(&cluster);
     let max_age = async || {
-        let checked = store.backup(&["check", "--output", "json"]).await.ok().json();
+        let checked = store.report(&["check"]).await;
         checked["max_age_seconds"].as_u64().expect("a limit")
     };
     let running = Observed::start(&agent, &["--lease-duration=3s"]);
     running.until_healthy("active").await;
     assert!(max_age().await <= 2 * 3600 + 60, "the limit follows the hourly schedule");
-    running.signal(Signal::TERM);
-    running.until(|status| status["state"] == "stopped").await;
+    running.stop().await;
     // It may only be restarting.
     store.backup(&["check"]).await.ok();
 
     tokio::time::sleep(Duration::from_secs(125)).await;
-    assert_shows(&store.backup(&["check"]).await.fails(9).stderr, &["stopped at"]);
+    store.backup(&["check"]).await.fails_with(9, "stopped at");
     assert!(store.backup(&["status"]).await.fails(9).stdout.starts_with("FAILING  "));
-    agent.run(&["backup", "now"]).await.ok();
+    agent.backup(&["now"]).await.ok();
     store.backup(&["check"]).await.fails(9);
-    agent.run(&["backup", "now"]).await.ok();
+    agent.backup(&["now"]).await.ok();
     assert!(store.backup(&["status"]).await.ok().stdout.starts_with("OK  "));
     assert_eq!(max_age().await, 26 * 3600);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_is_stale_once_its_successor_is_late() {
-    let cluster = Cluster::start("3.7.4", 1).await;
-    let dir = tempfile::tempdir().expect("a store");
-    let store = Agent::with_directory(dir.path());
-    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let Stage { store, agent, .. } = &Stage::start("3.7.4", 1).await;
     let flags =
         ["--schedule=@every 2s", "--deadline=5", "--overdue-after=1s", "--lease-duration=3s"];
-    let running = Observed::start(&agent, &flags);
+    let running = Observed::start(agent, &flags);
     running.until_healthy("active").await;
     // A frozen agent reports nothing.
     running.signal(Signal::STOP);
@@ -197,30 +193,27 @@ async fn a_backup_without_the_v2_keys_fails_everywhere_until_that_is_accepted() 
     let s3 = StrictS3::start().await;
     let inbox = Inbox::start().await;
     let store = Agent::with_s3_at(&s3.url, "p");
-    let agent = store.clone().with("--endpoints", &cluster.endpoints());
-    let drill = store.clone().with("--server-binary", text(&server_binary("3.4.23")));
+    let agent = store.at(&cluster);
+    let drill = store.with_server("3.4.23");
     put_v2_key(&cluster).await;
-    let running = Observed::start(&inbox.attach(agent.clone()), &EAGER);
+    let running = Observed::start(&inbox.attach(&agent), &EAGER);
     assert_all_fail(&cluster, &store, &running, "v2 keys", 10).await;
     assert_shows(
         &inbox.wait_for("check_failed").await["hint"].to_string(),
         &["--ignore-v2-keys", "--backup-dir"],
     );
-    assert_shows(&agent.run(&["backup", "now"]).await.fails(10).stdout, &["content   incomplete"]);
+    agent.backup(&["now"]).await.fails(10).prints("content   incomplete");
     store.backup(&["verify", "latest"]).await.fails(10);
-    assert_shows(
-        &drill.backup(&["drill"]).await.fails(10).stdout,
-        &["without the cluster's v2 keys"],
-    );
+    drill.backup(&["drill"]).await.fails(10).prints("without the cluster's v2 keys");
 
-    agent.run(&["backup", "now", "--ignore-v2-keys"]).await.ok();
+    agent.backup(&["now", "--ignore-v2-keys"]).await.ok();
     assert_all_ok(&cluster, &store, &running).await;
     // The answer outlasts the backup with which it was given.
-    agent.run(&["backup", "now"]).await.ok();
+    agent.backup(&["now"]).await.ok();
     store.backup(&["prune", "--keep-last", "1"]).await.ok();
-    assert_shows(&store.backup(&["status"]).await.ok().stdout, &["without v2 keys"]);
-    assert_shows(&drill.backup(&["drill"]).await.ok().stdout, &["without the cluster's v2 keys"]);
-    let dir = tempfile::tempdir().expect("a directory");
+    store.backup(&["status"]).await.ok().prints("without v2 keys");
+    drill.backup(&["drill"]).await.ok().prints("without the cluster's v2 keys");
+    let dir = temp_dir();
     let restored =
         store.backup(&["restore", "latest", "--data-dir", text(&dir.path().join("new"))]).await;
     assert_shows(&restored.ok().stderr, &["had v2 keys"]);
@@ -229,13 +222,12 @@ async fn a_backup_without_the_v2_keys_fails_everywhere_until_that_is_accepted() 
 #[tokio::test(flavor = "multi_thread")]
 async fn v2_keys_are_not_mentioned_unless_a_backup_lacks_some() {
     for version in ["3.5.1", QUORATE] {
-        let cluster = Cluster::start_with(version, 1, &["--enable-v2"]).await;
+        let Stage { cluster, store, agent, .. } =
+            &Stage::start_with(version, 1, &["--enable-v2"]).await;
         if version == QUORATE {
-            put_v2_key(&cluster).await;
+            put_v2_key(cluster).await;
         }
-        let dir = tempfile::tempdir().expect("a directory");
-        let store = Agent::with_directory(dir.path());
-        let taken = store.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
+        let taken = agent.backup(&["now"]).await.ok();
         assert_shows(&taken.stdout, &["content   verified"]);
         assert!(!store.backup(&["status"]).await.ok().stdout.contains("v2 keys"));
     }
@@ -247,13 +239,13 @@ async fn setup_asks_about_v2_keys_once_for_all_hosts() {
     let cluster = Cluster::start_with("3.5.1", 1, &["--enable-v2"]).await;
     let s3 = StrictS3::start().await;
     put_v2_key(&cluster).await;
-    let hosts = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let hosts = [(); 2].map(|()| temp_dir());
     let setup = async |host: &Path| {
         std::fs::create_dir_all(host.join("etc")).expect("created");
         let agent = Agent::with_s3_at(&s3.url, "p").with_variable("QUORATE_HOST_ROOT", text(host));
         agent.backup(&["setup", "--yes", "--endpoints", &cluster.endpoints()]).await
     };
-    assert_shows(&setup(hosts[0].path()).await.fails(7).stderr, &["--ignore-v2-keys"]);
+    setup(hosts[0].path()).await.fails_with(7, "--ignore-v2-keys");
     assert!(!hosts[0].path().join(SETTINGS).exists());
 
     let arguments = format!(
@@ -262,7 +254,7 @@ async fn setup_asks_about_v2_keys_once_for_all_hosts() {
         cluster.endpoints(),
         s3.url
     );
-    let keys = crate::support::credentials();
+    let keys = credentials();
     let keys = Vec::from_iter(keys.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     let answers = [
         ("Access key ID", ""),

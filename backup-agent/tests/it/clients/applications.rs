@@ -7,8 +7,8 @@ use tempfile::TempDir;
 use testbed::wait::{Polling, block_until, require};
 use testbed::{ApiServer, Process, free_port, output};
 
-use super::outage::{Outage, PASSWORD, root_client};
-use crate::support::{client, get_all, put_many, text};
+use super::outage::Outage;
+use crate::support::{PASSWORD, client, get_all, put_many, root_client, temp_dir, text};
 
 const SERVES_AGAIN: Polling = Polling::secs(60).every_ms(500);
 /// Includes `initdb`, or the end of the leader lock's TTL, on a busy host.
@@ -24,7 +24,7 @@ struct Patroni {
 impl Patroni {
     /// Uses Patroni's default timeouts.
     fn start(etcd_url: &str) -> Self {
-        let directory = TempDir::new().expect("a temporary directory");
+        let directory = temp_dir();
         let (dir, api_port, port) = (text(directory.path()), free_port(), free_port());
         let host = etcd_url.trim_start_matches("http://");
         let config = format!(
@@ -71,7 +71,7 @@ async fn patroni_with_a_password_is_the_primary_again() {
     let mut outage = Outage::prepare("3.7.4").await;
     outage.cluster.enable_auth(PASSWORD).await;
     // A log that started again would stay far below the index in Patroni's token.
-    put_many(&root_client(outage.url()).await, "k", 200, 10).await;
+    put_many(&root_client(outage.url(), PASSWORD).await, "k", 200, 10).await;
     let mut patroni = Patroni::start(outage.url());
     patroni.wait_for_role("primary", CHANGES_ROLE);
     outage.lose_quorum();
@@ -84,7 +84,7 @@ async fn patroni_with_a_password_is_the_primary_again() {
 #[ignore = "long"]
 async fn the_api_server_serves_again() {
     let mut outage = Outage::prepare("3.7.4").await;
-    let directory = TempDir::new().expect("a temporary directory");
+    let directory = temp_dir();
     let flags = [format!("--etcd-servers={}", outage.cluster.endpoints())];
     let api = ApiServer::start(directory.path(), &flags).expect("an API server");
     let kubectl = |line: &str| api.kubeconfig.kubectl(&Vec::from_iter(line.split(' ')));

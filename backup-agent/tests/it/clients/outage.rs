@@ -1,20 +1,8 @@
 //! A cluster that is lost, and comes back at the client URL of its first member.
 
-use quorate_client::{Client, Config, Credentials};
 use tempfile::TempDir;
 
-use crate::support::{Agent, Cluster, Hook, server_binary, text};
-
-pub const PASSWORD: &str = "a word for tests";
-
-pub async fn connect(url: &str, credentials: Credentials) -> Client {
-    let config = Config { credentials: Some(credentials), ..Config::new([url]) };
-    Client::connect(config).await.expect("a client")
-}
-
-pub async fn root_client(url: &str) -> Client {
-    connect(url, Credentials::Password { user: "root".into(), password: PASSWORD.into() }).await
-}
+use crate::support::{Agent, Cluster, Hook, PASSWORD, temp_dir, text};
 
 pub struct Outage {
     pub cluster: Cluster,
@@ -27,7 +15,7 @@ impl Outage {
     /// Starts a cluster of three members.
     pub async fn prepare(version: &str) -> Self {
         let cluster = Cluster::start_with(version, 3, &["--bcrypt-cost=4"]).await;
-        let work = TempDir::new().expect("a temporary directory");
+        let work = temp_dir();
         Self { cluster, version: version.to_owned(), hook: Hook::new(version), work }
     }
 
@@ -36,8 +24,8 @@ impl Outage {
     }
 
     pub async fn back_up(&self) {
-        let agent = self.agent().with("--endpoints", &self.cluster.endpoints());
-        agent.run(&["backup", "now"]).await.ok();
+        let agent = self.agent().at(&self.cluster);
+        agent.backup(&["now"]).await.ok();
     }
 
     /// Kills the other members. The first one still answers, but has no quorum.
@@ -53,13 +41,12 @@ impl Outage {
         let agent = self
             .agent()
             .without_store()
-            .with("--from-data-dir", text(&first.data_dir))
-            .with("--data-dir", text(&self.work.path().join("new")))
-            .with("--work-dir", text(&self.work.path().join("work")))
+            .with_survivor(first)
+            .recovering_into(self.work.path())
             .with("--initial-cluster", &format!("{}={}", first.name, first.peer_url))
             .with("--client-urls", &format!("{}={}", first.name, first.client_url))
-            .with("--server-binary", text(&server_binary(&self.version)))
-            .with("--start-hook", &self.hook.command());
+            .with_server(&self.version)
+            .with_hook(&self.hook);
         agent.run(&["recover", "--yes", "--wait", "60"]).await.ok();
     }
 

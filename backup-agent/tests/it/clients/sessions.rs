@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Credentials, EtcdError, WatchOptions};
 use testbed::wait::until;
 
-use super::outage::{Outage, PASSWORD, connect, root_client};
-use crate::support::{QUORATE, put_many};
+use super::outage::Outage;
+use crate::support::{PASSWORD, QUORATE, client_with, put_leased, put_many, root_client};
 
 const LEASE: i64 = 7;
 
@@ -35,10 +34,9 @@ async fn a_session_continues_after_a_restore() {
 async fn session_continues(version: &str, bring_back: impl AsyncFnOnce(&mut Outage)) {
     let mut outage = Outage::prepare(version).await;
     outage.cluster.enable_auth(PASSWORD).await;
-    let root = root_client(outage.url()).await;
+    let root = root_client(outage.url(), PASSWORD).await;
     root.lease().grant(600, LEASE).await.expect("a lease");
-    let lock = pb::PutRequest { key: "lock".into(), lease: LEASE, ..Default::default() };
-    root.kv().put(lock).await.expect("a put");
+    put_leased(&root, "lock", "", LEASE).await;
     outage.back_up().await;
     // The token is issued at a higher Raft index than the backup has.
     let revision = put_many(&root, "later", 50, 10).await;
@@ -46,9 +44,10 @@ async fn session_continues(version: &str, bring_back: impl AsyncFnOnce(&mut Outa
     outage.lose_quorum();
     bring_back(&mut outage).await;
 
-    let root = root_client(outage.url()).await;
+    let root = root_client(outage.url(), PASSWORD).await;
     until("a read", Duration::from_secs(60), async || root.kv().get("lock").await).await;
-    let rejected = connect(outage.url(), Credentials::Token(token)).await.kv().get("lock").await;
+    let rejected =
+        client_with(outage.url(), Credentials::Token(token)).await.kv().get("lock").await;
     let rejected = rejected.expect_err("the old token is unknown");
     assert_eq!(rejected.etcd(), Some(EtcdError::InvalidAuthToken), "{version}: {rejected}");
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use testbed::{ApiServer, Process, kubernetes, wait_for};
 
-use crate::support::{Agent, Cluster, RunOutput, text};
+use crate::support::{Agent, Cluster, RunOutput, temp_dir, text};
 
 pub struct ControlPlane {
     pub api: ApiServer,
@@ -20,8 +20,7 @@ pub struct ControlPlane {
 impl ControlPlane {
     /// `encryption` is the content of the encryption configuration, which is saved as `encryption.yaml`.
     pub async fn start(version: &str, flags: &[&str], encryption: Option<&str>) -> Self {
-        let (etcd, directory) =
-            (Cluster::start(version, 1).await, TempDir::new().expect("a directory"));
+        let (etcd, directory) = (Cluster::start(version, 1).await, temp_dir());
         let mut flags = Vec::from_iter(flags.iter().map(|flag| (*flag).to_owned()));
         flags.push(format!("--etcd-servers={}", etcd.endpoints()));
         if let Some(content) = encryption {
@@ -31,7 +30,7 @@ impl ControlPlane {
         }
         let api = ApiServer::start(&directory.path().join("api"), &flags).expect("an API server");
         let store = Agent::with_directory(&directory.path().join("store"));
-        let agent = store.clone().with("--endpoints", &etcd.endpoints());
+        let agent = store.at(&etcd);
         Self { api, store, agent, etcd, directory }
     }
 

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use futures::{StreamExt, stream};
-use quorate_client::proto::etcdserverpb::CompactionRequest;
 use serde_json::{Value, json};
 use testbed::wait_for;
 
 use super::control_plane::ControlPlane;
-use crate::support::{QUORATE, client, get_all};
+use crate::support::{QUORATE, compact_all};
 
 const CHAIN: &str = "widgets,statefulsets,secrets,persistentvolumeclaims";
 pub const LEASE: &str = "lease kube-controller-manager --namespace=kube-system";
@@ -61,8 +60,7 @@ async fn delete_and_restore(count: usize, flags: &str, wait: Duration) {
     }
     assert!(uids(plane).is_empty());
     let secrets = "restore-keys /registry/secrets/ --from-backup latest --dry-run";
-    let refusal = plane.run(secrets).await.fails(7).stderr;
-    assert!(refusal.contains("does not exist: /registry/namespaces/shop-0"), "{refusal}");
+    plane.run(secrets).await.fails_with(7, "does not exist: /registry/namespaces/shop-0");
 
     leader.kill().expect("a stopped leader");
     plane.kubectl(&format!(r#"patch {LEASE} --patch={{"spec":{{"leaseDurationSeconds":1}}}}"#));
@@ -102,13 +100,10 @@ async fn check_second_deletion(plane: &ControlPlane) {
     );
 
     let again = "restore-keys --namespace shop-1 --from-backup latest --dry-run";
-    let refusal = plane.run(again).await.fails(7).stderr;
-    assert!(refusal.contains("must be restarted first"), "{refusal}");
-    let etcd = client(&plane.etcd.endpoints()).await;
-    let request = CompactionRequest { revision: get_all(&etcd).await.1, physical: true };
-    etcd.kv().compact(request).await.expect("a compaction");
-    let refusal = plane.run(again).await.fails(7).stderr;
-    assert!(refusal.contains("--controllers-restarted"), "{refusal}");
+    plane.run(again).await.fails_with(7, "must be restarted first");
+    let etcd = plane.etcd.client().await;
+    compact_all(&etcd).await;
+    plane.run(again).await.fails_with(7, "--controllers-restarted");
     plane.run(&format!("{again} --controllers-restarted")).await.ok();
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::control_plane::ControlPlane;
-use crate::support::{client, get_all};
+use crate::support::get_all;
 
 /// The password of the Secret in shop.yaml, and its base64 without padding.
 const PASSWORD: [&str; 2] = ["hunter2", "aHVudGVyMg"];
@@ -22,7 +22,7 @@ async fn every_served_kind_is_decoded_as_the_api_server_returns_it() {
     let plane = ControlPlane::start("3.7.4", &flags, None).await;
     plane.create_shop();
     plane.apply(include_str!("other_kinds.yaml"));
-    let stored = get_all(&client(&plane.etcd.endpoints()).await).await.0;
+    let stored = get_all(&plane.etcd.client().await).await.0;
     let widget = &stored[&b"/registry/example.com/widgets/shop/blue"[..]].0;
     assert!(widget.starts_with(b"\xd9\xd9\xf7"), "custom resources are stored as CBOR");
 
@@ -138,9 +138,7 @@ async fn check_masking(plane: &ControlPlane) {
             assert!(
                 !masked.contains("\"value_base64\":\"") && !masked.contains("\"value_base64\": \"")
             );
-            let revealed =
-                plane.run(&format!("{line} --output {output} --reveal")).await.ok().stdout;
-            assert!(revealed.contains(PASSWORD[1]), "{revealed}");
+            plane.run(&format!("{line} --output {output} --reveal")).await.ok().prints(PASSWORD[1]);
         }
     }
     let changes = plane.run(&diff).await.ok().stdout;
@@ -175,7 +173,7 @@ async fn check_unknown_fields(plane: &ControlPlane, config_map: &[u8]) {
     let value = [magic, &prost::Message::encode_to_vec(&envelope)].concat().into();
     let key = "/registry/configmaps/shop/settings".into();
     let put = quorate_client::proto::etcdserverpb::PutRequest { key, value, ..Default::default() };
-    client(&plane.etcd.endpoints()).await.kv().put(put).await.expect("a put");
+    plane.etcd.client().await.kv().put(put).await.expect("a put");
 
     let shown = plane.run("backup get configmap/settings --namespace shop --live").await.ok();
     assert!(

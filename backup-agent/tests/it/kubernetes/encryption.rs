@@ -38,8 +38,7 @@ async fn a_secret_from_before_a_key_rotation_needs_its_key() {
         (&*current, "/registry/secrets/default/db (encrypted with aescbc, key old)"),
         (&*outdated, "is not the API server's current one"),
     ] {
-        let refusal = plane.run(&format!("{restore} --yes{flags}")).await.fails(7).stderr;
-        assert!(refusal.contains(cause), "{refusal}");
+        plane.run(&format!("{restore} --yes{flags}")).await.fails_with(7, cause);
     }
     assert_eq!(plane.kubectl("get secrets --output=name").trim(), "secret/kept");
 

@@ -14,7 +14,7 @@ use testbed::{kubernetes, output, programs, wait_for};
 use super::control_plane::ControlPlane;
 use super::controllers::{LEASE, create_chains, uids};
 use super::workloads::wait_for_output;
-use crate::support::{Cluster, text};
+use crate::support::{Cluster, text, write_script};
 
 struct Laptop {
     home: PathBuf,
@@ -50,9 +50,7 @@ esac"#,
             kubectl = text(&kubernetes("kubectl")),
             kubeconfig = text(&plane.api.kubeconfig.path),
         );
-        fs::write(home.join("kubectl"), script).expect("a script");
-        fs::set_permissions(home.join("kubectl"), fs::Permissions::from_mode(0o755))
-            .expect("a script");
+        write_script(&home.join("kubectl"), &script);
         let command = [
             "etcd",
             &format!("--listen-client-urls={url}"),
@@ -181,7 +179,7 @@ async fn dependents_of_an_earlier_restore_wait_for_a_new_leader() {
     assert_eq!(uids(&plane).len(), 1);
     fs::copy(laptop.home.join("second"), plane.path("copy")).expect("an undo file");
     let resumed = plane.run(&format!("restore-keys --resume {} --yes", plane.path("copy"))).await;
-    assert!(resumed.fails(7).stderr.contains("has no new leader yet"));
+    resumed.fails_with(7, "has no new leader yet");
 
     leader.kill().expect("a stopped leader");
     plane.kubectl(&format!(r#"patch {LEASE} --patch={{"spec":{{"leaseDurationSeconds":1}}}}"#));

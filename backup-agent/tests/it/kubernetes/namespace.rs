@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use testbed::{Kubeconfig, wait_for};
 
 use super::control_plane::ControlPlane;
-use crate::support::{Agent, QUORATE, Running, client, get_all};
+use super::controllers::wait_until_gone;
+use crate::support::{Agent, QUORATE, Running, assert_shows, get_all};
 
 /// All providers use the same key name, and two entries use it for different secrets.
 const ENCRYPTION: &str = "
@@ -57,8 +58,7 @@ async fn a_deleted_namespace_comes_back_both_ways() {
     check_encryption(&plane, &config).await;
 
     let [restore, export] = delete_namespace(&plane, &config).await;
-    let refusal = Agent::shell(&format!("{restore} --dry-run")).await.fails(7).stderr;
-    assert!(refusal.contains("no readable leader lease"), "{refusal}");
+    Agent::shell(&format!("{restore} --dry-run")).await.fails_with(7, "no readable leader lease");
     controllers.kill().and_then(|()| controllers.start()).expect("a restart");
     plane.wait_for_garbage_collector();
     let restore = format!("{restore} --controllers-restarted");
@@ -68,8 +68,7 @@ async fn a_deleted_namespace_comes_back_both_ways() {
     let taken = Agent::shell(&format!("{restore} --dry-run")).await.fails(7).stderr;
     assert!(taken.contains("had cluster IP 10.96.0.10, which now belongs to"), "{taken}");
     let blind = format!("{} --dry-run", restore.replace(&config, ""));
-    let unchecked = Agent::shell(&blind).await.fails(7).stderr;
-    assert!(unchecked.contains("as --encryption-config"), "{unchecked}");
+    Agent::shell(&blind).await.fails_with(7, "as --encryption-config");
     plane.kubectl("delete service thief --namespace=shop-2");
     let restored =
         Agent::shell(&format!("{restore} --yes --undo-file {}", plane.path("undo"))).await.ok();
@@ -88,7 +87,7 @@ async fn a_deleted_namespace_comes_back_both_ways() {
         .ok()
         .stdout;
     assert!(undo.contains("`kubectl delete namespace`):\n  /registry/namespaces/shop\n"), "{undo}");
-    plane.store.wait_recorded(get_all(&client(&plane.etcd.endpoints()).await).await.1).await;
+    plane.store.wait_recorded(get_all(&plane.etcd.client().await).await.1).await;
     let history = plane.run("history --namespace shop --deletions").await.ok().stdout;
     assert!(
         history.contains("exists at the end") && !history.contains("bring it back"),
@@ -97,11 +96,7 @@ async fn a_deleted_namespace_comes_back_both_ways() {
 
     delete_namespace(&plane, &config).await;
     let exported = Agent::shell(export.split(" | ").next().expect("a command")).await.ok();
-    assert!(
-        exported.stderr.contains("Service/web: it gets a new cluster IP"),
-        "{}",
-        exported.stderr
-    );
+    assert_shows(&exported.stderr, &["Service/web: it gets a new cluster IP"]);
     std::fs::write(plane.path("shop.yaml"), &exported.stdout).expect("a file");
     plane.kubectl(&format!("apply --server-side --filename={}", plane.path("shop.yaml")));
     plane.wait_for_garbage_collector();
@@ -134,17 +129,12 @@ async fn check_encryption(plane: &ControlPlane, config: &str) {
         plane.run(&format!("backup get secret/db --namespace shop {config}")).await.ok().stdout;
     assert!(masked.contains("password: '***'") && !masked.contains("hunter2"), "{masked}");
     let refused = plane.run("backup export --namespace shop --reveal").await.fails(7);
-    assert!(refused.stderr.contains("OLD"), "{}", refused.stderr);
-    assert!(
-        refused.stderr.contains("/registry/secrets/shop/db is encrypted with aescbc"),
-        "{}",
-        refused.stderr
-    );
+    assert_shows(&refused.stderr, &["OLD", "/registry/secrets/shop/db is encrypted with aescbc"]);
 }
 
 /// Returns the `restore-keys` and the `export` command that `history` then suggests.
 async fn delete_namespace(plane: &ControlPlane, config: &str) -> [String; 2] {
-    let etcd = client(&plane.etcd.endpoints()).await;
+    let etcd = plane.etcd.client().await;
     let before = get_all(&etcd).await.1;
     // The finalizer keeps the namespace terminating.
     plane.kubectl(r#"patch role reader --namespace=shop --patch={"metadata":{"finalizers":["example.com/hold"]}}"#);
@@ -152,20 +142,15 @@ async fn delete_namespace(plane: &ControlPlane, config: &str) -> [String; 2] {
     let early = plane
         .run(&format!("restore-keys --namespace shop --live --revision {before} --dry-run"))
         .await;
-    assert!(early.fails(7).stderr.contains("still terminating in the cluster"));
+    early.fails_with(7, "still terminating in the cluster");
     let terminating = get_all(&etcd).await.1;
     plane.kubectl(r#"patch role reader --namespace=shop --patch={"metadata":{"finalizers":null}}"#);
-    wait_for("the namespace to be gone", || {
-        let found = plane.try_kubectl("get namespace shop --ignore-not-found")?;
-        ensure!(found.is_empty(), "{found}");
-        Ok(())
-    })
-    .expect("a deleted namespace");
+    wait_until_gone(plane, "shop");
     plane.store.wait_recorded(get_all(&etcd).await.1).await;
     assert!(plane.run("backup keys --namespace shop --live").await.ok().stdout.is_empty());
     for command in ["restore-keys --dry-run", "backup export --reveal"] {
         let late = plane.run(&format!("{command} --namespace shop --revision {terminating}")).await;
-        assert!(late.fails(7).stderr.contains("is terminating in this state"));
+        late.fails_with(7, "is terminating in this state");
     }
     let history =
         plane.run(&format!("history --namespace shop --deletions {config}")).await.ok().stdout;

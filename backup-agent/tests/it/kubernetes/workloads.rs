@@ -92,11 +92,7 @@ async fn after_gitops_only_what_is_still_missing_comes_back() {
     plane.apply(NAMESPACE);
     let orphans =
         plane.run(&format!("{restore} {} /registry/pods/", plane.path("pods"))).await.fails(7);
-    assert!(
-        orphans.stderr.contains("whose owner is gone: /registry/pods/shop/web-"),
-        "{}",
-        orphans.stderr
-    );
+    assert_shows(&orphans.stderr, &["whose owner is gone: /registry/pods/shop/web-"]);
 
     let pods = deploy("web:2");
     let restored = plane.run(&format!("{restore} {}", plane.path("all"))).await.ok().stdout;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use super::oracle::{Answer, Goal, Oracle, Question, Verdict};
 use super::script::{Corruption, Op, Script, seeds};
 use super::server::{Server, state_in};
-use crate::support::{Agent, QUORATE, StrictS3, text};
+use crate::support::{Agent, QUORATE, Running, StrictS3, temp_dir, text};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 /// After a kill, the next agent may have to wait for the lease to expire. The test therefore waits only this long,
@@ -43,15 +43,8 @@ struct Operator<'a> {
 }
 
 struct Daemon {
-    process: Child,
+    process: Running,
     is_paused: bool,
-}
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 fn signal(pid: u32, signal: Signal) {
@@ -60,7 +53,7 @@ fn signal(pid: u32, signal: Signal) {
 
 impl<'a> Operator<'a> {
     async fn new(script: &'a Script, version: &'static str, uses_s3: bool) -> Self {
-        let directory = tempfile::tempdir().expect("a temporary directory");
+        let directory = temp_dir();
         let s3 = if uses_s3 { Some(StrictS3::start().await) } else { None };
         let objects = s3.as_ref().map_or(directory.path().to_owned(), StrictS3::bucket).join("s");
         let agent = match &s3 {
@@ -112,9 +105,8 @@ impl<'a> Operator<'a> {
                 tokio::time::sleep((SCRIPT_SECOND * seconds as i32).unsigned_abs() / 4).await;
             }
             Op::Backup { .. } => {
-                let agent =
-                    self.agent.clone().with("--endpoints", &self.server.cluster.endpoints());
-                let output = agent.run(&["backup", "now"]).await;
+                let agent = self.agent.at(&self.server.cluster);
+                let output = agent.backup(&["now"]).await;
                 (output.code == 0).then_some(()).ok_or(output.stderr)?;
                 self.note_backups().await?;
             }
@@ -149,14 +141,14 @@ impl<'a> Operator<'a> {
     fn stop(&mut self) {
         self.pause(false);
         if let Some(mut daemon) = self.daemon.take() {
-            signal(daemon.process.id(), Signal::TERM);
-            daemon.process.wait().expect("the agent exits");
+            signal(daemon.process.0.id(), Signal::TERM);
+            daemon.process.0.wait().expect("the agent exits");
         }
     }
 
     fn pause(&mut self, is_paused: bool) {
         if let Some(daemon) = &mut self.daemon {
-            signal(daemon.process.id(), if is_paused { Signal::STOP } else { Signal::CONT });
+            signal(daemon.process.0.id(), if is_paused { Signal::STOP } else { Signal::CONT });
             daemon.is_paused = is_paused;
         }
     }
@@ -189,19 +181,13 @@ impl<'a> Operator<'a> {
         let (status_file, log) = (self.path("status.json"), self.path("agent.log"));
         self.pause(false);
         if self.daemon.is_none() {
-            let mut run = self.agent.command(&[
-                "backup",
-                "run",
-                "--schedule=0 0 1 1 *",
-                "--delta-every=200ms",
-            ]);
+            let mut run = self.agent.command(&["backup", "run"]);
+            run.args(["--schedule=0 0 1 1 *", "--delta-every=200ms"]);
             run.args(["--endpoints", &self.server.cluster.endpoints()]);
             run.args(["--status-file", text(&status_file)]).stdout(Stdio::null());
-            run.stderr(
-                std::fs::File::options().create(true).append(true).open(log).expect("a log"),
-            );
-            self.daemon =
-                Some(Daemon { process: run.spawn().expect("it starts"), is_paused: false });
+            let log = std::fs::File::options().create(true).append(true).open(log).expect("a log");
+            run.stderr(log);
+            self.daemon = Some(Daemon { process: Running::spawn(&mut run), is_paused: false });
         }
         let recorded_at = || -> Option<Timestamp> {
             let status: serde_json::Value =
@@ -284,7 +270,7 @@ impl<'a> Operator<'a> {
     async fn prune(&mut self) -> Verdict {
         let Script { keep_last, keep_deltas_seconds, .. } = *self.script;
         let age = SCRIPT_SECOND * keep_deltas_seconds as i32;
-        let agent = self.agent.clone().with("--keep-last", &keep_last.to_string());
+        let agent = self.agent.with("--keep-last", &keep_last.to_string());
         let agent = agent.with("--keep-deltas", &format!("{}ms", age.as_millis()));
         let output = agent.backup(&["prune", "--yes"]).await;
         (output.code == 0).then_some(()).ok_or(output.stderr)?;

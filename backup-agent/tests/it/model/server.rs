@@ -14,7 +14,7 @@ use quorate_proto::mvccpb::KeyValue;
 
 use super::oracle::State;
 use super::script::Txn;
-use crate::support::{Cluster, QUORATE, client, tool};
+use crate::support::{Cluster, QUORATE, tool};
 
 pub struct Server {
     pub cluster: Cluster,
@@ -25,7 +25,7 @@ pub struct Server {
 impl Server {
     pub async fn start(version: &'static str) -> Self {
         let cluster = Cluster::start(version, 1).await;
-        let client = client(&cluster.endpoints()).await;
+        let client = cluster.client().await;
         Self { cluster, client, tools: if version == QUORATE { "3.7.4" } else { version } }
     }
 
@@ -69,7 +69,7 @@ impl Server {
     pub fn save(&self, file: &Path) {
         let mut save = Command::new(tool(self.tools, "etcdctl"));
         save.args(["--endpoints", &self.cluster.endpoints()]);
-        run(save.args(["snapshot", "save"]).arg(file));
+        testbed::output(save.args(["snapshot", "save"]).arg(file)).expect("saved");
     }
 
     /// The flags that `etcdutl snapshot restore` and the agent's `restore` need for this member.
@@ -85,7 +85,7 @@ impl Server {
     pub fn restore_with_etcdutl(&self, snapshot: &Path, data_dir: &Path) {
         let mut restore = Command::new(tool(self.tools, "etcdutl"));
         restore.args(["snapshot", "restore"]).arg(snapshot).args(self.member_flags());
-        run(restore.arg("--data-dir").arg(data_dir));
+        testbed::output(restore.arg("--data-dir").arg(data_dir)).expect("restored");
     }
 
     /// Starts the killed member on another data directory, or on an empty one.
@@ -96,13 +96,8 @@ impl Server {
             std::fs::rename(data_dir, own).expect("moved");
         }
         self.cluster.restart(0).await;
-        self.client = client(&self.cluster.endpoints()).await;
+        self.client = self.cluster.client().await;
     }
-}
-
-fn run(command: &mut Command) {
-    let output = command.output().expect("it starts");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 fn entry(kv: &KeyValue) -> (Vec<u8>, (Vec<u8>, [i64; 3])) {

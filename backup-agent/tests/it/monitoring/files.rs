@@ -4,10 +4,10 @@ use std::fs;
 use std::process::Command;
 
 use serde_json::Value;
-use testbed::{Client, Cluster, Pki, Plan, Process, programs, prometheus, repository};
+use testbed::{Client, Cluster, Pki, Plan, programs, prometheus, repository};
 
 use super::prometheus::{Prometheus, shipped, start_process};
-use crate::support::{QUORATE, free_ports, server_binary};
+use crate::support::{QUORATE, free_ports, server_binary, temp_dir};
 
 /// The metric name prefixes of the members, the agent, the hosts, the recording rules and Prometheus.
 const PREFIXES: [&str; 6] = ["etcd_", "grpc_server_", "quorate_", "node_", "quorate:", "up"];
@@ -38,7 +38,7 @@ fn the_chart_limits_the_rules_to_its_release() {
     let manifests = testbed::output(&mut helm).expect("manifests");
     let manifest = manifests.split("\n---\n").find(|text| text.contains("kind: PrometheusRule"));
     let manifest: Value = serde_yaml_ng::from_str(manifest.expect("rules")).expect("YAML");
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = temp_dir();
     let prometheus =
         Prometheus::start(dir.path(), "rule_files: [alerts.yaml]", &manifest["spec"].to_string());
     // No pod has an address.
@@ -58,7 +58,7 @@ struct Fixture {
 
 impl Fixture {
     fn start() -> Fixture {
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let dir = temp_dir();
         let path = dir.path();
         let pki = Pki::new(&path.join("pki")).expect("an authority");
         let [member, agent, machine] = free_ports();
@@ -213,7 +213,7 @@ fn every_expression_finds_its_metrics() {
 #[test]
 #[ignore = "long"]
 fn a_ca_that_ends_is_reported_for_both_servers() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = temp_dir();
     let path = dir.path();
     let pki = Pki::new(&path.join("pki")).expect("an authority");
     let mut shorten = Command::new("openssl");

@@ -14,7 +14,7 @@ use testbed::{Cluster, Member, free_url};
 use tokio::runtime::Runtime;
 
 use super::prometheus::{POLLING, Prometheus, shipped};
-use crate::support::{QUORATE, client, server_binary};
+use crate::support::{QUORATE, client, server_binary, temp_dir};
 
 /// The `cluster` label of each cluster, which is also its server.
 const CLUSTERS: [&str; 3] = [QUORATE, "3.4.23", "3.7.4"];
@@ -47,7 +47,7 @@ struct Fixture {
 
 impl Fixture {
     fn start(rules: &str) -> Self {
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let dir = temp_dir();
         let launch = |name| Cluster::launch(&server_binary(name), &dir.path().join(name), 3, &[]);
         let clusters = CLUSTERS.map(launch);
         write_targets(dir.path(), &clusters, 3);

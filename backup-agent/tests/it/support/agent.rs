@@ -1,12 +1,14 @@
 //! Runs `quorate` to completion.
 
 use std::io::Write;
+use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use testbed::programs;
+use serde_json::Value;
 use testbed::wait::{Polling, require, until};
+use testbed::{Member, programs};
 
-use super::s3::{BUCKET, S3Server, credentials};
+use super::{BUCKET, Cluster, Hook, S3Server, credentials, server_binary, text};
 
 /// Arguments and environment for the binary.
 #[derive(Clone, Default)]
@@ -37,31 +39,59 @@ impl Agent {
     }
 
     /// Keeps only the environment, for tests that pass their own stores.
-    pub fn without_store(mut self) -> Self {
-        self.arguments.clear();
-        self
+    pub fn without_store(&self) -> Self {
+        Self { arguments: Vec::new(), ..self.clone() }
     }
 
     /// Adds a variable to the program's environment.
-    pub fn with_variable(mut self, name: &str, value: &str) -> Self {
-        self.environment.push((name.to_owned(), value.to_owned()));
-        self
+    pub fn with_variable(&self, name: &str, value: &str) -> Self {
+        let mut agent = self.clone();
+        agent.environment.push((name.to_owned(), value.to_owned()));
+        agent
     }
 
     /// Flags for a store in a directory.
-    pub fn with_directory(path: &std::path::Path) -> Self {
+    pub fn with_directory(path: &Path) -> Self {
         Self::default().with("--store", &format!("file://{}", path.display()))
     }
 
-    pub fn with(mut self, flag: &str, value: &str) -> Self {
-        self.arguments.extend([flag.to_owned(), value.to_owned()]);
-        self
+    pub fn with(&self, flag: &str, value: &str) -> Self {
+        let mut agent = self.clone();
+        agent.arguments.extend([flag.to_owned(), value.to_owned()]);
+        agent
+    }
+
+    /// Adds the cluster's endpoints.
+    pub fn at(&self, cluster: &Cluster) -> Self {
+        self.with("--endpoints", &cluster.endpoints())
+    }
+
+    pub fn with_server(&self, version: &str) -> Self {
+        self.with("--server-binary", text(&server_binary(version)))
+    }
+
+    pub fn with_hook(&self, hook: &Hook) -> Self {
+        self.with("--start-hook", &hook.command())
+    }
+
+    /// Flags for a manual recovery into `dir/new`, with its journal in `dir/work`.
+    pub fn recovering_into(&self, dir: &Path) -> Self {
+        self.with("--data-dir", text(&dir.join("new"))).with("--work-dir", text(&dir.join("work")))
+    }
+
+    /// The same, with a hook that starts the members, and a minute to wait for them.
+    pub fn manual_recovery(&self, dir: &Path, hook: &Hook) -> Self {
+        self.recovering_into(dir).with_hook(hook).with("--wait", "60")
+    }
+
+    pub fn with_survivor(&self, member: &Member) -> Self {
+        self.with("--from-data-dir", text(&member.data_dir))
     }
 
     /// Waits until the store has `n` backups.
     pub async fn wait_for_backups(&self, n: usize) {
         until(&format!("{n} backups"), Polling::secs(40).every_ms(100), async || {
-            let listed = self.backup(&["list", "--output", "json"]).await.ok().json();
+            let listed = self.list().await;
             require(listed["backups"].as_array().expect("backups").len() >= n, listed)
         })
         .await;
@@ -87,6 +117,24 @@ impl Agent {
         self.run(&[&["backup"], arguments].concat()).await
     }
 
+    /// Runs `quorate backup` to a successful end, and returns its JSON.
+    pub async fn report(&self, arguments: &[&str]) -> Value {
+        self.backup(&[arguments, &["--output", "json"]].concat()).await.ok().json()
+    }
+
+    /// Takes a backup, and returns its manifest.
+    pub async fn back_up(&self) -> Value {
+        self.report(&["now"]).await
+    }
+
+    pub async fn list(&self) -> Value {
+        self.report(&["list"]).await
+    }
+
+    pub async fn n_backups(&self) -> usize {
+        self.list().await["backups"].as_array().expect("backups").len()
+    }
+
     /// Runs a command that the agent printed, in a shell that has none of its settings.
     pub async fn shell(line: &str) -> RunOutput {
         let mut command = Command::new("/bin/sh");
@@ -94,7 +142,8 @@ impl Agent {
         Self::finish(command).await
     }
 
-    async fn finish(mut command: Command) -> RunOutput {
+    /// Runs any command on a blocking thread.
+    pub async fn finish(mut command: Command) -> RunOutput {
         let output = tokio::task::spawn_blocking(move || command.output());
         let Output { status, stdout, stderr } =
             output.await.expect("a task").expect("the program starts");
@@ -135,20 +184,41 @@ impl Agent {
 
 impl RunOutput {
     /// Asserts success.
+    #[track_caller]
     pub fn ok(self) -> Self {
         assert_eq!(self.code, 0, "{}\n{}", self.stdout, self.stderr);
         self
     }
 
     /// Asserts a failure with this exit code.
+    #[track_caller]
     pub fn fails(self, code: i32) -> Self {
         assert_eq!(self.code, code, "{}\n{}", self.stdout, self.stderr);
         self
     }
 
+    /// Asserts a failure with this exit code, and a part of standard error.
+    #[track_caller]
+    pub fn fails_with(self, code: i32, part: &str) {
+        assert_shows(&self.fails(code).stderr, &[part]);
+    }
+
+    /// Asserts a part of standard output.
+    #[track_caller]
+    pub fn prints(&self, part: &str) {
+        assert_shows(&self.stdout, &[part]);
+    }
+
     /// Standard output as JSON.
-    pub fn json(&self) -> serde_json::Value {
+    pub fn json(&self) -> Value {
         serde_json::from_str(&self.stdout)
             .unwrap_or_else(|error| panic!("{error}: {}\n{}", self.stdout, self.stderr))
+    }
+}
+
+#[track_caller]
+pub fn assert_shows(screen: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(screen.contains(part), "no {part:?} in:\n{screen}");
     }
 }

@@ -1,16 +1,17 @@
 //! Real etcd processes on free loopback ports. They are killed when their `Cluster` is dropped.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
-use quorate_client::proto::etcdserverpb as pb;
-use quorate_client::{Client, Config};
+use quorate_client::Client;
 use rustix::process::Signal;
 use tempfile::TempDir;
 pub use testbed::reference_by_name as tool;
 use testbed::wait::{Polling, until};
 use testbed::{Member, initial_cluster, programs};
+
+use super::{client, temp_dir};
 
 /// Selects quorate-server in place of an etcd version.
 pub const QUORATE: &str = "quorate";
@@ -42,7 +43,7 @@ impl Cluster {
 
     /// Like `start`, with extra server flags.
     pub async fn start_with(version: &str, n: usize, extra: &[&str]) -> Self {
-        let directory = tempfile::tempdir().expect("a temporary directory");
+        let directory = temp_dir();
         let binary = server_binary(version);
         let member = |number| Member::new(&binary, directory.path(), &format!("m{number}"));
         let mut cluster = Self { members: (1..=n).map(member).collect(), binary, directory };
@@ -82,7 +83,7 @@ impl Cluster {
 
     /// Turns authentication on, with the user root and this password.
     pub async fn enable_auth(&self, password: &str) {
-        let auth = client(&self.endpoints()).await.auth();
+        let auth = self.client().await.auth();
         auth.user_add("root", Some(password)).await.expect("a user");
         auth.user_grant_role("root", "root").await.expect("granted");
         auth.enable().await.expect("enabled");
@@ -90,7 +91,7 @@ impl Cluster {
 
     /// Starts a single-node cluster on an existing data directory.
     pub async fn boot(version: &str, data_dir: &Path, name: &str) -> Self {
-        let directory = tempfile::tempdir().expect("a temporary directory");
+        let directory = temp_dir();
         let binary = server_binary(version);
         let member = Member::new(&binary, directory.path(), name).with_data_dir(data_dir);
         let mut cluster = Self { members: vec![member], binary, directory };
@@ -106,6 +107,35 @@ impl Cluster {
     pub fn endpoints(&self) -> String {
         let urls: Vec<_> = self.members.iter().map(|m| m.client_url.as_str()).collect();
         urls.join(",")
+    }
+
+    /// A client of all members.
+    pub async fn client(&self) -> Client {
+        client(&self.endpoints()).await
+    }
+
+    /// Runs etcdctl 3.7.4 with these arguments, which are split at spaces.
+    pub fn etcdctl(&self, line: &str) -> String {
+        let mut etcdctl = Command::new(tool("3.7.4", "etcdctl"));
+        etcdctl.args(["--endpoints", &self.endpoints()]).args(line.split(' '));
+        testbed::output(&mut etcdctl).expect(line)
+    }
+
+    /// Saves a snapshot with etcdctl.
+    pub fn save(&self, file: &Path) {
+        self.etcdctl(&format!("snapshot save {}", file.display()));
+    }
+
+    /// Replaces the data of the first member, which is stopped, with etcdutl's restore of a snapshot.
+    pub fn replace_data(&self, snapshot: &Path) {
+        let member = &self.members[0];
+        std::fs::remove_dir_all(&member.data_dir).expect("removed");
+        let mut restore = Command::new(tool("3.7.4", "etcdutl"));
+        restore.args(["snapshot", "restore"]).arg(snapshot).args(["--name", &member.name]);
+        restore.arg("--data-dir").arg(&member.data_dir);
+        restore.args(["--initial-cluster", &self.initial_cluster()]);
+        restore.args(["--initial-advertise-peer-urls", &member.peer_url]);
+        testbed::output(&mut restore).expect("restored");
     }
 
     /// Rebuilds the command line, so a restart drops earlier extra flags and picks up another binary.
@@ -135,6 +165,17 @@ impl Cluster {
         self.members[index].kill();
     }
 
+    pub fn kill_all(&mut self) {
+        self.members.iter_mut().for_each(Member::kill);
+    }
+
+    /// Kills a member, and starts it again without its data.
+    pub async fn restart_empty(&mut self, index: usize) {
+        self.kill(index);
+        std::fs::remove_dir_all(&self.members[index].data_dir).expect("wiped");
+        self.restart(index).await;
+    }
+
     /// Index of the leader. Waits if an election is in progress.
     pub async fn leader(&self) -> usize {
         until("a leader", Polling::new(START_TIMEOUT).every_ms(100), async || {
@@ -149,35 +190,4 @@ impl Cluster {
         })
         .await
     }
-}
-
-/// A client of these endpoints.
-pub async fn client(endpoints: &str) -> Client {
-    Client::connect(Config::new(endpoints.split(','))).await.expect("a client")
-}
-
-/// Writes `n` keys of about `size` bytes; returns the last revision.
-pub async fn put_many(client: &Client, prefix: &str, n: usize, size: usize) -> i64 {
-    let mut revision = 0;
-    for index in 0..n {
-        let request = pb::PutRequest {
-            key: format!("{prefix}/{index:05}").into(),
-            value: format!("{index}-{}", "v".repeat(size)).into(),
-            ..Default::default()
-        };
-        let answer = client.kv().put(request).await.expect("a put");
-        revision = answer.header.expect("a header").revision;
-    }
-    revision
-}
-
-/// Every key with its value and mod revision, and the store's revision.
-pub async fn get_all(client: &Client) -> (BTreeMap<Vec<u8>, (Vec<u8>, i64)>, i64) {
-    let request =
-        pb::RangeRequest { key: vec![0].into(), range_end: vec![0].into(), ..Default::default() };
-    let answer = client.kv().range(request).await.expect("a range");
-    let pair = |kv: quorate_client::proto::mvccpb::KeyValue| {
-        (kv.key.to_vec(), (kv.value.to_vec(), kv.mod_revision))
-    };
-    (answer.kvs.into_iter().map(pair).collect(), answer.header.expect("a header").revision)
 }

@@ -87,6 +87,12 @@ impl FaultyS3Proxy {
     }
 }
 
+/// A raw response, for [`ProxyFault::Rewrite`].
+pub fn response(status: u16, body: &str) -> String {
+    let length = body.len();
+    format!("HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}")
+}
+
 async fn handle(mut client: TcpStream, shared: &Shared) -> io::Result<()> {
     let fault = shared.fault.lock().expect("the lock").clone();
     if matches!(fault, ProxyFault::Hang) {

@@ -1,7 +1,6 @@
 //! A running agent that a test can observe and signal, and a webhook receiver.
 
 use std::net::Ipv4Addr;
-use std::process::Child;
 use std::sync::{Arc, Mutex};
 
 use rustix::process::Signal;
@@ -10,8 +9,7 @@ use testbed::wait::{Polling, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::running::send_signal;
-use super::{Agent, free_ports, text};
+use super::{Agent, Running, free_ports, temp_dir, text};
 
 const POLLING: Polling = Polling::secs(60).every_ms(50);
 /// A schedule that takes only the first backup.
@@ -19,18 +17,17 @@ pub const YEARLY: [&str; 2] = ["--schedule", "0 0 1 1 *"];
 
 /// Killed with SIGKILL when it is dropped.
 pub struct Observed {
-    process: Child,
+    process: Running,
     port: u16,
     directory: tempfile::TempDir,
 }
 
 impl Observed {
     pub fn start(agent: &Agent, arguments: &[&str]) -> Self {
-        let (directory, [port]) = (tempfile::tempdir().expect("a directory"), free_ports());
-        let agent = agent.clone().with("--status-file", text(&directory.path().join("status")));
+        let (directory, [port]) = (temp_dir(), free_ports());
+        let agent = agent.with("--status-file", text(&directory.path().join("status")));
         let agent = agent.with("--metrics-address", &format!("127.0.0.1:{port}"));
-        let process = agent.command(&[&["backup", "run"], arguments].concat()).spawn();
-        Self { process: process.expect("the agent starts"), port, directory }
+        Self { process: Running::start(&agent, arguments), port, directory }
     }
 
     pub fn status_file(&self) -> std::path::PathBuf {
@@ -52,6 +49,10 @@ impl Observed {
             if is_reached(&status) { Ok(status) } else { Err(status) }
         })
         .await
+    }
+
+    pub async fn until_problem(&self, part: &str) -> Value {
+        self.until(|status| status["problem"].to_string().contains(part)).await
     }
 
     pub async fn until_healthy(&self, role: &str) -> Value {
@@ -90,14 +91,13 @@ impl Observed {
     }
 
     pub fn signal(&self, signal: Signal) {
-        send_signal(&self.process, signal);
+        self.process.signal(signal);
     }
-}
 
-impl Drop for Observed {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+    /// Sends SIGTERM, and returns the last status.
+    pub async fn stop(&self) -> Value {
+        self.signal(Signal::TERM);
+        self.until(|status| status["state"] == "stopped").await
     }
 }
 
@@ -125,10 +125,10 @@ impl Inbox {
         let routes =
             axum::Router::new().route(&format!("/{}", Self::SECRET), axum::routing::post(receive));
         tokio::spawn(async move { axum::serve(listener, routes).await });
-        Self { posts, url_file, temp_dir: tempfile::tempdir().expect("a directory") }
+        Self { posts, url_file, temp_dir: temp_dir() }
     }
 
-    pub fn attach(&self, agent: Agent) -> Agent {
+    pub fn attach(&self, agent: &Agent) -> Agent {
         agent
             .with("--notify-url-file", text(self.url_file.path()))
             .with_variable("TMPDIR", text(self.temp_dir.path()))

@@ -1,6 +1,6 @@
 //! The agent while it runs in the background, and how far it has recorded.
 
-use std::process::Child;
+use std::process::{Child, Command};
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use testbed::wait::{Polling, require, until};
@@ -10,30 +10,25 @@ use super::Agent;
 /// Generous, because tests share the host.
 const POLLING: Polling = Polling::secs(60).every_ms(100);
 
-/// Sends a signal. For SIGSTOP, also waits until every thread has stopped, so the process must not be stopped already.
-pub(super) fn send_signal(process: &Child, signal: Signal) {
-    let pid = Pid::from_child(process);
-    kill_process(pid, signal).expect("signalled");
-    if signal == Signal::STOP {
-        waitpid(Some(pid), WaitOptions::UNTRACED).expect("stopped");
-    }
-}
-
 /// Killed on drop.
-pub struct Running(Child);
+pub struct Running(pub Child);
 
 impl Running {
+    /// For SIGSTOP, also waits until every thread has stopped, so the process must not be stopped already.
     pub fn signal(&self, signal: Signal) {
-        send_signal(&self.0, signal);
+        let pid = Pid::from_child(&self.0);
+        kill_process(pid, signal).expect("signalled");
+        if signal == Signal::STOP {
+            waitpid(Some(pid), WaitOptions::UNTRACED).expect("stopped");
+        }
+    }
+
+    pub fn spawn(command: &mut Command) -> Self {
+        Self(command.spawn().expect("the agent starts"))
     }
 
     pub fn start(agent: &Agent, arguments: &[&str]) -> Self {
-        Self(
-            agent
-                .command(&[&["backup", "run"], arguments].concat())
-                .spawn()
-                .expect("the agent starts"),
-        )
+        Self::spawn(&mut agent.command(&[&["backup", "run"], arguments].concat()))
     }
 
     /// An agent that takes only the first backup and records deltas.
@@ -50,8 +45,8 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.0.kill().expect("killed");
-        self.0.wait().expect("ended");
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }
 
@@ -76,7 +71,7 @@ impl Agent {
     /// The same, for the cluster whose ID ends with `id_end`.
     pub async fn wait_recorded_of(&self, id_end: &str, last: i64) {
         until(&format!("revision {last} of {id_end:?}"), POLLING, async || {
-            let listed = self.backup(&["list", "--output", "json"]).await.ok().json();
+            let listed = self.list().await;
             let recorded = listed["recorded"].as_array().expect("stretches").iter();
             let mut own = recorded.filter(|stretch| {
                 stretch["cluster_id"].as_str().is_some_and(|id| id.ends_with(id_end))

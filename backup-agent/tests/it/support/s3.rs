@@ -11,6 +11,7 @@ use hyper::service::service_fn;
 use hyper::{Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
+use quorate_backup::store::S3Options;
 use s3s::Body;
 use s3s::auth::SimpleAuth;
 use s3s::service::{S3Service, S3ServiceBuilder};
@@ -66,6 +67,12 @@ pub fn key_files(directory: &Path) -> (PathBuf, PathBuf) {
     std::fs::write(&files.0, format!("{ACCESS_KEY}\n")).expect("a file");
     std::fs::write(&files.1, format!("{SECRET_KEY}\n")).expect("a file");
     files
+}
+
+/// Options that open a store at `url`, with key files in `directory`.
+pub fn s3_options(url: &str, directory: &Path) -> S3Options {
+    let key_files = Some(key_files(directory));
+    S3Options { endpoint: Some(url.to_owned()), key_files, ..S3Options::default() }
 }
 
 impl S3Server {
