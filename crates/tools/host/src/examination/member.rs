@@ -5,13 +5,12 @@ use crate::examination::certificates::{CLIENTS, Checker, Lockout};
 use crate::examination::fault::{Fault, Weight};
 use crate::examination::log::{Clue, Log};
 use crate::examination::open_files::{self, Deleted};
-use crate::examination::outlook::Outlook;
 use crate::examination::reasons::{MISSING_FILE, PEER_TLS, SLOW_DISK, TIMEOUT, UNRESOLVED_PEER};
 use crate::examination::settings::{self, Places};
 use crate::examination::supervisor::supervisor_of;
 use crate::examination::system::process_start;
 use crate::examination::{data, files, flags, history, outlook, redact};
-use crate::installation::{Attempt, Control, Ending, Installation, last_attempt};
+use crate::installation::{Attempt, Control, Ending, Installation, last_attempt, next_start};
 use jiff::{SignedDuration, Timestamp};
 use quorate_advice::{Repair, Supervisor};
 use quorate_etcd_files::rows::Member;
@@ -259,8 +258,10 @@ fn running(member: &Installation, tls: &Checker<'_>) -> Examined {
     let foreign_address = addresses::foreign_address(member).filter(|_| faults.is_empty());
     faults.extend(tls.hidden_faults());
     faults.extend(history::check(member));
-    let Outlook { faults: future, new_quota_bytes } = outlook::check(member, tls, &faults);
-    faults.extend(future);
+    let next = next_start(member);
+    let new_quota_bytes =
+        next.iter().flatten().find_map(|next| outlook::new_quota_bytes(member, &next.member));
+    faults.extend(outlook::check(member, next, tls, &faults));
     Examined { faults, foreign_address, new_quota_bytes, ..outline(member, tls, State::Running) }
 }
 

@@ -8,7 +8,7 @@
 //! is now, to name the address, flag or file at fault, and to find what would stop the next attempt.
 //!
 //! For a running member, `history` explains its restarts. `outlook` applies the same checks to the settings of its next start,
-//! of which `edits` judges those that have changed, and asks what its next write and a reboot would do.
+//! of which `edits` judges those that have changed, and asks what its next write would do. `boot` asks what a reboot would do.
 //!
 //! `pod` finds the same reasons in the log of a member's pod, which `kubectl quorate` reads for it.
 //!
@@ -16,6 +16,7 @@
 
 mod addresses;
 mod agent;
+mod boot;
 mod certificates;
 mod data;
 mod edits;

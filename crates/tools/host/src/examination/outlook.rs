@@ -3,8 +3,7 @@
 use std::path::Path;
 
 use crate::installation::{
-    BootObstacle, Container, Control, Installation, NextStart, Problem, boot_obstacle, host_root,
-    is_anonymous_volume, mounted_by_hand, next_start,
+    Container, Control, Installation, NextStart, Problem, host_root, is_anonymous_volume,
 };
 use quorate_advice::Repair;
 use quorate_net::is_loopback;
@@ -12,7 +11,7 @@ use quorate_net::is_loopback;
 use crate::examination::certificates::Checker;
 use crate::examination::fault::{Fault, Weight};
 use crate::examination::reasons::Next;
-use crate::examination::{addresses, data, edits, files, settings, system};
+use crate::examination::{addresses, boot, data, edits, files, settings, system};
 
 /// The ID of the fault of a member whose data does not outlast a restart or a reboot.
 pub const VOLATILE_DATA: &str = "volatile-data";
@@ -20,40 +19,41 @@ pub const VOLATILE_DATA: &str = "volatile-data";
 /// The quota that the server takes for none, and for 0.
 pub const QUOTA_DEFAULT: i64 = 2 << 30;
 
-pub(crate) struct Outlook {
-    pub faults: Vec<Fault>,
-    /// The quota of its next start, if that is another one.
-    pub new_quota_bytes: Option<u64>,
+/// The quota of its next start, if that is another one.
+pub(crate) fn new_quota_bytes(running: &Installation, next: &Installation) -> Option<u64> {
+    if next.quota_bytes == running.quota_bytes {
+        return None;
+    }
+    next.quota_bytes.unwrap_or(QUOTA_DEFAULT).try_into().ok()
 }
 
 /// `present` are the faults that it has already.
-pub(crate) fn check(member: &Installation, tls: &Checker<'_>, present: &[Fault]) -> Outlook {
-    let next = next_start(member);
-    let quotas = next.iter().flatten().map(|next| next.member.quota_bytes);
-    let new_quota = quotas
-        .filter(|quota| *quota != member.quota_bytes)
-        .find_map(|quota| quota.unwrap_or(QUOTA_DEFAULT).try_into().ok());
+pub(crate) fn check(
+    member: &Installation,
+    next: Result<Option<NextStart>, Problem>,
+    tls: &Checker<'_>,
+    present: &[Fault],
+) -> Vec<Fault> {
     let mut faults = Vec::from_iter(data::at_next_write(member));
-    let boot = boot_obstacle(member);
     let volatile = volatile_data(member);
     let is_volatile = volatile.is_some();
     faults.extend(volatile);
-    faults.extend(at_next_start((member, next), tls, is_volatile, present));
-    faults.extend(boot.map(|obstacle| stays_down(member, obstacle)));
-    faults.extend(unmounted_disk(member));
-    Outlook { faults, new_quota_bytes: new_quota }
+    match next {
+        Ok(next) => faults.extend(at_next_start(member, next, tls, is_volatile, present)),
+        Err(problem) => faults.push(unreadable(&problem).at_next_start()),
+    }
+    faults.extend(boot::stays_down(member));
+    faults.extend(boot::unmounted_disk(member));
+    faults
 }
 
 fn at_next_start(
-    (running, next): (&Installation, Result<Option<NextStart>, Problem>),
+    running: &Installation,
+    mut next: Option<NextStart>,
     tls: &Checker<'_>,
     is_volatile: bool,
     present: &[Fault],
 ) -> Vec<Fault> {
-    let mut next = match next {
-        Ok(next) => next,
-        Err(problem) => return vec![unreadable(&problem).at_next_start()],
-    };
     if let Some(next) = next.as_mut().filter(|_| running.container.is_some()) {
         // In a user namespace, the container's user has another ID on the host.
         next.member.owner = running.owner;
@@ -222,54 +222,4 @@ fn not_on_a_volume(container: &Container, advice: &str) -> Fault {
         .evidence(format!("The container {} has no lasting volume for it", container.name))
         .fix(format!("Before the container is created again, take a backup. {advice}"));
     Fault { weight: Weight::Note, next: Next::Nothing, ..fault }
-}
-
-fn stays_down(member: &Installation, obstacle: BootObstacle) -> Fault {
-    let fault = Fault::new("no-autostart", "it would not start after a reboot");
-    let definition = settings::definition(member);
-    let of_unit = |state: &str, repair: Repair| Fault {
-        repairs: vec![repair],
-        ..fault.clone().evidence(state).fix("Unless something else starts it, make systemd do so.")
-    };
-    let fault = match (obstacle, &member.container) {
-        (BootObstacle::Disabled(unit), _) => {
-            of_unit(&format!("{unit} is disabled"), Repair::Enable(unit))
-        }
-        (BootObstacle::Masked(unit), _) => {
-            of_unit(&format!("{unit} is masked"), Repair::Unmask(unit))
-        }
-        (BootObstacle::Static(unit), _) => {
-            of_unit(&format!("{unit} has no [Install] section"), Repair::AddWants(unit))
-        }
-        (BootObstacle::Removed, _) => fault.evidence("Its container was run with --rm").fix(
-            "Create it again with the same volumes, and with `--restart always` in place of --rm.",
-        ),
-        (BootObstacle::NoRestartPolicy, own) => {
-            let own = own.as_ref();
-            let docker = own.filter(|own| own.runtime == "docker");
-            let repairs = Vec::from_iter(docker.map(|own| Repair::RestartPolicy(own.name.clone())));
-            // Projects are often brought up by a script or a job, which the engine does not know of.
-            let is_project = own.is_some_and(|own| own.compose.is_some());
-            let weight = if is_project { Weight::Note } else { Weight::Warning };
-            let fix = format!(
-                "Unless something else starts it, set the restart policy `always` in {definition}."
-            );
-            let fault = fault.evidence("Its container has no restart policy that applies at boot");
-            Fault { repairs, weight, ..fault.fix(fix) }
-        }
-    };
-    Fault { next: Next::Nothing, ..fault }
-}
-
-fn unmounted_disk(member: &Installation) -> Option<Fault> {
-    let mut dirs = [Some(&member.data_dir), member.wal_dir.as_ref()].into_iter().flatten();
-    let is_supervised = member.control != Control::Unmanaged;
-    let point = dirs.find_map(|dir| is_supervised.then(|| mounted_by_hand(dir))?)?;
-    let point = point.display();
-    let fault = Fault::new("unmounted-disk", "it would start without its data after a reboot")
-        .evidence(format!(
-            "Its disk is mounted at {point}, but neither /etc/fstab nor a unit has it"
-        ))
-        .fix(format!("Add {point} to /etc/fstab."));
-    Some(Fault { next: Next::Nothing, ..fault })
 }

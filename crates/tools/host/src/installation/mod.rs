@@ -7,13 +7,11 @@
 //! `data_search` finds its data. `describe` turns each remaining one into an [`Installation`].
 //! Every file is read through `host`, which ignores files that an ordinary user could have written.
 //!
-//! `attempt` asks a member's supervisor how its last starts went, and `boot` whether it would start the member after a
-//! reboot. `next_start` has the settings of that start.
+//! `attempt` asks a member's supervisor how its last starts went, and `next_start` has the settings of its next one.
 
 mod accounts;
 mod agent_pod;
 mod attempt;
-mod boot;
 mod candidate;
 mod clients;
 mod cluster_files;
@@ -38,11 +36,11 @@ mod user_recovery;
 
 pub use accounts::Accounts;
 pub use agent_pod::{AgentPod, SetupAnswers, SetupRequest};
+pub(crate) use attempt::unit_properties;
 pub use attempt::{
     Attempt, Ending, LogLine, Restarts, Writer, last_attempt, requested_stops, restarts,
     unit_journal,
 };
-pub use boot::{BootObstacle, boot_obstacle, mounted_by_hand};
 pub use clients::{ClientFiles, LocalClient, client_files, local_clients, local_clients_in};
 pub use cluster_files::{
     ClusterFile, FileRole, api_server_encryption_file, cluster_files, cluster_files_in,
@@ -54,6 +52,7 @@ pub use detection::{
 };
 pub use former_cluster::FormerCluster;
 pub use hold::{HELD_BY_RECOVERY, is_held_by_recovery};
+pub(crate) use host::Host;
 pub use host::is_same_file;
 pub use installed::{
     ClientTls, Container, Control, Installation, Kind, Mount, Owner, Product, Server, Setting,
@@ -67,4 +66,5 @@ pub use next_start::{NextStart, next_start};
 pub use quorate_advice::Compose;
 pub use service_settings::{ServiceSettings, read_service, read_trusted};
 pub use sources::ProductSettings;
+pub(crate) use sources::{MountTable, Runtime};
 pub use user_recovery::{configured_user_recovery_dir, user_recovery_dir};

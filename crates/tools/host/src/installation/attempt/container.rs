@@ -16,7 +16,7 @@ const START_LAG: SignedDuration = SignedDuration::from_secs(2);
 
 pub(super) fn attempt(host: &Host, runtime: &str, name: &str) -> Attempt {
     let source = format!("the log of container {name}");
-    let runtime = Runtime::installed(host).into_iter().find(|found| found.name == runtime);
+    let runtime = Runtime::named(host, runtime);
     let Some((container, runtime)) =
         runtime.and_then(|runtime| Some((runtime.inspect("container", name)?, runtime)))
     else {
@@ -48,7 +48,7 @@ pub(super) fn attempt(host: &Host, runtime: &str, name: &str) -> Attempt {
 
 /// A start by hand resets the engine's count.
 pub(super) fn restarts(host: &Host, runtime: &str, name: &str) -> Option<Restarts> {
-    let runtime = Runtime::installed(host).into_iter().find(|found| found.name == runtime)?;
+    let runtime = Runtime::named(host, runtime)?;
     let container = runtime.inspect("container", name)?;
     let count = usize::try_from(container["RestartCount"].as_u64().filter(|n| *n > 0)?).ok()?;
     let started = container["State"]["StartedAt"].as_str()?.parse().ok()?;

@@ -28,6 +28,10 @@ impl Runtime {
         [docker, podman].into_iter().filter_map(find).collect()
     }
 
+    pub fn named(host: &Host, name: &str) -> Option<Runtime> {
+        Self::installed(host).into_iter().find(|runtime| runtime.name == name)
+    }
+
     pub fn inspect_all(&self) -> Result<Vec<Value>, String> {
         let ids = self.run(&["ps", "--all", "--quiet"])?;
         if ids.trim().is_empty() {
