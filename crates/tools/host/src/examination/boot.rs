@@ -18,7 +18,7 @@ const ORCHESTRATORS: [&str; 3] =
 
 /// `None` also if that is unknown, as for a process that was started by hand.
 pub(crate) fn stays_down(member: &Installation) -> Option<Fault> {
-    let host = &Host::new(&host_root());
+    let host = &Host::current();
     match &member.control {
         Control::Systemd { unit } | Control::Embedded { unit, .. } => of_unit(host, unit),
         Control::StaticPod { .. } => of_unit(host, "kubelet.service"),
@@ -105,7 +105,7 @@ pub(crate) fn unmounted_disk(member: &Installation) -> Option<Fault> {
 
 /// The mount point of a disk that holds this directory, if nothing would mount it after a reboot.
 fn mounted_by_hand(dir: &Path) -> Option<PathBuf> {
-    let host = &Host::new(&host_root());
+    let host = &Host::current();
     // A container's manager makes its mounts.
     if !host.is_own_root() || host.exists(&host.path("/run/systemd/container")) {
         return None;

@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use crate::installation::{Installation, NextStart, SettingSource, host_root, is_same_file};
+use crate::installation::{
+    Installation, NextStart, SettingSource, host_root, is_same_file, null_separated,
+};
 use quorate_input::{parse_int, split_list};
 use quorate_net::{MemberUrl, is_wildcard};
 
@@ -107,13 +109,11 @@ fn unknown_flag(running: &Installation, next: &NextStart) -> Option<Fault> {
 
 /// etcd 3.3 accepts these, so one that the member runs with is no obstacle.
 fn conflict(running: &Installation, next: &NextStart) -> Option<Fault> {
-    let environment =
-        std::fs::read(host_root().join(format!("proc/{}/environ", running.pid?))).ok()?;
+    let environment = null_separated(&host_root().join(format!("proc/{}/environ", running.pid?)))?;
     let flags = settings::running_flags(running.pid?)?;
     let is_new = |flag: &&String| {
         let variable = format!("{}=", settings::Form::Variable.name(flag));
-        let has_variable =
-            environment.split(|byte| *byte == 0).any(|it| it.starts_with(variable.as_bytes()));
+        let has_variable = environment.iter().any(|it| it.starts_with(&variable));
         !has_variable || flags.iter().all(|used| used.name != **flag)
     };
     let flag = next

@@ -2,7 +2,7 @@
 //! unless such requests come as regularly as only a program sends them.
 
 use crate::installation::{
-    Control, Ending, Installation, Restarts, host_root, requested_stops, restarts,
+    Control, Ending, Host, Installation, Restarts, host_root, requested_stops, restarts,
 };
 use jiff::{SignedDuration, Timestamp};
 use quorate_advice::Repair;
@@ -82,7 +82,8 @@ pub(crate) fn check(member: &Installation) -> Option<Fault> {
 }
 
 fn watchdog(member: &Installation, now: Timestamp) -> Option<Fault> {
-    let interval = regular_interval(&requested_stops(member, REGULAR_RESTARTS), now)?;
+    let stops = requested_stops(&Host::current(), member.control.unit()?, REGULAR_RESTARTS);
+    let interval = regular_interval(&stops, now)?;
     let interval = short_duration(interval.unsigned_abs());
     let fix = format!(
         "Look for a watchdog or a cron job that restarts it, and make it check an address at which the member listens: {}.",

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::installation::{
-    Ending, Installation, LogLine, detect_with_ephemeral, last_attempt, unit_journal,
+    Control, Ending, Host, Installation, LogLine, detect_with_ephemeral, last_attempt, unit_journal,
 };
 use jiff::Timestamp;
 use serde_json::{Map, Value};
@@ -51,8 +51,10 @@ impl LogReader {
             self.member = members.find(|it| it.data_dir == self.data_dir).or(self.member.take());
         }
         let member = self.member.as_ref().ok_or("the member is no longer on this host")?;
-        if self.entries.is_empty() {
-            self.entries = unit_journal(member).iter().map(LogEntry::of).collect();
+        if self.entries.is_empty()
+            && let Control::Systemd { unit } = &member.control
+        {
+            self.entries = unit_journal(&Host::current(), unit).iter().map(LogEntry::of).collect();
         }
         let attempt = last_attempt(member, Timestamp::now());
         self.is_running = attempt.ending == Ending::Running;

@@ -1,7 +1,9 @@
 //! A member's settings as the operator has written them: in which form, and where.
 
 use crate::installation::syntax::{Flag, parse_flags, variable_name};
-use crate::installation::{Control, Installation, SettingSource, host_root, next_start};
+use crate::installation::{
+    Control, Installation, SettingSource, host_root, next_start, null_separated,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -98,9 +100,8 @@ pub fn of(installation: &Installation) -> Vec<Setting> {
 }
 
 pub(crate) fn running_flags(pid: u32) -> Option<Vec<Flag>> {
-    let bytes = std::fs::read(host_root().join(format!("proc/{pid}/cmdline"))).ok()?;
-    let text = String::from_utf8_lossy(&bytes);
-    Some(parse_flags(&Vec::from_iter(text.split_terminator('\0').skip(1).map(str::to_owned))))
+    let words = null_separated(&host_root().join(format!("proc/{pid}/cmdline")))?;
+    Some(parse_flags(words.get(1..).unwrap_or_default()))
 }
 
 /// Where the operator changes a setting.

@@ -1,8 +1,9 @@
 //! What the operating system says about files and processes. Members are detected only on Linux.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use crate::installation::host_root;
+use crate::installation::{Host, inode_time};
 use jiff::Timestamp;
 
 /// The state of a file system.
@@ -15,15 +16,11 @@ pub(crate) struct Space {
 
 /// The owner's ID and the mode.
 pub(crate) fn ownership(path: &Path) -> Option<(u32, u32)> {
-    use std::os::unix::fs::MetadataExt;
     path.metadata().ok().map(|metadata| (metadata.uid(), metadata.mode()))
 }
 
-/// `mv` and `cp -p` keep the modification time, so this is the time of the inode.
 pub(crate) fn changed_at(file: &Path) -> Option<Timestamp> {
-    use std::os::unix::fs::MetadataExt;
-    let metadata = file.metadata().ok()?;
-    Timestamp::new(metadata.ctime(), metadata.ctime_nsec().try_into().ok()?).ok()
+    inode_time(file.metadata().ok()?)
 }
 
 /// Some blocks are reserved for root.
@@ -50,13 +47,6 @@ pub fn is_in_memory(_: &Path) -> bool {
 
 /// The end of a long log does not show it.
 pub(crate) fn process_start(pid: u32) -> Option<Timestamp> {
-    const TICKS_PER_SECOND: i64 = 100;
-    let read = |file: &str| std::fs::read_to_string(host_root().join("proc").join(file)).ok();
-    let boot: i64 =
-        read("stat")?.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
-    // This is field 22. The program's name, which is field 2, may have spaces.
-    let ticks: i64 =
-        read(&format!("{pid}/stat"))?.rsplit_once(") ")?.1.split(' ').nth(19)?.parse().ok()?;
-    // Both numbers are rounded down.
-    Timestamp::from_second(boot + ticks / TICKS_PER_SECOND + 1).ok()
+    let started = Timestamp::try_from(Host::current().process_start(pid)?).ok()?;
+    Timestamp::from_second(started.as_second() + 1).ok()
 }

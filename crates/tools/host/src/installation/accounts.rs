@@ -1,6 +1,5 @@
 //! The names of this host's accounts, whose numbers differ from host to host.
 
-use crate::installation::detection::host_root;
 use crate::installation::host::Host;
 use crate::installation::installed::Owner;
 
@@ -8,7 +7,7 @@ pub struct Accounts(Host);
 
 impl Accounts {
     pub fn read() -> Self {
-        Self(Host::new(&host_root()))
+        Self(Host::current())
     }
 
     /// The user and the group. One without a name is given as its number.

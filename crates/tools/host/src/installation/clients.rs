@@ -54,7 +54,7 @@ pub struct ClientFiles {
 
 /// The files of the [`local_clients`], and of an API server in a static pod.
 pub fn client_files() -> Vec<ClientFiles> {
-    let host = &Host::new(&host_root());
+    let host = &Host::current();
     let of_unit = |LocalClient { name, unit, endpoints, .. }| {
         let service = Service::load(host, &unit, &[])?;
         let launch = service.launch(host)?;

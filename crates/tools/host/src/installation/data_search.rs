@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::installation::candidate::Candidate;
-use crate::installation::host::{Host, file_name, ownership};
+use crate::installation::host::{Host, file_name, owner_of};
 use crate::installation::installed::{Kind, Owner, Setting, SettingSource};
 use crate::installation::launch::is_unknown;
 
@@ -85,7 +85,7 @@ fn search(host: &Host, candidate: &Candidate, root: &Path) -> Vec<(PathBuf, Owne
 fn data_owner(dir: &Path) -> Option<Owner> {
     let member = dir.join("member");
     let metadata = member.symlink_metadata().ok().filter(fs::Metadata::is_dir)?;
-    ["wal", "snap"].iter().any(|name| member.join(name).is_dir()).then(|| ownership(&metadata).0)
+    ["wal", "snap"].iter().any(|name| member.join(name).is_dir()).then(|| owner_of(&metadata))
 }
 
 /// Whether a recovery created this directory, for old data or for an unfinished restore.

@@ -28,9 +28,7 @@ pub fn host_root() -> PathBuf {
 ///
 /// Host paths in the result start with `root`, so the caller can open them.
 pub fn detect_in(root: &Path) -> Detection {
-    let host = Host::new(root);
-    let processes = sources::processes(&host);
-    detect_among(host, processes, Ephemeral::Ignored)
+    detect_on(Host::new(root), Ephemeral::Ignored)
 }
 
 /// Like [`detect`], but includes the stopped containers that have no volume for their data. They cannot be recovered,
@@ -39,23 +37,18 @@ pub fn detect_with_ephemeral() -> Detection {
     if !cfg!(target_os = "linux") {
         return Detection::default();
     }
-    let host = Host::new(&host_root());
-    let processes = sources::processes(&host);
-    detect_among(host, processes, Ephemeral::Included)
+    detect_on(Host::current(), Ephemeral::Included)
 }
 
-fn detect_among(
-    host: Host,
-    mut processes: Vec<sources::Process>,
-    ephemeral: Ephemeral,
-) -> Detection {
+fn detect_on(host: Host, ephemeral: Ephemeral) -> Detection {
+    let mut processes = sources::processes(&host);
     let mut candidates = sources::static_pods(&host);
     // k3s and RKE2 may have files of embedded etcd left, although they use an external cluster.
     let is_client = |unit: &str| clients::client(&host, unit).is_some();
     let embedded = sources::embedded(&host).into_iter();
     candidates.extend(embedded.filter(|found| !found.control.unit().is_some_and(is_client)));
     candidates.extend(sources::units(&host, &processes));
-    candidates.extend(sources::containers(&host));
+    candidates.extend(sources::containers(&host, sources::Instance::Current));
     // In a crash loop, a process can exit before its container is inspected. It would then seem to have no owner.
     processes.retain(|process| !process.has_exited());
     let members = merge::merge(&host, candidates, processes, ephemeral);

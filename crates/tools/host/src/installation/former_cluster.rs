@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::installation::detection::host_root;
 use crate::installation::host::Host;
 use crate::installation::user_recovery::user_recovery_dir;
 
@@ -33,7 +32,7 @@ impl FormerCluster {
 
     /// The newer of the caller's record and the host's. `None` if there is no trusted record.
     pub fn read() -> Option<Self> {
-        let host = Host::new(&host_root());
+        let host = Host::current();
         let paths = [host.path(Self::path()), host.path(Self::PATH)].into_iter();
         let newest =
             paths.max_by_key(|path| path.metadata().and_then(|file| file.modified()).ok())?;

@@ -7,11 +7,13 @@ use std::cell::RefCell;
 use std::ffi::OsString;
 use std::fs::{self, Metadata};
 use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use jiff::Timestamp;
 
-use crate::installation::detection::{Problem, ProblemKind};
+use crate::installation::detection::{Problem, ProblemKind, host_root};
 use crate::installation::installed::Owner;
 
 const MAX_FILE_BYTES: u64 = 4 << 20;
@@ -52,6 +54,11 @@ impl From<io::Error> for ReadError {
 }
 
 impl Host {
+    /// This host, or the one under `$QUORATE_HOST_ROOT`.
+    pub fn current() -> Host {
+        Host::new(&host_root())
+    }
+
     pub fn new(root: &Path) -> Host {
         let root = std::path::absolute(root).unwrap_or_else(|_| root.to_owned());
         let passwd = fs::read_to_string(root.join("etc/passwd")).unwrap_or_default();
@@ -91,6 +98,19 @@ impl Host {
     pub fn user_name(&self, uid: u32) -> String {
         let known = self.accounts.iter().find(|(_, owner)| owner.uid == uid);
         known.map_or_else(|| uid.to_string(), |(name, _)| name.clone())
+    }
+
+    /// Up to a second early, because the kernel rounds the boot time down.
+    pub fn process_start(&self, pid: u32) -> Option<SystemTime> {
+        const MILLIS_PER_TICK: u64 = 10;
+        let system = fs::read_to_string(self.path("/proc/stat")).ok()?;
+        let boot: u32 =
+            system.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
+        let stat = fs::read_to_string(self.path(format!("/proc/{pid}/stat"))).ok()?;
+        // This is field 22. Field 2 is the name in parentheses, which may contain spaces.
+        let ticks: u64 = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()?;
+        let since_boot = Duration::from_millis(ticks.saturating_mul(MILLIS_PER_TICK));
+        SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(boot.into()) + since_boot)
     }
 
     pub fn is_caller_root(&self) -> bool {
@@ -186,7 +206,8 @@ impl Host {
         metadata: &Metadata,
         service: Option<Owner>,
     ) -> Option<String> {
-        let (Owner { uid, gid }, mode) = ownership(metadata);
+        let Owner { uid, gid } = owner_of(metadata);
+        let mode = metadata.mode();
         let shown = path.display();
         if !self.trusts(uid, service) {
             return Some(format!("{shown} belongs to user {uid}, not to root or the service"));
@@ -333,14 +354,11 @@ pub fn is_same_file(first: &Path, second: &Path) -> bool {
 }
 
 fn inode(path: &Path) -> Option<(u64, u64)> {
-    use std::os::unix::fs::MetadataExt;
     fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
-/// The file's ctime. Unlike the modification time, it is updated by a rename.
-pub(crate) fn changed_at(file: &Path) -> Option<Timestamp> {
-    use std::os::unix::fs::MetadataExt;
-    let metadata = fs::symlink_metadata(file).ok()?;
+/// A file's ctime. `mv` and `cp -p` keep the modification time, but not this one.
+pub(crate) fn inode_time(metadata: Metadata) -> Option<Timestamp> {
     Timestamp::new(metadata.ctime(), metadata.ctime_nsec().try_into().ok()?).ok()
 }
 
@@ -373,10 +391,8 @@ pub(crate) fn file_name(path: &(impl AsRef<Path> + ?Sized)) -> &str {
     path.as_ref().file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
 
-/// A file's owner and mode.
-pub(crate) fn ownership(metadata: &Metadata) -> (Owner, u32) {
-    use std::os::unix::fs::MetadataExt;
-    (Owner { uid: metadata.uid(), gid: metadata.gid() }, metadata.mode())
+pub(crate) fn owner_of(metadata: &Metadata) -> Owner {
+    Owner { uid: metadata.uid(), gid: metadata.gid() }
 }
 
 pub(crate) fn caller() -> Owner {

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use quorate_net::MemberUrl;
 use url::Url;
 
-use crate::installation::detection::{detect_with_ephemeral, host_root};
+use crate::installation::detection::detect_with_ephemeral;
 use crate::installation::host::{Host, file_name};
 use crate::installation::installed::Installation;
 use crate::installation::sources::{program_name, services};
@@ -33,7 +33,7 @@ impl fmt::Display for UntrustedListener {
 ///
 /// Returns `None` unless the caller is root, because only root can detect every member's account.
 pub fn untrusted_listener(endpoint: &str, members: &[Installation]) -> Option<UntrustedListener> {
-    let host = Host::new(&host_root());
+    let host = Host::current();
     let uid = listener_at(&host, endpoint).filter(|_| host.is_caller_root())?;
     let is_trusted =
         host.trusts(uid, None) || members.iter().any(|member| host.trusts(uid, member.owner));
@@ -45,7 +45,7 @@ pub fn untrusted_listener(endpoint: &str, members: &[Installation]) -> Option<Un
 ///
 /// Returns `None` if other users' processes are hidden from the caller, because the member may be running after all.
 pub fn foreign_listener(endpoint: &str, member: &Installation) -> Option<String> {
-    let host = Host::new(&host_root());
+    let host = Host::current();
     let is_stopped = member.pid.is_none() && host.exists(&host.path("/proc/1/status"));
     let uid = listener_at(&host, endpoint).filter(|_| is_stopped)?;
     foreign_holder(endpoint, member).map(|_| host.user_name(uid))
@@ -80,7 +80,7 @@ pub struct PortHolder {
 
 /// Finds a socket that conflicts with a listen URL of this host.
 pub fn port_holder(url: &str) -> Option<PortHolder> {
-    let (host, wanted) = (Host::new(&host_root()), local_address(url)?);
+    let (host, wanted) = (Host::current(), local_address(url)?);
     let table = socket_table(&host);
     // Go binds both address families for either wildcard.
     let socket = listeners(&table).find(|socket| {

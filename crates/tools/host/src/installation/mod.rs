@@ -36,11 +36,8 @@ mod user_recovery;
 
 pub use accounts::Accounts;
 pub use agent_pod::{AgentPod, SetupAnswers, SetupRequest};
-pub(crate) use attempt::unit_properties;
-pub use attempt::{
-    Attempt, Ending, LogLine, Restarts, Writer, last_attempt, requested_stops, restarts,
-    unit_journal,
-};
+pub use attempt::{Attempt, Ending, LogLine, Restarts, Writer, last_attempt, restarts};
+pub(crate) use attempt::{requested_stops, unit_journal, unit_properties};
 pub use clients::{ClientFiles, LocalClient, client_files, local_clients, local_clients_in};
 pub use cluster_files::{
     ClusterFile, FileRole, api_server_encryption_file, cluster_files, cluster_files_in,
@@ -52,8 +49,8 @@ pub use detection::{
 };
 pub use former_cluster::FormerCluster;
 pub use hold::{HELD_BY_RECOVERY, is_held_by_recovery};
-pub(crate) use host::Host;
 pub use host::is_same_file;
+pub(crate) use host::{Host, inode_time};
 pub use installed::{
     ClientTls, Container, Control, Installation, Kind, Mount, Owner, Product, Server, Setting,
     SettingSource, is_anonymous_volume,
@@ -66,5 +63,5 @@ pub use next_start::{NextStart, next_start};
 pub use quorate_advice::Compose;
 pub use service_settings::{ServiceSettings, read_service, read_trusted};
 pub use sources::ProductSettings;
-pub(crate) use sources::{MountTable, Runtime};
+pub(crate) use sources::{MountTable, Runtime, null_separated};
 pub use user_recovery::{configured_user_recovery_dir, user_recovery_dir};

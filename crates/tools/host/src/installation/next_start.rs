@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::installation::candidate::Candidate;
-use crate::installation::detection::{Problem, ProblemKind, host_root};
+use crate::installation::detection::{Problem, ProblemKind};
 use crate::installation::host::Host;
 use crate::installation::installed::{Control, Installation};
 use crate::installation::syntax::parse_flags;
@@ -26,14 +26,14 @@ pub struct NextStart {
 /// # Errors
 /// A file that its unit needs is missing or invalid.
 pub fn next_start(running: &Installation) -> Result<Option<NextStart>, Problem> {
-    let host = Host::new(&host_root());
+    let host = Host::current();
     let found = match (&running.control, &running.container) {
         (Control::Systemd { .. } | Control::Container { .. }, Some(own)) => {
             let is_own = |found: &Candidate| {
                 let name = found.container_facts.as_ref().map(|facts| &facts.name);
                 found.control == running.control && name == Some(&own.name)
             };
-            sources::next_containers(&host).into_iter().find(is_own)
+            sources::containers(&host, sources::Instance::Next).into_iter().find(is_own)
         }
         (Control::Systemd { unit }, None) => {
             let Some(found) = sources::unit(&host, unit) else {

@@ -70,7 +70,7 @@ pub(super) fn restarts(host: &Host, unit: &str) -> Option<Restarts> {
 }
 
 /// When the unit was last told to stop or to restart, at most `n_max` times, oldest first.
-pub(super) fn stops(host: &Host, unit: &str, n_max: usize) -> Vec<Timestamp> {
+pub(crate) fn requested_stops(host: &Host, unit: &str, n_max: usize) -> Vec<Timestamp> {
     let limit = format!("--lines={n_max}");
     let about = format!("UNIT={unit}");
     let kind = format!("MESSAGE_ID={STOPPING}");
@@ -79,7 +79,8 @@ pub(super) fn stops(host: &Host, unit: &str, n_max: usize) -> Vec<Timestamp> {
     printed.lines().filter_map(|text| Some(line(&serde_json::from_str(text).ok()?)?.at)).collect()
 }
 
-pub(super) fn lines(host: &Host, unit: &str) -> Vec<LogLine> {
+/// The end of the journal, across restarts. Empty if it cannot be read.
+pub(crate) fn unit_journal(host: &Host, unit: &str) -> Vec<LogLine> {
     read(host, unit, None).into_iter().flatten().flat_map(|invocation| invocation.lines).collect()
 }
 

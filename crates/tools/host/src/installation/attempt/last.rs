@@ -3,7 +3,6 @@
 use jiff::Timestamp;
 
 use super::{container, file, journal, pod};
-use crate::installation::detection::host_root;
 use crate::installation::host::Host;
 use crate::installation::installed::{Control, Installation, Product};
 
@@ -73,7 +72,7 @@ impl LogLine {
 /// The member's last attempt. In a crash loop, the next one may begin at any moment. If one began after `since` and
 /// is still running, its predecessor is returned where the supervisor can tell the two apart.
 pub fn last_attempt(member: &Installation, since: Timestamp) -> Attempt {
-    let host = &Host::new(&host_root());
+    let host = &Host::current();
     let mut attempt = match &member.control {
         Control::Systemd { unit } => of_unit(host, member, unit, since),
         Control::Container { runtime, name } => container::attempt(host, runtime, name),
@@ -96,7 +95,7 @@ pub fn last_attempt(member: &Installation, since: Timestamp) -> Attempt {
 
 /// For a running member. `None` if it was started by hand or at boot, or if that is unknown.
 pub fn restarts(member: &Installation) -> Option<Restarts> {
-    let host = &Host::new(&host_root());
+    let host = &Host::current();
     let of_container = || {
         let own = member.container.as_ref()?;
         container::restarts(host, &own.runtime, &own.name)
@@ -108,24 +107,6 @@ pub fn restarts(member: &Installation) -> Option<Restarts> {
         Control::Container { .. } => of_container(),
         Control::StaticPod { manifest } => pod::restarts(host, member, manifest),
         Control::Unmanaged => None,
-    }
-}
-
-/// When the member's unit was last told to stop or to restart, at most `n_max` times, oldest first.
-pub fn requested_stops(member: &Installation, n_max: usize) -> Vec<Timestamp> {
-    match &member.control {
-        Control::Systemd { unit } | Control::Embedded { unit, .. } => {
-            journal::stops(&Host::new(&host_root()), unit, n_max)
-        }
-        _ => Vec::new(),
-    }
-}
-
-/// The end of the journal of the member's unit, across its restarts. Empty if there is none, or it cannot be read.
-pub fn unit_journal(member: &Installation) -> Vec<LogLine> {
-    match &member.control {
-        Control::Systemd { unit } => journal::lines(&Host::new(&host_root()), unit),
-        _ => Vec::new(),
     }
 }
 

@@ -9,8 +9,5 @@ mod journal;
 mod last;
 mod pod;
 
-pub(crate) use journal::unit_properties;
-pub use last::{
-    Attempt, Ending, LogLine, Restarts, Writer, last_attempt, requested_stops, restarts,
-    unit_journal,
-};
+pub(crate) use journal::{requested_stops, unit_journal, unit_properties};
+pub use last::{Attempt, Ending, LogLine, Restarts, Writer, last_attempt, restarts};

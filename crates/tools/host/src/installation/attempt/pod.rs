@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::file::{is_running, tail, unreadable};
 use super::journal;
 use super::last::{Attempt, Ending, LogLine, Restarts, Writer};
-use crate::installation::host::{Host, ReadError, changed_at};
+use crate::installation::host::{Host, ReadError, inode_time};
 use crate::installation::installed::Installation;
 
 pub(super) fn of_kubelet(
@@ -43,7 +43,8 @@ fn restarts_before(host: &Host, newest: &Path, manifest: &Path) -> Option<Restar
     let log = read(host, &newest.with_file_name(format!("{}.log", count.checked_sub(1)?))).ok()?;
     // A pod is stopped and started by moving its manifest away and back, and the kubelet counts that as a restart.
     let started = read(host, newest).ok().and_then(|lines| Some(lines.first()?.at));
-    let is_started_by_hand = changed_at(&host.resolve(manifest)).is_some_and(|moved| {
+    let moved = host.resolve(manifest).symlink_metadata().ok().and_then(inode_time);
+    let is_started_by_hand = moved.is_some_and(|moved| {
         log.last().is_some_and(|last| last.at < moved) && started.is_none_or(|at| moved < at)
     });
     if is_started_by_hand {

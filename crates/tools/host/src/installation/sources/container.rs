@@ -36,21 +36,13 @@ const TOOLS: [&str; 6] = ["backup", "snapshot", "restore", "etcdctl", "etcdutl",
 
 /// Which container describes a unit that creates one at every start, while that unit runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Instance {
+pub(crate) enum Instance {
     Current,
+    /// As its owner would start it again.
     Next,
 }
 
-pub(crate) fn containers(host: &Host) -> Vec<Candidate> {
-    find(host, Instance::Current)
-}
-
-/// The containers as their owners would start them again.
-pub(crate) fn next_containers(host: &Host) -> Vec<Candidate> {
-    find(host, Instance::Next)
-}
-
-fn find(host: &Host, instance: Instance) -> Vec<Candidate> {
+pub(crate) fn containers(host: &Host, instance: Instance) -> Vec<Candidate> {
     let (mut found, mut owners) = (Vec::new(), None);
     for runtime in Runtime::installed(host) {
         // A failing runtime must not stop the recovery of a member that has nothing to do with it.

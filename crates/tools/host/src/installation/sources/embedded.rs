@@ -8,7 +8,7 @@ use serde_yaml_ng::Value;
 use super::service::{Service, enabling_links};
 use crate::installation::candidate::Candidate;
 use crate::installation::detection::ProblemKind;
-use crate::installation::host::{Host, ReadError, file_name};
+use crate::installation::host::{Host, ReadError, file_name, owner_of};
 use crate::installation::installed::{Control, Kind, Owner, Product, Server};
 use crate::installation::launch::Launch;
 use crate::installation::syntax::parse_flags;
@@ -149,8 +149,7 @@ fn find(host: &Host, product: Product) -> Option<Candidate> {
     };
     // RKE2's hardened profile runs etcd as the account that owns this file.
     let metadata = std::fs::metadata(host.resolve(&file));
-    let owner =
-        metadata.map_or(Owner::ROOT, |metadata| crate::installation::host::ownership(&metadata).0);
+    let owner = metadata.map_or(Owner::ROOT, |metadata| owner_of(&metadata));
     let owner = Some(owner).filter(|owner| host.trusts(owner.uid, None));
     let launch = Launch { args, owner, ..Launch::default() };
     let control =

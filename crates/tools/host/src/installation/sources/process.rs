@@ -5,8 +5,9 @@
 //! an unprivileged user namespace does not appear as root.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use std::{fmt, fs};
 
 use super::ancestry;
@@ -15,14 +16,12 @@ use super::mount_table::MountTable;
 use crate::installation::candidate::{Candidate, is_named_for_server, server_named};
 use crate::installation::detection::ProblemKind;
 use crate::installation::endpoints::Network;
-use crate::installation::host::{Host, file_name, ownership};
+use crate::installation::host::{Host, file_name};
 use crate::installation::installed::{Control, Kind, Mount, Owner, Server, Setting, SettingSource};
 use crate::installation::launch::Launch;
 
 /// Where both servers keep their database in the data directory.
 const DATABASE: &str = "/member/snap/";
-/// The unit of the start time in `/proc/PID/stat`.
-const MILLIS_PER_TICK: u64 = 10;
 /// The kernel rounds the boot time down to a second.
 const START_TIME_ERROR: Duration = Duration::from_secs(2);
 
@@ -195,19 +194,8 @@ impl Process {
 
     fn is_older_than(&self, host: &Host, file: &Path) -> bool {
         let modified = fs::metadata(host.resolve(file)).and_then(|file| file.modified()).ok();
-        let times = self.started_at(host).zip(modified);
+        let times = host.process_start(self.pid).zip(modified);
         times.is_some_and(|(started, modified)| started + START_TIME_ERROR < modified)
-    }
-
-    fn started_at(&self, host: &Host) -> Option<SystemTime> {
-        let system = fs::read_to_string(host.path("/proc/stat")).ok()?;
-        let boot: u32 =
-            system.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
-        let stat = fs::read_to_string(self.dir.join("stat")).ok()?;
-        // This is field 22. Field 2 is the name in parentheses, which may contain spaces.
-        let ticks: u64 = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()?;
-        let since_boot = Duration::from_millis(ticks.saturating_mul(MILLIS_PER_TICK));
-        SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(boot.into()) + since_boot)
     }
 }
 
@@ -226,8 +214,7 @@ pub(crate) fn program_name(dir: &Path) -> Option<String> {
     // An upgrade replaces the file while the server runs.
     let name = file_name(&executable).trim_end_matches(" (deleted)");
     // Ignore setuid programs: a user could hard-link `sudo` under a server's name and run it with any arguments.
-    let is_setuid =
-        || fs::metadata(&link).is_ok_and(|metadata| ownership(&metadata).1 & 0o4000 != 0);
+    let is_setuid = || fs::metadata(&link).is_ok_and(|metadata| metadata.mode() & 0o4000 != 0);
     (server_named(name).is_none() || !is_setuid()).then(|| name.to_owned())
 }
 
@@ -236,7 +223,7 @@ fn command_line(dir: &Path) -> Option<Vec<String>> {
     null_separated(&dir.join("cmdline")).filter(|words| !words.is_empty())
 }
 
-pub(super) fn null_separated(file: &Path) -> Option<Vec<String>> {
+pub(crate) fn null_separated(file: &Path) -> Option<Vec<String>> {
     let bytes = fs::read(file).ok()?;
     Some(String::from_utf8_lossy(&bytes).split_terminator('\0').map(str::to_owned).collect())
 }

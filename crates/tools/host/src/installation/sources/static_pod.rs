@@ -1,5 +1,6 @@
 //! Static pod manifests, as kubeadm writes them.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -8,7 +9,7 @@ use serde_yaml_ng::Value;
 use super::command::{Program, follow};
 use crate::installation::candidate::{Candidate, server_in_image, server_named};
 use crate::installation::detection::ProblemKind;
-use crate::installation::host::{Host, ReadError, changed_at, file_name};
+use crate::installation::host::{Host, ReadError, file_name, inode_time};
 use crate::installation::installed::{Control, Kind, Mount, Owner, Server, Setting, SettingSource};
 use crate::installation::launch::{Launch, scalar};
 
@@ -57,7 +58,7 @@ fn parked(host: &Host, manifest_dir: &Path) -> Vec<Candidate> {
         name.starts_with("etcd.yaml") || name.starts_with("etcd.yml")
     };
     let mut files: Vec<_> = dirs.iter().flat_map(list).filter(is_manifest).collect();
-    files.sort_by_cached_key(|file| std::cmp::Reverse(changed_at(file)));
+    files.sort_by_cached_key(|file| Reverse(file.symlink_metadata().ok().and_then(inode_time)));
     let mut found: Vec<Candidate> = Vec::new();
     for file in files {
         let ignore = |reason: String| host.report(ProblemKind::Ignored, file.display(), reason);
