@@ -34,19 +34,25 @@ pub struct Unusable {
     pub defect: Defect,
 }
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Defect {
+    #[error("{0}")]
     Unreadable(io::Error),
+    #[error("{0}")]
     Invalid(String),
+    #[error("{error}")]
     Key { error: KeyError, certificate: PathBuf },
 }
 
 /// Why the other side would not accept a certificate. Its text completes a sentence about that certificate.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Rejection<'a> {
     /// Its own dates, names or usages.
+    #[error("{0}")]
     Leaf(String),
+    #[error("was not issued by a CA in {}", .0.display())]
     OtherCa(&'a Path),
+    #[error("is from the CA {}, which has expired", .0.display())]
     ExpiredCa(&'a Path, Box<CertificateInfo>),
 }
 
@@ -214,16 +220,6 @@ impl Defect {
     }
 }
 
-impl fmt::Display for Defect {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable(error) => error.fmt(out),
-            Self::Invalid(reason) => reason.fmt(out),
-            Self::Key { error, .. } => error.fmt(out),
-        }
-    }
-}
-
 impl fmt::Display for Unusable {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (path, defect) = (self.path.display(), &self.defect);
@@ -232,18 +228,6 @@ impl fmt::Display for Unusable {
                 write!(out, "cannot use {} with {path}: {defect}", certificate.display())
             }
             _ => write!(out, "cannot read {path}: {defect}"),
-        }
-    }
-}
-
-impl fmt::Display for Rejection<'_> {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Leaf(problem) => problem.fmt(out),
-            Self::OtherCa(cas) => write!(out, "was not issued by a CA in {}", cas.display()),
-            Self::ExpiredCa(cas, _) => {
-                write!(out, "is from the CA {}, which has expired", cas.display())
-            }
         }
     }
 }

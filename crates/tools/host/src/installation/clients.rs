@@ -36,11 +36,22 @@ pub fn local_clients() -> Vec<LocalClient> {
 
 /// Finds the clients of the host in `root`. Services with unreadable or untrusted files are skipped.
 pub fn local_clients_in(root: &Path) -> Vec<LocalClient> {
-    let host = Host::new(root);
-    let is_client = |file: &PathBuf| program(&start_command(&host, file)).is_some();
-    let files = unit_files(&host).into_iter().filter(|(_, file)| is_client(file));
+    client_units(&Host::new(root)).into_iter().map(|unit| unit.client).collect()
+}
+
+/// A client, and how its unit starts it.
+pub(crate) struct ClientUnit {
+    client: LocalClient,
+    pub launch: Launch,
+    /// `None` for the API server.
+    pub product: Option<ProductSettings>,
+}
+
+pub(crate) fn client_units(host: &Host) -> Vec<ClientUnit> {
+    let is_client = |file: &PathBuf| program(&start_command(host, file)).is_some();
+    let files = unit_files(host).into_iter().filter(|(_, file)| is_client(file));
     let units: BTreeSet<_> = files.map(|(unit, _)| unit).collect();
-    units.iter().filter_map(|unit| client(&host, unit)).collect()
+    units.iter().filter_map(|unit| client(host, unit)).collect()
 }
 
 /// The TLS files with which a program on this host connects to etcd.
@@ -55,15 +66,9 @@ pub struct ClientFiles {
 /// The files of the [`local_clients`], and of an API server in a static pod.
 pub fn client_files() -> Vec<ClientFiles> {
     let host = &Host::current();
-    let of_unit = |LocalClient { name, unit, endpoints, .. }| {
-        let service = Service::load(host, &unit, &[])?;
-        let launch = service.launch(host)?;
-        let product = match name.as_str() {
-            "k3s" => Product::K3s,
-            "rke2" => Product::Rke2,
-            _ => return api_server_files(host, &launch.args),
-        };
-        let settings = ProductSettings::of(host, product, Some(&service));
+    let of_unit = |ClientUnit { client, launch, product }| {
+        let LocalClient { name, endpoints, .. } = client;
+        let Some(settings) = product else { return api_server_files(host, &launch.args) };
         let tls = tls_files(host, |file| {
             let variable =
                 launch.environment.get(&format!("{name}_datastore_{file}").to_uppercase());
@@ -72,7 +77,7 @@ pub fn client_files() -> Vec<ClientFiles> {
         });
         Some(ClientFiles { name, endpoints, tls })
     };
-    local_clients().into_iter().filter_map(of_unit).chain(api_server_pod(host)).collect()
+    client_units(host).into_iter().filter_map(of_unit).chain(api_server_pod(host)).collect()
 }
 
 /// kubeadm mounts the certificates at their host paths.
@@ -92,13 +97,13 @@ pub(crate) fn api_server_args(pod: &serde_yaml_ng::Value) -> Vec<String> {
 }
 
 fn api_server_files(host: &Host, args: &[String]) -> Option<ClientFiles> {
-    let flags = parse_flags(args);
-    let value = |name: &str| {
-        let name = format!("etcd-{name}");
-        Some(flags.iter().rfind(|flag| flag.name == name)?.value.clone())
-    };
+    let value = |name: &str| flag_value(args, &format!("etcd-{name}"));
     let endpoints = quorate_input::split_list(&value("servers")?).map(str::to_owned).collect();
     Some(ClientFiles { name: "kube-apiserver".to_owned(), endpoints, tls: tls_files(host, value) })
+}
+
+fn flag_value(args: &[String], name: &str) -> Option<String> {
+    Some(parse_flags(args).into_iter().rfind(|flag| flag.name == name)?.value)
 }
 
 /// All three programs end their flags in `cafile`, `certfile` and `keyfile`.
@@ -114,17 +119,15 @@ fn program(command: &[String]) -> Option<&str> {
 }
 
 /// `None` if the unit is not a client of an external etcd cluster.
-pub(crate) fn client(host: &Host, unit: &str) -> Option<LocalClient> {
+pub(crate) fn client(host: &Host, unit: &str) -> Option<ClientUnit> {
     let service = Service::load(host, unit, &[]).filter(|service| !service.is_masked)?;
     let launch = service.launch(host)?;
     let name = program(&launch.args)?;
-    let (list, config_file) = match name {
-        "k3s" => datastore(host, Product::K3s, &service)?,
-        "rke2" => datastore(host, Product::Rke2, &service)?,
-        _ => {
-            let mut flags = parse_flags(&launch.args).into_iter();
-            (flags.rfind(|flag| flag.name == "etcd-servers")?.value, None)
-        }
+    let product = name.parse::<Product>().ok();
+    let product = product.map(|product| ProductSettings::of(host, product, Some(&service)));
+    let (list, config_file) = match &product {
+        Some(settings) => datastore(host, settings)?,
+        None => (flag_value(&launch.args, "etcd-servers")?, None),
     };
     let file = config_file.or_else(|| file_with(host, &launch, &list))?;
     // Any other scheme is an SQL or NATS data source, which may contain a password.
@@ -136,13 +139,12 @@ pub(crate) fn client(host: &Host, unit: &str) -> Option<LocalClient> {
     };
     let endpoints: Vec<_> =
         quorate_input::split_list(&list).map(endpoint).collect::<Option<_>>()?;
-    let (name, unit) = (name.to_owned(), unit.to_owned());
-    (!endpoints.is_empty()).then_some(LocalClient { name, unit, endpoints, file })
+    let client = LocalClient { name: name.to_owned(), unit: unit.to_owned(), endpoints, file };
+    (!client.endpoints.is_empty()).then_some(ClientUnit { client, launch, product })
 }
 
 /// The datastore endpoint of a k3s or RKE2 server, and its config file unless the unit sets it.
-fn datastore(host: &Host, product: Product, unit: &Service) -> Option<(String, Option<PathBuf>)> {
-    let settings = ProductSettings::of(host, product, Some(unit));
+fn datastore(host: &Host, settings: &ProductSettings) -> Option<(String, Option<PathBuf>)> {
     // A server that has embedded etcd's data on disk ignores the endpoint.
     let is_embedded =
         host.exists(&host.path(settings.data_dir()).join("server/db/etcd/member/wal"));

@@ -6,12 +6,11 @@ use quorate_net::{MemberUrl, is_local, is_loopback};
 use serde_yaml_ng::Value;
 
 use crate::installation::clients::{
-    api_server_args, api_server_manifest, client_files, local_clients_in,
+    api_server_args, api_server_manifest, client_files, client_units,
 };
 use crate::installation::detection::host_root;
 use crate::installation::host::Host;
-use crate::installation::installed::{Control, Installation, Kind, Product};
-use crate::installation::sources::{ProductSettings, Service};
+use crate::installation::installed::{Control, Installation, Kind};
 use crate::installation::syntax::parse_flags;
 
 const MEMBER_FLAGS: [(&str, FileRole); 10] = [
@@ -66,9 +65,11 @@ pub fn cluster_files_in(root: &Path, members: &[Installation]) -> Vec<ClusterFil
     let host = &Host::new(root);
     let mut files = Vec::from_iter(members.iter().flat_map(member_files));
     files.extend(api_server_manifest(host).iter().flat_map(|pod| pod_files(host, pod)));
-    for client in local_clients_in(root) {
-        let service = Service::load(host, &client.unit, &[]);
-        files.extend(service.iter().flat_map(|unit| unit_files(host, &client.name, unit)));
+    for unit in client_units(host) {
+        match unit.product {
+            Some(settings) => files.push(token_in(&host.path(settings.data_dir()))),
+            None => files.extend(api_server_files(&unit.launch.args, |path| Some(host.path(path)))),
+        }
     }
     // kubeadm issues these from the CAs, and rejects those of another host.
     if members.iter().any(|member| member.kind == Kind::Kubeadm) {
@@ -120,18 +121,6 @@ fn member_files(member: &Installation) -> Vec<ClusterFile> {
     let file =
         |(flag, role)| Some(ClusterFile { path: member.host_path(member.value(flag))?, role });
     MEMBER_FLAGS.into_iter().filter_map(file).collect()
-}
-
-fn unit_files(host: &Host, program: &str, unit: &Service) -> Vec<ClusterFile> {
-    let product = match program {
-        "k3s" => Product::K3s,
-        "rke2" => Product::Rke2,
-        _ => {
-            let args = unit.launch(host).map(|launch| launch.args).unwrap_or_default();
-            return api_server_files(&args, |path| Some(host.path(path)));
-        }
-    };
-    vec![token_in(&host.path(ProductSettings::of(host, product, Some(unit)).data_dir()))]
 }
 
 fn token_in(data_dir: &Path) -> ClusterFile {

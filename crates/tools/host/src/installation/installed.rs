@@ -130,37 +130,26 @@ impl fmt::Display for Installation {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "lowercase")]
 pub enum Kind {
     Kubeadm,
     K3s,
+    #[strum(to_string = "RKE2")]
     Rke2,
     Kubespray,
+    #[strum(to_string = "Debian package")]
     Debian,
+    #[strum(to_string = "RHEL package")]
     Rhel,
+    #[strum(to_string = "Quorate package")]
     QuoratePackage,
     /// Any other systemd unit.
+    #[strum(to_string = "systemd unit")]
     Systemd,
     Container,
     Process,
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Kind::Kubeadm => "kubeadm",
-            Kind::K3s => "k3s",
-            Kind::Rke2 => "RKE2",
-            Kind::Kubespray => "kubespray",
-            Kind::Debian => "Debian package",
-            Kind::Rhel => "RHEL package",
-            Kind::QuoratePackage => "Quorate package",
-            Kind::Systemd => "systemd unit",
-            Kind::Container => "container",
-            Kind::Process => "process",
-        })
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -226,8 +215,9 @@ impl Control {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::EnumString)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "lowercase")]
 pub enum Product {
     K3s,
     Rke2,

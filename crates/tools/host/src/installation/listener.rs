@@ -1,6 +1,5 @@
 //! Finds out who listens at an endpoint. Any user can bind a member's port while it is free.
 
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
 use quorate_net::MemberUrl;
@@ -15,18 +14,12 @@ use crate::installation::sources::{program_name, services};
 const LISTENING: &str = "0A";
 
 /// A listening socket of an account that root does not trust.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a process of the ordinary user {user} listens at {endpoint}")]
 pub struct UntrustedListener {
     pub endpoint: String,
     /// The account's name, or else its ID.
     pub user: String,
-}
-
-impl fmt::Display for UntrustedListener {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { endpoint, user } = self;
-        write!(formatter, "a process of the ordinary user {user} listens at {endpoint}")
-    }
 }
 
 /// Checks an endpoint on this host. The accounts that run `members` are trusted too.
