@@ -2,7 +2,7 @@
 
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
-use quorate_advice::Place;
+use quorate_advice::{Flag, Place};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::catalogue::notes::{Failure, PassedDrill};
 use quorate_backup::catalogue::pins::KeyLoss;
@@ -19,7 +19,6 @@ use quorate_observe::agent_json::{self, Checked, StatusSummary};
 use serde::Serialize;
 
 use super::flags::StoreFlags;
-use super::setting::Setting;
 use super::{print, service};
 use crate::daemon::{ActiveAgent, Status};
 
@@ -84,8 +83,7 @@ impl HealthFlags {
     /// it is a standby, or if the store rejects it.
     fn failing_service(&self) -> Option<Status> {
         let (_, service) = service::read_any().ok()?;
-        let stores: StoreList =
-            service.environment.get(&Setting::Store.variable())?.parse().ok()?;
+        let stores: StoreList = service.environment.get(&Flag::Store.variable())?.parse().ok()?;
         let is_ours = stores
             .0
             .iter()

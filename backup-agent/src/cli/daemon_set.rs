@@ -1,26 +1,25 @@
 //! Translates the settings of the agent's pod on this node, so that a command on the node can use them.
 
+use quorate_advice::{Flag, VARIABLE_PREFIX, variable_of};
 use quorate_backup::store::StoreList;
 use quorate_host::installation::syntax::parse_flags;
 use quorate_host::installation::{AgentPod, ServiceSettings};
 
-use super::setting::{PREFIX, Setting, variable_of};
-
 /// These name directories and programs that only the pod can use. Its only endpoint is this node's member, which a command
 /// finds by itself, and which `rejoin` must not be limited to.
-const OF_POD: [Setting; 8] = [
-    Setting::SpoolDir,
-    Setting::ServerBinary,
-    Setting::OnFailure,
-    Setting::OnSuccess,
-    Setting::Endpoints,
-    Setting::Cacert,
-    Setting::Cert,
-    Setting::Key,
+const OF_POD: [Flag; 8] = [
+    Flag::SpoolDir,
+    Flag::ServerBinary,
+    Flag::OnFailure,
+    Flag::OnSuccess,
+    Flag::Endpoints,
+    Flag::Cacert,
+    Flag::Cert,
+    Flag::Key,
 ];
 /// The settings that name a file, although their names do not end in `_FILE`. `--include` is not among them, because the node
 /// has those files under the same paths.
-const OTHER_FILES: [Setting; 2] = [Setting::Config, Setting::S3Cacert];
+const OTHER_FILES: [Flag; 2] = [Flag::Config, Flag::S3Cacert];
 
 pub fn settings(pod: &AgentPod) -> ServiceSettings {
     let flags = parse_flags(&pod.command).into_iter();
@@ -35,11 +34,11 @@ pub fn settings(pod: &AgentPod) -> ServiceSettings {
 }
 
 fn is_shared(name: &str) -> bool {
-    let is_setting = name.starts_with(PREFIX)
+    let is_setting = name.starts_with(VARIABLE_PREFIX)
         || name.starts_with("AWS_")
         || name.to_uppercase().ends_with("_PROXY")
         || name == "SSL_CERT_FILE";
-    is_setting && !OF_POD.map(Setting::variable).contains(&name.to_owned())
+    is_setting && !OF_POD.map(Flag::variable).contains(&name.to_owned())
 }
 
 /// Rewrites the paths in a setting. Only its name shows whether it has any, because a secret may start with a slash too.
@@ -56,7 +55,7 @@ fn on_node(name: &str, value: String, pod: &AgentPod) -> String {
         || OTHER_FILES.iter().any(|flag| flag.variable() == name)
     {
         rewrite(&value)
-    } else if name == Setting::Store.variable()
+    } else if name == Flag::Store.variable()
         && let Ok(StoreList(stores)) = value.parse()
     {
         Vec::from_iter(stores.into_iter().map(|store| store.map_paths(rewrite).url())).join(",")

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use quorate_advice::Flag;
 use quorate_backup::backup::{BackupOptions, ReadBack};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::format::encryption::{Keys, Recipient};
@@ -19,7 +20,6 @@ use quorate_backup::system::secret::{first_line, systemd_credential};
 use quorate_input::environment::{self, Environment};
 
 use super::saved_access::SavedAccess;
-use super::setting::Setting;
 
 /// Name of the systemd credential that holds the private keys for decryption.
 const SYSTEMD_IDENTITY: &str = "identity";
@@ -186,23 +186,23 @@ impl OptionalStoreFlags {
     }
 
     /// The flags that make another agent write to the same stores in the same way, except for the keys.
-    pub fn shared_settings(&self) -> Vec<(Setting, String)> {
+    pub fn shared_settings(&self) -> Vec<(Flag, String)> {
         let s3 = &self.s3;
         let urls = self.store.iter().flat_map(|list| &list.0).map(StoreSpec::url);
         let recipients = Keys::new(s3.encrypt_to.clone(), None).map(|keys| keys.recipients());
         let settings = [
-            (Setting::Store, Some(Vec::from_iter(urls).join(","))),
-            (Setting::StoresNeeded, s3.stores_needed.map(|n| n.to_string())),
-            (Setting::EncryptTo, recipients.ok().map(|keys| keys.join(","))),
-            (Setting::S3Endpoint, s3.s3_endpoint.clone()),
-            (Setting::S3Region, s3.s3_region.clone()),
-            (Setting::S3PathStyle, s3.s3_path_style.map(|is_set| is_set.to_string())),
-            (Setting::S3Cacert, s3.s3_cacert.as_ref().map(|file| file.display().to_string())),
-            (Setting::S3Sse, s3.s3_sse.clone()),
-            (Setting::S3SseKmsKeyId, s3.s3_sse_kms_key_id.clone()),
-            (Setting::S3Checksum, unless_default(&s3.s3_checksum)),
-            (Setting::ObjectLockDays, s3.object_lock_days.map(|days| days.to_string())),
-            (Setting::ObjectLockMode, unless_default(&s3.object_lock_mode)),
+            (Flag::Store, Some(Vec::from_iter(urls).join(","))),
+            (Flag::StoresNeeded, s3.stores_needed.map(|n| n.to_string())),
+            (Flag::EncryptTo, recipients.ok().map(|keys| keys.join(","))),
+            (Flag::S3Endpoint, s3.s3_endpoint.clone()),
+            (Flag::S3Region, s3.s3_region.clone()),
+            (Flag::S3PathStyle, s3.s3_path_style.map(|is_set| is_set.to_string())),
+            (Flag::S3Cacert, s3.s3_cacert.as_ref().map(|file| file.display().to_string())),
+            (Flag::S3Sse, s3.s3_sse.clone()),
+            (Flag::S3SseKmsKeyId, s3.s3_sse_kms_key_id.clone()),
+            (Flag::S3Checksum, unless_default(&s3.s3_checksum)),
+            (Flag::ObjectLockDays, s3.object_lock_days.map(|days| days.to_string())),
+            (Flag::ObjectLockMode, unless_default(&s3.object_lock_mode)),
         ];
         let set = settings.into_iter().filter_map(|(flag, value)| Some((flag, value?)));
         set.filter(|(_, value)| !value.is_empty()).collect()

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::fmt::Write;
 
 use clap::{Arg, Args, Command};
+use quorate_advice::variable_of;
 use quorate_backup::policy::RetentionPolicy;
 use quorate_context::connection::{ConnectionFlags, HEADING};
 use quorate_context::{Error, Ui};
@@ -13,7 +14,6 @@ use super::command::GlobalFlags;
 use super::examples;
 use super::flags::{BackupFlags, StoreFlags};
 use super::notify::NotifyFlags;
-use super::setting::variable_of;
 use super::settings::map_flags;
 
 /// The commands under each heading of `quorate backup`. clap has no headings for subcommands.
@@ -140,10 +140,9 @@ fn arrange(command: Command, shared: &[&Arg]) -> Command {
 
 #[cfg(test)]
 mod tests {
-    use clap::{Subcommand, ValueEnum};
+    use clap::Subcommand;
 
     use super::*;
-    use crate::cli::setting::Setting;
 
     /// The command with this name, at the top level or under `backup`, with its global flags.
     fn find(name: &str) -> Command {
@@ -160,11 +159,10 @@ mod tests {
     }
 
     #[test]
-    fn each_setting_is_a_flag_of_run_with_the_same_variable() {
-        let run = find("run");
-        for setting in Setting::value_variants() {
-            if let Some(variable) = flag(&run, &setting.name()).get_env() {
-                assert_eq!(variable, setting.variable().as_str());
+    fn each_variable_is_named_after_its_flag() {
+        for arg in find("run").get_arguments() {
+            if let (Some(name), Some(variable)) = (arg.get_long(), arg.get_env()) {
+                assert_eq!(variable, variable_of(name).as_str());
             }
         }
     }

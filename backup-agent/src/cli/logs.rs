@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Debug};
 
+use quorate_advice::Flag;
 use quorate_advice::text::is_printable;
 use quorate_context::Ui;
 use tracing::field::{Field, Visit};
@@ -12,12 +13,11 @@ use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
 use super::flags::LogFormat;
-use super::setting::Setting;
 
 pub const DEFAULT_LEVEL: &str = "info,aws_config=warn";
 
 /// Whoever sets one of these wants log lines, also on a terminal.
-pub const FLAGS: [Setting; 2] = [Setting::LogLevel, Setting::LogFormat];
+pub const FLAGS: [Flag; 2] = [Flag::LogLevel, Flag::LogFormat];
 
 pub fn init_lines(ui: &Ui, format: LogFormat, level: &str) {
     let level = with_libraries(level);

@@ -31,7 +31,6 @@ mod run;
 mod saved_access;
 mod selection;
 mod service;
-mod setting;
 mod settings;
 mod setup;
 mod sources;

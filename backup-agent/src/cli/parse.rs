@@ -9,7 +9,7 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, FromArgMatches};
-use quorate_advice::{Call, Hint, Place};
+use quorate_advice::{Call, Flag, Hint, Place, variable_of};
 use quorate_backup::error::BackupError;
 use quorate_context::connection::{
     Connection, ConnectionError, ConnectionFlags, Profiles, Purpose, Sources,
@@ -24,7 +24,6 @@ use super::place::{flags_to_repeat, in_sidecar};
 use super::recover::RecoverCommand;
 use super::saved_access::is_same_endpoint;
 use super::service::{self, UNIT};
-use super::setting::{Setting, variable_of};
 use super::settings::{Settings, map_flags};
 use super::variables::unknown_variable_warnings;
 use super::{help, logs, sources};
@@ -54,7 +53,7 @@ pub fn parse(tree: clap::Command, words: &[OsString], context: &mut Context) -> 
         Err(error) if lacks_store(&error) => return Err(no_store(&settings, &context.ui)),
         Err(error) => return Err(context.ui.usage(&error)),
     };
-    if settings.is_given(Setting::PrintConfig) {
+    if settings.is_given(Flag::PrintConfig) {
         context.ui.write(print_config(tree, &settings, &matches, &context.connection));
         return Err(Error::silent(0));
     }
@@ -150,7 +149,7 @@ fn merge_service(
         context.ui.note(format_args!("not using the store of {name}: {reason}"));
         return Ok(connection);
     }
-    if !settings.values(Setting::LogLevel).iter().any(|level| level == "warn" || level == "error") {
+    if !settings.values(Flag::LogLevel).iter().any(|level| level == "warn" || level == "error") {
         context.ui.note(format_args!("using the settings of {name}"));
     }
     let mut variables = for_this_command(variables, settings, &context.ui);
@@ -163,7 +162,7 @@ fn merge_service(
 }
 
 /// Either one turns the service's settings off.
-const STORE_FLAGS: [Setting; 2] = [Setting::Store, Setting::Config];
+const STORE_FLAGS: [Flag; 2] = [Flag::Store, Flag::Config];
 
 pub(super) fn names_store(settings: &Settings) -> bool {
     STORE_FLAGS.into_iter().any(|flag| settings.is_given(flag) || service::is_set(&flag.variable()))
@@ -181,7 +180,7 @@ fn own_sources(settings: &Settings, role: Role, place: &Place) -> Result<Sources
     }
     let purpose = if role == Role::Daemon { Purpose::Daemon } else { Purpose::Backups };
     let mut sources = Sources::new(purpose, flags, &Profiles::default_path(), place)?;
-    sources.is_config_typed = settings.is_typed(&Setting::Config.name());
+    sources.is_config_typed = settings.is_typed(&Flag::Config.name());
     Ok(sources::with_files(sources::with_own_variables(sources), settings.file()))
 }
 
@@ -198,7 +197,7 @@ fn may_use_service(tree: &clap::Command, settings: &Settings, role: Role) -> boo
             let parsed = matches.subcommand().map(|(_, it)| RecoverCommand::from_arg_matches(it));
             parsed.and_then(Result::ok).is_none_or(|recover| recover.may_use_service_store())
         }
-        Role::Daemon | Role::Other => settings.has_flag(Setting::Store),
+        Role::Daemon | Role::Other => settings.has_flag(Flag::Store),
     }
 }
 
@@ -210,17 +209,17 @@ pub(super) fn for_this_command(
 ) -> BTreeMap<String, String> {
     let mut removed =
         Vec::from_iter(ConnectionFlags::setting_names().iter().map(|it| variable_of(it)));
-    let endpoint = settings.values(Setting::S3Endpoint).last().map(|url| url.display().to_string());
-    let own_endpoint = variables.get(&Setting::S3Endpoint.variable()).cloned();
+    let endpoint = settings.values(Flag::S3Endpoint).last().map(|url| url.display().to_string());
+    let own_endpoint = variables.get(&Flag::S3Endpoint.variable()).cloned();
     if endpoint.is_some() && !is_same_endpoint(&endpoint, &own_endpoint) {
-        removed.extend(Setting::S3_KEY_FILES.map(Setting::variable));
+        removed.extend(Flag::S3_KEY_FILES.map(Flag::variable));
         removed.extend(
             ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"].map(str::to_owned),
         );
     }
     // The service's log settings are for its journal, and do not ask for log lines on a terminal.
     if ui.is_stderr_terminal() && settings.command.as_deref() != Some("run") {
-        removed.extend(logs::FLAGS.map(Setting::variable));
+        removed.extend(logs::FLAGS.map(Flag::variable));
     }
     variables.retain(|name, _| !removed.contains(name));
     variables
@@ -236,7 +235,7 @@ pub(super) fn lacks_store(error: &clap::Error) -> bool {
 
 /// The exit code does not tell this error from other invalid settings, so JSON output names it.
 fn no_store(settings: &Settings, ui: &Ui) -> Error {
-    if settings.values(Setting::Output).iter().any(|format| format == "json") {
+    if settings.values(Flag::Output).iter().any(|format| format == "json") {
         ui.json(&Rejected { error: Rejection::NoStore, message: None, hint: None });
     }
     let hint = Hint::from("Pass --store. To schedule backups on this host, run ")

@@ -3,14 +3,13 @@
 use std::path::Path;
 
 use clap::{Arg, Args, Command};
-use quorate_advice::{Account, Alias, Flags, GivenFlag, Place, QUORATE, Scratch};
+use quorate_advice::{Account, Alias, Flag, Flags, GivenFlag, Place, QUORATE, Scratch};
 use quorate_context::connection::Connection;
 use quorate_recovery::chart::Pod;
 
 use super::command::GlobalFlags;
 use super::flags::StoreFlags;
 use super::service;
-use super::setting::Setting;
 use super::settings::Settings;
 
 const DAEMON_SET_VARIABLE: &str = "QUORATE_KUBECTL_DAEMON_SET";
@@ -31,7 +30,7 @@ pub fn flags_to_repeat(
     scratch: Scratch,
 ) -> Flags {
     let global = GlobalFlags::augment_args(Command::new("global"));
-    let is_config = |arg: &&Arg| arg.get_long().is_some_and(|name| name == Setting::Config.name());
+    let is_config = |arg: &&Arg| arg.get_long().is_some_and(|name| name == Flag::Config.name());
     let config = global.get_arguments().filter(is_config).cloned();
     let store = StoreFlags::augment_args(Command::new("store").args(config));
     let is_service = is_service(settings);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use clap::{ArgAction, Args, value_parser};
 use jiff::SignedDuration;
-use quorate_advice::Place;
+use quorate_advice::{Flag, Place};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::policy::{
     Jitter, RetentionPolicy, SECONDS_MAX, Schedule, parse_duration, parse_seconds,
@@ -25,7 +25,6 @@ use tokio_util::sync::CancellationToken;
 use super::cluster;
 use super::flags::{BackupFlags, StoreFlags};
 use super::notify::{NotifyFlags, state_file};
-use super::setting::Setting;
 use super::setup::take_first_backup_if_requested;
 use crate::daemon::{
     Connect, Connections, Daemon, DaemonOptions, DefragOptions, DrillOptions, MembersFile,
@@ -152,8 +151,7 @@ impl DeltaInterval {
 }
 
 /// The settings of the jobs that can be turned off.
-pub const OPTIONAL_JOBS: [Setting; 3] =
-    [Setting::DeltaEvery, Setting::DrillSchedule, Setting::DefragSchedule];
+pub const OPTIONAL_JOBS: [Flag; 3] = [Flag::DeltaEvery, Flag::DrillSchedule, Flag::DefragSchedule];
 
 /// A period of zero is how gardener's etcd-backup-restore turns deltas off.
 pub fn is_off(value: &str) -> bool {
@@ -215,21 +213,21 @@ impl RunSettings {
         Ok(())
     }
 
-    pub fn policy(&self) -> [(Setting, String); 9] {
+    pub fn policy(&self) -> [(Flag, String); 9] {
         let keep = &self.retention;
         let duration = |duration: Option<SignedDuration>| {
             duration.map(|it| format!("{it:#}")).unwrap_or_default()
         };
         [
-            (Setting::Schedule, self.schedule.clone()),
-            (Setting::TimeZone, self.time_zone.clone()),
-            (Setting::KeepLast, keep.keep_last.to_string()),
-            (Setting::KeepHourly, keep.keep_hourly.to_string()),
-            (Setting::KeepDaily, keep.keep_daily.to_string()),
-            (Setting::KeepWeekly, keep.keep_weekly.to_string()),
-            (Setting::KeepMonthly, keep.keep_monthly.to_string()),
-            (Setting::KeepWithin, duration(keep.keep_within)),
-            (Setting::KeepDeltas, duration(keep.keep_deltas)),
+            (Flag::Schedule, self.schedule.clone()),
+            (Flag::TimeZone, self.time_zone.clone()),
+            (Flag::KeepLast, keep.keep_last.to_string()),
+            (Flag::KeepHourly, keep.keep_hourly.to_string()),
+            (Flag::KeepDaily, keep.keep_daily.to_string()),
+            (Flag::KeepWeekly, keep.keep_weekly.to_string()),
+            (Flag::KeepMonthly, keep.keep_monthly.to_string()),
+            (Flag::KeepWithin, duration(keep.keep_within)),
+            (Flag::KeepDeltas, duration(keep.keep_deltas)),
         ]
     }
 

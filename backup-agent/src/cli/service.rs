@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use quorate_advice::{Flag, variable_of};
 use quorate_backup::error::Result;
 use quorate_backup::system::secret::is_blank;
 use quorate_host::installation::syntax::{parse_environment_file, parse_flags, parse_unit};
@@ -12,7 +13,6 @@ use quorate_host::installation::{
 use quorate_input::tidy;
 
 use super::daemon_set;
-use super::setting::{Setting, variable_of};
 use super::settings;
 use crate::daemon::Status;
 
@@ -21,27 +21,27 @@ pub const UNIT_TEXT: &str = include_str!("../../../packaging/agent/quorate-backu
 pub const SETTINGS_FILE: &str = "/etc/default/quorate-backup-agent";
 
 /// Each systemd credential, with the flag that names the same file.
-const CREDENTIALS: [(&str, Setting); 10] = [
-    ("tls-ca", Setting::Cacert),
-    ("tls-cert", Setting::Cert),
-    ("tls-key", Setting::Key),
-    ("client.key", Setting::Key),
-    ("password", Setting::PasswordFile),
-    ("identity", Setting::IdentityFile),
-    ("s3-access-key-id", Setting::S3AccessKeyIdFile),
-    ("s3-secret-access-key", Setting::S3SecretAccessKeyFile),
-    ("heartbeat-url", Setting::HeartbeatUrlFile),
-    ("notify-url", Setting::NotifyUrlFile),
+const CREDENTIALS: [(&str, Flag); 10] = [
+    ("tls-ca", Flag::Cacert),
+    ("tls-cert", Flag::Cert),
+    ("tls-key", Flag::Key),
+    ("client.key", Flag::Key),
+    ("password", Flag::PasswordFile),
+    ("identity", Flag::IdentityFile),
+    ("s3-access-key-id", Flag::S3AccessKeyIdFile),
+    ("s3-secret-access-key", Flag::S3SecretAccessKeyFile),
+    ("heartbeat-url", Flag::HeartbeatUrlFile),
+    ("notify-url", Flag::NotifyUrlFile),
 ];
 /// Settings that a manual command does not inherit, because the running service already uses the status file and the
 /// metrics port.
-const NOT_SHARED: [Setting; 2] = [Setting::StatusFile, Setting::MetricsAddress];
+const NOT_SHARED: [Flag; 2] = [Flag::StatusFile, Flag::MetricsAddress];
 /// The AWS variables that stand for a flag, in their order of precedence.
-pub const AWS_ADDRESS: [(&str, Setting); 4] = [
-    ("AWS_ENDPOINT_URL_S3", Setting::S3Endpoint),
-    ("AWS_ENDPOINT_URL", Setting::S3Endpoint),
-    ("AWS_REGION", Setting::S3Region),
-    ("AWS_DEFAULT_REGION", Setting::S3Region),
+pub const AWS_ADDRESS: [(&str, Flag); 4] = [
+    ("AWS_ENDPOINT_URL_S3", Flag::S3Endpoint),
+    ("AWS_ENDPOINT_URL", Flag::S3Endpoint),
+    ("AWS_REGION", Flag::S3Region),
+    ("AWS_DEFAULT_REGION", Flag::S3Region),
 ];
 const OWN_AWS_SETTINGS: [&str; 6] = [
     "AWS_ACCESS_KEY_ID",
@@ -93,11 +93,11 @@ pub fn read() -> Result<ServiceSettings, Problem> {
 pub fn read_any() -> Result<(String, ServiceSettings), Problem> {
     let service = read()?;
     let is_set =
-        |flag: Setting| service.environment.get(&flag.variable()).is_some_and(|it| !it.is_empty());
+        |flag: Flag| service.environment.get(&flag.variable()).is_some_and(|it| !it.is_empty());
     let has_flags = service.command.iter().any(|word| word.starts_with("--"));
     if !has_flags
-        && !is_set(Setting::Store)
-        && !is_set(Setting::Config)
+        && !is_set(Flag::Store)
+        && !is_set(Flag::Config)
         && let Some(pod) = AgentPod::find()
     {
         return Ok((format!("pod {}", pod.name), daemon_set::settings(&pod)));
@@ -111,7 +111,7 @@ pub fn spool_dir() -> PathBuf {
     let text = std::fs::read_to_string(on_host(SETTINGS_FILE)).unwrap_or_default();
     let mut assignments = parse_environment_file(&text).into_iter();
     let own =
-        assignments.rfind(|line| line.name == Setting::SpoolDir.variable()).map(|line| line.value);
+        assignments.rfind(|line| line.name == Flag::SpoolDir.variable()).map(|line| line.value);
     on_host(own.as_deref().unwrap_or(SERVICE_SPOOL_DIR))
 }
 
@@ -122,7 +122,7 @@ pub fn has_own_aws_settings(service: &ServiceSettings) -> bool {
 
 /// What the service last wrote to its status file.
 pub fn status(service: &ServiceSettings) -> Option<Status> {
-    let file = service.environment.get(&Setting::StatusFile.variable())?.replace("%t", "/run");
+    let file = service.environment.get(&Flag::StatusFile.variable())?.replace("%t", "/run");
     serde_json::from_slice(&std::fs::read(on_host(&file)).ok()?).ok()
 }
 
@@ -155,7 +155,7 @@ pub fn own_variables(service: &ServiceSettings) -> Result<BTreeMap<String, Strin
     variables.extend(given.into_iter().map(|(name, values)| (name, values.join(","))));
     variables.retain(|_, value| !tidy(value).value.is_empty());
     let config =
-        variables.get(&Setting::Config.variable()).map(|file| settings::read(Path::new(file)));
+        variables.get(&Flag::Config.variable()).map(|file| settings::read(Path::new(file)));
     let config = config.transpose()?.unwrap_or_default();
     for (name, flag) in AWS_ADDRESS {
         let is_in_config =
@@ -165,12 +165,12 @@ pub fn own_variables(service: &ServiceSettings) -> Result<BTreeMap<String, Strin
         }
     }
     for (credential, flag) in CREDENTIALS {
-        let is_set = |flag: Setting| {
+        let is_set = |flag: Flag| {
             variables.contains_key(&flag.variable())
                 || config.iter().any(|(name, values)| *name == flag.name() && values != &[""])
         };
         // Use a systemd credential only if its flag is not set. Use the client key only if a certificate is set too.
-        let applies = !is_set(flag) && (flag != Setting::Key || is_set(Setting::Cert));
+        let applies = !is_set(flag) && (flag != Flag::Key || is_set(Flag::Cert));
         if let Some(file) =
             service.credentials.get(credential).filter(|file| applies && !is_blank(file))
         {

@@ -10,14 +10,13 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
-use quorate_advice::{Call, Hint};
+use quorate_advice::{Call, Flag, Hint};
 use quorate_backup::error::{BackupError, Result};
 use quorate_context::connection::{Connection, HEADING};
 use quorate_input::decode;
 use quorate_input::environment::{self, Environment};
 use toml::{Table, Value};
 
-use super::setting::Setting;
 use super::variables::{self, canonical, similar};
 
 /// One key of the config file: the flag's name, and its values as a command line would have them.
@@ -110,7 +109,7 @@ impl Settings {
     /// # Errors
     /// The file is unreadable, is not TOML, or has an unknown key.
     pub fn add_config_file(&mut self, command: &Command) -> Result<()> {
-        let [path] = self.values(Setting::Config) else { return Ok(()) };
+        let [path] = self.values(Flag::Config) else { return Ok(()) };
         let file = read_known_settings(Path::new(path), command)?;
         self.add_layer(Source::File, |arg| {
             let key = file.iter().find(|(key, _)| setting_name(arg) == Some(key));
@@ -140,12 +139,12 @@ impl Settings {
         Ok(())
     }
 
-    pub fn has_flag(&self, flag: Setting) -> bool {
+    pub fn has_flag(&self, flag: Flag) -> bool {
         self.resolved.contains_key(&flag.name())
     }
 
     /// Whether the flag was set on the command line or by a variable, including the service's.
-    pub fn is_given(&self, flag: Setting) -> bool {
+    pub fn is_given(&self, flag: Flag) -> bool {
         self.is_name_given(&flag.name())
     }
 
@@ -165,7 +164,7 @@ impl Settings {
         matches!(self.resolved.get(name), Some((Source::Service, _)))
     }
 
-    pub fn values(&self, flag: Setting) -> &[OsString] {
+    pub fn values(&self, flag: Flag) -> &[OsString] {
         self.values_by_name(&flag.name())
     }
 
@@ -185,7 +184,7 @@ impl Settings {
                     let values = values.iter().map(|value| &*value.clone().leak());
                     arg.default_values(values).required(false)
                 }
-                _ if self.is_given(Setting::PrintConfig) => arg.required(false),
+                _ if self.is_given(Flag::PrintConfig) => arg.required(false),
                 _ => arg,
             };
             arg.env(None)
@@ -232,7 +231,7 @@ impl Settings {
         let name = arg.get_long().unwrap_or_default();
         // A program's name is looked up on the PATH.
         let is_path = arg.get_value_parser().type_id() == std::any::TypeId::of::<PathBuf>()
-            && name != Setting::ServerBinary.name();
+            && name != Flag::ServerBinary.name();
         let values = self.values_by_name(name).iter().map(|value| {
             let absolute = std::path::absolute(value).ok().filter(|_| is_path);
             absolute.unwrap_or_else(|| value.into()).display().to_string()
@@ -242,11 +241,11 @@ impl Settings {
 
     /// Rejects an empty recipient list, which a template leaves when it fails to fill in the key.
     pub fn require_recipients_if_set(&self) -> Result<()> {
-        let flag = Setting::EncryptTo;
+        let flag = Flag::EncryptTo;
         let Some((Source::Default, _)) = self.resolved.get(&flag.name()) else { return Ok(()) };
         let source = match environment::var_os(flag.variable()) {
             Some(_) => flag.variable(),
-            None if self.is_in_file(&flag.name()) => format!("{flag} in the config file"),
+            None if self.is_in_file(&flag.name()) => format!("{} in the config file", flag.name()),
             None => return Ok(()),
         };
         Err(BackupError::configuration(
@@ -363,7 +362,7 @@ fn flatten(prefix: &str, table: Table, settings: &mut Vec<FileEntry>) -> Result<
 
 /// The config key of an argument, if it has one.
 fn setting_name(arg: &Arg) -> Option<&str> {
-    arg.get_long().filter(|name| arg.get_env().is_some() && *name != Setting::Config.name())
+    arg.get_long().filter(|name| arg.get_env().is_some() && *name != Flag::Config.name())
 }
 
 fn toml_value(values: impl Iterator<Item = impl AsRef<str>>) -> String {

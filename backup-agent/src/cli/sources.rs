@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use quorate_advice::{Flag, VARIABLE_PREFIX, variable_of};
 use quorate_backup::system::secret::systemd_credential;
 use quorate_context::connection::{ConnectionFlags, Origin, Purpose, Service, Sources};
 use quorate_input::tidy;
 
 use super::service;
-use super::setting::{PREFIX, Setting, variable_of};
 use super::settings::{self, FileEntry};
 use crate::daemon::MembersFile;
 
 /// Completes the sources of a command that is not about backups. It does not complain of a service that it cannot read.
 pub fn with_backup_sources(sources: Sources) -> Sources {
-    let config = std::env::var(Setting::Config.variable()).ok();
+    let config = std::env::var(Flag::Config.variable()).ok();
     let file = config.and_then(|path| settings::read(Path::new(tidy(&path).value)).ok());
     let backup_files = of_file(&file.unwrap_or_default());
     let sources = Sources { backup_files, ..with_own_variables(sources) };
@@ -60,9 +60,8 @@ pub(super) fn read_service() -> Option<Service> {
 
 /// Merges the service's variables and its config file as the service itself does.
 pub(super) fn of_service(name: String, variables: &BTreeMap<String, String>) -> Service {
-    let of_etcdctl = |flag: &str| variable_of(flag).replace(PREFIX, "ETCDCTL_");
-    let file =
-        variables.get(&Setting::Config.variable()).map(|file| settings::read(Path::new(file)));
+    let of_etcdctl = |flag: &str| variable_of(flag).replace(VARIABLE_PREFIX, "ETCDCTL_");
+    let file = variables.get(&Flag::Config.variable()).map(|file| settings::read(Path::new(file)));
     let sources = Sources {
         purpose: Purpose::Daemon,
         backup_variables: ConnectionFlags::from_settings(|it| {

@@ -7,14 +7,13 @@ use std::error::Error;
 use std::ffi::OsString;
 
 use clap::{Arg, ArgAction, Command};
+use quorate_advice::{Flag, HEARTBEAT_URL_VARIABLE, VARIABLE_PREFIX};
 use quorate_backup::error::{BackupError, Result};
 use quorate_input::environment::Environment;
 use quorate_input::{split_list, tidy};
 
-use super::setting::{HEARTBEAT_URL_VARIABLE, PREFIX, Setting};
-
 /// These settings are shell commands, so quotes and `#` are part of their values.
-const SHELL_COMMANDS: [Setting; 2] = [Setting::OnFailure, Setting::OnSuccess];
+const SHELL_COMMANDS: [Flag; 2] = [Flag::OnFailure, Flag::OnSuccess];
 /// Secrets that have no flag, because other users of the host can see command lines.
 const SECRETS: [&str; 2] = ["QUORATE_BACKUP_PASSWORD", HEARTBEAT_URL_VARIABLE];
 
@@ -60,12 +59,14 @@ pub fn clean(arg: &Arg, raw: &str) -> String {
 /// An unknown variable is only a warning, because it may be meant for another release.
 pub fn unknown_variable_warnings(command: &Command) -> Vec<String> {
     let known = flags(command).into_iter().filter_map(|arg| arg.get_env()?.to_str()).chain(SECRETS);
-    let known = Vec::from_iter(known.filter_map(|name| name.strip_prefix(PREFIX)));
+    let known = Vec::from_iter(known.filter_map(|name| name.strip_prefix(VARIABLE_PREFIX)));
     let warning = |(name, value): (String, String)| {
-        let name = name.strip_prefix(PREFIX)?;
-        let meant = similar(name, &known).map(|name| format!("; did you mean {PREFIX}{name}?"));
-        (!value.is_empty() && !known.contains(&name))
-            .then(|| format!("{PREFIX}{name} is not a known setting{}", meant.unwrap_or_default()))
+        let name = name.strip_prefix(VARIABLE_PREFIX)?;
+        let meant =
+            similar(name, &known).map(|name| format!("; did you mean {VARIABLE_PREFIX}{name}?"));
+        (!value.is_empty() && !known.contains(&name)).then(|| {
+            format!("{VARIABLE_PREFIX}{name} is not a known setting{}", meant.unwrap_or_default())
+        })
     };
     Environment::current().vars().into_iter().filter_map(warning).collect()
 }

@@ -219,7 +219,7 @@ async fn the_addressing_style_follows_the_error_code() {
     ] {
         provider.proxy.set(ProxyFault::Refuse("GET", status, code));
         let settings = store.required_settings().await.into_iter();
-        let flags: Vec<_> = settings.map(|it| format!("--{} {}", it.flag, it.value)).collect();
+        let flags: Vec<_> = settings.map(|it| format!("{} {}", it.flag, it.value)).collect();
         assert_eq!(flags.join(" "), expected);
         assert_fails(store.list().await, &expected);
     }

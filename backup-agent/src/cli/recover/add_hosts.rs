@@ -21,7 +21,6 @@ use super::backup_settings::{BackupSettings, retry_failed_backup};
 use super::dialogue::Dialogue;
 use super::screen::{next_text, plan_text, say, warnings};
 use super::terminal::Terminal;
-use crate::cli::setting::Setting;
 
 pub const ADD_HOSTS: &str = "Add hosts over ssh, with their backups…";
 
@@ -310,7 +309,7 @@ impl HostPlan<'_> {
 fn credential_variables(terminal: &Terminal, endpoint: &str) -> Result<BTreeMap<String, String>> {
     Ok(match terminal.access(vec![endpoint.to_owned()])?.credentials {
         Some(Credentials::Password { user, password }) => {
-            [(Setting::User.variable(), user), (Setting::Password.variable(), password)].into()
+            [(Flag::User.variable(), user), (Flag::Password.variable(), password)].into()
         }
         Some(Credentials::Token(_)) | None => BTreeMap::new(),
     })

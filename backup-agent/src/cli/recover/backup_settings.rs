@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_advice::{Call, Flag};
+use quorate_advice::{Call, Flag, variable_of};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
@@ -25,17 +25,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::cli::flags::OptionalStoreFlags;
 use crate::cli::service::{self, UNIT};
-use crate::cli::setting::{Setting, variable_of};
 use crate::cli::setup::{Settings, require_usable_directory};
 
 /// The flags and the variables that name a file which the other host lacks. `setup` installs a copy of each.
-const FILE_FLAGS: [Setting; 6] = [
-    Setting::S3AccessKeyIdFile,
-    Setting::S3SecretAccessKeyFile,
-    Setting::S3Cacert,
-    Setting::IdentityFile,
-    Setting::NotifyUrlFile,
-    Setting::HeartbeatUrlFile,
+const FILE_FLAGS: [Flag; 6] = [
+    Flag::S3AccessKeyIdFile,
+    Flag::S3SecretAccessKeyFile,
+    Flag::S3Cacert,
+    Flag::IdentityFile,
+    Flag::NotifyUrlFile,
+    Flag::HeartbeatUrlFile,
 ];
 const FILE_VARIABLES: [&str; 2] = ["SSL_CERT_FILE", "AWS_CA_BUNDLE"];
 
@@ -65,10 +64,7 @@ impl Operation for ReadBackupSettings {
 impl BackupSettings {
     /// Those of a command's store, from its environment. `None` without a store, or if `setup` would reject it.
     pub fn of_store(variables: BTreeMap<String, String>) -> Result<Option<Self>> {
-        if variables
-            .get(&Setting::Store.variable())
-            .is_some_and(|urls| has_unusable_directory(urls))
-        {
+        if variables.get(&Flag::Store.variable()).is_some_and(|urls| has_unusable_directory(urls)) {
             return Ok(None);
         }
         Self::of(variables)
@@ -86,12 +82,12 @@ impl BackupSettings {
     }
 
     fn of(mut variables: BTreeMap<String, String>) -> Result<Option<Self>> {
-        let Some(urls) = variables.get(&Setting::Store.variable()) else { return Ok(None) };
+        let Some(urls) = variables.get(&Flag::Store.variable()) else { return Ok(None) };
         let stores = urls.split(',').filter_map(|url| url.split('?').next());
         let stores = Vec::from_iter(stores).join(",");
         let mut files = BTreeMap::new();
         for name in
-            FILE_FLAGS.map(Setting::variable).into_iter().chain(FILE_VARIABLES.map(str::to_owned))
+            FILE_FLAGS.map(Flag::variable).into_iter().chain(FILE_VARIABLES.map(str::to_owned))
         {
             if let Some(path) = variables.remove(&name) {
                 files.insert(name, read_text(Path::new(&path))?);
@@ -105,7 +101,7 @@ impl BackupSettings {
 
     /// For a plan.
     pub fn describe(&self) -> String {
-        let has_identity = self.command.files.contains_key(&Setting::IdentityFile.variable());
+        let has_identity = self.command.files.contains_key(&Flag::IdentityFile.variable());
         let key = if has_identity { ", including the private key" } else { "" };
         let origin = self.origin.as_deref().unwrap_or("this host");
         format!("schedule backups to {}, with {origin}'s settings{key}", self.stores)
@@ -129,7 +125,7 @@ fn has_unusable_directory(urls: &str) -> bool {
 /// Takes this host's certificates and keys out of `--include`, because another host may name its own differently. Returns
 /// whether it had any.
 fn remove_cluster_files(variables: &mut BTreeMap<String, String>) -> bool {
-    let Some(listed) = variables.get_mut(&Setting::Include.variable()) else { return false };
+    let Some(listed) = variables.get_mut(&Flag::Include.variable()) else { return false };
     let own = cluster_files(&detect().installations);
     let is_own = |path: &&str| own.iter().any(|file| file.path == Path::new(path));
     let (removed, kept): (Vec<_>, Vec<_>) = split_list(listed).partition(is_own);
@@ -149,7 +145,7 @@ fn of_service() -> Result<BTreeMap<String, String>> {
     // `setup` detects the other host's member and TLS files, and does not take a config file.
     let mut flags = ConnectionFlags::setting_names();
     flags.retain(|flag| !flag.ends_with("-timeout"));
-    for flag in flags.into_iter().chain([Setting::Config.name()]) {
+    for flag in flags.into_iter().chain([Flag::Config.name()]) {
         variables.remove(&variable_of(&flag));
     }
     variables.retain(|name, _| !name.starts_with("ETCDCTL_"));
@@ -175,7 +171,7 @@ impl BorrowedStore {
         let mut flags: OptionalStoreFlags =
             Settings::of_variables(&settings.command.variables).parse()?;
         let files = &settings.command.files;
-        let ca_names = [&Setting::S3Cacert.variable(), "AWS_CA_BUNDLE", "SSL_CERT_FILE"];
+        let ca_names = [&Flag::S3Cacert.variable(), "AWS_CA_BUNDLE", "SSL_CERT_FILE"];
         let mut ca_file = None;
         if let Some(text) = ca_names.into_iter().find_map(|name| files.get(name)) {
             write_atomic(ca_file.insert(spool.path().join("ca.pem")), text.as_bytes())?;
@@ -192,13 +188,13 @@ impl BorrowedStore {
 
 fn access_keys(settings: &BackupSettings) -> Option<AccessKeys> {
     let command = &settings.command;
-    let find = |flag: Setting, name: &str| {
+    let find = |flag: Flag, name: &str| {
         let text = command.files.get(&flag.variable()).or(command.variables.get(name))?;
         Some(quorate_input::tidy(text.lines().next()?).value.to_owned())
     };
     Some(AccessKeys {
-        id: find(Setting::S3AccessKeyIdFile, "AWS_ACCESS_KEY_ID")?,
-        secret: find(Setting::S3SecretAccessKeyFile, "AWS_SECRET_ACCESS_KEY")?,
+        id: find(Flag::S3AccessKeyIdFile, "AWS_ACCESS_KEY_ID")?,
+        secret: find(Flag::S3SecretAccessKeyFile, "AWS_SECRET_ACCESS_KEY")?,
     })
 }
 
@@ -210,7 +206,7 @@ fn read_keys(
 ) -> Result<Keys> {
     let mut flags = flags.clone();
     let spool = Spool::open(parent.path())?;
-    if let Some(text) = settings.command.files.get(&Setting::IdentityFile.variable()) {
+    if let Some(text) = settings.command.files.get(&Flag::IdentityFile.variable()) {
         let file = spool.path().join("identity");
         write_atomic(&file, text.as_bytes())?;
         flags.set_identity_file(file);

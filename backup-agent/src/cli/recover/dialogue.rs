@@ -15,7 +15,6 @@ use super::store::{
     ask_other_store, ask_store_access, ask_store_access_again, needs_store_access, other_stores,
 };
 use super::terminal::{Terminal, repeat_flag};
-use crate::cli::setting::Setting;
 
 pub const WHAT_NEXT: &str = "What do you want to do?";
 pub const UNCHANGED: &str = "Nothing was changed.";
@@ -145,7 +144,7 @@ impl<'a> Dialogue<'a> {
                 Err(error) => ui.note(error),
             }
         }
-        repeat_flag(&mut self.options.place, Setting::IdentityFile, self.typed_identity.clone());
+        repeat_flag(&mut self.options.place, Flag::IdentityFile, self.typed_identity.clone());
         Some(())
     }
 

@@ -1,6 +1,6 @@
 //! The wizard's questions about a cluster that needs no recovery: the operator may want some keys back, or an earlier state.
 
-use quorate_advice::Scratch;
+use quorate_advice::{Flag, Scratch};
 use quorate_context::connection::ConnectionFlags;
 use quorate_context::{Context, Menu, Ui};
 use quorate_input::{environment, tidy};
@@ -14,7 +14,6 @@ use super::dialogue::{Dialogue, Reply, UNCHANGED, WHAT_NEXT, left};
 use super::states::Occasion;
 use super::terminal::typed_flag;
 use crate::cli::keys::{Point, SourceFlags, bring_back};
-use crate::cli::setting::Setting;
 
 enum Purpose<'a> {
     Quit,
@@ -94,7 +93,7 @@ impl Dialogue<'_> {
         place.flags.scratch = Scratch::SpoolDir;
         let mut connection = self.terminal.connection.clone();
         // `recover` has no flag for this.
-        let setting = environment::var(&Setting::SpoolDir.variable()).unwrap_or_default();
+        let setting = environment::var(&Flag::SpoolDir.variable()).unwrap_or_default();
         let mut spool_dir = match tidy(&setting).value {
             "" => std::env::temp_dir(),
             directory => directory.into(),
@@ -107,7 +106,7 @@ impl Dialogue<'_> {
             member.etcdctl.endpoints.push(pod.client_url());
             connection = connection.with_flags(member);
             spool_dir = VOLUME.into();
-            place.flags.cluster.push(typed_flag(Setting::Endpoints, pod.client_url()));
+            place.flags.cluster.push(typed_flag(Flag::Endpoints, pod.client_url()));
         }
         let store = store.ok_or_else(RecoveryError::no_store)?;
         let source =

@@ -1,7 +1,8 @@
 //! The wizard's questions about a bucket that it cannot read yet. The answers stay in memory, and last for one command.
 
+use quorate_advice::Flag;
 use quorate_backup::error::{BackupError, Result, StoreCause, StoreFault};
-use quorate_backup::store::{RequiredSetting, S3Flag, S3Options, SnapshotStore};
+use quorate_backup::store::{RequiredSetting, S3Options, SnapshotStore};
 use quorate_context::{Menu, Ui};
 use quorate_recovery::error::RecoveryError;
 
@@ -147,12 +148,12 @@ async fn check(ui: &Ui, flags: &mut OptionalStoreFlags, options: &mut S3Options)
         }
         for RequiredSetting { flag, value, reason } in &required {
             match flag {
-                S3Flag::Region => options.region = Some(value.clone()),
-                S3Flag::Endpoint => options.endpoint = Some(value.clone()),
-                S3Flag::PathStyle => options.path_style = value.parse().ok(),
-                S3Flag::Checksum => continue,
+                Flag::S3Region => options.region = Some(value.clone()),
+                Flag::S3Endpoint => options.endpoint = Some(value.clone()),
+                Flag::S3PathStyle => options.path_style = value.parse().ok(),
+                _ => continue,
             }
-            say(ui, &format!("Using --{flag} {value}, because {reason}."));
+            say(ui, &format!("Using {flag} {value}, because {reason}."));
         }
         adopted.extend(required);
     }

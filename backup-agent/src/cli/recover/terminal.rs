@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use quorate_advice::text::printable;
-use quorate_advice::{GivenFlag, Person, Place};
+use quorate_advice::{Flag, GivenFlag, Person, Place};
 use quorate_backup::catalogue::lease_watch::LeaseWatch;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
@@ -25,15 +25,14 @@ use quorate_recovery::{Access, Operator, Store};
 
 use super::backup_settings::{BackupSettings, BorrowedStore};
 use crate::cli::flags::OptionalStoreFlags;
-use crate::cli::setting::Setting;
 
 /// Makes printed commands have this flag of the store. `None` removes it.
-pub fn repeat_flag(place: &mut Place, setting: Setting, value: Option<String>) {
+pub fn repeat_flag(place: &mut Place, setting: Flag, value: Option<String>) {
     place.flags.store.retain(|flag| flag.name != setting.name());
     place.flags.store.extend(value.map(|value| typed_flag(setting, value)));
 }
 
-pub fn typed_flag(setting: Setting, value: String) -> GivenFlag {
+pub fn typed_flag(setting: Flag, value: String) -> GivenFlag {
     GivenFlag { name: setting.name(), value, is_supplied: false }
 }
 
@@ -41,7 +40,7 @@ pub struct Terminal {
     pub ui: Ui,
     pub connection: Connection,
     /// The store's settings before any answer.
-    given_settings: Vec<(Setting, String)>,
+    given_settings: Vec<(Flag, String)>,
     store: RefCell<Option<OptionalStoreFlags>>,
     /// The URL that replaced the configured store when one was last opened. A run that is resumed may have typed it.
     pub typed_store: RefCell<Option<String>>,
@@ -134,19 +133,19 @@ impl Terminal {
     /// The answers about the bucket, as `--flag=value`. Keys have no flag.
     pub fn store_answers(&self) -> Vec<String> {
         let changed = self.changed_store_settings().into_iter();
-        changed.filter_map(|(flag, value)| Some(format!("--{flag}={}", value?))).collect()
+        changed.filter_map(|(flag, value)| Some(format!("{flag}={}", value?))).collect()
     }
 
     /// Makes the commands that are printed for `place` repeat the typed store, and the answers about it.
     pub fn repeat_store_answers(&self, place: &mut Place) {
-        let typed = self.typed_store.borrow().clone().map(|url| (Setting::Store, Some(url)));
+        let typed = self.typed_store.borrow().clone().map(|url| (Flag::Store, Some(url)));
         for (name, value) in typed.into_iter().chain(self.changed_store_settings()) {
             repeat_flag(place, name, value);
         }
     }
 
     /// `None` stands for a flag that an answer has unset.
-    fn changed_store_settings(&self) -> Vec<(Setting, Option<String>)> {
+    fn changed_store_settings(&self) -> Vec<(Flag, Option<String>)> {
         let given = &self.given_settings;
         let current = self.store.borrow().as_ref().map(OptionalStoreFlags::shared_settings);
         let current = current.unwrap_or_default();
@@ -263,7 +262,7 @@ impl Operator for Terminal {
         let borrowed = self.borrowed.borrow();
         let settings = borrowed.iter().flat_map(|borrowed| borrowed.flags.shared_settings());
         // The CA file is a temporary copy.
-        let lasting = settings.filter(|(name, _)| *name != Setting::S3Cacert);
+        let lasting = settings.filter(|(name, _)| *name != Flag::S3Cacert);
         Ok(lasting.map(|(setting, value)| typed_flag(setting, value)).collect())
     }
 
@@ -309,9 +308,9 @@ mod tests {
         assert!(!format!("{:?}", terminal.store).contains("the-secret"));
 
         let mut place = Place::default();
-        place.flags.store.push(typed_flag(Setting::S3Region, "old".into()));
+        place.flags.store.push(typed_flag(Flag::S3Region, "old".into()));
         terminal.repeat_store_answers(&mut place);
-        assert_eq!(place.flags.store, [typed_flag(Setting::S3Endpoint, "http://s3.test".into())]);
+        assert_eq!(place.flags.store, [typed_flag(Flag::S3Endpoint, "http://s3.test".into())]);
 
         let variables = terminal.store_variables().await;
         for (name, value) in [

@@ -1,5 +1,6 @@
 //! Turns the variables and the profile of the AWS CLI into settings, because the service sees neither.
 
+use quorate_advice::Flag;
 use quorate_backup::error::Result;
 use quorate_backup::store::{AccessKeys, AwsSettings, FoundKeys, KeyOrigin};
 use quorate_input::environment::{self, Environment};
@@ -11,7 +12,6 @@ use super::s3_access::{CA_FILE, ENDPOINT, REGION};
 use crate::cli::flags::StoreFlags;
 use crate::cli::saved_access::is_same_endpoint;
 use crate::cli::service::on_host;
-use crate::cli::setting::Setting;
 
 /// Names the profile that the saved key is from, with a hash of the key that it had then.
 const PROFILE_FILE: &str = "/etc/quorate/s3-profile";
@@ -26,8 +26,8 @@ pub(super) async fn adopt(dialogue: &mut Dialogue) -> Result<()> {
         aws = AwsSettings::of_variables(&Environment::current());
     }
     let given_file =
-        dialogue.given.get(Setting::S3AccessKeyIdFile).map(|file| KeyOrigin::File(file.into()));
-    let is_new_store = dialogue.settings.get(Setting::Store) != dialogue.saved.get(Setting::Store);
+        dialogue.given.get(Flag::S3AccessKeyIdFile).map(|file| KeyOrigin::File(file.into()));
+    let is_new_store = dialogue.settings.get(Flag::Store) != dialogue.saved.get(Flag::Store);
     if is_first || (is_new_store && (given_file.is_some() || aws.keys.is_some())) {
         adopt_address(dialogue, &aws);
     } else if let Some(endpoint) = other_endpoint(dialogue, &aws) {
@@ -49,7 +49,7 @@ pub(super) async fn adopt(dialogue: &mut Dialogue) -> Result<()> {
         if is_first || !is_same_endpoint(&now, &before) { None } else { rotated_key().await };
     match lasting.or(rotated) {
         Some(FoundKeys { keys, origin, .. }) => dialogue.set_keys(&keys, origin)?,
-        None if dialogue.settings.get(Setting::S3AccessKeyIdFile).is_none() => {
+        None if dialogue.settings.get(Flag::S3AccessKeyIdFile).is_none() => {
             dialogue.unused_keys = why_unusable(&aws)
         }
         None => why_unusable(&aws).into_iter().for_each(|reason| {
@@ -66,7 +66,7 @@ fn adopt_address(Dialogue { settings, given, .. }: &mut Dialogue, aws: &AwsSetti
     for (flag, value) in [
         (ENDPOINT.flag, aws.endpoint.as_ref().map(|endpoint| endpoint.url.clone())),
         (REGION.flag, aws.region.clone()),
-        (Setting::S3PathStyle, aws.path_style.map(|is_path| is_path.to_string())),
+        (Flag::S3PathStyle, aws.path_style.map(|is_path| is_path.to_string())),
         (
             CA_FILE.flag,
             of_profile.and_then(|file| Some(std::path::absolute(file).ok()?.display().to_string())),
@@ -116,7 +116,7 @@ fn profile_record(name: &str, keys: &AccessKeys) -> String {
 /// Plans to remember or to forget the profile, if this run changes the key.
 pub(super) async fn record_profile(dialogue: &mut Dialogue) -> Result<()> {
     let (file, has_key) =
-        (on_host(PROFILE_FILE), dialogue.settings.get(Setting::S3AccessKeyIdFile).is_some());
+        (on_host(PROFILE_FILE), dialogue.settings.get(Flag::S3AccessKeyIdFile).is_some());
     let changes = &mut dialogue.report.changes;
     match &dialogue.key_origin {
         Some(KeyOrigin::Profile(name)) if has_key => {

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_advice::Flag;
 use quorate_backup::backup::local_member::LocalMember;
 use quorate_backup::backup::{StatusSurvey, v2_keys};
 use quorate_backup::error::{BackupError, Result};
@@ -11,15 +12,13 @@ use quorate_context::connection::{Connection, ConnectionFlags, Intent, Purpose, 
 use super::dialogue::Dialogue;
 use crate::cli::cluster::{self, convert};
 use crate::cli::service::on_host;
-use crate::cli::setting::Setting;
 
-const ADDRESS_FLAGS: [Setting; 4] =
-    [Setting::Endpoints, Setting::Cacert, Setting::Cert, Setting::Key];
+const ADDRESS_FLAGS: [Flag; 4] = [Flag::Endpoints, Flag::Cacert, Flag::Cert, Flag::Key];
 
 /// Finds a cluster that allows backups, and records how to connect to it. Prompts only if detection and the current
 /// settings do not lead to a usable cluster.
 pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<()> {
-    let names_store = dialogue.given.get(Setting::Store).is_some();
+    let names_store = dialogue.given.get(Flag::Store).is_some();
     dialogue.connection.require_same_as_service(names_store).await.map_err(convert)?;
     loop {
         let client = match connect_and_save(dialogue).await {
@@ -44,23 +43,23 @@ pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<()> {
 
 /// Returns `error` if prompts are disabled.
 fn ask_credentials(dialogue: &mut Dialogue, error: BackupError) -> Result<()> {
-    dialogue.retry(error, &[Setting::User])?;
-    dialogue.ask(Setting::User, "User with the root role", Some("root"))?;
-    if dialogue.settings.get(Setting::User).is_some() {
+    dialogue.retry(error, &[Flag::User])?;
+    dialogue.ask(Flag::User, "User with the root role", Some("root"))?;
+    if dialogue.settings.get(Flag::User).is_some() {
         let password = dialogue.report.ui.ask_secret("Password").ok_or(BackupError::Cancelled)?;
-        dialogue.set_secret(Setting::PasswordFile, &password)?;
+        dialogue.set_secret(Flag::PasswordFile, &password)?;
     }
     Ok(())
 }
 
 fn ask_address(dialogue: &mut Dialogue) -> Result<()> {
-    dialogue.ask(Setting::Endpoints, "Client URLs of the cluster, comma-separated", None)?;
-    if dialogue.settings.get(Setting::Endpoints).is_some_and(|urls| !urls.starts_with("http://")) {
-        dialogue.ask(Setting::Cacert, "CA file", Some("none"))?;
-        dialogue.ask(Setting::Cert, "Client certificate file", Some("none"))?;
-        match dialogue.settings.get(Setting::Cert) {
-            Some(_) => dialogue.ask(Setting::Key, "Client key file", None)?,
-            None => dialogue.settings.set(Setting::Key, ""),
+    dialogue.ask(Flag::Endpoints, "Client URLs of the cluster, comma-separated", None)?;
+    if dialogue.settings.get(Flag::Endpoints).is_some_and(|urls| !urls.starts_with("http://")) {
+        dialogue.ask(Flag::Cacert, "CA file", Some("none"))?;
+        dialogue.ask(Flag::Cert, "Client certificate file", Some("none"))?;
+        match dialogue.settings.get(Flag::Cert) {
+            Some(_) => dialogue.ask(Flag::Key, "Client key file", None)?,
+            None => dialogue.settings.set(Flag::Key, ""),
         }
     }
     Ok(())
@@ -97,7 +96,7 @@ async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
     let container_roots = mounts.filter(|mount| mount.container == Path::new("/"));
     let mut container_dirs = vec![on_host("/proc")];
     container_dirs.extend(container_roots.map(|mount| mount.host.clone()));
-    let is_saved = dialogue.given.get(Setting::Endpoints).is_none() && !flags.is_local();
+    let is_saved = dialogue.given.get(Flag::Endpoints).is_none() && !flags.is_local();
     let members = cluster::members_file(&connection, &crate::cli::service::spool_dir());
     let config = cluster::config(&connection, members.filter(|_| is_saved)).await?;
     reject_temporary_files(&config, &container_dirs)?;
@@ -113,8 +112,8 @@ async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
     });
     (dialogue.report.cluster_id, dialogue.report.n_members) = (id, all);
     // The service may have followed the cluster to other members.
-    let keeps_endpoints = dialogue.settings.get(Setting::Endpoints).is_some()
-        && config.endpoints == flags.endpoints();
+    let keeps_endpoints =
+        dialogue.settings.get(Flag::Endpoints).is_some() && config.endpoints == flags.endpoints();
     let is_kept = |url: &String| keeps_endpoints && config.endpoints.contains(url);
     for (url, _) in survey.silent.iter().filter(|(url, _)| is_kept(url)) {
         dialogue.report.line(format!(
@@ -145,21 +144,19 @@ fn reject_temporary_files(config: &Config, directories: &[PathBuf]) -> Result<()
 
 fn save_connection(dialogue: &mut Dialogue, config: Config) -> Result<()> {
     let tls = config.tls.unwrap_or_default();
-    dialogue.settings.set(Setting::Endpoints, config.endpoints.join(","));
+    dialogue.settings.set(Flag::Endpoints, config.endpoints.join(","));
     dialogue.report.endpoints = config.endpoints;
     // The endpoints replace these.
-    dialogue.settings.unset(&[Setting::Local, Setting::DiscoverySrv]);
+    dialogue.settings.unset(&[Flag::Local, Flag::DiscoverySrv]);
     if tls.skip_verify {
-        dialogue.settings.set(Setting::InsecureSkipTlsVerify, "true");
+        dialogue.settings.set(Flag::InsecureSkipTlsVerify, "true");
     }
-    for (flag, file) in
-        [(Setting::Cacert, tls.ca), (Setting::Cert, tls.cert), (Setting::Key, tls.key)]
-    {
+    for (flag, file) in [(Flag::Cacert, tls.ca), (Flag::Cert, tls.cert), (Flag::Key, tls.key)] {
         dialogue.settings.set_path(flag, file.as_deref());
     }
     if let Some(Credentials::Password { user, password }) = config.credentials {
-        dialogue.settings.set(Setting::User, user);
-        dialogue.set_secret(Setting::PasswordFile, &password)?;
+        dialogue.settings.set(Flag::User, user);
+        dialogue.set_secret(Flag::PasswordFile, &password)?;
     }
     Ok(())
 }

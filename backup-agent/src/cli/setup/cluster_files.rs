@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use quorate_advice::Flag;
 use quorate_backup::error::Result;
 use quorate_host::installation::{cluster_files, detect};
 use quorate_input::split_list;
@@ -9,12 +10,11 @@ use quorate_input::split_list;
 use super::dialogue::{Dialogue, ask_yes_or_no};
 use super::{old_systemd, sandbox};
 use crate::cli::print;
-use crate::cli::setting::Setting;
 
 /// `is_wanted` is set by `--include-certificates`.
 pub(super) fn configure(dialogue: &mut Dialogue, is_wanted: bool) -> Result<()> {
     let (files, unreachable) = on_this_host(dialogue.member.as_ref().map(|member| member.name()));
-    if !unreachable.is_empty() && (is_wanted || dialogue.saved.get(Setting::Store).is_none()) {
+    if !unreachable.is_empty() && (is_wanted || dialogue.saved.get(Flag::Store).is_none()) {
         let summary = print::summarize_paths(&unreachable);
         let text = format!(
             "The service cannot back up the keys in {summary}. Keep a copy on another host."
@@ -33,23 +33,23 @@ pub(super) fn offer(
     mut files: Vec<PathBuf>,
     is_wanted: bool,
 ) -> Result<()> {
-    let listed = dialogue.settings.get(Setting::Include).unwrap_or_default();
+    let listed = dialogue.settings.get(Flag::Include).unwrap_or_default();
     let mut included = Vec::from_iter(split_list(listed).map(PathBuf::from));
     files.retain(|file| !included.iter().any(|path| file.starts_with(path)));
     if files.is_empty() {
         return Ok(());
     }
     let summary = print::summarize_paths(&files);
-    let encrypts = dialogue.settings.get(Setting::EncryptTo).is_some();
+    let encrypts = dialogue.settings.get(Flag::EncryptTo).is_some();
     let can_read = dialogue.place.workload().is_some()
         || old_systemd::grants_capabilities()
         || files.iter().all(|file| sandbox::can_read(file));
     if is_wanted || (encrypts && can_read && ask(dialogue, &summary)?) {
         included.extend(files);
         let list = Vec::from_iter(included.iter().map(|path| path.to_string_lossy())).join(",");
-        dialogue.settings.set(Setting::Include, &list);
-        dialogue.given.set(Setting::Include, list);
-    } else if dialogue.saved.get(Setting::Store).is_none() {
+        dialogue.settings.set(Flag::Include, &list);
+        dialogue.given.set(Flag::Include, list);
+    } else if dialogue.saved.get(Flag::Store).is_none() {
         let alternative = match (can_read, encrypts) {
             (false, _) => "",
             (true, false) => ", or pass --encrypt-to and --include-certificates",
@@ -69,7 +69,7 @@ fn ask(dialogue: &Dialogue, summary: &str) -> Result<bool> {
         return Ok(false);
     }
     // With encryption already on, the operator may have declined before.
-    let default = if dialogue.saved.get(Setting::EncryptTo).is_none() { "yes" } else { "no" };
+    let default = if dialogue.saved.get(Flag::EncryptTo).is_none() { "yes" } else { "no" };
     ui.write_stderr(ui.wrap("", &format!("A rebuild also needs the keys in {summary}.")));
     ask_yes_or_no(ui, "Include them in the encrypted backups?", Some(default))
 }

@@ -20,7 +20,6 @@ use super::{
 };
 use crate::cli::run::{OPTIONAL_JOBS, RunSettings, is_off};
 use crate::cli::service::{has_own_aws_settings, on_host};
-use crate::cli::setting::Setting;
 
 #[derive(Args, Debug)]
 struct SetupFlags {
@@ -138,7 +137,7 @@ impl SetupCommand {
         let (mut settings, mut given) = (saved.clone(), Settings::default());
         // A script that passes an unset variable must not erase a saved setting.
         for (flag, value) in self.given.iter().filter(|(_, value)| !value.is_empty()) {
-            let turns_off = OPTIONAL_JOBS.map(Setting::name).contains(flag) && is_off(value);
+            let turns_off = OPTIONAL_JOBS.map(Flag::name).contains(flag) && is_off(value);
             settings.set_by_name(flag, if turns_off { "" } else { value });
             given.set_by_name(flag, value);
         }

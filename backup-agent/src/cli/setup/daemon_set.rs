@@ -4,6 +4,7 @@
 
 use std::path::Path;
 
+use quorate_advice::{Flag, variable_of};
 use quorate_backup::backup::included;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::store::StoreList;
@@ -19,19 +20,18 @@ use super::store::STORE_FLAGS;
 use super::{aws, cluster_files, notify, plan, policy, store};
 use crate::cli::flags::StoreFlags;
 use crate::cli::run::RunSettings;
-use crate::cli::setting::{Setting, variable_of};
 
 /// Where the pod mounts the Secret.
 const SECRET_DIR: &str = "/etc/quorate";
 /// The flags whose files go into the Secret, with their keys there.
-const SECRET_FILES: [(Setting, &str); 7] = [
-    (Setting::S3AccessKeyIdFile, "s3-access-key-id"),
-    (Setting::S3SecretAccessKeyFile, "s3-secret-access-key"),
+const SECRET_FILES: [(Flag, &str); 7] = [
+    (Flag::S3AccessKeyIdFile, "s3-access-key-id"),
+    (Flag::S3SecretAccessKeyFile, "s3-secret-access-key"),
     (CA_FILE.flag, "s3-ca.crt"),
-    (Setting::PasswordFile, "root.password"),
-    (Setting::IdentityFile, "age.key"),
-    (Setting::NotifyUrlFile, "notify-url"),
-    (Setting::HeartbeatUrlFile, "heartbeat-url"),
+    (Flag::PasswordFile, "root.password"),
+    (Flag::IdentityFile, "age.key"),
+    (Flag::NotifyUrlFile, "notify-url"),
+    (Flag::HeartbeatUrlFile, "heartbeat-url"),
 ];
 
 /// `None` unless the plugin runs this command.
@@ -46,10 +46,10 @@ pub(super) fn request() -> Result<Option<SetupRequest>> {
 /// A new DaemonSet starts with the defaults of a host, and without keys.
 pub(super) fn saved_settings(request: &SetupRequest) -> Settings {
     let mut variables = request.variables.clone();
-    if !variables.contains_key(&Setting::Store.variable()) {
+    if !variables.contains_key(&Flag::Store.variable()) {
         let defaults = parse_environment_file(TEMPLATE).into_iter();
         variables.extend(defaults.map(|default| (default.name, default.value)));
-        variables.retain(|name, _| !Setting::S3_KEY_FILES.map(Setting::variable).contains(name));
+        variables.retain(|name, _| !Flag::S3_KEY_FILES.map(Flag::variable).contains(name));
     }
     Settings::of_variables(&variables)
 }
@@ -66,38 +66,38 @@ pub(super) async fn ask(
         reopen_store_questions(&mut dialogue)?;
     }
     while let Err(error) = Box::pin(ask_store(&mut dialogue)).await {
-        dialogue.retry(error, &[Setting::Store])?;
+        dialogue.retry(error, &[Flag::Store])?;
     }
     // The saved private key is in the pod, so it cannot be read here.
-    let saved_identity = take_if_saved(&mut dialogue, Setting::IdentityFile);
+    let saved_identity = take_if_saved(&mut dialogue, Flag::IdentityFile);
     store::ask_encryption(&mut dialogue)?;
     let keys = dialogue.settings.parse::<StoreFlags>()?.keys()?;
     if let Some(path) = &saved_identity {
-        dialogue.settings.set(Setting::IdentityFile, path);
+        dialogue.settings.set(Flag::IdentityFile, path);
     }
     cluster_files::offer(&mut dialogue, request.cluster_files.clone(), includes_certificates)?;
     notify::ask(&mut dialogue).await?;
     policy::configure(&mut dialogue)?;
-    if dialogue.settings.get(Setting::DrillSchedule).is_some()
-        && dialogue.settings.get(Setting::ServerBinary).is_none()
+    if dialogue.settings.get(Flag::DrillSchedule).is_some()
+        && dialogue.settings.get(Flag::ServerBinary).is_none()
     {
-        dialogue.settings.set(Setting::ServerBinary, "quorate-server");
+        dialogue.settings.set(Flag::ServerBinary, "quorate-server");
     }
 
     let mut readable = dialogue.settings.clone();
     if saved_identity.is_some() {
-        readable.set(Setting::IdentityFile, "");
+        readable.set(Flag::IdentityFile, "");
     }
     let run: RunSettings = readable.parse()?;
     included::check_options(&run.backup.include, &keys)?;
     let mut alerts = notify::describe(&dialogue, None);
-    for flag in [Setting::NotifyUrlFile, Setting::HeartbeatUrlFile] {
-        let is_removed = flag == Setting::NotifyUrlFile && dialogue.removes_webhook;
+    for flag in [Flag::NotifyUrlFile, Flag::HeartbeatUrlFile] {
+        let is_removed = flag == Flag::NotifyUrlFile && dialogue.removes_webhook;
         if let (None, Some(path)) = (dialogue.settings.get(flag), dialogue.saved.get(flag))
             && !is_removed
         {
             dialogue.settings.set(flag, path);
-            if flag == Setting::NotifyUrlFile {
+            if flag == Flag::NotifyUrlFile {
                 "to the saved webhook".clone_into(&mut alerts);
             }
         }
@@ -123,30 +123,30 @@ fn reopen_store_questions(dialogue: &mut Dialogue) -> Result<()> {
 }
 
 async fn ask_store(dialogue: &mut Dialogue) -> Result<()> {
-    dialogue.ask(Setting::Store, "Store for the backups (s3://BUCKET/PREFIX)", None)?;
-    let Some(urls) = dialogue.settings.get(Setting::Store).map(str::to_owned) else {
+    dialogue.ask(Flag::Store, "Store for the backups (s3://BUCKET/PREFIX)", None)?;
+    let Some(urls) = dialogue.settings.get(Flag::Store).map(str::to_owned) else {
         return Err(BackupError::configuration("no store is set", "Pass --store URL."));
     };
     // An invalid answer must not become the default.
-    dialogue.settings.set(Setting::Store, "");
+    dialogue.settings.set(Flag::Store, "");
     let stores: StoreList = urls.parse()?;
-    if stores.directories().next().is_some() && dialogue.saved.get(Setting::Store) != Some(&urls) {
+    if stores.directories().next().is_some() && dialogue.saved.get(Flag::Store) != Some(&urls) {
         return Err(BackupError::configuration(
             "a pod's directory is lost with the pod",
             "Name a bucket, as s3://BUCKET/PREFIX.",
         ));
     }
-    dialogue.settings.set(Setting::Store, urls);
+    dialogue.settings.set(Flag::Store, urls);
     aws::adopt(dialogue).await?;
     store::ask_s3(dialogue)?;
-    if dialogue.settings.get(Setting::S3AccessKeyIdFile).is_none() {
+    if dialogue.settings.get(Flag::S3AccessKeyIdFile).is_none() {
         if let Some(reason) = dialogue.unused_keys.clone() {
             dialogue.report.line(format!("! No key is used: {reason}."));
         }
         // Whoever applies these manifests creates the Secret separately.
         if dialogue.is_dry_run
             && !dialogue.is_interactive
-            && dialogue.saved.get(Setting::Store).is_none()
+            && dialogue.saved.get(Flag::Store).is_none()
         {
             for (flag, key) in &SECRET_FILES[..2] {
                 dialogue.settings.set(*flag, in_pod(key));
@@ -157,7 +157,7 @@ async fn ask_store(dialogue: &mut Dialogue) -> Result<()> {
     Ok(())
 }
 
-fn take_if_saved(dialogue: &mut Dialogue, flag: Setting) -> Option<String> {
+fn take_if_saved(dialogue: &mut Dialogue, flag: Flag) -> Option<String> {
     let saved = dialogue.saved.get(flag).filter(|_| dialogue.given.get(flag).is_none())?;
     dialogue.settings.set(flag, "");
     Some(saved.to_owned())
@@ -172,7 +172,7 @@ fn answers(dialogue: &Dialogue, request: &SetupRequest) -> Result<SetupAnswers> 
     let mut settings = dialogue.settings.clone();
     let mut answers = SetupAnswers {
         verifies: can_decrypt(&settings),
-        drills: settings.get(Setting::DrillSchedule).is_some(),
+        drills: settings.get(Flag::DrillSchedule).is_some(),
         is_dry_run: dialogue.is_dry_run,
         is_interactive: dialogue.is_interactive,
         is_verbose: dialogue.report.is_verbose,
@@ -199,7 +199,7 @@ fn answers(dialogue: &Dialogue, request: &SetupRequest) -> Result<SetupAnswers> 
     // With keys of its own, the agent has no use for the node's metadata service.
     let metadata = (
         "AWS_EC2_METADATA_DISABLED".to_owned(),
-        settings.get(Setting::S3AccessKeyIdFile).map(|_| "true"),
+        settings.get(Flag::S3AccessKeyIdFile).map(|_| "true"),
     );
     for (name, value) in wanted.chain([metadata]) {
         if request.variables.get(&name).map(String::as_str) != value {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_advice::Place;
+use quorate_advice::{Flag, Place};
 use quorate_backup::backup::local_member::LocalMember;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::store::{AccessKeys, KeyOrigin, SnapshotStore};
@@ -16,7 +16,6 @@ use super::s3_access::Question;
 use super::settings::Settings;
 use crate::cli::flags::{ServiceAccess, StoreFlags};
 use crate::cli::run::is_off;
-use crate::cli::setting::Setting;
 
 /// The state shared by all prompts.
 pub(super) struct Dialogue {
@@ -47,7 +46,7 @@ pub(super) struct Dialogue {
 
 impl Dialogue {
     /// Asks for a setting, with its current value as the default, or else `fallback`. The answer `none` unsets the setting.
-    pub fn ask(&mut self, flag: Setting, question: &str, fallback: Option<&str>) -> Result<()> {
+    pub fn ask(&mut self, flag: Flag, question: &str, fallback: Option<&str>) -> Result<()> {
         if self.is_interactive && self.given.get(flag).is_none() {
             let default = self.settings.get(flag).or(fallback);
             let answer = self.report.ui.ask(question, default).ok_or(BackupError::Cancelled)?;
@@ -67,7 +66,7 @@ impl Dialogue {
     }
 
     /// Asks whether to turn on what `flag` enables. With yes, it keeps its value or gets `value`.
-    pub fn offer(&mut self, flag: Setting, question: &str, value: &str) -> Result<()> {
+    pub fn offer(&mut self, flag: Flag, question: &str, value: &str) -> Result<()> {
         if self.is_interactive && self.given.get(flag).is_none() {
             let value =
                 self.settings.get(flag).filter(|it| !is_off(it)).unwrap_or(value).to_owned();
@@ -79,7 +78,7 @@ impl Dialogue {
         Ok(())
     }
 
-    pub fn set_secret(&mut self, flag: Setting, secret: &str) -> Result<()> {
+    pub fn set_secret(&mut self, flag: Flag, secret: &str) -> Result<()> {
         let file = self.scratch.path().join(flag.name());
         let secret = quorate_input::strip_line_ending(secret);
         write_atomic(&file, format!("{secret}\n").as_bytes())?;
@@ -89,8 +88,8 @@ impl Dialogue {
 
     pub fn set_keys(&mut self, keys: &AccessKeys, origin: KeyOrigin) -> Result<()> {
         (self.key_origin, self.unused_keys) = (Some(origin), None);
-        self.set_secret(Setting::S3AccessKeyIdFile, &keys.id)?;
-        self.set_secret(Setting::S3SecretAccessKeyFile, &keys.secret)
+        self.set_secret(Flag::S3AccessKeyIdFile, &keys.id)?;
+        self.set_secret(Flag::S3SecretAccessKeyFile, &keys.secret)
     }
 
     /// Opens the store of `settings` as the service will.
@@ -104,7 +103,7 @@ impl Dialogue {
     }
 
     /// Prints the error, and marks `flags` to be asked for again. Returns the error if prompts are disabled.
-    pub fn retry(&mut self, error: BackupError, flags: &[Setting]) -> Result<()> {
+    pub fn retry(&mut self, error: BackupError, flags: &[Flag]) -> Result<()> {
         if !self.is_interactive || matches!(error, BackupError::Cancelled) {
             return Err(error);
         }

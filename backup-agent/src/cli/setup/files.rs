@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
+use quorate_advice::{Flag, HEARTBEAT_URL_VARIABLE, variable_of};
 use quorate_backup::backup::local_member::{LocalMember, saved_file};
 use quorate_backup::error::Result;
 use quorate_backup::system::secret::{is_blank, read_text};
@@ -25,23 +26,22 @@ use crate::cli::service::{
     AWS_ADDRESS, CREDENTIALS_DIR, FILE_CREDENTIAL, OLD_CREDENTIALS_DIR, SETTINGS_FILE, UNIT,
     UNIT_TEXT, on_host,
 };
-use crate::cli::setting::{HEARTBEAT_URL_VARIABLE, Setting, variable_of};
 
 const HEADER: &str =
     "# Written by `quorate backup setup`, which replaces this file when it runs again.\n";
 
 /// Flags whose files systemd loads from their original place, with the names of the credentials.
-const TLS_FILES: [(Setting, &str); 3] =
-    [(Setting::Cacert, "tls-ca"), (Setting::Cert, "tls-cert"), (Setting::Key, "tls-key")];
+const TLS_FILES: [(Flag, &str); 3] =
+    [(Flag::Cacert, "tls-ca"), (Flag::Cert, "tls-cert"), (Flag::Key, "tls-key")];
 pub(super) const NOTIFY_URL_FILE: &str = "/etc/quorate/notify-url";
 /// Flags whose files are copied to where the packaged unit looks for them.
-const SECRET_FILES: [(Setting, &str); 6] = [
-    (Setting::S3AccessKeyIdFile, "/etc/quorate/s3-access-key-id"),
-    (Setting::S3SecretAccessKeyFile, "/etc/quorate/s3-secret-access-key"),
-    (Setting::PasswordFile, "/etc/quorate/root.password"),
-    (Setting::IdentityFile, "/etc/quorate/age.key"),
-    (Setting::NotifyUrlFile, NOTIFY_URL_FILE),
-    (Setting::HeartbeatUrlFile, "/etc/quorate/heartbeat-url"),
+const SECRET_FILES: [(Flag, &str); 6] = [
+    (Flag::S3AccessKeyIdFile, "/etc/quorate/s3-access-key-id"),
+    (Flag::S3SecretAccessKeyFile, "/etc/quorate/s3-secret-access-key"),
+    (Flag::PasswordFile, "/etc/quorate/root.password"),
+    (Flag::IdentityFile, "/etc/quorate/age.key"),
+    (Flag::NotifyUrlFile, NOTIFY_URL_FILE),
+    (Flag::HeartbeatUrlFile, "/etc/quorate/heartbeat-url"),
 ];
 
 /// `None` removes a variable.
@@ -84,12 +84,11 @@ pub(super) fn plan(
 }
 
 fn plan_secrets(changes: &mut Changes, settings: &Settings) -> Result<()> {
-    let uses_s3 =
-        settings.get(Setting::Store).is_some_and(|url| url.to_lowercase().contains("s3://"));
+    let uses_s3 = settings.get(Flag::Store).is_some_and(|url| url.to_lowercase().contains("s3://"));
     for (flag, target) in SECRET_FILES {
         if let Some(source) = settings.get(flag) {
             changes.write_secret(on_host(target), read_text(Path::new(source))?)?;
-        } else if uses_s3 && Setting::S3_KEY_FILES.contains(&flag) && !is_blank(&on_host(target)) {
+        } else if uses_s3 && Flag::S3_KEY_FILES.contains(&flag) && !is_blank(&on_host(target)) {
             // Remove the old keys. The unit would still load them, and they take precedence over an instance role.
             changes.remove_secret(on_host(target))?;
         }
@@ -138,7 +137,7 @@ fn variables(settings: &Settings) -> Variables {
     let mut variables = Variables::from_iter(
         environment::variables().map(|(name, value)| (name.to_owned(), value)),
     );
-    let urls = [Setting::NotifyUrlFile, Setting::HeartbeatUrlFile].map(Setting::name);
+    let urls = [Flag::NotifyUrlFile, Flag::HeartbeatUrlFile].map(Flag::name);
     for flag in settings::flags() {
         let is_credential =
             TLS_FILES.iter().chain(&SECRET_FILES).any(|(own, _)| own.name() == flag);
@@ -153,7 +152,7 @@ fn variables(settings: &Settings) -> Variables {
     for (name, _) in AWS_ADDRESS.into_iter().filter(|(_, flag)| settings.get(*flag).is_none()) {
         variables.insert(name.to_owned(), None);
     }
-    if settings.get(Setting::HeartbeatUrlFile).is_some() {
+    if settings.get(Flag::HeartbeatUrlFile).is_some() {
         // It would take precedence over the credential.
         variables.insert(HEARTBEAT_URL_VARIABLE.to_owned(), None);
     }
@@ -184,7 +183,7 @@ fn pass_private_files(
         credentials.push((name.clone(), host_path(&source.to_string_lossy())));
         format!("{dir}/{name}")
     };
-    for name in environment::CA_FILES.into_iter().chain([Setting::S3Cacert.variable().as_str()]) {
+    for name in environment::CA_FILES.into_iter().chain([Flag::S3Cacert.variable().as_str()]) {
         if let Some(Some(file)) = variables.get_mut(name) {
             *file = pass(file);
         }
@@ -192,7 +191,7 @@ fn pass_private_files(
     // The longest comes first, because one path may start with another.
     let mut files = settings.parse::<StoreFlags>()?.files();
     files.sort_by_key(|file| std::cmp::Reverse(file.as_os_str().len()));
-    if let Some(Some(urls)) = variables.get_mut(&Setting::Store.variable()) {
+    if let Some(Some(urls)) = variables.get_mut(&Flag::Store.variable()) {
         for file in files.iter().map(|file| file.to_string_lossy()) {
             for option in ["cacert", "-file"] {
                 let assignment = format!("{option}={file}");

@@ -1,5 +1,6 @@
 //! Prints what `setup` is about to do.
 
+use quorate_advice::Flag;
 use quorate_backup::error::Result;
 use quorate_backup::store::{LockMode, ObjectLock, S3Options};
 
@@ -9,7 +10,6 @@ use super::sandbox::Access;
 use super::{environment, policy};
 use crate::cli::print;
 use crate::cli::run::RunSettings;
-use crate::cli::setting::Setting;
 
 /// Prints the settings.
 pub(super) fn show(dialogue: &Dialogue, run: &RunSettings, alerts: String) -> Result<()> {
@@ -47,15 +47,14 @@ pub(super) fn show_changes(report: &Report, access: &Access) {
 
 fn endpoint(dialogue: &Dialogue, options: &S3Options) -> String {
     let has_common_key = |(id_file, _): &(std::path::PathBuf, _)| {
-        id_file.to_str() == dialogue.settings.get(Setting::S3AccessKeyIdFile)
+        id_file.to_str() == dialogue.settings.get(Flag::S3AccessKeyIdFile)
     };
     let key = match (&options.key_files, &dialogue.key_origin) {
         (None, _) if dialogue.place.workload().is_some() => "the nodes' role".to_owned(),
         (None, _) => "this host's role".to_owned(),
         (Some(files), _) if !has_common_key(files) => format!("the key in {}", files.0.display()),
         (Some(_), None)
-            if dialogue.saved.get(Setting::Store).is_none()
-                && dialogue.place.workload().is_some() =>
+            if dialogue.saved.get(Flag::Store).is_none() && dialogue.place.workload().is_some() =>
         {
             "the key in the Secret".to_owned()
         }

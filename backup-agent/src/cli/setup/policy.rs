@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
+use quorate_advice::Flag;
 use quorate_advice::text::printable;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::policy::Schedule;
@@ -16,24 +17,23 @@ use super::settings::Settings;
 use super::{sandbox, systemd};
 use crate::cli::run::RunSettings;
 use crate::cli::service::on_host;
-use crate::cli::setting::Setting;
 use crate::daemon::{ActiveAgent, DaemonOptions};
 
 /// The PATH that systemd gives a service.
 const SERVICE_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin";
 /// The flags that make the service delete backups.
-const RETENTION_RULES: [Setting; 6] = [
-    Setting::KeepLast,
-    Setting::KeepHourly,
-    Setting::KeepDaily,
-    Setting::KeepWeekly,
-    Setting::KeepMonthly,
-    Setting::KeepWithin,
+const RETENTION_RULES: [Flag; 6] = [
+    Flag::KeepLast,
+    Flag::KeepHourly,
+    Flag::KeepDaily,
+    Flag::KeepWeekly,
+    Flag::KeepMonthly,
+    Flag::KeepWithin,
 ];
 
 /// Rejects an invalid schedule before any question is asked.
 pub(super) fn check_schedules(settings: &Settings) -> Result<()> {
-    let schedules = [Setting::Schedule, Setting::DrillSchedule, Setting::DefragSchedule];
+    let schedules = [Flag::Schedule, Flag::DrillSchedule, Flag::DefragSchedule];
     for expression in schedules.into_iter().filter_map(|flag| settings.get(flag)) {
         let expression = quorate_input::tidy(expression).value;
         Schedule::parse(expression, zone(settings))?.next_after(Timestamp::now())?;
@@ -42,11 +42,11 @@ pub(super) fn check_schedules(settings: &Settings) -> Result<()> {
 }
 
 fn zone(settings: &Settings) -> &str {
-    quorate_input::tidy(settings.get(Setting::TimeZone).unwrap_or("UTC")).value
+    quorate_input::tidy(settings.get(Flag::TimeZone).unwrap_or("UTC")).value
 }
 
 pub(super) fn can_decrypt(settings: &Settings) -> bool {
-    settings.get(Setting::EncryptTo).is_none() || settings.get(Setting::IdentityFile).is_some()
+    settings.get(Flag::EncryptTo).is_none() || settings.get(Flag::IdentityFile).is_some()
 }
 
 /// A new host takes the schedule and the retention of the agent that already uses the store. With the defaults, it would
@@ -55,12 +55,12 @@ pub(super) async fn follow_active_agent(dialogue: &mut Dialogue) -> Result<()> {
     let store = dialogue.open_store(&dialogue.settings).await?;
     let Dialogue { settings, saved, given, report, .. } = dialogue;
     let run: RunSettings = settings.parse()?;
-    report.is_new_store = saved.get(Setting::Store) != settings.get(Setting::Store);
+    report.is_new_store = saved.get(Flag::Store) != settings.get(Flag::Store);
     // A directory store may not exist yet.
     let Ok(Some(agent)) = ActiveAgent::find(&store, &report.cluster_id).await else {
         return Ok(());
     };
-    let is_new = saved.get(Setting::Store).is_none();
+    let is_new = saved.get(Flag::Store).is_none();
     let is_other = agent.running && !agent.name.starts_with(&format!("{} ", host_name()));
     let (name, mut is_adopted, mut differing) =
         (printable(agent.name.as_bytes()), false, Vec::new());
@@ -72,7 +72,7 @@ pub(super) async fn follow_active_agent(dialogue: &mut Dialogue) -> Result<()> {
             settings.set(flag, theirs);
             is_adopted = true;
         } else {
-            differing.push(format!("--{flag} {theirs:?}"));
+            differing.push(format!("{flag} {theirs:?}"));
         }
     }
     if is_adopted {
@@ -94,13 +94,13 @@ pub(super) async fn follow_active_agent(dialogue: &mut Dialogue) -> Result<()> {
 
 pub(super) fn configure(dialogue: &mut Dialogue) -> Result<()> {
     let question = "Record every change, for point-in-time recovery?";
-    dialogue.offer(Setting::DeltaEvery, question, "10s")?;
-    let question = match dialogue.settings.get(Setting::DrillSchedule) {
+    dialogue.offer(Flag::DeltaEvery, question, "10s")?;
+    let question = match dialogue.settings.get(Flag::DrillSchedule) {
         Some(_) => "Keep testing restores?",
         None => "Test a restore every week?",
     };
-    dialogue.offer(Setting::DrillSchedule, question, "@weekly")?;
-    if dialogue.settings.get(Setting::DrillSchedule).is_none() {
+    dialogue.offer(Flag::DrillSchedule, question, "@weekly")?;
+    if dialogue.settings.get(Flag::DrillSchedule).is_none() {
         return Ok(());
     }
     let prepared = match dialogue.place.workload() {
@@ -111,9 +111,9 @@ pub(super) fn configure(dialogue: &mut Dialogue) -> Result<()> {
     match prepared {
         // Backups are more urgent than drills, and the operator has typed the answers for them.
         Err(error)
-            if dialogue.is_interactive && dialogue.given.get(Setting::DrillSchedule).is_none() =>
+            if dialogue.is_interactive && dialogue.given.get(Flag::DrillSchedule).is_none() =>
         {
-            dialogue.settings.set(Setting::DrillSchedule, "");
+            dialogue.settings.set(Flag::DrillSchedule, "");
             dialogue.report.warn(format!(
                 "{error}, so they stay off.\n  {}",
                 error.hint().unwrap_or_default().render(&dialogue.place)
@@ -143,7 +143,7 @@ fn prepare_drills(settings: &mut Settings) -> Result<()> {
     let find = |name: &str, path: &str| {
         which::which_in_all(name, Some(path), &current_dir).ok()?.find(is_usable)
     };
-    let server = match settings.get(Setting::ServerBinary) {
+    let server = match settings.get(Flag::ServerBinary) {
         Some(name) => {
             find(name, &format!("{own_path}:{SERVICE_PATH}")).ok_or_else(|| {
                 BackupError::refused(
@@ -167,7 +167,7 @@ fn prepare_drills(settings: &mut Settings) -> Result<()> {
             installed.or(on_own_path).ok_or_else(|| no_server(running.as_deref()))?
         }
     };
-    settings.set_path(Setting::ServerBinary, Some(&server));
+    settings.set_path(Flag::ServerBinary, Some(&server));
     Ok(())
 }
 
@@ -211,14 +211,14 @@ pub(super) fn describe(
         "" => "keep all backups".to_owned(),
         rules => format!("keep {rules}, and delete the store's other backups"),
     };
-    let deltas = match settings.get(Setting::DeltaEvery) {
+    let deltas = match settings.get(Flag::DeltaEvery) {
         Some(interval) if options.delta_every.is_some() => format!("every {interval}"),
         _ => "off (for point-in-time recovery, pass --delta-every 10s)".to_owned(),
     };
     let in_words = |schedule: &Schedule| match schedule.expression() {
         "0 * * * *" | "@hourly" => "every hour".to_owned(),
         "@weekly" => "every week".to_owned(),
-        expression if settings.get(Setting::TimeZone).is_none() => {
+        expression if settings.get(Flag::TimeZone).is_none() => {
             format!("{expression} (UTC; see --time-zone)")
         }
         expression => format!("{expression} ({})", zone(settings)),

@@ -3,28 +3,27 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
+use quorate_advice::Flag;
 use quorate_backup::error::{BackupError, Result, StoreCause};
 use quorate_backup::store::{AccessKeys, RequiredSetting, SnapshotStore, replicas};
 use quorate_context::Ui;
-
-use crate::cli::setting::Setting;
 
 pub(super) const NONE: &str = "none";
 pub(super) const UNCHANGED: &str = "unchanged";
 
 /// Asks for the value of one flag.
 pub struct Question {
-    pub flag: Setting,
+    pub flag: Flag,
     text: &'static str,
     fallback: &'static str,
 }
 
 pub const ENDPOINT: Question =
-    Question { flag: Setting::S3Endpoint, text: "S3 endpoint URL (none for AWS)", fallback: NONE };
+    Question { flag: Flag::S3Endpoint, text: "S3 endpoint URL (none for AWS)", fallback: NONE };
 pub const REGION: Question =
-    Question { flag: Setting::S3Region, text: "Region", fallback: "us-east-1" };
+    Question { flag: Flag::S3Region, text: "Region", fallback: "us-east-1" };
 pub const CA_FILE: Question = Question {
-    flag: Setting::S3Cacert,
+    flag: Flag::S3Cacert,
     text: "File with the store's CA or self-signed certificate",
     fallback: NONE,
 };

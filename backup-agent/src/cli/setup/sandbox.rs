@@ -3,14 +3,13 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use quorate_advice::Hint;
+use quorate_advice::{Flag, Hint};
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::system::mount_point::is_vacant_volume;
 
 use super::dialogue::Dialogue;
 use super::systemd::{ACCOUNT, adoptable_id, is_service_directory};
 use crate::cli::service::on_host;
-use crate::cli::setting::Setting;
 
 /// The unit's sandbox hides these directories, or replaces them with private ones.
 const HIDDEN: [&str; 7] =
@@ -33,14 +32,14 @@ impl Access {
         mut writable: Vec<PathBuf>,
         included: &[PathBuf],
     ) -> Result<Self> {
-        writable.extend(working_directory(dialogue, Setting::SpoolDir, |path| Some(path))?);
-        writable.extend(working_directory(dialogue, Setting::StatusFile, Path::parent)?);
+        writable.extend(working_directory(dialogue, Flag::SpoolDir, |path| Some(path))?);
+        writable.extend(working_directory(dialogue, Flag::StatusFile, Path::parent)?);
         let given = &dialogue.given;
-        [Setting::OnFailure, Setting::OnSuccess]
+        [Flag::OnFailure, Flag::OnSuccess]
             .into_iter()
             .filter_map(|flag| given.get(flag))
             .try_for_each(check_hook)?;
-        let is_chosen = given.get(Setting::Include).is_some();
+        let is_chosen = given.get(Flag::Include).is_some();
         for path in included.iter().filter(|_| is_chosen) {
             path.metadata().map_err(BackupError::io("read", path))?;
         }
@@ -81,7 +80,7 @@ fn check_hook(command: &str) -> Result<()> {
 /// The directory that the service must own to use the flag. A setting that was made by hand is left alone.
 fn working_directory(
     Dialogue { settings, saved, given, report, .. }: &mut Dialogue,
-    flag: Setting,
+    flag: Flag,
     directory_of: fn(&Path) -> Option<&Path>,
 ) -> Result<Option<PathBuf>> {
     let directory = |value: Option<&str>| Some(directory_of(Path::new(value?))?.to_owned());
@@ -89,10 +88,10 @@ fn working_directory(
         directory(given.get(flag)).filter(|new| Some(new) != directory(saved.get(flag)).as_ref())
     {
         let Some(hidden) = hidden_parent(&new) else {
-            require_dedicated(&new, format!("Choose a new subdirectory for --{flag}."))?;
+            require_dedicated(&new, format!("Choose a new subdirectory for {flag}."))?;
             return Ok(Some(new));
         };
-        report.warn(format!("--{flag} is not saved, because the service's sandbox hides {hidden}"));
+        report.warn(format!("{flag} is not saved, because the service's sandbox hides {hidden}"));
         settings.set(flag, saved.get(flag).unwrap_or_default());
         given.set(flag, "");
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::{Args, Command};
+use quorate_advice::{Flag, variable_of};
 use quorate_backup::error::{BackupError, Result};
 use quorate_context::connection::ConnectionFlags;
 use quorate_host::installation::ServiceSettings;
@@ -12,7 +13,6 @@ use quorate_host::installation::syntax::parse_environment_file;
 use crate::cli::logs;
 use crate::cli::run::RunSettings;
 use crate::cli::service::{self, SETTINGS_FILE, UNIT, on_host};
-use crate::cli::setting::{Setting, variable_of};
 use crate::cli::variables::clean;
 
 pub(super) const TEMPLATE: &str =
@@ -23,7 +23,7 @@ pub(super) fn flags() -> Vec<String> {
     let command = RunSettings::augment_args(Command::new("run"));
     let own = command.get_arguments().filter_map(|arg| arg.get_long());
     // Of the global flags, only those of the log affect `run`.
-    let own = own.map(str::to_owned).chain(logs::FLAGS.map(Setting::name));
+    let own = own.map(str::to_owned).chain(logs::FLAGS.map(Flag::name));
     ConnectionFlags::saved_names().into_iter().chain(own).collect()
 }
 
@@ -47,7 +47,7 @@ impl Settings {
     pub fn of_service(service: &ServiceSettings) -> Result<Settings> {
         let variables = service::own_variables(service)?;
         let has_flags = service.command.iter().any(|word| word.starts_with("--"));
-        if has_flags || variables.contains_key(&Setting::Config.variable()) {
+        if has_flags || variables.contains_key(&Flag::Config.variable()) {
             return Err(BackupError::refused(
                 format!("{UNIT} has flags or a config file, but setup edits only {SETTINGS_FILE}"),
                 format!(
@@ -64,7 +64,7 @@ impl Settings {
         Settings(flags().into_iter().filter_map(value).collect())
     }
 
-    pub fn get(&self, flag: Setting) -> Option<&str> {
+    pub fn get(&self, flag: Flag) -> Option<&str> {
         self.get_by_name(&flag.name())
     }
 
@@ -74,7 +74,7 @@ impl Settings {
     }
 
     /// An empty value unsets the flag.
-    pub fn set(&mut self, flag: Setting, value: impl Into<String>) {
+    pub fn set(&mut self, flag: Flag, value: impl Into<String>) {
         self.set_by_name(&flag.name(), value);
     }
 
@@ -85,13 +85,13 @@ impl Settings {
         };
     }
 
-    pub fn unset(&mut self, flags: &[Setting]) {
+    pub fn unset(&mut self, flags: &[Flag]) {
         for flag in flags {
             self.set(*flag, "");
         }
     }
 
-    pub fn set_path(&mut self, flag: Setting, path: Option<&Path>) {
+    pub fn set_path(&mut self, flag: Flag, path: Option<&Path>) {
         let absolute = path.and_then(|path| std::path::absolute(path).ok());
         self.set(flag, absolute.unwrap_or_default().display().to_string());
     }

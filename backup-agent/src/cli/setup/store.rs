@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use quorate_advice::{Call, Hint};
+use quorate_advice::{Call, Flag, Hint};
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::{BackupError, Result};
 use quorate_backup::store::{KeyOrigin, RequiredSetting, SnapshotStore, StoreList};
@@ -15,15 +15,14 @@ use super::s3_access::{self, CA_FILE, ENDPOINT, KeyAnswer, REGION};
 use super::{aws, sandbox};
 use crate::cli::flags::StoreFlags;
 use crate::cli::saved_access::SavedAccess;
-use crate::cli::setting::Setting;
 
-pub(super) const STORE_FLAGS: [Setting; 6] = [
-    Setting::Store,
+pub(super) const STORE_FLAGS: [Flag; 6] = [
+    Flag::Store,
     CA_FILE.flag,
     ENDPOINT.flag,
     REGION.flag,
-    Setting::S3AccessKeyIdFile,
-    Setting::S3SecretAccessKeyFile,
+    Flag::S3AccessKeyIdFile,
+    Flag::S3SecretAccessKeyFile,
 ];
 /// The name of the object that is written to test write access to the store.
 const PROBE: &str = "setup-check";
@@ -46,7 +45,7 @@ pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
     };
     let was_encrypted = Box::pin(follow_encryption(dialogue)).await;
     ask_encryption(dialogue)?;
-    if was_encrypted && dialogue.settings.get(Setting::EncryptTo).is_none() {
+    if was_encrypted && dialogue.settings.get(Flag::EncryptTo).is_none() {
         let text = "this cluster's backups are encrypted, but those from this host will not be. To encrypt them, pass --encrypt-to.";
         dialogue.report.warn(text.to_owned());
     }
@@ -56,8 +55,7 @@ pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
 /// On a new host, keeps the encryption of the cluster's newest backup, if the operator has shown that its key is not lost.
 /// Returns whether that backup is encrypted.
 async fn follow_encryption(dialogue: &mut Dialogue) -> bool {
-    if dialogue.saved.get(Setting::Store).is_some()
-        || dialogue.settings.get(Setting::EncryptTo).is_some()
+    if dialogue.saved.get(Flag::Store).is_some() || dialogue.settings.get(Flag::EncryptTo).is_some()
     {
         return false;
     }
@@ -71,7 +69,7 @@ async fn follow_encryption(dialogue: &mut Dialogue) -> bool {
     };
     let keys = dialogue.settings.parse::<StoreFlags>().and_then(|flags| flags.keys());
     if keys.is_ok_and(|keys| keys.identities().iter().any(|own| recipients.contains(own))) {
-        dialogue.settings.set(Setting::EncryptTo, recipients.join(","));
+        dialogue.settings.set(Flag::EncryptTo, recipients.join(","));
     }
     true
 }
@@ -79,22 +77,22 @@ async fn follow_encryption(dialogue: &mut Dialogue) -> bool {
 pub(super) fn ask_encryption(dialogue: &mut Dialogue) -> Result<()> {
     loop {
         let previous =
-            dialogue.settings.get(Setting::EncryptTo).filter(|keys| keys.starts_with("age1"));
+            dialogue.settings.get(Flag::EncryptTo).filter(|keys| keys.starts_with("age1"));
         let previous = previous.unwrap_or_default().to_owned();
         let question = "Encrypt backups to this age public key (age1…)";
-        dialogue.ask(Setting::EncryptTo, question, Some("none"))?;
+        dialogue.ask(Flag::EncryptTo, question, Some("none"))?;
         let flags = dialogue.settings.parse::<StoreFlags>();
         let Err(error) = flags.and_then(|flags| flags.keys()) else { return Ok(()) };
-        dialogue.retry(error, &[Setting::EncryptTo])?;
+        dialogue.retry(error, &[Flag::EncryptTo])?;
         // The wrong answer may be a private key, which must not be shown as the default.
-        dialogue.settings.set(Setting::EncryptTo, previous);
+        dialogue.settings.set(Flag::EncryptTo, previous);
     }
 }
 
 async fn ask_and_check(dialogue: &mut Dialogue, has_read_aws: &mut bool) -> Result<Vec<PathBuf>> {
     let question = "Store for the backups (s3://BUCKET/PREFIX or /DIRECTORY)";
-    dialogue.ask(Setting::Store, question, None)?;
-    let Some(mut urls) = dialogue.settings.get(Setting::Store).map(str::to_owned) else {
+    dialogue.ask(Flag::Store, question, None)?;
+    let Some(mut urls) = dialogue.settings.get(Flag::Store).map(str::to_owned) else {
         return Err(BackupError::configuration("no store is set", "Pass --store URL."));
     };
     // Save a path as a URL, because earlier versions of the agent accept only URLs.
@@ -102,7 +100,7 @@ async fn ask_and_check(dialogue: &mut Dialogue, has_read_aws: &mut bool) -> Resu
         urls = format!("file://{urls}");
     }
     // An invalid answer must not become the default.
-    dialogue.settings.set(Setting::Store, "");
+    dialogue.settings.set(Flag::Store, "");
     let stores: StoreList = urls.parse()?;
     let directories: Vec<_> = stores.directories().cloned().collect();
     // Earlier warnings were about a store that has been rejected.
@@ -110,10 +108,10 @@ async fn ask_and_check(dialogue: &mut Dialogue, has_read_aws: &mut bool) -> Resu
     directories
         .iter()
         .try_for_each(|directory| check_directory(directory, &mut dialogue.report))?;
-    dialogue.settings.set(Setting::Store, &urls);
+    dialogue.settings.set(Flag::Store, &urls);
     if directories.len() == stores.0.len() {
         // Directory stores need no S3 keys, so do not save those of an earlier answer.
-        dialogue.settings.unset(&Setting::S3_KEY_FILES);
+        dialogue.settings.unset(&Flag::S3_KEY_FILES);
     } else {
         if !std::mem::replace(has_read_aws, true) {
             aws::adopt(dialogue).await?;
@@ -128,7 +126,7 @@ async fn ask_and_check(dialogue: &mut Dialogue, has_read_aws: &mut bool) -> Resu
 pub(super) fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
     dialogue.ask_shared(&ENDPOINT)?;
     dialogue.ask_shared(&REGION)?;
-    if dialogue.given.get(Setting::S3AccessKeyIdFile).is_some() {
+    if dialogue.given.get(Flag::S3AccessKeyIdFile).is_some() {
         return Ok(());
     }
     withhold_saved_keys(dialogue)?;
@@ -138,11 +136,11 @@ pub(super) fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
     if let Some(origin @ (KeyOrigin::Variables | KeyOrigin::Profile(_))) = &dialogue.key_origin {
         dialogue.report.ui.note(format!("Found {origin}."));
     }
-    let has_keys = dialogue.settings.get(Setting::S3AccessKeyIdFile).is_some();
+    let has_keys = dialogue.settings.get(Flag::S3AccessKeyIdFile).is_some();
     match s3_access::ask_keys(&dialogue.report.ui, has_keys)? {
         KeyAnswer::Unchanged => {}
         KeyAnswer::InstanceRole => {
-            dialogue.settings.unset(&Setting::S3_KEY_FILES);
+            dialogue.settings.unset(&Flag::S3_KEY_FILES);
             dialogue.key_origin = None;
         }
         KeyAnswer::Typed(keys) => dialogue.set_keys(&keys, KeyOrigin::Typed)?,
@@ -155,18 +153,18 @@ fn withhold_saved_keys(dialogue: &mut Dialogue) -> Result<()> {
     let Dialogue { settings, saved, key_origin: None, unused_keys, .. } = dialogue else {
         return Ok(());
     };
-    if saved.get(Setting::S3AccessKeyIdFile).is_none() {
+    if saved.get(Flag::S3AccessKeyIdFile).is_none() {
         return Ok(());
     }
     // An earlier answer may have had another endpoint.
-    for flag in Setting::S3_KEY_FILES {
+    for flag in Flag::S3_KEY_FILES {
         settings.set(flag, saved.get(flag).unwrap_or_default());
     }
     let access = SavedAccess::of(saved);
     let buckets = settings.parse::<StoreFlags>()?.buckets()?;
     *unused_keys = None;
     if buckets.iter().any(|(_, options)| access.forbids(options)) {
-        settings.unset(&Setting::S3_KEY_FILES);
+        settings.unset(&Flag::S3_KEY_FILES);
         *unused_keys = Some(access.describe_unused());
     }
     Ok(())
@@ -185,7 +183,7 @@ async fn check_buckets(dialogue: &mut Dialogue, n_buckets: usize, may_write: boo
         if n_buckets == 1 && !access.as_ref().is_err_and(BackupError::is_retryable) {
             let required = s3_access::newly_required(&store, &adopted).await;
             if !required.is_empty() {
-                required.iter().for_each(|new| settings.set(new.flag.into(), &new.value));
+                required.iter().for_each(|new| settings.set(new.flag, &new.value));
                 adopted.extend(required);
                 continue;
             }
@@ -194,7 +192,7 @@ async fn check_buckets(dialogue: &mut Dialogue, n_buckets: usize, may_write: boo
     };
     dialogue.settings = settings;
     for RequiredSetting { flag, value, reason } in adopted {
-        dialogue.report.line(format!("Using --{flag} {value}, because {reason}."));
+        dialogue.report.line(format!("Using {flag} {value}, because {reason}."));
     }
     if may_write && let Err(error) = store.delete(PROBE).await {
         let warning = format!("old backups cannot be pruned with these credentials: {error}");

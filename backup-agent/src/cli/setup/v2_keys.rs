@@ -1,12 +1,12 @@
 //! Asks once whether backups may lack the cluster's v2 keys.
 
+use quorate_advice::Flag;
 use quorate_backup::backup::v2_keys::is_accepted;
 use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::{BackupError, Result};
 
 use super::dialogue::{Dialogue, ask_yes_or_no};
 use crate::cli::flags::BackupFlags;
-use crate::cli::setting::Setting;
 
 pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<()> {
     if !dialogue.has_v2_keys || dialogue.settings.parse::<BackupFlags>()?.ignore_v2_keys {
@@ -21,7 +21,7 @@ pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<()> {
     let question = "This cluster has v2 keys, which etcd leaves out of its snapshots. A restore would lose them.\n\
         Back up the cluster without its v2 keys?";
     if dialogue.is_interactive && ask_yes_or_no(&dialogue.report.ui, question, None)? {
-        dialogue.settings.set(Setting::IgnoreV2Keys, "true");
+        dialogue.settings.set(Flag::IgnoreV2Keys, "true");
         return Ok(());
     }
     Err(BackupError::refused(

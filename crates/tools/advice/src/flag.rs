@@ -2,6 +2,10 @@
 
 use crate::step::Call;
 
+pub const VARIABLE_PREFIX: &str = "QUORATE_BACKUP_";
+/// A secret that has no flag, because other users of the host can see command lines.
+pub const HEARTBEAT_URL_VARIABLE: &str = "QUORATE_BACKUP_HEARTBEAT_URL";
+
 /// It is displayed as it is typed, with the dashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumIter)]
 #[strum(serialize_all = "kebab-case", prefix = "--")]
@@ -9,6 +13,7 @@ pub enum Flag {
     Abandon,
     AllKeys,
     AllowOtherCluster,
+    BumpRevision,
     Cacert,
     Cert,
     Chart,
@@ -18,12 +23,16 @@ pub enum Flag {
     Config,
     ControllersRestarted,
     DataDir,
-    DeleteExtra,
+    DefragSchedule,
     DeletedUntil,
+    DeleteExtra,
     Deletions,
     DeltaEvery,
+    DiscoverySrv,
+    DrillSchedule,
     DryRun,
     EncryptionConfig,
+    EncryptTo,
     Endpoints,
     EtcdPrefix,
     Exact,
@@ -31,6 +40,7 @@ pub enum Flag {
     FromDataDir,
     FromFile,
     Guarded,
+    HeartbeatUrlFile,
     Hex,
     Id,
     IdentityFile,
@@ -38,6 +48,16 @@ pub enum Flag {
     Include,
     IncludeCertificates,
     Included,
+    InitialCluster,
+    InitialClusterToken,
+    InsecureSkipTlsVerify,
+    KeepDaily,
+    KeepDeltas,
+    KeepHourly,
+    KeepLast,
+    KeepMonthly,
+    KeepWeekly,
+    KeepWithin,
     Key,
     Learner,
     Leases,
@@ -49,39 +69,81 @@ pub enum Flag {
     LogLevel,
     Lost,
     Member,
+    MetricsAddress,
     Name,
     Namespace,
     NoStore,
+    NotifyFormat,
+    NotifyUrlFile,
+    ObjectLockDays,
+    ObjectLockMode,
+    OnFailure,
+    OnSuccess,
     Output,
     Overwrite,
+    Password,
     PasswordFile,
     PeerUrls,
     Pod,
     Prefix,
+    PrintConfig,
     Resume,
     Reveal,
     Revision,
     RollBack,
+    S3AccessKeyIdFile,
+    S3Cacert,
+    S3Checksum,
+    S3Endpoint,
+    S3PathStyle,
+    S3Region,
+    S3SecretAccessKeyFile,
+    S3Sse,
+    S3SseKmsKeyId,
+    Schedule,
+    ServerBinary,
     SetupFollows,
     Since,
     SpoolDir,
     Ssh,
+    StatusFile,
     Store,
+    StoresNeeded,
     Tail,
     Time,
+    TimeZone,
     Undo,
     UndoFile,
     User,
     Verbose,
     Wait,
-    WithWal,
+    WalDir,
     WithoutLaterWrites,
     WithoutOtherHosts,
     WithoutWal,
+    WithWal,
     WorkDir,
     Workload,
     WriteOut,
     Yes,
+}
+
+impl Flag {
+    pub const S3_KEY_FILES: [Self; 2] = [Self::S3AccessKeyIdFile, Self::S3SecretAccessKeyFile];
+
+    /// Without the dashes, which is also its key in the backup config file.
+    pub fn name(self) -> String {
+        self.to_string().trim_start_matches('-').to_owned()
+    }
+
+    pub fn variable(self) -> String {
+        variable_of(&self.name())
+    }
+}
+
+/// `QUORATE_BACKUP_KEEP_LAST` for `keep-last`. For a name that comes from the tree or from a saved command line.
+pub fn variable_of(flag: &str) -> String {
+    format!("{VARIABLE_PREFIX}{}", flag.to_uppercase().replace('-', "_"))
 }
 
 impl From<Flag> for String {

@@ -27,7 +27,7 @@ mod tip;
 mod title;
 
 pub use choose::{Choice, Data, Others, choose};
-pub use flag::Flag;
+pub use flag::{Flag, HEARTBEAT_URL_VARIABLE, VARIABLE_PREFIX, variable_of};
 pub use flags::{Flags, GivenFlag, Repeat, Scratch};
 pub use hint::{Diagnostic, Hint};
 pub use in_pod::{Needs, SESSION_DIR_PREFIX};

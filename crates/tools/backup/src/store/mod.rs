@@ -25,7 +25,7 @@ pub use options::{AccessKeys, LockMode, ObjectLock, S3Checksum, S3Options, STORE
 pub use s3::{AwsSettings, DETAILS, FoundKeys, KeyOrigin, S3Store, http_client};
 pub use shared_pins::PinsAcrossStores;
 pub use snapshot_store::{
-    ObjectFacts, Observed, Replica, RequiredSetting, S3Flag, SnapshotStore, StoredObject,
-    check_name, replicas,
+    ObjectFacts, Observed, Replica, RequiredSetting, SnapshotStore, StoredObject, check_name,
+    replicas,
 };
 pub use spec::{StoreList, StoreSpec};

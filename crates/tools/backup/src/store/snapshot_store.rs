@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use async_trait::async_trait;
 use bytes::Bytes;
 use jiff::Timestamp;
+use quorate_advice::Flag;
 use tokio::sync::mpsc;
 
 use super::download::{self, Cache};
@@ -49,29 +50,9 @@ pub struct ObjectFacts {
 /// A setting that a provider needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequiredSetting {
-    pub flag: S3Flag,
+    pub flag: Flag,
     pub value: String,
     pub reason: &'static str,
-}
-
-/// What a provider can require. It is displayed as its flag, without the leading dashes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum S3Flag {
-    Endpoint,
-    Region,
-    PathStyle,
-    Checksum,
-}
-
-impl std::fmt::Display for S3Flag {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.write_str(match self {
-            Self::Endpoint => "s3-endpoint",
-            Self::Region => "s3-region",
-            Self::PathStyle => "s3-path-style",
-            Self::Checksum => "s3-checksum",
-        })
-    }
 }
 
 /// One of several stores.

@@ -11,6 +11,7 @@ use aws_sdk_s3::Client;
 use aws_sdk_s3::config::{
     Builder, RequestChecksumCalculation, ResponseChecksumValidation, SharedHttpClient,
 };
+use quorate_advice::Flag;
 use quorate_net::MemberUrl;
 
 use super::aws_settings::{AwsSettings, ca_bundle_variable};
@@ -19,7 +20,7 @@ use super::errors::{RetryWhenBusy, required_setting};
 use super::{connector, sdk_environment};
 use crate::error::{BackupError, Result};
 use crate::store::options::S3Options;
-use crate::store::snapshot_store::{RequiredSetting, S3Flag};
+use crate::store::snapshot_store::RequiredSetting;
 use crate::system::http::CONNECT_TIMEOUT;
 
 /// The SDK's default of 3 is too low for a job that runs once an hour.
@@ -147,9 +148,9 @@ async fn correct_guesses(
         let request = Box::pin(client.list_objects_v2().bucket(bucket).max_keys(1).send());
         let Ok(Err(error)) = tokio::time::timeout(PROBE_TIMEOUT, request).await else { break };
         let Some(setting) = required_setting(&error) else { break };
-        if setting.flag == S3Flag::Region && std::mem::take(&mut is_region_open) {
+        if setting.flag == Flag::S3Region && std::mem::take(&mut is_region_open) {
             config = config.region(Region::new(setting.value.clone()));
-        } else if setting.flag == S3Flag::PathStyle && std::mem::take(&mut is_style_open) {
+        } else if setting.flag == Flag::S3PathStyle && std::mem::take(&mut is_style_open) {
             config = config.force_path_style(false);
         } else {
             break;

@@ -5,6 +5,7 @@ use std::fmt;
 use aws_sdk_s3::config::interceptors::InterceptorContext;
 use aws_sdk_s3::config::retry::{ClassifyRetry, RetryAction};
 use aws_sdk_s3::error::{DisplayErrorContext, ProvideErrorMetadata, SdkError};
+use quorate_advice::Flag;
 use quorate_advice::text::printable;
 use quorate_net::find_cause;
 
@@ -12,7 +13,7 @@ use super::bucket::S3Store;
 use super::connector;
 use super::credentials::NoCredentials;
 use crate::error::{BackupError, StoreCause, StoreFault};
-use crate::store::snapshot_store::{RequiredSetting, S3Flag};
+use crate::store::snapshot_store::RequiredSetting;
 use crate::system::http::root_cause;
 
 /// The log target of the SDK's own messages, at the level debug.
@@ -245,7 +246,7 @@ impl S3Store {
             (None, None) => "unexpected response".to_owned(),
         };
         let advice = required.as_ref().map(|RequiredSetting { flag, value, reason }| {
-            format!("; {reason}, so pass --{flag} {value}")
+            format!("; {reason}, so pass {flag} {value}")
         });
         Classified {
             what: format!("{summary}{response} (HTTP {status}){}", advice.unwrap_or_default()),
@@ -346,7 +347,7 @@ impl Rejection<'_> {
 
 pub(super) fn bucket_in_host_name() -> RequiredSetting {
     let reason = "the store needs the bucket in the host name";
-    RequiredSetting { flag: S3Flag::PathStyle, value: "false".into(), reason }
+    RequiredSetting { flag: Flag::S3PathStyle, value: "false".into(), reason }
 }
 
 /// The setting that an error response asks for.
@@ -367,7 +368,7 @@ pub(super) fn required_setting<E: ProvideErrorMetadata>(
     let region = response.headers().get("x-amz-bucket-region").or_else(in_message)?;
     let is_name = region.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
     (is_name && !region.is_empty()).then(|| RequiredSetting {
-        flag: S3Flag::Region,
+        flag: Flag::S3Region,
         value: region.to_owned(),
         reason: "the bucket is in another region",
     })

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use aws_sdk_s3::error::ProvideErrorMetadata;
 use bytes::Bytes;
 use jiff::Timestamp;
+use quorate_advice::Flag;
 use quorate_advice::progress::Progress;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -23,7 +24,7 @@ use crate::store::Cache;
 use crate::store::generations::{Bucket, Detail};
 use crate::store::search::find_stores;
 use crate::store::snapshot_store::{
-    ObjectFacts, Observed, RequiredSetting, S3Flag, SnapshotStore, StoredObject,
+    ObjectFacts, Observed, RequiredSetting, SnapshotStore, StoredObject,
 };
 
 /// Delay before resuming a broken download. It grows while no data arrives.
@@ -169,7 +170,7 @@ impl SnapshotStore for S3Store {
         }
         if self.rejects_checksums.load(Ordering::Relaxed) {
             let reason = "the store rejects checksum headers";
-            return vec![RequiredSetting { flag: S3Flag::Checksum, value: "none".into(), reason }];
+            return vec![RequiredSetting { flag: Flag::S3Checksum, value: "none".into(), reason }];
         }
         let request = self.client.list_objects_v2().bucket(&self.bucket).prefix(self.key_prefix());
         let Err(error) = request.max_keys(1).send().await else { return Vec::new() };
@@ -178,7 +179,7 @@ impl SnapshotStore for S3Store {
         };
         // Together, they keep requests going to the host that was given.
         let reason = "the endpoint must not include the bucket";
-        vec![RequiredSetting { flag: S3Flag::Endpoint, value, reason }, bucket_in_host_name()]
+        vec![RequiredSetting { flag: Flag::S3Endpoint, value, reason }, bucket_in_host_name()]
     }
 
     async fn nearby_stores(&self) -> Vec<String> {
