@@ -50,10 +50,10 @@ const RECOVERY: &str = "crates/tools/recovery/src/";
 const RECOVERY_LAYERS: [&[&str]; 8] = [
     &["error", "text", "facts", "inventory", "k3s", "chart", "hook_processes"],
     &["prober", "access", "operator", "member", "survivor", "host", "addresses"],
-    &["options", "answer", "sources", "decision"],
+    &["options", "sources", "decision"],
     &["in_place", "in_pods", "request", "journal", "rollback"],
     &["workspace", "snapshot", "losses", "summary", "afterwards"],
-    &["examined", "preflight", "succession", "write_test", "pods", "situation"],
+    &["examined", "situation", "question", "preflight", "succession", "write_test", "pods"],
     &["steps", "plan", "report"],
     &["rejoin", "recovery", "undo", "planner"],
 ];

@@ -5,11 +5,10 @@ use std::time::Duration;
 use quorate_advice::text::short_id;
 use quorate_context::Menu;
 use quorate_control::ssh::operator_name;
-use quorate_observe::member_address::ListedBy;
 use quorate_recovery::decision::{Better, Decision};
 use quorate_recovery::error::Result;
 use quorate_recovery::facts::{Data, Host, Serving};
-use quorate_recovery::situation::{Growth, Situation, connections, visit};
+use quorate_recovery::situation::{Situation, connections, visit};
 use quorate_recovery::{Task, list, rejoin};
 
 use super::add_hosts::ask_hosts;
@@ -182,18 +181,7 @@ impl Dialogue<'_> {
             self.options.hosts.replaces_cluster = true;
             return Ok(Reply::Retry);
         }
-        let mut growth = None;
-        if cluster.n_members < 3 && situation.can_grow() {
-            let has_returned =
-                |host: &&Host| host.address.listed_by == ListedBy::Recovery && host.is_examinable();
-            let hosts = situation.survey.hosts.iter().filter(has_returned);
-            growth = Some(Growth {
-                endpoint: cluster.url.clone(),
-                cluster_id: cluster.cluster_id.clone(),
-                returned: hosts.filter_map(|host| host.address.login_host().parse().ok()).collect(),
-            });
-        }
-        self.ask_purpose(&cluster.cluster_id, growth.as_ref()).await
+        self.ask_purpose(&cluster.cluster_id, situation.growth(cluster).as_ref()).await
     }
 }
 

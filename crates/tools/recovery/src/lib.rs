@@ -13,7 +13,7 @@
 //! |---|---|---|
 //! | commands | `planner`, `undo`, `recovery`, `rejoin` | [`plan()`] surveys the hosts and the store, and returns a [`Recovery`] or the next [`Question`]. `rejoin` adds one host to a running cluster, with the same parts. |
 //! | steps | `report`, `plan`, `steps` | One list of steps for each mode, and what is printed before and after it. |
-//! | checks | `situation`, `pods`, `write_test`, `succession`, `preflight`, `examined` | Whether the cluster is lost, and whether the new one takes its place. A `situation` has the gentler remedies. `pods` finds the pod of a Helm release that recovers, and controls the others. |
+//! | checks | `pods`, `write_test`, `succession`, `preflight`, `question`, `situation`, `examined` | Whether the cluster is lost, and whether the new one takes its place. A `situation` has the gentler remedies. `pods` finds the pod of a Helm release that recovers, and controls the others. |
 //! | workspace | `afterwards`, `summary`, `losses`, `snapshot`, `workspace` | What the steps share, and its description for the operator. |
 //! | request | `rollback`, `journal`, `request`, `in_pods`, `in_place` | What is stored, so that an interrupted recovery resumes, or is undone. |
 //! | choice | `decision`, `sources`, `options` | What the operator wants, the ranking of the sources, and the pure decision that follows from a survey. |
@@ -48,6 +48,7 @@ mod planner;
 pub mod pods;
 mod preflight;
 mod prober;
+mod question;
 mod recovery;
 pub mod rejoin;
 mod report;
@@ -73,9 +74,9 @@ pub use options::{
 };
 pub use plan::Plan;
 pub use planner::{
-    Next, Offer, OpenQuestion, Question, Task, backups, check_data_dir, data_dir_of,
-    may_use_service_store, plan,
+    Next, Offer, Task, backups, check_data_dir, data_dir_of, may_use_service_store, plan,
 };
+pub use question::{OpenQuestion, Question};
 pub use recovery::{Outcome, Recovery};
 pub use report::RecoveryReport;
 pub use sources::{Comparison, Origin, RecoverySource, Trust};

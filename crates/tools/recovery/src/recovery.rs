@@ -9,15 +9,19 @@ use quorate_advice::progress::report_step;
 use quorate_backup::store::SnapshotStore;
 use quorate_control::config_file::{remove, with_suffix};
 use quorate_files::durable::create_private_dir;
+use quorate_observe::member_address::ListedBy;
 
+use crate::addresses::address_of;
 use crate::error::{RecoveryError, Result};
 use crate::in_pods::state_dir;
 use crate::journal::{Journal, Phase, Progress, StepId};
 use crate::options::Options;
 use crate::plan::Plan;
+use crate::preflight::find_old_members;
+use crate::prober::Reply;
 use crate::rejoin::Rejoin;
 use crate::report::RecoveryReport;
-use crate::request::Mode;
+use crate::request::{Mode, Succession};
 use crate::rollback::prune_saved_states;
 use crate::situation::Growth;
 use crate::sources::{Choice, Comparison, Examined};
@@ -145,9 +149,31 @@ impl Recovery {
             prune_saved_states(&state_dir())?;
         }
         let report_file = Some(report.write(workspace, plan)?).filter(|_| is_on_host);
-        let growth = Growth::after(workspace).await;
+        let growth = growth_after(workspace).await;
         Ok(Outcome { done, report, report_file, growth, failure })
     }
+}
+
+/// `None` unless a finished recovery has left out members that other hosts could replace. A survivor whose
+/// peers are all off is not kept waiting for an answer.
+async fn growth_after(workspace: &Workspace) -> Option<Growth> {
+    let Mode::InPlace(plan) = workspace.request.mode() else { return None };
+    if workspace.request.succession == Succession::Rehearsal {
+        return None;
+    }
+    if plan.members().count() >= plan.old_members.len() || !plan.first().accepts_other_hosts() {
+        return None;
+    }
+    let others = find_old_members(&workspace.access, &workspace.prober, plan).await;
+    let up = others.iter().filter(|other| other.reply > Reply::Silent && !other.is_local);
+    let addresses = up.map(|other| address_of(other.member, ListedBy::Data));
+    let returned = Vec::from_iter(addresses.filter_map(|it| it.login_host().parse().ok()));
+    let request = &workspace.request;
+    if returned.is_empty() && request.source_member() == Some(&request.first().name) {
+        return None;
+    }
+    let endpoint = plan.first().client_url()?.clone();
+    Some(Growth { endpoint, cluster_id: request.cluster_id().ok()?.to_string(), returned })
 }
 
 fn archive(work_dir: &Path, earlier: &Journal) -> Result<()> {

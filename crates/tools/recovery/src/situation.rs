@@ -11,7 +11,6 @@ use quorate_control::ssh::Destination;
 use quorate_control::{Hosts, Managed, MemberSetup, check_start};
 use quorate_observe::member_address::ListedBy;
 
-use crate::addresses::address_of;
 use crate::afterwards::rejoin_at;
 use crate::decision::{Better, Decision};
 use crate::error::{RecoveryError, Result};
@@ -21,11 +20,7 @@ use crate::host::{HostSurvey, Operation};
 use crate::in_place::new_id;
 use crate::operator::Operator;
 use crate::options::{Options, absolute};
-use crate::preflight::{find_old_members, not_lost};
-use crate::prober::Reply;
-use crate::request::{Mode, Succession};
 use crate::text::list;
-use crate::workspace::Workspace;
 
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -44,30 +39,6 @@ pub struct Growth {
     pub cluster_id: String,
     /// The hosts of former members that are up.
     pub returned: Vec<Destination>,
-}
-
-impl Growth {
-    /// `None` unless a finished recovery has left out members that other hosts could replace. A survivor whose
-    /// peers are all off is not kept waiting for an answer.
-    pub(crate) async fn after(workspace: &Workspace) -> Option<Self> {
-        let Mode::InPlace(plan) = workspace.request.mode() else { return None };
-        if workspace.request.succession == Succession::Rehearsal {
-            return None;
-        }
-        if plan.members().count() >= plan.old_members.len() || !plan.first().accepts_other_hosts() {
-            return None;
-        }
-        let others = find_old_members(&workspace.access, &workspace.prober, plan).await;
-        let up = others.iter().filter(|other| other.reply > Reply::Silent && !other.is_local);
-        let addresses = up.map(|other| address_of(other.member, ListedBy::Data));
-        let returned = Vec::from_iter(addresses.filter_map(|it| it.login_host().parse().ok()));
-        let request = &workspace.request;
-        if returned.is_empty() && request.source_member() == Some(&request.first().name) {
-            return None;
-        }
-        let endpoint = plan.first().client_url()?.clone();
-        Some(Self { endpoint, cluster_id: request.cluster_id().ok()?.to_string(), returned })
-    }
 }
 
 impl Situation {
@@ -117,9 +88,19 @@ impl Situation {
         }
     }
 
-    /// Whether members on other hosts could join this host's.
-    pub fn can_grow(&self) -> bool {
-        self.members(&[0]).all(|(_, own)| own.accepts_other_hosts())
+    /// `None` if the cluster has enough members, or if those on other hosts could not join this host's.
+    pub fn growth(&self, cluster: &Serving) -> Option<Growth> {
+        if cluster.n_members >= 3 || self.members(&[0]).any(|(_, own)| !own.accepts_other_hosts()) {
+            return None;
+        }
+        let has_returned =
+            |host: &&Host| host.address.listed_by == ListedBy::Recovery && host.is_examinable();
+        let hosts = self.survey.hosts.iter().filter(has_returned);
+        Some(Growth {
+            endpoint: cluster.url.clone(),
+            cluster_id: cluster.cluster_id.clone(),
+            returned: hosts.filter_map(|host| host.address.login_host().parse().ok()).collect(),
+        })
     }
 
     /// The hosts that serve in another cluster than `current`.
@@ -234,6 +215,15 @@ impl Situation {
         );
         error.with_hint(hint.code(Call::new(["rejoin"]).elsewhere()).then(" on that host."))
     }
+}
+
+pub fn not_lost(name: &str) -> RecoveryError {
+    RecoveryError::refused(
+        format!("the cluster is not lost: {name} has a quorum"),
+        Hint::from("To replace a failed member or to add a host, run ").code(Call::new(["rejoin"]).elsewhere()).then(
+            " on that host. To bring back some keys, use `restore-keys`. To return the whole cluster to an earlier state, add \
+             --roll-back with --time, --from-backup or --from-file. To practise on a spare host, add --rehearsal there."),
+    )
 }
 
 pub fn connections(options: &Options, operator: &dyn Operator) -> Result<Hosts> {

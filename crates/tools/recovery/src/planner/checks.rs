@@ -12,7 +12,6 @@ use quorate_control::ssh::Destination;
 use quorate_control::{Hosts, check_start};
 
 use super::context::Planner;
-use super::question::{Planning, Question, ask};
 use crate::access::Access;
 use crate::afterwards::rejoin_at;
 use crate::error::{RecoveryError, Result};
@@ -23,6 +22,7 @@ use crate::in_place::{InPlace, Unexamined};
 use crate::options::Options;
 use crate::preflight::{check_certificates, check_storage, separate_cluster};
 use crate::prober::resolves;
+use crate::question::{Planning, Question, ask};
 use crate::request::Rollback;
 use crate::text::list;
 use crate::workspace::Workspace;

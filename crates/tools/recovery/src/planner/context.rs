@@ -7,7 +7,6 @@ use quorate_advice::Flag;
 use quorate_control::ssh::Destination;
 use quorate_control::{Hosts, MemberSetup};
 
-use super::question::{Planning, Question, ask};
 use crate::access::Access;
 use crate::error::{RecoveryError, Result};
 use crate::inventory::Inventory;
@@ -15,6 +14,7 @@ use crate::member::Administrators;
 use crate::operator::{Operator, Store};
 use crate::options::{Options, StoreChoice};
 use crate::prober::Prober;
+use crate::question::{Planning, Question, ask};
 use crate::recovery::Recovery;
 use crate::request::{RecoverRequest, Succession};
 use crate::workspace::{JOURNAL, Workspace};

@@ -5,13 +5,13 @@ use quorate_control::Hosts;
 use quorate_control::ssh::Destination;
 use quorate_control::state::{HELD_BY, state_dir};
 
-use super::question::{Planning, Question, Stop, ask};
 use crate::error::{RecoveryError, Result};
 use crate::examined::{SurveyedHost, WithData, describe_member, label, member_of};
 use crate::host::{Data, MemberSurvey, Operation, ambiguous_members};
 use crate::k3s;
 use crate::member::MemberTarget;
 use crate::options::Options;
+use crate::question::{Planning, Question, Stop, ask};
 use crate::sources::{Candidates, Survivor, Unreadable, Wal};
 
 /// Surveys this host and the `--ssh` hosts, and returns them in that order.

@@ -16,7 +16,6 @@ use super::checks::{
 };
 use super::context::Planner;
 use super::hosts::{candidates, different_clusters, survey_hosts};
-use super::question::{Planning, Question, ask};
 use super::set_aside::{newer_siblings, set_aside};
 use super::source::{plan_rollback, select, which_source};
 use super::store::{OpenStore, settle_succession};
@@ -36,6 +35,7 @@ use crate::journal::{Journal, Phase};
 use crate::member::MemberTarget;
 use crate::options::{Goal, Options, absolute};
 use crate::preflight::{check_lost, uncovered_address};
+use crate::question::{Planning, Question, ask};
 use crate::recovery::Recovery;
 use crate::request::{RecoverRequest, Rollback};
 use crate::situation::{Situation, connections};

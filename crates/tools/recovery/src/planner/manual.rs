@@ -15,7 +15,6 @@ use quorate_host::installation::Installation;
 
 use super::context::Planner;
 use super::members::members;
-use super::question::{Planning, Question, ask};
 use super::source::check_key_of;
 use super::store::settle_succession;
 use super::target::{is_same_source, new_request, reject_inside};
@@ -24,6 +23,7 @@ use crate::error::{RecoveryError, Result};
 use crate::inventory::Inventory;
 use crate::journal::{Journal, Phase};
 use crate::options::{Directory, Options, absolute};
+use crate::question::{Planning, Question, ask};
 use crate::recovery::Recovery;
 use crate::request::{RecoverRequest, SourceRequest};
 use crate::sources::{

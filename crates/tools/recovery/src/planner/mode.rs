@@ -10,13 +10,13 @@ use quorate_control::state::{detect_members, require_permission, state_dir};
 use quorate_host::installation::Control;
 
 use super::context::{Planner, Task};
-use super::question::{Planning, Question, ask};
 use super::survey::survey_backups;
 use super::{manual, resume};
 use crate::error::RecoveryError;
 use crate::journal::{Journal, Phase};
 use crate::operator::Operator;
 use crate::options::{Options, absolute};
+use crate::question::{Planning, Question, ask};
 use crate::request::{RecoverRequest, SourceRequest};
 use crate::rollback::Undoing;
 use crate::workspace::{JOURNAL, WORK_DIR};

@@ -3,12 +3,12 @@
 use quorate_advice::text::short_id;
 
 use super::context::Task;
-use super::question::{OpenQuestion, Planning, Question, Stop};
 use super::{mode, pods};
 use crate::decision::Decision;
 use crate::error::{RecoveryError, Result};
 use crate::operator::Operator;
 use crate::options::{Options, WalChoice, Wanted};
+use crate::question::{OpenQuestion, Planning, Question, Stop};
 use crate::recovery::Recovery;
 use crate::sources::{Comparison, Trust};
 
@@ -121,7 +121,7 @@ fn report_start(question: &Question, options: &Options) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::planner::question::ask;
+    use crate::question::ask;
 
     fn refusal() -> RecoveryError {
         RecoveryError::refused("the reason", "The hint.")

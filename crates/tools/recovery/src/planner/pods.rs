@@ -9,7 +9,6 @@ use quorate_backup::format::timeline_name::cluster_of;
 use quorate_control::Hosts;
 
 use super::context::{Planner, Task};
-use super::question::{Planning, Question, ask};
 use super::resume::{adopt_flags, partly_rolled_back};
 use super::source::{plan_rollback, select};
 use super::store::{OpenStore, settle_succession};
@@ -25,6 +24,7 @@ use crate::operator::Operator;
 use crate::options::Options;
 use crate::pods::{Sidecar, Unfinished, is_current_rollback, not_lost, own_survivor};
 use crate::preflight::check_shared_certificate;
+use crate::question::{Planning, Question, ask};
 use crate::recovery::Recovery;
 use crate::rollback::Undoing;
 use crate::sources::{Candidates, Unreadable, Wal, is_wanted};

@@ -6,7 +6,6 @@ use quorate_control::ssh::Destination;
 
 use super::context::{Planner, Task};
 use super::in_place::plan;
-use super::question::{Planning, Question, ask};
 use super::target::is_same_request;
 use crate::error::{RecoveryError, Result};
 use crate::in_place::InPlace;
@@ -14,6 +13,7 @@ use crate::journal::{Journal, Phase};
 use crate::member::{Administrators, MemberTarget};
 use crate::operator::Store;
 use crate::options::{Goal, Options, absolute};
+use crate::question::{Planning, Question, ask};
 use crate::recovery::Recovery;
 use crate::request::{RecoverRequest, Succession};
 use crate::steps::check_old_members;

@@ -12,10 +12,10 @@ use quorate_backup::resolve::{Purpose, Request, Target, materialize, resolve, se
 use quorate_backup::system::spool::Spool;
 
 use super::context::Planner;
-use super::question::{Planning, Question, Stop, ask};
 use crate::error::RecoveryError;
 use crate::inventory::{Inventory, RecordedFacts, SurvivorFacts};
 use crate::options::{Options, Wanted};
+use crate::question::{Planning, Question, Stop, ask};
 use crate::request::Rollback;
 use crate::sources::{Candidates, Choice, History, Origin, choose};
 

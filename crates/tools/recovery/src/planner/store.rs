@@ -6,10 +6,10 @@ use quorate_backup::error::BackupError;
 use quorate_backup::format::encryption::Keys;
 
 use super::context::Planner;
-use super::question::{Planning, Question, ask};
 use crate::error::{RecoveryError, Result};
 use crate::inventory::Inventory;
 use crate::operator::Store;
+use crate::question::{Planning, Question, ask};
 use crate::request::{SourceRequest, Succession};
 use crate::sources::{Candidates, History, unusable_store};
 use crate::workspace::Workspace;

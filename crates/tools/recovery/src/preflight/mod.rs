@@ -9,5 +9,5 @@ pub use certificates::{
     check_certificates, check_peer_connection, check_shared_certificate, uncovered_address,
 };
 pub use old_members::{find_old_members, responds};
-pub use quorum::{NotLost, check_lost, not_lost, separate_cluster};
+pub use quorum::{check_lost, separate_cluster};
 pub use storage::check_storage;

@@ -21,41 +21,13 @@ use crate::host::MemberSurvey;
 use crate::in_place::{HostPlan, InPlace, LossEvidence};
 use crate::inventory::count_voters;
 use crate::prober::{Prober, Reply};
+use crate::question::{Planning, Question, Stop, ask};
+use crate::situation::not_lost;
 
 /// An interrupted recovery may have begun to stop a member. Container engines kill it after 10 s.
 const EXIT_WAIT: Duration = Duration::from_secs(15);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const OTHER_SERVICE: &str = "If the ports belong to another service, pass --others-are-off.";
-
-/// Why the cluster cannot be taken for lost.
-pub enum NotLost {
-    /// One of the members that the recovery controls is in this cluster's quorum.
-    HasQuorum {
-        cluster_id: String,
-        refusal: RecoveryError,
-    },
-    /// Members run on hosts that the recovery does not control. `hosts` is what `--ssh` needs to be.
-    RunsOn {
-        hosts: Vec<String>,
-        refusal: RecoveryError,
-    },
-    Other(RecoveryError),
-}
-
-impl NotLost {
-    pub fn into_error(self) -> RecoveryError {
-        match self {
-            Self::HasQuorum { refusal, .. } | Self::RunsOn { refusal, .. } => refusal,
-            Self::Other(error) => error,
-        }
-    }
-}
-
-impl<E: Into<RecoveryError>> From<E> for NotLost {
-    fn from(error: E) -> Self {
-        Self::Other(error.into())
-    }
-}
 
 /// Fails if the cluster has a quorum, if a running member cannot be asked, or if an old member runs
 /// that the recovery cannot stop. `is_fenced` (`--others-are-off`) waives all but the first.
@@ -67,13 +39,13 @@ pub async fn check_lost(
     in_place: &InPlace,
     is_fenced: bool,
     surveys: Option<&[&MemberSurvey]>,
-) -> Result<LossEvidence, NotLost> {
+) -> Planning<LossEvidence> {
     let is_confirmed = surveys.is_none();
     let mut evidence = LossEvidence::default();
     let controlled = in_place.hosts.iter().filter(|host| !host.is_standalone);
     let exit_wait = if is_confirmed && !is_fenced { EXIT_WAIT } else { Duration::ZERO };
     let standings = join_all(
-        controlled.map(|host| ask((access, hosts, prober), host, is_confirmed, exit_wait)),
+        controlled.map(|host| standing_of((access, hosts, prober), host, is_confirmed, exit_wait)),
     );
     let others = async {
         if is_fenced { Vec::new() } else { find_old_members(access, prober, in_place).await }
@@ -95,7 +67,7 @@ pub async fn check_lost(
             }
             Standing::InQuorum => {
                 let cluster_id = cluster_of(in_place.inventory.cluster_id()).to_owned();
-                return Err(NotLost::HasQuorum { cluster_id, refusal: not_lost(&name) });
+                return Err(ask(Question::Purpose { cluster_id }, not_lost(&name)));
             }
             Standing::Unknown(reason) if !is_fenced => {
                 // Wrong certificates are the usual cause, and their check names the file.
@@ -123,7 +95,7 @@ pub async fn check_lost(
 
 /// The name, endpoint and standing of the host's member. `None` unless it is running. One that does not respond gets
 /// `exit_wait` to exit.
-async fn ask(
+async fn standing_of(
     (access, hosts, prober): (&Access, &Hosts, &Prober),
     host: &HostPlan,
     is_confirmed: bool,
@@ -168,13 +140,13 @@ fn cannot_ask(name: &str, endpoint: &str, reason: &str) -> RecoveryError {
     )
 }
 
-fn reject_running(others: &[OldMember<'_>], in_place: &InPlace) -> Result<(), NotLost> {
+fn reject_running(others: &[OldMember<'_>], in_place: &InPlace) -> Planning<()> {
     let running: Vec<_> =
         others.iter().filter_map(|other| Some((other, other.view.as_ref()?))).collect();
     if let Some((OldMember { member, .. }, view)) =
         running.iter().find(|(other, view)| view.has_quorum() && !in_place.is_present(other.member))
     {
-        return Err(NotLost::Other(match view.n_members {
+        return Err(Stop::Fail(match view.n_members {
             1 => separate_cluster(&member.name, view.revision, in_place.inventory.revision_max()),
             _ if in_place.may_serve() => RecoveryError::refused(
                 format!(
@@ -212,7 +184,7 @@ fn names(members: &[&MemberFacts]) -> String {
     Vec::from_iter(members.iter().map(|member| member.name.as_str())).join(", ")
 }
 
-fn uncontrolled(members: &[&MemberFacts], in_place: &InPlace) -> NotLost {
+fn uncontrolled(members: &[&MemberFacts], in_place: &InPlace) -> Stop {
     let urls = members.iter().filter_map(|member| member.peer_urls.first());
     let hosts = in_place
         .named_hosts
@@ -232,16 +204,7 @@ fn uncontrolled(members: &[&MemberFacts], in_place: &InPlace) -> NotLost {
             ),
         ),
     };
-    NotLost::RunsOn { hosts: hosts.collect(), refusal }
-}
-
-pub fn not_lost(name: &str) -> RecoveryError {
-    RecoveryError::refused(
-        format!("the cluster is not lost: {name} has a quorum"),
-        Hint::from("To replace a failed member or to add a host, run ").code(Call::new(["rejoin"]).elsewhere()).then(
-            " on that host. To bring back some keys, use `restore-keys`. To return the whole cluster to an earlier state, add \
-             --roll-back with --time, --from-backup or --from-file. To practise on a spare host, add --rehearsal there."),
-    )
+    ask(Question::Hosts(hosts.collect()), refusal)
 }
 
 /// kubeadm's first node lists only itself as the initial cluster. If it loses its data, it bootstraps an empty cluster with a quorum.

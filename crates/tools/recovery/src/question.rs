@@ -6,7 +6,6 @@ use quorate_backup::format::manifest::Manifest;
 use crate::error::RecoveryError;
 use crate::facts::ClusterSurvey;
 use crate::options::Directory;
-use crate::preflight::NotLost;
 use crate::situation::Situation;
 
 /// What a plan lacks.
@@ -55,7 +54,7 @@ pub struct OpenQuestion {
     pub refusal: RecoveryError,
 }
 
-/// Why a stage of planning returns early. It never leaves the planner.
+/// Why a stage of planning returns early. It never leaves this crate.
 pub enum Stop {
     Ask(Box<OpenQuestion>),
     Fail(RecoveryError),
@@ -68,6 +67,14 @@ pub fn ask(question: Question, refusal: RecoveryError) -> Stop {
 }
 
 impl Stop {
+    /// For a step, which repeats a check of the planner, and cannot ask.
+    pub fn into_error(self) -> RecoveryError {
+        match self {
+            Self::Ask(open) => open.refusal,
+            Self::Fail(error) => error,
+        }
+    }
+
     /// Turns a failure into a question. A more specific question is kept.
     pub fn or_ask(self, question: Question) -> Self {
         match self {
@@ -80,17 +87,5 @@ impl Stop {
 impl<E: Into<RecoveryError>> From<E> for Stop {
     fn from(error: E) -> Self {
         Self::Fail(error.into())
-    }
-}
-
-impl From<NotLost> for Stop {
-    fn from(finding: NotLost) -> Self {
-        match finding {
-            NotLost::HasQuorum { cluster_id, refusal } => {
-                ask(Question::Purpose { cluster_id }, refusal)
-            }
-            NotLost::RunsOn { hosts, refusal } => ask(Question::Hosts(hosts), refusal),
-            NotLost::Other(error) => Self::Fail(error),
-        }
     }
 }
