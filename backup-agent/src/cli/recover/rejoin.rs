@@ -9,7 +9,7 @@ use quorate_advice::text::short_id;
 use quorate_context::{Context, Output, Ui};
 use quorate_input::split_list;
 use quorate_recovery::error::Result;
-use quorate_recovery::rejoin::{Next, Options, Prepared, Question, Rejoin, prepare};
+use quorate_recovery::rejoin::{Next, Options, Prepared, Rejoin, prepare};
 use quorate_recovery::{Operator, id_at, section};
 use serde::Serialize;
 
@@ -74,15 +74,19 @@ struct Printed {
 async fn plan(options: &mut Options, terminal: &Terminal) -> Result<Prepared> {
     let ui = &terminal.ui;
     loop {
-        let (question, refusal) = match Box::pin(prepare(options, terminal)).await? {
+        match Box::pin(prepare(options, terminal)).await? {
             Next::Plan(prepared) => return Ok(*prepared),
-            Next::Ask { refusal, .. } if !terminal.is_present() => return Err(refusal),
-            Next::Ask { question, refusal } => (question, refusal),
-        };
-        say(ui, &refusal.to_string());
-        match question {
-            Question::Credentials => terminal.ask_for_credentials().ok_or(refusal)?,
-            Question::Endpoints => {
+            Next::AskCredentials(refusal) | Next::AskEndpoints(refusal)
+                if !terminal.is_present() =>
+            {
+                return Err(refusal);
+            }
+            Next::AskCredentials(refusal) => {
+                say(ui, &refusal.to_string());
+                terminal.ask_for_credentials().ok_or(refusal)?;
+            }
+            Next::AskEndpoints(refusal) => {
+                say(ui, &refusal.to_string());
                 let recover = Call::new(["recover"]).line(&options.place);
                 say(
                     ui,

@@ -7,5 +7,5 @@ mod losses;
 mod plan;
 mod steps;
 
-pub use plan::{Findings, Next, Options, Prepared, Question, prepare};
+pub use plan::{Findings, Next, Options, Prepared, prepare};
 pub use steps::Rejoin;

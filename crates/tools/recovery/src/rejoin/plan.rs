@@ -69,25 +69,19 @@ pub struct Prepared {
     _lock: Option<File>,
 }
 
+/// A question has the error with which the command fails unless somebody answers.
 pub enum Next {
     Plan(Box<Prepared>),
-    /// There is no plan without an answer. The command fails with `refusal` unless somebody gives one.
-    Ask {
-        question: Question,
-        refusal: RecoveryError,
-    },
-}
-
-pub enum Question {
-    Credentials,
-    /// A client URL of the cluster to join.
-    Endpoints,
+    AskCredentials(RecoveryError),
+    /// Asks for a client URL of the cluster to join.
+    AskEndpoints(RecoveryError),
 }
 
 /// Takes the saved plan of an unfinished rejoin, or makes a new one. Changes nothing.
 pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Next> {
     require_permission("rejoin", options.member.as_deref())?;
-    let (_lock, mut findings) = ((!options.dry_run).then(lock).transpose()?, Findings::default());
+    let _lock = if options.dry_run { None } else { Some(lock()?) };
+    let mut findings = Findings::default();
     let matches_endpoints = |saved: &Rejoin| {
         options.endpoints.is_empty() || options.endpoints.contains(&saved.endpoint)
     };
@@ -97,15 +91,12 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Next>
             && let Err(denied) = list_as_root(&access, &saved.endpoint).await
             && denied.needs_credentials()
         {
-            return Ok(Next::Ask { question: Question::Credentials, refusal: denied });
+            return Ok(Next::AskCredentials(denied));
         }
         if options.undo || !saved.is_stale(&access).await {
             operator.notify(&format!("Found the unfinished rejoin of {}.", saved.id));
-            return Ok(Next::Plan(Box::new(Prepared {
-                rejoin: Some((saved, access)),
-                findings,
-                _lock,
-            })));
+            let rejoin = Some((saved, access));
+            return Ok(Next::Plan(Box::new(Prepared { rejoin, findings, _lock })));
         }
     }
     if options.undo {
@@ -133,14 +124,8 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Next>
     };
     let cluster = match Box::pin(find_cluster(&access, &urls)).await {
         Ok(cluster) => cluster,
-        Err(refusal) => {
-            let question = if refusal.needs_credentials() {
-                Question::Credentials
-            } else {
-                Question::Endpoints
-            };
-            return Ok(Next::Ask { question, refusal });
-        }
+        Err(denied) if denied.needs_credentials() => return Ok(Next::AskCredentials(denied)),
+        Err(refusal) => return Ok(Next::AskEndpoints(refusal)),
     };
     let names: Vec<_> = cluster.members.iter().map(|member| member.name.as_str()).collect();
     let (id, endpoint, names) = (cluster.id, &cluster.endpoint, names.join(", "));
