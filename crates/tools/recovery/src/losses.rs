@@ -32,7 +32,7 @@ pub fn known_losses(workspace: &Workspace) -> Vec<String> {
     let (request, revision) = (&workspace.request, workspace.revision());
     let mut lines = Vec::from_iter(request.undone_writes.clone());
     match &workspace.inventory {
-        Inventory::Backup(_) if request.rollback.iter().any(|rollback| rollback.is_undo) => {
+        Inventory::Backup(_) if request.undoes_rollback() => {
             lines.push("all writes since the rollback".to_owned());
         }
         Inventory::Backup(backup) => {

@@ -65,7 +65,7 @@ impl Undoing {
             // The operator starts the new cluster, and may not have done so.
             Mode::Embedded(_) | Mode::Manual => false,
         };
-        let abandon = !is_finished && request.rollback.iter().all(|rollback| !rollback.is_undo);
+        let abandon = !is_finished && !request.undoes_rollback();
         let file = match (&request.rollback, &request.source) {
             (Some(Rollback { is_undo: true, .. }), _) if is_finished => return Self::Done,
             (Some(Rollback { is_undo: true, .. }), SourceRequest::File { path, .. }) => path,

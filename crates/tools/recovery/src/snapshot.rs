@@ -143,14 +143,8 @@ impl Workspace {
             return if is_of_moved_file { self.verify().await } else { Ok(content.clone()) };
         };
         let kept = kept_data_dir(&in_place.id, member);
-        let operation = Operation::Export {
-            path: kept.root().to_owned(),
-            wal_dir: Some(kept.wal()),
-            tail: Tail::Keep,
-            size: self.inventory.size_bytes(),
-            backup: None,
-            omits_digest: false,
-        };
+        let size = self.inventory.size_bytes();
+        let operation = Operation::export(kept.root(), Some(kept.wal()), Tail::Keep, size);
         let spool = Spool::open(&self.directory)?;
         let file = spool.path().join("snapshot.db");
         let exported: Exported = Host::Local.run_with_output(operation, Some(&file)).await?;

@@ -166,12 +166,10 @@ fn verdict(cluster: &str, hosts: &InPlace) -> (String, Option<String>) {
 fn rollback_verdict(cluster: &str, workspace: &Workspace) -> String {
     let request = &workspace.request;
     let goal = match &workspace.inventory {
-        Inventory::Backup(backup) if request.rollback.iter().all(|it| !it.is_undo) => {
-            match &request.source {
-                SourceRequest::File { .. } => "the state in the file".to_owned(),
-                _ => format!("its state of {}", time(backup.as_of())),
-            }
-        }
+        Inventory::Backup(backup) if !request.undoes_rollback() => match &request.source {
+            SourceRequest::File { .. } => "the state in the file".to_owned(),
+            _ => format!("its state of {}", time(backup.as_of())),
+        },
         _ => "its state before the last rollback".to_owned(),
     };
     let unreached =

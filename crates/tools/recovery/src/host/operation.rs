@@ -47,6 +47,13 @@ pub enum DataAction {
     MoveBack,
 }
 
+impl Operation {
+    /// An export with its digest, and with nothing filled in.
+    pub fn export(path: &Path, wal_dir: Option<PathBuf>, tail: Tail, size: u64) -> Self {
+        Self::Export { path: path.into(), wal_dir, tail, size, backup: None, omits_digest: false }
+    }
+}
+
 impl quorate_control::Operation for Operation {
     const KIND: Kind = Kind::Recovery;
     type Error = RecoveryError;

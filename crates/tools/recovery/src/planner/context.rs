@@ -26,6 +26,7 @@ pub enum Task {
     Nothing(String),
 }
 
+#[derive(Clone)]
 pub struct Planner<'a> {
     pub options: &'a Options,
     pub operator: &'a dyn Operator,

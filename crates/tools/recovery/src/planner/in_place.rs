@@ -79,12 +79,7 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Planning<R
         let stored = survey.backup.as_ref().map(|backup| backup.scope.clone());
         options.cluster_id = options.cluster_id.or(stored);
     }
-    let planner = Planner {
-        options: &options,
-        operator: planner.operator,
-        work_dir: planner.work_dir.clone(),
-        prober: planner.prober.clone(),
-    };
+    let planner = Planner { options: &options, ..planner.clone() };
     Box::pin(plan_recovery(&planner, (&examined, connections), (&survey, &sorted), store, earlier))
         .await
 }

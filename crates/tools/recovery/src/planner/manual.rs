@@ -8,8 +8,8 @@ use quorate_backup::catalogue::Catalogue;
 use quorate_backup::error::BackupError;
 use quorate_backup::format::import_facts::IMPORTED;
 use quorate_backup::system::mount_point::is_vacant_volume;
+use quorate_control::Hosts;
 use quorate_control::state::detect_members;
-use quorate_control::{Host, Hosts};
 use quorate_etcd_files::datadir::{DataDir, has_only_unfinished, resolve};
 use quorate_host::installation::Installation;
 
@@ -243,24 +243,13 @@ async fn read_all(directories: &[Directory]) -> Result<Candidates> {
         match read_stopped(DataDir::new(&path, wal_dir.as_deref())).await {
             Ok(facts) => {
                 let name = facts.own().map_or("this member", |own| &own.name).to_owned();
-                let (host, examined) = (Host::Local, None);
-                found.survivors.push(Survivor {
-                    name,
-                    host,
-                    path,
-                    wal_dir,
-                    facts,
-                    examined,
-                    is_restored_here: false,
-                });
+                found.survivors.push(Survivor::local(name, &path, wal_dir, facts));
             }
-            Err(error)
-                if directories.len() > 1
-                    || matches!(error, RecoveryError::Backup(BackupError::Integrity { .. })) =>
-            {
-                if matches!(error, RecoveryError::Backup(BackupError::Integrity { .. })) {
-                    found.wals.push(Wal { name: None, path: path.clone(), wal_dir });
-                }
+            Err(error @ RecoveryError::Backup(BackupError::Integrity { .. })) => {
+                found.wals.push(Wal { name: None, path: path.clone(), wal_dir });
+                found.unreadable.push(Unreadable { path, reason: error.to_string() });
+            }
+            Err(error) if directories.len() > 1 => {
                 found.unreadable.push(Unreadable { path, reason: error.to_string() });
             }
             Err(error) => return Err(error),

@@ -101,15 +101,14 @@ fn reject_unasked(options: &Options, journal: &Journal) -> Planning<()> {
         return Ok(());
     }
     let began = journal.started_at();
-    let rollback = journal.request().rollback.as_ref();
     let error = RecoveryError::refused(
         format!("the recovery of {began:.0} is not finished"),
         "Its members may stay stopped until you resume or undo it.",
     );
     let question = Question::Interrupted {
         began,
-        is_rollback: rollback.is_some(),
-        undoes_rollback: rollback.is_some_and(|rollback| rollback.is_undo),
+        is_rollback: journal.request().rollback.is_some(),
+        undoes_rollback: journal.request().undoes_rollback(),
         was_undoing: journal.phase() == Phase::RollingBack,
     };
     Err(ask(question, error))

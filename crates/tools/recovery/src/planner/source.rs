@@ -61,9 +61,14 @@ pub fn plan_rollback(
 
 /// The question for a person when no source can be chosen among these.
 pub fn which_source(found: &Candidates, rollback: Option<&Rollback>) -> Question {
+    let has_survivor = rollback.is_none() && !found.survivors.is_empty();
+    Question::Source { cluster_id: own_cluster(found, rollback), has_survivor }
+}
+
+/// The ID of the members' cluster.
+fn own_cluster(found: &Candidates, rollback: Option<&Rollback>) -> Option<String> {
     let own = found.survivors.first().map(|own| &own.facts.cluster_id).filter(|id| !id.is_empty());
-    let cluster_id = rollback.map(|rollback| &rollback.cluster_id).or(own).cloned();
-    Question::Source { cluster_id, has_survivor: rollback.is_none() && !found.survivors.is_empty() }
+    rollback.map(|rollback| &rollback.cluster_id).or(own).cloned()
 }
 
 pub async fn select(
@@ -75,9 +80,7 @@ pub async fn select(
     let (options, question) = (planner.options, which_source(&found, rollback));
     let is_earlier_state =
         options.time().is_some() || (options.is_rollback() && options.backup().is_some());
-    let own =
-        found.survivors.first().map(|own| own.facts.cluster_id.clone()).filter(|id| !id.is_empty());
-    let own = rollback.map(|rollback| rollback.cluster_id.clone()).or(own);
+    let own = own_cluster(&found, rollback);
     // The present data is no candidate for a rollback.
     let found = if rollback.is_some() { Candidates::default() } else { found };
     let choice = match history {

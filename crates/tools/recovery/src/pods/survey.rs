@@ -4,7 +4,6 @@
 //! `RELEASE-cluster`.
 
 use quorate_backup::error::BackupError;
-use quorate_control::Host;
 use quorate_etcd_files::rescue::MemberLog;
 use serde::{Deserialize, Serialize};
 
@@ -84,19 +83,7 @@ pub async fn survey(sidecar: &Sidecar) -> Result<PodSurvey> {
 /// This pod's data, and the users that it has.
 pub fn own_survivor(pod: &Pod) -> Result<(Survivor, Administrators)> {
     let (facts, users) = read_live(&pod.data_dir())?;
-    let (name, path) = (pod.name(), pod.data_dir().root().to_owned());
-    Ok((
-        Survivor {
-            name,
-            host: Host::Local,
-            path,
-            wal_dir: None,
-            facts,
-            examined: None,
-            is_restored_here: false,
-        },
-        users,
-    ))
+    Ok((Survivor::local(pod.name(), pod.data_dir().root(), None, facts), users))
 }
 
 /// Reads this pod's data and test-exports it. Only an export shows damage, and the chosen pod

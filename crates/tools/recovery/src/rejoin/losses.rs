@@ -52,14 +52,8 @@ pub async fn count_lacking(
     let spool = Spool::open(scratch).or_else(|_| Spool::open(&std::env::temp_dir()))?;
     let file = spool.path().join("snapshot.db");
     let own = &member.setup.installation;
-    let export = Operation::Export {
-        path: own.data_dir.clone(),
-        wal_dir: own.wal_dir.clone(),
-        tail: Tail::Keep,
-        size: member.facts().map_or(0, |facts| facts.size_bytes),
-        backup: None,
-        omits_digest: false,
-    };
+    let size = member.facts().map_or(0, |facts| facts.size_bytes);
+    let export = Operation::export(&own.data_dir, own.wal_dir.clone(), Tail::Keep, size);
     let exported: Exported = Host::Local.run_with_output(export, Some(&file)).await?;
     let view = View::File(FileView::open_file(&file).map_err(failed)?);
     let all = Selection::Prefix(Vec::new().into());

@@ -86,6 +86,18 @@ impl Examined {
 }
 
 impl Survivor {
+    /// One on this host, whose export gets a digest.
+    pub fn local(
+        name: String,
+        path: &Path,
+        wal_dir: Option<PathBuf>,
+        facts: SurvivorFacts,
+    ) -> Self {
+        let path = path.to_owned();
+        let host = Host::Local;
+        Self { name, host, path, wal_dir, facts, examined: None, is_restored_here: false }
+    }
+
     /// Without an export, the revision is a range, because not every log entry creates one.
     /// `corrupt` has the member IDs that any survivor's CORRUPT alarm names.
     pub fn source(&self, corrupt: &[MemberId]) -> RecoverySource {

@@ -153,9 +153,7 @@ impl BaseSearch<'_> {
         }
         let name = wal.name.as_ref().or(facts.own().map(|own| &own.name));
         let name = name.map_or("this member", String::as_str).to_owned();
-        let (host, path, wal_dir) = (Host::Local, wal.path.clone(), wal.wal_dir.clone());
-        let joined =
-            Survivor { name, host, path, wal_dir, facts, examined: None, is_restored_here: false };
+        let joined = Survivor::local(name, &wal.path, wal.wal_dir.clone(), facts);
         examined = joined.compare(examined, self.options.tail, self.history, self.scratch).await?;
         if let Some(objection) = &examined.objection {
             return Err(unusable(&data_dir, objection));

@@ -40,15 +40,8 @@ async fn export(
 ) -> Result<String> {
     let spool = Spool::open(rollback.saved_state.parent().unwrap_or(&workspace.directory))?;
     let file = spool.path().join("snapshot.db");
-    let (path, wal_dir, size) = (data.root().to_owned(), Some(data.wal()), rollback.size_bytes);
-    let operation = Operation::Export {
-        path,
-        wal_dir,
-        tail: Tail::Keep,
-        size,
-        backup: None,
-        omits_digest: false,
-    };
+    let operation =
+        Operation::export(data.root(), Some(data.wal()), Tail::Keep, rollback.size_bytes);
     let Exported { revision, missing, damage, .. } =
         host.run_with_output(operation, Some(&file)).await?;
     if !missing.is_empty() {

@@ -130,15 +130,8 @@ pub fn export_survivor<'a>(
     let owner = owner.map(|(_, member)| format!(" of {}", member.name())).unwrap_or_default();
 
     let data_dir = DataDir::new(path, wal_dir.as_deref());
-    let (wal_dir, size) = (wal_dir.clone(), workspace.inventory.size_bytes());
-    let operation = Operation::Export {
-        path: path.clone(),
-        wal_dir,
-        tail: *tail,
-        size,
-        backup: None,
-        omits_digest: false,
-    };
+    let size = workspace.inventory.size_bytes();
+    let operation = Operation::export(path, wal_dir.clone(), *tail, size);
     let base = workspace.request.source.base();
     let action = match base {
         Some(base) => format!("apply the WAL in {}{owner} to {}", path.display(), base.name),
