@@ -5,7 +5,6 @@
 //! group, as a second instance of one of its members.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use quorate_etcd_files::datadir::{FIRST_TERM, TailPolicy};
@@ -16,22 +15,15 @@ use super::{Pod, Release};
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a pod must not start on its data.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, strum::Display)]
 pub enum Foreign {
     /// The data's member has this peer URL, which is not the pod's.
+    #[strum(to_string = "belongs to the member at {0}")]
     PeerUrl(String),
     /// This server wrote the data, and the release runs the other one. Quorate would convert etcd's
     /// files, and etcd cannot read Quorate's.
+    #[strum(to_string = "was written with server={0}")]
     Server(&'static str),
-}
-
-impl fmt::Display for Foreign {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::PeerUrl(url) => write!(f, "belongs to the member at {url}"),
-            Self::Server(server) => write!(f, "was written with server={server}"),
-        }
-    }
 }
 
 impl Foreign {

@@ -5,7 +5,7 @@ use quorate_observe::member_address::{Address, ListedBy};
 
 use super::*;
 use crate::facts::{Backup, ClusterSurvey, Data, Host, Log, Presence, Replacement, Serving};
-use crate::sources::{Comparison, Origin, RecoverySource, Trust};
+use crate::sources::{Comparison, Origin, RecoverySource};
 
 const NEWEST: i64 = 366;
 const BEHIND: i64 = 300;
@@ -151,22 +151,16 @@ fn backup(revision: i64) -> Backup {
 
 /// The revision that the planner's ranking selects.
 fn recovered(survey: &ClusterSurvey, sorted: &Sorted) -> i64 {
-    let source = |revision, log_end| RecoverySource {
+    let stored = |backup: &Backup| RecoverySource {
         origin: Origin::Backup { id: String::new() },
-        cluster_id: ID.into(),
-        member: String::new(),
-        revision,
-        revision_max: revision,
-        as_of: None,
-        n_keys: None,
-        trust: Trust::Read,
-        log_end,
-        base: None,
+        log_end: None,
+        ..RecoverySource::example("", (0, 0), backup.revision)
     };
     let logs = sorted.survivors.iter().filter_map(|index| survey.hosts[*index].log());
-    let mut sources = Vec::from_iter(logs.map(|log| source(log.revision, Some(log.end))));
+    let mut sources =
+        Vec::from_iter(logs.map(|log| RecoverySource::example("", log.end, log.revision)));
     assert!(sources.iter().all(|source| source.revision > EMPTY), "an empty survivor");
-    sources.extend(survey.backup.iter().map(|backup| source(backup.revision, None)));
+    sources.extend(survey.backup.iter().map(stored));
     Comparison::of(sources, Vec::new()).sources.first().map_or(EMPTY, |best| best.revision)
 }
 

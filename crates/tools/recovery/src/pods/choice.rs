@@ -188,31 +188,24 @@ mod tests {
     use quorate_advice::Place;
 
     use super::*;
-    use crate::sources::Origin;
 
     fn empty(pod: &str) -> PodSurvey {
         PodSurvey { pod: pod.into(), recorded: Some("c1".into()), ..PodSurvey::default() }
     }
 
     fn with_data(pod: &str, cluster_id: &str, log_end: (u64, u64)) -> PodSurvey {
-        let source = RecoverySource {
-            n_keys: None,
-            base: None,
-            origin: Origin::DataDir { path: "/var/lib/etcd/data".into(), wal_dir: None },
-            cluster_id: cluster_id.into(),
-            member: pod.into(),
-            revision: 5,
-            revision_max: 5,
-            as_of: None,
-            trust: Trust::Read,
-            log_end: Some(log_end),
-        };
+        let mut source = RecoverySource::example(pod, log_end, 5);
+        source.cluster_id = cluster_id.into();
         let voters = ["a", "b", "c", "d", "e"].map(String::from).into();
         PodSurvey { source: Some(source), voters, ..empty(pod) }
     }
 
     fn found(surveys: impl Into<Vec<PodSurvey>>) -> Findings {
         Findings { surveys: surveys.into(), ..Findings::default() }
+    }
+
+    fn hint_of(findings: &Findings) -> String {
+        findings.choose().unwrap_err().hint().unwrap().render(&Place::default())
     }
 
     #[test]
@@ -250,7 +243,7 @@ mod tests {
         assert_eq!(findings.choose().unwrap().0, "b");
 
         findings.surveys.push(with_data("c", "c1", (2, 500)));
-        let hint = findings.choose().unwrap_err().hint().unwrap().render(&Place::default());
+        let hint = hint_of(&findings);
         assert!(hint.contains("--with-wal") && hint.ends_with("--leave-out b."), "{hint}");
         findings.with_wal = true;
         assert_eq!(findings.choose().unwrap().0, "b");
@@ -276,25 +269,9 @@ mod tests {
         findings.scaled_away.push("f".into());
         assert_eq!(findings.choose().unwrap().0, "a");
         findings.scaled_away.push("e".into());
-        assert!(
-            findings
-                .choose()
-                .unwrap_err()
-                .hint()
-                .unwrap()
-                .render(&Place::default())
-                .ends_with("--leave-out e.")
-        );
+        assert!(hint_of(&findings).ends_with("--leave-out e."));
         findings.unread.insert("b".into(), "Pending".into());
-        assert!(
-            findings
-                .choose()
-                .unwrap_err()
-                .hint()
-                .unwrap()
-                .render(&Place::default())
-                .ends_with("--leave-out b.")
-        );
+        assert!(hint_of(&findings).ends_with("--leave-out b."));
     }
 
     #[test]

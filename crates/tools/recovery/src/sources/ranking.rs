@@ -168,18 +168,8 @@ mod tests {
         revisions: (i64, i64),
         trust: Trust,
     ) -> RecoverySource {
-        RecoverySource {
-            n_keys: None,
-            base: None,
-            origin: Origin::DataDir { path: name.into(), wal_dir: None },
-            cluster_id: "c".into(),
-            member: name.into(),
-            revision: revisions.0,
-            revision_max: revisions.1,
-            as_of: Some(now()),
-            trust,
-            log_end: Some(log_end),
-        }
+        let example = RecoverySource::example(name, log_end, revisions.0);
+        RecoverySource { revision_max: revisions.1, as_of: Some(now()), trust, ..example }
     }
 
     fn backup(id: &str, revision: i64, trust: Trust) -> RecoverySource {

@@ -35,22 +35,29 @@ pub enum Origin {
 }
 
 /// How well a source's content has been verified.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "lowercase")]
 pub enum Trust {
     /// A drill has restored it.
+    #[strum(to_string = "restored in a drill")]
     Proved,
     /// Other members had the same content.
+    #[strum(to_string = "confirmed by members")]
     Confirmed,
     /// No other member was available for a cross-check.
     Unconfirmed,
     /// The database and the WAL are readable and contiguous.
+    #[strum(to_string = "no damage found")]
     Read,
     /// The disk lost the end of the WAL. The rest is intact.
+    #[strum(to_string = "its disk has lost writes")]
     Cut,
     /// The database is damaged, and parts of it are missing.
+    #[strum(to_string = "damaged, partly salvaged")]
     Salvaged,
     /// The WAL does not continue the database, and the source is the database alone.
+    #[strum(to_string = "its database does not match its WAL")]
     Mismatched,
     /// Other members or the store had other content, or a CORRUPT alarm names the member.
     Contradicted,
@@ -87,22 +94,6 @@ pub struct RecoverySource {
     /// Names the backup or file that a survivor's WAL continues, if its database is not used.
     #[serde(default)]
     pub base: Option<String>,
-}
-
-impl fmt::Display for Trust {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Proved => "restored in a drill",
-            Self::Confirmed => "confirmed by members",
-            Self::Unconfirmed => "unconfirmed",
-            Self::Read => "no damage found",
-            Self::Cut => "its disk has lost writes",
-            Self::Salvaged => "damaged, partly salvaged",
-            Self::Mismatched => "its database does not match its WAL",
-            Self::Contradicted => "contradicted",
-            Self::Damaged => "damaged",
-        })
-    }
 }
 
 impl fmt::Display for RecoverySource {
@@ -179,6 +170,25 @@ impl RecoverySource {
         // A date in the future is unreliable.
         let as_of = (!catalogue.is_in_future(backup.started_at)).then_some(backup.started_at);
         Self { as_of, trust, ..Self::of_manifest(backup) }
+    }
+}
+
+#[cfg(test)]
+impl RecoverySource {
+    /// An intact survivor whose data directory has its name.
+    pub fn example(member: &str, log_end: (u64, u64), revision: i64) -> Self {
+        Self {
+            origin: Origin::DataDir { path: member.into(), wal_dir: None },
+            cluster_id: "c".into(),
+            member: member.into(),
+            revision,
+            revision_max: revision,
+            as_of: None,
+            n_keys: None,
+            trust: Trust::Read,
+            log_end: Some(log_end),
+            base: None,
+        }
     }
 }
 
