@@ -167,7 +167,7 @@ fn unknown_command(definition: &Command, word: &str, arguments: &[OsString]) -> 
     let near: Vec<&str> = definition
         .get_subcommands()
         .map(Command::get_name)
-        .filter(|name| distance(&lower, name) <= 2 || name.starts_with(&lower))
+        .filter(|name| strsim::levenshtein(&lower, name) <= 2 || name.starts_with(&lower))
         .collect();
     let mut text = format!("unknown command {quoted} for \"{program}\"\n");
     let at = arguments.iter().position(|argument| argument == word);
@@ -181,36 +181,7 @@ fn unknown_command(definition: &Command, word: &str, arguments: &[OsString]) -> 
     text
 }
 
-/// Levenshtein distance.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.iter().enumerate() {
-            let substituted = diagonal + usize::from(x != *y);
-            diagonal = row[j + 1];
-            row[j + 1] = substituted.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
-}
-
 fn first_line(text: &str) -> String {
     let line = text.lines().next().unwrap_or_default();
     line.trim_start_matches("error: ").to_owned()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn distances() {
-        assert_eq!(distance("get", "get"), 0);
-        assert_eq!(distance("gt", "get"), 1);
-        assert_eq!(distance("e", "get"), 2);
-        assert_eq!(distance("kitten", "sitting"), 3);
-    }
 }

@@ -2,7 +2,8 @@
 
 use crate::failure::{Failure, Outcome, exit};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString)]
+#[strum(serialize_all = "lowercase")]
 pub enum Format {
     /// Human-readable lines.
     Simple,
@@ -17,28 +18,10 @@ pub enum Format {
 
 impl Format {
     pub fn parse(name: &str) -> Outcome<Format> {
-        match name {
-            "simple" => Ok(Format::Simple),
-            "json" => Ok(Format::Json),
-            "fields" => Ok(Format::Fields),
-            "protobuf" => Ok(Format::Protobuf),
-            "table" => Ok(Format::Table),
-            _ => Err(Failure::new(exit::BAD_FEATURE, "unsupported output format")),
-        }
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Format::Simple => "simple",
-            Format::Json => "json",
-            Format::Fields => "fields",
-            Format::Protobuf => "protobuf",
-            Format::Table => "table",
-        }
+        name.parse().map_err(|_| Failure::new(exit::BAD_FEATURE, "unsupported output format"))
     }
 }
 
 pub(super) fn unsupported(format: Format) -> Failure {
-    let text = format!("{} not supported as output format", format.name());
-    Failure::new(exit::BAD_FEATURE, text)
+    Failure::new(exit::BAD_FEATURE, format!("{format} not supported as output format"))
 }
