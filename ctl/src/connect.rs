@@ -32,7 +32,7 @@ impl Session {
         program: &'static str,
     ) -> Outcome<Session> {
         let mut context = context.clone();
-        let printer = Printer::from_flags(global, &context.ui, program)?;
+        let printer = Printer::new(&context.ui, &global.write_out, global.hex, program)?;
         let flags = context.connection.flags();
         check_tls_files(&flags.etcdctl)?;
         if flags.lacks_password() {

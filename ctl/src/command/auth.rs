@@ -64,18 +64,16 @@ fn print_new_state(is_enabled: bool, session: &Session) -> Outcome {
 /// Enables authentication, first creating and granting the root role if that is missing.
 async fn enable(session: &Session) -> Outcome {
     let auth = session.client.auth();
-    loop {
-        match auth.enable().await {
-            Ok(_) => return Ok(()),
-            Err(error) if error.etcd() == Some(EtcdError::RootUserDoesNotHaveRootRole) => {
-                match auth.role_add("root").await {
-                    Ok(_) => {}
-                    Err(error) if error.etcd() == Some(EtcdError::RoleNameAlreadyExists) => {}
-                    Err(error) => return Err(error.into()),
-                }
-                auth.user_grant_role("root", "root").await?;
-            }
-            Err(error) => return Err(error.into()),
+    while let Err(error) = auth.enable().await {
+        if error.etcd() != Some(EtcdError::RootUserDoesNotHaveRootRole) {
+            return Err(error.into());
         }
+        if let Err(error) = auth.role_add("root").await
+            && error.etcd() != Some(EtcdError::RoleNameAlreadyExists)
+        {
+            return Err(error.into());
+        }
+        auth.user_grant_role("root", "root").await?;
     }
+    Ok(())
 }

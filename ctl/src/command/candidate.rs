@@ -9,6 +9,7 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_client::proto::mvccpb::event::EventType;
 use quorate_client::{Client, WatchOptions, prefix_end};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -113,18 +114,10 @@ impl Candidate {
 
 /// Resolves on SIGINT or SIGTERM, so that the caller can clean up before exiting.
 pub async fn interrupted() {
-    let terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate());
-    let terminate = async {
-        match terminate {
-            Ok(mut signals) => {
-                signals.recv().await;
-            }
-            Err(_) => std::future::pending().await,
-        }
-    };
+    let terminated = async { signal(SignalKind::terminate()).ok()?.recv().await };
     tokio::select! {
         _ = tokio::signal::ctrl_c() => {}
-        () = terminate => {}
+        Some(()) = terminated => {}
     }
 }
 

@@ -206,12 +206,10 @@ async fn data_scale(common: &Common, prefix: &str, session: &Session) -> Outcome
     let (clients, keys) = preset(&common.load, presets)?;
     require_empty_prefix(prefix, session).await?;
     let before = resident_bytes(session).await?;
-    if !session.printer.is_structured() {
-        session.ui().print(format!(
-            "Start data scale check for work load [{keys} key-value pairs, {VALUE_BYTES} bytes per \
-             key-value, {clients} concurrent clients]."
-        ));
-    }
+    session.printer.print_text(format!(
+        "Start data scale check for work load [{keys} key-value pairs, {VALUE_BYTES} bytes per \
+         key-value, {clients} concurrent clients]."
+    ));
     let stats = Workload::new(keys, None).run(clients, prefix, session, None).await?;
     let after = resident_bytes(session).await;
     clean_up_interruptibly(&stats, common, prefix, session).await?;
@@ -250,16 +248,9 @@ async fn clean_up_interruptibly(
     prefix: &str,
     session: &Session,
 ) -> Outcome {
-    let interrupted_again = async {
-        if stats.is_interrupted {
-            interrupted().await;
-        } else {
-            std::future::pending::<()>().await;
-        }
-    };
     tokio::select! {
         cleaned = clean_up(common, prefix, session) => cleaned?,
-        () = interrupted_again => {
+        () = interrupted(), if stats.is_interrupted => {
             let text = format!(
                 "interrupted while deleting the test keys. Delete the rest with '{} del --prefix {prefix}'",
                 session.program
@@ -267,10 +258,10 @@ async fn clean_up_interruptibly(
             return Err(Failure::new(exit::INTERRUPTED, text));
         }
     }
-    match stats.is_interrupted {
-        true => Err(Failure::new(exit::INTERRUPTED, "interrupted; the test keys were deleted")),
-        false => Ok(()),
+    if stats.is_interrupted {
+        return Err(Failure::new(exit::INTERRUPTED, "interrupted; the test keys were deleted"));
     }
+    Ok(())
 }
 
 async fn clean_up(common: &Common, prefix: &str, session: &Session) -> Outcome {
@@ -281,23 +272,18 @@ async fn clean_up(common: &Common, prefix: &str, session: &Session) -> Outcome {
     };
     let response = session.client.with_timeout(None).kv().delete(request).await?;
     let revision = response.header.unwrap_or_default().revision;
-    let report = |line: String| {
-        if !session.printer.is_structured() {
-            session.ui().print(line);
-        }
-    };
     if common.auto_compact {
-        report(format!("Compacting with revision {revision}"));
+        session.printer.print_text(format!("Compacting with revision {revision}"));
         let request = pb::CompactionRequest { revision, physical: true };
         session.client.with_timeout(None).kv().compact(request).await?;
-        report(format!("Compacted with revision {revision}"));
+        session.printer.print_text(format!("Compacted with revision {revision}"));
     }
     if common.auto_defrag {
         for endpoint in session.endpoints() {
             let quoted = crate::go::quote(endpoint.as_bytes());
-            report(format!("Defragmenting {quoted}"));
+            session.printer.print_text(format!("Defragmenting {quoted}"));
             session.client.at(&endpoint)?.with_timeout(None).maintenance().defragment().await?;
-            report(format!("Defragmented {quoted}"));
+            session.printer.print_text(format!("Defragmented {quoted}"));
         }
     }
     Ok(())

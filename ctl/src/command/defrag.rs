@@ -58,9 +58,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         match result {
             Ok(_) => {
                 let text = format!("Finished defragmenting etcd member[{endpoint}]. took {took}");
-                if !session.printer.is_structured() {
-                    session.ui().print(text);
-                }
+                session.printer.print_text(text);
             }
             Err(error) => {
                 let text = error_text(&error);
@@ -73,10 +71,8 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         }
         reports.push(fields);
     }
-    if session.printer.is_structured() {
-        let fields = vec![("defragmented", serde_json::Value::from(reports))];
-        session.printer.print(&Output::Plain { lines: Vec::new(), fields })?;
-    }
+    let fields = vec![("defragmented", serde_json::Value::from(reports))];
+    session.printer.print(&Output::Plain { lines: Vec::new(), fields })?;
     outcome
 }
 
@@ -92,8 +88,8 @@ async fn guarded(args: &Args, session: &Session) -> Outcome {
         plan
     });
     let Some(confirmed) = confirmed.await? else { return Ok(()) };
-    if let Some(reason) = why_empty.filter(|_| !session.printer.is_structured()) {
-        session.ui().print(format!("Nothing to do: {reason}"));
+    if let Some(reason) = why_empty {
+        session.printer.print_text(format!("Nothing to do: {reason}"));
     }
     guard::run_steps(confirmed, session).await
 }

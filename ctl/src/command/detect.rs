@@ -2,8 +2,8 @@
 
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::{Format, Printer};
-use quorate_advice::Supervisor;
 use quorate_advice::shell::quote;
+use quorate_advice::{Flag, Supervisor};
 use quorate_context::Ui;
 use quorate_host::examination::supervisor_of;
 use quorate_host::installation::{
@@ -31,12 +31,12 @@ pub fn run(printer: &Printer) -> Outcome {
         }
     }
     // Without a member, `single` supplies the error and its hint.
-    match detection.installations.is_empty().then(|| detection.single()) {
-        Some(Err(error)) => {
-            Err(Failure::new(exit::ERROR, format!("{error}\nhint: {}", error.hint())))
-        }
-        _ => Ok(()),
+    if detection.installations.is_empty()
+        && let Err(error) = detection.single()
+    {
+        return Err(Failure::new(exit::ERROR, format!("{error}\nhint: {}", error.hint())));
     }
+    Ok(())
 }
 
 fn print_detection(ui: &Ui, detection: &Detection) {
@@ -105,10 +105,10 @@ fn control_commands(member: &Installation) -> (String, String) {
 /// The flags that select this member in every tool.
 fn connection_flags(member: &Installation) -> String {
     let Some(endpoint) = member.endpoints.first() else { return String::new() };
-    let mut flags = format!("--endpoints {}", quote(endpoint));
+    let mut flags = format!("{} {}", Flag::Endpoints, quote(endpoint));
     let files = member.tls.iter().flat_map(|tls| [&tls.ca, &tls.cert, &tls.key]);
-    for (flag, file) in ["cacert", "cert", "key"].into_iter().zip(files) {
-        flags.extend(file.as_deref().map(|file| format!(" --{flag} {}", quote(file))));
+    for (flag, file) in [Flag::Cacert, Flag::Cert, Flag::Key].into_iter().zip(files) {
+        flags.extend(file.as_deref().map(|file| format!(" {flag} {}", quote(file))));
     }
     flags
 }

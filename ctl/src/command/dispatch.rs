@@ -9,7 +9,7 @@ use super::{
 use crate::cli::{Cli, Command, Global, Utl, UtlCommand};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
-use crate::print::{Format, Printer};
+use crate::print::Printer;
 use futures::future::join_all;
 use quorate_client::try_connect;
 use quorate_cluster::findings::doctor_command;
@@ -27,12 +27,7 @@ const CAUSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs an `etcdutl` command. None of them needs a running member.
 pub fn run_utl(ui: &Ui, utl: Utl, program: &'static str) -> Outcome {
-    let printer = Printer {
-        ui: ui.clone(),
-        format: Format::parse(&utl.write_out)?,
-        hex: false,
-        is_compat: true,
-    };
+    let printer = Printer::new(ui, &utl.write_out, false, program)?;
     let lock_timeout = (!utl.timeout.is_zero()).then_some(utl.timeout);
     let offline = OfflineContext { printer, lock_timeout };
     match utl.command {
@@ -54,15 +49,13 @@ pub async fn run(
 ) -> Outcome {
     let Cli { global, command } = cli;
     let ui = &context.ui;
-    let printer = Printer::from_flags(&global, ui, program);
+    let printer = Printer::new(ui, &global.write_out, global.hex, program);
     let offline = |printer| OfflineContext { printer, lock_timeout: Some(LOCK_TIMEOUT) };
     // Commands that need no cluster must work even if the connection flags are invalid.
     match command {
         Command::Version(_) => {
             // Print the version even if the output format is unknown.
-            let plain =
-                Printer { ui: ui.clone(), format: Format::Simple, hex: false, is_compat: true };
-            version::run(program, &printer.unwrap_or(plain))
+            version::run(program, &printer.or_else(|_| Printer::new(ui, "simple", false, program))?)
         }
         Command::Completion(args) => completion::run(ui, &args, program),
         Command::Detect(_) => detect::run(&printer?),
@@ -99,16 +92,13 @@ async fn connect_and_run(
     if global.debug {
         options::show_settings(&session, global);
     }
-    let mut outcome = run_on_cluster(command, &session, arguments).await;
-    if let Err(failure) = &mut outcome
-        && failure.is_timeout
-        && !session.client.is_logged_in().await
-    {
-        // etcdctl authenticates while connecting, so it reports a lost quorum as a failed
-        // connection.
+    let Err(mut failure) = run_on_cluster(command, &session, arguments).await else {
+        return Ok(());
+    };
+    // etcdctl authenticates while connecting, so it reports a lost quorum as a failed connection.
+    if failure.is_timeout && !session.client.is_logged_in().await {
         failure.code = exit::BAD_CONNECTION;
     }
-    let Err(mut failure) = outcome else { return Ok(()) };
     // A script gets what etcdctl prints.
     if failure.is_unanswered && failure.hint.is_empty() && session.ui().is_stderr_terminal() {
         let doctor = doctor_command(session.client.config(), session.place());

@@ -6,7 +6,7 @@ use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::Output;
 use quorate_cluster::audit::compare_voters;
-use quorate_cluster::plan::{ConfirmedPlan, Plan, PlanError, Verdict};
+use quorate_cluster::plan::{ConfirmedPlan, Plan, PlanError, StepOutput, Verdict};
 use quorate_observe::{ClusterSnapshot, Collector, UnmatchedState};
 use std::sync::Arc;
 
@@ -75,19 +75,26 @@ impl Guard {
     }
 }
 
+/// Runs the plan, unless this is a dry run, and returns the output of each step.
+pub async fn outputs(
+    confirmed: Option<ConfirmedPlan>,
+    session: &Session,
+) -> Outcome<Vec<StepOutput>> {
+    let mut outputs = Vec::new();
+    if let Some(confirmed) = confirmed {
+        confirmed.run(&session.client, |_, output| outputs.push(output)).await.map_err(failure)?;
+    }
+    Ok(outputs)
+}
+
 /// Runs the plan, and prints each finished step.
 pub async fn run_steps(confirmed: ConfirmedPlan, session: &Session) -> Outcome {
     let mut done = Vec::new();
     let run = confirmed.run(&session.client, |step, _| {
-        if !session.printer.is_structured() {
-            session.ui().print(format!("Done: {}", step.what));
-        }
+        session.printer.print_text(format!("Done: {}", step.what));
         done.push(step.what.clone());
     });
     run.await.map_err(failure)?;
-    if !session.printer.is_structured() {
-        return Ok(());
-    }
     session.printer.print(&Output::Plain { lines: Vec::new(), fields: vec![("done", done.into())] })
 }
 

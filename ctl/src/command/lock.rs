@@ -87,25 +87,23 @@ fn expired() -> Failure {
 
 async fn execute(program: &OsString, arguments: Vec<OsString>, candidate: &Candidate) -> Outcome {
     let mut command = Command::new(program);
-    command
-        .args(arguments)
-        // As in etcdctl, the command does not inherit stdin.
-        .stdin(Stdio::null())
-        .env("ETCD_LOCK_KEY", String::from_utf8_lossy(candidate.key()).as_ref())
-        .env("ETCD_LOCK_REV", candidate.revision().to_string());
-    let status = tokio::task::spawn_blocking(move || command.status()).await;
-    match status {
-        Ok(Ok(status)) if status.success() => Ok(()),
-        Ok(Ok(status)) => {
-            let code = status.code().map_or(exit::SIGNALED, |code| {
-                // Exit codes can exceed 255 on other platforms.
-                u8::try_from(code).unwrap_or(exit::ERROR)
-            });
-            Err(Failure::new(code, exit_text(status)))
-        }
-        Ok(Err(error)) => Err(Failure::new(exit::ERROR, exec_text(program, &error))),
-        Err(error) => Err(Failure::new(exit::ERROR, error.to_string())),
+    command.args(arguments);
+    command.env("ETCD_LOCK_KEY", String::from_utf8_lossy(candidate.key()).as_ref());
+    command.env("ETCD_LOCK_REV", candidate.revision().to_string());
+    run_command(command).await
+}
+
+/// Runs a user's command, and fails with its exit code. As in etcdctl, it does not inherit stdin, which `watch -i` reads.
+pub async fn run_command(mut command: Command) -> Outcome {
+    let program = command.get_program().to_owned();
+    let status = tokio::task::spawn_blocking(move || command.stdin(Stdio::null()).status()).await;
+    let status = status.map_err(|error| Failure::new(exit::ERROR, error.to_string()))?;
+    let status = status.map_err(|error| Failure::new(exit::ERROR, exec_text(&program, &error)))?;
+    if status.success() {
+        return Ok(());
     }
+    let code = status.code().and_then(|code| u8::try_from(code).ok());
+    Err(Failure::new(code.unwrap_or(exit::SIGNALED), exit_text(status)))
 }
 
 /// Go's message for a program that could not be started.

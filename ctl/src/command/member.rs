@@ -8,7 +8,7 @@ use crate::failure::{Failure, Outcome, exit};
 use crate::go::quote;
 use crate::print::{Format, Output};
 use quorate_client::proto::etcdserverpb as pb;
-use quorate_cluster::plan::{self, Operation, StepOutput};
+use quorate_cluster::plan::{self, ConfirmedPlan, Operation, StepOutput};
 use quorate_net::MemberUrl;
 use quorate_observe::{ClusterSnapshot, MemberId};
 use std::ffi::OsString;
@@ -96,10 +96,10 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
                     member.is_some_and(|member| !member.is_learner && member.state.is_reached())
                 };
                 let confirmed = guard.confirm_comparing(session, is_responding_voter, plan).await?;
-                return apply(confirmed, session, &[]).await;
+                return apply(confirmed, id, session).await;
             }
             let response = cluster.member_remove(id).await?;
-            session.printer.print(&Output::MemberRemove { id, response })
+            print_change(id, StepOutput::Removed(response), session)
         }
         Action::Update { id, peer_urls, guard } => {
             let id = only_member(&id, session).await?;
@@ -108,20 +108,20 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
                 let update = Operation::UpdatePeerUrls { member: MemberId(id), peer_urls: urls };
                 let confirmed =
                     guard.confirm(session, |cluster| plan::plan(cluster, &update)).await?;
-                return apply(confirmed, session, &[]).await;
+                return apply(confirmed, id, session).await;
             }
             let response = cluster.member_update(id, urls).await?;
-            session.printer.print(&Output::MemberUpdate { id, response })
+            print_change(id, StepOutput::Updated(response), session)
         }
         Action::Promote { id, guard } => {
             let id = only_member(&id, session).await?;
             if guard.is_enabled() {
                 let plan = |cluster: &_| plan::member_promote(cluster, MemberId(id));
                 let confirmed = guard.confirm_comparing(session, |_| true, plan).await?;
-                return apply(confirmed, session, &[]).await;
+                return apply(confirmed, id, session).await;
             }
             let response = cluster.member_promote(id).await?;
-            session.printer.print(&Output::MemberPromote { id, response })
+            print_change(id, StepOutput::Promoted(response), session)
         }
         Action::List { consistency, .. } => {
             let response = match consistency.as_str() {
@@ -189,7 +189,12 @@ async fn add(
     if guard.is_enabled() {
         let plan = |cluster: &_| plan::member_add(cluster, &name, urls, learner);
         let confirmed = guard.confirm_comparing(session, |_| true, plan).await?;
-        return apply(confirmed, session, &[&name, peer_urls]).await;
+        for output in guard::outputs(confirmed, session).await? {
+            if let StepOutput::Added(response) = output {
+                print_added(&name, peer_urls, response, session)?;
+            }
+        }
+        return Ok(());
     }
     let cluster = session.client.cluster();
     let response = if learner {
@@ -215,37 +220,21 @@ fn print_added(
     Ok(())
 }
 
-/// Applies a plan, unless this is a dry run, and prints the usual output. `added` is `[name, peer
-/// URLs]` for `member add`, and otherwise empty.
-async fn apply(
-    confirmed: Option<plan::ConfirmedPlan>,
-    session: &Session,
-    added: &[&str],
-) -> Outcome {
-    let Some(confirmed) = confirmed else { return Ok(()) };
-    let mut results = Vec::new();
-    let run =
-        confirmed.run(&session.client, |step, reply| results.push((step.action.clone(), reply)));
-    run.await.map_err(guard::failure)?;
-    for step in results {
-        match step {
-            (plan::Action::RemoveMember { id }, StepOutput::Removed(response)) => {
-                session.printer.print(&Output::MemberRemove { id: id.0, response })?;
-            }
-            (plan::Action::PromoteMember { id }, StepOutput::Promoted(response)) => {
-                session.printer.print(&Output::MemberPromote { id: id.0, response })?;
-            }
-            (plan::Action::UpdatePeerUrls { id, .. }, StepOutput::Updated(response)) => {
-                session.printer.print(&Output::MemberUpdate { id: id.0, response })?;
-            }
-            (_, StepOutput::Added(response)) => {
-                let [name, peer_urls] = added else { continue };
-                print_added(name, peer_urls, response, session)?;
-            }
-            _ => {}
-        }
-    }
-    Ok(())
+/// Applies a plan that changes the member `id`, and prints the usual output.
+async fn apply(confirmed: Option<ConfirmedPlan>, id: u64, session: &Session) -> Outcome {
+    let outputs = guard::outputs(confirmed, session).await?;
+    outputs.into_iter().try_for_each(|output| print_change(id, output, session))
+}
+
+fn print_change(id: u64, output: StepOutput, session: &Session) -> Outcome {
+    let (verb, header, members) = match output {
+        StepOutput::Removed(response) => ("removed from", response.header, response.members),
+        StepOutput::Updated(response) => ("updated in", response.header, response.members),
+        StepOutput::Promoted(response) => ("promoted in", response.header, response.members),
+        _ => return Ok(()),
+    };
+    let response = pb::MemberListResponse { header, members };
+    session.printer.print(&Output::MemberChange { id, verb, response })
 }
 
 /// The environment variables to start the new member with.

@@ -54,11 +54,8 @@ async fn guarded(guard: Guard, to: u64, session: &Session) -> Outcome {
         from = cluster.leader_member().map_or(0, |leader| leader.id.0);
         plan::move_leader(cluster, MemberId(to))
     };
-    let Some(confirmed) = guard.confirm(session, plan).await? else { return Ok(()) };
-    let mut reply = None;
-    let run = confirmed.run(&session.client, |_, output| reply = Some(output));
-    run.await.map_err(guard::failure)?;
-    match reply {
+    let confirmed = guard.confirm(session, plan).await?;
+    match guard::outputs(confirmed, session).await?.pop() {
         Some(StepOutput::LeaderMoved(response)) => {
             session.printer.print(&Output::MoveLeader { from, to, response })
         }

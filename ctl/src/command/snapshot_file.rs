@@ -224,13 +224,11 @@ fn export_undamaged(
             // A temporary file could not be written, which is not damage.
             StoppedError::Room(_) => false,
         };
-        match may_salvage && member.salvage_outline().is_ok() {
-            true => {
-                let text = format!("{error}. To save what is readable, add --skip-damaged.");
-                Failure::new(exit::ERROR, text)
-            }
-            false => stopped_failure(error),
+        if may_salvage && member.salvage_outline().is_ok() {
+            let text = format!("{error}. To save what is readable, add --skip-damaged.");
+            return Failure::new(exit::ERROR, text);
         }
+        stopped_failure(error)
     })
 }
 
@@ -346,21 +344,16 @@ impl LockedSnapshot {
             warn_of_lost_entries(&context.printer.ui, &export.exported);
         }
         let file = export.as_ref().map_or(path, |export| &export.file);
-        let opened = LockedSnapshot::open_file(file, context.lock_timeout)?;
-        Ok(LockedSnapshot { _export: export, ..opened })
-    }
-
-    fn open_file(path: &Path, lock_timeout: Option<Duration>) -> Outcome<LockedSnapshot> {
         let failed = |error: FileError| match error {
             error if error.is_not_found() => {
-                let text = format!("stat {}: no such file or directory", path.display());
+                let text = format!("stat {}: no such file or directory", file.display());
                 Failure::new(exit::ERROR, text)
             }
             error => files_failure(error),
         };
-        let lock = FileLock::take(path, Access::Shared, lock_timeout).map_err(failed)?;
-        let file = SnapshotFile::open(path).map_err(failed)?;
-        Ok(LockedSnapshot { file, _lock: lock, _export: None })
+        let lock = FileLock::take(file, Access::Shared, context.lock_timeout).map_err(failed)?;
+        let file = SnapshotFile::open(file).map_err(failed)?;
+        Ok(LockedSnapshot { file, _lock: lock, _export: export })
     }
 }
 

@@ -5,12 +5,12 @@
 
 use super::key::{RangeKind, bytes};
 use super::lines::Lines;
-use super::lock::exec_text;
+use super::lock::run_command;
 use super::txn_input::split_words;
 use crate::cli::{CliError, Command, parse_line};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, error_text, exit};
-use crate::go::{exit_text, quote};
+use crate::go::quote;
 use crate::print::Output;
 use quorate_client::proto::etcdserverpb::WatchResponse;
 use quorate_client::proto::mvccpb::{Event, event::EventType};
@@ -18,8 +18,6 @@ use quorate_client::{Client, ClientError, Progress, WatchOptions, Watcher};
 use quorate_context::Ui;
 use std::cell::{Cell, RefCell};
 use std::ffi::OsString;
-use std::rc::Rc;
-use tokio::task::LocalSet;
 
 /// Watches a key, or the keys in the range [KEY, RANGE_END)
 ///
@@ -56,7 +54,7 @@ pub async fn run(args: Args, session: &Session, arguments: &[OsString]) -> Outco
         return Err(Failure::bad_args(text));
     }
     if args.interactive {
-        return LocalSet::new().run_until(interactive(session)).await;
+        return interactive(session).await;
     }
     let (key, range_end, command) = positionals(&args, arguments)?;
     let options = options(&args, key, range_end)?;
@@ -179,35 +177,24 @@ async fn execute(ui: &Ui, command: &[OsString], revision: i64, event: &Event) ->
     let mut process = std::process::Command::new(program);
     process
         .args(arguments)
-        // `watch -i` reads stdin, so the command must not consume it.
-        .stdin(std::process::Stdio::null())
         .env("ETCD_WATCH_REVISION", revision.to_string())
         .env("ETCD_WATCH_EVENT_TYPE", quote(kind.as_bytes()))
         .env("ETCD_WATCH_KEY", quote(&kv.key))
         .env("ETCD_WATCH_VALUE", quote(&kv.value));
-    let status = tokio::task::spawn_blocking(move || process.status()).await;
-    let failed = |text: String| {
-        let words: Vec<String> =
-            command.iter().map(|word| quote(word.as_encoded_bytes())).collect();
-        ui.note(format!("command [{}] error ({text})", words.join(" ")));
-        Err(Failure::silent(exit::ERROR))
-    };
-    match status {
-        Ok(Ok(status)) if status.success() => Ok(()),
-        Ok(Ok(status)) => failed(exit_text(status)),
-        Ok(Err(error)) => failed(exec_text(program, &error)),
-        Err(error) => failed(error.to_string()),
-    }
+    let Err(failure) = run_command(process).await else { return Ok(()) };
+    let words = Vec::from_iter(command.iter().map(|word| quote(word.as_encoded_bytes())));
+    ui.note(format!("command [{}] error ({})", words.join(" "), failure.text));
+    Err(Failure::silent(exit::ERROR))
 }
 
 /// Reads commands until the end of input. The watches run concurrently.
 async fn interactive(session: &Session) -> Outcome {
     let ui = session.ui();
     // One handle per watch stream, for requesting a progress notification.
-    let handles: Rc<RefCell<Vec<Progress>>> = Rc::default();
+    let handles = &RefCell::new(Vec::<Progress>::new());
     // etcdctl blocks until a watch is created before it reads the next line. To match that, an
     // early `progress` sets this flag, and is sent once the watch exists.
-    let is_progress_pending: Rc<Cell<bool>> = Rc::default();
+    let is_progress_pending = &Cell::new(false);
     let mut n_started = 0;
     let mut watches = futures::stream::FuturesUnordered::new();
     let mut lines = spawn_stdin_reader();
@@ -244,7 +231,6 @@ async fn interactive(session: &Session) -> Outcome {
                     continue;
                 };
                 n_started += 1;
-                let (handles, is_progress_pending) = (handles.clone(), is_progress_pending.clone());
                 watches.push(async move {
                     let mut watcher = start(&session.client, options);
                     let on_open = |handle: Progress| {

@@ -57,9 +57,7 @@ pub(super) fn print(ui: &Ui, output: &Output, hex: bool) -> Option<()> {
         }
         Output::MoveLeader { .. }
         | Output::MemberAdd(_)
-        | Output::MemberRemove { .. }
-        | Output::MemberUpdate { .. }
-        | Output::MemberPromote { .. }
+        | Output::MemberChange { .. }
         | Output::Downgrade { .. }
         | Output::AuthStatus(_)
         | Output::UserGet { .. }

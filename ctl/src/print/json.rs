@@ -26,17 +26,10 @@ pub(super) fn encode(output: &Output, hex: bool) -> String {
                 object.optional("member", response.member.as_ref().map(|m| member(m, hex)));
             object.list("members", members(&response.members, hex)).finish()
         }
-        Output::MemberRemove { response, .. } => {
-            member_list(response.header.as_ref(), &response.members, hex)
-        }
-        Output::MemberUpdate { response, .. } => {
-            member_list(response.header.as_ref(), &response.members, hex)
-        }
-        Output::MemberPromote { response, .. } => {
-            member_list(response.header.as_ref(), &response.members, hex)
-        }
-        Output::MemberList(response) => {
-            member_list(response.header.as_ref(), &response.members, hex)
+        Output::MemberChange { response, .. } | Output::MemberList(response) => {
+            with_header(response.header.as_ref(), hex)
+                .list("members", members(&response.members, hex))
+                .finish()
         }
         Output::Health(items) => list_or_null(items.iter().map(health)),
         Output::Status(items) => list_or_null(items.iter().map(status)),
@@ -242,10 +235,6 @@ fn member(member: &pb::Member, hex: bool) -> String {
 
 fn members(members: &[pb::Member], hex: bool) -> Vec<String> {
     members.iter().map(|item| member(item, hex)).collect()
-}
-
-fn member_list(header: Option<&pb::ResponseHeader>, list: &[pb::Member], hex: bool) -> String {
-    with_header(header, hex).list("members", members(list, hex)).finish()
 }
 
 fn health(item: &EndpointHealth) -> String {

@@ -28,17 +28,11 @@ pub enum Output {
     LeaseList(pb::LeaseLeasesResponse),
     Alarm(pb::AlarmResponse),
     MemberAdd(pb::MemberAddResponse),
-    MemberRemove {
+    /// The responses to a removal, an update and a promotion are encoded like the member list.
+    MemberChange {
         id: u64,
-        response: pb::MemberRemoveResponse,
-    },
-    MemberUpdate {
-        id: u64,
-        response: pb::MemberUpdateResponse,
-    },
-    MemberPromote {
-        id: u64,
-        response: pb::MemberPromoteResponse,
+        verb: &'static str,
+        response: pb::MemberListResponse,
     },
     MemberList(pb::MemberListResponse),
     Health(Vec<EndpointHealth>),

@@ -2,7 +2,6 @@
 
 use super::format::{Format, unsupported};
 use super::{Output, fields, json, protobuf, simple, table};
-use crate::cli::Global;
 use crate::failure::Outcome;
 use quorate_client::proto::etcdserverpb::ResponseHeader;
 use quorate_context::Ui;
@@ -18,20 +17,22 @@ pub struct Printer {
 }
 
 impl Printer {
-    /// Fails if `--write-out` names an unknown format.
-    pub fn from_flags(flags: &Global, ui: &Ui, program: &str) -> Outcome<Printer> {
-        let format = Format::parse(&flags.write_out)?;
-        Ok(Printer {
-            ui: ui.clone(),
-            format,
-            hex: flags.hex,
-            is_compat: crate::has_etcds_name(program),
-        })
+    /// Fails if `write_out` names an unknown format.
+    pub fn new(ui: &Ui, write_out: &str, hex: bool, program: &str) -> Outcome<Printer> {
+        let format = Format::parse(write_out)?;
+        Ok(Printer { ui: ui.clone(), format, hex, is_compat: crate::has_etcds_name(program) })
     }
 
     /// Whether plain-text results are printed in a machine-readable format instead.
     pub fn is_structured(&self) -> bool {
         matches!(self.format, Format::Json | Format::Fields) && !self.is_compat
+    }
+
+    /// Prints a line that is no part of a machine-readable result.
+    pub fn print_text(&self, line: String) {
+        if !self.is_structured() {
+            self.ui.print(line);
+        }
     }
 
     /// Prints the result of a user or role command. `line` is its simple format.

@@ -27,9 +27,7 @@ pub(super) fn print(ui: &Ui, output: &Output) -> Outcome {
         }
         Output::Alarm(response) => response.encode_to_vec(),
         Output::MemberAdd(response) => response.encode_to_vec(),
-        Output::MemberRemove { response, .. } => response.encode_to_vec(),
-        Output::MemberUpdate { response, .. } => response.encode_to_vec(),
-        Output::MemberPromote { response, .. } => response.encode_to_vec(),
+        Output::MemberChange { response, .. } => response.encode_to_vec(),
         Output::MemberList(response) => response.encode_to_vec(),
         Output::Health(_)
         | Output::Status(_)

@@ -31,14 +31,9 @@ pub(super) fn print(ui: &Ui, output: &Output, hex: bool) {
         }
         Output::Alarm(response) => response.alarms.iter().for_each(|alarm| lines.alarm(alarm)),
         Output::MemberAdd(response) => lines.member_add(response),
-        Output::MemberRemove { id, response } => {
-            lines.member_change(*id, "removed from", response.header.as_ref());
-        }
-        Output::MemberUpdate { id, response } => {
-            lines.member_change(*id, "updated in", response.header.as_ref());
-        }
-        Output::MemberPromote { id, response } => {
-            lines.member_change(*id, "promoted in", response.header.as_ref());
+        Output::MemberChange { id, verb, response } => {
+            let cluster = response.header.unwrap_or_default().cluster_id;
+            lines.line(format!("Member {id:>16x} {verb} cluster {cluster:>16x}"));
         }
         Output::MemberList(response) => lines.rows(&member_rows(response)),
         Output::Health(list) => list.iter().for_each(|it| print_health(ui, it)),
@@ -184,11 +179,6 @@ impl Lines {
         let role = if member.is_learner { "as learner to" } else { "to" };
         let cluster = response.header.unwrap_or_default().cluster_id;
         self.line(format!("Member {:>16x} added {role} cluster {cluster:>16x}", member.id));
-    }
-
-    fn member_change(&mut self, id: u64, verb: &str, header: Option<&pb::ResponseHeader>) {
-        let cluster = header.copied().unwrap_or_default().cluster_id;
-        self.line(format!("Member {id:>16x} {verb} cluster {cluster:>16x}"));
     }
 
     fn rows(&mut self, rows: &[Vec<String>]) {
