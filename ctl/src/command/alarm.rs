@@ -1,13 +1,12 @@
 //! `alarm`: list and disarm.
 
 use super::guard::{self, Guard};
-use super::key::no_arguments;
+use super::key::NoArguments;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::print::Output;
 use quorate_client::proto::etcdserverpb::AlarmResponse;
 use quorate_cluster::plan::{self, Operation};
-use std::ffi::OsString;
 
 /// Lists and clears alarms (NOSPACE, CORRUPT)
 #[derive(clap::Args, Debug)]
@@ -18,7 +17,7 @@ pub struct Args {
 
 impl Args {
     pub fn is_list(&self) -> bool {
-        matches!(self.action, Action::List { .. })
+        matches!(self.action, Action::List(_))
     }
 }
 
@@ -35,26 +34,23 @@ enum Action {
         reclaim: bool,
         #[command(flatten)]
         guard: Guard,
-        #[arg(hide = true)]
-        rest: Vec<OsString>,
+        #[command(flatten)]
+        rest: NoArguments,
     },
     /// Lists all alarms
-    List {
-        #[arg(hide = true)]
-        rest: Vec<OsString>,
-    },
+    List(NoArguments),
 }
 
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let maintenance = session.client.maintenance();
     match args.action {
-        Action::List { rest } => {
-            no_arguments(&rest, "alarm list command accepts no arguments")?;
+        Action::List(rest) => {
+            rest.check("alarm list command accepts no arguments")?;
             let response = maintenance.alarm_list().await?;
             session.printer.print(&Output::Alarm(response))
         }
         Action::Disarm { reclaim, guard, rest } => {
-            no_arguments(&rest, "alarm disarm command accepts no arguments")?;
+            rest.check("alarm disarm command accepts no arguments")?;
             if guard.is_enabled() {
                 let operation = if reclaim {
                     Operation::RecoverNospace

@@ -1,11 +1,10 @@
 //! `auth`: enable, disable, status.
 
-use super::key::no_arguments;
+use super::key::NoArguments;
 use crate::connect::Session;
 use crate::failure::Outcome;
 use crate::print::Output;
 use quorate_client::EtcdError;
-use std::ffi::OsString;
 
 /// Enables and disables authentication
 #[derive(clap::Args, Debug)]
@@ -17,37 +16,28 @@ pub struct Args {
 #[derive(clap::Subcommand, Debug)]
 enum Action {
     /// Enables authentication. The root user must exist
-    Enable {
-        #[arg(hide = true)]
-        rest: Vec<OsString>,
-    },
+    Enable(NoArguments),
     /// Disables authentication
-    Disable {
-        #[arg(hide = true)]
-        rest: Vec<OsString>,
-    },
+    Disable(NoArguments),
     /// Shows whether authentication is enabled
-    Status {
-        #[arg(hide = true)]
-        rest: Vec<OsString>,
-    },
+    Status(NoArguments),
 }
 
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let auth = session.client.auth();
     match args.action {
-        Action::Enable { rest } => {
-            no_arguments(&rest, "auth enable command does not accept any arguments")?;
+        Action::Enable(rest) => {
+            rest.check("auth enable command does not accept any arguments")?;
             enable(session).await?;
             print_new_state(true, session)
         }
-        Action::Disable { rest } => {
-            no_arguments(&rest, "auth disable command does not accept any arguments")?;
+        Action::Disable(rest) => {
+            rest.check("auth disable command does not accept any arguments")?;
             auth.disable().await?;
             print_new_state(false, session)
         }
-        Action::Status { rest } => {
-            no_arguments(&rest, "auth status command does not accept any arguments")?;
+        Action::Status(rest) => {
+            rest.check("auth status command does not accept any arguments")?;
             session.printer.print(&Output::AuthStatus(auth.status().await?))
         }
     }

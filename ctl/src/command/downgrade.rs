@@ -1,6 +1,6 @@
 //! `downgrade`: validate, enable, cancel.
 
-use super::key::text;
+use super::key::{NoArguments, text};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::print::Output;
@@ -29,17 +29,14 @@ enum Action {
         version: Vec<OsString>,
     },
     /// Cancels the downgrade in progress
-    Cancel {
-        #[arg(hide = true)]
-        rest: Vec<OsString>,
-    },
+    Cancel(NoArguments),
 }
 
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let (action, verb, version) = match args.action {
         Action::Validate { version } => (DowngradeAction::Validate, "validate", target(&version)?),
         Action::Enable { version } => (DowngradeAction::Enable, "enable", target(&version)?),
-        Action::Cancel { .. } => (DowngradeAction::Cancel, "cancel", String::new()),
+        Action::Cancel(_) => (DowngradeAction::Cancel, "cancel", String::new()),
     };
     let response = session.client.maintenance().downgrade(action, &version).await?;
     session.printer.print(&Output::Downgrade { verb, response })

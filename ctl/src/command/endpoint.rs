@@ -1,5 +1,6 @@
 //! `endpoint`: health, status and hashkv of individual members.
 
+use super::key::NoArguments;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, error_text, exit};
 use crate::log::log;
@@ -36,15 +37,9 @@ pub struct Args {
 #[derive(clap::Subcommand, Debug)]
 enum Action {
     /// Checks that each endpoint serves a linearizable read and no alarm is raised
-    Health {
-        #[arg(hide = true)]
-        rest: Vec<OsString>,
-    },
+    Health(NoArguments),
     /// Shows the version, database size, role and Raft index of each endpoint
-    Status {
-        #[arg(hide = true)]
-        rest: Vec<OsString>,
-    },
+    Status(NoArguments),
     /// Shows the hash of each endpoint's keys; equal hashes mean equal contents
     Hashkv {
         #[arg(hide = true)]
@@ -75,8 +70,8 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
 async fn query(args: &Args, session: &Session) -> Outcome {
     let endpoints = endpoints(args.cluster, session).await?;
     match &args.action {
-        Action::Health { .. } => health(&endpoints, session, &[EtcdError::PermissionDenied]).await,
-        Action::Status { .. } => status(&endpoints, session).await,
+        Action::Health(_) => health(&endpoints, session, &[EtcdError::PermissionDenied]).await,
+        Action::Status(_) => status(&endpoints, session).await,
         Action::Hashkv { rev, .. } => hash_kv(&endpoints, *rev, session).await,
     }
 }

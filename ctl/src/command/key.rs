@@ -59,9 +59,17 @@ impl RangeKind {
     }
 }
 
-/// Fails with `message` if a command that takes no arguments has any.
-pub fn no_arguments(arguments: &[OsString], message: &str) -> Outcome {
-    if arguments.is_empty() { Ok(()) } else { Err(Failure::bad_args(message)) }
+// The arguments of a command that takes none. It ignores them, or rejects them with etcdctl's message.
+#[derive(clap::Args, Debug)]
+pub struct NoArguments {
+    #[arg(hide = true)]
+    rest: Vec<OsString>,
+}
+
+impl NoArguments {
+    pub fn check(&self, message: &str) -> Outcome {
+        if self.rest.is_empty() { Ok(()) } else { Err(Failure::bad_args(message)) }
+    }
 }
 
 /// The single argument of a `user` or `role` subcommand.

@@ -1,6 +1,6 @@
 //! `lease`: grant, revoke, timetolive, list, keep-alive, prune.
 
-use super::key::{lease_id, text};
+use super::key::{NoArguments, lease_id, text};
 use super::lease_prune;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
@@ -17,7 +17,7 @@ pub struct Args {
 
 impl Args {
     pub fn is_list(&self) -> bool {
-        matches!(self.action, Action::List { .. })
+        matches!(self.action, Action::List(_))
     }
 }
 
@@ -45,10 +45,7 @@ enum Action {
         keys: bool,
     },
     /// Lists all leases
-    List {
-        #[arg(hide = true)]
-        rest: Vec<OsString>,
-    },
+    List(NoArguments),
     /// Renews a lease until interrupted
     KeepAlive {
         /// Lease ID in hexadecimal
@@ -66,7 +63,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         Action::Grant { ttl } => grant(&ttl, session).await,
         Action::Revoke { id } => revoke(&id, session).await,
         Action::Timetolive { id, keys } => time_to_live(&id, keys, session).await,
-        Action::List { .. } => {
+        Action::List(_) => {
             let reply = session.client.lease().list().await;
             let reply = reply.map_err(bad_connection)?;
             session.printer.print(&Output::LeaseList(reply))

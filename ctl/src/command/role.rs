@@ -1,6 +1,6 @@
 //! `role`: add, delete, get, list, grant-permission, revoke-permission.
 
-use super::key::{RangeKind, bytes, no_arguments, only_name, text};
+use super::key::{NoArguments, RangeKind, bytes, only_name, text};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::print::{Output, interval};
@@ -20,28 +20,13 @@ pub struct Args {
 #[derive(clap::Subcommand, Debug)]
 enum Action {
     /// Adds a role
-    Add {
-        /// Role name
-        #[arg(value_name = "ROLE")]
-        name: Vec<OsString>,
-    },
+    Add(Name),
     /// Deletes a role and revokes it from all users
-    Delete {
-        /// Role name
-        #[arg(value_name = "ROLE")]
-        name: Vec<OsString>,
-    },
+    Delete(Name),
     /// Shows a role's permissions
-    Get {
-        /// Role name
-        #[arg(value_name = "ROLE")]
-        name: Vec<OsString>,
-    },
+    Get(Name),
     /// Lists all roles
-    List {
-        #[arg(hide = true)]
-        rest: Vec<OsString>,
-    },
+    List(NoArguments),
     /// Grants a role permission on keys. TYPE is read, write or readwrite
     GrantPermission {
         /// Role name, permission type, key, and optionally the exclusive end of a range
@@ -68,26 +53,33 @@ enum Action {
     },
 }
 
+#[derive(clap::Args, Debug)]
+struct Name {
+    /// Role name
+    #[arg(value_name = "ROLE")]
+    name: Vec<OsString>,
+}
+
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let auth = session.client.auth();
     match args.action {
-        Action::Add { name } => {
+        Action::Add(Name { name }) => {
             let name = only_name(&name, "role", "add")?;
             let response = auth.role_add(&name).await?;
             session.printer.print_done(format!("Role {name} created"), response.header)
         }
-        Action::Delete { name } => {
+        Action::Delete(Name { name }) => {
             let name = only_name(&name, "role", "delete")?;
             let response = auth.role_delete(&name).await?;
             session.printer.print_done(format!("Role {name} deleted"), response.header)
         }
-        Action::Get { name } => {
+        Action::Get(Name { name }) => {
             let name = only_name(&name, "role", "get")?;
             let response = auth.role_get(&name).await?;
             session.printer.print(&Output::RoleGet { name, response })
         }
-        Action::List { rest } => {
-            no_arguments(&rest, "role list command requires no arguments")?;
+        Action::List(rest) => {
+            rest.check("role list command requires no arguments")?;
             session.printer.print(&Output::RoleList(auth.role_list().await?))
         }
         Action::GrantPermission { words, prefix, from_key } => {

@@ -1,6 +1,6 @@
 //! `txn`: reads one transaction from stdin and runs it. The grammar is in `txn_input`.
 
-use super::key::no_arguments;
+use super::key::NoArguments;
 use super::lines::Lines;
 use super::txn_input::{parse_compare, parse_request};
 use crate::connect::Session;
@@ -9,7 +9,6 @@ use crate::log::log;
 use crate::print::Output;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_context::Ui;
-use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 
 /// Reads a transaction from stdin and runs it
@@ -29,15 +28,15 @@ use std::io::{self, IsTerminal};
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct Args {
-    #[arg(hide = true)]
-    rest: Vec<OsString>,
+    #[command(flatten)]
+    rest: NoArguments,
     /// Prompt for each block
     #[arg(short, long)]
     interactive: bool,
 }
 
 pub async fn run(args: Args, session: &Session) -> Outcome {
-    no_arguments(&args.rest, "txn command does not accept argument")?;
+    args.rest.check("txn command does not accept argument")?;
     let request = read_request(args.interactive, session)?;
     let response = session.client.kv().txn(request).await?;
     session.printer.print(&Output::Txn(response))

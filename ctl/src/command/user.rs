@@ -2,7 +2,7 @@
 
 use quorate_context::Ui;
 
-use super::key::{no_arguments, only_name, text};
+use super::key::{NoArguments, only_name, text};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::input::read_password;
@@ -49,10 +49,7 @@ enum Action {
         detail: bool,
     },
     /// Lists all users
-    List {
-        #[arg(hide = true)]
-        rest: Vec<OsString>,
-    },
+    List(NoArguments),
     /// Changes a user's password
     Passwd {
         /// User name
@@ -94,8 +91,8 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         Action::Get { name, detail } => {
             get(&only_name(&name, "user", "get")?, detail, session).await
         }
-        Action::List { rest } => {
-            no_arguments(&rest, "user list command requires no arguments")?;
+        Action::List(rest) => {
+            rest.check("user list command requires no arguments")?;
             session.printer.print(&Output::UserList(auth.user_list().await?))
         }
         Action::Passwd { name, interactive } => {
