@@ -1,6 +1,7 @@
 //! Errors and exit codes of the v2 commands, with the v2 client's messages.
 
-use thiserror::Error;
+use quorate_advice::{Diagnostic, Hint};
+use quorate_context::Error;
 
 /// The v2 etcdctl's exit codes.
 pub mod exit {
@@ -17,7 +18,7 @@ pub mod exit {
 }
 
 /// Why a request failed.
-#[derive(Clone, Debug, Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum RequestError {
     /// No connection: nothing was sent.
     #[error("{0}")]
@@ -70,6 +71,15 @@ impl RequestError {
             _ => false,
         }
     }
+
+    /// In the format of the key commands, which repeats each endpoint's error.
+    pub fn report(&self, code: u8) -> Error {
+        let details = match self {
+            RequestError::AllFailed(errors) => format!("\n{}", numbered("", errors)),
+            _ => String::new(),
+        };
+        Error::new(code, format!("Error:  {self}{details}"))
+    }
 }
 
 /// Formats one `error #N: …` line per error.
@@ -78,49 +88,21 @@ fn numbered(before: &str, errors: &[RequestError]) -> String {
     lines.map(|(number, error)| format!("{before}error #{number}: {error}\n")).collect()
 }
 
-/// A failed command's exit code and message.
-#[derive(Debug)]
-pub struct Failure {
-    pub code: u8,
-    /// Printed verbatim to stderr. Empty if the error was already reported.
-    pub text: String,
-}
-
-impl Failure {
-    pub fn new(code: u8, text: impl Into<String>) -> Failure {
-        Failure { code, text: text.into() }
-    }
-
-    /// A failure with the general exit code, and without a prefix.
-    pub fn general(text: impl Into<String>) -> Failure {
-        Failure::new(exit::ARGUMENTS, text)
-    }
-
-    /// A key command's failed request.
-    pub fn server(error: RequestError) -> Failure {
-        Failure::of_request(exit::SERVER, &error)
-    }
-
-    /// Invalid arguments to a key command.
-    pub fn bad_args(text: &str) -> Failure {
-        Failure::general(format!("Error:  {text}"))
-    }
-
-    /// A failed request in the format of the key commands, which repeats each endpoint's error.
-    pub fn of_request(code: u8, error: &RequestError) -> Failure {
-        let details = match error {
-            RequestError::AllFailed(errors) => format!("\n{}", numbered("", errors)),
-            _ => String::new(),
-        };
-        Failure::new(code, format!("Error:  {error}{details}"))
-    }
-}
-
 /// The error format of the member, user, role and auth commands.
-impl From<RequestError> for Failure {
-    fn from(error: RequestError) -> Failure {
-        Failure::general(error.to_string())
+impl Diagnostic for RequestError {
+    fn hint(&self) -> Option<Hint> {
+        None
+    }
+
+    fn exit_code(&self) -> u8 {
+        exit::ARGUMENTS
     }
 }
 
-pub type Outcome<T = ()> = Result<T, Failure>;
+/// Invalid arguments to a key command.
+pub fn bad_args(text: &str) -> Error {
+    Error::new(exit::ARGUMENTS, format!("Error:  {text}"))
+}
+
+/// The message of an error is printed without a prefix.
+pub type Outcome<T = ()> = Result<T, Error>;

@@ -1,7 +1,7 @@
 //! Requests and responses of `/v2/keys`.
 
 use super::client::{Body, Client, HttpRequest, HttpResponse};
-use super::error::RequestError;
+use super::error::{Outcome, RequestError, exit};
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use url::form_urlencoded::byte_serialize;
@@ -69,18 +69,14 @@ pub struct Removal<'a> {
 }
 
 /// Reads a key or directory.
-pub async fn get(client: &mut Client, key: &str, read: Read) -> Result<Response, RequestError> {
+pub async fn get(client: &mut Client, key: &str, read: Read) -> Outcome<Response> {
     let Read { is_recursive, is_sorted, is_quorum } = read;
     let query = format!("quorum={is_quorum}&recursive={is_recursive}&sorted={is_sorted}");
-    parse_response(client.call(&HttpRequest { query, ..key_request(Method::GET, key) }).await?)
+    parse_response(client.call(&HttpRequest { query, ..key_request(Method::GET, key) }).await)
 }
 
 /// Writes a key or directory.
-pub async fn put(
-    client: &mut Client,
-    key: &str,
-    write: &Write<'_>,
-) -> Result<Response, RequestError> {
+pub async fn put(client: &mut Client, key: &str, write: &Write<'_>) -> Outcome<Response> {
     let mut query = Vec::new();
     if write.value.is_none() {
         query.push("dir=true".to_owned());
@@ -94,11 +90,10 @@ pub async fn put(
     let body = Some(Body::Form(form(write.value, write.ttl)));
     let request = HttpRequest { query: query.join("&"), body, ..key_request(Method::PUT, key) };
     let reply = client.call(&request).await;
-    parse_response(if write.presence == Presence::Absent {
-        reply.map_err(last_error)?
-    } else {
-        reply?
-    })
+    if write.presence == Presence::Absent {
+        return parse_response(reply.map_err(last_error));
+    }
+    parse_response(reply)
 }
 
 /// Creates a numbered key in a directory.
@@ -107,19 +102,13 @@ pub async fn append(
     directory: &str,
     value: &[u8],
     ttl: i64,
-) -> Result<Response, RequestError> {
+) -> Outcome<Response> {
     let body = Some(Body::Form(form(Some(value), ttl)));
-    parse_response(
-        client.call(&HttpRequest { body, ..key_request(Method::POST, directory) }).await?,
-    )
+    parse_response(client.call(&HttpRequest { body, ..key_request(Method::POST, directory) }).await)
 }
 
 /// Removes a key or directory.
-pub async fn remove(
-    client: &mut Client,
-    key: &str,
-    removal: &Removal<'_>,
-) -> Result<Response, RequestError> {
+pub async fn remove(client: &mut Client, key: &str, removal: &Removal<'_>) -> Outcome<Response> {
     let mut query = Vec::new();
     if removal.is_directory {
         query.push("dir=true".to_owned());
@@ -129,7 +118,7 @@ pub async fn remove(
         query.push("recursive=true".to_owned());
     }
     let request = HttpRequest { query: query.join("&"), ..key_request(Method::DELETE, key) };
-    parse_response(client.call(&request).await.map_err(last_error)?)
+    parse_response(client.call(&request).await.map_err(last_error))
 }
 
 /// Yields every event of a key, in order.
@@ -152,15 +141,16 @@ impl Watcher {
     ///
     /// # Errors
     /// The request failed, or the index is no longer in the server's history.
-    pub async fn next(&mut self, client: &mut Client) -> Result<Response, RequestError> {
+    pub async fn next(&mut self, client: &mut Client) -> Outcome<Response> {
         loop {
             let query =
                 format!("recursive={}&wait=true&waitIndex={}", self.is_recursive, self.wait_index);
             let request =
                 HttpRequest { query, is_watch: true, ..key_request(Method::GET, &self.key) };
-            let reply = client.call(&request).await?;
+            let reply = client.call(&request).await;
             // A proxy or a stopping member may end the response without an event.
-            if reply.status.is_success() && reply.body.is_empty() {
+            if reply.as_ref().is_ok_and(|reply| reply.status.is_success() && reply.body.is_empty())
+            {
                 continue;
             }
             let event = parse_response(reply)?;
@@ -171,27 +161,30 @@ impl Watcher {
 }
 
 fn key_request(method: Method, key: &str) -> HttpRequest {
-    let mut request = HttpRequest::new(method, &[]);
-    request.path = path(key);
-    request
+    HttpRequest { path: path(key), ..HttpRequest::new(method, &[]) }
 }
 
-/// The path of a key with empty segments, `.` and `..` resolved, which avoids a redirect.
+/// The canonical path of a key, which avoids a redirect.
 fn path(key: &str) -> Vec<String> {
-    let mut parts: Vec<String> = Vec::new();
-    for part in key.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            part => parts.push(part.to_owned()),
-        }
-    }
-    let mut path = vec!["v2".to_owned(), "keys".to_owned()];
-    path.append(&mut parts);
+    let mut path =
+        Vec::from_iter(["v2", "keys"].into_iter().chain(segments(key)).map(String::from));
     if key.ends_with('/') {
         path.push(String::new());
     }
     path
+}
+
+/// The segments of a path, without empty ones, and with `.` and `..` resolved.
+pub fn segments(path: &str) -> Vec<&str> {
+    let mut parts = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => drop(parts.pop()),
+            part => parts.push(part),
+        }
+    }
+    parts
 }
 
 fn condition(value: &str, index: i64) -> Vec<String> {
@@ -223,7 +216,11 @@ fn last_error(error: RequestError) -> RequestError {
     }
 }
 
-fn parse_response(reply: HttpResponse) -> Result<Response, RequestError> {
+fn parse_response(reply: Result<HttpResponse, RequestError>) -> Outcome<Response> {
+    reply.and_then(decode).map_err(|error| error.report(exit::SERVER))
+}
+
+fn decode(reply: HttpResponse) -> Result<Response, RequestError> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct ErrorBody {

@@ -1,12 +1,12 @@
 //! Entry point of the v2 commands: parses, dispatches and returns an exit code.
 
-use quorate_context::{Threads, Ui, block_on};
+use quorate_context::{Error, Threads, Ui, block_on};
 
 use super::arguments::{Order, read};
 use super::command as c;
 use super::command_table::{COMMANDS, GLOBAL};
 use super::definition::{Action, Command};
-use super::error::{Failure, Outcome, exit};
+use super::error::{Outcome, exit};
 use super::help;
 use super::keys::Presence;
 use super::session::Session;
@@ -22,13 +22,15 @@ pub fn is_selected() -> bool {
 /// Runs a command line of the v2 etcdctl; the first argument is the program.
 pub fn run(ui: &Ui, program: &'static str, arguments: &[OsString]) -> ExitCode {
     let outcome = match resolve_command(ui, program, arguments.get(1..).unwrap_or_default()) {
-        Ok(Some((session, command))) => execute(&session, command),
+        Ok(Some((session, command))) => {
+            block_on(Threads::One, dispatch(&session, &command.action)).flatten()
+        }
         Ok(None) => Ok(()),
         Err(failure) => Err(failure),
     };
     let Err(failure) = outcome else { return ExitCode::SUCCESS };
-    if !failure.text.is_empty() {
-        ui.note(failure.text);
+    if !failure.message.is_empty() {
+        ui.note(failure.message);
     }
     ExitCode::from(failure.code)
 }
@@ -101,15 +103,15 @@ fn show_help(ui: &Ui, path: &str, commands: &'static [Command], topic: &[OsStrin
     Ok(())
 }
 
-fn no_topic(name: &str) -> Failure {
-    Failure::new(exit::UNKNOWN, format!("No help topic for '{name}'"))
+fn no_topic(name: &str) -> Error {
+    Error::new(exit::UNKNOWN, format!("No help topic for '{name}'"))
 }
 
 /// The error for an unknown command, with a hint if it exists in v3.
-fn unknown_command(program: &'static str, name: &str) -> Failure {
+fn unknown_command(program: &'static str, name: &str) -> Error {
     let mut failure = no_topic(name);
     if crate::cli::definition(program).find_subcommand(name).is_some() {
-        failure.text.push_str(&format!(
+        failure.message.push_str(&format!(
             "\n`{name}` is a v3 command, but ETCDCTL_API=2 is set. Unset it: ETCDCTL_API= {program} {name} …"
         ));
     }
@@ -118,14 +120,9 @@ fn unknown_command(program: &'static str, name: &str) -> Failure {
 
 /// Like etcdctl, reports a usage error twice: above the help on stdout, and on stderr. The punctuation
 /// of `prefix`, which is printed only on stdout, differs between groups and commands.
-fn usage_error(ui: &Ui, prefix: &str, reason: &str, help: &str) -> Failure {
+fn usage_error(ui: &Ui, prefix: &str, reason: &str, help: &str) -> Error {
     ui.write(format!("{prefix} {reason}\n\n{help}"));
-    Failure::general(reason)
-}
-
-fn execute(session: &Session, command: &Command) -> Outcome {
-    block_on(Threads::One, dispatch(session, &command.action))
-        .map_err(|error| Failure::general(error.message))?
+    Error::failed(reason)
 }
 
 async fn dispatch(session: &Session, action: &Action) -> Outcome {

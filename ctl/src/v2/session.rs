@@ -3,10 +3,11 @@
 use super::arguments::ParsedArgs;
 use super::client::{Client, Limits};
 use super::endpoint::Endpoint;
-use super::error::{Failure, Outcome, RequestError, exit};
-use super::tls::{Files, Tls};
+use super::error::{Outcome, RequestError, exit};
+use super::tls::{Files, configure};
 use super::transport::Transport;
-use quorate_context::Ui;
+use crate::input::ask_password;
+use quorate_context::{Error, Ui};
 use quorate_input::{secret_in_variable, split_login, strip_line_ending};
 use std::time::Duration;
 
@@ -32,10 +33,10 @@ impl Session {
     /// Returns the positional arguments, or fails with `usage` unless there are exactly `count`.
     pub fn expect_args(&self, count: usize, usage: &str) -> Outcome<Vec<String>> {
         let words = &self.args.words;
-        match words.len() == count {
-            true => Ok(words.iter().map(|word| word.to_string_lossy().into_owned()).collect()),
-            false => Err(Failure::general(usage)),
+        if words.len() != count {
+            return Err(Error::failed(usage));
         }
+        Ok(words.iter().map(|word| word.to_string_lossy().into_owned()).collect())
     }
 
     /// Creates a client and, unless `--no-sync` is set, syncs its endpoints with the member list.
@@ -56,10 +57,10 @@ impl Session {
                         client.endpoints(",")
                     );
                     ui.note(hint);
-                    return Err(Failure::of_request(exit::SERVER, &error));
+                    return Err(error.report(exit::SERVER));
                 }
                 Err(error) if error.is_connection() => {
-                    return Err(Failure::of_request(exit::CONNECTION, &error));
+                    return Err(error.report(exit::CONNECTION));
                 }
                 // A member that fails to list members may still serve the command.
                 Ok(()) | Err(_) => {}
@@ -80,27 +81,28 @@ impl Session {
         let domain = self.setting("discovery-srv");
         let is_insecure =
             global.is_on("insecure-discovery") || variable("insecure-discovery").is_some();
-        let tls = Tls::new(Files {
+        let files = Files {
             ca: self.setting("ca-file"),
             cert: self.setting("cert-file"),
             key: self.setting("key-file"),
-        })?;
+        };
+        let tls = configure(&files)?;
         let mut urls = Vec::new();
         if !domain.is_empty() {
             let service = variable("discovery-srv-name").unwrap_or_default();
             let found = quorate_context::connection::discover(&domain, &service, is_insecure).await;
-            let found = found.map_err(Failure::general)?;
+            let found = found.map_err(Error::failed)?;
             found.notes.iter().for_each(|note| self.ui.note(note));
             urls = found.endpoints;
         }
         if urls.is_empty() {
             urls = quorate_input::split_list(&self.endpoints()).map(str::to_owned).collect();
         }
-        let endpoints = urls.iter().map(|text| Endpoint::parse(text, tls.is_enabled()));
+        let endpoints = urls.iter().map(|text| Endpoint::parse(text, files.has_any()));
         let endpoints = endpoints.collect::<Result<Vec<_>, _>>();
-        let endpoints = endpoints.map_err(Failure::general)?;
+        let endpoints = endpoints.map_err(Error::failed)?;
         if endpoints.is_empty() {
-            return Err(Failure::general("--endpoints is empty"));
+            return Err(Error::failed("--endpoints is empty"));
         }
         // With secure discovery, the certificate must name the domain, not the host in the SRV
         // record.
@@ -109,13 +111,8 @@ impl Session {
         let dial = if total.is_zero() { DIAL_TIMEOUT } else { total.min(DIAL_TIMEOUT) };
         let limits = Limits { member: global.duration("timeout"), total };
         let transport = Transport::new(tls, server_name, dial);
-        Ok(Client::new(
-            transport,
-            endpoints,
-            self.user()?,
-            limits,
-            global.is_on("debug").then(|| self.ui.clone()),
-        ))
+        let debug = global.is_on("debug").then(|| self.ui.clone());
+        Ok(Client::new(transport, endpoints, self.user()?, limits, debug))
     }
 
     /// The value of `--endpoints`, of one of its aliases, or of their variables.
@@ -130,7 +127,7 @@ impl Session {
         match split_login(&user, "") {
             _ if user.is_empty() => Ok(None),
             (name, Some(password)) => Ok(Some((name.to_owned(), password.to_owned()))),
-            (name, None) => Ok(Some((name.to_owned(), prompt_password(&self.ui, "Password: ")?))),
+            (name, None) => Ok(Some((name.to_owned(), ask_password(&self.ui, "Password: ")?))),
         }
     }
 
@@ -141,12 +138,6 @@ impl Session {
             value => value.to_owned(),
         }
     }
-}
-
-/// Prompts for a password without echo. Fails if the prompt is interrupted or cannot be read.
-pub fn prompt_password(ui: &Ui, prompt: &str) -> Outcome<String> {
-    crate::input::ask_password(ui, prompt)
-        .map_err(|failure| Failure::new(failure.code, failure.text))
 }
 
 /// The value of a flag's environment variable, unless it is unset or empty.

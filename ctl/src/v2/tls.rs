@@ -1,6 +1,7 @@
 //! TLS configuration for the v2 commands.
 
-use super::error::{Failure, Outcome};
+use super::error::Outcome;
+use quorate_context::Error;
 use quorate_net::{ServerTrust, TrustedCas, key_pair};
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
@@ -13,39 +14,25 @@ pub struct Files {
     pub key: String,
 }
 
-/// TLS settings for `https://` endpoints.
-pub struct Tls {
-    has_files: bool,
-    config: Arc<ClientConfig>,
-}
-
-impl Tls {
-    /// Loads the given files. Fails if one is missing or invalid.
-    pub fn new(files: Files) -> Outcome<Tls> {
-        let has_files = !files.ca.is_empty() || !files.cert.is_empty() || !files.key.is_empty();
-        Ok(Tls { has_files, config: configure(&files)? })
-    }
-
-    /// Whether any TLS file was given, which makes endpoints without a scheme use TLS.
-    pub fn is_enabled(&self) -> bool {
-        self.has_files
-    }
-
-    pub fn config(&self) -> Arc<ClientConfig> {
-        self.config.clone()
+impl Files {
+    /// Whether any file was given, which makes endpoints without a scheme use TLS.
+    pub fn has_any(&self) -> bool {
+        !self.ca.is_empty() || !self.cert.is_empty() || !self.key.is_empty()
     }
 }
 
-fn configure(files: &Files) -> Outcome<Arc<ClientConfig>> {
+/// Loads the given files. Fails if one is missing or invalid.
+pub fn configure(files: &Files) -> Outcome<Arc<ClientConfig>> {
     let Files { ca, cert, key } = files;
     if cert.is_empty() != key.is_empty() {
-        return Err(tls_error(format!(
+        return Err(Error::failed(format!(
             "KeyFile and CertFile must both be present[key: {key}, cert: {cert}]"
         )));
     }
     for path in [cert, key, ca].into_iter().filter(|path| !path.is_empty()) {
-        std::fs::File::open(path)
-            .map_err(|error| tls_error(format!("open {path}: {}", crate::go::io_text(&error))))?;
+        std::fs::File::open(path).map_err(|error| {
+            Error::failed(format!("open {path}: {}", crate::go::io_text(&error)))
+        })?;
     }
     let cas = match ca.as_str() {
         "" => TrustedCas::from_system(),
@@ -57,7 +44,7 @@ fn configure(files: &Files) -> Outcome<Arc<ClientConfig>> {
         own = Some(key_pair(certificates(cert)?, &pem).map_err(|error| unusable(key, &error))?);
     }
     let config = ServerTrust::verifying(cas).client_config(own);
-    Ok(Arc::new(config.map_err(|error| tls_error(format!("cannot set up TLS: {error}")))?))
+    Ok(Arc::new(config.map_err(|error| Error::failed(format!("cannot set up TLS: {error}")))?))
 }
 
 /// All certificates of a PEM file.
@@ -66,10 +53,6 @@ fn certificates(path: &str) -> Outcome<Vec<CertificateDer<'static>>> {
     quorate_net::certificates(&text).map_err(|cause| unusable(path, &cause))
 }
 
-fn unusable(path: &str, cause: &dyn std::fmt::Display) -> Failure {
-    tls_error(format!("cannot use {path}: {cause}"))
-}
-
-fn tls_error(text: String) -> Failure {
-    Failure::general(text)
+fn unusable(path: &str, cause: &dyn std::fmt::Display) -> Error {
+    Error::failed(format!("cannot use {path}: {cause}"))
 }

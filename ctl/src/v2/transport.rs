@@ -2,7 +2,6 @@
 
 use super::endpoint::Endpoint;
 use super::error::RequestError;
-use super::tls::Tls;
 use crate::go::io_text;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -11,6 +10,7 @@ use quorate_net::{
     Duplex, HttpClient, HttpConnection, connect_any, describe_handshake_error, find_cause,
     http_client, lookup_host_within,
 };
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use std::collections::HashMap;
 use std::io;
@@ -25,7 +25,7 @@ pub struct Transport {
 }
 
 struct Dialer {
-    tls: Tls,
+    tls: Arc<ClientConfig>,
     /// The name that the server certificate must have, if not the host name.
     server_name: Option<String>,
     timeout: Duration,
@@ -33,7 +33,11 @@ struct Dialer {
 
 impl Transport {
     /// Does not connect yet.
-    pub fn new(tls: Tls, server_name: Option<String>, dial_timeout: Duration) -> Transport {
+    pub fn new(
+        tls: Arc<ClientConfig>,
+        server_name: Option<String>,
+        dial_timeout: Duration,
+    ) -> Transport {
         let dialer = Arc::new(Dialer { tls, server_name, timeout: dial_timeout });
         Transport { dialer, clients: HashMap::new() }
     }
@@ -57,7 +61,8 @@ impl Dialer {
     async fn dial(self: Arc<Self>, endpoint: Endpoint) -> Result<HttpConnection, RequestError> {
         let (host, port) = endpoint.address();
         let stream = match &endpoint.socket {
-            Some(path) => (connect_unix(path).await)
+            Some(path) => connect_unix(path)
+                .await
                 .map_err(|error| format!("dial unix {path}: connect: {}", io_text(&error))),
             None => self.connect_tcp(&host, port).await,
         };
@@ -69,7 +74,7 @@ impl Dialer {
         let name = ServerName::try_from(name).map_err(|error| {
             RequestError::Handshake(format!("invalid TLS server name: {error}"))
         })?;
-        let secured = TlsConnector::from(self.tls.config()).connect(name, stream).await;
+        let secured = TlsConnector::from(self.tls.clone()).connect(name, stream).await;
         let secured = secured.map_err(|error| {
             let cause = describe_handshake_error(&error);
             RequestError::Handshake(format!("TLS handshake failed: {cause}"))

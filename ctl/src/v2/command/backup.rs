@@ -6,18 +6,18 @@
 
 use crate::log::log;
 use crate::offline::{files_failure, stopped_failure};
-use crate::v2::error::{Failure, Outcome};
+use crate::v2::error::Outcome;
 use crate::v2::session::Session;
 use bytes::Bytes;
 use prost::Message;
 use quorate_client::proto::{etcdserverpb, raftpb, walpb};
-use quorate_context::Ui;
+use quorate_context::{Error, Ui};
 use quorate_etcd_files::bbolt::{BucketPlan, Changes, Database, RewritePlan, rewrite, write_file};
 use quorate_etcd_files::datadir::{Access, DataDir, FileLock};
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::rows::{bucket, meta};
 use quorate_etcd_files::wal::{EntryReader, Options, Reader, Replay, SEGMENT_BYTES, Writer};
-use quorate_etcd_files::{Error, ids, snap};
+use quorate_etcd_files::{Error as FileError, ids, snap};
 use quorate_files::{OwnerOnly, create_private};
 use quorate_storage::{Owner, StoppedMember};
 use std::fs::{self, File};
@@ -36,7 +36,7 @@ pub fn run(session: &Session) -> Outcome {
         DataDir::new(Path::new(root), Some(Path::new(wal)).filter(|_| !wal.is_empty()))
     };
     if args.text("data-dir").is_empty() || args.text("backup-dir").is_empty() {
-        return Err(Failure::general("--data-dir and --backup-dir are required"));
+        return Err(Error::failed("--data-dir and --backup-dir are required"));
     }
     let source = directory("data-dir", "wal-dir");
     let target = directory("backup-dir", "backup-wal-dir");
@@ -44,12 +44,12 @@ pub fn run(session: &Session) -> Outcome {
     let name = target.root().display();
     if !target.is_empty() {
         let text = format!("refusing to overwrite {name}: not empty. Choose a new --backup-dir");
-        return Err(Failure::general(text));
+        return Err(Error::failed(text));
     }
     if target.wal().exists() {
         let wal = target.wal();
         let text = format!("refusing to overwrite {}. Choose a new directory", wal.display());
-        return Err(Failure::general(text));
+        return Err(Error::failed(text));
     }
     let is_new = !target.root().exists();
     let staging = target.root().join(UNFINISHED);
@@ -61,7 +61,7 @@ pub fn run(session: &Session) -> Outcome {
             let _ = fs::remove_dir(target.root());
         }
     }
-    let n_entries = copied.map_err(|error| Failure::general(files_failure(error).text))?;
+    let n_entries = copied.map_err(|error| Error::failed(files_failure(error).text))?;
     let fields = [("backup-dir", &*name.to_string()), ("entries", &n_entries.to_string())];
     log(&session.ui, "info", "saved a backup; start etcd on it with --force-new-cluster", &fields);
     Ok(())
@@ -71,11 +71,11 @@ pub fn run(session: &Session) -> Outcome {
 fn reject_quorate(source: &DataDir, program: &str) -> Outcome {
     let root = source.root();
     let owner = StoppedMember::new(root, None, Some(Duration::ZERO)).owner();
-    match owner.map_err(|error| Failure::general(stopped_failure(error).text))? {
+    match owner.map_err(|error| Error::failed(stopped_failure(error).text))? {
         Owner::Etcd => Ok(()),
         Owner::Quorate(_) => {
             let quoted = quorate_advice::shell::quote(root);
-            Err(Failure::general(format!(
+            Err(Error::failed(format!(
                 "{} is a Quorate data directory, which `backup` does not support. If the member is running, use\n\
                  \tETCDCTL_API=3 {program} snapshot save FILE\nIf it is stopped, use\n\
                  \tETCDCTL_API=3 {program} snapshot export {quoted} FILE",
@@ -93,7 +93,7 @@ fn create_backup(
     target: &DataDir,
     staging: &Path,
     with_v3: bool,
-) -> Result<usize, Error> {
+) -> Result<usize, FileError> {
     // Copying the database requires a stopped server, so that log and database are consistent.
     let _lock = with_v3.then(|| lock_database(ui, &source.database())).transpose()?;
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
@@ -106,7 +106,7 @@ fn create_backup(
     create_directories(&snap_dir)?;
     if let Some((_, path)) = &snapshot {
         let copy = snap_dir.join(path.file_name().unwrap_or_default());
-        copy_privately(path, &copy).map_err(Error::io("copy", path))?;
+        copy_privately(path, &copy).map_err(FileError::io("copy", path))?;
     }
     let database = snap_dir.join("db");
     match with_v3 {
@@ -124,17 +124,17 @@ fn create_backup(
     log.write_wal(disk, &wal, source)?;
     sync(staging)?;
     let member = target.member();
-    fs::rename(staging, &member).map_err(Error::io("rename", staging))?;
+    fs::rename(staging, &member).map_err(FileError::io("rename", staging))?;
     sync(target.root())?;
     Ok(log.entries.len())
 }
 
-fn create_directories(path: &Path) -> Result<(), Error> {
+fn create_directories(path: &Path) -> Result<(), FileError> {
     fs::DirBuilder::new()
         .recursive(true)
         .owner_only()
         .create(path)
-        .map_err(Error::io("create", path))
+        .map_err(FileError::io("create", path))
 }
 
 /// `fs::copy` would keep the source's permissions, and etcd lets everyone read its `.snap` files.
@@ -144,12 +144,12 @@ fn copy_privately(from: &Path, to: &Path) -> io::Result<()> {
     copy.sync_all()
 }
 
-fn sync(path: &Path) -> Result<(), Error> {
-    quorate_files::sync_directory(path).map_err(Error::io("sync", path))
+fn sync(path: &Path) -> Result<(), FileError> {
+    quorate_files::sync_directory(path).map_err(FileError::io("sync", path))
 }
 
 /// Locks the database, printing a notice if it has to wait for a server.
-fn lock_database(ui: &Ui, database: &Path) -> Result<FileLock, Error> {
+fn lock_database(ui: &Ui, database: &Path) -> Result<FileLock, FileError> {
     if let Some(lock) = FileLock::try_take(database, Access::Shared)? {
         return Ok(lock);
     }
@@ -158,7 +158,7 @@ fn lock_database(ui: &Ui, database: &Path) -> Result<FileLock, Error> {
 }
 
 /// The index and path of the newest intact `.snap` file that the log references.
-fn newest_snapshot(dir: &Path, replay: &Replay) -> Result<Option<(u64, PathBuf)>, Error> {
+fn newest_snapshot(dir: &Path, replay: &Replay) -> Result<Option<(u64, PathBuf)>, FileError> {
     let is_known = |index: u64| replay.snapshots.iter().any(|record| record.index() == index);
     let mut files = snap::list(dir)?.into_iter();
     let found = files.find(|(index, path)| {
@@ -168,7 +168,7 @@ fn newest_snapshot(dir: &Path, replay: &Replay) -> Result<Option<(u64, PathBuf)>
         let first = replay.first_index;
         let text =
             format!("the log starts at entry {first}, but no .snap file covers earlier entries");
-        return Err(Error::Refused(text));
+        return Err(FileError::Refused(text));
     }
     Ok(found)
 }
@@ -192,7 +192,7 @@ impl BackupLog {
         replay: &Replay,
         snapshot: Option<&(u64, PathBuf)>,
         with_v3: bool,
-    ) -> Result<BackupLog, Error> {
+    ) -> Result<BackupLog, FileError> {
         let start = match snapshot {
             Some((_, path)) => snap::read(path)?.metadata.unwrap_or_default(),
             None => raftpb::SnapshotMetadata::default(),
@@ -212,7 +212,9 @@ impl BackupLog {
             old_indexes: Vec::new(),
         };
         for mut entry in EntryReader::open(disk, &source.wal())?.read_run(wanted)? {
-            if is_kept(&entry, with_v3).map_err(|what| Error::damaged(&source.wal(), 0, what))? {
+            if is_kept(&entry, with_v3)
+                .map_err(|what| FileError::damaged(&source.wal(), 0, what))?
+            {
                 log.old_indexes.push(entry.index());
                 entry.index = Some(first + log.entries.len() as u64);
                 log.entries.push(entry);
@@ -229,7 +231,12 @@ impl BackupLog {
         if index <= start { index } else { start + kept }
     }
 
-    fn write_wal(&self, disk: Arc<dyn Disk>, wal: &Path, source: &DataDir) -> Result<(), Error> {
+    fn write_wal(
+        &self,
+        disk: Arc<dyn Disk>,
+        wal: &Path,
+        source: &DataDir,
+    ) -> Result<(), FileError> {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let name = source.root().to_string_lossy();
         let member = ids::member_id(&[name], &now.as_nanos().to_string());
@@ -247,20 +254,20 @@ impl BackupLog {
     }
 
     /// Writes an empty database whose consistent index marks all committed entries as applied.
-    fn write_empty_database(&self, path: &Path) -> Result<(), Error> {
-        let file = create_private(path).map_err(Error::io("create", path))?;
+    fn write_empty_database(&self, path: &Path) -> Result<(), FileError> {
+        let file = create_private(path).map_err(FileError::io("create", path))?;
         let index = self.hard_state.commit().to_be_bytes();
         write_file(&file, path, |image| {
             image
                 .begin_bucket(bucket::META)
                 .and_then(|()| image.push(meta::CONSISTENT_INDEX, &index))
-                .map_err(Error::io("write", path))
+                .map_err(FileError::io("write", path))
         })?;
-        file.sync_all().map_err(Error::io("sync", path))
+        file.sync_all().map_err(FileError::io("sync", path))
     }
 
     /// Copies the source database without its membership, and remaps its consistent index.
-    fn copy_database(&self, source: &Database, path: &Path) -> Result<(), Error> {
+    fn copy_database(&self, source: &Database, path: &Path) -> Result<(), FileError> {
         let stored = source.bucket(bucket::META)?.map(|rows| rows.get(meta::CONSISTENT_INDEX));
         let stored: Option<Bytes> = stored.transpose()?.flatten();
         let index = stored.and_then(|bytes| Some(u64::from_be_bytes(bytes[..].try_into().ok()?)));
@@ -271,9 +278,9 @@ impl BackupLog {
         }
         let changes = Changes::from([(meta::CONSISTENT_INDEX.to_vec(), Some(index))]);
         plan.insert(bucket::META.to_owned(), BucketPlan { drops_rows: false, changes });
-        let file = create_private(path).map_err(Error::io("create", path))?;
+        let file = create_private(path).map_err(FileError::io("create", path))?;
         rewrite(source, plan, &file, path)?;
-        file.sync_all().map_err(Error::io("sync", path))
+        file.sync_all().map_err(FileError::io("sync", path))
     }
 }
 

@@ -1,9 +1,9 @@
 //! `cluster-health`: checks every member at its advertised URLs.
 
-use quorate_context::Ui;
+use quorate_context::{Error, Ui};
 
 use crate::v2::client::{Client, Member};
-use crate::v2::error::{Failure, Outcome, exit};
+use crate::v2::error::{Outcome, exit};
 use crate::v2::interrupt::until_interrupted;
 use crate::v2::session::Session;
 use std::time::Duration;
@@ -16,13 +16,11 @@ pub async fn run(session: &Session) -> Outcome {
     let mut client = session.client_as_given().await?;
     let members = client.members().await.map_err(|error| {
         ui.print("cluster may be unhealthy: failed to list members");
-        Failure::of_request(exit::SERVER, &error)
+        error.report(exit::SERVER)
     })?;
     if !session.args.is_on("forever") {
-        return match check_all(ui, &mut client, &members).await {
-            true => Ok(()),
-            false => Err(Failure::new(exit::UNHEALTHY, "")),
-        };
+        let is_healthy = check_all(ui, &mut client, &members).await;
+        return if is_healthy { Ok(()) } else { Err(Error::silent(exit::UNHEALTHY)) };
     }
     let watch = async {
         loop {

@@ -1,9 +1,10 @@
 //! `exec-watch`: runs a command for every change of a key.
 
-use crate::v2::error::{Failure, Outcome};
+use crate::v2::error::{Outcome, bad_args};
 use crate::v2::interrupt::until_interrupted;
 use crate::v2::keys::{Response, Watcher};
 use crate::v2::session::Session;
+use quorate_context::Error;
 use std::ffi::OsString;
 use std::process::Stdio;
 use tokio::process::{Child, Command};
@@ -14,13 +15,13 @@ pub async fn run(session: &Session) -> Outcome {
     let args = &session.args;
     let mut client = session.client().await?;
     let (key, command) = key_and_command(&args.words, args.before_dashes)
-        .ok_or_else(|| Failure::bad_args("key and command to exec required"))?;
+        .ok_or_else(|| bad_args("key and command to exec required"))?;
     let mut watcher =
         Watcher::new(&key.to_string_lossy(), args.number("after-index"), args.is_on("recursive"));
     let watch = async {
         let mut running = JoinSet::new();
         loop {
-            let event = watcher.next(&mut client).await.map_err(Failure::server)?;
+            let event = watcher.next(&mut client).await?;
             if event.node.dir {
                 session.ui.note(format!("Ignored dir {} change", event.node.key));
                 continue;
@@ -49,7 +50,7 @@ fn key_and_command(
 
 fn spawn_command(words: &[OsString], event: &Response) -> Outcome<Child> {
     let Some((program, arguments)) = words.split_first() else {
-        return Err(Failure::bad_args("key and command to exec required"));
+        return Err(bad_args("key and command to exec required"));
     };
     let mut command = Command::new(program);
     command
@@ -62,7 +63,7 @@ fn spawn_command(words: &[OsString], event: &Response) -> Outcome<Child> {
         .env("ETCD_WATCH_MODIFIED_INDEX", event.node.modified_index.to_string())
         .env("ETCD_WATCH_KEY", &event.node.key)
         .env("ETCD_WATCH_VALUE", &event.node.value);
-    let failed = |error| Failure::general(crate::command::lock::exec_text(program, &error));
+    let failed = |error| Error::failed(crate::command::lock::exec_text(program, &error));
     command.spawn().map_err(failed)
 }
 

@@ -1,6 +1,6 @@
 //! `ls`: lists the contents of a directory.
 
-use crate::v2::error::{Failure, Outcome};
+use crate::v2::error::Outcome;
 use crate::v2::keys::{self, Node, Read};
 use crate::v2::print;
 use crate::v2::session::Session;
@@ -14,7 +14,7 @@ pub async fn run(session: &Session) -> Outcome {
         is_sorted: args.is_on("sort"),
         is_quorum: args.is_on("quorum"),
     };
-    let response = keys::get(&mut client, &key, read).await.map_err(Failure::server)?;
+    let response = keys::get(&mut client, &key, read).await?;
     if session.format() != "simple" {
         print::response(&session.ui, &response, session.format());
         return Ok(());
@@ -24,9 +24,7 @@ pub async fn run(session: &Session) -> Outcome {
         text.push_str(&format!("{}\n", response.node.key));
     }
     list(&response.node, args.is_on("p"), &mut text);
-    if !text.is_empty() {
-        session.ui.write(text);
-    }
+    session.ui.write(text);
     Ok(())
 }
 

@@ -3,9 +3,10 @@
 use crate::command::member_name;
 use crate::go::quote;
 use crate::v2::client::{HttpRequest, Member};
-use crate::v2::error::{Failure, Outcome, RequestError};
+use crate::v2::error::{Outcome, RequestError};
 use crate::v2::session::Session;
 use http::{Method, StatusCode};
+use quorate_context::Error;
 use serde::Serialize;
 
 #[derive(Serialize)]
@@ -22,7 +23,7 @@ pub async fn list(session: &Session) -> Outcome {
     let response = client.call(&request).await;
     let leader = response.and_then(|response| response.expect(&[StatusCode::OK])?.json::<Member>());
     let leader =
-        leader.map_err(|error| Failure::general(format!("Failed to get leader:  {error}")))?;
+        leader.map_err(|error| Error::failed(format!("Failed to get leader:  {error}")))?;
     for member in members {
         let (id, peers) = (&member.id, member.peer_urls.join(","));
         if member.name.is_empty() {
@@ -68,7 +69,7 @@ pub async fn remove(session: &Session) -> Outcome {
     let words = session.expect_args(1, "Provide a single member ID")?;
     let mut client = session.client().await?;
     let members = client.members().await.map_err(|error| {
-        Failure::general(format!("Error while verifying ID against known members: {error}"))
+        Error::failed(format!("Error while verifying ID against known members: {error}"))
     })?;
     let id = if crate::has_etcds_name(session.program) {
         words[0].clone()
@@ -84,13 +85,13 @@ pub async fn remove(session: &Session) -> Outcome {
     }
     if !members.iter().any(|member| member.id == id) {
         let text = format!("Couldn't find a member in the cluster with an ID of {id}.");
-        return Err(Failure::general(text));
+        return Err(Error::failed(text));
     }
     let request = HttpRequest::new(Method::DELETE, &["v2", "members", id]);
     let done = [StatusCode::NO_CONTENT, StatusCode::GONE];
     let outcome = client.call(&request).await.and_then(|response| response.expect(&done));
     outcome.map_err(|error| {
-        Failure::general(format!("Received an error trying to remove member {id}: {error}"))
+        Error::failed(format!("Received an error trying to remove member {id}: {error}"))
     })?;
     session.ui.print(format!("Removed member {id} from cluster"));
     Ok(())
@@ -125,7 +126,7 @@ fn id_of(word: &str, members: &[Member]) -> Outcome<String> {
     let members = members.iter().filter_map(|member| {
         Some((u64::from_str_radix(&member.id, 16).ok()?, member.name.as_str()))
     });
-    member_name::find(word, members).map(|id| format!("{id:x}")).map_err(Failure::general)
+    member_name::find(word, members).map(|id| format!("{id:x}")).map_err(Error::failed)
 }
 
 /// Validates and sorts peer URLs.
@@ -158,7 +159,7 @@ mod tests {
 
     #[test]
     fn peer_urls_are_checked() {
-        let check = |text: &str| peer_urls(&[text.to_owned()]).map_err(|failure| failure.text);
+        let check = |text: &str| peer_urls(&[text.to_owned()]).map_err(|failure| failure.message);
         assert_eq!(check(" http://a:1 "), Ok(vec!["http://a:1".to_owned()]));
         assert!(check("http://a").unwrap_err().contains("\"host:port\": http://a"));
         assert!(check("http://[::1]").unwrap_err().contains("host:port"));

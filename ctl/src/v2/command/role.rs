@@ -1,9 +1,11 @@
 //! `role add|get|list|remove|grant|revoke` of the v2 API.
 
 use crate::v2::client::{Client, HttpRequest};
-use crate::v2::error::{Failure, Outcome, RequestError};
+use crate::v2::error::{Outcome, RequestError};
+use crate::v2::keys::segments;
 use crate::v2::session::Session;
 use http::{Method, StatusCode};
+use quorate_context::Error;
 use serde::{Deserialize, Serialize};
 
 /// A role in requests and responses.
@@ -48,7 +50,7 @@ pub async fn list(session: &Session) -> Outcome {
 pub async fn add(session: &Session) -> Outcome {
     let (mut client, name) = client_and_name(session).await?;
     if read(&mut client, &name).await.is_ok() {
-        return Err(Failure::general(format!("Role {name} already exists")));
+        return Err(Error::failed(format!("Role {name} already exists")));
     }
     let role = Role { role: name.clone(), ..Role::default() };
     let response = client.call(&request(Method::PUT, &name).json(&role)).await?;
@@ -88,16 +90,17 @@ pub async fn change(session: &Session, is_grant: bool) -> Outcome {
         [false, false, true] => Paths { read: paths.clone(), write: paths },
         _ => {
             let text = "Please specify exactly one of --read, --write or --readwrite";
-            return Err(Failure::general(text));
+            return Err(Error::failed(text));
         }
     };
     let (mut client, name) = client_and_name(session).await?;
     let before = read(&mut client, &name).await?;
     let permissions = Some(Permissions { kv });
     let mut role = Role { role: name.clone(), ..Role::default() };
-    match is_grant {
-        true => role.grant = permissions,
-        false => role.revoke = permissions,
+    if is_grant {
+        role.grant = permissions;
+    } else {
+        role.revoke = permissions;
     }
     let response = client.call(&request(Method::PUT, &name).json(&role)).await?;
     let after: Role = response.expect_with_message(&[StatusCode::OK])?.json()?;
@@ -112,21 +115,14 @@ pub async fn change(session: &Session, is_grant: bool) -> Outcome {
 /// Rejects a path that is not canonical, because the server compares paths literally.
 fn canonical_path(path: &str) -> Outcome<String> {
     if path.is_empty() {
-        return Err(Failure::general("No path specified; please use `--path`"));
+        return Err(Error::failed("No path specified; please use `--path`"));
     }
-    let mut parts: Vec<&str> = Vec::new();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            part => parts.push(part),
-        }
-    }
+    let parts = segments(path);
     let end = if path.ends_with('/') && !parts.is_empty() { "/" } else { "" };
     let canonical = format!("/{}{end}", parts.join("/"));
     if canonical != path {
         let text = format!("Not canonical path; please use `--path={canonical}`");
-        return Err(Failure::general(text));
+        return Err(Error::failed(text));
     }
     Ok(canonical)
 }

@@ -1,10 +1,12 @@
 //! `user add|get|list|remove|grant|revoke|passwd` of the v2 API.
 
 use super::role::Role;
+use crate::input::ask_password;
 use crate::v2::client::{Client, HttpRequest};
-use crate::v2::error::{Failure, Outcome};
-use crate::v2::session::{Session, prompt_password};
+use crate::v2::error::Outcome;
+use crate::v2::session::Session;
 use http::{Method, StatusCode};
+use quorate_context::Error;
 use serde::{Deserialize, Serialize};
 
 /// The request body for changing a user.
@@ -46,7 +48,7 @@ pub async fn add(session: &Session) -> Outcome {
     let (mut client, word) = client_and_name(session).await?;
     let (name, password) = match word.split_once(':') {
         Some((name, password)) => (name, password.to_owned()),
-        None => (word.as_str(), prompt_password(&session.ui, "New password: ")?),
+        None => (word.as_str(), ask_password(&session.ui, "New password: ")?),
     };
     let change = Change { user: name, password: &password, ..Change::default() };
     let response = client.call(&request(Method::PUT, name).json(&change)).await?;
@@ -80,29 +82,25 @@ pub async fn change_roles(session: &Session, is_grant: bool) -> Outcome {
     let roles = session.args.texts("roles");
     let roles: Vec<&str> = roles.iter().flat_map(|text| quorate_input::split_list(text)).collect();
     if roles.is_empty() {
-        return Err(Failure::general("No roles specified; please use `--roles`"));
+        return Err(Error::failed("No roles specified; please use `--roles`"));
     }
     let (mut client, name) = client_and_name(session).await?;
     let change = match is_grant {
         true => Change { user: &name, grant: &roles, ..Change::default() },
         false => Change { user: &name, revoke: &roles, ..Change::default() },
     };
-    client
-        .call(&request(Method::PUT, &name).json(&change))
-        .await?
-        .expect_with_message(&[StatusCode::OK])?;
+    let response = client.call(&request(Method::PUT, &name).json(&change)).await?;
+    response.expect_with_message(&[StatusCode::OK])?;
     session.ui.print(format!("User {name} updated"));
     Ok(())
 }
 
 pub async fn change_password(session: &Session) -> Outcome {
     let (mut client, name) = client_and_name(session).await?;
-    let password = prompt_password(&session.ui, "New password: ")?;
+    let password = ask_password(&session.ui, "New password: ")?;
     let change = Change { user: &name, password: &password, ..Change::default() };
-    client
-        .call(&request(Method::PUT, &name).json(&change))
-        .await?
-        .expect_with_message(&[StatusCode::OK])?;
+    let response = client.call(&request(Method::PUT, &name).json(&change)).await?;
+    response.expect_with_message(&[StatusCode::OK])?;
     session.ui.print("Password updated");
     Ok(())
 }

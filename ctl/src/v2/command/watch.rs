@@ -1,6 +1,6 @@
 //! `watch`: prints the next change of a key, or every change with `--forever`.
 
-use crate::v2::error::{Failure, Outcome};
+use crate::v2::error::{Outcome, bad_args};
 use crate::v2::interrupt::until_interrupted;
 use crate::v2::keys::Watcher;
 use crate::v2::print;
@@ -10,12 +10,12 @@ use crate::v2::session::Session;
 pub async fn run(session: &Session) -> Outcome {
     let args = &session.args;
     let mut client = session.client().await?;
-    let key = args.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
+    let key = args.word(0).ok_or_else(|| bad_args("key required"))?;
     let is_recursive = args.is_on("recursive");
     let mut watcher = Watcher::new(&key, args.number("after-index"), is_recursive);
     let watch = async {
         loop {
-            let event = watcher.next(&mut client).await.map_err(Failure::server)?;
+            let event = watcher.next(&mut client).await?;
             if event.node.dir {
                 continue;
             }
