@@ -1,7 +1,6 @@
 //! A name or a command selects its tool, which behaves the same however it was reached.
 
 use std::fs;
-use std::os::unix::fs::symlink;
 
 use quorate_version::RELEASE;
 use testbed::{free_url, programs};
@@ -16,10 +15,8 @@ fn each_file_name_is_its_tool() {
     let full = own.trim_start_matches("quorate ").trim_end();
     assert_eq!(run("kubectl-quorate --version").ok(), format!("kubectl-quorate {full}\n"));
     assert!(run("quorate ctl --version").ok().starts_with(&format!("quorate ctl version: {full}")));
-    let dir = tempfile::tempdir().expect("a directory");
     for name in ["etcdctl", "etcdutl"] {
-        let link = dir.path().join(name);
-        symlink(programs::quorate(), &link).expect("a link");
+        let link = programs::standing_in_for(name);
         assert!(run_file(&link, "version", &[]).ok().starts_with(&format!("{name} version: 3.")));
         assert_eq!(run_file(&link, "doctor", &[]).code, Some(1));
     }
@@ -119,14 +116,11 @@ fn the_way_to_import_and_export_keys_is_named() {
         ("export", "`quorate ctl get --prefix PREFIX -w json`"),
         ("restore-keys --from-file app.json", "--all-keys"),
     ] {
-        let printed = run(&format!("quorate {line}"));
-        assert_eq!(printed.code, Some(2), "{printed:#?}");
-        assert!(printed.stderr.contains(hint), "{printed:#?}");
+        run(&format!("quorate {line}")).assert_exit(2, hint);
     }
     assert!(run("quorate restore-keys -h").ok().contains("--all-keys"));
 }
 
-/// The agent restarts itself with the service's variables, and must come back as the same command.
 #[test]
 fn the_settings_of_the_service_apply_under_every_name() {
     let root = tempfile::tempdir().expect("a directory");

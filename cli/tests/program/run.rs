@@ -3,26 +3,10 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use testbed::programs;
+use testbed::{Printed, programs};
 
 pub const ENVIRONMENT: [(&str, &str); 2] =
     [("QUORATE_HOST_ROOT", "/nonexistent"), ("AWS_EC2_METADATA_DISABLED", "true")];
-
-#[derive(Debug, PartialEq, Eq)]
-pub struct Printed {
-    pub code: Option<i32>,
-    pub stdout: String,
-    pub stderr: String,
-}
-
-impl Printed {
-    /// The standard output of a command that must succeed.
-    #[track_caller]
-    pub fn ok(self) -> String {
-        assert_eq!(self.code, Some(0), "{self:#?}");
-        self.stdout
-    }
-}
 
 /// The first word of `line` is `quorate` or one of its links.
 pub fn run(line: &str) -> Printed {
@@ -38,7 +22,5 @@ pub fn run_file(file: &Path, arguments: &str, variables: &[(&str, &str)]) -> Pri
     let mut command = Command::new(file);
     command.args(arguments.split_whitespace()).stdin(Stdio::null());
     command.env_clear().envs(ENVIRONMENT).envs(variables.iter().copied());
-    let output = command.output().expect("the program starts");
-    let text = |bytes| String::from_utf8(bytes).expect("text");
-    Printed { code: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) }
+    Printed::of(&mut command)
 }

@@ -17,6 +17,7 @@ pub mod outages;
 mod output;
 mod pki;
 mod port;
+mod printed;
 mod process;
 pub mod programs;
 mod reference;
@@ -40,6 +41,7 @@ pub use notes::Notes;
 pub use output::output;
 pub use pki::{Leaf, Pair, Pki};
 pub use port::{free_port, free_ports, free_url};
+pub use printed::Printed;
 pub use process::Process;
 pub use reference::{
     LATEST_RELEASE, Version, both_servers, reference, reference_by_name, reference_home,

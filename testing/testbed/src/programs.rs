@@ -53,6 +53,14 @@ pub fn quorate() -> &'static Path {
     &PATH
 }
 
+/// `quorate` under the name `etcdctl` or `etcdutl`. The link is not in [`dir`], where it would hide etcd's own program.
+pub fn standing_in_for(name: &str) -> PathBuf {
+    let links = dir().with_extension("etcd");
+    fs::create_dir_all(&links).expect("a directory for the link");
+    link_once(&dir().join(QUORATE), &links.join(name)).expect("a link");
+    links.join(name)
+}
+
 pub fn server() -> &'static Path {
     static PATH: LazyLock<PathBuf> = LazyLock::new(|| named(SERVER));
     &PATH
