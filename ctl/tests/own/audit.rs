@@ -1,18 +1,17 @@
 //! The limits of what `doctor` and the dashboard can know about a real cluster, and how they report them.
 
-use super::ctl_ok;
 use super::divergence::damage_m3;
-use super::doctor::{doctor_until, entry, etcd, fill, filled, has_finding, scans};
+use super::doctor::{doctor_until, doctor_with_tls, entry, fill, filled, has_finding, scans};
+use crate::lab::{Lab, ctl_ok};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
 use quorate_cluster::audit::{AuditOptions, Auditor, Comparison};
 use quorate_cluster::findings::{Thresholds, evaluate};
 use quorate_observe::{ClusterSnapshot, Collector, CollectorOptions};
-use rustix::process::Signal;
 use serde_json::Value;
 use std::process::Command;
 use std::time::Duration;
-use testbed::{Cluster, Leaf, Pki, Plan, Process, Version, free_port, programs, reference};
+use testbed::{Leaf, Process, Version, free_port, programs, reference};
 
 /// Whether the report lists `text` for the `consistency` rule in `list`.
 pub(super) fn says(list: &'static str, text: &'static str) -> impl Fn(&Value) -> bool {
@@ -24,12 +23,9 @@ pub(super) fn says(list: &'static str, text: &'static str) -> impl Fn(&Value) ->
 
 #[test]
 fn a_failed_comparison_of_revisions_is_reported() {
-    let dir = tempfile::tempdir().unwrap();
-    let cluster = etcd(Version::V3_5_1, dir.path(), 3);
-    let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
-    for line in ["user add root:secret", "user add app:secret", "auth enable"] {
-        ctl_ok(&[&[&*endpoint], &line.split(' ').collect::<Vec<_>>()[..]].concat());
-    }
+    let lab = Lab::etcd(Version::V3_5_1, 3);
+    let endpoint = lab.endpoint();
+    lab.run_all(&["user add root:secret", "user add app:secret", "auth enable"]);
     let is_reported = says("not_checked", "revisions were not compared");
     let report = doctor_until(&[&endpoint, "--user=app:secret"], is_reported);
     assert!(entry(&report, "passed", "consistency").is_none());
@@ -49,18 +45,17 @@ pub(super) async fn dashboard_comparison(client: &Client) -> Comparison {
 #[tokio::test]
 #[ignore = "long"]
 async fn only_one_member_scans_if_the_stored_hashes_are_missing() {
-    let dir = tempfile::tempdir().unwrap();
-    let (cluster, client) = filled(&reference(Version::V3_7_4, "etcd"), dir.path(), 66 << 20).await;
+    let (lab, client) = filled(&reference(Version::V3_7_4, "etcd"), 66 << 20).await;
     let now = client.kv().get("any").await.unwrap().header.unwrap().revision;
     for revision in [now - 1, now] {
         client.kv().compact(pb::CompactionRequest { revision, physical: false }).await.unwrap();
     }
-    let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
+    let endpoint = lab.endpoint();
     doctor_until(&[&endpoint], says("not_checked", "had no stored hash"));
-    assert_eq!(scans(&cluster).await, 1);
+    assert_eq!(scans(&lab).await, 1);
     // Monitoring would repeat that pause on every run.
     check_until(&endpoint, |_, line| line.contains("consistency"));
-    assert_eq!(scans(&cluster).await, 1);
+    assert_eq!(scans(&lab).await, 1);
 }
 
 /// Repeats `quorate --check` until its exit code and its line satisfy `fits`.
@@ -84,21 +79,16 @@ fn check_until(endpoint: &str, fits: impl Fn(i32, &str) -> bool) {
 #[tokio::test]
 #[ignore = "long"]
 async fn check_finds_different_data_in_a_large_quorate_cluster() {
-    let dir = tempfile::tempdir().unwrap();
     // Quorate would detect damage to its own files, so the members are migrated with the difference.
-    let (mut cluster, client) =
-        filled(&reference(Version::V3_7_4, "etcd"), dir.path(), 8 << 20).await;
-    damage_m3(&mut cluster, dir.path());
-    for member in &mut cluster.members {
-        member.process.kill().unwrap();
-    }
-    for member in &mut cluster.members {
+    let (mut lab, client) = filled(&reference(Version::V3_7_4, "etcd"), 8 << 20).await;
+    damage_m3(&mut lab);
+    lab.cluster.kill(&[0, 1, 2]);
+    for member in &mut lab.cluster.members {
         member.process.set_program(programs::server());
         member.process.add_argument("--feature-gates=InitialCorruptCheck=false");
-        member.process.start().unwrap();
     }
-    cluster.wait_ready().unwrap();
-    let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
+    lab.cluster.start_again(&[0, 1, 2]);
+    let endpoint = lab.endpoint();
     // The same data is smaller in Quorate than in etcd, so it is written after the migration.
     fill(&client, 72 << 20).await;
     check_until(&endpoint, |code, line| code == 2 && line.contains("m3 holds different data"));
@@ -110,11 +100,10 @@ async fn check_finds_different_data_in_a_large_quorate_cluster() {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_member_that_installed_a_snapshot_is_not_stalled() {
-    let dir = tempfile::tempdir().unwrap();
     let program = reference(Version::V3_6_18, "etcd");
     let extra = ["--snapshot-count=20", "--snapshot-catchup-entries=5"];
-    let mut cluster = Cluster::launch(&program, dir.path(), 3, &extra);
-    let urls = cluster.client_urls();
+    let lab = Lab::start(&program, 3, &extra);
+    let urls = lab.cluster.client_urls();
     let connect = |at: usize| Client::connect(Config::new([urls[at].clone()]));
     let (first, third) = (connect(0).await.unwrap(), connect(2).await.unwrap());
     let status = first.maintenance().status().await.unwrap();
@@ -124,8 +113,7 @@ async fn a_member_that_installed_a_snapshot_is_not_stalled() {
     let dashboard =
         Collector::start(CollectorOptions::new(first.config().clone(), second, second * 5));
     dashboard.wait_until(second * 60, |cluster| cluster.is_committing.known().is_some()).await;
-    let process = &mut cluster.members[2].process;
-    process.signal(Signal::STOP).unwrap();
+    lab.cluster.members[2].pause();
     // More than the messages that can be in flight, so that the member cannot catch up from the log.
     for _ in 0..70 {
         let put = pb::PutRequest { key: "key".into(), ..Default::default() };
@@ -133,47 +121,35 @@ async fn a_member_that_installed_a_snapshot_is_not_stalled() {
         futures::future::try_join_all((0..100).map(|_| kv.put(put.clone()))).await.unwrap();
     }
     tokio::time::sleep(Duration::from_secs(6)).await;
-    process.signal(Signal::CONT).unwrap();
+    lab.cluster.members[2].resume();
     let rules = ["stall", "member-lag"];
     let has_caught_up = |cluster: &ClusterSnapshot| {
         let passed = evaluate(cluster, &Thresholds::default()).passed;
-        cluster.members.iter().all(|member| member.applied_index.known() > Some(&7000))
+        lab.cluster.members.iter().all(|member| member.applied_index.known() > Some(&7000))
             && rules.iter().all(|rule| passed.iter().any(|passed| passed.rule.name() == *rule))
     };
     let seen = dashboard.wait_until(second * 45, has_caught_up).await;
     assert!(has_caught_up(&seen), "{:#?}", evaluate(&seen, &Thresholds::default()));
     let status = third.maintenance().status().await.unwrap();
     assert!(status.raft_applied_index + 1000 < status.raft_index, "not staged: {status:?}");
-    let endpoint = format!("--endpoints={}", urls[0]);
-    doctor_until(&[&endpoint], |report| {
+    doctor_until(&[&lab.endpoint()], |report| {
         rules.iter().all(|rule| entry(report, "passed", rule).is_some())
     });
 }
 
-/// Three etcd members with mutual TLS, and the flags of a client without its endpoints.
-fn tls_cluster(dir: &std::path::Path) -> (Cluster, Pki, Vec<String>) {
-    let pki = Pki::new(&dir.join("pki")).unwrap();
-    let program = reference(Version::V3_7_4, "etcd");
-    let cluster =
-        Cluster::start_tls(&Plan { program: &program, members: 3, dir, extra: &[] }, &pki);
-    let flags = pki.client("root").unwrap().client_flags(&pki);
-    (cluster.unwrap(), pki, flags)
-}
-
 #[test]
 fn certificates_are_not_read_through_a_local_gateway() {
-    let dir = tempfile::tempdir().unwrap();
-    let (cluster, _, mut flags) = tls_cluster(dir.path());
+    let etcd = reference(Version::V3_7_4, "etcd");
+    let (lab, pki) = Lab::with_tls(&etcd);
     let address = format!("127.0.0.1:{}", free_port());
-    let endpoints = format!("--endpoints={}", cluster.client_urls().join(","));
+    let endpoints = lab.all_endpoints();
     let arguments =
         ["gateway".into(), "start".into(), endpoints, format!("--listen-addr={address}")];
-    let mut gateway =
-        Process::new("gateway", dir.path(), &reference(Version::V3_7_4, "etcd"), &arguments);
+    let mut gateway = Process::new("gateway", lab.dir(), &etcd, &arguments);
     gateway.start().unwrap();
-    flags.push(format!("--endpoints=https://{address}"));
-    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let report = doctor_until(&flags, |report| entry(report, "passed", "certificate").is_some());
+    let url = format!("https://{address}");
+    let report =
+        doctor_with_tls(&url, &pki, |report| entry(report, "passed", "certificate").is_some());
     let found = report["audit"]["certificates"]["result"]["found"].as_array().unwrap();
     for member in report["members"].as_array().unwrap() {
         let own = found.iter().find(|certificate| {
@@ -186,21 +162,18 @@ fn certificates_are_not_read_through_a_local_gateway() {
 #[test]
 #[ignore = "long"]
 fn missing_key_usages_are_reported() {
-    let dir = tempfile::tempdir().unwrap();
-    let (mut cluster, pki, mut flags) = tls_cluster(dir.path());
+    let (mut lab, pki) = Lab::with_tls(&reference(Version::V3_7_4, "etcd"));
     let issue =
         |file, serves, calls| pki.issue(&Leaf { file, serves, calls, ..Leaf::default() }).unwrap();
     let (only_client, only_server) =
         (issue("only-client", false, true), issue("only-server", true, false));
     let changes = [only_client.server_flags(&pki, ""), only_server.server_flags(&pki, "peer-")];
-    for (member, change) in cluster.members[1..].iter_mut().zip(changes) {
-        member.process.kill().unwrap();
+    for (member, change) in lab.cluster.members[1..].iter_mut().zip(changes) {
+        member.kill();
         change.iter().for_each(|flag| member.process.add_argument(flag));
-        member.process.start().unwrap();
+        member.start();
     }
-    flags.push(format!("--endpoints={}", cluster.client_urls()[0]));
-    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let report = doctor_until(&flags, |report| {
+    let report = doctor_with_tls(&lab.url, &pki, |report| {
         has_finding(report, "certificate", "server certificate of m2 lacks a key usage")
             && has_finding(report, "certificate", "peer certificate of m3 lacks a key usage")
     });
@@ -211,15 +184,14 @@ fn missing_key_usages_are_reported() {
 #[test]
 #[ignore = "long"]
 fn both_tools_take_the_raft_timeouts() {
-    let dir = tempfile::tempdir().unwrap();
-    let cluster = etcd(Version::V3_7_4, dir.path(), 3);
-    let url = &cluster.client_urls()[0];
-    let endpoint = format!("--endpoints={url}");
+    let lab = Lab::etcd(Version::V3_7_4, 3);
+    let endpoint = lab.endpoint();
+    let url = &lab.url;
     let flags = [&*endpoint, "--heartbeat-interval=250", "--election-timeout=2500"];
     let is_tuned =
         |report: &Value| report.to_string().contains("is 250 ms and the election timeout 2500 ms");
     doctor_until(&flags, is_tuned);
-    let config = dir.path().join("dashboard.yaml");
+    let config = lab.dir().join("dashboard.yaml");
     let profile =
         format!("{{endpoints: '{url}', heartbeat-interval: 250, election-timeout: 2500}}");
     std::fs::write(&config, format!("profiles: {{tuned: {profile}}}")).unwrap();

@@ -2,18 +2,16 @@
 
 use super::audit::says;
 use super::doctor::{MARK, doctor_until, entry, filled, has_finding, scans};
-use super::{ctl, ctl_ok, json, quorate, start_with_stable_leader};
+use crate::lab::{Lab, ctl, ctl_ok, json, quorate, when_connected};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
-use testbed::wait::{Polling, block_until};
-use testbed::{Cluster, Member, Version, free_url, programs, reference};
+use testbed::{Member, Printed, Version, free_url, programs, reference};
 
 /// Restarts `m3` with another value for the marked key.
-pub(super) fn damage_m3(cluster: &mut Cluster, dir: &Path) {
-    cluster.members[2].process.stop(Duration::from_secs(30)).unwrap();
-    let file = dir.join("m3/member/snap/db");
+pub(super) fn damage_m3(lab: &mut Lab) {
+    lab.cluster.members[2].stop();
+    let file = lab.path("m3/member/snap/db");
     let mut data = std::fs::read(&file).unwrap();
     for at in 0..data.len() {
         if data[at] == MARK[0] && data[at..].starts_with(MARK) {
@@ -21,28 +19,12 @@ pub(super) fn damage_m3(cluster: &mut Cluster, dir: &Path) {
         }
     }
     std::fs::write(file, data).unwrap();
-    cluster.members[2].process.start().unwrap();
-    cluster.wait_ready().unwrap();
+    lab.cluster.members[2].start();
+    lab.cluster.wait_ready().unwrap();
 }
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap()
-}
-
-fn errors(arguments: &[&str]) -> String {
-    let output = ctl(arguments);
-    assert!(!output.status.success(), "{arguments:?}: {output:?}");
-    String::from_utf8(output.stderr).unwrap()
-}
-
-/// A cluster rejects membership changes until its members have been connected for five seconds.
-fn when_connected(arguments: &[&str]) -> String {
-    let output = block_until(&format!("{arguments:?}"), Polling::secs(90).every_ms(500), || {
-        Some(ctl(arguments))
-            .filter(|output| !String::from_utf8_lossy(&output.stderr).contains("unhealthy cluster"))
-    });
-    assert!(output.status.success(), "{arguments:?}: {output:?}");
-    String::from_utf8(output.stdout).unwrap()
 }
 
 /// Runs a remedy's commands as printed, and returns their output.
@@ -53,27 +35,19 @@ fn follow(remedy: &Value, dir: &Path) -> String {
     let commands: Vec<_> = remedy["commands"].as_array().unwrap().iter().map(text).collect();
     let mut shell = Command::new("/bin/sh");
     shell.env_clear().env("PATH", path).current_dir(dir).args(["-c", &commands.join(" && ")]);
-    let output = shell.output().unwrap();
-    assert!(output.status.success(), "{commands:?}: {output:?}");
-    String::from_utf8(output.stdout).unwrap()
+    Printed::of(&mut shell).ok()
 }
 
 /// The leader `m3` has wrong data, and `m2` is lost. A replacement for `m2` would outvote `m1`, the only good member.
 #[test]
 #[ignore = "long"]
 fn the_only_good_member_is_not_outvoted() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut cluster = start_with_stable_leader(&reference(Version::V3_6_18, "etcd"), dir.path());
-    let all = format!("--endpoints={}", cluster.client_urls().join(","));
-    ctl_ok(&[&all, "put", "/marked", str::from_utf8(MARK).unwrap()]);
-    ctl_ok(&["--endpoints", &cluster.client_urls()[2], "get", "/marked"]);
-    damage_m3(&mut cluster, dir.path());
-    let report = doctor_until(&[&all], says("findings", "m3 holds different data"));
-    let [m1, m2, m3] = [0, 1, 2].map(|at| text(&report["members"][at]["id"]));
-    let removal = errors(&[&all, "member", "remove", m2, "--guarded"]);
-    assert!(removal.contains("m3 holds different data, and this member does not"), "{removal}");
+    let (mut lab, all, ids) = wrong_member();
+    let [m1, m2, m3] = ids.each_ref().map(String::as_str);
+    let removal = ctl(&[&all, "member", "remove", m2, "--guarded"]);
+    removal.assert_fails("m3 holds different data, and this member does not");
     ctl_ok(&[&all, "move-leader", m3]);
-    cluster.members[1].process.kill().unwrap();
+    lab.cluster.members[1].kill();
 
     let report = doctor_until(&[&all], |report| {
         has_finding(report, "consistency", "no majority")
@@ -84,21 +58,19 @@ fn the_only_good_member_is_not_outvoted() {
         text(&entry(&report, "findings", "member-up").unwrap()["advice"]).contains("Do not add")
     );
     let finding = entry(&report, "findings", "consistency").unwrap();
-    assert!(follow(&finding["remedies"][0], dir.path()).contains("/marked"));
+    assert!(follow(&finding["remedies"][0], lab.dir()).contains("/marked"));
 
-    let m1_only = format!("--endpoints={}", cluster.client_urls()[0]);
+    let m1_only = lab.endpoint();
     when_connected(&[&m1_only, "member", "remove", m2]);
     let peer = free_url();
     let add = [&m1_only, "member", "add", "m4", "--learner", "--peer-urls", &peer, "--guarded"];
-    assert!(errors(&add).contains("the voters hold different data"));
+    ctl(&add).assert_fails("the voters hold different data");
 
     // Follow the finding's remedy.
-    let m3_only = format!("--endpoints={}", cluster.client_urls()[2]);
+    let m3_only = format!("--endpoints={}", lab.cluster.client_urls()[2]);
     ctl_ok(&[&m3_only, "move-leader", m1]);
     when_connected(&[&m1_only, "member", "remove", m3]);
-    assert!(
-        errors(&[&m1_only, "repair", "m3", "--guarded"]).contains("`quorate ctl repair --help`")
-    );
+    ctl(&[&m1_only, "repair", "m3", "--guarded"]).assert_fails("`quorate ctl repair --help`");
     let help = ctl_ok(&["repair", "--help"]).split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(help.contains("member add NAME --learner"), "{help}");
     let added = when_connected(&add);
@@ -107,7 +79,7 @@ fn the_only_good_member_is_not_outvoted() {
         doctor_until(&[&m1_only], |report| has_finding(report, "member-started", "never started"));
     assert!(report["findings"].to_string().contains(&format!("repair {id} --name NAME --guarded")));
 
-    let Member { process: _m4, client_url: url, .. } = start_m4(dir.path(), &peer, &added);
+    let Member { process: _m4, client_url: url, .. } = start_m4(lab.dir(), &peer, &added);
     let report = doctor_until(&[&m1_only], |report| {
         entry(report, "findings", "learner")
             .is_some_and(|finding| text(&finding["advice"]).contains("not hashed"))
@@ -115,7 +87,7 @@ fn the_only_good_member_is_not_outvoted() {
     assert!(says("not_checked", "the data of m4 was not hashed")(&report));
     ctl_ok(&[&m1_only, "member", "promote", id, "--guarded"]);
     doctor_until(&[&m1_only], says("passed", "2 voters had the same data"));
-    let value = ctl_ok(&["--endpoints", &url, "get", "/marked", "--print-value-only"]);
+    let value = lab.ok(&["get", "/marked", "--print-value-only"]);
     assert_eq!(value.trim().as_bytes(), MARK);
 }
 
@@ -132,31 +104,29 @@ fn start_m4(dir: &Path, peer: &str, added: &str) -> Member {
 #[tokio::test]
 #[ignore = "long"]
 async fn an_addition_says_that_the_voters_were_not_compared() {
-    let dir = tempfile::tempdir().unwrap();
-    let (mut cluster, _) = filled(&reference(Version::V3_7_4, "etcd"), dir.path(), 66 << 20).await;
-    let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
+    let (mut lab, _) = filled(&reference(Version::V3_7_4, "etcd"), 66 << 20).await;
+    let endpoint = lab.endpoint();
     let add = [&endpoint, "member", "add", "m4", "--learner", "--peer-urls=http://127.0.0.1:1"];
     let plan = json(&[&add[..], &["--dry-run"]].concat());
     let is_warned = |finding: &Value| finding.to_string().contains("was not fully compared");
     assert!(is_warned(&plan["checks"]) && plan["blocked"] == false, "{plan:#}");
-    assert_eq!(scans(&cluster).await, 0);
-    cluster.members[2].process.kill().unwrap();
+    assert_eq!(scans(&lab).await, 0);
+    lab.cluster.members[2].kill();
     doctor_until(&[&endpoint], |report| {
         entry(report, "findings", "member-up").is_some_and(is_warned)
     });
 }
 
-/// Three etcd members, of which `m3` has wrong data and leads. Returns them, their `--endpoints` and their IDs.
-fn wrong_leader(dir: &Path) -> (Cluster, String, [String; 3]) {
-    let mut cluster = start_with_stable_leader(&reference(Version::V3_6_18, "etcd"), dir);
-    let all = format!("--endpoints={}", cluster.client_urls().join(","));
+/// Three etcd members, of which `m3` has wrong data. Returns them, their `--endpoints` and their IDs.
+fn wrong_member() -> (Lab, String, [String; 3]) {
+    let mut lab = Lab::with_stable_leader(&reference(Version::V3_6_18, "etcd"));
+    let all = lab.all_endpoints();
     ctl_ok(&[&all, "put", "/marked", str::from_utf8(MARK).unwrap()]);
-    ctl_ok(&["--endpoints", &cluster.client_urls()[2], "get", "/marked"]);
-    damage_m3(&mut cluster, dir);
+    ctl_ok(&["--endpoints", &lab.cluster.client_urls()[2], "get", "/marked"]);
+    damage_m3(&mut lab);
     let report = doctor_until(&[&all], says("findings", "m3 holds different data"));
     let ids = [0, 1, 2].map(|at| text(&report["members"][at]["id"]).to_owned());
-    ctl_ok(&[&all, "move-leader", &ids[2]]);
-    (cluster, all, ids)
+    (lab, all, ids)
 }
 
 /// The first remedy of the finding for `rule`, once its commands contain `words`.
@@ -172,20 +142,20 @@ fn first_remedy(endpoints: &str, rule: &str, words: &str) -> Value {
 #[test]
 #[ignore = "long"]
 fn a_learner_is_removed_before_the_wrong_leader() {
-    let dir = tempfile::tempdir().unwrap();
-    let (mut cluster, all, _) = wrong_leader(dir.path());
+    let (mut lab, all, [.., m3]) = wrong_member();
+    ctl_ok(&[&all, "move-leader", &m3]);
     let peer = free_url();
     let added = when_connected(&[&all, "member", "add", "m4", "--learner", "--peer-urls", &peer]);
-    let _m4 = start_m4(dir.path(), &peer, &added);
+    let _m4 = start_m4(lab.dir(), &peer, &added);
     let report = doctor_until(&[&all], says("findings", "fix this first: m4 is a learner"));
     let repair = format!("repair {} --guarded", text(&report["members"][2]["id"]));
     assert!(!report["findings"].to_string().contains(&repair), "{:#}", report["findings"]);
     let removal = format!("member remove {}", added.split_whitespace().nth(1).unwrap());
     first_remedy(&all, "consistency", &removal);
 
-    cluster.members[1].process.kill().unwrap();
+    lab.cluster.members[1].kill();
     doctor_until(&[&all], |report| has_finding(report, "consistency", "no majority"));
-    follow(&first_remedy(&all, "consistency", &removal), dir.path());
+    follow(&first_remedy(&all, "consistency", &removal), lab.dir());
     doctor_until(&[&all], |report| report["members"].as_array().unwrap().len() == 3);
 }
 
@@ -195,32 +165,30 @@ fn raise_corrupt(url: &str, member: &str) {
     let request = format!(r#"{{"action":"ACTIVATE","memberID":"{id}","alarm":"CORRUPT"}}"#);
     let mut curl = Command::new("curl");
     curl.env_clear().args(["-sSf", "-d", &request, &format!("{url}/v3/maintenance/alarm")]);
-    let output = curl.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    Printed::of(&mut curl).ok();
 }
 
 /// A wrong leader raises CORRUPT on a good member. The alarm outlasts the leader's removal.
 #[test]
 #[ignore = "long"]
 fn an_alarm_on_a_good_member_is_disarmed_once_no_voter_differs() {
-    let dir = tempfile::tempdir().unwrap();
-    let (cluster, all, [m1, m2, m3]) = wrong_leader(dir.path());
-    let url = &cluster.client_urls()[0];
-    let m1_only = format!("--endpoints={url}");
-    raise_corrupt(url, &m1);
-    assert!(errors(&[&all, "alarm", "disarm", "--guarded"]).contains("Repair m3"));
+    let (lab, all, [m1, m2, m3]) = wrong_member();
+    ctl_ok(&[&all, "move-leader", &m3]);
+    let m1_only = lab.endpoint();
+    raise_corrupt(&lab.url, &m1);
+    ctl(&[&all, "alarm", "disarm", "--guarded"]).assert_fails("Repair m3");
     ctl_ok(&[&all, "move-leader", &m1]);
     for (leaving, evidence) in [(m3, "although 2 voters had the same data"), (m2, "only one voter")]
     {
-        raise_corrupt(url, &m1);
+        raise_corrupt(&lab.url, &m1);
         when_connected(&[&m1_only, "member", "remove", &leaving]);
         doctor_until(&[&m1_only], |report| {
             entry(report, "findings", "alarm")
                 .is_some_and(|finding| text(&finding["evidence"]).contains(evidence))
         });
         ctl_ok(&[&m1_only, "alarm", "disarm", "--dry-run"]);
-        assert!(errors(&[&m1_only, "put", "key", "value"]).contains("corrupt"));
-        follow(&first_remedy(&m1_only, "alarm", "alarm disarm --guarded"), dir.path());
+        ctl(&[&m1_only, "put", "key", "value"]).assert_fails("corrupt");
+        follow(&first_remedy(&m1_only, "alarm", "alarm disarm --guarded"), lab.dir());
         ctl_ok(&[&m1_only, "put", "key", "value"]);
     }
 }
@@ -229,24 +197,19 @@ fn an_alarm_on_a_good_member_is_disarmed_once_no_voter_differs() {
 #[test]
 #[ignore = "long"]
 fn an_alarm_that_names_no_member_is_disarmed() {
-    let dir = tempfile::tempdir().unwrap();
-    let cluster = super::start(dir.path(), 3);
-    let url = &cluster.client_urls()[0];
-    let endpoint = format!("--endpoints={url}");
-    raise_corrupt(url, "0");
-    follow(&first_remedy(&endpoint, "alarm", "alarm disarm --guarded"), dir.path());
+    let lab = Lab::quorate(3);
+    let endpoint = lab.endpoint();
+    raise_corrupt(&lab.url, "0");
+    follow(&first_remedy(&endpoint, "alarm", "alarm disarm --guarded"), lab.dir());
     ctl_ok(&[&endpoint, "put", "key", "value"]);
 }
 
 #[test]
 fn a_fix_for_two_alarms_is_printed_once() {
-    let dir = tempfile::tempdir().unwrap();
-    let cluster = super::start(dir.path(), 1);
-    let url = &cluster.client_urls()[0];
-    raise_corrupt(url, "a");
-    raise_corrupt(url, "b");
-    let report = quorate(&["doctor", &format!("--endpoints={url}")]).stdout;
-    let report = String::from_utf8_lossy(&report);
+    let lab = Lab::quorate(1);
+    raise_corrupt(&lab.url, "a");
+    raise_corrupt(&lab.url, "b");
+    let report = quorate(&["doctor", &lab.endpoint()]).stdout;
     assert!(report.contains("alarm CORRUPT on removed member b"), "{report}");
     assert_eq!(report.matches("alarm disarm --guarded").count(), 1, "{report}");
     assert!(report.contains("As above: disarm the alarm"), "{report}");
@@ -255,31 +218,22 @@ fn a_fix_for_two_alarms_is_printed_once() {
 /// Two members lose their volumes and found the cluster again. The third serves no clients, but has the only copy.
 #[test]
 fn the_survivor_of_a_second_founding_is_not_removed() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut cluster = start_with_stable_leader(programs::server(), dir.path());
-    let at = |n: usize| format!("--endpoints={}", cluster.client_urls()[n]);
+    let mut lab = Lab::with_stable_leader(programs::server());
+    let at = |n: usize| format!("--endpoints={}", lab.cluster.client_urls()[n]);
     let (first, survivor) = (at(0), at(2));
-    let put = ctl_ok(&[&survivor, "put", "old", "x", "-w", "json"]);
-    let put: Value = serde_json::from_str(&put).unwrap();
+    let put = json(&[&survivor, "put", "old", "x"]);
     let id = format!("{:x}", put["header"]["member_id"].as_u64().unwrap());
-    for member in cluster.members.iter_mut().rev() {
-        member.process.stop(Duration::from_secs(30)).unwrap();
+    for member in lab.cluster.members.iter_mut().rev() {
+        member.stop();
     }
-    for (member, name) in cluster.members.iter_mut().zip(["m1", "m2"]) {
-        std::fs::remove_dir_all(dir.path().join(name)).unwrap();
-        member.process.start().unwrap();
+    for member in &lab.cluster.members[..2] {
+        std::fs::remove_dir_all(&member.data_dir).unwrap();
     }
-    for member in &mut cluster.members[..2] {
-        member.process.wait_ready(Duration::from_secs(60)).unwrap();
-    }
-    cluster.members[2].process.start().unwrap();
+    lab.cluster.start_again(&[0, 1]);
+    lab.cluster.members[2].start();
 
     let report =
         doctor_until(&[&first], |report| has_finding(report, "consistency", "two clusters"));
     assert!(!report.to_string().contains("member remove"), "{report}");
-    let refused = ctl(&[&first, "member", "remove", &id, "--guarded"]);
-    assert!(
-        !refused.status.success() && format!("{refused:?}").contains("only copy"),
-        "{refused:?}"
-    );
+    ctl(&[&first, "member", "remove", &id, "--guarded"]).assert_fails("only copy");
 }

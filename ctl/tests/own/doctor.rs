@@ -2,7 +2,7 @@
 
 use super::audit::{dashboard_comparison, says};
 use super::divergence::damage_m3;
-use super::{command, ctl, ctl_ok, quorate, wait_until_caught_up};
+use crate::lab::{Lab, command, ctl_ok, quorate, wait_until_caught_up};
 use quorate_client::proto::etcdserverpb::{self as pb, request_op::Request};
 use quorate_client::{Client, Config, HttpEndpoint};
 use serde_json::Value;
@@ -11,14 +11,13 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use testbed::wait::{Polling, block_until, until};
-use testbed::{Cluster, Leaf, Pki, Plan, Version, free_port, free_ports, programs, reference};
+use testbed::{Leaf, Pki, Version, free_port, free_url, initial_cluster, programs, reference};
 
 /// Runs `doctor -w json`, and checks that the exit code is the reported one.
 fn doctor(arguments: &[&str]) -> Value {
     let output = quorate(&[&["doctor", "-w", "json"], arguments].concat());
-    let errors = String::from_utf8_lossy(&output.stderr);
-    let report: Value = serde_json::from_slice(&output.stdout).expect(&errors);
-    assert_eq!(report["exit_code"].as_i64(), output.status.code().map(i64::from));
+    let report: Value = serde_json::from_str(&output.stdout).expect(&output.stderr);
+    assert_eq!(report["exit_code"].as_i64(), output.code.map(i64::from));
     report
 }
 
@@ -29,6 +28,13 @@ pub(super) fn doctor_until(arguments: &[&str], fits: impl Fn(&Value) -> bool) ->
         let seen = format!("{:#} {:#}", report["findings"], report["not_checked"]);
         if fits(&report) { Ok(report) } else { Err(seen) }
     })
+}
+
+/// Like [`doctor_until`], with root's certificate.
+pub(super) fn doctor_with_tls(url: &str, pki: &Pki, fits: impl Fn(&Value) -> bool) -> Value {
+    let mut flags = pki.client("root").unwrap().client_flags(pki);
+    flags.push(format!("--endpoints={url}"));
+    doctor_until(&Vec::from_iter(flags.iter().map(String::as_str)), fits)
 }
 
 /// The first entry for `rule` in one of the report's lists.
@@ -43,29 +49,12 @@ pub(super) fn has_finding(report: &Value, rule: &str, title: &str) -> bool {
     })
 }
 
-pub(super) fn etcd(version: Version, dir: &Path, members: usize) -> Cluster {
-    Cluster::launch(&reference(version, "etcd"), dir, members, &[])
-}
-
-fn restart(cluster: &mut Cluster) {
-    for member in &mut cluster.members {
-        member.process.start().unwrap();
-    }
-    cluster.wait_ready().unwrap();
-}
-
 #[test]
 #[ignore = "long"]
 fn healthy_tls_clusters_pass() {
     for program in [reference(Version::V3_5_1, "etcd"), programs::server().to_owned()] {
-        let dir = tempfile::tempdir().unwrap();
-        let pki = Pki::new(&dir.path().join("pki")).unwrap();
-        let plan = Plan { program: &program, members: 3, dir: dir.path(), extra: &[] };
-        let cluster = Cluster::start_tls(&plan, &pki).unwrap();
-        let mut flags = pki.client("root").unwrap().client_flags(&pki);
-        flags.push(format!("--endpoints={}", cluster.client_urls()[0]));
-        let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-        let report = doctor_until(&flags, |report| {
+        let (lab, pki) = Lab::with_tls(&program);
+        let report = doctor_with_tls(&lab.url, &pki, |report| {
             let rules = ["consistency", "certificate", "anonymous-access", "stall", "settings"];
             report["verdict"] == "healthy"
                 && rules.iter().all(|rule| entry(report, "passed", rule).is_some())
@@ -83,39 +72,22 @@ fn healthy_tls_clusters_pass() {
 #[test]
 #[ignore = "long"]
 fn member_with_different_data_is_named() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut cluster = etcd(Version::V3_7_4, dir.path(), 3);
-    let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
-    let file = |name: &str| dir.path().join(name).display().to_string();
+    let mut lab = Lab::etcd(Version::V3_7_4, 3);
+    let endpoint = lab.endpoint();
     for colour in ["red", "green"] {
-        ctl_ok(&[&endpoint, "put", "/colour", colour]);
-        ctl_ok(&[&endpoint, "snapshot", "save", &file(colour)]);
+        lab.ok(&["put", "/colour", colour]);
+        lab.ok(&["snapshot", "save", &lab.path(colour)]);
     }
-    let members = doctor(&[&endpoint, "--skip-hashes"])["members"].as_array().unwrap().clone();
-    let text = |value: &Value| value.as_str().unwrap().to_owned();
-    let peers: Vec<_> =
-        members.iter().map(|m| (text(&m["name"]), text(&m["peer_urls"][0]))).collect();
-    let initial: Vec<String> = peers.iter().map(|(name, url)| format!("{name}={url}")).collect();
-    for ((member, (name, url)), colour) in
-        cluster.members.iter_mut().zip(&peers).zip(["green", "green", "red"])
-    {
-        member.process.kill().unwrap();
-        let data_dir = format!("--data-dir={}", file(&format!("restored-{name}")));
-        let (initial, url) = (initial.join(","), format!("--initial-advertise-peer-urls={url}"));
-        ctl_ok(&[
-            "snapshot",
-            "restore",
-            &file(colour),
-            &data_dir,
-            "--name",
-            name,
-            "--initial-cluster",
-            &initial,
-            &url,
-        ]);
+    let initial = format!("--initial-cluster={}", initial_cluster(&lab.cluster.members));
+    let snapshots = ["green", "green", "red"].map(|colour| lab.path(colour));
+    for (member, file) in lab.cluster.members.iter_mut().zip(&snapshots) {
+        member.kill();
+        let data_dir = format!("--data-dir={}-restored", member.data_dir.display());
+        let url = format!("--initial-advertise-peer-urls={}", member.peer_url);
+        ctl_ok(&["snapshot", "restore", file, &data_dir, "--name", &member.name, &initial, &url]);
         member.process.add_argument(&data_dir);
     }
-    restart(&mut cluster);
+    lab.cluster.start_again(&[0, 1, 2]);
     let is_named_by = |evidence: &'static str| {
         move |report: &Value| {
             has_finding(report, "consistency", "m3 holds different data")
@@ -132,9 +104,8 @@ fn member_with_different_data_is_named() {
 
 #[test]
 fn no_member_is_hashed_after_a_slow_follower() {
-    let dir = tempfile::tempdir().unwrap();
-    let cluster = etcd(Version::V3_7_4, dir.path(), 3);
-    let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
+    let lab = Lab::etcd(Version::V3_7_4, 3);
+    let endpoint = lab.endpoint();
     doctor_until(&[&endpoint, "--hash-timeout=1ns"], |report| {
         let result = &report["audit"]["data"]["result"];
         let [gap] = &result["gaps"].as_array().unwrap()[..] else { return false };
@@ -212,24 +183,23 @@ pub(super) async fn metric(url: &str, name: &str) -> u64 {
 }
 
 /// How often the members have scanned their databases for a hash.
-pub(super) async fn scans(cluster: &Cluster) -> u64 {
-    let urls = cluster.client_urls();
+pub(super) async fn scans(lab: &Lab) -> u64 {
+    let urls = lab.cluster.client_urls();
     let each = urls.iter().map(|url| metric(url, "etcd_mvcc_hash_rev_duration_seconds_count"));
     futures::future::join_all(each).await.into_iter().sum()
 }
 
-pub(super) async fn filled(program: &Path, dir: &Path, bytes: i64) -> (Cluster, Client) {
+pub(super) async fn filled(program: &Path, bytes: i64) -> (Lab, Client) {
     // The file can be much larger than the size in use.
-    let extra = &[format!("--quota-backend-bytes={}", 8_u64 << 30)];
-    let cluster = Cluster::start(&Plan { program, members: 3, dir, extra }).unwrap();
-    let client = Client::connect(Config::new(cluster.client_urls())).await.unwrap();
+    let lab = Lab::start(program, 3, &[&format!("--quota-backend-bytes={}", 8_u64 << 30)]);
+    let client = Client::connect(Config::new(lab.cluster.client_urls())).await.unwrap();
     let client = client.with_timeout(None);
     let put = pb::PutRequest { key: "/marked".into(), value: MARK.into(), ..Default::default() };
     client.kv().put(put).await.unwrap();
     fill(&client, bytes).await;
     // The writes only needed two of the members.
-    wait_until_caught_up(&cluster.client_urls());
-    (cluster, client)
+    wait_until_caught_up(&lab.cluster.client_urls());
+    (lab, client)
 }
 
 #[tokio::test]
@@ -241,9 +211,8 @@ async fn large_etcd_is_scanned_only_on_request() {
 }
 
 async fn scanned_only_on_request(version: Version) {
-    let dir = tempfile::tempdir().unwrap();
-    let (mut cluster, client) = filled(&reference(version, "etcd"), dir.path(), 66 << 20).await;
-    let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
+    let (mut lab, client) = filled(&reference(version, "etcd"), 66 << 20).await;
+    let endpoint = lab.endpoint();
     doctor_until(&[&endpoint], says("not_checked", "--force-hashes"));
     for revision in [2, 3] {
         compact(&client, revision).await;
@@ -254,27 +223,27 @@ async fn scanned_only_on_request(version: Version) {
     doctor_until(&[&endpoint], says("passed", "Later revisions not hashed: 1."));
     assert!(dashboard_comparison(&client).await.stored_at.is_some());
 
-    damage_m3(&mut cluster, dir.path());
+    damage_m3(&mut lab);
     doctor_until(&[&endpoint], says("not_checked", "m3 has no usable one"));
     compact_twice(&client).await;
     let is_named = |report: &Value| has_finding(report, "consistency", "m3 holds different data");
     doctor_until(&[&endpoint], is_named);
 
     // A restart discards the stored hash of a good member. The other two still disagree.
-    cluster.members[1].process.kill().unwrap();
-    cluster.members[1].process.start().unwrap();
-    cluster.wait_ready().unwrap();
+    lab.cluster.members[1].kill();
+    lab.cluster.members[1].start();
+    lab.cluster.wait_ready().unwrap();
     let report = doctor_until(&[&endpoint], says("findings", "m2 was not hashed"));
     assert!(says("not_checked", "m2 has no usable one")(&report) && !is_named(&report));
-    assert_eq!(scans(&cluster).await, 0);
+    assert_eq!(scans(&lab).await, 0);
     doctor_until(&[&endpoint, "--force-hashes"], is_named);
-    assert!(scans(&cluster).await >= 3);
+    assert!(scans(&lab).await >= 3);
 
     // Once the key is overwritten, only the stored hashes differ. The repair explains that, and its advice ends it.
     compact_twice(&client).await;
     ctl_ok(&[&endpoint, "put", "/marked", "new"]);
     doctor_until(&[&endpoint], says("findings", "have been overwritten since"));
-    let refusal = String::from_utf8(ctl(&[&endpoint, "repair", "m3", "--guarded"]).stderr).unwrap();
+    let refusal = lab.ctl(&["repair", "m3", "--guarded"]).stderr;
     let (_, rest) = refusal.split_once("`quorate ctl compaction ").expect(&refusal);
     compact(&client, rest.split('`').next().unwrap().parse().unwrap()).await;
     doctor_until(&[&endpoint], says("passed", "by the last compaction"));
@@ -282,8 +251,8 @@ async fn scanned_only_on_request(version: Version) {
 
 /// Runs `doctor` while a client writes through each member. Returns the report, its duration, and the longest pause of
 /// the writes through one member.
-async fn measure(cluster: &Cluster, flags: &'static [&str]) -> (Value, Duration, Duration) {
-    let urls = cluster.client_urls();
+async fn measure(lab: &Lab, flags: &'static [&str]) -> (Value, Duration, Duration) {
+    let urls = lab.cluster.client_urls();
     let (finish, done) = tokio::sync::watch::channel(false);
     let writers = urls.iter().map(|url| tokio::spawn(write_until(url.clone(), done.clone())));
     let writers: Vec<_> = writers.collect();
@@ -308,14 +277,14 @@ async fn measure(cluster: &Cluster, flags: &'static [&str]) -> (Value, Duration,
 }
 
 /// By default, `doctor` compares the data within 10 s, and no member's writes pause for a second.
-async fn assert_quick_and_harmless(cluster: &Cluster) {
-    let endpoints = format!("--endpoints={}", cluster.client_urls().join(","));
+async fn assert_quick_and_harmless(lab: &Lab) {
+    let endpoints = lab.all_endpoints();
     // Writing back the loaded data would delay the members' fsyncs, with or without `doctor`.
     assert!(Command::new("sync").status().unwrap().success());
     doctor_until(&[&endpoints, "--skip-hashes"], |report| report["verdict"] == "healthy");
-    measure(cluster, &["--skip-hashes"]).await;
+    measure(lab, &["--skip-hashes"]).await;
     for _ in 0..3 {
-        let (report, took, pause) = measure(cluster, &[]).await;
+        let (report, took, pause) = measure(lab, &[]).await;
         // The probes keep writing and nothing compacts, so stored hashes soon cover too little for a pass.
         assert_eq!(report["audit"]["data"]["result"]["hashes"].as_array().unwrap().len(), 3);
         assert!(took < Duration::from_secs(10) && pause < Duration::from_secs(1));
@@ -325,12 +294,11 @@ async fn assert_quick_and_harmless(cluster: &Cluster) {
 #[tokio::test]
 #[ignore = "long"]
 async fn benchmark_on_one_gib_of_etcd() {
-    let dir = tempfile::tempdir().unwrap();
-    let (cluster, client) = filled(&reference(Version::V3_7_4, "etcd"), dir.path(), 1 << 30).await;
+    let (lab, client) = filled(&reference(Version::V3_7_4, "etcd"), 1 << 30).await;
     compact_twice(&client).await;
-    assert_quick_and_harmless(&cluster).await;
-    assert_eq!(scans(&cluster).await, 0);
-    let (report, ..) = measure(&cluster, &["--force-hashes", "--hash-timeout=1m"]).await;
+    assert_quick_and_harmless(&lab).await;
+    assert_eq!(scans(&lab).await, 0);
+    let (report, ..) = measure(&lab, &["--force-hashes", "--hash-timeout=1m"]).await;
     assert!(entry(&report, "passed", "consistency").is_some());
 }
 
@@ -338,29 +306,21 @@ async fn benchmark_on_one_gib_of_etcd() {
 #[tokio::test]
 #[ignore = "long"]
 async fn benchmark_on_one_gib_of_quorate() {
-    let dir = tempfile::tempdir().unwrap();
-    let (cluster, _) = filled(programs::server(), dir.path(), 1 << 30).await;
-    assert_quick_and_harmless(&cluster).await;
+    let (lab, _) = filled(programs::server(), 1 << 30).await;
+    assert_quick_and_harmless(&lab).await;
 }
 
 #[test]
 #[ignore = "long"]
 fn member_with_an_expired_peer_certificate_is_not_taken_for_dead() {
-    let dir = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let program = reference(Version::V3_5_1, "etcd");
-    let plan = Plan { program: &program, members: 3, dir: dir.path(), extra: &[] };
-    let mut cluster = Cluster::start_tls(&plan, &pki).unwrap();
+    let (mut lab, pki) = Lab::with_tls(&reference(Version::V3_5_1, "etcd"));
     let expired =
         pki.issue(&Leaf { file: "expired", is_expired: true, ..Leaf::default() }).unwrap();
-    let member = &mut cluster.members[2].process;
+    let member = &mut lab.cluster.members[2].process;
     member.kill().unwrap();
     expired.server_flags(&pki, "peer-").iter().for_each(|flag| member.add_argument(flag));
     member.start().unwrap();
-    let mut flags = pki.client("root").unwrap().client_flags(&pki);
-    flags.push(format!("--endpoints={}", cluster.client_urls()[0]));
-    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let report = doctor_until(&flags, |report| {
+    let report = doctor_with_tls(&lab.url, &pki, |report| {
         has_finding(report, "certificate", "peer certificate of m3 has expired")
             && has_finding(report, "member-up", "m3 is running but cannot join")
     });
@@ -374,16 +334,14 @@ fn member_with_an_expired_peer_certificate_is_not_taken_for_dead() {
 #[test]
 #[ignore = "long"]
 fn metrics_on_another_port() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut cluster = etcd(Version::V3_7_4, dir.path(), 3);
-    let url = |port| format!("http://127.0.0.1:{port}");
-    let mut urls: Vec<String> = free_ports(3).unwrap().into_iter().map(url).collect();
-    for (member, url) in cluster.members.iter_mut().zip(&urls) {
-        member.process.kill().unwrap();
+    let mut lab = Lab::etcd(Version::V3_7_4, 3);
+    let mut urls = [free_url(), free_url(), free_url()];
+    for (member, url) in lab.cluster.members.iter_mut().zip(&urls) {
+        member.kill();
         member.process.add_argument(&format!("--listen-client-http-urls={url}"));
     }
-    restart(&mut cluster);
-    let endpoints = format!("--endpoints={}", cluster.client_urls().join(","));
+    lab.cluster.start_again(&[0, 1, 2]);
+    let endpoints = lab.all_endpoints();
     let blind = doctor_until(&[&endpoints], |report| report["verdict"] == "healthy");
     assert!(has_finding(&blind, "metrics", "m1, m2, m3"), "{blind:#}");
     let remedy = entry(&blind, "not_checked", "files").unwrap()["remedy"].to_string();
@@ -399,10 +357,7 @@ fn metrics_on_another_port() {
     // Only the leader's metrics can confirm that a suspended follower is down.
     let members = seeing["members"].as_array().unwrap();
     let at = members.iter().position(|member| member["role"]["value"] == "follower").unwrap();
-    let pid = cluster.members[at].process.pid().unwrap();
-    assert!(
-        Command::new("sh").args(["-c", &format!("kill -STOP {pid}")]).status().unwrap().success()
-    );
+    lab.cluster.members[at].pause();
     doctor_until(&[&endpoints, &metrics], |report| has_finding(report, "member-up", "is hung"));
     let id = members[at]["id"].as_str().unwrap();
     let removal = [&endpoints, "member", "remove", id, "--dry-run", &metrics];
@@ -411,17 +366,13 @@ fn metrics_on_another_port() {
 
 #[test]
 fn bundle_has_no_keys_values_or_secrets() {
-    let dir = tempfile::tempdir().unwrap();
-    let cluster = super::start(dir.path(), 1);
-    let url = cluster.client_urls()[0].clone();
-    let plain = format!("--endpoints={url}");
-    ctl_ok(&[&plain, "user", "add", "root:planted-password"]);
-    ctl_ok(&[&plain, "auth", "enable"]);
+    let lab = Lab::quorate(1);
+    lab.run_all(&["user add root:planted-password", "auth enable"]);
     let login = [
-        &format!("--endpoints={}", url.replace("//", "//eve:planted-url@")),
+        &format!("--endpoints={}", lab.url.replace("//", "//eve:planted-url@")),
         "--user=root:planted-password",
     ];
-    let path = dir.path().join("support.tar.gz");
+    let path = lab.dir().join("support.tar.gz");
     let arguments = [&login[..], &["--bundle", path.to_str().unwrap()]].concat();
     // The operator's own report names the busiest prefixes. The archive of that same run must not.
     let attempt = |_| {
@@ -439,7 +390,7 @@ fn bundle_has_no_keys_values_or_secrets() {
     }
     assert_eq!(contents.lines().find(|line| line.contains("planted")), None);
     let again = quorate(&[&["doctor"], &arguments[..]].concat());
-    assert!(String::from_utf8_lossy(&again.stderr).contains("already exists"));
+    assert!(again.stderr.contains("already exists"));
 }
 
 #[test]
@@ -447,7 +398,7 @@ fn failure_to_check_exits_with_3() {
     let closed = format!("--endpoints=127.0.0.1:{}", free_port());
     assert_eq!(doctor(&[&closed])["verdict"], "unknown");
     for mistake in ["--no-such-flag", "--cacert=/no/such/file", "-wtable"] {
-        assert_eq!(quorate(&["doctor", &closed, mistake]).status.code(), Some(3), "{mistake}");
+        assert_eq!(quorate(&["doctor", &closed, mistake]).code, Some(3), "{mistake}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! `du` on skewed data, compared with what was written, for etcd and Quorate.
 
 use super::doctor::metric;
-use super::{ctl, ctl_ok, json};
+use crate::lab::{Lab, ctl, ctl_ok, json};
 use quorate_client::proto::etcdserverpb::{self as pb, request_op::Request};
 use quorate_client::{Client, Config};
 use quorate_keyspace::Progress;
@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use testbed::{Cluster, Plan, Version, programs, reference};
+use testbed::{Version, programs, reference};
 
 /// The size of each live key, and of each old version or deletion.
 #[derive(Default)]
@@ -33,7 +33,7 @@ impl Written {
     }
 
     /// Many small keys, and large values that follow small ones under the same prefix.
-    async fn skewed(client: &Client, url: &str) -> Self {
+    async fn skewed(client: &Client, lab: &Lab) -> Self {
         let mut written = Self::default();
         let one = |key: &str, size| std::iter::once((key.as_bytes().to_vec(), size));
         for batch in 0..40 {
@@ -50,7 +50,7 @@ impl Written {
             written.put(client, one("/registry/leases/busy", 20_000 + n)).await;
         }
         let key = "/registry/configmaps/shop/big0";
-        ctl_ok(&["--endpoints", url, "del", key]);
+        lab.ok(&["del", key]);
         let old = written.live.remove(key.as_bytes()).unwrap();
         written.history.push((key.into(), old + key.len() as u64));
         written
@@ -79,11 +79,10 @@ fn part(usage: &Value, name: &str) -> u64 {
     parts.iter().find(|part| part["part"] == name).unwrap()["bytes"].as_u64().unwrap()
 }
 
-async fn start(program: &Path, dir: &Path) -> (Cluster, String, Client) {
-    let cluster = Cluster::start(&Plan { program, members: 1, dir, extra: &[] }).unwrap();
-    let url = cluster.client_urls().remove(0);
-    let client = Client::connect(Config::new([&url])).await.unwrap().with_timeout(None);
-    (cluster, url, client)
+async fn start(program: &Path) -> (Lab, Client) {
+    let lab = Lab::start(program, 1, &[]);
+    let client = Client::connect(Config::new([&lab.url])).await.unwrap().with_timeout(None);
+    (lab, client)
 }
 
 #[tokio::test]
@@ -91,19 +90,17 @@ async fn sizes_are_exact_in_a_cluster_a_snapshot_and_a_killed_member() {
     let etcd = [Version::V3_4_23, Version::V3_5_1, Version::V3_7_4]
         .map(|version| reference(version, "etcd"));
     for program in etcd.into_iter().chain([programs::server().to_owned()]) {
-        let directory = tempfile::tempdir().unwrap();
-        let path = |name| directory.path().join(name).to_str().unwrap().to_owned();
-        let (mut cluster, url, client) = start(&program, directory.path()).await;
-        let mut written = Written::skewed(&client, &url).await;
-        ctl_ok(&["--endpoints", &url, "snapshot", "save", &path("saved.db")]);
+        let (mut lab, client) = start(&program).await;
+        let mut written = Written::skewed(&client, &lab).await;
+        lab.ok(&["snapshot", "save", &lab.path("saved.db")]);
 
-        let live = json(&["--endpoints", &url, "du", "--depth=3"]);
+        let live = lab.json(&["du", "--depth=3"]);
         written.check(&live["root"], false);
         assert_eq!(live["root"]["live_bytes"], part(&live, "live"));
-        let file = json(&["du", "--depth=3", "--file", &path("saved.db")]);
+        let file = json(&["du", "--depth=3", "--file", &lab.path("saved.db")]);
         written.check(&file["root"], true);
         assert_eq!(file["root"]["history_bytes"], part(&file, "history"));
-        let length = std::fs::metadata(path("saved.db")).unwrap().len();
+        let length = std::fs::metadata(lab.path("saved.db")).unwrap().len();
         assert_eq!(file["database"]["total_bytes"], length);
         for usage in [&live, &file] {
             let largest = &usage["root"]["children"][0]["children"][0]["children"][0];
@@ -112,60 +109,55 @@ async fn sizes_are_exact_in_a_cluster_a_snapshot_and_a_killed_member() {
             assert_eq!(usage["most_versions"][0]["key"], "/registry/leases/busy");
             assert_eq!(usage["most_versions"][0]["versions"], 12);
         }
-        let below = json(&["du", "/registry/conf", "--file", &path("saved.db")]);
+        let below = json(&["du", "/registry/conf", "--file", &lab.path("saved.db")]);
         written.check(&below["root"], true);
         assert!(part(&below, "other_keys") > 0 && part(&below, "free") == part(&file, "free"));
-        let text = ctl_ok(&["--endpoints", &url, "du"]);
+        let text = lab.ok(&["du"]);
         assert!(text.contains("not measured"), "{text}");
         assert!(text.contains(r"\xff\x00/"), "{text}");
 
-        let running = ctl(&["du", "--file", &path("m1")]);
-        assert!(String::from_utf8_lossy(&running.stderr).contains("a running server"));
+        let running = ctl(&["du", "--file", &lab.path("m1")]);
+        assert!(running.stderr.contains("a running server"));
         written.put(&client, std::iter::once((b"/only/in/the/log".to_vec(), 5))).await;
         // etcd 3.4 and 3.5.1 can acknowledge a write before they log it. A read waits for that.
         client.kv().get("any").await.unwrap();
-        cluster.members[0].process.kill().unwrap();
-        written.check(&json(&["du", "--file", &path("m1")])["root"], true);
+        lab.cluster.members[0].kill();
+        written.check(&json(&["du", "--file", &lab.path("m1")])["root"], true);
     }
 }
 
 #[tokio::test]
 async fn free_pages_match_etcds_count_and_damage_is_an_error() {
-    let directory = tempfile::tempdir().unwrap();
-    let (_cluster, url, client) =
-        start(&reference(Version::V3_7_4, "etcd"), directory.path()).await;
-    let mut written = Written::skewed(&client, &url).await;
+    let (lab, client) = start(&reference(Version::V3_7_4, "etcd")).await;
+    let mut written = Written::skewed(&client, &lab).await;
     let revision = client.kv().get("any").await.unwrap().header.unwrap().revision;
-    ctl_ok(&["--endpoints", &url, "compaction", "--physical", &revision.to_string()]);
-    let saved = directory.path().join("saved.db");
-    let file = saved.to_str().unwrap();
+    lab.ok(&["compaction", "--physical", &revision.to_string()]);
+    let file = &lab.path("saved.db");
     // etcd counts a page as free only some commits after releasing it. Saving a snapshot forces a
     // commit.
     for _ in 0..3 {
         written.put(&client, std::iter::once((b"/commit".to_vec(), 1))).await;
-        ctl_ok(&["--endpoints", &url, "snapshot", "save", file]);
+        lab.ok(&["snapshot", "save", file]);
     }
-    let (ours, theirs) = (json(&["du", "--file", file]), json(&["--endpoints", &url, "du"]));
+    let (ours, theirs) = (json(&["du", "--file", file]), lab.json(&["du"]));
     let (free, total) = (part(&ours, "free"), ours["database"]["total_bytes"].as_u64().unwrap());
     assert!(free > 800_000 && part(&ours, "history") < 100, "{ours}");
     assert!(free.abs_diff(part(&theirs, "free")) < total / 100, "{ours}\n{theirs}");
 
-    let mut bytes = std::fs::read(&saved).unwrap();
+    let mut bytes = std::fs::read(file).unwrap();
     let value = bytes.windows(8).rposition(|window| window == b"xxxxxxxx").unwrap();
     bytes[value] = b'y';
-    std::fs::write(&saved, bytes).unwrap();
+    std::fs::write(file, bytes).unwrap();
     let damaged = ctl(&["du", "--file", file]);
     assert!(damaged.stdout.is_empty());
-    assert!(String::from_utf8_lossy(&damaged.stderr).contains("expected sha256"));
+    assert!(damaged.stderr.contains("expected sha256"));
 }
 
 #[tokio::test]
 async fn a_scan_survives_a_compaction_and_explains_missing_permissions() {
-    let directory = tempfile::tempdir().unwrap();
-    let (_cluster, url, client) =
-        start(&reference(Version::V3_7_4, "etcd"), directory.path()).await;
-    let written = Written::skewed(&client, &url).await;
-    let (endpoint, once) = (url.clone(), std::sync::Once::new());
+    let (lab, client) = start(&reference(Version::V3_7_4, "etcd")).await;
+    let written = Written::skewed(&client, &lab).await;
+    let (endpoint, once) = (lab.url.clone(), std::sync::Once::new());
     let compact_midway = Progress::new(move |_, done, _| {
         if done > 1000 {
             once.call_once(|| {
@@ -181,7 +173,7 @@ async fn a_scan_survives_a_compaction_and_explains_missing_permissions() {
     assert_eq!(usage.root.size.live_bytes, below.map(|(_, size)| size).sum::<u64>());
     assert!(usage.notes[0].contains("compacted during the scan"), "{:?}", usage.notes);
 
-    for line in [
+    lab.run_all(&[
         "user add root:secret",
         "user grant-role root root",
         "user add app:secret",
@@ -189,27 +181,21 @@ async fn a_scan_survives_a_compaction_and_explains_missing_permissions() {
         "role grant-permission app read /registry/events/ --prefix",
         "user grant-role app app",
         "auth enable",
-    ] {
-        ctl_ok(&[&["--endpoints", &url], &line.split(' ').collect::<Vec<_>>()[..]].concat());
-    }
-    let denied = ctl(&["--endpoints", &url, "--user=app:secret", "du"]);
-    let error = String::from_utf8_lossy(&denied.stderr);
-    assert!(error.contains("permission denied. Choose a prefix"), "{error}");
-    let own = json(&["--endpoints", &url, "--user=app:secret", "du", "/registry/events/"]);
+    ]);
+    lab.ctl(&["--user=app:secret", "du"]).assert_fails("permission denied. Choose a prefix");
+    let own = lab.json(&["--user=app:secret", "du", "/registry/events/"]);
     written.check(&own["root"], false);
 }
 
 #[tokio::test]
 async fn a_scan_keeps_to_its_rate_and_stops_when_it_is_dropped() {
-    let directory = tempfile::tempdir().unwrap();
-    let (_cluster, url, client) =
-        start(&reference(Version::V3_7_4, "etcd"), directory.path()).await;
-    let live: u64 = Written::skewed(&client, &url).await.live.values().sum();
+    let (lab, client) = start(&reference(Version::V3_7_4, "etcd")).await;
+    let live: u64 = Written::skewed(&client, &lab).await.live.values().sum();
     let started = Instant::now();
-    ctl_ok(&["--endpoints", &url, "du", "--rate=2"]);
+    lab.ok(&["du", "--rate=2"]);
     assert!(started.elapsed().as_secs_f64() > live as f64 / f64::from(2 << 20));
 
-    let ranges = || metric(&url, "etcd_mvcc_range_total");
+    let ranges = || metric(&lab.url, "etcd_mvcc_range_total");
     let (first_page, mut has_begun) = tokio::sync::watch::channel(());
     let progress = Progress::new(move |_, _, _| first_page.send_replace(()));
     let options = Options { prefix: "/".into(), depth: 1, top_keys: 1, prefixes_max: 10 };

@@ -1,6 +1,6 @@
 //! Structured output, `--watch`, progress bars, and generated man pages and completions.
 
-use super::{ctl, ctl_ok, json, start};
+use crate::lab::{Lab, command, ctl, ctl_ok, json};
 use prost::Message as _;
 use quorate_etcd_files::bbolt::write_file;
 use quorate_etcd_files::rows::{Revision, bucket};
@@ -8,34 +8,31 @@ use quorate_proto::mvccpb::KeyValue;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use testbed::programs;
+use testbed::{Printed, programs};
 
 /// Enough 1 kB rows that a debug build takes a few seconds to restore them.
 const LARGE_ROWS: i64 = 300_000;
 
 #[test]
 fn a_mistyped_variable_is_logged_without_its_value() {
-    let mut get = super::command(&["ctl", "--endpoints=", "get", "a"]);
-    let log = get.env("ETCDCTL_PASWORD", "hunter2").output().unwrap().stderr;
-    let log = String::from_utf8(log).unwrap();
+    let mut get = command(&["ctl", "--endpoints=", "get", "a"]);
+    let log = Printed::of(get.env("ETCDCTL_PASWORD", "hunter2")).stderr;
     assert!(log.contains("ETCDCTL_PASWORD") && !log.contains("hunter2"), "{log}");
 }
 
 /// Commands that are always plain text in etcdctl support JSON in `quorate ctl`.
 #[test]
 fn plain_commands_have_json() {
-    let dir = tempfile::tempdir().unwrap();
-    let cluster = start(dir.path(), 1);
-    let url = cluster.client_urls()[0].clone();
-    ctl_ok(&["--endpoints", &url, "put", "a", "1"]);
-    ctl_ok(&["--endpoints", &url, "put", "a", "2"]);
-    let compacted = json(&["--endpoints", &url, "compaction", "2"]);
+    let lab = Lab::quorate(1);
+    lab.ok(&["put", "a", "1"]);
+    lab.ok(&["put", "a", "2"]);
+    let compacted = lab.json(&["compaction", "2"]);
     assert_eq!(compacted, serde_json::json!({ "compactedRevision": 2, "physical": false }));
-    let defragmented = json(&["--endpoints", &url, "defrag"]);
-    assert_eq!(defragmented["defragmented"][0]["endpoint"], url);
-    let file = dir.path().join("s.db");
-    let saved = json(&["--endpoints", &url, "snapshot", "save", file.to_str().unwrap()]);
-    assert_eq!(saved["path"], file.to_str().unwrap());
+    let defragmented = lab.json(&["defrag"]);
+    assert_eq!(defragmented["defragmented"][0]["endpoint"], lab.url);
+    let file = lab.path("s.db");
+    let saved = lab.json(&["snapshot", "save", &file]);
+    assert_eq!(saved["path"], file);
     assert_eq!(saved["size"], std::fs::metadata(&file).unwrap().len());
     assert_eq!(saved["serverVersion"], "3.7.0");
     assert_eq!(json(&["version"])["apiVersion"], "3.7");
@@ -44,11 +41,8 @@ fn plain_commands_have_json() {
 /// `--watch` keeps printing the status.
 #[test]
 fn status_is_refreshed() {
-    let dir = tempfile::tempdir().unwrap();
-    let cluster = start(dir.path(), 1);
-    let url = cluster.client_urls()[0].clone();
-    let mut child = Command::new(programs::quorate())
-        .args(["ctl", "--endpoints", &url, "endpoint", "status", "--watch=50ms"])
+    let lab = Lab::quorate(1);
+    let mut child = command(&["ctl", &lab.endpoint(), "endpoint", "status", "--watch=50ms"])
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
@@ -56,28 +50,22 @@ fn status_is_refreshed() {
     let seen: Vec<String> = lines.take(3).map(Result::unwrap).collect();
     child.kill().unwrap();
     child.wait().unwrap();
-    assert!(seen.iter().all(|line| line.starts_with(&url)), "{seen:?}");
+    assert!(seen.iter().all(|line| line.starts_with(&lab.url)), "{seen:?}");
 }
 
 /// A script that redirects output to a file must notice a full disk.
 #[test]
 fn a_full_disk_is_reported() {
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
-    let output = Command::new(programs::quorate()).args(["ctl", "version"]).stdout(full).output();
-    let output = output.unwrap();
-    assert_eq!(output.status.code(), Some(6));
-    assert!(String::from_utf8_lossy(&output.stderr).contains("No space left"), "{output:?}");
+    Printed::of(command(&["ctl", "version"]).stdout(full)).assert_exit(6, "No space left");
 }
 
 #[test]
 fn pipes_see_no_progress() {
-    let dir = tempfile::tempdir().unwrap();
-    let cluster = start(dir.path(), 1);
-    let url = cluster.client_urls()[0].clone();
-    let file = dir.path().join("s.db");
-    let output = ctl(&["--endpoints", &url, "snapshot", "save", file.to_str().unwrap()]);
-    assert!(output.status.success());
-    assert!(!output.stderr.contains(&b'\r'), "{}", String::from_utf8_lossy(&output.stderr));
+    let lab = Lab::quorate(1);
+    let file = lab.path("s.db");
+    let output = lab.ctl(&["snapshot", "save", &file]);
+    assert!(output.code == Some(0) && !output.stderr.contains('\r'), "{output:?}");
 }
 
 /// Runs `quorate ctl` on a terminal until it exits or prints `awaited`. The result includes escape
@@ -129,29 +117,26 @@ fn large_snapshot(path: &Path) {
 /// `quorate ctl` accepts `--version`, unlike etcdctl.
 #[test]
 fn version_is_a_flag_too() {
-    let [flag, command] = ["--version", "version"].map(|word| ctl(&[word]));
-    assert!(flag.status.success());
-    assert_eq!(flag.stdout, command.stdout);
+    assert_eq!(ctl_ok(&["--version"]), ctl_ok(&["version"]));
 }
 
 /// Every long transfer shows a bar, its amount and its rate.
 #[test]
 #[ignore = "long"]
 fn terminals_see_progress() {
-    let dir = tempfile::tempdir().unwrap();
-    let clusters = ["from", "to"].map(|name| start(&dir.path().join(name), 1));
-    let [from, to] = clusters.each_ref().map(|cluster| cluster.client_urls()[0].clone());
-    ctl_ok(&["--endpoints", &from, "put", "key", &"v".repeat(100_000)]);
-    let file = |name: &str| dir.path().join(name).display().to_string();
+    let source = Lab::quorate(1);
+    let target = Lab::quorate(1);
+    source.ok(&["put", "key", &"v".repeat(100_000)]);
 
-    let shown = on_terminal(&["--endpoints", &from, "snapshot", "save", &file("s.db")], "saved at");
+    let shown =
+        on_terminal(&[&source.endpoint(), "snapshot", "save", &source.path("s.db")], "saved at");
     assert!(shown.contains("saving [#") && shown.contains("B/s"), "{shown:?}");
-    let to = to.trim_start_matches("http://");
-    let shown = on_terminal(&["--endpoints", &from, "make-mirror", to], "keys/s");
+    let to = target.url.trim_start_matches("http://");
+    let shown = on_terminal(&[&source.endpoint(), "make-mirror", to], "keys/s");
     assert!(shown.contains("copying ["), "{shown:?}");
 
-    large_snapshot(&dir.path().join("large.db"));
-    let (file, data) = (file("large.db"), file("data"));
+    large_snapshot(&source.dir().join("large.db"));
+    let (file, data) = (source.path("large.db"), source.path("data"));
     let restore = ["snapshot", "restore", &file, "--skip-hash-check", "--data-dir", &data];
     let shown = on_terminal(&restore, "restored snapshot");
     assert!(shown.contains("restoring [#") && shown.contains("% "), "{shown:?}");
@@ -169,9 +154,8 @@ fn usage_shows_required_arguments() {
 #[test]
 fn a_single_renewal_times_out() {
     let closed = format!("--endpoints=127.0.0.1:{}", testbed::free_ports(1).unwrap()[0]);
-    let output =
-        super::ctl(&[&closed, "--command-timeout=300ms", "lease", "keep-alive", "--once", "1"]);
-    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    let output = ctl(&[&closed, "--command-timeout=300ms", "lease", "keep-alive", "--once", "1"]);
+    assert_eq!(output.code, Some(2), "{output:?}");
 }
 
 #[test]
@@ -181,7 +165,7 @@ fn a_timeout_during_a_handshake_names_why_no_connection_works() {
     // The first handshake outlasts the command, and later connections are refused.
     let _first_connection = std::thread::spawn(move || listener.accept());
     let output = ctl(&[&endpoints, "--dial-timeout=1m", "--command-timeout=2s", "put", "a", "b"]);
-    let errors = String::from_utf8_lossy(&output.stderr);
+    let errors = output.stderr;
     assert!(errors.contains("Error: context deadline exceeded"), "{errors}");
     assert!(errors.contains("Connection refused"), "{errors}");
 }

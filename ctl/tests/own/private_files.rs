@@ -2,9 +2,10 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
-use testbed::{Cluster, Version, output, programs, reference};
+use testbed::{Version, output, programs, reference};
+
+use crate::lab::Lab;
 
 fn run_without_umask(dir: &Path, script: &str) -> String {
     let mut shell = Command::new("sh");
@@ -14,13 +15,11 @@ fn run_without_umask(dir: &Path, script: &str) -> String {
 
 #[test]
 fn backups_snapshots_and_bundles_are_private() {
-    let data = tempfile::tempdir().unwrap();
     // A low snapshot count makes the v2 backups copy a `.snap` file.
     let flags = ["--enable-v2=true", "--snapshot-count=5"];
-    let mut cluster = Cluster::launch(&reference(Version::V3_4_23, "etcd"), data.path(), 1, &flags);
-    let url = cluster.client_urls()[0].clone();
-    let source = data.path().join("m1");
-    let source = source.display();
+    let mut lab = Lab::start(&reference(Version::V3_4_23, "etcd"), 1, &flags);
+    let url = &lab.url;
+    let source = lab.path("m1");
     let written = tempfile::tempdir().unwrap();
     let run = |script: &str| run_without_umask(written.path(), script);
     let backup = format!("ETCDCTL_API=2 \"$QUORATE\" ctl backup --data-dir {source}");
@@ -30,7 +29,7 @@ fn backups_snapshots_and_bundles_are_private() {
            "$QUORATE" doctor --endpoints {url} --bundle bundle.tar.gz || test -e bundle.tar.gz
            {backup} --backup-dir new/v2 --backup-wal-dir separate/wal"#
     ));
-    cluster.members[0].process.stop(Duration::from_secs(60)).unwrap();
+    lab.cluster.members[0].stop();
     run(&format!(
         r#"{backup} --backup-dir with-v3 --with-v3
            "$QUORATE" ctl snapshot export {source} exported.db

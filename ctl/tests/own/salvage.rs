@@ -1,55 +1,39 @@
 //! `snapshot export --skip-damaged` saves everything but the damaged revisions, and names each key that may be wrong.
 
-use super::{command, ctl, ctl_ok, json};
+use crate::lab::{Lab, command, ctl, json};
 use std::fs;
-use std::path::PathBuf;
-use testbed::{Cluster, Plan, programs};
+use testbed::{Printed, programs};
+
+const VALUES: &str = "m1/member/snap/state/000001.values";
 
 /// A member that commits its database only when it compacts, so that later writes are only in its log.
-struct Member {
-    cluster: Cluster,
-    dir: tempfile::TempDir,
+fn start() -> Lab {
+    Lab::start(programs::server(), 1, &["--backend-batch-interval=1h"])
 }
 
-impl Member {
-    fn start() -> Member {
-        let (dir, extra) = (tempfile::tempdir().unwrap(), ["--backend-batch-interval=1h".into()]);
-        let plan = Plan { program: programs::server(), members: 1, dir: dir.path(), extra: &extra };
-        Member { cluster: Cluster::start(&plan).unwrap(), dir }
-    }
-
-    fn run(&self, arguments: &[&str]) -> String {
-        ctl_ok(&[&["--endpoints", &self.cluster.client_urls()[0]], arguments].concat())
-    }
-
+impl Lab {
     fn commit(&self) {
-        self.run(&["compaction", "--physical", "1"]);
+        self.ok(&["compaction", "--physical", "1"]);
     }
 
     /// Puts a key if its revision is as expected, as Kubernetes does.
     fn update(&self, key: &str, revision: i64, value: &str) {
         let script = format!("mod(\"{key}\") = \"{revision}\"\n\nput {key} {value}\n\n\n");
-        let path = self.path("txn");
-        fs::write(&path, script).unwrap();
-        let mut txn = command(&["ctl", "--endpoints", &self.cluster.client_urls()[0], "txn"]);
-        let output = txn.stdin(fs::File::open(path).unwrap()).output().unwrap();
-        assert!(output.stdout.starts_with(b"SUCCESS"), "{output:?}");
-    }
-
-    fn path(&self, name: &str) -> String {
-        self.dir.path().join(name).to_str().unwrap().to_owned()
+        let output =
+            Printed::with_input(&mut command(&["ctl", &self.endpoint(), "txn"]), script.as_bytes());
+        assert!(output.stdout.starts_with("SUCCESS"), "{output:?}");
     }
 
     /// Kills the member, and calls `damage` with its value log and the position of the last `marker` in it.
     fn crash(&mut self, marker: &str, damage: impl FnOnce(&mut Vec<u8>, usize)) {
-        self.cluster.members[0].process.kill().unwrap();
-        let mut values = fs::read(self.values()).unwrap();
+        self.cluster.members[0].kill();
+        let mut values = fs::read(self.path(VALUES)).unwrap();
         let position = values.windows(marker.len()).rposition(|bytes| bytes == marker.as_bytes());
         damage(&mut values, position.unwrap());
-        fs::write(self.values(), values).unwrap();
+        fs::write(self.path(VALUES), values).unwrap();
     }
 
-    /// Like [`Member::crash`], but also damages the marker in the log, which could replace the value.
+    /// Like [`Lab::crash`], but also damages the marker in the log, which could replace the value.
     fn lose(&mut self, marker: &str, damage: impl FnOnce(&mut Vec<u8>, usize)) {
         self.crash(marker, damage);
         let path = self.path("m1/member/wal/0000000000000000-0000000000000000.wal");
@@ -59,37 +43,35 @@ impl Member {
         fs::write(path, log).unwrap();
     }
 
-    fn values(&self) -> PathBuf {
-        self.dir.path().join("m1/member/snap/state/000001.values")
-    }
-
-    /// Returns whether the export succeeded, and its messages.
-    fn export(&self, flags: &[&str]) -> (bool, String) {
+    fn export(&self, flags: &[&str]) -> Printed {
         let export = ["snapshot", "export", &self.path("m1"), &self.path("saved.db")];
-        let output = ctl(&[&export[..], flags].concat());
-        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+        ctl(&[&export[..], flags].concat())
     }
 
     /// Returns the messages, and the snapshot's revision and number of keys.
     fn salvage(&self) -> (String, (i64, i64)) {
-        let (is_saved, messages) = self.export(&["--skip-damaged"]);
-        assert!(is_saved, "{messages}");
+        let export = self.export(&["--skip-damaged"]);
+        assert_eq!(export.code, Some(0), "{export:?}");
         let status = json(&["snapshot", "status", &self.path("saved.db")]);
-        (messages, (status["revision"].as_i64().unwrap(), status["totalKey"].as_i64().unwrap()))
+        (
+            export.stderr,
+            (status["revision"].as_i64().unwrap(), status["totalKey"].as_i64().unwrap()),
+        )
     }
 }
 
 #[test]
 fn the_log_replaces_a_damaged_value() {
-    let mut member = Member::start();
-    member.run(&["put", "intact", "1"]);
-    member.run(&["put", "victim", "rotting"]);
+    let mut member = start();
+    member.ok(&["put", "intact", "1"]);
+    member.ok(&["put", "victim", "rotting"]);
     member.commit();
     member.crash("rotting", |values, position| values[position] ^= 1);
 
-    let (is_saved, refusal) = member.export(&[]);
-    assert!(!is_saved && !member.dir.path().join("saved.db").exists());
-    assert!(refusal.contains("revision 3") && refusal.contains("--skip-damaged"), "{refusal}");
+    let refusal = member.export(&[]);
+    refusal.assert_fails("revision 3");
+    refusal.assert_fails("--skip-damaged");
+    assert!(!member.dir().join("saved.db").exists());
     let (messages, saved) = member.salvage();
     assert!(messages.contains("left no gap"), "{messages}");
     assert_eq!(saved, (3, 2));
@@ -97,9 +79,9 @@ fn the_log_replaces_a_damaged_value() {
 
 #[test]
 fn damage_to_the_newest_revision_does_not_affect_later_transactions() {
-    let mut member = Member::start();
-    member.run(&["put", "intact", "1"]);
-    member.run(&["put", "victim", "rotting"]);
+    let mut member = start();
+    member.ok(&["put", "intact", "1"]);
+    member.ok(&["put", "victim", "rotting"]);
     member.commit();
     for revision in [0, 4, 5] {
         member.update("unrelated", revision, "1");
@@ -113,8 +95,8 @@ fn damage_to_the_newest_revision_does_not_affect_later_transactions() {
 
 #[test]
 fn writes_that_are_lost_in_the_replay_are_listed() {
-    let mut member = Member::start();
-    member.run(&["put", "victim", "rotting"]);
+    let mut member = start();
+    member.ok(&["put", "victim", "rotting"]);
     member.commit();
     member.update("victim", 2, "new");
     member.update("unrelated", 0, "1");
@@ -128,11 +110,11 @@ fn writes_that_are_lost_in_the_replay_are_listed() {
 
 #[test]
 fn a_lock_does_not_outlive_its_lease() {
-    let mut member = Member::start();
-    let granted = member.run(&["lease", "grant", "1000"]);
+    let mut member = start();
+    let granted = member.ok(&["lease", "grant", "1000"]);
     let lease = granted.split(' ').nth(1).unwrap();
-    member.run(&["put", "/lock/holder", "", "--lease", lease]);
-    member.run(&["lease", "revoke", lease]);
+    member.ok(&["put", "/lock/holder", "", "--lease", lease]);
+    member.ok(&["lease", "revoke", lease]);
     member.commit();
     member.lose("/lock/holder", |values, position| values[position] ^= 1);
     let (messages, (_, n_keys)) = member.salvage();
@@ -142,9 +124,9 @@ fn a_lock_does_not_outlive_its_lease() {
 
 #[test]
 fn a_truncated_value_log_is_salvaged() {
-    let mut member = Member::start();
-    member.run(&["put", "intact", "1"]);
-    member.run(&["put", "victim", "cut off"]);
+    let mut member = start();
+    member.ok(&["put", "intact", "1"]);
+    member.ok(&["put", "victim", "cut off"]);
     member.commit();
     member.lose("cut off", Vec::truncate);
     let (messages, saved) = member.salvage();

@@ -1,12 +1,9 @@
 //! Offline export, hashing and defragmentation of Quorate and etcd data directories.
 
-use super::{ctl, ctl_ok, json, start};
+use crate::lab::{Lab, ctl, ctl_ok, json, quorate};
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
-use testbed::{Cluster, Member, Version, programs, reference};
-
-const LIMIT: Duration = Duration::from_secs(60);
+use testbed::{Member, Printed, Version, programs, reference};
 
 fn write(url: &str, from: usize, count: usize) {
     for n in from..from + count {
@@ -20,82 +17,73 @@ fn live_hash(url: &str) -> i64 {
 }
 
 /// A killed member's export, including its log, must have the hash that the member reported.
-fn hash_survives(mut cluster: Cluster, directory: &Path) {
-    let url = cluster.client_urls()[0].clone();
-    let dir = directory.join("m1");
-    let dir = dir.to_str().unwrap();
-    write(&url, 0, 30);
-    let lease = ctl_ok(&["--endpoints", &url, "lease", "grant", "1000"]);
+fn hash_survives(mut lab: Lab) {
+    let dir = &lab.path("m1");
+    write(&lab.url, 0, 30);
+    let lease = lab.ok(&["lease", "grant", "1000"]);
     let lease = lease.split(' ').nth(1).unwrap();
-    ctl_ok(&["--endpoints", &url, "put", "leased", "1", "--lease", lease]);
-    ctl_ok(&["--endpoints", &url, "del", "key3"]);
-    let hash = live_hash(&url);
-    cluster.members[0].process.kill().unwrap();
+    lab.ok(&["put", "leased", "1", "--lease", lease]);
+    lab.ok(&["del", "key3"]);
+    let hash = live_hash(&lab.url);
+    lab.cluster.members[0].kill();
     // The last entries may be beyond the commit index that is on disk.
-    let saved = directory.join("saved.db");
-    let saved = saved.to_str().unwrap();
+    let saved = &lab.path("saved.db");
     let export = json(&["snapshot", "export", dir, saved]);
     assert_eq!(export["revision"], 33);
     assert_eq!(json(&["hashkv", saved])["hash"], hash);
     // The export only read the directory, so the member restarts with all its data.
-    cluster.members[0].process.start_and_wait(LIMIT).unwrap();
-    assert_eq!(live_hash(&url), hash);
+    lab.cluster.members[0].restart();
+    assert_eq!(live_hash(&lab.url), hash);
 }
 
 /// After kill -9, the export contains every acknowledged write.
 #[test]
 fn a_killed_quorate_member_is_exported_completely() {
-    let directory = tempfile::tempdir().unwrap();
-    hash_survives(start(directory.path(), 1), directory.path());
+    hash_survives(Lab::quorate(1));
 }
 
 /// The same for etcd.
 #[test]
 fn a_killed_etcd_member_is_exported_completely() {
-    let directory = tempfile::tempdir().unwrap();
-    let program = reference(Version::V3_7_4, "etcd");
-    hash_survives(Cluster::launch(&program, directory.path(), 1, &[]), directory.path());
+    hash_survives(Lab::etcd(Version::V3_7_4, 1));
 }
 
 /// Scripts written for etcd name `member/snap/db`, which a Quorate member does not have.
 #[test]
 fn the_path_of_etcds_database_stands_for_a_quorate_member() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
-    let mut cluster = start(directory.path(), 1);
-    let url = cluster.client_urls()[0].clone();
-    write(&url, 0, 3);
-    let hash = live_hash(&url);
-    let database = path("m1/member/snap/db");
-    let run = |program: &Path, arguments: &[&str]| {
-        let output = Command::new(program).args(arguments).output().unwrap();
-        (output.status.success(), String::from_utf8(output.stderr).unwrap())
-    };
-    let restore = ["restore", &database, "--data-dir", &path("by-server")];
-    let (is_success, errors) = run(programs::server(), &restore);
-    assert!(!is_success && errors.contains("stop it"), "{errors}");
-    cluster.members[0].process.stop(LIMIT).unwrap();
+    let mut lab = Lab::quorate(1);
+    write(&lab.url, 0, 3);
+    let hash = live_hash(&lab.url);
+    let database = lab.path("m1/member/snap/db");
+    let mut restore = Command::new(programs::server());
+    restore.args(["restore", &database, "--data-dir", &lab.path("by-server")]);
+    Printed::of(&mut restore).assert_fails("stop it");
+    lab.cluster.members[0].stop();
 
     assert_eq!(json(&["hashkv", &database])["hash"], hash);
     assert_eq!(json(&["snapshot", "status", &database])["revision"], 4);
     assert!(ctl_ok(&["du", "--file", &database]).contains("key"));
-    ctl_ok(&["snapshot", "export", &database, &path("saved.db")]);
-    ctl_ok(&["snapshot", "restore", &database, "--skip-hash-check", "--data-dir", &path("by-ctl")]);
-    let (is_success, errors) = run(programs::server(), &restore);
-    assert!(is_success, "{errors}");
+    ctl_ok(&["snapshot", "export", &database, &lab.path("saved.db")]);
+    ctl_ok(&[
+        "snapshot",
+        "restore",
+        &database,
+        "--skip-hash-check",
+        "--data-dir",
+        &lab.path("by-ctl"),
+    ]);
+    Printed::of(&mut restore).ok();
     for file in ["saved.db", "by-ctl/member/snap/db", "by-server/member/snap/db"] {
         assert_eq!(json(&["hashkv", &path(file)])["hash"], hash, "{file}");
     }
-    let (is_success, errors) =
-        run(programs::quorate(), &["backup", "verify", "--from-file", &database]);
-    assert!(!is_success && errors.contains("snapshot export"), "{errors}");
+    quorate(&["backup", "verify", "--from-file", &database]).assert_fails("snapshot export");
 
     // A snapshot that someone has copied there stands for itself.
-    cluster.members[0].process.start_and_wait(LIMIT).unwrap();
-    write(&url, 3, 1);
-    cluster.members[0].process.stop(LIMIT).unwrap();
+    lab.cluster.members[0].restart();
+    write(&lab.url, 3, 1);
+    lab.cluster.members[0].stop();
     assert_ne!(json(&["hashkv", &database])["hash"], hash);
-    std::fs::copy(path("saved.db"), &database).unwrap();
+    std::fs::copy(lab.path("saved.db"), &database).unwrap();
     assert_eq!(json(&["hashkv", &database])["hash"], hash);
 }
 
@@ -103,39 +91,28 @@ fn the_path_of_etcds_database_stands_for_a_quorate_member() {
 /// or `--for-etcd`.
 #[test]
 fn an_export_restores_into_etcd() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = start(directory.path(), 1);
-    let url = cluster.client_urls()[0].clone();
-    write(&url, 0, 20);
-    let hash = live_hash(&url);
-    cluster.members[0].process.stop(LIMIT).unwrap();
-    let (dir, saved) = (directory.path().join("m1"), directory.path().join("saved.db"));
-    let (dir, saved) = (dir.to_str().unwrap(), saved.to_str().unwrap());
+    let mut lab = Lab::quorate(1);
+    write(&lab.url, 0, 20);
+    let hash = live_hash(&lab.url);
+    lab.cluster.members[0].stop();
+    let dir = &lab.path("m1");
+    let saved = &lab.path("saved.db");
     ctl_ok(&["snapshot", "export", dir, saved]);
     assert_eq!(json(&["hashkv", dir])["hash"], hash);
-    let utl = reference(Version::V3_7_4, "etcdutl");
-    let restored = directory.path().join("restored");
-    let ran = Command::new(utl)
-        .args(["snapshot", "restore", saved, "--data-dir"])
-        .arg(&restored)
-        .output()
-        .unwrap();
-    assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
-    let database = restored.join("member/snap/db");
-    assert_eq!(json(&["hashkv", database.to_str().unwrap()])["hash"], hash);
+    let mut utl = Command::new(reference(Version::V3_7_4, "etcdutl"));
+    Printed::of(utl.args(["snapshot", "restore", saved, "--data-dir", &lab.path("restored")])).ok();
+    assert_eq!(json(&["hashkv", &lab.path("restored/member/snap/db")])["hash"], hash);
     // Older releases have a different storage version, or none.
     for (release, version) in [("3.7", "3.7.0"), ("3.6", "3.6.0"), ("3.5", ""), ("3.4", "")] {
-        let restored = directory.path().join(release);
-        let data = restored.to_str().unwrap();
+        let data = &lab.path(release);
         ctl_ok(&["snapshot", "restore", saved, "--for-etcd", release, "--data-dir", data]);
-        let database = restored.join("member/snap/db");
-        let database = database.to_str().unwrap();
+        let database = &format!("{data}/member/snap/db");
         assert_eq!(json(&["snapshot", "status", database])["version"], version);
         assert_eq!(json(&["hashkv", database])["hash"], hash);
     }
     for version in [Version::V3_7_4, Version::V3_5_1, Version::V3_4_23] {
         let (release, _) = version.name().rsplit_once('.').unwrap();
-        assert_etcd_boots(version, &directory.path().join(release), hash);
+        assert_etcd_boots(version, &lab.dir().join(release), hash);
     }
 }
 
@@ -144,8 +121,7 @@ fn assert_etcd_boots(version: Version, data: &Path, hash: i64) {
     if version != Version::V3_4_23 {
         // That release's etcdutl must accept the directory too. 3.4 has no etcdutl.
         let mut utl = Command::new(reference(version, "etcdutl"));
-        let ran = utl.args(["defrag", "--data-dir"]).arg(data).output().unwrap();
-        assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+        Printed::of(utl.args(["defrag", "--data-dir"]).arg(data)).ok();
     }
     let mut etcd = Member::new(&reference(version, "etcd"), data, "etcd")
         .with_data_dir(data)
@@ -156,47 +132,33 @@ fn assert_etcd_boots(version: Version, data: &Path, hash: i64) {
         .started();
     assert_eq!(live_hash(&etcd.client_url), hash, "{}", version.name());
     write(&etcd.client_url, 20, 2);
-    etcd.process.stop(LIMIT).unwrap();
+    etcd.stop();
 }
 
 /// Offline defragmentation preserves the data, and fails while the member is running.
 #[test]
 #[ignore = "long"]
 fn a_stopped_quorate_member_is_defragmented() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = start(directory.path(), 1);
-    let url = cluster.client_urls()[0].clone();
-    write(&url, 0, 60);
-    ctl_ok(&["--endpoints", &url, "compaction", "50"]);
-    let hash = live_hash(&url);
-    let dir = directory.path().join("m1");
-    let link = directory.path().join("etcdutl");
-    std::os::unix::fs::symlink(programs::quorate(), &link).unwrap();
+    let mut lab = Lab::quorate(1);
+    write(&lab.url, 0, 60);
+    lab.ok(&["compaction", "50"]);
+    let hash = live_hash(&lab.url);
+    let dir = lab.path("m1");
     let defrag = |timeout: &str| {
-        let mut command = Command::new(&link);
-        command.args(["defrag", "--timeout", timeout, "--data-dir"]).arg(&dir).output().unwrap()
+        let mut utl = Command::new(programs::standing_in_for("etcdutl"));
+        Printed::of(utl.args(["defrag", "--timeout", timeout, "--data-dir", &dir]))
     };
-    let refused = defrag("200ms");
-    let text = String::from_utf8_lossy(&refused.stderr);
-    assert_eq!(refused.status.code(), Some(1));
-    assert!(text.contains("in use: stop the server"), "{text}");
-    cluster.members[0].process.stop(LIMIT).unwrap();
-    let done = defrag("10s");
-    let text = String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.success(), "{text}");
-    assert!(text.contains("finished defragmenting directory"), "{text}");
-    cluster.members[0].process.start_and_wait(LIMIT).unwrap();
-    assert_eq!(live_hash(&url), hash);
+    defrag("200ms").assert_exit(1, "in use: stop the server");
+    lab.cluster.members[0].stop();
+    defrag("10s").assert_exit(0, "finished defragmenting directory");
+    lab.cluster.members[0].restart();
+    assert_eq!(live_hash(&lab.url), hash);
 }
 
 #[test]
 fn a_quorate_directory_is_not_migrated() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = start(directory.path(), 1);
-    cluster.members[0].process.stop(LIMIT).unwrap();
-    let dir = directory.path().join("m1");
-    let output = ctl(&["migrate", "--data-dir", dir.to_str().unwrap(), "--target-version", "3.6"]);
-    let text = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1));
-    assert!(text.contains("needs no migration"), "{text}");
+    let mut lab = Lab::quorate(1);
+    lab.cluster.members[0].stop();
+    let migration = ctl(&["migrate", "--data-dir", &lab.path("m1"), "--target-version", "3.6"]);
+    migration.assert_exit(1, "needs no migration");
 }

@@ -1,13 +1,13 @@
 //! The traps in a data directory: v2 data, stale members, and layouts that Quorate cannot migrate.
 
 use super::site::{Site, assert_contains, etcd};
-use crate::{command, ctl};
+use crate::lab::{command, ctl};
 use quorate_client::{Config, http_get};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use testbed::Version::{V3_4_23, V3_5_1, V3_5_37, V3_6_18};
-use testbed::{output, programs, reference, wait_for};
+use testbed::{Printed, output, programs, reference, wait_for};
 
 const BAD_LOG: &str = "detected disallowed v2 WAL";
 const BAD_SNAPSHOT: &str = "illegal v2store content";
@@ -157,7 +157,7 @@ fn a_member_from_before_a_3_4_restore_returns_in_3_6() {
     site.members[0].rehearse(|member| {
         member.restart_on(&etcd(V3_6_18));
         let list = ctl(&["--endpoints", &member.client_url, "member", "list"]);
-        assert_contains(&String::from_utf8_lossy(&list.stdout), &old.members[0].peer_url);
+        assert_contains(&list.stdout, &old.members[0].peer_url);
     });
     site.roll(V3_5_37);
     site.check("3.6").expect(0, &[]);
@@ -215,13 +215,10 @@ fn quorate_needs_to_rename_the_directory_and_room_for_a_copy() {
     output(Command::new("sh").args(["-c", script]).current_dir(&disk.0)).unwrap();
     site.members[0].set(&format!("--data-dir={}", disk.0.join("data").display()));
     site.members[0].restart();
-    let value = site.dir.path().join("value");
-    std::fs::write(&value, vec![b'x'; 1 << 20]).unwrap();
     for key in 0..50 {
         let mut put =
             command(&["ctl", "--endpoints", &site.members[0].client_url, "--command-timeout=60s"]);
-        put.args(["put", &key.to_string()]).stdin(std::fs::File::open(&value).unwrap());
-        assert!(put.output().unwrap().status.success());
+        Printed::with_input(put.args(["put", &key.to_string()]), &vec![b'x'; 1 << 20]).ok();
     }
     site.check("quorate").expect(0, &[]);
     let script = "fallocate -l $(($(df --output=avail . | tail -1) - 4096))K ballast";

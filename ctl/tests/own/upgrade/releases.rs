@@ -1,7 +1,7 @@
 //! Clean upgrades, and the traps that show from any host: health, releases and authentication.
 
 use super::site::{Site, assert_contains, etcd};
-use crate::{ctl, wait_until_caught_up};
+use crate::lab::{ctl, wait_until_caught_up};
 use testbed::Version::{V3_4_23, V3_5_1, V3_5_37, V3_6_18, V3_7_4};
 use testbed::programs;
 
@@ -74,9 +74,7 @@ fn old_patch_releases_and_downgrades_are_refused() {
     assert_contains(site.check("3.5").expect(2, &["version"]).last("title"), "downgrade");
     site.members[0].fails_on(&etcd(V3_5_37), "invalid downgrade");
 
-    let typo = site.run_doctor(&["--upgrade-to", "3.6.18"]);
-    assert_eq!(typo.status.code(), Some(3));
-    assert_contains(&String::from_utf8_lossy(&typo.stderr), "3.5, 3.6, 3.7 or quorate");
+    site.run_doctor(&["--upgrade-to", "3.6.18"]).assert_exit(3, "3.5, 3.6, 3.7 or quorate");
 }
 
 #[test]
@@ -96,9 +94,11 @@ fn authentication_on_3_4_rules_out_a_rolling_upgrade() {
         site.ctl(&["--user=root:secret", "user", "grant-role", user, "root"]);
         let output =
             ctl(&["--endpoints", &site.members[1].client_url, "--user", &login, "get", "a"]);
-        let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() || errors.contains("authentication failed"), "{errors}");
-        output.status.success()
+        assert!(
+            output.code == Some(0) || output.stderr.contains("authentication failed"),
+            "{output:?}"
+        );
+        output.code == Some(0)
     };
     site.members[0].restart_on(&etcd(V3_5_37));
     assert!(!can_log_in(&site, "during"));

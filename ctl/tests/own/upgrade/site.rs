@@ -1,13 +1,13 @@
 //! A cluster whose operator edits settings, swaps binaries and follows doctor's advice word by word.
 
-use crate::{command, ctl_ok, wait_until_caught_up};
+use crate::lab::{command, ctl_ok, wait_until_caught_up};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
 use testbed::wait::{block_until, require};
-use testbed::{Process, Version, free_url, member_flags, output, reference};
+use testbed::{Printed, Process, Version, free_url, member_flags, output, reference};
 
 const LIMIT: Duration = Duration::from_secs(90);
 
@@ -198,10 +198,10 @@ impl Site {
         output(v2.env("ETCDCTL_API", "2")).unwrap();
     }
 
-    pub fn run_doctor(&self, arguments: &[&str]) -> Output {
+    pub fn run_doctor(&self, arguments: &[&str]) -> Printed {
         let mut doctor = command(&["doctor", "--endpoints", &self.members[0].client_url]);
         doctor.envs(self.host_root.iter().map(|root| ("QUORATE_HOST_ROOT", root)));
-        doctor.args(arguments).output().unwrap()
+        Printed::of(doctor.args(arguments))
     }
 
     /// Repeats the check while the cluster is unhealthy, which it can be after a restart or on a busy host.
@@ -212,9 +212,8 @@ impl Site {
     pub fn check_until(&self, target: &str, fits: impl Fn(&Report) -> bool) -> Report {
         block_until("the report", LIMIT, || {
             let output = self.run_doctor(&["--upgrade-to", target, "-w", "json"]);
-            let errors = String::from_utf8_lossy(&output.stderr);
-            let report = Report(serde_json::from_slice(&output.stdout).expect(&errors));
-            assert_eq!(report.0["exit_code"].as_i64(), output.status.code().map(i64::from));
+            let report = Report(serde_json::from_str(&output.stdout).expect(&output.stderr));
+            assert_eq!(report.0["exit_code"].as_i64(), output.code.map(i64::from));
             let is_wanted = report.0["upgrade_to"] == target && fits(&report);
             if is_wanted { Ok(report) } else { Err(report.0["findings"].clone()) }
         })
@@ -224,9 +223,8 @@ impl Site {
     pub fn text(&self, target: &str, exit_code: i32) -> String {
         block_until(&format!("exit code {exit_code}"), LIMIT, || {
             let output = self.run_doctor(&["--upgrade-to", target]);
-            let text = String::from_utf8(output.stdout).unwrap();
-            let is_wanted =
-                output.status.code() == Some(exit_code) && !text.contains("not healthy");
+            let text = output.stdout;
+            let is_wanted = output.code == Some(exit_code) && !text.contains("not healthy");
             if is_wanted { Ok(text) } else { Err(text) }
         })
     }

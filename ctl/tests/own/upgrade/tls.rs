@@ -77,7 +77,7 @@ fn a_client_certificate_that_quorate_rejects_is_found() {
             [file("cert", &format!("{name}.pem")), file("key", &format!("{name}.key"))];
         let flags = ["--upgrade-to=quorate", &file("cacert", "ca.pem"), &cert, &key];
         block_until(verdict, Duration::from_secs(60), || {
-            let text = String::from_utf8(site.run_doctor(&flags).stdout).unwrap();
+            let text = site.run_doctor(&flags).stdout;
             let text = Vec::from_iter(text.split_whitespace()).join(" ");
             require(text.contains(verdict) && text.starts_with("READY") == (name == "good"), text)
         });
