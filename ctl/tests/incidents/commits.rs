@@ -3,7 +3,7 @@
 use quorate_client::proto::etcdserverpb::StatusResponse;
 use testbed::{Version, reference};
 
-use crate::lab::{Lab, PATIENCE, Server, eventually, put_request};
+use crate::lab::{Lab, PASSWORDS, PATIENCE, Server, eventually};
 use crate::operator::Tool;
 
 #[test]
@@ -20,12 +20,8 @@ fn the_probe_changes_nothing_and_needs_no_permissions() {
         lab.assert_writable();
         let commits = |lab: &Lab| {
             let diagnosis = lab.diagnose(Tool::Doctor);
-            assert_eq!(
-                diagnosis.json["is_committing"]["value"],
-                true,
-                "{program:?}\n{}",
-                diagnosis.summary()
-            );
+            let is_committing = &diagnosis.json["is_committing"]["value"];
+            assert_eq!(*is_committing, true, "{program:?}\n{}", diagnosis.summary());
         };
         // The first run also outlasts the start, and the flush of that write.
         commits(&lab);
@@ -43,7 +39,7 @@ fn the_probe_changes_nothing_and_needs_no_permissions() {
             (before.raft_index + 1, data(&before)),
             "{program:?}"
         );
-        lab.enable_passwords();
+        lab.run_all(&PASSWORDS);
         lab.tool_flags.push("--user=guest:secret".into());
         commits(&lab);
     }
@@ -54,10 +50,8 @@ fn the_probe_changes_nothing_and_needs_no_permissions() {
 fn cluster_with_a_waiting_learner() -> Option<Lab> {
     let mut lab = Lab::new(Server::Etcd37);
     lab.cluster(1, &["--snapshot-count=100", "--snapshot-catchup-entries=10", "--unsafe-no-fsync"]);
-    let kv = lab.client(0).kv();
     for _ in 0..52 {
-        let puts = (0..100).map(|_| kv.put(put_request("/key", Vec::new())));
-        lab.runtime.block_on(futures::future::try_join_all(puts)).unwrap();
+        lab.put_many(100, "/key", &[]);
     }
     lab.endpoints = lab.client_urls();
     lab.add_member(true, &[]);

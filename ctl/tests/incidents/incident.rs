@@ -1,6 +1,7 @@
 //! One row of the catalogue, and the procedure that every row goes through.
 
 use serde_json::Value;
+use testbed::wait::require;
 
 use crate::journey::{Person, travel};
 use crate::lab::{Lab, Server, eventually};
@@ -141,11 +142,7 @@ impl Incident {
             )
         };
         let (before, after) = (count()?, count()?);
-        if before == after {
-            Ok(())
-        } else {
-            Err(format!("the count has grown from {before} to {after}"))
-        }
+        require(before == after, format!("the count has grown from {before} to {after}"))
     }
 
     /// The finding is gone or less severe, its rule was really checked, and the fix has not caused a new problem.
@@ -155,15 +152,10 @@ impl Incident {
             (self.is_cause(finding) && is_as_severe) || is_new_problem(finding)
         };
         let mut skipped = diagnosis.json["not_checked"].as_array().unwrap().iter();
-        match diagnosis.findings().iter().any(remains)
-            || skipped.any(|skipped| skipped["rule"] == self.rule)
-        {
-            true => Err(format!(
-                "{tool:?} still reports the incident after the fix:\n{}",
-                diagnosis.summary()
-            )),
-            false => Ok(()),
-        }
+        let is_skipped = skipped.any(|skipped| skipped["rule"] == self.rule);
+        let summary =
+            format!("{tool:?} still reports the incident after the fix:\n{}", diagnosis.summary());
+        require(!is_skipped && !diagnosis.findings().iter().any(remains), summary)
     }
 }
 

@@ -7,12 +7,16 @@ use std::time::Duration;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, Patience, Tls};
 use tempfile::TempDir;
-use testbed::wait::{Polling, block_until};
+use testbed::wait::{Outcome, Polling, block_until};
 use testbed::{Member, Pki, Process, Version, free_port, initial_cluster, programs, reference};
 use tokio::runtime::Runtime;
 
 /// How long any condition may take. Generous, because the host may be busy.
 pub const PATIENCE: Duration = Duration::from_secs(90);
+
+/// Turns on authentication, with the users `root` and `guest`, who has no role.
+pub const PASSWORDS: [&str; 4] =
+    ["user add root:secret", "user grant-role root root", "user add guest:secret", "auth enable"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Server {
@@ -44,7 +48,7 @@ pub fn address(url: &str) -> &str {
 
 /// Waits with this suite's limit and pause. Most attempts run a tool.
 #[track_caller]
-pub fn eventually<T>(what: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
+pub fn eventually<O: Outcome>(what: &str, attempt: impl FnMut() -> O) -> O::Value {
     block_until(what, Polling::new(PATIENCE).every_ms(500), attempt)
 }
 
@@ -147,11 +151,11 @@ impl Lab {
         member.set("initial-cluster-state", "existing");
         // Rejected until all members have been connected for five seconds.
         eventually("the new member", || {
-            let added = match is_learner {
-                true => self.runtime.block_on(cluster.member_add_learner(urls.clone())),
-                false => self.runtime.block_on(cluster.member_add(urls.clone())),
-            };
-            added.map_err(|error| error.to_string())
+            if is_learner {
+                self.runtime.block_on(cluster.member_add_learner(urls.clone()))
+            } else {
+                self.runtime.block_on(cluster.member_add(urls.clone()))
+            }
         });
     }
 
@@ -178,6 +182,18 @@ impl Lab {
         self.runtime.block_on(self.client(at).maintenance().status()).unwrap()
     }
 
+    pub fn is_leader(&self, at: usize) -> bool {
+        let status = self.status(at);
+        status.leader == status.header.unwrap().member_id
+    }
+
+    /// Writes a key through `m1` this often, all at once.
+    pub fn put_many(&self, count: usize, key: &str, value: &[u8]) {
+        let kv = self.client(0).kv();
+        let puts = (0..count).map(|_| kv.put(put_request(key, value.to_vec())));
+        self.runtime.block_on(futures::future::try_join_all(puts)).unwrap();
+    }
+
     /// Writes a key through `m1`, and returns the revision.
     pub fn put(&self, key: &str, value: Vec<u8>) -> quorate_client::Result<i64> {
         let response = self.runtime.block_on(self.client(0).kv().put(put_request(key, value)))?;
@@ -197,9 +213,7 @@ impl Lab {
 
     /// Waits until a write succeeds.
     pub fn assert_writable(&self) {
-        eventually("a write", || {
-            self.put("/writable", Vec::new()).map_err(|error| error.to_string())
-        });
+        eventually("a write", || self.put("/writable", Vec::new()));
     }
 
     /// Waits until a write succeeds at each voter's advertised URL.
@@ -209,7 +223,7 @@ impl Lab {
         for url in members.iter().filter(|it| !it.is_learner).flat_map(|it| &it.client_ur_ls) {
             let write =
                 || async { client.at(url)?.kv().put(put_request("/writable", Vec::new())).await };
-            eventually(url, || self.runtime.block_on(write()).map_err(|error| error.to_string()));
+            eventually(url, || self.runtime.block_on(write()));
         }
     }
 
@@ -231,11 +245,9 @@ impl Lab {
     pub fn elect(&self, at: usize) {
         let id = self.status(at).header.unwrap().member_id;
         eventually("the leadership transfer", || {
-            let leads = |at: &usize| {
-                let status = self.status(*at);
-                status.leader == status.header.unwrap().member_id
-            };
-            let leader = (0..self.members.len()).find(leads).ok_or("there is no leader")?;
+            let leader = (0..self.members.len())
+                .find(|at| self.is_leader(*at))
+                .ok_or("there is no leader")?;
             let moved = self.runtime.block_on(self.client(leader).maintenance().move_leader(id));
             moved.map_err(|error| error.to_string())
         });
@@ -263,21 +275,21 @@ impl Lab {
         self.start_balancer(url);
     }
 
+    /// Starts members that advertise addresses at which nothing listens.
+    pub fn cluster_advertising_nothing(&mut self, n: usize, flags: &[&str]) {
+        self.lay_out(n, "http", flags);
+        for member in &mut self.members {
+            member.set("advertise-client-urls", free_url("http"));
+        }
+        self.start_all();
+    }
+
     fn start_balancer(&mut self, url: String) {
-        let members = self.client_urls().join(",");
-        let arguments = [
-            "gateway",
-            "start",
-            "--endpoints",
-            &members,
-            "--listen-addr",
-            address(&url),
-            "--retry-delay=1s",
-        ];
+        let members = format!("--endpoints={}", self.client_urls().join(","));
+        let listen = format!("--listen-addr={}", address(&url));
+        let arguments = ["gateway", "start", &members, &listen, "--retry-delay=1s"];
         self.bystanders.push(self.spawn("gateway", &Server::Etcd37.program(), &arguments));
-        eventually("the gateway", || {
-            std::net::TcpStream::connect(address(&url)).map_err(|error| error.to_string())
-        });
+        eventually("the gateway", || std::net::TcpStream::connect(address(&url)));
         self.endpoints = vec![url];
     }
 }

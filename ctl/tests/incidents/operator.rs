@@ -5,7 +5,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use testbed::{Version, programs, reference};
+use testbed::wait::require;
+use testbed::{Printed, Version, programs, reference};
 
 use crate::journey::{Site, TERMINAL};
 use crate::lab::{Lab, PATIENCE, eventually};
@@ -97,13 +98,9 @@ impl Lab {
         let state = tempfile::tempdir_in(self.dir()).unwrap();
         let mut check = self.quorate(&["--check"]);
         let output = check.env("XDG_STATE_HOME", state.path()).output().unwrap();
-        match output.status.code() == Some(expected) {
-            true => Ok(()),
-            false => Err(format!(
-                "--check must exit with {expected}: {output:?}\n{}",
-                diagnosis.summary()
-            )),
-        }
+        let seen =
+            format!("--check must exit with {expected}: {output:?}\n{}", diagnosis.summary());
+        require(output.status.code() == Some(expected), seen)
     }
 
     pub fn quorate(&self, arguments: &[&str]) -> Command {
@@ -119,27 +116,18 @@ impl Lab {
         self.quorate(&[&["ctl"], arguments].concat())
     }
 
-    /// Turns on authentication, with the users `root` and `guest`, who has no role. Both have the password `secret`.
-    pub fn enable_passwords(&self) {
-        for line in [
-            "user add root:secret",
-            "user grant-role root root",
-            "user add guest:secret",
-            "auth enable",
-        ] {
-            let output = self.ctl(&Vec::from_iter(line.split(' '))).output().unwrap();
-            assert!(output.status.success(), "{line}: {output:?}");
+    /// Runs commands of `ctl` whose arguments have no spaces.
+    pub fn run_all(&self, lines: &[&str]) {
+        for line in lines {
+            Printed::of(&mut self.ctl(&Vec::from_iter(line.split(' ')))).ok();
         }
     }
 
     /// A command in the operator's environment, with the tools and the cluster's server on `PATH`.
     pub fn command(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
-        command
-            .env_clear()
-            .env("HOME", self.dir())
-            .env("PATH", self.path())
-            .current_dir(self.dir());
+        command.env_clear().env("HOME", self.dir()).env("PATH", self.path());
+        command.current_dir(self.dir());
         command
     }
 
@@ -226,12 +214,8 @@ impl Site for Lab {
         let arguments =
             shlex::try_join(doctor.get_args().map(|word| word.to_str().unwrap())).unwrap();
         let mut script = self.command(Path::new("script"));
-        script.args([
-            "--quiet",
-            "--command",
-            &format!("{TERMINAL}; quorate {arguments}"),
-            "/dev/null",
-        ]);
+        let line = format!("{TERMINAL}; quorate {arguments}");
+        script.args(["--quiet", "--command", &line, "/dev/null"]);
         let output = script.envs(self.tool_variables.iter().cloned()).output().unwrap();
         String::from_utf8(output.stdout).unwrap().replace('\r', "")
     }

@@ -7,10 +7,10 @@
 use std::process::{ExitStatus, Stdio};
 
 use quorate_client::{Config, http_get};
-use testbed::{Leaf, programs};
+use testbed::{Leaf, Printed, programs};
 
 use crate::incident::on_servers;
-use crate::lab::{Lab, PATIENCE, Server, eventually, free_url};
+use crate::lab::{Lab, PATIENCE, Server, eventually};
 use crate::operator::Tool;
 use crate::staging::members::force_elections;
 
@@ -118,10 +118,7 @@ fn hash_count(lab: &Lab) -> String {
 fn restart_leader_first(lab: &mut Lab) {
     let mut waiting: Vec<usize> = (0..lab.members.len()).collect();
     while !waiting.is_empty() {
-        let leads = |at: &usize| {
-            let status = lab.status(*at);
-            status.leader == status.header.unwrap().member_id
-        };
+        let leads = |at: &usize| lab.is_leader(*at);
         let at = waiting.remove(waiting.iter().position(leads).unwrap_or_default());
         lab.members[at].restart();
         lab.assert_writable();
@@ -145,11 +142,7 @@ fn on_a_members_host() {
 #[ignore = "long"]
 fn through_a_tunnel() {
     stays_quiet(2, |lab| {
-        lab.lay_out(5, "http", STABLE);
-        lab.members
-            .iter_mut()
-            .for_each(|member| member.set("advertise-client-urls", free_url("http")));
-        lab.start_all();
+        lab.cluster_advertising_nothing(5, STABLE);
         lab.elect(1);
         lab.endpoints = vec![lab.members[0].client_url.clone()];
     });
@@ -172,7 +165,7 @@ fn as_a_user_who_is_not_root() {
         lab.lay_out_with_tls();
         lab.members.iter_mut().for_each(|member| member.set("election-timeout", 3000));
         lab.start_all();
-        for line in [
+        lab.run_all(&[
             "user add root --no-password",
             "user add test --no-password",
             "user grant-role root root",
@@ -182,11 +175,7 @@ fn as_a_user_who_is_not_root() {
             "role grant-permission app read /app/ --prefix",
             "user grant-role operator app",
             "auth enable",
-        ] {
-            let words: Vec<&str> = line.split(' ').collect();
-            let output = lab.ctl(&words).output().unwrap();
-            assert!(output.status.success(), "{line}: {output:?}");
-        }
+        ]);
     });
 }
 
@@ -218,16 +207,12 @@ fn a_peer_certificate_is_read_again_only_while_it_is_defective() {
     lab.member("m1").set("peer-cert-allowed-cn", "peer-m2,peer-m3");
     lab.start_all();
     let reports_expiry = || {
-        let output = lab.quorate(&["--check"]).output().unwrap();
-        String::from_utf8_lossy(&output.stdout).contains("peer certificate of m1 has expired")
+        Printed::of(&mut lab.quorate(&["--check"]))
+            .stdout
+            .contains("peer certificate of m1 has expired")
     };
-    let n_rejections = || {
-        lab.members[0]
-            .process
-            .log_text()
-            .matches("client certificate authentication failed")
-            .count()
-    };
+    let log = || lab.members[0].process.log_text();
+    let n_rejections = || log().matches("client certificate authentication failed").count();
     lab.reissue("peer-m1", Leaf { is_expired: true, ..Leaf::default() });
     assert!(reports_expiry());
     lab.reissue("peer-m1", Leaf::default());

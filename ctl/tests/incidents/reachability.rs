@@ -6,7 +6,7 @@ use testbed::programs;
 
 use crate::incident::{both_tools, on_servers};
 use crate::journey::{Person, travel};
-use crate::lab::{Lab, Server, eventually};
+use crate::lab::{Lab, PASSWORDS, PATIENCE, Server, eventually};
 use crate::operator::{Diagnosis, Tool, text};
 use crate::staging::members;
 
@@ -54,7 +54,7 @@ fn two_moved_members_leave_no_fault_tolerance() {
         lab.elect(0);
         for name in ["m2", "m3"] {
             members::move_peer_port(&mut lab, name);
-            lab.member(name).process.wait_ready(crate::lab::PATIENCE).unwrap();
+            lab.member(name).process.wait_ready(PATIENCE).unwrap();
         }
         both_tools(|tool| {
             wait_for(&lab, tool, |found| {
@@ -83,7 +83,7 @@ fn a_moved_member_that_needs_a_snapshot_is_not_replaced() {
             diagnosis.summary()
         );
         travel(&mut lab, Person::default());
-        lab.member("m3").process.wait_ready(crate::lab::PATIENCE).unwrap();
+        lab.member("m3").process.wait_ready(PATIENCE).unwrap();
     });
 }
 
@@ -91,11 +91,7 @@ fn a_moved_member_that_needs_a_snapshot_is_not_replaced() {
 #[test]
 fn a_tunnel_to_a_follower_shows_a_healthy_cluster() {
     on_servers("a_tunnel_to_a_follower", 1, &[Server::Etcd37, Server::Quorate], |mut lab| {
-        lab.lay_out(3, "http", &[]);
-        for member in &mut lab.members {
-            member.set("advertise-client-urls", crate::lab::free_url("http"));
-        }
-        lab.start_all();
+        lab.cluster_advertising_nothing(3, &[]);
         lab.elect(0);
         lab.endpoints = vec![lab.members[1].client_url.clone()];
         both_tools(|tool| {
@@ -134,26 +130,22 @@ fn a_learner_does_not_hide_a_lost_quorum() {
 #[test]
 #[ignore = "long"]
 fn a_lost_quorum_is_seen_with_and_without_the_password() {
-    on_servers(
-        "a_lost_quorum_is_seen_with_and_without_the_password",
-        1,
-        &Server::ALL,
-        |mut lab| {
-            lab.cluster(3, &["--bcrypt-cost=4"]);
-            lab.enable_passwords();
-            lab.endpoints = vec![lab.members[0].client_url.clone()];
-            // Every member has then applied `auth enable`.
-            lab.tool_flags.push("--user=root:secret".into());
-            wait_for(&lab, Tool::Doctor, |found| found.json["quorum"]["value"]["up"] == 3);
-            lab.members[1..].iter_mut().for_each(testbed::Member::kill);
-            let found = wait_for(&lab, Tool::Doctor, |found| found.json["state"] == "no_quorum");
-            let command = "sudo quorate recover --user=root --password-file=FILE";
-            assert!(found.json["findings"].to_string().contains(command), "{}", found.summary());
-            lab.tool_flags.clear();
-            let found = wait_for(&lab, Tool::Doctor, |found| found.json["state"] == "no_quorum");
-            assert_eq!(found.json["exit_code"], 2, "{}", found.summary());
-        },
-    );
+    let name = "a_lost_quorum_is_seen_with_and_without_the_password";
+    on_servers(name, 1, &Server::ALL, |mut lab| {
+        lab.cluster(3, &["--bcrypt-cost=4"]);
+        lab.run_all(&PASSWORDS);
+        lab.endpoints = vec![lab.members[0].client_url.clone()];
+        // Every member has then applied `auth enable`.
+        lab.tool_flags.push("--user=root:secret".into());
+        wait_for(&lab, Tool::Doctor, |found| found.json["quorum"]["value"]["up"] == 3);
+        lab.members[1..].iter_mut().for_each(testbed::Member::kill);
+        let found = wait_for(&lab, Tool::Doctor, |found| found.json["state"] == "no_quorum");
+        let command = "sudo quorate recover --user=root --password-file=FILE";
+        assert!(found.json["findings"].to_string().contains(command), "{}", found.summary());
+        lab.tool_flags.clear();
+        let found = wait_for(&lab, Tool::Doctor, |found| found.json["state"] == "no_quorum");
+        assert_eq!(found.json["exit_code"], 2, "{}", found.summary());
+    });
 }
 
 /// The printed commands must not use the endpoint that is down.

@@ -5,6 +5,7 @@ use std::sync::mpsc::{self, TryRecvError};
 use std::time::Duration;
 
 use serde_json::Value;
+use testbed::wait::require;
 
 use super::scenario::{Scenario, Step, Vantage};
 use super::site::Site;
@@ -85,10 +86,8 @@ fn run(scenario: &Scenario) {
     check_members_and_links(&site, &report, &context);
     if report["verdict"] == "healthy" {
         eventually("a large write", || {
-            match running.iter().any(|at| site.write_large(*at, 100_000).is_ok()) {
-                true => Ok(()),
-                false => Err(format!("no write of 100 kB commits\n{context}")),
-            }
+            let commits = running.iter().any(|at| site.write_large(*at, 100_000).is_ok());
+            require(commits, format!("no write of 100 kB commits\n{context}"))
         });
     }
     if report["findings"].to_string().contains("quorate recover") {
@@ -148,11 +147,8 @@ fn observe(site: &Site, scenario: &Scenario, n_running: usize) -> Value {
         let is_final = match (knows_all, names_the_fault(&report, scenario)) {
             (true, _) => is_complete(&report, scenario, n_running),
             (false, Some(is_named)) => {
-                assert!(
-                    is_named || attempts < 3,
-                    "the fault is missed: {scenario:?}\n{}",
-                    summary(&report)
-                );
+                let summary = summary(&report);
+                assert!(is_named || attempts < 3, "the fault is missed: {scenario:?}\n{summary}");
                 is_named
             }
             (false, None) => makes_claim || attempts >= 2,
@@ -245,10 +241,8 @@ fn check_members_and_links(site: &Site, report: &Value, context: &str) {
 fn assert_survives(site: &mut Site, running: &[usize], stopped: &[usize], context: &str) {
     stopped.iter().for_each(|at| site.members[*at].set_paused(true));
     let rest: Vec<usize> = running.iter().copied().filter(|at| !stopped.contains(at)).collect();
-    eventually("a write", || match rest.iter().any(|at| site.write(*at).is_ok()) {
-        true => Ok(()),
-        false => Err(format!("no write succeeds without the members {stopped:?}\n{context}")),
-    });
+    let what = format!("a write without the members {stopped:?}\n{context}");
+    eventually(&what, || rest.iter().any(|at| site.write(*at).is_ok()));
     stopped.iter().for_each(|at| site.members[*at].set_paused(false));
 }
 

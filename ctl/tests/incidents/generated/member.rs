@@ -5,9 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use rustix::process::Signal;
-use testbed::{Leaf, Pki, Process};
+use testbed::{Leaf, NetworkNamespace, Pki, Process};
 
-use super::namespace::Namespace;
 use super::scenario::{Scenario, Step};
 use crate::lab::eventually;
 
@@ -27,17 +26,22 @@ pub struct Member {
     pub is_rejected: bool,
 }
 
+/// The arguments of `nsenter` that run `program` in a namespace.
+pub fn entering(namespace: &NetworkNamespace, program: &Path) -> Vec<String> {
+    vec![format!("--net={}", namespace.path()), program.display().to_string()]
+}
+
 impl Member {
     /// `pki` is set if the site uses TLS.
     pub fn start(
         scenario: &Scenario,
         at: usize,
-        host: &Namespace,
+        host: &NetworkNamespace,
         dir: &Path,
         pki: Option<&Pki>,
     ) -> Self {
         let (name, scheme) = (format!("m{at}"), if pki.is_some() { "https" } else { "http" });
-        let arguments = host.enter(&scenario.server.program());
+        let arguments = entering(host, &scenario.server.program());
         let mut member = Self {
             tracer: None,
             process: Process::new(&name, dir, Path::new("nsenter"), &arguments),
@@ -106,11 +110,8 @@ impl Member {
         let flags = flags.replace(self.root.to_str().unwrap(), "");
         let units = self.root.join("etc/systemd/system");
         fs::create_dir_all(&units).unwrap();
-        fs::write(
-            units.join("etcd.service"),
-            format!("[Service]\nExecStart=/usr/bin/etcd{flags}\n"),
-        )
-        .unwrap();
+        let unit = format!("[Service]\nExecStart=/usr/bin/etcd{flags}\n");
+        fs::write(units.join("etcd.service"), unit).unwrap();
     }
 
     pub fn is_running(&self) -> bool {

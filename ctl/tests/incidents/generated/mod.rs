@@ -4,7 +4,6 @@
 
 mod claims;
 mod member;
-mod namespace;
 mod restarts;
 mod scenario;
 mod site;

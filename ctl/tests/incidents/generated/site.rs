@@ -5,16 +5,16 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::Output;
+use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
-use testbed::{Pki, Process, programs};
+use testbed::wait::require;
+use testbed::{NetworkNamespace, Pki, Printed, Process, programs};
 
-use super::member::Member;
-use super::namespace::Namespace;
+use super::member::{Member, entering};
 use super::scenario::{Scenario, Step, Vantage};
-use crate::lab::{PATIENCE, Server, eventually};
+use crate::lab::{PASSWORDS, PATIENCE, Server, eventually};
 
 /// Rules that drop all packets come before those that drop only large ones.
 const DROP_ALL: &str = "priority 100 blackhole";
@@ -28,8 +28,8 @@ pub struct Site {
     has_users: bool,
     /// The operator's certificate and CA.
     tls_flags: Vec<String>,
-    hosts: Vec<Namespace>,
-    router: Namespace,
+    hosts: Vec<NetworkNamespace>,
+    router: NetworkNamespace,
     dir: TempDir,
 }
 
@@ -40,16 +40,17 @@ fn subnet(host: usize) -> String {
 impl Site {
     pub fn start(scenario: &Scenario) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let router = Namespace::new(dir.path());
-        let hosts: Vec<_> = (0..=scenario.size).map(|_| Namespace::new(dir.path())).collect();
-        router.shell("echo 1 >/proc/sys/net/ipv4/ip_forward");
+        let router = NetworkNamespace::create().unwrap();
+        let hosts: Vec<_> =
+            (0..=scenario.size).map(|_| NetworkNamespace::create().unwrap()).collect();
+        router.run("echo 1 >/proc/sys/net/ipv4/ip_forward").unwrap();
         for (at, host) in hosts.iter().enumerate() {
-            host.shell("true");
-            router.shell(&format!(
-                "ip link add name host{at} up type veth peer name eth0 netns {}; ip address add 10.0.{at}.254/24 dev host{at}",
-                host.0.pid().unwrap()
-            ));
-            host.shell(&format!("ip link set eth0 up; {}", assign(at, 1)));
+            let link = format!(
+                "ip link add name host{at} up type veth peer name eth0 netns {}",
+                host.path()
+            );
+            router.run(&format!("{link}; ip address add 10.0.{at}.254/24 dev host{at}")).unwrap();
+            host.run(&format!("ip link set eth0 up; {}", assign(at, 1))).unwrap();
         }
         let pki = scenario.has_tls().then(|| Pki::new(&dir.path().join("pki")).unwrap());
         let tls_flags =
@@ -63,14 +64,8 @@ impl Site {
             member.process.wait_ready(PATIENCE).unwrap();
         }
         if scenario.vantage == Vantage::NonRootUser {
-            for line in [
-                "user add root:secret",
-                "user grant-role root root",
-                "user add guest:secret",
-                "auth enable",
-            ] {
-                let output = site.ctl(0, "60s", &line.split(' ').collect::<Vec<_>>());
-                assert!(output.status.success(), "{line}: {output:?}");
+            for line in PASSWORDS {
+                site.ctl(0, "60s", &Vec::from_iter(line.split(' '))).ok();
             }
             site.has_users = true;
         }
@@ -100,7 +95,9 @@ impl Site {
             Step::MovePort(at) => self.move_member(at, 2381),
             Step::MoveHost(at) => {
                 self.members[at].kill();
-                self.hosts[at].shell(&format!("ip address flush dev eth0; {}", assign(at, 2)));
+                self.hosts[at]
+                    .run(&format!("ip address flush dev eth0; {}", assign(at, 2)))
+                    .unwrap();
                 self.members[at].address = format!("10.0.{at}.2");
                 self.move_member(at, 2380);
             }
@@ -145,7 +142,7 @@ impl Site {
     /// `None` if the member does not respond.
     pub fn is_leader(&self, at: usize) -> Option<bool> {
         let output = self.ctl(at, "2s", &["endpoint", "status", "-w", "json"]);
-        let statuses: Value = serde_json::from_slice(&output.stdout).ok()?;
+        let statuses: Value = serde_json::from_str(&output.stdout).ok()?;
         let status = &statuses.get(0)?["Status"];
         Some(status["leader"] == status["header"]["member_id"])
     }
@@ -163,7 +160,7 @@ impl Site {
                 );
             }
         }
-        self.router.shell(&script);
+        self.router.run(&script).unwrap();
         self.narrow.insert(at);
     }
 
@@ -185,7 +182,9 @@ impl Site {
     }
 
     fn set_rule(&self, rule: &str) {
-        self.router.shell(&format!("ip rule del {rule} 2>/dev/null || true; ip rule add {rule}"));
+        self.router
+            .run(&format!("ip rule del {rule} 2>/dev/null || true; ip rule add {rule}"))
+            .unwrap();
     }
 
     /// Whether one member can connect to the other's registered peer URL.
@@ -197,20 +196,12 @@ impl Site {
             && !self.blocked.contains(&(from, to))
     }
 
-    fn ctl(&self, at: usize, timeout: &str, words: &[&str]) -> Output {
-        let url = self.members[at].client_url();
-        let mut arguments = vec![
-            "ctl",
-            "--endpoints",
-            &url,
-            "--command-timeout",
-            timeout,
-            "--dial-timeout",
-            timeout,
-        ];
-        arguments.extend(self.has_users.then_some("--user=root:secret"));
-        arguments.extend(self.tls_flags.iter().map(String::as_str));
-        self.router.run(programs::quorate(), &[&arguments, words].concat())
+    fn ctl(&self, at: usize, timeout: &str, words: &[&str]) -> Printed {
+        let mut ctl = quorate_in(&self.router);
+        ctl.args(["ctl", "--endpoints", &self.members[at].client_url()]);
+        ctl.args(["--command-timeout", timeout, "--dial-timeout", timeout]);
+        ctl.args(self.has_users.then_some("--user=root:secret")).args(&self.tls_flags);
+        Printed::of(ctl.args(words))
     }
 
     /// Writes through one member, from the router, which no fault separates from a running member.
@@ -225,11 +216,7 @@ impl Site {
 
     fn put(&self, at: usize, value: &str) -> Result<(), String> {
         let output = self.ctl(at, "2s", &["put", "key", value]);
-        output
-            .status
-            .success()
-            .then_some(())
-            .ok_or_else(|| format!("no write succeeds: {output:?}"))
+        require(output.code == Some(0), format!("no write succeeds: {output:?}"))
     }
 
     /// The JSON report of `doctor`.
@@ -261,27 +248,18 @@ impl Site {
 
     /// `root` hides the processes of the other hosts, and of other sites.
     fn doctor(&self, host: usize, root: &Path, flags: &[&str]) -> Value {
-        let (root, program) =
-            (format!("QUORATE_HOST_ROOT={}", root.display()), programs::quorate().to_owned());
-        let path = format!("PATH={}", programs::path());
-        let words = [
-            root.as_str(),
-            &path,
-            program.to_str().unwrap(),
-            "doctor",
-            "-w",
-            "json",
-            "--skip-hashes",
-        ];
-        let output = self.hosts[host].run(Path::new("env"), &[&words, flags].concat());
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
+        let mut doctor = quorate_in(&self.hosts[host]);
+        doctor.env("QUORATE_HOST_ROOT", root).env("PATH", programs::path());
+        let output =
+            Printed::of(doctor.args(["doctor", "-w", "json", "--skip-hashes"]).args(flags));
+        serde_json::from_str(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
     }
 
     /// Makes a TCP proxy on the router the operator's only way to the members.
     fn start_gateway(&self, address: &str, targets: &str) -> Process {
         let rule = format!("iif host{} blackhole", self.members.len());
         self.set_rule(&rule);
-        let mut arguments = self.router.enter(&Server::Etcd37.program());
+        let mut arguments = entering(&self.router, &Server::Etcd37.program());
         arguments.extend(
             ["gateway", "start", "--listen-addr", address, "--endpoints", targets]
                 .map(String::from),
@@ -292,6 +270,12 @@ impl Site {
         eventually("the gateway", || process.has_logged("ready to proxy"));
         process
     }
+}
+
+fn quorate_in(namespace: &NetworkNamespace) -> Command {
+    let mut nsenter = Command::new("nsenter");
+    nsenter.args(entering(namespace, programs::quorate()));
+    nsenter
 }
 
 /// The commands that give a host its address.

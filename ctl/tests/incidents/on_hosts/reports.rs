@@ -21,11 +21,8 @@ fn a_watchdog_restarts_the_member() {
     );
     let report = eventually("a report between two restarts", || {
         let report = one_line(&site.on(0, "quorate doctor 2>&1 || true"));
-        if report.contains("it keeps being restarted on request") {
-            Ok(report)
-        } else {
-            Err(report)
-        }
+        let is_shown = report.contains("it keeps being restarted on request");
+        if is_shown { Ok(report) } else { Err(report) }
     });
     assert!(report.contains("Look for a watchdog"), "{report}");
     site.on(0, "systemctl stop watchdog");

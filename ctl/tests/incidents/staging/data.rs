@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::lab::{Lab, Server, eventually, put_request};
+use crate::lab::{Lab, Server, eventually};
 
 /// Restores `m1` and `m2` from the snapshot `new.db`, and `m3` from `old.db`, as one cluster.
 fn restore_unequally(lab: &mut Lab, flags: &[&str]) {
@@ -26,10 +26,7 @@ fn restore_unequally(lab: &mut Lab, flags: &[&str]) {
 
 fn save(lab: &Lab, colour: &str, file: &str) {
     lab.put("/colour", colour.into()).unwrap();
-    lab.shell(&format!(
-        "quorate ctl --endpoints {} snapshot save {file}",
-        lab.members[0].client_url
-    ));
+    lab.run_all(&[&format!("snapshot save {file}")]);
 }
 
 /// `m3` lacks the last revision. Its hash equals the others' at every revision that it has.
@@ -45,10 +42,8 @@ pub fn older_snapshot(lab: &mut Lab) {
 pub fn older_snapshot_under_load(lab: &mut Lab) {
     lab.cluster(1, &[]);
     save(lab, "red", "old.db");
-    let kv = lab.client(0).kv();
-    let puts = (0..1000).map(|_| kv.put(put_request("/colour", Vec::new())));
-    lab.runtime.block_on(futures::future::try_join_all(puts)).unwrap();
-    lab.shell(&format!("quorate ctl --endpoints {} compaction 1000", lab.members[0].client_url));
+    lab.put_many(1000, "/colour", &[]);
+    lab.run_all(&["compaction 1000"]);
     save(lab, "green", "new.db");
     restore_unequally(lab, &[]);
     lab.elect(0);
@@ -81,8 +76,7 @@ pub fn corrupt_alarm(lab: &mut Lab) {
     different_value(lab, &[flag]);
     lab.elect(2);
     let maintenance = lab.client(0).maintenance();
-    eventually("the alarm", || {
-        let alarms = lab.runtime.block_on(maintenance.alarm_list()).unwrap().alarms;
-        if alarms.is_empty() { Err("no CORRUPT alarm".into()) } else { Ok(()) }
+    eventually("the CORRUPT alarm", || {
+        !lab.runtime.block_on(maintenance.alarm_list()).unwrap().alarms.is_empty()
     });
 }

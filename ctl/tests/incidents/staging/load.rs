@@ -135,20 +135,15 @@ pub fn slow_watcher(lab: &mut Lab) {
     }
     watcher.signal(Signal::STOP).unwrap();
     lab.culprit = Some(watcher);
-    let kv = lab.client(0).kv();
     for _ in 0..40 {
-        let puts = (0..50).map(|_| kv.put(put_request("/hot", vec![7; 10_000])));
-        lab.runtime.block_on(futures::future::try_join_all(puts)).unwrap();
+        lab.put_many(50, "/hot", &[7; 10_000]);
     }
 }
 
 pub fn failing_requests(lab: &mut Lab) {
     lab.cluster(1, &[]);
     repeat(lab, 0, Duration::from_millis(20), |client| async move {
-        client
-            .kv()
-            .put(pb::PutRequest { lease: 404, ..put_request("/lock", Vec::new()) })
-            .await
-            .ok();
+        let put = pb::PutRequest { lease: 404, ..put_request("/lock", Vec::new()) };
+        client.kv().put(put).await.ok();
     });
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use rustix::process::Signal;
 use testbed::{Member, Version, reference};
 
 use crate::lab::{Lab, Server, eventually, free_url, put_request};
@@ -28,7 +27,7 @@ pub fn lose_disk(lab: &mut Lab) {
 pub fn hang(lab: &mut Lab) {
     lab.cluster(3, &[]);
     lab.elect(0);
-    lab.member("m3").process.signal(Signal::STOP).unwrap();
+    lab.member("m3").pause();
 }
 
 pub fn kill_and_restart(lab: &mut Lab) {
@@ -179,17 +178,15 @@ pub fn elections(lab: &mut Lab) {
 
 pub fn force_elections(lab: &mut Lab, count: usize) {
     for _ in 0..count {
-        let status = eventually("a leader", || {
-            Some(lab.status(0)).filter(|status| status.leader != 0).ok_or("no leader".into())
-        });
+        let status =
+            eventually("a leader", || Some(lab.status(0)).filter(|status| status.leader != 0));
         let leader =
             (0..3).find(|at| lab.status(*at).header.unwrap().member_id == status.leader).unwrap();
-        lab.members[leader].process.signal(Signal::STOP).unwrap();
+        lab.members[leader].pause();
         eventually("a new leader", || {
-            let now = lab.status((leader + 1) % 3).leader;
-            if now == 0 || now == status.leader { Err("no new leader".into()) } else { Ok(()) }
+            ![0, status.leader].contains(&lab.status((leader + 1) % 3).leader)
         });
-        lab.members[leader].process.signal(Signal::CONT).unwrap();
+        lab.members[leader].resume();
         lab.assert_writable();
     }
 }

@@ -2,8 +2,9 @@
 
 use quorate_client::EtcdError;
 use quorate_client::proto::etcdserverpb as pb;
+use testbed::wait::require;
 
-use crate::lab::{Lab, Server, eventually, free_url, put_request};
+use crate::lab::{Lab, Server, eventually, free_url};
 
 const SMALL_QUOTA: u64 = 16 << 20;
 
@@ -102,18 +103,14 @@ pub fn nearly_full(lab: &mut Lab) {
 pub fn fragmented_behind_balancer(lab: &mut Lab) {
     lab.cluster(3, &[]);
     // This load can cause an election, which fails the write in flight. One more version does no harm.
-    let put = || lab.put("/one-key", vec![7; 1_400_000]).map_err(|error| error.to_string());
+    let put = || lab.put("/one-key", vec![7; 1_400_000]);
     let revision = (0..80).map(|_| eventually("a write", put)).max().unwrap();
     compact(lab, revision);
     for at in 1..3 {
         eventually("free pages", || {
             lab.put("/frees-the-pages", Vec::new()).unwrap();
             let status = lab.status(at);
-            if status.db_size_in_use < status.db_size / 4 {
-                Ok(())
-            } else {
-                Err(format!("{status:?}"))
-            }
+            require(status.db_size_in_use < status.db_size / 4, format!("{status:?}"))
         });
         lab.runtime.block_on(lab.client(at).maintenance().defragment()).unwrap();
     }
@@ -124,10 +121,8 @@ pub fn fragmented_behind_balancer(lab: &mut Lab) {
 /// Many revisions of few keys, and no compaction ever.
 pub fn never_compacted(lab: &mut Lab) {
     lab.cluster(1, &[]);
-    let kv = lab.client(0).kv();
     for _ in 0..21 {
-        let puts = (0..500).map(|_| kv.put(put_request("/counter", Vec::new())));
-        lab.runtime.block_on(futures::future::try_join_all(puts)).unwrap();
+        lab.put_many(500, "/counter", &[]);
     }
 }
 
