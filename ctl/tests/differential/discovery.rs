@@ -3,7 +3,7 @@
 
 use crate::script::{self, Invocation, Run};
 use crate::side::{Ports, Security, Server, program, run_all, v2_program};
-use crate::{Link, Rules, differences, must_agree, report_differences, v2};
+use crate::{Rules, differences, mask, must_agree, v2};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -52,12 +52,10 @@ fn compare(
     security: Option<&Arc<Security>>,
     rules: Rules,
 ) {
-    let (link, ports) = (Link::make(), Ports::choose());
+    let ports = Ports::choose();
     let run = |client: &Path| run_with(client, (server, ports), invocations, security.cloned());
-    must_agree(|| {
-        let runs = [run(theirs), run(&link.path("etcdctl"))];
-        report_differences(invocations, ["etcdctl", "ours"], runs, rules)
-    });
+    let runs = [run(theirs), run(&programs::standing_in_for("etcdctl"))];
+    must_agree(invocations, runs, |invocation, run| rules(invocation, mask::apply(&run)));
 }
 
 /// Without TLS, against both etcd and Quorate.

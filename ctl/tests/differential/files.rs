@@ -3,7 +3,7 @@
 
 use crate::script::{self, Invocation, Run};
 use crate::side::{Ports, Server, program, run_all};
-use crate::{Link, differences};
+use crate::{differences, must_agree};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use testbed::{Version, programs, reference};
@@ -58,16 +58,8 @@ fn offline_commands_match_etcdutl() {
     });
     let invocations = script::parse(include_str!("scripts/utl.txt"));
     assert!(invocations.len() >= 80, "only {} invocations", invocations.len());
-    let (link, work) = (Link::make(), dir.path().join("work"));
-    let theirs = run_side(&invocations, &program("etcdutl"), &prepared, &work);
-    let ours = run_side(&invocations, &link.path("etcdutl"), &prepared, &work);
-    let mut report = String::new();
-    for ((invocation, theirs), ours) in invocations.iter().zip(theirs).zip(ours) {
-        let [theirs, ours] = [theirs, ours].map(|run| differences::apply_utl(invocation, run));
-        if theirs != ours && !differences::is_crash(&theirs) {
-            let (line, theirs, ours) = (&invocation.line, theirs.show(), ours.show());
-            report.push_str(&format!("\n$ {line}\n--- etcdutl\n{theirs}--- ours\n{ours}"));
-        }
-    }
-    assert!(report.is_empty(), "outputs differ:\n{report}");
+    let work = dir.path().join("work");
+    let utls = [program("etcdutl"), programs::standing_in_for("etcdutl")];
+    let runs = utls.map(|utl| run_side(&invocations, &utl, &prepared, &work));
+    must_agree(&invocations, runs, differences::apply_utl);
 }

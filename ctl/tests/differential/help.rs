@@ -1,11 +1,11 @@
 //! Checks that Quorate has every command and flag in the help of etcdctl and etcdutl. The
 //! scripts compare behaviour; this test catches a missing command or flag that no script uses.
 
-use crate::Link;
 use crate::side::program;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
+use testbed::programs;
 
 fn help(program: &Path, path: &[String]) -> String {
     let output = Command::new(program).env_clear().args(path).arg("--help").output().unwrap();
@@ -58,10 +58,9 @@ fn walk(theirs: &Path, ours: &Path, path: &[String], missing: &mut Vec<String>) 
 
 #[test]
 fn all_commands_and_flags_exist() {
-    let link = Link::make();
     for (name, least) in [("etcdctl", 55), ("etcdutl", 8)] {
         let mut missing = Vec::new();
-        let count = walk(&program(name), &link.path(name), &[], &mut missing);
+        let count = walk(&program(name), &programs::standing_in_for(name), &[], &mut missing);
         assert!(count >= least, "only {count} commands of {name} were found");
         assert!(missing.is_empty(), "{name} lacks: {missing:?}");
     }

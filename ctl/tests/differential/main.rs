@@ -27,115 +27,71 @@ use testbed::programs;
 type Rules = fn(&Invocation, Run) -> Run;
 
 /// Runs a script on two sides at the same time and compares invocation by invocation.
-fn compare(script: &str, sides: [Side; 2]) {
-    compare_with(&script::parse(script), sides, differences::apply);
-}
-
-fn compare_with(invocations: &[Invocation], sides: [Side; 2], rules: Rules) {
-    must_agree(|| differing(invocations, &sides, rules));
-}
-
-/// Runs a comparison. `cargo xtask test` retries one that is inconclusive.
-fn must_agree(compare: impl FnOnce() -> Difference) {
-    let Difference { text, only_timeouts } = compare();
-    let note = if only_timeouts { "inconclusive, because only one side timed out" } else { "" };
-    assert!(text.is_empty(), "outputs differ:\n{text}\n{note}");
-}
-
-struct Difference {
-    text: String,
-    /// Every difference is a timeout on one side, so the result is inconclusive.
-    only_timeouts: bool,
-}
-
-fn differing(invocations: &[Invocation], [theirs, ours]: &[Side; 2], rules: Rules) -> Difference {
+fn compare(invocations: &[Invocation], [theirs, ours]: [Side; 2], rules: Rules) {
     let ports = Ports::choose();
-    let (their_runs, our_runs) = std::thread::scope(|scope| {
+    let runs = std::thread::scope(|scope| {
         let first = scope.spawn(|| theirs.run(invocations, ports, 0));
         let second = ours.run(invocations, ports, 1);
-        (first.join().unwrap(), second)
+        [first.join().unwrap(), second]
     });
-    report_differences(invocations, [theirs.name, ours.name], [their_runs, our_runs], rules)
+    must_agree(invocations, runs, |invocation, run| rules(invocation, mask::apply(&run)));
 }
 
-/// Reports the differences between the runs of two programs.
-fn report_differences(
+/// Compares the runs of etcd's program and of ours. `cargo xtask test` retries a comparison that is inconclusive.
+fn must_agree(
     invocations: &[Invocation],
-    names: [&str; 2],
-    runs: [Vec<Run>; 2],
-    rules: Rules,
-) -> Difference {
-    let [their_runs, our_runs] = runs;
-    let mut report = Difference { text: String::new(), only_timeouts: true };
-    for ((invocation, theirs_run), ours_run) in invocations.iter().zip(their_runs).zip(our_runs) {
-        let apply = |run: Run| rules(invocation, mask::apply(&run));
-        let (theirs_run, ours_run) = (apply(theirs_run), apply(ours_run));
-        if theirs_run != ours_run && !differences::is_crash(&theirs_run) {
-            report.only_timeouts &= theirs_run.timed_out() != ours_run.timed_out();
-            let shown = (theirs_run.show(), ours_run.show());
-            report.text.push_str(&format!(
-                "\n$ {}\n--- {}\n{}--- {}\n{}",
-                invocation.line, names[0], shown.0, names[1], shown.1
-            ));
+    [theirs, ours]: [Vec<Run>; 2],
+    rules: impl Fn(&Invocation, Run) -> Run,
+) {
+    let mut report = String::new();
+    let mut only_timeouts = true;
+    for ((invocation, theirs), ours) in invocations.iter().zip(theirs).zip(ours) {
+        let [theirs, ours] = [theirs, ours].map(|run| rules(invocation, run));
+        if theirs != ours && !differences::is_crash(&theirs) {
+            only_timeouts &= theirs.timed_out() != ours.timed_out();
+            let line = &invocation.line;
+            report +=
+                &format!("\n$ {line}\n--- etcd's\n{}--- ours\n{}", theirs.show(), ours.show());
         }
     }
-    report
+    let note = if only_timeouts { "inconclusive, because only one side timed out" } else { "" };
+    assert!(report.is_empty(), "outputs differ:\n{report}\n{note}");
 }
 
-/// Runs both clients against the same kind of server.
-fn compare_on(server: PathBuf, script: &str, security: Option<Arc<Security>>) {
-    let link = Link::make();
-    let side =
-        |name, program| Side { name, program, server: server.clone(), security: security.clone() };
-    let sides = [side("etcdctl", program("etcdctl")), side("ours", link.path("etcdctl"))];
-    compare(script, sides);
+/// Runs etcdctl on the first server, and ours on the second.
+fn compare_on([theirs, ours]: [PathBuf; 2], script: &str, security: Option<Arc<Security>>) {
+    let theirs = Side { program: program("etcdctl"), server: theirs, security: security.clone() };
+    let ours = Side { program: programs::standing_in_for("etcdctl"), server: ours, security };
+    compare(&script::parse(script), [theirs, ours], differences::apply);
+}
+
+fn etcd() -> PathBuf {
+    program("etcd")
+}
+
+fn quorate() -> PathBuf {
+    programs::server().to_owned()
 }
 
 fn on_etcd(script: &str) {
-    compare_on(program("etcd"), script, None);
+    compare_on([etcd(), etcd()], script, None);
 }
 
 fn on_quorate(script: &str) {
-    compare_on(programs::server().to_owned(), script, None);
+    compare_on([quorate(), quorate()], script, None);
 }
 
 /// Compares Quorate on Quorate with etcdctl on etcd.
 fn end_to_end(script: &str) {
-    let link = Link::make();
-    let (etcd, etcdctl) = (program("etcd"), program("etcdctl"));
-    let theirs = Side { name: "etcdctl on etcd", program: etcdctl, server: etcd, security: None };
-    let (server, program) = (programs::server().to_owned(), link.path("etcdctl"));
-    let ours = Side { name: "ours on Quorate", program, server, security: None };
-    compare(script, [theirs, ours]);
+    compare_on([etcd(), quorate()], script, None);
 }
 
 fn on_etcd_with_tls(script: &str) {
-    compare_on(program("etcd"), script, Some(Arc::new(Security::make())));
+    compare_on([etcd(), etcd()], script, Some(Arc::new(Security::make())));
 }
 
 fn on_quorate_with_tls(script: &str) {
-    compare_on(programs::server().to_owned(), script, Some(Arc::new(Security::make())));
-}
-
-/// Symlinks to `quorate` named `etcdctl` and `etcdutl`, which make it behave like those.
-struct Link {
-    dir: tempfile::TempDir,
-}
-
-impl Link {
-    fn make() -> Link {
-        let dir = tempfile::tempdir().unwrap();
-        let link = Link { dir };
-        for name in ["etcdctl", "etcdutl"] {
-            let program = programs::quorate();
-            std::os::unix::fs::symlink(program, link.path(name)).unwrap();
-        }
-        link
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
+    compare_on([quorate(), quorate()], script, Some(Arc::new(Security::make())));
 }
 
 macro_rules! scripts {

@@ -203,8 +203,6 @@ impl Server {
 
 /// A client with its own server.
 pub struct Side {
-    /// For the report.
-    pub name: &'static str,
     /// The client.
     pub program: PathBuf,
     /// The server to start.

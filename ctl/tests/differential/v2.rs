@@ -2,9 +2,9 @@
 
 use crate::script::{self, Invocation, Run};
 use crate::side::{Security, Side, v2_program};
-use crate::{Link, compare_with};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use testbed::programs;
 
 /// Parses a script of v2 commands.
 pub fn parse(text: &str) -> Vec<Invocation> {
@@ -12,16 +12,9 @@ pub fn parse(text: &str) -> Vec<Invocation> {
 }
 
 fn compare(text: &str, security: Option<Arc<Security>>) {
-    let invocations = parse(text);
-    let link = Link::make();
-    let side = |name, program| Side {
-        name,
-        program,
-        server: v2_program("etcd"),
-        security: security.clone(),
-    };
-    let sides = [side("etcdctl", v2_program("etcdctl")), side("ours", link.path("etcdctl"))];
-    compare_with(&invocations, sides, apply);
+    let side = |program| Side { program, server: v2_program("etcd"), security: security.clone() };
+    let clients = [v2_program("etcdctl"), programs::standing_in_for("etcdctl")];
+    crate::compare(&parse(text), clients.map(side), apply);
 }
 
 /// Removes the intentional differences. `ctl/tests/own/v2.rs` covers the more lenient parsing.
