@@ -5,12 +5,11 @@ use quorate_client::{Client, ClientError, Config, WatchOptions};
 use quorate_cluster::plan::{Operation, plan};
 use quorate_observe::Collector;
 use std::time::Duration;
-use testbed::temporary::{Cluster, Setup};
 use testbed::wait::until;
 use testbed::{free_url, thorough};
 
 use crate::liveness::servers;
-use crate::{is_healthy, wait_for, watch};
+use crate::{client_of, start, until_healthy, wait_for, watch};
 
 /// Runs everyday requests, each with a new client that may start at any endpoint.
 async fn everyday_requests(endpoints: &[String], times: usize) -> Result<(), ClientError> {
@@ -49,11 +48,10 @@ async fn everyday_requests(endpoints: &[String], times: usize) -> Result<(), Cli
 async fn any_endpoint_subset_works() {
     let rounds = thorough(3, 8);
     for server in servers() {
-        let setup = Setup { server: server.clone(), n_members: 3, flags: vec![] };
-        let mut cluster = Cluster::start_as(setup);
-        let first = Client::connect(Config::new(cluster.endpoints())).await.expect("endpoints");
+        let mut cluster = start(&server, 3, &[]);
+        let first = client_of(&cluster).await;
         let collector = watch(cluster.endpoints());
-        wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+        until_healthy(&collector).await;
         let peer = free_url();
         let mut added = first.cluster().member_add_learner(vec![peer.clone()]).await;
         while matches!(&added, Err(error) if error.message().contains("unhealthy")) {
@@ -73,11 +71,8 @@ async fn any_endpoint_subset_works() {
             let snapshot = Collector::poll_once(config.clone(), Duration::from_secs(10)).await;
             let plan = plan(&snapshot, &Operation::Compact { revision: None });
             let client = Client::connect(config.clone()).await.expect("endpoints");
-            plan.confirm()
-                .expect("the plan is not blocked")
-                .run(&client, |_, _| {})
-                .await
-                .expect("compacted");
+            let confirmed = plan.confirm().expect("the plan is not blocked");
+            confirmed.run(&client, |_, _| {}).await.expect("compacted");
             let put = pb::PutRequest { key: "more".into(), ..Default::default() };
             client.kv().put(put).await.expect("a write");
         }
@@ -90,7 +85,7 @@ async fn any_endpoint_subset_works() {
         cluster.pause(follower);
         everyday_requests(&cluster.endpoints(), 2).await.expect("a hung member is skipped");
         cluster.resume(follower);
-        wait_for(&collector, "all healthy again", |snapshot| is_healthy(snapshot)).await;
+        until_healthy(&collector).await;
         let name = format!("n{}", follower + 1);
         let gone = snapshot.members.iter().find(|member| member.name == name).expect("a member").id;
         let act = Operation::Remove { member: gone };

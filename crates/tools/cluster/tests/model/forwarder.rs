@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+use testbed::free_port;
+use testbed::temporary::{Cluster, Setup};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -17,7 +19,7 @@ pub enum ForwardMode {
 
 /// Forwards one port to another. Dropping it closes the port and all connections.
 pub struct Forwarder {
-    port: u16,
+    pub port: u16,
     passage: watch::Sender<ForwardMode>,
     task: JoinHandle<()>,
 }
@@ -72,4 +74,17 @@ async fn forward(
         // Keep the connections open without passing data.
         let _ = passage.wait_for(|passage| *passage == ForwardMode::Open).await;
     }
+}
+
+/// Starts three members that advertise the addresses of TCP proxies.
+pub async fn behind_proxies(setup: &Setup) -> (Cluster, Vec<Forwarder>) {
+    let ports = [free_port(), free_port(), free_port()];
+    let mut cluster = Cluster::lay_out(setup, |at, _| format!("http://127.0.0.1:{}", ports[at]));
+    (0..3).for_each(|at| cluster.start_member(at));
+    (0..3).for_each(|at| cluster.wait_until_serving(at));
+    let mut proxies = Vec::new();
+    for (at, port) in ports.into_iter().enumerate() {
+        proxies.push(Forwarder::open(port, &cluster.endpoint(at)).await);
+    }
+    (cluster, proxies)
 }

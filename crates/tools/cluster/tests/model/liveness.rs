@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use quorate_client::{Client, Config, Credentials, Tls};
+use quorate_client::{Config, Credentials, Tls};
 use quorate_cluster::findings::{ClusterState, Report, Severity, Thresholds, evaluate};
 use quorate_cluster::plan::{Check, Operation, Verdict, plan};
 use quorate_cluster::timeline::Timeline;
@@ -12,8 +12,10 @@ use quorate_observe::{ClusterSnapshot, MemberState, PeerContact, Refusal, Unmatc
 use testbed::temporary::{Cluster, Setup};
 use testbed::{Leaf, Pki, Plan, Version, free_port, free_url, programs, reference};
 
-use crate::forwarder::{ForwardMode, Forwarder};
-use crate::{is_healthy, named, wait_for, watch, watch_with};
+use crate::forwarder::{ForwardMode, Forwarder, behind_proxies};
+use crate::{
+    client_of, enable_auth, is_healthy, named, start, until_healthy, wait_for, watch, watch_with,
+};
 
 pub fn servers() -> [PathBuf; 2] {
     [reference(Version::V3_7_4, "etcd"), programs::server().to_owned()]
@@ -35,11 +37,10 @@ fn destroys(report: &Report) -> bool {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_stalling_member_is_never_called_healthy_again() {
-    let flags = ["--heartbeat-interval=500", "--election-timeout=5000"].map(Into::into).to_vec();
-    let setup = Setup { server: reference(Version::V3_7_4, "etcd"), n_members: 3, flags };
-    let cluster = Cluster::start_as(setup);
+    let flags = ["--heartbeat-interval=500", "--election-timeout=5000"];
+    let cluster = start(&reference(Version::V3_7_4, "etcd"), 3, &flags);
     let collector = watch(cluster.endpoints());
-    let snapshot = wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+    let snapshot = until_healthy(&collector).await;
     let follower = snapshot
         .members
         .iter()
@@ -76,25 +77,25 @@ async fn a_stalling_member_is_never_called_healthy_again() {
 #[ignore = "long"]
 async fn killed_and_stopped() {
     for server in servers() {
-        let setup = Setup { server, n_members: 3, flags: vec![] };
-        let mut cluster = Cluster::start_as(setup);
+        let mut cluster = start(&server, 3, &[]);
         let collector = watch(cluster.endpoints());
-        let snapshot = wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+        let snapshot = until_healthy(&collector).await;
         let leader = snapshot.leader_member().expect("a leader").name.clone();
         let follower = (0..3).find(|at| format!("n{}", at + 1) != leader).expect("a follower");
         let name = format!("n{}", follower + 1);
         cluster.kill(follower);
-        let (start, round) = (Instant::now(), collector.snapshots().borrow().round);
+        let killed_at = Instant::now();
+        let round = collector.snapshots().borrow().round;
         let snapshot = wait_for(&collector, "a dead member", |snapshot| {
             matches!(named(snapshot, &name).state, MemberState::Dead { .. })
         })
         .await;
         // Rounds do not advance while this process is stalled. After 6 s, the model stops waiting for peer reports.
         assert!(snapshot.round <= round + 8, "{} rounds", snapshot.round - round);
-        assert!(start.elapsed() < Duration::from_secs(6), "{:?}", start.elapsed());
+        assert!(killed_at.elapsed() < Duration::from_secs(6), "{:?}", killed_at.elapsed());
         assert_eq!(report(&snapshot).state, ClusterState::Degraded);
         cluster.restart(follower);
-        wait_for(&collector, "all healthy again", |snapshot| is_healthy(snapshot)).await;
+        until_healthy(&collector).await;
         // Suspend the leader. The others elect a new one, which has no contact with it.
         let at = leader.trim_start_matches('n').parse::<usize>().expect("a number") - 1;
         cluster.pause(at);
@@ -106,7 +107,7 @@ async fn killed_and_stopped() {
         let reports = &named(&snapshot, &leader).peer_reports;
         assert!(reports.iter().any(|report| lost(&report.contact)), "{reports:?}");
         cluster.resume(at);
-        wait_for(&collector, "all healthy after the resume", |snapshot| is_healthy(snapshot)).await;
+        until_healthy(&collector).await;
     }
 }
 
@@ -117,26 +118,17 @@ async fn killed_and_stopped() {
 #[ignore = "long"]
 async fn partition_from_client_does_not_mean_dead() {
     for server in servers() {
-        let ports = [free_port(), free_port(), free_port()];
         // The leader must not change, even if a loaded host stalls it.
         let setup = Setup { server, n_members: 3, flags: vec!["--election-timeout=3000".into()] };
-        let advertised = |at: usize, _: &str| format!("http://127.0.0.1:{}", ports[at]);
-        let mut cluster = Cluster::lay_out(&setup, advertised);
-        (0..3).for_each(|at| cluster.start_member(at));
-        (0..3).for_each(|at| cluster.wait_until_serving(at));
-        let mut ways = Vec::new();
-        for (at, port) in ports.iter().enumerate() {
-            ways.push(Forwarder::open(*port, &cluster.endpoint(at)).await);
-        }
+        let (cluster, mut ways) = behind_proxies(&setup).await;
+        let ports = Vec::from_iter(ways.iter().map(|way| way.port));
         let collector = watch(ways.iter().map(Forwarder::endpoint).collect());
-        let snapshot = wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+        let snapshot = until_healthy(&collector).await;
         let leader = snapshot.leader_member().expect("a leader").name.clone();
         let is_led = |at: &usize| format!("n{}", at + 1) != leader;
         let cut: Vec<usize> = (0..3).filter(is_led).collect();
         let leader_at = (0..3).find(|at| !is_led(at)).expect("a leader");
-        let ways_to_followers =
-            ways.extract_if(.., |way| way.endpoint() != advertised(leader_at, ""));
-        ways_to_followers.for_each(drop);
+        ways.retain(|way| way.port == ports[leader_at]);
         let snapshot = wait_for(&collector, "two unreachable members", |snapshot| {
             let out = snapshot.members.iter().filter(|member| {
                 matches!(member.state, MemberState::Unreachable { has_peer_contact: true, .. })
@@ -157,7 +149,7 @@ async fn partition_from_client_does_not_mean_dead() {
         for at in &cut {
             ways.push(Forwarder::open(ports[*at], &cluster.endpoint(*at)).await);
         }
-        wait_for(&collector, "all reachable", |snapshot| is_healthy(snapshot)).await;
+        until_healthy(&collector).await;
         ways[1].set(ForwardMode::Silent);
         let snapshot = wait_for(&collector, "a member that is not ready", |snapshot| {
             matches!(
@@ -178,7 +170,7 @@ async fn partition_from_client_does_not_mean_dead() {
         let settled = wait_for(&collector, "a while", |p| p.round > snapshot.round + 30).await;
         assert!(!destroys(&report(&settled)), "{:#?}", report(&settled));
         ways.iter().for_each(|way| way.set(ForwardMode::Open));
-        wait_for(&collector, "all healthy again", |snapshot| is_healthy(snapshot)).await;
+        until_healthy(&collector).await;
     }
 }
 
@@ -188,7 +180,7 @@ async fn closed_tunnel_falls_back_to_advertised_urls() {
     let cluster = Cluster::start(3);
     let tunnel = Forwarder::open(free_port(), &cluster.endpoint(0)).await;
     let collector = watch(vec![tunnel.endpoint()]);
-    wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+    until_healthy(&collector).await;
     drop(tunnel);
     let snapshot = wait_for(&collector, "the member's own address", |snapshot| {
         let member = named(snapshot, "n1");
@@ -220,7 +212,7 @@ async fn the_second_address() {
     .await;
     assert_eq!(named(&snapshot, "n2").addresses.len(), 2, "{:?}", named(&snapshot, "n2").addresses);
     cluster.resume(1);
-    wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+    until_healthy(&collector).await;
 }
 
 /// A voter that never started produces a finding instead of staying undecided.
@@ -253,19 +245,15 @@ async fn voter_that_never_started() {
 #[tokio::test]
 async fn a_learner_with_authentication() {
     for server in servers() {
-        let setup = Setup { server: server.clone(), n_members: 1, flags: vec![] };
-        let mut cluster = Cluster::start_as(setup);
-        let client = Client::connect(Config::new(cluster.endpoints())).await.expect("endpoints");
+        let mut cluster = start(&server, 1, &[]);
+        let client = client_of(&cluster).await;
         let peer = free_url();
         let added = client.cluster().member_add_learner(vec![peer.clone()]).await.expect("added");
         let id = added.member.expect("the new member").id;
         let first = added.members.iter().find(|member| member.id != id).expect("the first member");
         let initial = format!("n1={},n2={peer}", first.peer_ur_ls[0]);
         cluster.join(&server, "n2", &peer, &initial);
-        client.auth().user_add("root", Some("secret")).await.expect("a user");
-        client.auth().role_add("root").await.expect("a role");
-        client.auth().user_grant_role("root", "root").await.expect("a grant");
-        client.auth().enable().await.expect("authentication on");
+        enable_auth(&client).await;
         let credentials = Credentials::Password { user: "root".into(), password: "secret".into() };
         let config = Config { credentials: Some(credentials), ..Config::new(cluster.endpoints()) };
         let collector = watch_with(config);
@@ -286,7 +274,7 @@ async fn connection_mistakes_are_diagnosed() {
         let pki = Pki::new(&dir.path().join("pki")).expect("a CA");
         let plan = Plan { program: &server, members: 1, dir: dir.path(), extra: &[] };
         let secure = testbed::Cluster::start_tls(&plan, &pki).expect("a cluster with TLS");
-        let plain = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
+        let plain = start(&server, 1, &[]);
         let url = secure.client_urls()[0].clone();
         let bare = url.trim_start_matches("https://").to_owned();
         let expired = Leaf { file: "old", is_expired: true, ..Leaf::default() };
@@ -299,7 +287,7 @@ async fn connection_mistakes_are_diagnosed() {
             ..Tls::default()
         };
         let with = |endpoint: &str, tls| Config { tls, ..Config::new([endpoint]) };
-        let client = Client::connect(Config::new(plain.endpoints())).await.expect("endpoints");
+        let client = client_of(&plain).await;
         let list = client.cluster().member_list().await.expect("a list");
         let peer = list.members[0].peer_ur_ls[0].clone();
         let slips = [
@@ -332,11 +320,8 @@ async fn connection_mistakes_are_diagnosed() {
 #[tokio::test]
 async fn passwords() {
     let cluster = Cluster::start(1);
-    let client = Client::connect(Config::new(cluster.endpoints())).await.expect("endpoints");
-    client.auth().user_add("root", Some("secret")).await.expect("a user");
-    client.auth().role_add("root").await.expect("a role");
-    client.auth().user_grant_role("root", "root").await.expect("a grant");
-    client.auth().enable().await.expect("authentication on");
+    let client = client_of(&cluster).await;
+    enable_auth(&client).await;
     let credentials = Credentials::Password { user: "root".into(), password: "wrong".into() };
     let config = Config { credentials: Some(credentials), ..Config::new(cluster.endpoints()) };
     let collector = watch_with(config);
@@ -360,7 +345,7 @@ async fn renewed_certificates() {
     let (ca, cert, key) = (Some(pki.ca()), Some(good.cert.clone()), Some(good.key.clone()));
     let tls = Tls { ca, cert, key, ..Tls::default() };
     let collector = watch_with(Config { tls: Some(tls), ..Config::new(cluster.client_urls()) });
-    wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+    until_healthy(&collector).await;
     cluster.members[0].process.stop(Duration::from_secs(10)).expect("the member stops");
     // Otherwise the last wait could match a snapshot from before the restart.
     wait_for(&collector, "the stopped member", |snapshot| !is_healthy(snapshot)).await;
@@ -370,5 +355,5 @@ async fn renewed_certificates() {
     pki.client("root").expect("a certificate");
     cluster.members[0].process.start().expect("the member starts");
     cluster.wait_ready().expect("the member serves");
-    wait_for(&collector, "all healthy with the new files", |snapshot| is_healthy(snapshot)).await;
+    until_healthy(&collector).await;
 }

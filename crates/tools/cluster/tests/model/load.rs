@@ -7,20 +7,14 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, Credentials, WatchOptions, http_get, prefix_end};
 use quorate_cluster::findings::{Finding, Severity, Thresholds, evaluate};
 use quorate_observe::{ClusterSnapshot, Collector, MemberLoad, Played, Replay, Top};
-use testbed::temporary::{Cluster, Setup};
-use testbed::{Version, free_url, reference};
+use testbed::temporary::Cluster;
+use testbed::{Version, free_url, programs, reference};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{LIMIT, wait_for, watch, watch_as};
 
-fn quorate() -> PathBuf {
-    let [_, quorate] = crate::liveness::servers();
-    quorate
-}
-
 async fn start(server: PathBuf, flags: &[&str]) -> (Cluster, Client) {
-    let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
-    let cluster = Cluster::start_as(Setup { server, n_members: 1, flags });
+    let cluster = crate::start(&server, 1, flags);
     let config = Config { request_timeout: Some(LIMIT), ..Config::new(cluster.endpoints()) };
     (cluster, Client::connect(config).await.expect("an endpoint"))
 }
@@ -56,7 +50,7 @@ async fn repeated_large_lists_are_named() {
         (etcd(Version::V3_4_23), &["--metrics=extensive"][..], true, "large range reads on n1"),
         (etcd(Version::V3_5_1), &[], false, "large range reads on n1"),
         (etcd(Version::V3_7_4), &[], true, "large range reads on n1"),
-        (quorate(), &[], true, "large range reads on n1: 127.0.0.1 on /big/"),
+        (programs::server().to_owned(), &[], true, "large range reads on n1: 127.0.0.1 on /big/"),
     ] {
         let (cluster, client) = start(server, flags).await;
         for n in 0..24 {
@@ -112,7 +106,7 @@ async fn post(endpoint: &str, path: &str, body: &str) -> tokio::net::TcpStream {
 /// The gateway's requests and a watch's events are counted, and a watcher that does not read its events is reported.
 #[tokio::test]
 async fn quorate_counts_the_gateway_and_watches() {
-    let (cluster, client) = start(quorate(), &[]).await;
+    let (cluster, client) = start(programs::server().to_owned(), &[]).await;
     let (endpoint, collector) = (cluster.endpoint(0), watch(cluster.endpoints()));
     // The key is `/gw/a`.
     post(&endpoint, "/v3/kv/put", r#"{"key":"L2d3L2E=","value":"YQ=="}"#).await;
@@ -149,7 +143,7 @@ async fn quorate_counts_the_gateway_and_watches() {
 async fn quorate_shows_its_statistics_only_to_root() {
     let metrics = free_url();
     let flag = format!("--listen-metrics-urls={metrics}");
-    let (cluster, admin) = start(quorate(), &[&flag, "--bcrypt-cost=4"]).await;
+    let (cluster, admin) = start(programs::server().to_owned(), &[&flag, "--bcrypt-cost=4"]).await;
     let plain = Config::new(cluster.endpoints());
     let status = async |endpoint: &str| {
         http_get(&plain, endpoint, "/quorate/load", LIMIT).await.expect("a response").status

@@ -10,6 +10,7 @@ mod recording;
 mod tolerance;
 
 use std::collections::{HashMap, HashSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -30,6 +31,23 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 /// The probe timeout.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+fn start(server: &Path, n_members: usize, flags: &[&str]) -> Cluster {
+    let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
+    Cluster::start_as(Setup { server: server.to_owned(), n_members, flags })
+}
+
+async fn client_of(cluster: &Cluster) -> Client {
+    Client::connect(Config::new(cluster.endpoints())).await.expect("endpoints")
+}
+
+/// Adds `root` with the password `secret`, and enables authentication.
+async fn enable_auth(client: &Client) {
+    client.auth().user_add("root", Some("secret")).await.expect("a user");
+    client.auth().role_add("root").await.expect("a role");
+    client.auth().user_grant_role("root", "root").await.expect("a grant");
+    client.auth().enable().await.expect("authentication on");
+}
 
 fn watch(endpoints: Vec<String>) -> Collector {
     watch_as(endpoints, None)
@@ -55,6 +73,10 @@ async fn wait_for(
         Ok(snapshot) => snapshot.expect("the collector runs").clone(),
         Err(_) => panic!("{what} was not seen: {:#?}", collector.snapshots().borrow()),
     }
+}
+
+async fn until_healthy(collector: &Collector) -> Arc<ClusterSnapshot> {
+    wait_for(collector, "a healthy cluster", |snapshot| is_healthy(snapshot)).await
 }
 
 fn is_healthy(snapshot: &ClusterSnapshot) -> bool {
@@ -83,7 +105,7 @@ async fn put(client: &Client, key: String) {
 #[tokio::test]
 async fn healthy_cluster_snapshot_is_complete() {
     let cluster = Cluster::start(3);
-    let client = Client::connect(Config::new(cluster.endpoints())).await.expect("endpoints");
+    let client = client_of(&cluster).await;
     let collector = watch(vec![cluster.endpoint(1)]);
     let writing = tokio::spawn(async move {
         for n in 0.. {
@@ -130,7 +152,7 @@ async fn healthy_cluster_snapshot_is_complete() {
 async fn killed_member_is_down_and_comes_back() {
     let mut cluster = Cluster::start(3);
     let collector = watch(cluster.endpoints());
-    wait_for(&collector, "three members up", |snapshot| is_healthy(snapshot)).await;
+    until_healthy(&collector).await;
     cluster.kill(2);
     let snapshot = wait_for(&collector, "n3 down", |snapshot| {
         named(snapshot, "n3").state.silence().is_some()
@@ -146,7 +168,7 @@ async fn killed_member_is_down_and_comes_back() {
     let found = rules(&snapshot);
     assert!(found.contains(&"quorum") && found.contains(&"member-up"), "{found:?}");
     cluster.restart(2);
-    wait_for(&collector, "n3 back", |snapshot| is_healthy(snapshot)).await;
+    until_healthy(&collector).await;
 }
 
 /// Waits until every member except `hung` has responded to several more probes, each with a new round-trip time.
@@ -167,7 +189,7 @@ async fn wait_for_fresh_values(collector: &Collector, hung: &str) {
 async fn hung_member_does_not_delay_others() {
     let cluster = Cluster::start(3);
     let collector = watch(cluster.endpoints());
-    let snapshot = wait_for(&collector, "three members up", |snapshot| is_healthy(snapshot)).await;
+    let snapshot = until_healthy(&collector).await;
     let follower = snapshot.members.iter().position(|m| m.role == Value::Known(Role::Follower));
     let follower = follower.expect("there are followers");
     let name = snapshot.members[follower].name.clone();
@@ -175,7 +197,7 @@ async fn hung_member_does_not_delay_others() {
     let config = Config::new(cluster.endpoints());
     let patient =
         Collector::start(CollectorOptions::new(config, Duration::from_millis(250), 2 * LIMIT));
-    wait_for(&patient, "three members up", |snapshot| is_healthy(snapshot)).await;
+    until_healthy(&patient).await;
     cluster.pause(follower);
     wait_for_fresh_values(&patient, &name).await;
     wait_for(&collector, "the hung member down", |snapshot| {
@@ -188,7 +210,7 @@ async fn hung_member_does_not_delay_others() {
     .await;
     wait_for_fresh_values(&collector, &name).await;
     cluster.resume(follower);
-    wait_for(&collector, "the hung member back", |snapshot| is_healthy(snapshot)).await;
+    until_healthy(&collector).await;
 }
 
 /// Without quorum, the survivor still reports the member list and that it has no leader.
@@ -218,7 +240,7 @@ async fn no_quorum_still_shows_the_members() {
 async fn older_servers() {
     for release in [Version::V3_4_23, Version::V3_5_1] {
         let (version, server) = (release.name(), reference(release, "etcd"));
-        let cluster = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
+        let cluster = start(&server, 1, &[]);
         let collector = watch(cluster.endpoints());
         let snapshot = wait_for(&collector, version, |snapshot| {
             is_healthy(snapshot) && snapshot.members[0].db_quota.known().is_some()
@@ -237,10 +259,7 @@ async fn older_servers() {
 #[tokio::test]
 async fn authentication() {
     let cluster = Cluster::start(1);
-    let client = Client::connect(Config::new(cluster.endpoints())).await.expect("endpoints");
-    client.auth().user_add("root", Some("secret")).await.expect("a user");
-    client.auth().role_add("root").await.expect("a role");
-    client.auth().user_grant_role("root", "root").await.expect("a grant");
+    let client = client_of(&cluster).await;
     client.auth().user_add("guest", Some("secret")).await.expect("a user");
     client.auth().role_add("nothing").await.expect("a role");
     let permission = authpb::Permission {
@@ -250,7 +269,7 @@ async fn authentication() {
     };
     client.auth().role_grant_permission("nothing", permission).await.expect("a permission");
     client.auth().user_grant_role("guest", "nothing").await.expect("a grant");
-    client.auth().enable().await.expect("authentication on");
+    enable_auth(&client).await;
     let anonymous = watch(cluster.endpoints());
     let error = "user name is empty";
     wait_for(&anonymous, error, |snapshot| format!("{snapshot:?}").contains(error)).await;
@@ -269,10 +288,8 @@ async fn authentication() {
 /// The NOSPACE alarm is detected without writing to the Raft log.
 #[tokio::test]
 async fn alarm_is_seen() {
-    let flags = vec!["--quota-backend-bytes=300000".into()];
-    let server = reference(Version::V3_7_4, "etcd");
-    let cluster = Cluster::start_as(Setup { server, n_members: 1, flags });
-    let client = Client::connect(Config::new(cluster.endpoints())).await.expect("endpoints");
+    let cluster = start(&reference(Version::V3_7_4, "etcd"), 1, &["--quota-backend-bytes=300000"]);
+    let client = client_of(&cluster).await;
     // etcd checks the quota against the size at its last commit, so no fixed number of writes is sure to reach it.
     let request =
         pb::PutRequest { key: "k".into(), value: vec![7; 10_000].into(), ..Default::default() };
@@ -319,7 +336,7 @@ async fn two_clusters_are_not_mixed() {
 #[tokio::test]
 async fn unstarted_learner() {
     let cluster = Cluster::start(1);
-    let client = Client::connect(Config::new(cluster.endpoints())).await.expect("endpoints");
+    let client = client_of(&cluster).await;
     let urls = vec!["http://127.0.0.1:11999".to_owned()];
     client.cluster().member_add_learner(urls).await.expect("a learner");
     let collector = watch(cluster.endpoints());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_observe::{ClusterSnapshot, MemberState, Played, Replay, ReplayError};
 use testbed::temporary::Cluster;
 
-use crate::{is_healthy, named, wait_for, watch};
+use crate::{is_healthy, named, until_healthy, wait_for, watch};
 
 fn snapshots(record: Vec<u8>) -> Vec<Arc<ClusterSnapshot>> {
     let replay = Replay::new(record).expect("a recording");
@@ -27,7 +27,7 @@ async fn session_is_replayed() {
     let mut cluster = Cluster::start(3);
     let collector = watch(cluster.endpoints());
     collector.recorder().write_to(&file, 1 << 20).expect("a new file");
-    wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+    until_healthy(&collector).await;
     cluster.kill(2);
     let seen = wait_for(&collector, "a dead member", |snapshot| {
         matches!(named(snapshot, "n3").state, MemberState::Dead { .. })

@@ -6,11 +6,11 @@ use quorate_client::{Client, Config};
 use quorate_cluster::plan::{Operation, plan};
 use quorate_observe::{ClusterSnapshot, Collector, MemberState};
 use testbed::free_port;
-use testbed::temporary::{Cluster, Setup};
+use testbed::temporary::Setup;
 
-use crate::forwarder::{ForwardMode, Forwarder};
+use crate::forwarder::{ForwardMode, Forwarder, behind_proxies};
 use crate::liveness::servers;
-use crate::{PROBE_TIMEOUT, is_healthy, named, put, rules, wait_for, watch};
+use crate::{PROBE_TIMEOUT, is_healthy, named, put, rules, start, until_healthy, wait_for, watch};
 
 /// The indexes of the leader and of the two followers.
 fn roles(snapshot: &ClusterSnapshot) -> (usize, [usize; 2]) {
@@ -23,28 +23,15 @@ fn is_removal_blocked(snapshot: &ClusterSnapshot, at: usize) -> bool {
     plan(snapshot, &Operation::Remove { member: snapshot.members[at].id }).is_blocked()
 }
 
-/// Starts three members that advertise the addresses of TCP proxies.
-async fn behind_proxies(setup: &Setup) -> (Cluster, Vec<Forwarder>) {
-    let ports = [free_port(), free_port(), free_port()];
-    let mut cluster = Cluster::lay_out(setup, |at, _| format!("http://127.0.0.1:{}", ports[at]));
-    (0..3).for_each(|at| cluster.start_member(at));
-    (0..3).for_each(|at| cluster.wait_until_serving(at));
-    let mut proxies = Vec::new();
-    for (at, port) in ports.into_iter().enumerate() {
-        proxies.push(Forwarder::open(port, &cluster.endpoint(at)).await);
-    }
-    (cluster, proxies)
-}
-
 /// The follower responds to clients, but receives no entries, like one that waits for a snapshot. Only Quorate can be
 /// cut off at its peer URL, because an etcd follower opens the replication stream itself.
 #[tokio::test]
 #[ignore = "long"]
 async fn a_follower_without_the_log_is_not_relied_on() {
     let [_, server] = servers();
-    let mut cluster = Cluster::start_as(Setup { server, n_members: 3, flags: vec![] });
+    let mut cluster = start(&server, 3, &[]);
     let collector = watch(cluster.endpoints());
-    let snapshot = wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+    let snapshot = until_healthy(&collector).await;
     let (leader, [behind, healthy]) = roles(&snapshot);
     let client = Client::connect(Config::new([cluster.endpoint(leader)])).await.expect("a client");
     let member = &snapshot.members[behind];
@@ -79,7 +66,7 @@ async fn a_dead_member_behind_a_proxy_is_not_alive() {
         let (mut cluster, proxies) =
             behind_proxies(&Setup { server, n_members: 3, flags: vec![] }).await;
         let collector = watch(proxies.iter().map(Forwarder::endpoint).collect());
-        let snapshot = wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+        let snapshot = until_healthy(&collector).await;
         let (_, [dead, healthy]) = roles(&snapshot);
         cluster.kill(dead);
         let snapshot = wait_for(&collector, "a lost member", |snapshot| {
@@ -100,7 +87,7 @@ async fn a_member_that_just_restarted_is_not_relied_on() {
         let (mut cluster, mut proxies) =
             behind_proxies(&Setup { server, n_members: 3, flags: vec![] }).await;
         let collector = watch(proxies.iter().map(Forwarder::endpoint).collect());
-        let snapshot = wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+        let snapshot = until_healthy(&collector).await;
         let (_, [restarted, healthy]) = roles(&snapshot);
         let name = &snapshot.members[restarted].name;
         drop(proxies.remove(restarted));
@@ -123,9 +110,9 @@ async fn a_member_that_just_restarted_is_not_relied_on() {
 #[ignore = "long"]
 async fn an_abandoned_write_is_not_pending() {
     for server in servers() {
-        let cluster = Cluster::start_as(Setup { server, n_members: 3, flags: vec![] });
+        let cluster = start(&server, 3, &[]);
         let collector = watch(cluster.endpoints());
-        let snapshot = wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+        let snapshot = until_healthy(&collector).await;
         let (leader, followers) = roles(&snapshot);
         let client =
             Client::connect(Config::new([cluster.endpoint(leader)])).await.expect("a client");

@@ -1,8 +1,8 @@
 //! Follows the advice for an alarm literally, in clusters with a learner or with a voter that is down.
 
-use quorate_cluster::findings::{Finding, Remedy, Thresholds, evaluate};
+use quorate_cluster::findings::Remedy;
 use quorate_cluster::plan::script;
-use quorate_observe::{MemberId, MemberSnapshot, Role};
+use quorate_observe::Role;
 use testbed::{free_url, programs};
 
 use super::corrupt::add_learner;
@@ -10,16 +10,6 @@ use super::*;
 
 const QUOTA: u64 = 8 << 20;
 const DISARM: Operation = Operation::Disarm { member: None };
-
-fn has_alarm(snapshot: &ClusterSnapshot) -> bool {
-    snapshot.alarms.known().is_some_and(|alarms| !alarms.is_empty())
-}
-
-fn finding(snapshot: &ClusterSnapshot, rule: &str) -> Finding {
-    let report = evaluate(snapshot, &Thresholds::default());
-    let found = report.findings.iter().find(|finding| finding.rule.name() == rule);
-    found.unwrap_or_else(|| panic!("no {rule} finding: {report:#?}")).clone()
-}
 
 /// The commands of the remedy whose title contains `title`.
 fn commands(finding: &Finding, title: &str) -> String {
@@ -45,7 +35,7 @@ async fn with_learner(server: &Path, n_voters: usize) -> (Cluster, Client, Membe
     let initial = add_learner(&cluster, &peer);
     cluster.join(server, "n4", &peer, &initial);
     let snapshot = settled(&client).await;
-    let learner = snapshot.members.iter().find(|member| member.is_learner).expect("a learner").id;
+    let learner = learner_of(&snapshot);
     (cluster, client, learner)
 }
 

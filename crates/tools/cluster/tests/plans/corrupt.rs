@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use prost::Message as _;
 use quorate_cluster::audit::{HASH_TIMEOUT, Method, compare_hashes};
-use quorate_observe::{AlarmKind, MemberId, Value};
+use quorate_observe::{AlarmKind, Value};
 use quorate_proto::mvccpb::KeyValue;
 use quorate_storage::{Backend, BackendOptions, Batch, Keyspace};
 use testbed::{free_url, programs};
@@ -67,14 +67,7 @@ async fn corrupt_member_is_replaced() {
         cluster.stop(2);
         damage(&cluster.dir().join("n3"), b'A');
         cluster.restart(2);
-        let mut snapshot = poll(&client).await;
-        for _ in 0..100 {
-            if snapshot.alarms.known().is_some_and(|alarms| !alarms.is_empty()) {
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(300)).await;
-            snapshot = poll(&client).await;
-        }
+        let snapshot = until(&client, has_alarm).await;
         let alarms = snapshot.alarms.known().expect("alarms are known");
         assert!(alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt), "{snapshot:#?}");
         let innocent =
@@ -178,8 +171,7 @@ async fn interrupted_repair_is_resumed() {
         add_learner(&cluster, &peer);
         let client = client.at(&cluster.endpoint(0)).expect("an endpoint");
         let snapshot = poll(&client).await;
-        let learner =
-            snapshot.members.iter().find(|member| member.is_learner).expect("a learner").id;
+        let learner = learner_of(&snapshot);
         let unnamed = plan(&snapshot, &repair(learner, None));
         assert!(unnamed.blocking().is_some_and(|check| check.found.contains("--name")));
         let resume = repair(learner, Some("n4"));
@@ -222,8 +214,7 @@ async fn a_started_learner_is_replaced_and_not_promoted() {
         damage(&cluster.dir().join("n4"), b'A');
         cluster.restart(at);
         let snapshot = settled(&client).await;
-        let learner =
-            snapshot.members.iter().find(|member| member.is_learner).expect("a learner").id;
+        let learner = learner_of(&snapshot);
         run_with_start(&mut cluster, &client, server, &repair(learner)).await;
         let after = settled(&client).await;
         assert!(
@@ -247,7 +238,7 @@ async fn a_repair_is_not_resumed_while_the_voters_differ() {
     cluster.restart(2);
     add_learner(&cluster, &free_url());
     let snapshot = poll(&client).await;
-    let learner = snapshot.members.iter().find(|member| member.is_learner).expect("a learner").id;
+    let learner = learner_of(&snapshot);
     let error = run(&client, &repair(learner)).await.1.expect_err("the voters differ");
     assert!(error.changed_nothing() && error.to_string().contains("Repair n3"), "{error}");
 }
@@ -283,8 +274,8 @@ async fn the_hash_of_a_compaction_is_not_taken_for_the_current_data() {
         ));
         let mut snapshot = ClusterSnapshot::clone(&*settled(&client).await);
         damage_while_running(&cluster.dir().join("n3"));
-        let error = run(&client, &repair(snapshot.members[0].id)).await.1.expect_err("n1 is sound");
-        assert!(error.to_string().contains("Repair n3"), "{error}");
+        let error = refusal(&client, &repair(snapshot.members[0].id)).await;
+        assert!(error.contains("Repair n3"), "{error}");
 
         // Without metrics, the audit does not know the revision of the compaction.
         snapshot

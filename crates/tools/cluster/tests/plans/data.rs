@@ -17,13 +17,8 @@ async fn concurrent_writes_are_not_lost() {
         let read = async || client.kv().get(key.clone()).await.expect("a read").kvs;
         let first = read().await[0].clone();
         assert_eq!(first.value[..], b"one"[..]);
-        let (_, refused) = run(&client, &put(value("two"), 0)).await;
-        assert!(
-            refused
-                .expect_err("the key exists")
-                .to_string()
-                .contains("another client changed the data")
-        );
+        let error = refusal(&client, &put(value("two"), 0)).await;
+        assert!(error.contains("another client changed the data"), "{error}");
         done(&client, &put(value("two"), first.mod_revision)).await;
         let second = read().await[0].clone();
         // The printed command is conditional too.
@@ -103,12 +98,8 @@ async fn a_prefix_is_deleted() {
         let file = dir.path().join("deleted.json");
         save_to(&mut recipe, &file);
         put(&client, "app/new", vec![1]).await.expect("a write");
-        let refused = recipe
-            .clone()
-            .confirm()
-            .expect("the plan is not blocked")
-            .run(&client, |_, _| {})
-            .await;
+        let confirmed = recipe.confirm().expect("the plan is not blocked");
+        let refused = confirmed.run(&client, |_, _| {}).await;
         let error = refused.expect_err("a key is newer").to_string();
         assert!(error.contains("another client changed the data"), "{error}");
         let saved = std::fs::read_to_string(&file).expect("the file is there");
@@ -121,12 +112,8 @@ async fn a_prefix_is_deleted() {
         let revision = *now.revision.known().expect("a revision");
         let mut recipe = plan(&now, &act(revision));
         save_to(&mut recipe, &file);
-        recipe
-            .confirm()
-            .expect("the plan is not blocked")
-            .run(&client, |_, _| {})
-            .await
-            .expect("deleted");
+        let confirmed = recipe.confirm().expect("the plan is not blocked");
+        confirmed.run(&client, |_, _| {}).await.expect("deleted");
         assert!(client.kv().get("app/001").await.expect("a read").kvs.is_empty());
     }
 }
@@ -141,14 +128,8 @@ async fn a_lease_is_revoked() {
         let request = pb::PutRequest { key: "k".into(), lease, ..Default::default() };
         client.kv().put(request).await.expect("a write");
         // A key was attached after the keys were counted.
-        let (_, refused) = run(&client, &Operation::RevokeLease { lease, n_keys: 0 }).await;
-        assert!(
-            refused
-                .expect_err("the lease has one more key")
-                .to_string()
-                .contains("more keys are attached to the lease"),
-            ""
-        );
+        let error = refusal(&client, &Operation::RevokeLease { lease, n_keys: 0 }).await;
+        assert!(error.contains("more keys are attached to the lease"), "{error}");
         done(&client, &Operation::RevokeLease { lease, n_keys: 1 }).await;
         assert!(client.kv().get("k").await.expect("a read").kvs.is_empty());
     }

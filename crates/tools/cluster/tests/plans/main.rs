@@ -18,8 +18,9 @@ use std::time::Duration;
 
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
+use quorate_cluster::findings::{Finding, Thresholds, evaluate};
 use quorate_cluster::plan::{AuditRecord, Operation, PlanError, Progress, Runner, plan};
-use quorate_observe::{ClusterSnapshot, Collector, MemberState};
+use quorate_observe::{ClusterSnapshot, Collector, MemberId, MemberSnapshot, MemberState};
 use testbed::temporary::{Cluster, Setup};
 use testbed::{Version, programs, reference};
 use tokio::sync::{mpsc, watch};
@@ -50,16 +51,9 @@ async fn client(cluster: &Cluster) -> Client {
 
 /// Waits until every member is healthy, and returns that snapshot.
 async fn settled(client: &Client) -> Arc<ClusterSnapshot> {
-    for _ in 0..60 {
-        let snapshot = Collector::poll_once(client.config().clone(), SNAPSHOT_TIMEOUT).await;
-        let is_up =
-            |member: &quorate_observe::MemberSnapshot| matches!(member.state, MemberState::Healthy);
-        if !snapshot.members.is_empty() && snapshot.members.iter().all(is_up) {
-            return snapshot;
-        }
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-    panic!("the cluster does not settle: {:#?}", poll(client).await);
+    let is_up = |member: &MemberSnapshot| member.state == MemberState::Healthy;
+    until(client, |snapshot| !snapshot.members.is_empty() && snapshot.members.iter().all(is_up))
+        .await
 }
 
 async fn poll(client: &Client) -> Arc<ClusterSnapshot> {
@@ -87,6 +81,20 @@ async fn caught_up(client: &Client) -> Arc<ClusterSnapshot> {
         !snapshot.members.is_empty() && applied.all(|index| *index >= committed)
     })
     .await
+}
+
+fn has_alarm(snapshot: &ClusterSnapshot) -> bool {
+    snapshot.alarms.known().is_some_and(|alarms| !alarms.is_empty())
+}
+
+fn learner_of(snapshot: &ClusterSnapshot) -> MemberId {
+    snapshot.members.iter().find(|member| member.is_learner).expect("a learner").id
+}
+
+fn finding(snapshot: &ClusterSnapshot, rule: &str) -> Finding {
+    let report = evaluate(snapshot, &Thresholds::default());
+    let found = report.findings.iter().find(|finding| finding.rule.name() == rule);
+    found.unwrap_or_else(|| panic!("no {rule} finding: {report:#?}")).clone()
 }
 
 async fn until_allowed(client: &Client, act: &Operation) -> Arc<ClusterSnapshot> {
@@ -127,20 +135,17 @@ async fn done(client: &Client, act: &Operation) -> AuditRecord {
     record
 }
 
+/// The error of a plan that passes its checks, and then fails.
+async fn refusal(client: &Client, act: &Operation) -> String {
+    run(client, act).await.1.expect_err("the plan fails").to_string()
+}
+
 /// Runs a command as an operator would after pasting it.
 fn shell(line: &str) -> String {
     let etcdctl = reference(Version::V3_7_4, "etcdctl");
     let dir = etcdctl.parent().expect("a directory").display().to_string();
-    let built = programs::dir().display();
-    let path = format!("{dir}:{built}:{}", std::env::var("PATH").unwrap_or_default());
-    let output = Command::new("bash").args(["-c", line]).env("PATH", path).output();
-    let output = output.expect("bash runs");
-    let (out, err) = (
-        String::from_utf8_lossy(&output.stdout).into_owned(),
-        String::from_utf8_lossy(&output.stderr).into_owned(),
-    );
-    assert!(output.status.success(), "{line}\n{out}\n{err}");
-    out
+    let path = format!("{dir}:{}", programs::path());
+    testbed::output(Command::new("bash").args(["-c", line]).env("PATH", path)).expect(line)
 }
 
 async fn put(

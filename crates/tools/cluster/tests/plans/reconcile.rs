@@ -4,7 +4,6 @@ use std::time::Instant;
 
 use quorate_client::Credentials;
 use quorate_cluster::membership::{Attempt, Membership, MembershipError};
-use quorate_observe::MemberId;
 use testbed::free_url;
 use testbed::wait::Polling;
 

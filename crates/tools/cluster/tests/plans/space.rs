@@ -3,9 +3,8 @@
 use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use quorate_cluster::findings::{Thresholds, evaluate};
 use quorate_cluster::plan::Outcome;
-use quorate_observe::{MemberSnapshot, Role};
+use quorate_observe::Role;
 use quorate_proto::etcdserverpb::CompactionRequest;
 use testbed::{free_url, programs, thorough};
 
@@ -116,18 +115,9 @@ async fn nospace_alarm_is_recovered() {
         }
         let refused = refused.unwrap_or_else(|| panic!("{} has no quota", server.display()));
         assert!(refused.message().contains("space"), "{refused}");
-        let mut snapshot = poll(&client).await;
-        while snapshot.alarms.known().is_none_or(Vec::is_empty) {
-            snapshot = poll(&client).await;
-        }
-        let report = evaluate(&snapshot, &Thresholds::default());
-        let alarm = report
-            .findings
-            .iter()
-            .find(|finding| finding.rule.name() == "alarm")
-            .expect("an alarm finding");
+        let alarm = finding(&*until(&client, has_alarm).await, "alarm");
         let act = alarm.remedies[0].act.clone().expect("a plan");
-        assert_eq!(act, Operation::RecoverNospace, "{}: {report:#?}", server.display());
+        assert_eq!(act, Operation::RecoverNospace, "{}: {alarm:#?}", server.display());
         done(&client, &act).await;
         put(&client, "after", vec![7; 1000]).await.expect("writes succeed again");
         assert_eq!(caught_up(&client).await.alarms.known(), Some(&Vec::new()));
@@ -181,18 +171,12 @@ async fn full_voter_and_learner(server: &Path) -> (Cluster, Client, Arc<ClusterS
     cluster.join(server, "n2", &peer, &format!("n1={voter},n2={peer}"));
     while put(&client, "same", vec![7; 400_000]).await.is_ok() {}
     // The learner applies the writes later than the voter, and reports its new size only after a commit.
-    let is_full = |member: &quorate_observe::MemberSnapshot| {
-        member.db_size.known().is_some_and(|&size| size > QUOTA / 10 * 9)
-    };
-    for _ in 0..100 {
-        let snapshot = poll(&client).await;
-        let has_alarm = snapshot.alarms.known().is_some_and(|alarms| !alarms.is_empty());
-        if has_alarm && snapshot.members.iter().all(is_full) {
-            return (cluster, client, snapshot);
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("the learner does not fill up: {:#?}", poll(&client).await);
+    let is_full =
+        |member: &MemberSnapshot| member.db_size.known().is_some_and(|&size| size > QUOTA / 10 * 9);
+    let is_staged =
+        |snapshot: &ClusterSnapshot| has_alarm(snapshot) && snapshot.members.iter().all(is_full);
+    let snapshot = until(&client, is_staged).await;
+    (cluster, client, snapshot)
 }
 
 /// A learner cannot be defragmented. Writes resume anyway, the full learner is reported, and the operator is not
@@ -328,8 +312,7 @@ async fn leadership() {
         let cluster = start(&server, 3, &[]);
         let client = client(&cluster).await;
         let snapshot = settled(&client).await;
-        let is_follower =
-            |m: &&quorate_observe::MemberSnapshot| m.role.known() == Some(&Role::Follower);
+        let is_follower = |m: &&MemberSnapshot| m.role.known() == Some(&Role::Follower);
         let to = snapshot.members.iter().find(is_follower).expect("a follower").id;
         done(&client, &Operation::MoveLeader { to }).await;
         assert_eq!(poll(&client).await.leader.known(), Some(&Some(to)));
