@@ -11,8 +11,7 @@ use quorate_recovery::chart::Pod;
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::pods::{discard_upload, with_chart_hint};
 use quorate_recovery::{
-    Comparison, OpenQuestion, Options, Outcome, Plan, Question, RecoveryReport, Task,
-    may_use_service_store,
+    Comparison, Options, Outcome, Plan, Question, RecoveryReport, Task, may_use_service_store,
 };
 use serde::Serialize;
 
@@ -66,8 +65,7 @@ impl RecoverCommand {
             match Box::pin(self.recover(&mut dialogue)).await {
                 // A backup's users are known only once it is downloaded. Nothing has been stopped by then.
                 Err(RecoveryError::Credentials(refusal)) => {
-                    let open = OpenQuestion { question: Question::Credentials, refusal: *refusal };
-                    Box::pin(wizard::ask(&mut dialogue, open)).await?;
+                    Box::pin(wizard::ask(&mut dialogue, Question::Credentials, *refusal)).await?;
                 }
                 result => return result,
             }

@@ -3,7 +3,7 @@
 //! The planner works as it does for a script. Whoever leaves a question gets the refusal that a script would get.
 
 use quorate_recovery::error::{RecoveryError, Result};
-use quorate_recovery::{Next, OpenQuestion, Operator, Question, Task};
+use quorate_recovery::{Next, Operator, Question, Task};
 
 use super::dialogue::{Dialogue, Reply};
 
@@ -21,7 +21,9 @@ pub async fn plan(dialogue: &mut Dialogue<'_>) -> Result<Task> {
 
 async fn respond(dialogue: &mut Dialogue<'_>, next: Result<Next>) -> Result<Reply> {
     let reply = match next {
-        Ok(Next::Ask(open)) => return Box::pin(ask(dialogue, *open)).await,
+        Ok(Next::Ask(question, refusal)) => {
+            return Box::pin(ask(dialogue, *question, refusal)).await;
+        }
         Ok(Next::Offer(offer)) => Box::pin(dialogue.choose(offer)).await,
         Ok(Next::Plan(task)) => Ok(Box::pin(dialogue.regain_store(task)).await),
         Err(error) => Err(error),
@@ -33,8 +35,11 @@ async fn respond(dialogue: &mut Dialogue<'_>, next: Result<Next>) -> Result<Repl
 }
 
 /// A question becomes its refusal if nobody can answer, or if the operator leaves.
-pub async fn ask(dialogue: &mut Dialogue<'_>, open: OpenQuestion) -> Result<Reply> {
-    let OpenQuestion { question, refusal } = open;
+pub async fn ask(
+    dialogue: &mut Dialogue<'_>,
+    question: Question,
+    refusal: RecoveryError,
+) -> Result<Reply> {
     if dialogue.may_repair_store(&refusal) {
         Box::pin(dialogue.repair_store(refusal)).await
     } else if may_ask(dialogue, &question) {

@@ -76,7 +76,7 @@ pub use plan::Plan;
 pub use planner::{
     Next, Offer, Task, backups, check_data_dir, data_dir_of, may_use_service_store, plan,
 };
-pub use question::{OpenQuestion, Question};
+pub use question::Question;
 pub use recovery::{Outcome, Recovery};
 pub use report::RecoveryReport;
 pub use sources::{Comparison, Origin, RecoverySource, Trust};

@@ -47,45 +47,28 @@ pub enum Question {
     },
 }
 
-#[derive(Debug)]
-pub struct OpenQuestion {
-    pub question: Question,
-    /// Why there is no plan. The command fails with it unless somebody answers.
-    pub refusal: RecoveryError,
-}
-
 /// Why a stage of planning returns early. It never leaves this crate.
-pub enum Stop {
-    Ask(Box<OpenQuestion>),
-    Fail(RecoveryError),
+pub struct Stop {
+    /// `None` if no answer would lead to a plan.
+    pub question: Option<Box<Question>>,
+    pub refusal: RecoveryError,
 }
 
 pub type Planning<T> = Result<T, Stop>;
 
 pub fn ask(question: Question, refusal: RecoveryError) -> Stop {
-    Stop::Ask(Box::new(OpenQuestion { question, refusal }))
+    Stop { question: Some(Box::new(question)), refusal }
 }
 
 impl Stop {
-    /// For a step, which repeats a check of the planner, and cannot ask.
-    pub fn into_error(self) -> RecoveryError {
-        match self {
-            Self::Ask(open) => open.refusal,
-            Self::Fail(error) => error,
-        }
-    }
-
     /// Turns a failure into a question. A more specific question is kept.
     pub fn or_ask(self, question: Question) -> Self {
-        match self {
-            Self::Ask(_) => self,
-            Self::Fail(refusal) => ask(question, refusal),
-        }
+        if self.question.is_some() { self } else { ask(question, self.refusal) }
     }
 }
 
 impl<E: Into<RecoveryError>> From<E> for Stop {
     fn from(error: E) -> Self {
-        Self::Fail(error.into())
+        Self { question: None, refusal: error.into() }
     }
 }

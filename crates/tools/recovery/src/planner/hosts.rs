@@ -11,7 +11,7 @@ use crate::host::{Data, MemberSurvey, Operation, ambiguous_members};
 use crate::k3s;
 use crate::member::MemberTarget;
 use crate::options::Options;
-use crate::question::{Planning, Question, Stop, ask};
+use crate::question::{Planning, Question, ask};
 use crate::sources::{Candidates, Survivor, Unreadable, Wal};
 
 /// Surveys this host and the `--ssh` hosts, and returns them in that order.
@@ -50,7 +50,7 @@ async fn survey_host(
     {
         return Err(ask(Question::Member(names), error));
     }
-    Err(Stop::Fail(error))
+    Err(error.into())
 }
 
 /// Suggests leaving the host out of `--ssh`. That is safe at this point, because nothing has been changed yet.

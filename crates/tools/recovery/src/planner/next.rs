@@ -8,14 +8,14 @@ use crate::decision::Decision;
 use crate::error::{RecoveryError, Result};
 use crate::operator::Operator;
 use crate::options::{Options, WalChoice, Wanted};
-use crate::question::{OpenQuestion, Planning, Question, Stop};
+use crate::question::{Planning, Question, Stop};
 use crate::recovery::Recovery;
 use crate::sources::{Comparison, Trust};
 
 pub enum Next {
     Plan(Task),
-    /// There is no plan without an answer.
-    Ask(Box<OpenQuestion>),
+    /// There is no plan without an answer. The command fails with the error unless somebody gives one.
+    Ask(Box<Question>, RecoveryError),
     /// There is a choice, which only a person gets.
     Offer(Offer),
 }
@@ -45,11 +45,13 @@ pub async fn plan(options: &Options, operator: &dyn Operator) -> Result<Next> {
     match attempt(options, operator).await {
         Ok(Task::Recovery(recovery)) => Ok(offer_sources(recovery, options, operator)),
         Ok(task) => Ok(Next::Plan(task)),
-        Err(Stop::Ask(open)) => Ok(match report_start(&open.question, options) {
-            Some(report) => Next::Plan(Task::Nothing(report)),
-            None => Next::Ask(open),
-        }),
-        Err(Stop::Fail(error)) => Err(error),
+        Err(Stop { question: Some(question), refusal }) => {
+            Ok(match report_start(&question, options) {
+                Some(report) => Next::Plan(Task::Nothing(report)),
+                None => Next::Ask(question, refusal),
+            })
+        }
+        Err(stop) => Err(stop.refusal),
     }
 }
 
@@ -66,22 +68,18 @@ fn offer_wal(planned: Planning<Task>) -> Next {
     let offer = match planned {
         Ok(task) => Offer::FileWithWal(task),
         // The plan for the file alone reports an error that affects it too.
-        Err(Stop::Fail(_)) => Offer::FileAlone(None),
-        Err(Stop::Ask(open)) => match &open.question {
-            Question::Source { .. } => Offer::FileAlone(Some(open.refusal)),
-            question if has_quorum(question) => Offer::FileAlone(None),
-            _ => return Next::Ask(open),
+        Err(Stop { question: None, .. }) => Offer::FileAlone(None),
+        Err(Stop { question: Some(question), refusal }) => match *question {
+            Question::Source { .. } => Offer::FileAlone(Some(refusal)),
+            // The cluster serves, so its WAL has nothing to add to a file.
+            Question::Purpose { .. } => Offer::FileAlone(None),
+            Question::Situation(ref it) if !matches!(it.decision, Decision::Examine(_)) => {
+                Offer::FileAlone(None)
+            }
+            _ => return Next::Ask(question, refusal),
         },
     };
     Next::Offer(offer)
-}
-
-/// Whether the question is about a cluster that serves, whose WAL has nothing to add to a file.
-fn has_quorum(question: &Question) -> bool {
-    match question {
-        Question::Situation(situation) => !matches!(situation.decision, Decision::Examine(_)),
-        question => matches!(question, Question::Purpose { .. }),
-    }
 }
 
 fn offer_sources(recovery: Box<Recovery>, options: &Options, operator: &dyn Operator) -> Next {
@@ -147,8 +145,8 @@ mod tests {
     #[test]
     fn a_missing_key_is_asked_for_before_the_wal_is_given_up() {
         let stop = ask(Question::Identity, refusal()).or_ask(source());
-        let Next::Ask(open) = offer_wal(Err(stop)) else { panic!("nothing is asked") };
-        assert!(matches!(open.question, Question::Identity));
-        assert_eq!(open.refusal.exit_code(), 7);
+        let Next::Ask(question, refusal) = offer_wal(Err(stop)) else { panic!("nothing is asked") };
+        assert!(matches!(*question, Question::Identity));
+        assert_eq!(refusal.exit_code(), 7);
     }
 }

@@ -43,7 +43,7 @@ pub fn plan_rollback(
         return Ok(None);
     }
     let Some(present) = present.filter(|facts| !facts.cluster_id.is_empty()) else {
-        return Err(Stop::Fail(RecoveryError::refused(
+        return Err(Stop::from(RecoveryError::refused(
             "cannot roll back: the member has no readable data",
             "If the cluster is lost, run `recover` without flags. Otherwise use a healthy member.",
         )));

@@ -146,7 +146,7 @@ fn reject_running(others: &[OldMember<'_>], in_place: &InPlace) -> Planning<()> 
     if let Some((OldMember { member, .. }, view)) =
         running.iter().find(|(other, view)| view.has_quorum() && !in_place.is_present(other.member))
     {
-        return Err(Stop::Fail(match view.n_members {
+        return Err(Stop::from(match view.n_members {
             1 => separate_cluster(&member.name, view.revision, in_place.inventory.revision_max()),
             _ if in_place.may_serve() => RecoveryError::refused(
                 format!(

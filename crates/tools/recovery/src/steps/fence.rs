@@ -25,7 +25,6 @@ use crate::inventory::{Inventory, count_voters};
 use crate::journal::StepId;
 use crate::member::Administrators;
 use crate::preflight::{check_lost, find_old_members, responds};
-use crate::question::Stop;
 use crate::request::Succession;
 use crate::sources::stored_revision;
 use crate::succession::require_no_life;
@@ -93,7 +92,7 @@ pub fn check_no_quorum<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> S
         let (connections, is_fenced) =
             ((&workspace.access, &workspace.hosts, &workspace.prober), workspace.request.is_fenced);
         let checked = Box::pin(check_lost(connections, in_place, is_fenced, None)).await;
-        let evidence = checked.map_err(Stop::into_error)?;
+        let evidence = checked.map_err(|stop| stop.refusal)?;
         reject_live_lease(workspace).await?;
         let place = if in_place.may_serve() { " elsewhere" } else { "" };
         Ok(format!("no quorum{place}; {}", describe_silence(workspace, evidence.unresolved.len())))
