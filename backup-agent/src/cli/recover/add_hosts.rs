@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 
 use super::backup_settings::{BackupSettings, retry_failed_backup};
 use super::dialogue::Dialogue;
+use super::rejoin::Rejoined;
 use super::screen::{next_text, plan_text, say, warnings};
 use super::terminal::Terminal;
 
@@ -46,17 +47,6 @@ struct HostPlan<'a> {
     rejoin: Option<Rejoined>,
     /// `None` if the host has the service, or if there is no store that it can use.
     backups: Option<&'a BackupSettings>,
-}
-
-/// A part of the JSON that `rejoin` prints.
-#[derive(Deserialize)]
-struct Rejoined {
-    lost: Vec<String>,
-    changes: Vec<String>,
-    warnings: Vec<String>,
-    needs_edits: bool,
-    n_voters: Option<usize>,
-    afterwards: Vec<String>,
 }
 
 /// A part of the JSON that `setup` prints.

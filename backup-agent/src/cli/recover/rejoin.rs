@@ -11,7 +11,7 @@ use quorate_input::split_list;
 use quorate_recovery::error::Result;
 use quorate_recovery::rejoin::{Next, Options, Prepared, Rejoin, prepare};
 use quorate_recovery::{Operator, id_at, section};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::screen::{next_text, plan_text, say, warnings};
 use super::terminal::Terminal;
@@ -55,19 +55,20 @@ pub struct RejoinCommand {
     id: Option<Timestamp>,
 }
 
-#[derive(Default, Serialize)]
-struct Printed {
-    found: Vec<String>,
-    lost: Vec<String>,
-    warnings: Vec<String>,
-    changes: Vec<String>,
+/// The JSON document, which `recover` reads from other hosts.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Rejoined {
+    pub found: Vec<String>,
+    pub lost: Vec<String>,
+    pub warnings: Vec<String>,
+    pub changes: Vec<String>,
     /// Whether some of `edits` must be made by hand.
-    needs_edits: bool,
-    edits: Vec<String>,
-    steps: Vec<String>,
+    pub needs_edits: bool,
+    pub edits: Vec<String>,
+    pub steps: Vec<String>,
     /// `None` after a dry run or an undo.
-    n_voters: Option<usize>,
-    afterwards: Vec<String>,
+    pub n_voters: Option<usize>,
+    pub afterwards: Vec<String>,
 }
 
 /// Asks for what the plan lacks.
@@ -107,7 +108,7 @@ pub async fn run_rejoin(mut options: Options, terminal: &Terminal) -> Result<()>
     let Options { ref place, dry_run, undo, wait, is_verbose, setup_follows, .. } = options;
     let findings = &prepared.findings;
     let found = [findings.found.clone(), warnings(&findings.warnings)].concat();
-    let mut printed = Printed { found, lost: findings.lost.clone(), ..Printed::default() };
+    let mut printed = Rejoined { found, lost: findings.lost.clone(), ..Rejoined::default() };
     match &prepared.rejoin {
         None => {
             // Stopping one of fewer than three voters would cost the quorum, or the only copy of the data.
@@ -154,7 +155,7 @@ pub async fn run_rejoin(mut options: Options, terminal: &Terminal) -> Result<()>
     Ok(())
 }
 
-impl Printed {
+impl Rejoined {
     fn text(&self, ui: &Ui, rejoin: &Rejoin, is_verbose: bool) -> String {
         let mut text = String::new();
         if is_verbose {
