@@ -117,8 +117,8 @@ impl RecoverCommand {
             return Ok(());
         }
         // A rollback stops a working cluster, so it is not confirmed by the same word as a recovery.
-        terminal
-            .confirm_with(if plan.summary.is_rollback { "rollback-" } else { "" }, cluster_id)?;
+        let prefix = if plan.summary.is_rollback { "rollback-" } else { "" };
+        terminal.confirm_with(prefix, cluster_id)?;
         ui.note("");
         let is_finished = Arc::new(AtomicBool::new(false));
         tokio::spawn(explain_interruption(ui.clone(), Arc::clone(&is_finished)));

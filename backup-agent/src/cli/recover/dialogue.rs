@@ -6,18 +6,17 @@ use jiff::Timestamp;
 use quorate_advice::{Flag, Hint};
 use quorate_backup::catalogue::{BackupSelector, Catalogue};
 use quorate_backup::error::BackupError;
-use quorate_context::Ui;
+use quorate_context::{Menu, Ui};
 use quorate_recovery::error::{RecoveryError, Result};
 use quorate_recovery::{Operator, Options, StoreChoice, Task, WalChoice, Wanted};
 
 use super::screen::{command_line, say, typed_path};
-use super::store::{
-    ask_other_store, ask_store_access, ask_store_access_again, needs_store_access, other_stores,
-};
+use super::store::{ask_store_access, ask_store_access_again, needs_store_access, other_stores};
 use super::terminal::{Terminal, repeat_flag};
 
 pub const WHAT_NEXT: &str = "What do you want to do?";
 pub const UNCHANGED: &str = "Nothing was changed.";
+const WHICH_STORE: &str = "The store has no backups, but these have. Which one is this cluster's?";
 
 /// How a question has ended. A function that returns an `Option` of it returns `None` if the operator leaves.
 pub enum Reply {
@@ -102,18 +101,21 @@ impl<'a> Dialogue<'a> {
 
     /// Fails with `error` if the operator leaves.
     pub async fn repair_store(&mut self, error: RecoveryError) -> Result<Reply> {
-        let mut answered = Some(());
-        if let Some(others) = other_stores(&error) {
-            let Some(url) = ask_other_store(self.ui(), others) else { return Err(error) };
+        let is_answered = if let Some(others) = other_stores(&error) {
+            let mut menu = Menu::new();
+            others.iter().for_each(|url| menu.add(url, Some(url.clone())));
+            menu.add("None of these", None);
+            let Some(url) = menu.ask(self.ui(), WHICH_STORE).flatten() else { return Err(error) };
             self.options.store = StoreChoice::Typed(url);
             self.terminal.open_store(self.options.typed_store(), false).await?;
+            true
         } else {
             say(self.ui(), &format!("Cannot continue yet: {error}."));
-            answered = Box::pin(ask_store_access(self.terminal, self.options.typed_store())).await;
-        }
+            Box::pin(ask_store_access(self.terminal, self.options.typed_store())).await.is_some()
+        };
         // The refusal's hint repeats these flags too.
         self.terminal.repeat_store_answers(&mut self.options.place);
-        answered.map(|()| Reply::Retry).ok_or(error)
+        if is_answered { Ok(Reply::Retry) } else { Err(error) }
     }
 
     /// A plan that has compared no sources may not have read its store. If the operator cancels the questions, the

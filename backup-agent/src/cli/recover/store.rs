@@ -3,7 +3,7 @@
 use quorate_advice::Flag;
 use quorate_backup::error::{BackupError, Result, StoreCause, StoreFault};
 use quorate_backup::store::{RequiredSetting, S3Options, SnapshotStore};
-use quorate_context::{Menu, Ui};
+use quorate_context::Ui;
 use quorate_recovery::error::RecoveryError;
 
 use super::backup_settings::CHECK_TIMEOUT;
@@ -39,13 +39,6 @@ pub fn other_stores(error: &RecoveryError) -> Option<&[String]> {
         }
         _ => None,
     }
-}
-
-pub fn ask_other_store(ui: &Ui, urls: &[String]) -> Option<String> {
-    let mut menu = Menu::new();
-    urls.iter().for_each(|url| menu.add(url, Some(url.clone())));
-    menu.add("None of these", None);
-    menu.ask(ui, "The store has no backups, but these have. Which one is this cluster's?")?
 }
 
 /// Asks until the store can be listed, and keeps the answers in `terminal`. `url` replaces the configured store.

@@ -115,11 +115,8 @@ async fn resume(
     let inventory = in_pods.inventory.clone();
     let access = planner.operator.access(vec![request.first().endpoint().to_owned()])?;
     let store = planner.store(Some(&request), true).await?;
-    Ok(Recovery::resumed(planner.workspace(
-        request,
-        inventory,
-        (store, access, Hosts::default()),
-    )?))
+    let workspace = planner.workspace(request, inventory, (store, access, Hosts::default()))?;
+    Ok(Recovery::resumed(workspace))
 }
 
 /// A quorum is not looked for, because the choice of this pod has ruled it out, and each probe
@@ -142,10 +139,8 @@ async fn plan(
 
     let (id, present) = (new_id(), found.survivors.first().map(|own| &own.facts));
     let rollback = plan_rollback(options, present, &state_dir(), &id)?;
-    let (open, keys) = (
-        OpenStore::accept(planner, OpenStore::read(planner).await, &found).await?,
-        planner.operator.keys()?,
-    );
+    let open = OpenStore::accept(planner, OpenStore::read(planner).await, &found).await?;
+    let keys = planner.operator.keys()?;
     let history = open
         .history(&keys)
         .filter(|_| !is_copy || options.backup().is_some() || options.time().is_some());
