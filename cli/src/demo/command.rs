@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use quorate_advice::Place;
+use quorate_advice::{Flag, Place};
 use quorate_context::{Error, Ui};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -87,7 +87,7 @@ async fn run_and_clean_up(ui: &Ui, server: Server, arguments: &Arguments) -> Res
         ui.print("demo: stopped all processes and removed the data");
     }
     if outcome.is_ok() && arguments.headless.is_none() {
-        let command = place.command(&["--endpoints", "HOST:2379"]);
+        let command = place.command(&[Flag::Endpoints.as_ref(), "HOST:2379"]);
         ui.print(format!("To watch your own cluster: {command}"));
     }
     outcome

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpid, kill_process, waitid};
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcsetattr};
 
+use quorate_advice::Flag;
+
 use super::deadline::POLL_INTERVAL;
 use super::environment::Environment;
 use super::error::{DemoError, Result};
@@ -21,7 +23,7 @@ const SIGNAL_EXIT_CODES: [u8; 3] = [129, 130, 143];
 pub async fn run(env: &mut Environment, itinerary: &Itinerary) -> Result<()> {
     let notes = env.tools.dir.join("notes");
     let mut command = env.tools.dashboard();
-    command.arg("--notes").arg(&notes);
+    command.arg(Flag::Notes.to_string()).arg(&notes);
     let tour = Tour::new(notes, itinerary)?;
     let modes = tcgetattr(io::stdin()).ok();
     let mut dashboard = Dashboard { child: spawn(&mut command)?, modes };

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_advice::Place;
+use quorate_advice::{Flag, Place};
 use quorate_context::Ui;
 use serde_json::Value;
 
@@ -37,7 +37,8 @@ impl Environment {
         std::fs::create_dir(&store).map_err(DemoError::file("create", &store))?;
         let tools = Tools { place, dir: dir.to_owned(), endpoints: cluster.endpoints() };
         let mut command = tools.command();
-        command.args(["backup", "run", "--schedule", "* * * * *", "--delta-every", "2s"]);
+        command.args(["backup", "run", Flag::Schedule.as_ref(), "* * * * *"]);
+        command.args([Flag::DeltaEvery.as_ref(), "2s"]);
         command.envs([tools.status_file()]);
         let mut agent = Process::start("backup-agent", command, dir)?;
         let load = Load::start(&cluster.members);

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use quorate_advice::Flag;
 use quorate_advice::text::short_duration;
 use quorate_backup::restore::loopback_server::{LoopbackOptions, LoopbackServer};
 use quorate_context::Ui;
@@ -84,7 +85,7 @@ async fn restore_backup(env: &Environment, backup: &Backup) -> Result<()> {
         directory: env.tools.dir.join("restored-server"),
         credentials: None,
     };
-    let data_dir = format!("--data-dir={}", options.data_dir.display());
+    let data_dir = format!("{}={}", Flag::DataDir, options.data_dir.display());
     let arguments = ["backup", "restore", &backup.id, &data_dir, &env.tools.store_flag()];
     env.tools.run(&arguments).await?;
     let failed = |error| DemoError::Restored(Box::new(error));
@@ -145,8 +146,8 @@ async fn verify_nothing_lost(env: &mut Environment) -> Result<Ledger> {
 
 async fn recover_survivor(env: &mut Environment, ledger: &Ledger) -> Result<()> {
     let survivor = disaster::lose_followers(&mut env.cluster).await?;
-    let arguments = ["recover", "--member", &survivor.name, &env.tools.store_flag()];
-    env.tools.run(&[&arguments[..], &["--yes"]].concat()).await?;
+    let arguments = ["recover", Flag::Member.as_ref(), &survivor.name, &env.tools.store_flag()];
+    env.tools.run(&[&arguments[..], &[Flag::Yes.as_ref()]].concat()).await?;
     ledger.check(survivor).await?;
     disaster::check_recovered(survivor).await?;
     let result =

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_advice::Flag;
 use quorate_client::proto::etcdserverpb::request_op::Request;
 use quorate_client::proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use quorate_client::proto::mvccpb::KeyValue;
@@ -84,7 +85,7 @@ pub struct Repair {
 /// Finds the deletion with `history`, and undoes it with `restore-keys`.
 pub async fn find_and_restore(tools: &Tools) -> Result<Repair> {
     let store = tools.store_flag();
-    let history = ["history", "/shop/", "--deletions", &store];
+    let history = ["history", "/shop/", Flag::Deletions.as_ref(), &store];
     let deadline = Deadline::new("the deletion to appear in the backups");
     let deletion = loop {
         if let Some(deletion) = tools.run_json::<History>(&history).await?.events.pop() {
@@ -99,13 +100,15 @@ pub async fn find_and_restore(tools: &Tools) -> Result<Repair> {
         return Err(DemoError::NoUndo(deletion.undo));
     };
     // It omits what our variables supply, but a pasted command must not fall back on the host's own cluster.
-    for (name, flag) in [("--store", tools.store_flag()), ("--endpoints", tools.endpoints_flag())] {
-        if !words.iter().any(|word| word.starts_with(name)) {
+    for (name, flag) in
+        [(Flag::Store, tools.store_flag()), (Flag::Endpoints, tools.endpoints_flag())]
+    {
+        if !words.iter().any(|word| word.starts_with(&name.to_string())) {
             words.push(flag);
         }
     }
     let restore = Vec::from_iter(words[start..].iter().map(String::as_str));
-    let undo_file = format!("--undo-file={}", tools.dir.join("orders.undo").display());
-    tools.run(&[&restore[..], &[&undo_file, "--yes"]].concat()).await?;
+    let undo_file = format!("{}={}", Flag::UndoFile, tools.dir.join("orders.undo").display());
+    tools.run(&[&restore[..], &[&undo_file, Flag::Yes.as_ref()]].concat()).await?;
     Ok(Repair { n_keys: deletion.keys, commands: [tools.shown(&history), tools.shown(&restore)] })
 }

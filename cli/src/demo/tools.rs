@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use quorate_advice::{Place, QUORATE, own_path};
+use quorate_advice::{Flag, Place, QUORATE, own_path};
 use quorate_backup::system::child::run_with_timeout;
 use serde::de::DeserializeOwned;
 
@@ -29,10 +29,12 @@ impl Tools {
         let mut command = variables::command(own_path());
         command.arg0(QUORATE).current_dir(&self.dir);
         // A command that has a store does not adopt the settings of the host's backup service.
-        command.env("QUORATE_BACKUP_STORE", self.store());
-        command.env("QUORATE_BACKUP_ENDPOINTS", &self.endpoints);
+        command.env(Flag::Store.variable(), self.store());
+        command.env(Flag::Endpoints.variable(), &self.endpoints);
         // Undo files, exports and the audit log are removed with the demo. The user's profiles name real clusters.
-        for name in ["QUORATE_BACKUP_SPOOL_DIR", "TMPDIR", "XDG_STATE_HOME", "XDG_CONFIG_HOME"] {
+        for name in
+            [Flag::SpoolDir.variable().as_str(), "TMPDIR", "XDG_STATE_HOME", "XDG_CONFIG_HOME"]
+        {
             command.env(name, &self.dir);
         }
         // Even as root, the wizard then leaves the host's installed members and recovery state alone.
@@ -44,16 +46,16 @@ impl Tools {
         format!("file://{}", self.dir.join(STORE).display())
     }
 
-    pub fn status_file(&self) -> (&'static str, PathBuf) {
-        ("QUORATE_BACKUP_STATUS_FILE", self.dir.join(STATUS_FILE))
+    pub fn status_file(&self) -> (String, PathBuf) {
+        (Flag::StatusFile.variable(), self.dir.join(STATUS_FILE))
     }
 
     pub fn store_flag(&self) -> String {
-        format!("--store={}", self.store())
+        format!("{}={}", Flag::Store, self.store())
     }
 
     pub fn endpoints_flag(&self) -> String {
-        format!("--endpoints={}", self.endpoints)
+        format!("{}={}", Flag::Endpoints, self.endpoints)
     }
 
     pub fn dashboard(&self) -> Command {
@@ -87,7 +89,7 @@ impl Tools {
 
     /// Like [`Tools::run`], with JSON output.
     pub async fn run_json<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T> {
-        let output = self.run(&[arguments, &["--output", "json"]].concat()).await?;
+        let output = self.run(&[arguments, &[Flag::Output.as_ref(), "json"]].concat()).await?;
         Ok(serde_json::from_slice(&output)?)
     }
 }

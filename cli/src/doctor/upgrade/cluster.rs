@@ -2,7 +2,7 @@
 
 use super::local::Local;
 use super::target::{Target, release};
-use quorate_advice::{Call, Place};
+use quorate_advice::{Call, Flag, Place};
 use quorate_client::{Client, EtcdError};
 use quorate_cluster::findings::{Finding, Report, Rule, Severity, names, patch_for_next_minor};
 use quorate_cluster::plan::runs_quorate;
@@ -65,7 +65,9 @@ pub(super) fn unsupported_path(
 ) -> Option<Finding> {
     if pending.iter().any(|member| runs_quorate(member)) {
         let version = format!("3.{}", target.minor());
-        let restore = Call::new(["ctl", "snapshot", "restore", "--for-etcd", &version]).line(place);
+        let restore = Call::new(["ctl", "snapshot", "restore"])
+            .with_value(Flag::ForEtcd, version)
+            .line(place);
         let advice = format!("Save a snapshot, and restore it with `{restore}`.");
         let title = format!("{target} cannot read Quorate's data");
         return Some(version_finding(title, pending, advice));

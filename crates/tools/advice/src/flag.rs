@@ -7,7 +7,7 @@ pub const VARIABLE_PREFIX: &str = "QUORATE_BACKUP_";
 pub const HEARTBEAT_URL_VARIABLE: &str = "QUORATE_BACKUP_HEARTBEAT_URL";
 
 /// It is displayed as it is typed, with the dashes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumIter)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::AsRefStr, strum::Display, strum::EnumIter)]
 #[strum(serialize_all = "kebab-case", prefix = "--")]
 pub enum Flag {
     Abandon,
@@ -36,6 +36,7 @@ pub enum Flag {
     Endpoints,
     EtcdPrefix,
     Exact,
+    ForEtcd,
     FromBackup,
     FromDataDir,
     FromFile,
@@ -48,6 +49,7 @@ pub enum Flag {
     Include,
     IncludeCertificates,
     Included,
+    IncludeRecent,
     InitialCluster,
     InitialClusterToken,
     InsecureSkipTlsVerify,
@@ -70,9 +72,11 @@ pub enum Flag {
     Lost,
     Member,
     MetricsAddress,
+    MetricsUrls,
     Name,
     Namespace,
     NoStore,
+    Notes,
     NotifyFormat,
     NotifyUrlFile,
     ObjectLockDays,
@@ -84,9 +88,11 @@ pub enum Flag {
     Password,
     PasswordFile,
     PeerUrls,
+    Physical,
     Pod,
     Prefix,
     PrintConfig,
+    Reclaim,
     Resume,
     Reveal,
     Revision,
@@ -112,9 +118,11 @@ pub enum Flag {
     Tail,
     Time,
     TimeZone,
+    ToFile,
     Undo,
     UndoFile,
     User,
+    Values,
     Verbose,
     Wait,
     WalDir,

@@ -8,7 +8,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use quorate_advice::{Call, Place, Step, Title};
+use quorate_advice::{Call, Flag, Place, Step, Title};
 
 use super::coverage::{names, not_audited};
 use super::learners::{WHY_REMOVE_LEARNERS, remove_first, remove_learner};
@@ -367,7 +367,8 @@ fn no_majority(cluster: &ClusterSnapshot) -> Finding {
     let mut steps = save_snapshots(cluster, &responding);
     steps.extend(responding.windows(2).map(|pair| {
         let (from, to) = (snapshot_file(pair[0]), snapshot_file(pair[1]));
-        Call::new(["backup", "diff", "--values", "--from-file", &from, "--to-file", &to]).into()
+        let diff = Call::new(["backup", "diff"]).with(Flag::Values);
+        diff.with_value(Flag::FromFile, from).with_value(Flag::ToFile, to).into()
     }));
     let compare = Remedy::of(cluster, title, steps);
     if are_hashes_stored(cluster) {

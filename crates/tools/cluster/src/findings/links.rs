@@ -1,6 +1,6 @@
 //! Findings about the connections between running members: peer URLs that lead nowhere, and broken links.
 
-use quorate_advice::Title;
+use quorate_advice::{Flag, Title};
 
 use super::coverage::names;
 use super::recovery::peer_port;
@@ -64,8 +64,8 @@ fn with_update(finding: Finding, cluster: &ClusterSnapshot, member: &MemberSnaps
     let configured = cluster.audit.ports.configured_peer_urls(member).unwrap_or_default();
     let is_registered = configured.iter().all(|url| member.peer_urls.contains(url));
     if is_registered || cluster.would_cut_off(member.id, configured) {
-        let words =
-            ["member", "update", &member.id.to_string(), "--peer-urls=NEW_URL", "--guarded"];
+        let urls = format!("{}=NEW_URL", Flag::PeerUrls);
+        let words = ["member", "update", &member.id.to_string(), &urls, Flag::Guarded.as_ref()];
         let update = Etcdctl::of(cluster).step(&words);
         return finding.remedy(Remedy::of(
             cluster,

@@ -1,6 +1,6 @@
 //! Rules about individual members: liveness, access, first start, lag and member list agreement.
 
-use quorate_advice::{Condition, Supervisor, Title};
+use quorate_advice::{Condition, Flag, Supervisor, Title};
 use quorate_net::is_on_every_host;
 
 use super::certificates::has_lapsed_peer_certificate;
@@ -337,7 +337,8 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         if !member.is_learner {
             return Some(examine_or_remove(snapshot, member, finding, remove));
         }
-        let words = ["repair", &member.id.to_string(), "--name", "NAME", "--guarded"];
+        let id = member.id.to_string();
+        let words = ["repair", &id, Flag::Name.as_ref(), "NAME", Flag::Guarded.as_ref()];
         let title = Title::when(
             "an interrupted repair added it",
             "resume the repair (replace NAME with the member's name)",

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use quorate_advice::{Account, Call, Edit, Host, Place, Start, Step, Supervisor, Via, Wizard};
+use quorate_advice::{
+    Account, Call, Edit, Flag, Host, Place, Start, Step, Supervisor, Via, Wizard,
+};
 use quorate_client::Config;
 use quorate_host::examination::Examined;
 use quorate_net::{host_of, is_on_every_host};
@@ -12,7 +14,7 @@ use crate::plan::Etcdctl;
 use quorate_observe::{Access, ClusterSnapshot, HostMember, MemberId, Reach};
 
 /// The wizards have these connection flags too.
-const TLS_FLAGS: [&str; 3] = ["--cacert=", "--cert=", "--key="];
+const TLS_FLAGS: [Flag; 3] = [Flag::Cacert, Flag::Cert, Flag::Key];
 
 /// How the operator can examine the other members' hosts.
 pub(super) enum Examination {
@@ -24,7 +26,7 @@ pub(super) enum Examination {
 }
 
 pub(super) fn examine(cluster: &ClusterSnapshot) -> Examination {
-    let user = flags_of(cluster, &["--user="]).pop();
+    let user = flags_of(cluster, &[Flag::User]).pop();
     let is_on_member_host = cluster.local_members().any(|local| local.is_meant);
     let listed = cluster
         .members
@@ -42,7 +44,9 @@ pub(super) fn examine(cluster: &ClusterSnapshot) -> Examination {
         _ if cluster.audit.is_over_ssh => Examination::Done,
         None => Examination::OnEach(Step::Examine { user }),
         Some(_) if is_on_member_host => Examination::OverSsh(
-            Call::new(["doctor", "--ssh"].into_iter().chain(user.as_deref())).as_root().into(),
+            Call::new(["doctor", Flag::Ssh.as_ref()].into_iter().chain(user.as_deref()))
+                .as_root()
+                .into(),
         ),
         // Each host finds its own TLS files, and the hosts of the other members.
         Some(first) => {
@@ -51,7 +55,10 @@ pub(super) fn examine(cluster: &ClusterSnapshot) -> Examination {
             );
             let hosts = Vec::from_iter(hosts).join(",");
             Examination::OverSsh(
-                Call::new(["doctor", "--ssh", &hosts].into_iter().chain(user.as_deref())).into(),
+                Call::new(
+                    ["doctor", Flag::Ssh.as_ref(), &hosts].into_iter().chain(user.as_deref()),
+                )
+                .into(),
             )
         }
     }
@@ -102,8 +109,7 @@ pub(super) fn rejoin(
     member: Option<&HostMember>,
     endpoint: Option<&str>,
 ) -> Step {
-    let flags =
-        endpoint.map_or_else(Vec::new, |url| vec!["--endpoints".to_owned(), url.to_owned()]);
+    let flags = endpoint.map_or_else(Vec::new, |url| vec![Flag::Endpoints.into(), url.to_owned()]);
     let product = cluster.local_members().find_map(embedding_product).cloned();
     Step::Rejoin(Wizard { flags, product, ..wizard(cluster, member) })
 }
@@ -126,7 +132,7 @@ fn embedding_product(local: &HostMember) -> Option<&String> {
 fn wizard(cluster: &ClusterSnapshot, member: Option<&HostMember>) -> Wizard {
     let host = cluster.audit.host.as_ref();
     let unfinished = host.and_then(|host| host.recovery);
-    let mut wizard = Wizard { user: flags_of(cluster, &["--user="]).pop(), ..Wizard::default() };
+    let mut wizard = Wizard { user: flags_of(cluster, &[Flag::User]).pop(), ..Wizard::default() };
     if !unfinished.is_some_and(|recovery| recovery.is_by_user) {
         wizard.account = Account::Root;
     }
@@ -143,11 +149,11 @@ fn wizard(cluster: &ClusterSnapshot, member: Option<&HostMember>) -> Wizard {
 }
 
 /// The operator's flags with these names. The plugin's credentials exist only inside it.
-fn flags_of(cluster: &ClusterSnapshot, names: &[&str]) -> Vec<String> {
+fn flags_of(cluster: &ClusterSnapshot, names: &[Flag]) -> Vec<String> {
     if cluster.place().workload().is_some() {
         return Vec::new();
     }
-    let is_named = |flag: &&String| names.iter().any(|name| flag.starts_with(name));
+    let is_named = |flag: &&String| names.iter().any(|name| flag.starts_with(&format!("{name}=")));
     cluster.access.flags.iter().filter(is_named).cloned().collect()
 }
 

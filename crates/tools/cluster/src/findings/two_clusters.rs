@@ -2,7 +2,7 @@
 //!
 //! The host that ran the recovery has a record of it. Any other host learns of it from the backup agent.
 
-use quorate_advice::Title;
+use quorate_advice::{Flag, Title};
 
 use super::quorum::{displaced_by, public_endpoint};
 use super::{Finding, Rule, Severity, Topic, step};
@@ -48,7 +48,7 @@ fn with_choice(finding: Finding, cluster: &ClusterSnapshot, current_url: Option<
         Title::when("the recovery was a mistake", "on the host that ran it, discard its writes");
     Finding { topic: Some(Topic::Separation), ..finding }
         .steps(cluster, forward, [step::rejoin(cluster, None, current_url)])
-        .steps(cluster, back, [step::recover(cluster, None, &["--undo"])])
+        .steps(cluster, back, [step::recover(cluster, None, &[Flag::Undo.as_ref()])])
 }
 
 /// Explains the alarm with which an agent has stopped the old cluster's writes.

@@ -2,7 +2,7 @@
 
 pub(crate) use quorate_advice::shell::quote;
 pub use quorate_advice::shell::{script, shell_word};
-use quorate_advice::{Account, Client, Request, Step};
+use quorate_advice::{Account, Client, Flag, Request, Step};
 use quorate_client::Config;
 
 use super::Target;
@@ -55,13 +55,11 @@ impl Shortcut {
 }
 
 fn is_user(flag: &str) -> bool {
-    flag.starts_with("--user=")
+    flag.starts_with(&format!("{}=", Flag::User))
 }
 
 /// For requests that take longer than the default of 5 s on a large database.
 const LONG_TIMEOUT: &str = "--command-timeout=1h";
-
-const SKIP_VERIFY: &str = "--insecure-skip-tls-verify";
 
 impl<'a> Etcdctl<'a> {
     /// Targets the leader, otherwise a responding voter, otherwise the configured endpoints.
@@ -150,17 +148,20 @@ impl<'a> Etcdctl<'a> {
     }
 
     fn ours(&self, endpoints: &str, words: &[&str]) -> Request {
-        let is_needed = words.contains(&"--guarded") && !self.metrics_urls.is_empty();
-        let metrics = is_needed.then(|| format!("--metrics-urls={}", self.metrics_urls.join(",")));
+        let is_needed = words.contains(&Flag::Guarded.as_ref()) && !self.metrics_urls.is_empty();
+        let metrics =
+            is_needed.then(|| format!("{}={}", Flag::MetricsUrls, self.metrics_urls.join(",")));
         let mut request = self.request(Client::Ours, endpoints, metrics.as_deref(), words);
         let (Some(shortcut), true) = (self.shortcut, request.are_endpoints_usual) else {
             return request;
         };
         request.endpoints.clear();
         if let Shortcut::Local { account, needs_flag } = shortcut {
-            request.credentials.retain(|flag| is_user(flag) || flag == SKIP_VERIFY);
+            request
+                .credentials
+                .retain(|flag| is_user(flag) || flag == Flag::InsecureSkipTlsVerify.as_ref());
             if needs_flag {
-                request.credentials.insert(0, "--local".to_owned());
+                request.credentials.insert(0, Flag::Local.into());
             }
             if account == Account::Root {
                 request.account = account;

@@ -7,6 +7,7 @@ use super::command::{Etcdctl, shell_word};
 use super::members::single_step_plan;
 use super::operation::KeyScope;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
+use quorate_advice::Flag;
 use quorate_advice::text::printable;
 use quorate_input::go_quote::quote as go_quote;
 use quorate_observe::{AlarmKind, ClusterSnapshot};
@@ -121,7 +122,7 @@ fn undo_of_deletion(cluster: &ClusterSnapshot, reach: KeyScope, file: &str) -> S
             "Restore the previous value. It stays in the history until the next compaction.".into()
         }
         KeyScope::Prefix => {
-            let restore = cluster.place().command(&["restore-keys", "--from-file", file]);
+            let restore = cluster.place().command(&["restore-keys", Flag::FromFile.as_ref(), file]);
             format!("`{restore}` restores the saved keys, except those that were recreated since.")
         }
     }

@@ -1,6 +1,6 @@
 //! Recovery from the NOSPACE alarm, and the checks of database sizes against the quota.
 
-use quorate_advice::{Call, Place};
+use quorate_advice::{Call, Flag, Place};
 
 use super::checks::{QUOTA_HEADROOM_LIMIT, all_healthy, none_defragmenting, serving};
 use super::command::Etcdctl;
@@ -17,7 +17,8 @@ use quorate_observe::{
 
 /// How to shrink a learner's database, in lower case. A learner rejects defragmentation requests.
 pub(crate) fn shrink_a_learner(place: &Place) -> String {
-    let defrag = Call::new(["ctl", "defrag", "--data-dir", "DIR"]).elsewhere().line(place);
+    let defrag = Call::new(["ctl", "defrag"]).with_value(Flag::DataDir, "DIR");
+    let defrag = defrag.elsewhere().line(place);
     format!("compact the history, stop the learner, run `{defrag}` on its host, and start it again")
 }
 

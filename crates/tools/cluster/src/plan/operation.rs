@@ -10,6 +10,7 @@ use super::{
     Plan, Target, defragment, keys, members, nospace, promote, repair, replace, snapshot_file,
     space,
 };
+use quorate_advice::Flag;
 use quorate_observe::{ClusterSnapshot, MemberId};
 
 /// An action that an operator can request, with its arguments.
@@ -132,7 +133,7 @@ pub(crate) fn advised_step(
 
 pub(super) fn command(cluster: &ClusterSnapshot, act: &Operation) -> Option<quorate_advice::Step> {
     let tool = Etcdctl::of(cluster);
-    let guarded = |words: &[&str]| tool.step(&[words, &["--guarded"]].concat());
+    let guarded = |words: &[&str]| tool.step(&[words, &[Flag::Guarded.as_ref()]].concat());
     Some(match act {
         Operation::Defragment { members } => {
             let chosen: Vec<_> = members.iter().filter_map(|id| cluster.member(*id)).collect();
@@ -141,27 +142,27 @@ pub(super) fn command(cluster: &ClusterSnapshot, act: &Operation) -> Option<quor
             match chosen.is_empty()
                 || chosen.iter().any(|member| cluster.is_behind_balancer(member))
             {
-                true => guarded(&["defrag", "--cluster"]),
-                false => tool.step_at(&targets, &["defrag", "--guarded"]),
+                true => guarded(&["defrag", Flag::Cluster.as_ref()]),
+                false => tool.step_at(&targets, &["defrag", Flag::Guarded.as_ref()]),
             }
         }
         Operation::Compact { revision } => {
             let revision = revision.or(cluster.revision.last().copied())?;
-            tool.step(&["compaction", &revision.to_string(), "--physical"])
+            tool.step(&["compaction", &revision.to_string(), Flag::Physical.as_ref()])
         }
-        Operation::RecoverNospace => guarded(&["alarm", "disarm", "--reclaim"]),
+        Operation::RecoverNospace => guarded(&["alarm", "disarm", Flag::Reclaim.as_ref()]),
         Operation::Disarm { member: None } => guarded(&["alarm", "disarm"]),
         Operation::RepairMember { member, name: None, peer_urls } if peer_urls.is_empty() => {
             guarded(&["repair", &member.to_string()])
         }
         Operation::Replace { member, name: None, peer_urls } if peer_urls.is_empty() => {
-            guarded(&["repair", &member.to_string(), "--lost"])
+            guarded(&["repair", &member.to_string(), Flag::Lost.as_ref()])
         }
         Operation::MoveLeader { to } => guarded(&["move-leader", &to.to_string()]),
         Operation::Promote { member } => guarded(&["member", "promote", &member.to_string()]),
         Operation::Remove { member } => guarded(&["member", "remove", &member.to_string()]),
         Operation::UpdatePeerUrls { member, peer_urls } => {
-            let urls = format!("--peer-urls={}", peer_urls.join(","));
+            let urls = format!("{}={}", Flag::PeerUrls, peer_urls.join(","));
             guarded(&["member", "update", &member.to_string(), &urls])
         }
         _ => return None,

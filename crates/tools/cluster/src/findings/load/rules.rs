@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_advice::Title;
+use quorate_advice::{Flag, Title};
 
 use super::LoadLimits;
 use super::culprit::Culprit;
@@ -294,7 +294,7 @@ fn with_prune(finding: Finding, cluster: &ClusterSnapshot) -> Finding {
                 "too many remain",
                 "revoke every lease without keys; a client that still uses one loses its session",
             ),
-            [prune(&["--include-recent"])],
+            [prune(&[Flag::IncludeRecent.as_ref()])],
         ))
 }
 

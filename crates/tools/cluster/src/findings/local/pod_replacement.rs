@@ -1,6 +1,6 @@
 //! The steps that give a pod an empty volume and a new member. They delete its data, so they need all other members.
 
-use quorate_advice::{Condition, PodStep, Step, Title};
+use quorate_advice::{Condition, Flag, PodStep, Step, Title};
 use quorate_host::examination::pod::{DataVolume, DownPod, InitialState, Joining};
 
 use super::pods::listed;
@@ -128,13 +128,13 @@ fn add_member(cluster: &ClusterSnapshot, pod: &DownPod) -> Option<Step> {
     if pod.peer_urls.is_empty() || !pod.peer_urls.iter().all(is_stable) {
         return None;
     }
-    let urls = format!("--peer-urls={}", pod.peer_urls.join(","));
+    let urls = format!("{}={}", Flag::PeerUrls, pod.peer_urls.join(","));
     let mut words = vec!["member", "add", &pod.member_name, &urls];
     // A single voter would lose its quorum until the pod has started.
-    words.extend(
-        (others(cluster, pod).filter(|other| !other.is_learner).count() < 2).then_some("--learner"),
-    );
-    words.push("--guarded");
+    if others(cluster, pod).filter(|other| !other.is_learner).count() < 2 {
+        words.push(Flag::Learner.as_ref());
+    }
+    words.push(Flag::Guarded.as_ref());
     Some(Etcdctl::of(cluster).step(&words))
 }
 

@@ -1,5 +1,6 @@
 //! Collects the findings about this host's members, and reports an unfinished recovery.
 
+use quorate_advice::Flag;
 use quorate_host::examination::{Recovery, RecoveryKind, State};
 
 use super::{down, pods, running};
@@ -65,13 +66,13 @@ fn unfinished(
         _ if is_running => return finding.advice("It is still running. Wait for it to finish."),
         RecoveryKind::Recover if holds_member && severity == Severity::Warning => (
             "The other members are back, and have a quorum. Roll the recovery back.",
-            recover(&["--undo"]),
+            recover(&[Flag::Undo.as_ref()]),
         ),
         RecoveryKind::Recover => {
             ("Resume it. With --undo, the same command rolls it back.", recover(&[]))
         }
         RecoveryKind::Rollback => {
-            ("Its rollback was interrupted. Finish that.", recover(&["--undo"]))
+            ("Its rollback was interrupted. Finish that.", recover(&[Flag::Undo.as_ref()]))
         }
         RecoveryKind::Rejoin => (
             "Resume it. With --undo, the same command rolls it back.",

@@ -1,6 +1,6 @@
 //! Findings about a member on this host whose process runs. Its ports may show nothing wrong.
 
-use quorate_advice::{Call, Condition, Hosts, Step, Title};
+use quorate_advice::{Call, Condition, Flag, Hosts, Step, Title};
 use quorate_host::examination::{Deleted, Fault, Lockout, RESTARTS, VOLATILE_DATA};
 
 use super::fix::{
@@ -204,7 +204,7 @@ fn save_and_replace(
     } else {
         (finding, Title { condition: Condition::OnceThatHasWorked, .."restore it".into() })
     };
-    let restore = step::recover(cluster, Some(local), &["--from-file", RESCUED]);
+    let restore = step::recover(cluster, Some(local), &[Flag::FromFile.as_ref(), RESCUED]);
     finding.and("Stop the clients first, or the copy may be incomplete.").steps(
         cluster,
         title,
