@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use quorate_advice::{Flag, Place};
-use quorate_context::{Error, Ui};
+use quorate_context::Ui;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::environment::Environment;
@@ -48,14 +48,11 @@ pub fn run(arguments: Arguments, ui: &Ui) -> ExitCode {
         Some(dir) => scratch::run_janitor(dir),
         None => start(ui, &arguments),
     };
-    let Err(error) = outcome else {
-        return ExitCode::SUCCESS;
-    };
-    if let DemoError::Interrupted { signal } = error {
-        return ExitCode::from(128 + signal);
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(DemoError::Interrupted { signal }) => ExitCode::from(128 + signal),
+        Err(DemoError::Failed(error)) => ui.report(&error, &Place::default()),
     }
-    let error = Error { hint: error.hint().map(Into::into), ..Error::failed(error.to_string()) };
-    ui.report(&error, &Place::default())
 }
 
 fn start(ui: &Ui, arguments: &Arguments) -> Result<()> {
@@ -64,7 +61,8 @@ fn start(ui: &Ui, arguments: &Arguments) -> Result<()> {
     let server = Server::find(arguments.server.as_deref())?;
     let has_terminal = io::stdin().is_terminal() && ui.is_stdout_terminal();
     if arguments.headless.is_none() && !has_terminal {
-        return Err(DemoError::NoTerminal);
+        let hint = "add --headless 10 to run the demo without one";
+        return Err(DemoError::unmet("the dashboard needs a terminal", hint));
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(DemoError::system("start the async runtime"))?;

@@ -58,7 +58,7 @@ impl Dashboard {
             Some(code) if SIGNAL_EXIT_CODES.contains(&code) => {
                 Err(DemoError::Interrupted { signal: code - 128 })
             }
-            _ => Err(DemoError::Dashboard(status)),
+            _ => Err(DemoError::failed(format!("the dashboard failed ({status})"))),
         }
     }
 

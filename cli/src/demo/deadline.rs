@@ -20,7 +20,7 @@ impl Deadline {
 
     pub async fn pause(&self) -> Result<()> {
         if self.start.elapsed() > WAIT_MAX {
-            return Err(DemoError::Timeout { what: self.what, limit: WAIT_MAX });
+            return Err(DemoError::timeout(self.what, WAIT_MAX));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         Ok(())

@@ -88,16 +88,19 @@ async fn restore_backup(env: &Environment, backup: &Backup) -> Result<()> {
     let data_dir = format!("{}={}", Flag::DataDir, options.data_dir.display());
     let arguments = ["backup", "restore", &backup.id, &data_dir, &env.tools.store_flag()];
     env.tools.run(&arguments).await?;
-    let failed = |error| DemoError::Restored(Box::new(error));
+    let failed =
+        |error| DemoError::failed(format!("cannot run a member on the restored backup: {error}"));
     let member = LoopbackServer::start(&options).await.map_err(failed)?;
     let restored = keys(&member.client().await.map_err(failed)?, PREFIX, 0).await?;
     member.stop().await.map_err(failed)?;
     let original = keys(&env.cluster.client, PREFIX, backup.snapshot.revision).await?;
     if restored != original || restored.is_empty() {
-        return Err(DemoError::RestoreDiffers {
-            restored: restored.len(),
-            original: original.len(),
-        });
+        let message = format!(
+            "the {} restored keys differ from the {} that were backed up",
+            restored.len(),
+            original.len()
+        );
+        return Err(DemoError::failed(message));
     }
     let result =
         format!("a new member restored from it has the same {} keys and revisions", restored.len());
@@ -111,14 +114,15 @@ async fn delete_and_undo(env: &Environment) -> Result<()> {
     let n_before = env.load.n_acknowledged();
     let mistake = Mistake::make(client).await?;
     if mistake.is_repaired(client).await? {
-        return Err(DemoError::NotDeleted(ORDERS));
+        return Err(DemoError::failed(format!("the keys under {ORDERS} were not deleted")));
     }
     let repair = mistake::find_and_restore(&env.tools).await?;
     if !mistake.is_repaired(client).await? {
-        return Err(DemoError::NotRepaired(ORDERS));
+        let message = format!("the keys under {ORDERS} differ from those that were deleted");
+        return Err(DemoError::failed(message));
     }
     if env.load.n_acknowledged() == n_before {
-        return Err(DemoError::LoadStopped);
+        return Err(DemoError::failed("the write load stopped during the restore"));
     }
     let result = format!(
         "deleted {ORDERS} by mistake, and restored its {} keys while writes continued",

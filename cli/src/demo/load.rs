@@ -102,7 +102,8 @@ impl Ledger {
             return Ok(());
         }
         keys.truncate(KEYS_SHOWN);
-        Err(DemoError::LostWrites { member: member.name.clone(), keys })
+        let keys = keys.join(", ");
+        Err(DemoError::failed(format!("{} has lost acknowledged writes to {keys}", member.name)))
     }
 
     fn lost(&self, found: &[KeyValue]) -> Vec<String> {

@@ -72,7 +72,10 @@ impl Cluster {
         // The wizard selects a member by name, so no other member on this host may have the same one.
         let random = RandomState::new().hash_one(dir) as u16;
         let names = Vec::from_iter((1..=N_MEMBERS).map(|n| format!("m{n}-{random:04x}")));
-        let urls = free_urls(2 * N_MEMBERS, random).map_err(DemoError::NoLoopback)?;
+        let urls = free_urls(2 * N_MEMBERS, random).map_err(|error| {
+            let hint = "bring the interface up, as root: ip link set lo up";
+            DemoError::unmet(format!("cannot listen on loopback: {error}"), hint)
+        })?;
         let (client_urls, peer_urls) = urls.split_at(N_MEMBERS);
         let peers = names.iter().zip(peer_urls).map(|(name, url)| format!("{name}={url}"));
         let peers = Vec::from_iter(peers).join(",");
@@ -134,7 +137,8 @@ impl Cluster {
             hashes.push(member.client.maintenance().hash_kv(revision).await?.hash);
         }
         if hashes.windows(2).any(|pair| pair[0] != pair[1]) {
-            return Err(DemoError::HashesDiffer { revision, hashes });
+            let message = format!("the members' hashes differ at revision {revision}: {hashes:?}");
+            return Err(DemoError::failed(message));
         }
         Ok(())
     }

@@ -97,7 +97,8 @@ pub async fn find_and_restore(tools: &Tools) -> Result<Repair> {
     // Run the command that `history` suggests: only it knows whether the earlier state is in the deltas or a full backup.
     let mut words = shlex::split(&deletion.undo).unwrap_or_default();
     let Some(start) = words.iter().position(|word| word == "restore-keys") else {
-        return Err(DemoError::NoUndo(deletion.undo));
+        let message = "the history of the deletion has no restore-keys command";
+        return Err(DemoError::failed(format!("{message}: {}", deletion.undo)));
     };
     // It omits what our variables supply, but a pasted command must not fall back on the host's own cluster.
     for (name, flag) in

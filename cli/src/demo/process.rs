@@ -45,7 +45,8 @@ impl Process {
         let Ok(Some(status)) = self.child.try_wait() else {
             return Ok(());
         };
-        Err(DemoError::Exited { name: self.name.clone(), status, log: log_tail(&self.log) })
+        let message = format!("{} exited unexpectedly ({status}); its log ends with:", self.name);
+        Err(DemoError::failed(format!("{message}\n{}", log_tail(&self.log))))
     }
 }
 

@@ -31,10 +31,17 @@ const CLEAN_UP_MAX: Duration = Duration::from_secs(30);
 /// Reports what a bare chroot or container may lack.
 pub fn check_host() -> Result<()> {
     if !cfg!(target_os = "linux") {
-        return Err(DemoError::NotLinux);
+        let hint = "run it in a Linux container or virtual machine";
+        return Err(DemoError::unmet("the demo runs only on Linux", hint));
     }
-    fs::read_link(OWN_PROGRAM).map_err(|_| DemoError::NoProc)?;
-    File::options().write(true).open("/dev/null").map_err(DemoError::NoNullDevice)?;
+    fs::read_link(OWN_PROGRAM).map_err(|_| {
+        let hint = "mount it, as root: mount -t proc proc /proc";
+        DemoError::unmet("the demo needs /proc, to find its own program and processes", hint)
+    })?;
+    File::options().write(true).open("/dev/null").map_err(|error| {
+        let hint = "mount the host's /dev, or at least its /dev/null";
+        DemoError::unmet(format!("the demo needs /dev/null: {error}"), hint)
+    })?;
     Ok(())
 }
 
@@ -55,7 +62,11 @@ impl Scratch {
             let private = Permissions::from_mode(0o700);
             tempfile::Builder::new().prefix(PREFIX).permissions(private).tempdir_in(parent)
         });
-        let dir = dir.map_err(|source| DemoError::NoScratch { parent, source })?;
+        let dir = dir.map_err(|error| {
+            let message =
+                format!("cannot create the demo's directory in {}: {error}", parent.display());
+            DemoError::unmet(message, "set TMPDIR to a directory that you can write to")
+        })?;
         let own = std::env::current_exe().map_err(DemoError::system("find this program"))?;
         let mut janitor = variables::command(&own);
         janitor.arg0(QUORATE).args(["demo", &format!("--{JANITOR_FLAG}")]).arg(dir.path());
@@ -81,7 +92,7 @@ impl Scratch {
 pub fn run_janitor(dir: &Path) -> Result<()> {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     if !dir.is_absolute() || !name.starts_with(PREFIX) {
-        return Err(DemoError::NotScratch(dir.to_owned()));
+        return Err(DemoError::failed(format!("{} is not a directory of the demo", dir.display())));
     }
     io::copy(&mut io::stdin(), &mut io::sink()).map_err(DemoError::system("wait for the demo"))?;
     clean_up(dir)
@@ -110,8 +121,7 @@ fn clean_up(dir: &Path) -> Result<()> {
             }
             _ if processes.is_empty() => return Ok(()),
             _ => {
-                let what = "the demo's processes to exit";
-                return Err(DemoError::Timeout { what, limit: CLEAN_UP_MAX });
+                return Err(DemoError::timeout("the demo's processes to exit", CLEAN_UP_MAX));
             }
         }
     }

@@ -9,6 +9,9 @@ use quorate_advice::text::printable;
 use super::error::{DemoError, Result};
 use super::variables;
 
+const INSTALL: &str =
+    "put quorate-server from the release's tarball beside quorate, or etcd 3.4 to 3.7 on the PATH";
+
 /// The minor versions of etcd 3 that the demo supports.
 const MINORS: RangeInclusive<u32> = 4..=7;
 
@@ -39,7 +42,7 @@ impl Server {
             version.strip_prefix("3.").and_then(|rest| rest.split('.').next()?.parse().ok());
         match minor {
             Some(minor) if MINORS.contains(&minor) => Ok(Self { path, minor }),
-            _ => Err(DemoError::UnsupportedServer { path, version: printable(version.as_bytes()) }),
+            _ => Err(unsupported(&path, &printable(version.as_bytes()))),
         }
     }
 
@@ -54,5 +57,19 @@ fn installed() -> Result<PathBuf> {
     let dir = own.parent().unwrap_or(&own);
     let mut beside = ["quorate-server", "etcd"].into_iter().map(|name| dir.join(name));
     let found = beside.find(|path| path.is_file()).or_else(|| which::which("etcd").ok());
-    found.ok_or_else(|| DemoError::NoServer(dir.to_owned()))
+    found.ok_or_else(|| {
+        let message = format!(
+            "the demo needs a server, but found no quorate-server in {} and no etcd",
+            dir.display()
+        );
+        DemoError::unmet(message, INSTALL)
+    })
+}
+
+fn unsupported(path: &Path, version: &str) -> DemoError {
+    let mut message = format!("{} is neither quorate-server nor etcd 3.4 to 3.7", path.display());
+    if !version.is_empty() {
+        message += &format!(": its version is {version}");
+    }
+    DemoError::unmet(message, INSTALL)
 }

@@ -78,11 +78,11 @@ impl Tools {
         let output = run_with_timeout(&mut command, WAIT_MAX)
             .await
             .map_err(DemoError::system("run a backup command"))?
-            .ok_or(DemoError::Timeout { what: "a backup command", limit: WAIT_MAX })?;
+            .ok_or_else(|| DemoError::timeout("a backup command", WAIT_MAX))?;
         if !output.status.success() {
             let errors = String::from_utf8_lossy(&output.stderr).trim_end().to_owned();
-            let command = self.shown(arguments);
-            return Err(DemoError::Command { command, status: output.status, errors });
+            let failed = format!("`{}` failed ({})", self.shown(arguments), output.status);
+            return Err(DemoError::failed(format!("{failed}:\n{errors}")));
         }
         Ok(output.stdout)
     }
@@ -90,6 +90,8 @@ impl Tools {
     /// Like [`Tools::run`], with JSON output.
     pub async fn run_json<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T> {
         let output = self.run(&[arguments, &[Flag::Output.as_ref(), "json"]].concat()).await?;
-        Ok(serde_json::from_slice(&output)?)
+        serde_json::from_slice(&output).map_err(|error| {
+            DemoError::failed(format!("cannot read the output of a backup command: {error}"))
+        })
     }
 }
