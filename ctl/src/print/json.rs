@@ -14,40 +14,45 @@ pub(super) fn encode(output: &Output, hex: bool) -> String {
         Output::Del(response) => delete(response),
         Output::Txn(response) => txn(response),
         Output::Watch(response) => watch(response),
-        Output::LeaseGrant(_)
-        | Output::LeaseKeepAlive(_)
-        | Output::LeaseTimeToLive { .. }
-        | Output::LeaseList(_) => lease(output),
-        Output::LeaseRevoke { response, .. } => only_header(response.header.as_ref()),
+        Output::LeaseGrant(response) => inlined(response.header)
+            .always_plain("ID", response.id)
+            .always_plain("TTL", response.ttl)
+            .always_text("Error", &response.error)
+            .finish(),
+        Output::LeaseKeepAlive(response) => inlined(response.header)
+            .always_plain("ID", response.id)
+            .always_plain("TTL", response.ttl)
+            .finish(),
+        Output::LeaseTimeToLive { response, .. } => time_to_live(response),
+        Output::LeaseList(response) => leases(response),
+        Output::LeaseRevoke { response, .. } => with_header(response.header).finish(),
         Output::Alarm(response) => alarm(response),
         Output::MemberAdd(response) => {
-            let object = with_header(response.header.as_ref(), hex);
+            let object = with_header_as(response.header, hex);
             let object =
                 object.optional("member", response.member.as_ref().map(|m| member(m, hex)));
-            object.list("members", members(&response.members, hex)).finish()
+            object.list("members", response.members.iter().map(|item| member(item, hex))).finish()
         }
         Output::MemberChange { response, .. } | Output::MemberList(response) => {
-            with_header(response.header.as_ref(), hex)
-                .list("members", members(&response.members, hex))
+            with_header_as(response.header, hex)
+                .list("members", response.members.iter().map(|item| member(item, hex)))
                 .finish()
         }
         Output::Health(items) => list_or_null(items.iter().map(health)),
         Output::Status(items) => list_or_null(items.iter().map(status)),
         Output::HashKv(items) => list_or_null(items.iter().map(hash)),
-        Output::MoveLeader { response, .. } => only_header(response.header.as_ref()),
+        Output::MoveLeader { response, .. } => with_header(response.header).finish(),
         Output::Downgrade { response, .. } => {
-            with_header(response.header.as_ref(), false).text("version", &response.version).finish()
+            with_header(response.header).text("version", &response.version).finish()
         }
-        Output::AuthStatus(response) => with_header(response.header.as_ref(), false)
+        Output::AuthStatus(response) => with_header(response.header)
             .flag("enabled", response.enabled)
             .number("authRevision", response.auth_revision)
             .finish(),
-        Output::Done { header, .. } => only_header(header.as_ref()),
-        Output::UserGet { response, .. } => {
-            names(response.header.as_ref(), "roles", &response.roles)
-        }
-        Output::UserList(response) => names(response.header.as_ref(), "users", &response.users),
-        Output::RoleList(response) => names(response.header.as_ref(), "roles", &response.roles),
+        Output::Done { header, .. } => with_header(*header).finish(),
+        Output::UserGet { response, .. } => names(response.header, "roles", &response.roles),
+        Output::UserList(response) => names(response.header, "users", &response.users),
+        Output::RoleList(response) => names(response.header, "roles", &response.roles),
         Output::Plain { fields, .. } => {
             let fields = fields.iter().map(|(name, value)| format!("\"{name}\":{value}"));
             format!("{{{}}}", fields.collect::<Vec<_>>().join(","))
@@ -64,9 +69,9 @@ pub(super) fn encode(output: &Output, hex: bool) -> String {
             .always_plain("hashRevision", hash.hash_revision)
             .always_plain("compactRevision", hash.compact_revision)
             .finish(),
-        Output::RoleGet { response, .. } => with_header(response.header.as_ref(), false)
-            .list("perm", response.perm.iter().map(permission))
-            .finish(),
+        Output::RoleGet { response, .. } => {
+            with_header(response.header).list("perm", response.perm.iter().map(permission)).finish()
+        }
     }
 }
 
@@ -84,16 +89,16 @@ fn header_fields(header: &pb::ResponseHeader, hex: bool) -> Object {
 }
 
 /// An object that starts with the header, nested in the field `header`.
-fn with_header(header: Option<&pb::ResponseHeader>, hex: bool) -> Object {
-    Object::new().optional("header", header.map(|header| header_fields(header, hex).finish()))
+fn with_header(header: Option<pb::ResponseHeader>) -> Object {
+    with_header_as(header, false)
 }
 
-fn only_header(header: Option<&pb::ResponseHeader>) -> String {
-    with_header(header, false).finish()
+fn with_header_as(header: Option<pb::ResponseHeader>, hex: bool) -> Object {
+    Object::new().optional("header", header.map(|header| header_fields(&header, hex).finish()))
 }
 
-fn names(header: Option<&pb::ResponseHeader>, field: &str, names: &[String]) -> String {
-    with_header(header, false).list(field, names.iter().map(|name| string(name))).finish()
+fn names(header: Option<pb::ResponseHeader>, field: &str, names: &[String]) -> String {
+    with_header(header).list(field, names.iter().map(|name| string(name))).finish()
 }
 
 /// Go writes a list that was never appended to as null.
@@ -114,7 +119,7 @@ fn key_value(kv: &KeyValue) -> String {
 }
 
 fn range(response: &pb::RangeResponse) -> String {
-    with_header(response.header.as_ref(), false)
+    with_header(response.header)
         .list("kvs", response.kvs.iter().map(key_value))
         .flag("more", response.more)
         .number("count", response.count)
@@ -122,20 +127,20 @@ fn range(response: &pb::RangeResponse) -> String {
 }
 
 fn put(response: &pb::PutResponse) -> String {
-    with_header(response.header.as_ref(), false)
+    with_header(response.header)
         .optional("prev_kv", response.prev_kv.as_ref().map(key_value))
         .finish()
 }
 
 fn delete(response: &pb::DeleteRangeResponse) -> String {
-    with_header(response.header.as_ref(), false)
+    with_header(response.header)
         .number("deleted", response.deleted)
         .list("prev_kvs", response.prev_kvs.iter().map(key_value))
         .finish()
 }
 
 fn txn(response: &pb::TxnResponse) -> String {
-    with_header(response.header.as_ref(), false)
+    with_header(response.header)
         .flag("succeeded", response.succeeded)
         .list("responses", response.responses.iter().map(txn_part))
         .finish()
@@ -157,7 +162,7 @@ fn txn_part(op: &pb::ResponseOp) -> String {
 }
 
 fn watch(response: &pb::WatchResponse) -> String {
-    let header = header_fields(&response.header.unwrap_or_default(), false).finish();
+    let header = inlined(response.header).finish();
     let events =
         if response.canceled { "null".to_owned() } else { list(response.events.iter().map(event)) };
     Object::new()
@@ -180,43 +185,29 @@ fn event(event: &Event) -> String {
 }
 
 /// The Go client's lease responses inline the header fields.
-fn lease(output: &Output) -> String {
-    let start = |header: &Option<pb::ResponseHeader>| match header {
-        Some(header) => header_fields(header, false),
-        None => Object::new(),
-    };
-    match output {
-        Output::LeaseGrant(response) => start(&response.header)
-            .always_plain("ID", response.id)
-            .always_plain("TTL", response.ttl)
-            .always_text("Error", &response.error)
-            .finish(),
-        Output::LeaseKeepAlive(response) => start(&response.header)
-            .always_plain("ID", response.id)
-            .always_plain("TTL", response.ttl)
-            .finish(),
-        Output::LeaseTimeToLive { response, .. } => start(&response.header)
-            .always_plain("id", response.id)
-            .always_plain("ttl", response.ttl)
-            .always_plain("granted-ttl", response.granted_ttl)
-            .raw("keys", &list_or_null(response.keys.iter().map(|key| bytes(key))))
-            .finish(),
-        Output::LeaseList(response) => {
-            let item =
-                |lease: &pb::LeaseStatus| Object::new().always_plain("id", lease.id).finish();
-            start(&response.header).raw("leases", &list(response.leases.iter().map(item))).finish()
-        }
-        _ => String::new(),
-    }
+fn inlined(header: Option<pb::ResponseHeader>) -> Object {
+    header_fields(&header.unwrap_or_default(), false)
+}
+
+fn time_to_live(response: &pb::LeaseTimeToLiveResponse) -> String {
+    inlined(response.header)
+        .always_plain("id", response.id)
+        .always_plain("ttl", response.ttl)
+        .always_plain("granted-ttl", response.granted_ttl)
+        .raw("keys", &list_or_null(response.keys.iter().map(|key| bytes(key))))
+        .finish()
+}
+
+fn leases(response: &pb::LeaseLeasesResponse) -> String {
+    let item = |lease: &pb::LeaseStatus| Object::new().always_plain("id", lease.id).finish();
+    inlined(response.header).raw("leases", &list(response.leases.iter().map(item))).finish()
 }
 
 fn alarm(response: &pb::AlarmResponse) -> String {
     let item = |alarm: &pb::AlarmMember| {
         Object::new().number("memberID", alarm.member_id).number("alarm", alarm.alarm).finish()
     };
-    with_header(response.header.as_ref(), false)
-        .list("alarms", response.alarms.iter().map(item))
-        .finish()
+    with_header(response.header).list("alarms", response.alarms.iter().map(item)).finish()
 }
 
 fn member(member: &pb::Member, hex: bool) -> String {
@@ -231,10 +222,6 @@ fn member(member: &pb::Member, hex: bool) -> String {
         .list("clientURLs", member.client_ur_ls.iter().map(|url| string(url)))
         .flag("isLearner", member.is_learner)
         .finish()
-}
-
-fn members(members: &[pb::Member], hex: bool) -> Vec<String> {
-    members.iter().map(|item| member(item, hex)).collect()
 }
 
 fn health(item: &EndpointHealth) -> String {
@@ -254,7 +241,7 @@ fn status(item: &EndpointStatus) -> String {
             .text("targetVersion", &info.target_version)
             .finish()
     });
-    let inside = with_header(status.header.as_ref(), false)
+    let inside = with_header(status.header)
         .text("version", &status.version)
         .number("dbSize", status.db_size)
         .number("leader", status.leader)
@@ -273,7 +260,7 @@ fn status(item: &EndpointStatus) -> String {
 
 fn hash(item: &EndpointHash) -> String {
     let hash = &item.response;
-    let inside = with_header(hash.header.as_ref(), false)
+    let inside = with_header(hash.header)
         .number("hash", hash.hash)
         .number("compact_revision", hash.compact_revision)
         .number("hash_revision", hash.hash_revision)
