@@ -25,9 +25,17 @@ pub(super) struct Login {
     pub connection: Arc<Connection>,
     /// The name of the remote account.
     pub user: String,
-    pub is_root: bool,
+    pub elevation: Elevation,
     /// As `uname -sm` prints it.
     pub platform: String,
+}
+
+/// How a remote command becomes root.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Elevation {
+    None,
+    Sudo,
+    SudoWithPassword,
 }
 
 /// An idle session, which keeps a connection open that cannot be reopened without prompts. It ends with this process,
@@ -113,7 +121,7 @@ impl Login {
         Ok(Self {
             connection: Arc::clone(connection),
             user: last_line(user),
-            is_root: uid == "0",
+            elevation: if uid == "0" { Elevation::None } else { Elevation::Sudo },
             platform: last_line(&format!("{system} {machine}")),
         })
     }

@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use super::account::Account;
 use super::destination::Destination;
 use super::error::{Cause, SshError, last_line};
-use super::login::{Keeper, Login, log_in};
+use super::login::{Elevation, Keeper, Login, log_in};
 use super::process::Process;
 use super::prompts::{Prompts, Terminal};
 use super::release::{COMMAND, PROBE_FLAG, protocol};
@@ -43,17 +43,8 @@ pub struct Remote {
 
 struct Session {
     login: Login,
-    elevation: Elevation,
     /// The remote command that runs this release.
     program: String,
-}
-
-/// How a remote command becomes root.
-#[derive(Clone, Copy)]
-enum Elevation {
-    None,
-    Sudo,
-    SudoWithPassword,
 }
 
 impl Hosts {
@@ -93,7 +84,7 @@ impl Remote {
             cause => self.failed(cause),
         })?;
         let command = format!("{} {COMMAND}", session.program);
-        let started = self.start_as_root(&session.login, session.elevation, &command).await;
+        let started = self.start_as_root(&session.login, &command).await;
         started.map_err(|cause| self.failed(cause))
     }
 
@@ -110,27 +101,27 @@ impl Remote {
         }
         let Shared { config, invoker, prompts } = &*self.shared;
         let invoker = invoker.get_or_init(Account::invoker).as_ref();
-        let (login, keeper) =
+        let (mut login, keeper) =
             log_in(&self.destination, config.as_ref(), invoker, prompts.as_ref()).await?;
-        let (elevation, program) = self.find_program(&login).await?;
-        let session = Arc::new(Session { login, elevation, program });
+        let program = self.find_program(&mut login).await?;
+        let session = Arc::new(Session { login, program });
         *open = Some((Arc::clone(&session), keeper));
         Ok(session)
     }
 
-    async fn find_program(&self, login: &Login) -> Result<(Elevation, String), Cause> {
+    /// Also finds out whether sudo needs a password.
+    async fn find_program(&self, login: &mut Login) -> Result<String, Cause> {
         let dir = format!("{STATE_DIR}/release-{RELEASE}");
         let copy = format!("{dir}/{QUORATE}");
         let programs = [QUORATE, &copy];
-        let mut elevation = if login.is_root { Elevation::None } else { Elevation::Sudo };
         // This comes first, because sudo may allow only this program.
-        if let Some(program) = self.find_release(login, elevation, &programs).await? {
-            return Ok((elevation, program));
+        if let Some(program) = self.find_release(login, &programs).await? {
+            return Ok(program);
         }
-        if !login.is_root && self.needs_password(login).await? {
-            elevation = Elevation::SudoWithPassword;
-            if let Some(program) = self.find_release(login, elevation, &programs).await? {
-                return Ok((elevation, program));
+        if login.elevation == Elevation::Sudo && self.needs_password(login).await? {
+            login.elevation = Elevation::SudoWithPassword;
+            if let Some(program) = self.find_release(login, &programs).await? {
+                return Ok(program);
             }
         }
         let uname = rustix::system::uname();
@@ -140,15 +131,15 @@ impl Remote {
             let reason = format!("it runs {}, and not {own_platform}", login.platform);
             return Err(Cause::NeedsRelease { reason });
         }
-        self.upload(login, elevation, &dir, &copy).await?;
-        let program = self.find_release(login, elevation, &[&copy]).await?;
+        self.upload(login, &dir, &copy).await?;
+        let program = self.find_release(login, &[&copy]).await?;
         let reason = format!("the copy in {dir} does not run");
-        Ok((elevation, program.ok_or(Cause::NeedsRelease { reason })?))
+        program.ok_or(Cause::NeedsRelease { reason })
     }
 
     /// Fails if sudo is not usable at all.
     async fn needs_password(&self, login: &Login) -> Result<bool, Cause> {
-        let finished = self.start_as_root(login, Elevation::Sudo, "true").await?.finish().await?;
+        let finished = self.start_as_root(login, "true").await?.finish().await?;
         if finished.is_success {
             return Ok(false);
         }
@@ -162,12 +153,11 @@ impl Remote {
     async fn find_release(
         &self,
         login: &Login,
-        elevation: Elevation,
         programs: &[&str],
     ) -> Result<Option<String>, Cause> {
         for program in programs {
             let command = format!("{program} {COMMAND} --{PROBE_FLAG}");
-            let finished = self.start_as_root(login, elevation, &command).await?.finish().await?;
+            let finished = self.start_as_root(login, &command).await?.finish().await?;
             if finished.stdout.lines().any(|line| line == protocol()) {
                 return Ok(Some((*program).to_owned()));
             }
@@ -175,13 +165,7 @@ impl Remote {
         Ok(None)
     }
 
-    async fn upload(
-        &self,
-        login: &Login,
-        elevation: Elevation,
-        dir: &str,
-        copy: &str,
-    ) -> Result<(), Cause> {
+    async fn upload(&self, login: &Login, dir: &str, copy: &str) -> Result<(), Cause> {
         let unreadable = |error| Cause::Other(format!("cannot read this program: {error}"));
         let file = std::env::current_exe().and_then(std::fs::File::open).map_err(unreadable)?;
         let size = file.metadata().map_err(unreadable)?.len();
@@ -191,11 +175,11 @@ impl Remote {
             "umask 077; mkdir -p {STATE_DIR} && test -O {STATE_DIR} && mkdir -p {dir} && cat > {copy}.$$ && \
              test $(wc -c < {copy}.$$) -eq {size} && chmod 700 {copy}.$$ && mv {copy}.$$ {copy} || {{ rm -f {copy}.$$; exit 1; }}"
         );
-        let command = match elevation {
+        let command = match login.elevation {
             Elevation::None | Elevation::Sudo => format!("sh -c '{script}'"),
             Elevation::SudoWithPassword => script,
         };
-        let mut process = self.start_as_root(login, elevation, &command).await?;
+        let mut process = self.start_as_root(login, &command).await?;
         let mut file =
             tokio::io::BufReader::with_capacity(1 << 20, tokio::fs::File::from_std(file));
         // After a failed write, the remote command fails too, and says why.
@@ -208,14 +192,9 @@ impl Remote {
         Ok(())
     }
 
-    async fn start_as_root(
-        &self,
-        login: &Login,
-        elevation: Elevation,
-        command: &str,
-    ) -> Result<Process, Cause> {
+    async fn start_as_root(&self, login: &Login, command: &str) -> Result<Process, Cause> {
         let connection = &login.connection;
-        match (elevation, &self.shared.prompts) {
+        match (login.elevation, &self.shared.prompts) {
             (Elevation::None, _) => connection.start(command),
             (Elevation::Sudo, None) => connection.start(&format!("{SUDO} -n {command}")),
             // `-k` ignores cached credentials, which could expire in the middle of a recovery.
