@@ -18,7 +18,6 @@ mod pods;
 mod program;
 pub mod progress;
 mod render;
-mod reset;
 pub mod shell;
 mod step;
 mod supervisor;
@@ -36,7 +35,6 @@ pub use place::{CHART_VARIABLE, Management, Place, Via, WORKLOAD_VARIABLE, Workl
 pub use pods::PodStep;
 pub use program::{Alias, QUORATE, STATE_DIR, command_for, own_command, own_path};
 pub use render::ByHand;
-pub use reset::Reset;
 pub use step::{Account, Call, Client, Edit, Host, Repair, Request, Start, Step, Wizard};
 pub use supervisor::{Compose, RESTART_KUBELET, RESTART_RUNNING_KUBELET, Supervisor};
 pub use tip::Tip;

@@ -1,11 +1,17 @@
 //! What recovery knows about k3s and RKE2: their reset procedure, and their own snapshots.
+//!
+//! The reset is written from k3s's source (`pkg/cli/server`, `pkg/cluster`, `pkg/etcd`), which RKE2 shares.
 
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
-use quorate_advice::Reset;
+use quorate_advice::shell::quote;
 use quorate_host::installation::{Control, Installation, Product, ProductSettings, host_root};
 use quorate_net::{MemberUrl, is_loopback};
+
+/// Unit flags that the reset omits: they join a cluster, hold a secret, or have no effect on it.
+const OMITTED_FLAGS: [&str; 5] = ["server", "cluster-init", "token", "agent-token", "vpn-auth"];
+const OMITTED_PREFIXES: [&str; 3] = ["etcd-s3", "datastore-", "kube-"];
 
 /// The product's reset procedure as unnumbered steps of one or two lines. Empty for other
 /// installations. Runs on the host itself.
@@ -19,18 +25,57 @@ pub fn reset_procedure(installation: &Installation, snapshot: &Path, id: &str) -
         Product::Rke2 => "9345",
     };
     let database = data_dir.join("server/db");
-    let reset = Reset {
-        program: settings.program,
-        unit,
-        has_static_pod: *product == Product::Rke2,
-        flags: settings.flags.clone(),
-        snapshot,
-        missing_token: Some(data_dir.join("server/token")).filter(|token| !token.exists()),
-        server_url: format!("https://{}:{port}", address(installation, &settings)),
-        kept_database: database.with_extension(format!("before-{id}")),
-        database,
+    let unit = quote(unit.trim_end_matches(".service"));
+    let stop = match product {
+        Product::K3s => format!("systemctl stop {unit}"),
+        // RKE2's etcd is a static pod, which outlives the unit.
+        Product::Rke2 => "rke2-killall.sh".to_owned(),
     };
-    reset.procedure()
+    let mut steps = vec![format!("On every other server that is still up: {stop}")];
+    let mut reset = reset_command(&settings, snapshot);
+    // The restore checks that this file exists, even if --token-file names another.
+    let token = data_dir.join("server/token");
+    if !token.exists() {
+        steps.push(format!(
+            "On this host, install the old cluster's token. The unit must not set another one:\n\
+             install -D -m 600 OLD_TOKEN_FILE {}",
+            quote(&token)
+        ));
+        reset += &format!(" --token-file={}", quote(&token));
+    }
+    steps.extend([
+        format!("On this host, reset the cluster and start it:\n{reset} && systemctl start {unit}"),
+        // A server with neither data nor a server URL founds a new cluster.
+        format!(
+            "On every other server, set --server ({}_URL, `server:`) to https://{}:{port}.\n\
+             The first server needs it and the token too, or it starts a second cluster.",
+            settings.program.to_uppercase(),
+            address(installation, &settings)
+        ),
+        format!(
+            "Only then, on each of those in turn, and never on this host:\n\
+             mv {} {} && systemctl daemon-reload && systemctl start {unit}",
+            quote(&database),
+            quote(database.with_extension(format!("before-{id}")))
+        ),
+    ]);
+    steps
+}
+
+/// The reset is rejected while a server URL is set. The empty `--server=` overrides the variable
+/// and the config files, so nothing has to be edited.
+fn reset_command(settings: &ProductSettings, snapshot: &Path) -> String {
+    let kept = settings.flags.iter().filter(|(name, _)| {
+        !OMITTED_FLAGS.contains(&name.as_str())
+            && !OMITTED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+    });
+    let kept = kept.map(|(name, value)| quote(format!("--{name}={value}")) + " ");
+    format!(
+        "{} server {}--server= --etcd-s3=false --cluster-reset --cluster-reset-restore-path={}",
+        settings.program,
+        String::from_iter(kept),
+        quote(snapshot)
+    )
 }
 
 /// How the other servers reach this host. The server's certificate covers its node IPs and name.
