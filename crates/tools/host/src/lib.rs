@@ -9,3 +9,4 @@
 
 pub mod examination;
 pub mod installation;
+pub mod json;

@@ -2,6 +2,7 @@
 //! engine's own record for Docker, and the original command line for Podman.
 
 use quorate_host::installation::syntax::{EngineCommand, RunCommand};
+use quorate_host::json::{items, strings, text};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -40,18 +41,6 @@ pub struct ContainerSpec {
     pub is_running: bool,
     /// Why an equivalent container cannot be created.
     pub obstacle: Option<String>,
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-fn items(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
-}
-
-fn strings(value: &Value) -> Vec<String> {
-    items(value).map(|item| text(item).to_owned()).collect()
 }
 
 impl ContainerSpec {

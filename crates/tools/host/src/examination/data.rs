@@ -62,18 +62,18 @@ pub(crate) fn has_ephemeral_data(member: &Installation) -> bool {
     !member.has_data_on_host() || is_ephemeral(member, &member.data_dir)
 }
 
-/// The data directory as its container sees it.
-pub(crate) fn dir_inside(member: &Installation) -> PathBuf {
-    match mount_of(member, &member.data_dir) {
+/// A path of this host, as the member's container sees it.
+pub(crate) fn path_inside(member: &Installation, path: &Path) -> PathBuf {
+    match mount_of(member, path) {
         Some((mount, below)) => mount.container.components().chain(below.components()).collect(),
-        None => member.data_dir.clone(),
+        None => path.to_owned(),
     }
 }
 
 /// The sentence that gives a container a volume for its data.
 pub(crate) fn volume_advice(member: &Installation) -> String {
     let name = member.name.replace('/', "-");
-    let inside = dir_inside(member);
+    let inside = path_inside(member, &member.data_dir);
     format!(
         "Add the volume /var/lib/etcd-{name}:{} to {}.",
         inside.display(),
@@ -233,8 +233,7 @@ pub(crate) fn at_next_write(member: &Installation) -> Option<Fault> {
 
 /// This program may run in a service that has the host's files read-only.
 fn is_read_only_inside(member: &Installation, dir: &Path) -> bool {
-    let inside =
-        mount_of(member, dir).map_or(dir.to_owned(), |(mount, below)| mount.container.join(below));
+    let inside = path_inside(member, dir);
     let path = format!("/proc/{}/root{}", member.pid.unwrap_or_default(), inside.display());
     system::space(Path::new(&path), true).is_some_and(|space| space.is_read_only)
 }

@@ -246,7 +246,7 @@ fn outline(member: &Installation, tls: &Checker<'_>, state: State) -> Examined {
             .map(|(name, chain)| (name.clone(), chain.path.clone()))
             .collect(),
         data_dir: member.data_dir.clone(),
-        data_dir_inside: data::dir_inside(member),
+        data_dir_inside: data::path_inside(member, &member.data_dir),
         peer_urls: member.peer_urls.clone(),
         initial_cluster: settings::initial_cluster(member),
         ..Examined::default()

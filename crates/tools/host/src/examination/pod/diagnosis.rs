@@ -6,13 +6,14 @@ use quorate_advice::text::printable;
 use serde_json::Value;
 
 use super::down::Diagnosis;
-use super::status::{Stage, Trouble, items, text, time};
+use super::status::{Stage, Trouble, time};
 use crate::examination::fault::Fault;
 use crate::examination::log::Log;
 use crate::examination::member::{Quote, excerpt, quote};
 use crate::examination::reasons::{
     DATA_LOST, MEMORY, Next, PERMISSION, READ_ONLY, Reason, SPACE, UNRESOLVED_PEER,
 };
+use crate::json::{items, text};
 
 /// The IDs of the faults that the rules treat specially.
 pub const UNSCHEDULABLE: &str = "unschedulable";

@@ -3,6 +3,8 @@
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
+use crate::json::{items, text};
+
 /// A pod may wait this long for a node, and a container for its peers.
 const START_TIME: SignedDuration = SignedDuration::from_mins(1);
 /// A volume first has to be detached from the pod's previous node.
@@ -139,14 +141,4 @@ fn age(since: &Value, now: Timestamp) -> SignedDuration {
 
 pub(super) fn time(value: &Value) -> Option<Timestamp> {
     value.as_str()?.parse().ok()
-}
-
-/// Kubernetes omits empty arrays.
-pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-/// Kubernetes omits empty strings.
-pub(super) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }

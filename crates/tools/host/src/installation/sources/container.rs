@@ -9,7 +9,7 @@ use super::command::{Program, follow};
 use super::owner::{Owners, UnitOwner, compose_of};
 use super::process::environment;
 use super::run_command::{has_unknown_mounts, predict};
-use super::runtime::{Runtime, items, strings, text};
+use super::runtime::{Runtime, text};
 use crate::installation::candidate::{
     Candidate, is_named_for_server, server_in_image, server_named,
 };
@@ -21,6 +21,7 @@ use crate::installation::installed::{
 };
 use crate::installation::launch::Launch;
 use crate::installation::syntax::EngineCommand;
+use crate::json::{items, strings};
 
 /// The default settings of the start script in Bitnami's image. The container's own settings override them.
 const BITNAMI_DEFAULTS: [(&str, &str); 3] = [

@@ -9,13 +9,14 @@ use serde_json::Value;
 use super::ancestry::{is_run_by, lineage, services};
 use super::command::follow_to_engine;
 use super::process::{null_separated, program_name};
-use super::runtime::{strings, text};
+use super::runtime::text;
 use quorate_advice::Compose;
 
 use super::service::{Service, start_command, unit_files};
 use crate::installation::host::{Host, file_name};
 use crate::installation::launch::Launch;
 use crate::installation::syntax::{EngineCommand, parse_unit};
+use crate::json::strings;
 
 /// A command that starts containers.
 pub(super) struct Invocation {

@@ -4,11 +4,12 @@
 use serde_json::{Map, Value, json};
 
 use super::owner::Wrapper;
-use super::runtime::{Runtime, strings, text};
+use super::runtime::{Runtime, text};
 use crate::installation::detection::ProblemKind;
 use crate::installation::host::Host;
 use crate::installation::launch::{Launch, is_unknown};
 use crate::installation::syntax::{EngineCommand, RunCommand};
+use crate::json::strings;
 
 /// `None` unless the unit's command is a `run` of this runtime that is fully understood.
 pub(super) fn predict(host: &Host, runtime: &Runtime, wrapper: &Wrapper) -> Option<Value> {

@@ -75,14 +75,6 @@ impl Runtime {
     }
 }
 
-pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-pub(super) fn strings(list: &Value) -> Vec<String> {
-    items(list).filter_map(Value::as_str).map(str::to_owned).collect()
-}
-
 pub(super) fn text(value: &Value) -> Option<&str> {
     value.as_str().filter(|text| !text.is_empty())
 }
