@@ -6,7 +6,6 @@ use crate::installation::{
     Container, Control, Installation, NextStart, Problem, host_root, is_anonymous_volume,
 };
 use quorate_advice::Repair;
-use quorate_net::is_loopback;
 
 use crate::examination::certificates::Checker;
 use crate::examination::fault::{Fault, Weight};
@@ -115,17 +114,8 @@ fn package_defaults(running: &Installation, next: &Installation) -> Option<Fault
         next.peer_urls.join(",")
     );
     let fault = Fault::new("pending-settings", "it still runs with its package's defaults");
-    is_pending(running, next)
+    settings::is_pending(running, next)
         .then(|| fault.evidence(evidence).fix("Restart it, so that its settings apply."))
-}
-
-pub(crate) fn is_pending(running: &Installation, next: &Installation) -> bool {
-    let is_on_loopback =
-        |member: &Installation| member.peer_urls.iter().all(|url| is_loopback(url));
-    running.container.is_none()
-        && running.data_dir == next.data_dir
-        && is_on_loopback(running)
-        && !is_on_loopback(next)
 }
 
 fn other_data(running: &Installation, next: &Installation) -> Option<Fault> {

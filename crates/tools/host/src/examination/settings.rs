@@ -4,6 +4,7 @@ use crate::installation::syntax::{Flag, parse_flags, variable_name};
 use crate::installation::{
     Control, Installation, SettingSource, host_root, next_start, null_separated,
 };
+use quorate_net::is_loopback;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -210,5 +211,14 @@ pub fn initial_cluster(member: &Installation) -> Vec<(String, String)> {
 pub fn pending(running: &Installation) -> Option<Installation> {
     running.pid?;
     let next = next_start(running).ok()??.member;
-    crate::examination::outlook::is_pending(running, &next).then_some(next)
+    is_pending(running, &next).then_some(next)
+}
+
+pub(crate) fn is_pending(running: &Installation, next: &Installation) -> bool {
+    let is_on_loopback =
+        |member: &Installation| member.peer_urls.iter().all(|url| is_loopback(url));
+    running.container.is_none()
+        && running.data_dir == next.data_dir
+        && is_on_loopback(running)
+        && !is_on_loopback(next)
 }

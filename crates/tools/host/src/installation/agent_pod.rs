@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate_advice::{Alias, CHART_VARIABLE, QUORATE};
 use serde::{Deserialize, Serialize};
 
-use crate::installation::detection::host_root;
+use crate::installation::root::host_root;
 
 /// The agent's container on this node. It needs no API server, and only root can find it.
 pub struct AgentPod {

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use crate::installation::endpoints::Network;
 use crate::installation::host::Host;
-use crate::installation::installed::{Container, Control, Kind, Server};
-use crate::installation::launch::{Launch, Settings, value};
+use crate::installation::installed::{Container, Control, Kind, Server, value};
+use crate::installation::launch::{Launch, Settings};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Candidate {

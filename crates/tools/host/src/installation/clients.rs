@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use quorate_net::MemberUrl;
 use serde::{Deserialize, Serialize};
 
-use crate::installation::detection::host_root;
 use crate::installation::host::{Host, file_name};
 use crate::installation::installed::{ClientTls, Product};
 use crate::installation::launch::Launch;
+use crate::installation::root::host_root;
 use crate::installation::sources::{
     ProductSettings, Service, manifest_dir, start_command, unit_files,
 };

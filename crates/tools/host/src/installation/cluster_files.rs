@@ -8,9 +8,9 @@ use serde_yaml_ng::Value;
 use crate::installation::clients::{
     api_server_args, api_server_manifest, client_files, client_units,
 };
-use crate::installation::detection::host_root;
 use crate::installation::host::Host;
 use crate::installation::installed::{Control, Installation, Kind};
+use crate::installation::root::host_root;
 use crate::installation::syntax::parse_flags;
 
 const MEMBER_FLAGS: [(&str, FileRole); 10] = [

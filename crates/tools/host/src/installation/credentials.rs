@@ -6,9 +6,9 @@ use quorate_net::{CertificateInfo, Role, TrustedCas, certificates, check_certifi
 use rustls::pki_types::CertificateDer;
 
 use crate::installation::candidate::Candidate;
-use crate::installation::detection::ProblemKind;
 use crate::installation::host::{Host, ReadError};
 use crate::installation::installed::ClientTls;
+use crate::installation::problem::ProblemKind;
 
 type Chain = Vec<CertificateDer<'static>>;
 

@@ -4,9 +4,9 @@ use quorate_input::split_list;
 use quorate_net::MemberUrl;
 
 use crate::installation::candidate::Candidate;
-use crate::installation::detection::ProblemKind;
 use crate::installation::host::Host;
 use crate::installation::installed::{Installation, Mount, SettingSource};
+use crate::installation::problem::ProblemKind;
 use crate::installation::{credentials, endpoints};
 
 const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";

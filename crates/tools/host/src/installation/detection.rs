@@ -1,27 +1,20 @@
 //! Runs detection over all sources, and picks the host's only member or explains why that fails.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use crate::installation::host::Host;
 use crate::installation::installed::Installation;
 use crate::installation::merge::Ephemeral;
+use crate::installation::problem::{Problem, ProblemKind};
+use crate::installation::root::host_root;
 use crate::installation::{clients, describe, merge, sources};
-
-/// Names the directory where the host's file system is mounted, for a tool that runs in a container.
-const ROOT_VARIABLE: &str = "QUORATE_HOST_ROOT";
 
 /// Finds the members on this host, or under `$QUORATE_HOST_ROOT`. Only Linux hosts are examined.
 pub fn detect() -> Detection {
     if cfg!(target_os = "linux") { detect_in(&host_root()) } else { Detection::default() }
-}
-
-/// `$QUORATE_HOST_ROOT`, or `/`.
-pub fn host_root() -> PathBuf {
-    let root = std::env::var_os(ROOT_VARIABLE).and_then(|root| std::path::absolute(root).ok());
-    root.unwrap_or_else(|| PathBuf::from("/"))
 }
 
 /// Finds the members of the host whose `etc`, `var` and `proc` are in `root`.
@@ -61,54 +54,6 @@ fn detect_on(host: Host, ephemeral: Ephemeral) -> Detection {
 pub struct Detection {
     pub installations: Vec<Installation>,
     pub problems: Vec<Problem>,
-}
-
-/// Something that detection could not read, or chose not to use.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Problem {
-    pub kind: ProblemKind,
-    /// A path, a process, a unit or a container.
-    pub subject: String,
-    pub reason: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ProblemKind {
-    PermissionDenied,
-    /// A file that describes a member is damaged or cannot be read, or a container runtime failed.
-    Unreadable,
-    /// Another user could have written a file that describes a member.
-    Untrusted,
-    /// The member has two manifests, or is running on a data directory other than the configured one. Tools can connect
-    /// to it, but cannot safely stop and restart it.
-    Conflict,
-    /// The subject is not this host's member. Examples are another user's process and an unused package.
-    Ignored,
-    /// The member was detected, but something about it needs attention.
-    Warning,
-}
-
-impl Problem {
-    /// Whether this problem may have prevented a member from being detected, or from being described correctly.
-    pub fn may_hide_a_member(&self) -> bool {
-        !matches!(self.kind, ProblemKind::Ignored | ProblemKind::Warning)
-    }
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Problem { kind, subject, reason } = self;
-        let text = match kind {
-            ProblemKind::PermissionDenied | ProblemKind::Unreadable => {
-                format!("cannot read {subject}: {reason}")
-            }
-            ProblemKind::Untrusted | ProblemKind::Ignored => format!("ignored {subject}: {reason}"),
-            ProblemKind::Conflict | ProblemKind::Warning => format!("{subject}: {reason}"),
-        };
-        // Any user can choose the name of a file in /tmp, and this text goes to root's terminal.
-        formatter.write_str(&text.replace(char::is_control, "\u{fffd}"))
-    }
 }
 
 /// Why there is no single installation to use.

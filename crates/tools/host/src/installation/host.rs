@@ -13,8 +13,9 @@ use std::time::{Duration, SystemTime};
 
 use jiff::Timestamp;
 
-use crate::installation::detection::{Problem, ProblemKind, host_root};
 use crate::installation::installed::Owner;
+use crate::installation::problem::{Problem, ProblemKind};
+use crate::installation::root::host_root;
 
 const MAX_FILE_BYTES: u64 = 4 << 20;
 /// Linux's limit on the number of symbolic links in one path resolution.

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use quorate_advice::Compose;
 
+use crate::installation::root::host_root;
+
 /// One member on this host. Paths are host paths, except in `settings`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Installation {
@@ -66,7 +68,7 @@ pub struct Installation {
 impl Installation {
     /// A setting's value without stray whitespace. Empty if it is unset or unknown.
     pub fn value(&self, name: &str) -> &str {
-        crate::installation::launch::value(&self.settings, name).unwrap_or_default()
+        value(&self.settings, name).unwrap_or_default()
     }
 
     /// Where this host has a file that a setting names. `None` for a relative path, and for a file in an image.
@@ -78,7 +80,7 @@ impl Installation {
         });
         match inside.max_by_key(|(mount, _)| mount.container.components().count()) {
             Some((mount, rest)) => Some(mount.host.components().chain(rest.components()).collect()),
-            None => (!self.has_image()).then(|| crate::installation::host_root().join(below_root)),
+            None => (!self.has_image()).then(|| host_root().join(below_root)),
         }
     }
 
@@ -265,4 +267,10 @@ impl SettingSource {
 pub struct Mount {
     pub host: PathBuf,
     pub container: PathBuf,
+}
+
+/// A setting's value without stray whitespace, or `None` if it is unset or empty.
+pub(crate) fn value<'a>(settings: &'a BTreeMap<String, Setting>, name: &str) -> Option<&'a str> {
+    let value = quorate_input::tidy(&settings.get(name)?.value).value;
+    (!value.is_empty()).then_some(value)
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_yaml_ng::Value;
 
 use crate::installation::host::{Host, ReadError, normalize};
-use crate::installation::installed::{Mount, Owner, Setting, SettingSource};
+use crate::installation::installed::{Mount, Owner, Setting, SettingSource, value};
 use crate::installation::syntax::{expand_command, flag_name, parse_flags};
 
 pub(crate) type Settings = BTreeMap<String, Setting>;
@@ -174,12 +174,6 @@ impl Launch {
 fn is_secret(name: &str) -> bool {
     let is_discovery = name.starts_with("discovery-") && name != "discovery-fallback";
     name.contains("password") || name.contains("secret") || is_discovery
-}
-
-/// A setting's value without stray whitespace, or `None` if it is unset or empty.
-pub(crate) fn value<'a>(settings: &'a Settings, name: &str) -> Option<&'a str> {
-    let value = quorate_input::tidy(&settings.get(name)?.value).value;
-    (!value.is_empty()).then_some(value)
 }
 
 /// Flattens etcd's YAML file to flag names. Keys are case-insensitive, and the last duplicate wins.

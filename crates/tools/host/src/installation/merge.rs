@@ -8,9 +8,9 @@ use std::cmp::Reverse;
 
 use crate::installation::candidate::Candidate;
 use crate::installation::data_search::keep_known_settings;
-use crate::installation::detection::ProblemKind;
 use crate::installation::host::Host;
 use crate::installation::installed::{Control, Kind, Server};
+use crate::installation::problem::ProblemKind;
 use crate::installation::sources::Process;
 
 /// The settings that decide where a tool connects and which data it touches.

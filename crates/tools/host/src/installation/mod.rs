@@ -28,7 +28,9 @@ mod launch;
 mod listener;
 mod merge;
 mod next_start;
+mod problem;
 mod program;
+mod root;
 mod service_settings;
 mod sources;
 pub mod syntax;
@@ -43,10 +45,7 @@ pub use cluster_files::{
     ClusterFile, FileRole, api_server_encryption_file, cluster_files, cluster_files_in,
     kubeadm_files,
 };
-pub use detection::{
-    DetectError, Detection, Problem, ProblemKind, detect, detect_in, detect_with_ephemeral,
-    host_root,
-};
+pub use detection::{DetectError, Detection, detect, detect_in, detect_with_ephemeral};
 pub use former_cluster::FormerCluster;
 pub use hold::{HELD_BY_RECOVERY, is_held_by_recovery};
 pub use host::is_same_file;
@@ -60,7 +59,9 @@ pub use listener::{
     untrusted_listener,
 };
 pub use next_start::{NextStart, next_start};
+pub use problem::{Problem, ProblemKind};
 pub use quorate_advice::Compose;
+pub use root::host_root;
 pub use service_settings::{ServiceSettings, read_service, read_trusted};
 pub use sources::ProductSettings;
 pub(crate) use sources::{MountTable, Runtime, null_separated};

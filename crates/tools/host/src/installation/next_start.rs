@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use crate::installation::candidate::Candidate;
-use crate::installation::detection::{Problem, ProblemKind};
 use crate::installation::host::Host;
 use crate::installation::installed::{Control, Installation};
+use crate::installation::problem::{Problem, ProblemKind};
 use crate::installation::syntax::parse_flags;
 use crate::installation::{describe, sources};
 

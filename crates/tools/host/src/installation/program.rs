@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use crate::installation::detection::ProblemKind;
 use crate::installation::host::Host;
+use crate::installation::problem::ProblemKind;
 
 /// `PATH` is not searched, because the binary that is found runs as root.
 const DIRS: [&str; 4] = ["/usr/local/bin", "/usr/bin", "/bin", "/snap/bin"];

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::installation::detection::Problem;
 use crate::installation::host::Host;
+use crate::installation::problem::Problem;
 use crate::installation::sources::Service;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

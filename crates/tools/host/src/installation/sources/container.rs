@@ -13,13 +13,13 @@ use super::runtime::{Runtime, text};
 use crate::installation::candidate::{
     Candidate, is_named_for_server, server_in_image, server_named,
 };
-use crate::installation::detection::ProblemKind;
 use crate::installation::endpoints::Network;
 use crate::installation::host::Host;
 use crate::installation::installed::{
     Container, Control, Kind, Mount, Owner, Server, Setting, SettingSource, is_anonymous_volume,
 };
 use crate::installation::launch::Launch;
+use crate::installation::problem::ProblemKind;
 use crate::installation::syntax::EngineCommand;
 use crate::json::{items, strings};
 

@@ -7,10 +7,10 @@ use serde_yaml_ng::Value;
 
 use super::service::{Service, enabling_links};
 use crate::installation::candidate::Candidate;
-use crate::installation::detection::ProblemKind;
 use crate::installation::host::{Host, ReadError, file_name, owner_of};
 use crate::installation::installed::{Control, Kind, Owner, Product, Server};
 use crate::installation::launch::Launch;
+use crate::installation::problem::ProblemKind;
 use crate::installation::syntax::parse_flags;
 
 /// The settings that have a variable, with the part of its name after `K3S_` or `RKE2_`.

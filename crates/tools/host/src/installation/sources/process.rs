@@ -14,11 +14,11 @@ use super::ancestry;
 use super::command::runs_member;
 use super::mount_table::MountTable;
 use crate::installation::candidate::{Candidate, is_named_for_server, server_named};
-use crate::installation::detection::ProblemKind;
 use crate::installation::endpoints::Network;
 use crate::installation::host::{Host, file_name};
 use crate::installation::installed::{Control, Kind, Mount, Owner, Server, Setting, SettingSource};
 use crate::installation::launch::Launch;
+use crate::installation::problem::ProblemKind;
 
 /// Where both servers keep their database in the data directory.
 const DATABASE: &str = "/member/snap/";

@@ -5,9 +5,9 @@ use serde_json::{Map, Value, json};
 
 use super::owner::Wrapper;
 use super::runtime::{Runtime, text};
-use crate::installation::detection::ProblemKind;
 use crate::installation::host::Host;
 use crate::installation::launch::{Launch, is_unknown};
+use crate::installation::problem::ProblemKind;
 use crate::installation::syntax::{EngineCommand, RunCommand};
 use crate::json::strings;
 

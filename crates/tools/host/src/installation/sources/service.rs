@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::installation::detection::ProblemKind;
 use crate::installation::host::{Host, ReadError, file_name};
 use crate::installation::installed::{Owner, Setting, SettingSource};
 use crate::installation::launch::{Launch, expand_or_mark};
+use crate::installation::problem::ProblemKind;
 use crate::installation::syntax::{
     expand_command, parse_environment_file, parse_unit, split_words,
 };

@@ -8,10 +8,10 @@ use serde_yaml_ng::Value;
 
 use super::command::{Program, follow};
 use crate::installation::candidate::{Candidate, server_in_image, server_named};
-use crate::installation::detection::ProblemKind;
 use crate::installation::host::{Host, ReadError, file_name, inode_time};
 use crate::installation::installed::{Control, Kind, Mount, Owner, Server, Setting, SettingSource};
 use crate::installation::launch::{Launch, scalar};
+use crate::installation::problem::ProblemKind;
 
 const MANIFEST_DIR: &str = "/etc/kubernetes/manifests";
 const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";

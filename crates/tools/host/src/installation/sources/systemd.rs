@@ -7,10 +7,10 @@ use super::command::{Program, follow};
 use super::process::Process;
 use super::service::{Service, start_command, unit_files};
 use crate::installation::candidate::{Candidate, is_named_for_server, server_named};
-use crate::installation::detection::ProblemKind;
 use crate::installation::host::{Host, file_name};
 use crate::installation::installed::{Control, Kind, Server};
 use crate::installation::launch::{Launch, is_unknown};
+use crate::installation::problem::ProblemKind;
 
 /// Each package is recognized by the environment file that its unit reads.
 const PACKAGES: [(&str, Kind); 3] = [
