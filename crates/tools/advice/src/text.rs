@@ -96,13 +96,13 @@ pub fn bytes(number: u64) -> String {
 mod tests {
     use super::*;
 
-    /// The units change before a fourth digit appears.
     #[test]
     fn a_short_id_is_a_prefix_of_the_whole() {
         assert_eq!(short_id(&format!("{:x}", 0x0865_8f16_e000_0001_u64)), "8658f16e");
         assert_eq!(short_id("c1"), "c1");
     }
 
+    /// The units change before a fourth digit appears.
     #[test]
     fn sizes_and_durations_stay_short() {
         assert_eq!(

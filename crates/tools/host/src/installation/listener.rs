@@ -73,7 +73,8 @@ pub struct PortHolder {
 
 /// Finds a socket that conflicts with a listen URL of this host.
 pub fn port_holder(url: &str) -> Option<PortHolder> {
-    let (host, wanted) = (Host::current(), local_address(url)?);
+    let host = Host::current();
+    let wanted = local_address(url)?;
     let table = socket_table(&host);
     // Go binds both address families for either wildcard.
     let socket = listeners(&table).find(|socket| {
