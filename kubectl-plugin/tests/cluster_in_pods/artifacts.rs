@@ -15,8 +15,7 @@ fn the_packaged_chart_runs_the_archived_image() -> Result<()> {
     let mut release = Release::prepare(&node, "packaged", Server::Quorate)?;
     release.chart = node.artifact(&format!("quorate-{}.tgz", env!("CARGO_PKG_VERSION")));
     release.values.as_object_mut().and_then(|values| values.remove("image"));
-    release.upgrade(json!({"backup": backup_values(&node, "packaged")}))?;
-    release.wait_until_whole()?;
+    release.roll_out(json!({"backup": backup_values(&node, "packaged")}))?;
     let mut trial = Trial::start(release)?;
     for mishap in
         [Mishap::WipeOne(0, Claim), Mishap::WipeAllBut(2, Runs, Claim), Mishap::WipeAll(Claim)]

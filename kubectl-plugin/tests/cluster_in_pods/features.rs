@@ -163,8 +163,7 @@ fn own_secrets(node: &Node, name: &str, server: Server) -> Result<()> {
     let mut trial = Trial::start(release)?;
     // As cert-manager does, without Helm.
     trial.release.wait_until_served(&issue(&trial.release, &leaf)?)?;
-    trial.release.upgrade(json!({"auth": {"enabled": true, "existingSecret": "own"}}))?;
-    trial.release.wait_until_whole()?;
+    trial.release.roll_out(json!({"auth": {"enabled": true, "existingSecret": "own"}}))?;
     check_password_is_required(&trial.release)?;
     trial.finish()
 }
@@ -246,13 +245,12 @@ fn backups_on_a_volume(node: &Node, name: &str, server: Server) -> Result<()> {
         "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: backups}\n\
          spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}",
     )?;
-    release.upgrade(json!({
+    release.roll_out(json!({
         "replicaCount": 1,
         "backup": {"store": "/backups"},
         "extraVolumes": [{"name": "backups", "persistentVolumeClaim": {"claimName": "backups"}}],
         "extraVolumeMounts": [{"name": "backups", "mountPath": "/backups"}],
     }))?;
-    release.wait_until_whole()?;
     let mut trial = Trial::start(release)?;
     wait_for("the backup agent", || trial.back_up())?;
     trial.suffer(Mishap::WipeAll(Wipe::Claim))?;
@@ -280,8 +278,7 @@ fn backups_on_a_volume(node: &Node, name: &str, server: Server) -> Result<()> {
     release.check_never_started(0)?;
 
     // An empty cluster takes the release's place, and its agent cannot start.
-    release.upgrade(json!({"backup": {"store": ""}}))?;
-    release.wait_until_whole()?;
+    release.roll_out(json!({"backup": {"store": ""}}))?;
     release.upgrade(json!({"backup": mistyped}))?;
     wait_for("a warning", || expect_failure(release.namespace.kubectl(doctor), "pod cannot run"))?;
     release.upgrade(json!({"backup": {"store": "/backups"}}))?;
@@ -291,8 +288,7 @@ fn backups_on_a_volume(node: &Node, name: &str, server: Server) -> Result<()> {
     expect_failure(release.namespace.kubectl(check), "backups of 2 clusters")?;
     reinstall(&mut release, json!({"restore": {"store": "/backups"}}))?;
     release.wait_for_event(0, "Set restore.clusterId to one of")?;
-    release.upgrade(json!({"restore": {"clusterId": format!("{cluster_id:x}")}}))?;
-    release.wait_until_whole()?;
+    release.roll_out(json!({"restore": {"clusterId": format!("{cluster_id:x}")}}))?;
     ensure!(missing(&writes, &release.client(0)?)?.is_empty(), "the restored cluster lacks writes");
     release.finish();
     Ok(())

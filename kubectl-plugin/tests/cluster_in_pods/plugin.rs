@@ -268,8 +268,7 @@ fn backups(mut release: Release<'_>) -> Result<()> {
     let history = expect(laptop, "kubectl quorate history /a --live", 0, "deleted")?;
     let undo = history.lines().filter_map(|line| line.trim().strip_prefix("undo: ")).next_back();
     expect(laptop, &format!("{} --yes", undo.context("no command")?), 0, "Wrote 1 key")?;
-    release.upgrade(json!({"backup": {"store": "s3://no-such-bucket"}}))?;
-    release.wait_until_whole()?;
+    release.roll_out(json!({"backup": {"store": "s3://no-such-bucket"}}))?;
     let fix = "kubectl quorate -n backups sts/db backup status";
     doctor(&release, fix)?;
     wait_for("the cause", || expect(&release.namespace, &format!("! {fix}"), 0, "no-such-bucket"))?;

@@ -44,20 +44,8 @@ pub struct Release<'a> {
 impl<'a> Release<'a> {
     /// Installs the chart in a new namespace, and waits until all members vote.
     pub fn install(node: &'a Node, namespace: &str, server: Server, values: Value) -> Result<Self> {
-        Self::install_with(Tool::Helm, node, namespace, server, values)
-    }
-
-    pub fn install_with(
-        tool: Tool,
-        node: &'a Node,
-        namespace: &str,
-        server: Server,
-        values: Value,
-    ) -> Result<Self> {
         let mut release = Self::prepare(node, namespace, server)?;
-        release.tool = tool;
-        release.upgrade(values)?;
-        release.wait_until_whole()?;
+        release.roll_out(values)?;
         Ok(release)
     }
 
@@ -96,6 +84,12 @@ impl<'a> Release<'a> {
         }
         self.values = values;
         Ok(())
+    }
+
+    /// Upgrades the release, and waits until all members vote.
+    pub fn roll_out(&mut self, changes: Value) -> Result<()> {
+        self.upgrade(changes)?;
+        self.wait_until_whole()
     }
 
     /// Undoes the last upgrade, before which the release had these values.

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::mishap::{Survivor, Wipe};
 use crate::parallel::setting;
 use crate::release::Tool;
-use crate::{Mishap, Node, Server, Trial, in_parallel};
+use crate::{Mishap, Node, Release, Server, Trial, in_parallel};
 
 #[test]
 #[ignore = "long"]
@@ -31,7 +31,9 @@ fn run(tool: Tool, n_seeds: u64, sequence_of: fn(u64) -> Sequence) -> Result<()>
         // The timing of Milvus's chart, which also saves CPU time.
         let config = json!({"heartbeat-interval": 500, "election-timeout": 2500});
         let values = json!({"replicaCount": size, "config": config});
-        Trial::run_with(tool, &node, &format!("seed-{seed}"), *server, values, mishaps)
+        let mut release = Release::prepare(&node, &format!("seed-{seed}"), *server)?;
+        release.tool = tool;
+        Trial::run(release, values, mishaps)
     })
 }
 

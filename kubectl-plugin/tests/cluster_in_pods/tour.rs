@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::Mishap::{self, *};
 use crate::mishap::Survivor::{ReturnsAfterRecovery, ReturnsBeforeRecovery, Runs};
 use crate::mishap::Wipe::{Claim, Directory};
-use crate::{Node, Server, Trial, in_parallel};
+use crate::{Node, Release, Server, Trial, in_parallel};
 
 /// A namespace, the initial size, and the mishaps. One release for all would exceed the timeout.
 type Leg = (&'static str, usize, &'static [Mishap]);
@@ -26,7 +26,8 @@ const RECOVERED: [Leg; 2] = [
 #[test]
 fn a_lost_quorum_is_recovered() -> Result<()> {
     let node = Node::start(&[Server::Etcd37])?;
-    Trial::run(&node, "short", Server::Etcd37, json!({}), &[WipeAllBut(2, Runs, Claim)])
+    let release = Release::prepare(&node, "short", Server::Etcd37)?;
+    Trial::run(release, json!({}), &[WipeAllBut(2, Runs, Claim)])
 }
 
 #[test]
@@ -62,6 +63,6 @@ fn every_loss_is_recovered_on_etcd_3_6() -> Result<()> {
 
 fn tour(node: &Node, server: Server, legs: &[Leg]) -> Result<()> {
     in_parallel(legs, |&(name, size, mishaps)| {
-        Trial::run(node, name, server, json!({"replicaCount": size}), mishaps)
+        Trial::run(Release::prepare(node, name, server)?, json!({"replicaCount": size}), mishaps)
     })
 }

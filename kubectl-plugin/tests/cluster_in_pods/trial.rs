@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::load::Load;
-use crate::release::{Tool, backup_values};
-use crate::{Mishap, Node, Release, Server};
+use crate::release::backup_values;
+use crate::{Mishap, Release};
 
 pub struct Trial<'a> {
     pub load: Load,
@@ -17,31 +17,15 @@ pub struct Trial<'a> {
 }
 
 impl<'a> Trial<'a> {
-    /// Takes a new release through the mishaps. It has a store only if they need one.
-    pub fn run(
-        node: &'a Node,
-        name: &str,
-        server: Server,
-        values: Value,
-        mishaps: &[Mishap],
-    ) -> Result<()> {
-        Self::run_with(Tool::Helm, node, name, server, values, mishaps)
-    }
-
-    pub fn run_with(
-        tool: Tool,
-        node: &'a Node,
-        name: &str,
-        server: Server,
-        mut values: Value,
-        mishaps: &[Mishap],
-    ) -> Result<()> {
+    /// Installs a prepared release, and takes it through the mishaps. It has a store only if they need one.
+    pub fn run(mut release: Release<'a>, mut values: Value, mishaps: &[Mishap]) -> Result<()> {
         if mishaps.iter().any(|mishap| mishap.needs_store()) {
-            values["backup"] = backup_values(node, name);
+            values["backup"] = backup_values(release.namespace.node, &release.namespace.name);
         }
         let start = Instant::now();
-        let mut trial = Self::start(Release::install_with(tool, node, name, server, values)?)?;
-        trial.log(&format!("installed {server:?} in {:.0?}", start.elapsed()));
+        release.roll_out(values)?;
+        let mut trial = Self::start(release)?;
+        trial.log(&format!("installed in {:.0?}", start.elapsed()));
         mishaps.iter().try_for_each(|&mishap| trial.suffer(mishap))?;
         trial.finish()
     }

@@ -56,8 +56,7 @@ fn start_released<'a>(
 ) -> Result<Trial<'a>> {
     let mut release = Release::prepare(node, name, server)?;
     (release.tool, release.chart) = (tool, released_chart(commit));
-    release.upgrade(json!({"replicaCount": 1, "auth": {"enabled": true}}))?;
-    release.wait_until_whole()?;
+    release.roll_out(json!({"replicaCount": 1, "auth": {"enabled": true}}))?;
     release.chart = chart();
     Trial::start(release)
 }
@@ -79,12 +78,21 @@ fn latest_under_helm(node: &Node, name: &str, server: Server) -> Result<()> {
 }
 
 fn latest_under_argo_cd(node: &Node, name: &str, server: Server) -> Result<()> {
-    let mut trial = start_released(node, name, server, Tool::ArgoCd, LATEST_RELEASE)?;
+    sync_released(node, name, server, LATEST_RELEASE)?.finish()
+}
+
+fn sync_released<'a>(
+    node: &'a Node,
+    name: &str,
+    server: Server,
+    commit: &str,
+) -> Result<Trial<'a>> {
+    let mut trial = start_released(node, name, server, Tool::ArgoCd, commit)?;
     let original = trial.release.secrets()?;
     trial.release.upgrade(json!({}))?;
     ensure!(trial.release.secrets()? == original, "the sync changed or pruned a Secret");
     trial.suffer(Mishap::DeletePod(0))?;
-    trial.finish()
+    Ok(trial)
 }
 
 fn first_under_helm(node: &Node, name: &str, server: Server) -> Result<()> {
@@ -104,13 +112,7 @@ fn first_under_helm(node: &Node, name: &str, server: Server) -> Result<()> {
 }
 
 fn first_under_argo_cd(node: &Node, name: &str, server: Server) -> Result<()> {
-    let mut trial = start_released(node, name, server, Tool::ArgoCd, FIRST_CHART)?;
-    let release = &mut trial.release;
-    let original = release.secrets()?;
-    release.upgrade(json!({}))?;
-    ensure!(release.secrets()? == original, "the sync changed or pruned a Secret");
-    trial.suffer(Mishap::DeletePod(0))?;
-
+    let trial = sync_released(node, name, server, FIRST_CHART)?;
     // A sync looks like an installation, and must not found an empty cluster in the lost one's place.
     let mut release = trial.release;
     release.namespace.kubectl("delete --wait=false configmap/db-cluster pvc/data-db-0 pod/db-0")?;
