@@ -1,6 +1,6 @@
 //! Finds the CA, a client certificate and the root password, and keeps them in memory.
 
-use quorate_context::{Error, Result, Ui};
+use quorate_context::{Error, Result};
 use quorate_net::{Role, TrustedCas, certificates, check_certificate};
 
 use crate::addresses::Member;
@@ -57,7 +57,7 @@ impl Credentials {
             found.flags.push(("insecure-skip-tls-verify", "true".into()));
             return Ok(found);
         }
-        for (flag, file) in search.tls_files(arguments.ui()).await? {
+        for (flag, file) in search.tls_files().await? {
             found.flags.push((flag, file.name.clone()));
             found.files.push(file);
         }
@@ -101,7 +101,7 @@ impl Search<'_> {
 
     /// The TLS files that the user has not passed, by flag. They are read from Secrets and
     /// ConfigMaps if all are stored there, and otherwise with `kubectl exec`.
-    async fn tls_files(&mut self, ui: &Ui) -> Result<Vec<(&'static str, File)>> {
+    async fn tls_files(&mut self) -> Result<Vec<(&'static str, File)>> {
         let mut paths = tls_paths(self.pod, self.settings);
         let typed = self.arguments.request.connection.settings();
         paths.retain(|(flag, _)| typed.iter().all(|(name, _)| name != flag));
@@ -117,7 +117,7 @@ impl Search<'_> {
         // The guessed pair may not be valid for clients. Secrets need no `kubectl exec`, so search all the candidates.
         let needs_key_pair = paths.iter().any(|(flag, _)| *flag == "cert");
         if needs_key_pair {
-            let pair = self.accepted_key_pair(ui).await.map_err(with_hint)?;
+            let pair = self.accepted_key_pair().await.map_err(with_hint)?;
             files.extend(["cert", "key"].into_iter().zip(pair));
         }
         Ok(files)
@@ -138,7 +138,7 @@ impl Search<'_> {
 
     /// A client certificate and key that the member accepts. Other Secrets are searched too,
     /// because a member's own certificates do not always allow client authentication.
-    async fn accepted_key_pair(&mut self, ui: &Ui) -> Result<[File; 2]> {
+    async fn accepted_key_pair(&mut self) -> Result<[File; 2]> {
         let settings = self.settings;
         let ca = match settings.get("trusted-ca-file") {
             Some(path) => self.read(path).await.ok(),
@@ -167,7 +167,7 @@ impl Search<'_> {
                     && is_accepted(&cert)
                     && !name.starts_with("ca.")
                 {
-                    ui.note(format!("Using the client certificate {}.", cert.name));
+                    self.kubectl.ui.note(format!("Using the client certificate {}.", cert.name));
                     return Ok([cert, key]);
                 }
             }

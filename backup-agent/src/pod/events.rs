@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
-use quorate_advice::{Hint, Place};
+use quorate_advice::{Flag, Hint, Place};
 use quorate_advice::{PodStep, Step};
 use quorate_recovery::chart::{Kubernetes, Pod};
 use quorate_recovery::error::RecoveryError;
@@ -63,7 +63,7 @@ impl Delay {
         );
         // By default, a recovery uses the data of the recorded cluster.
         let unrecorded = situation.volume.cluster_id().filter(|id| !situation.record.admits(*id));
-        let scope = unrecorded.map(|id| format!(" --cluster-id {id}")).unwrap_or_default();
+        let scope = unrecorded.map(|id| format!(" {} {id}", Flag::ClusterId)).unwrap_or_default();
         match reason {
             Reason::Recovery(pod) => Self::routine(format!("a recovery is under way in {pod}"))
                 .advise(format!("If it was interrupted, run `{recover}` again.")),
@@ -99,7 +99,7 @@ impl Delay {
                     .advise(format!("To see why, run `{}`.", on_pod(PodStep::ReadEvents(other))))
             }
             Reason::SnapshotFile => Self::problem("waiting for a snapshot (restore.waitForFile)")
-                .advise(format!("Run `{recover} --from-file FILE`.")),
+                .advise(format!("Run `{recover} {} FILE`.", Flag::FromFile)),
             Reason::NoQuorum if matches!(situation.quorum, Err(Unconfirmed::AuthFailed)) => {
                 Self::problem("the cluster rejects the login").advise(
                     "Put root's password into a Secret, set auth.enabled, auth.existingSecret and \

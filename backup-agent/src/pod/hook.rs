@@ -23,7 +23,7 @@ pub async fn hook(release: &Release, proposal: &Proposal) -> Result<()> {
     if installed.pod_checksum.as_ref() != Some(&proposal.pod_checksum) {
         Box::pin(rollout::check(api, release, proposal, &installed)).await?;
     }
-    Box::pin(shrink(release, proposal.replicas)).await
+    Box::pin(shrink(api, release, proposal.replicas)).await
 }
 
 /// Under a new name, the chart would delete the members and found an empty cluster.

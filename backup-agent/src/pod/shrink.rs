@@ -17,8 +17,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long Helm has to delete the surplus pods. After that, removed members whose pods still exist join again.
 const HELM_TIMEOUT: Duration = Duration::from_secs(600);
 
-pub async fn shrink(release: &Release, replicas: u32) -> Result<()> {
-    let api = Kubernetes::in_cluster(release)?;
+pub async fn shrink(api: &Kubernetes, release: &Release, replicas: u32) -> Result<()> {
     let Scale { replicas: current, generation } = api.scale().await?;
     if replicas >= current || api.record().await?.pending_bootstrap().is_some() {
         return Ok(());

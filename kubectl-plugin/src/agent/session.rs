@@ -113,9 +113,8 @@ impl<'a> Agent<'a> {
         command.args(words).stdin(if has_terminal { Stdio::inherit() } else { Stdio::null() });
         let Site::Pod(pod) = self.site else {
             let status = command.status().await;
-            return process::outcome(
-                status.map_err(|error| process::cannot_run(&command, &error))?,
-            );
+            let status = status.map_err(|error| process::cannot_run(&command, &error))?;
+            return process::outcome(status);
         };
         let outcome = sidecar::run(ui, &mut command, &pod.name).await;
         // Only a recovery resumes when it is run again.

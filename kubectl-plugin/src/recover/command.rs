@@ -25,12 +25,13 @@ pub async fn run(arguments: &Arguments) -> Result<()> {
     check(flags)?;
     let cluster = discovery::select(&arguments.kubectl, &arguments.selection, false).await?;
     if !cluster.is_chart() {
-        let on_node = "run `sudo quorate recover` on a control plane node".to_owned();
-        return Err(Error::failed(format!("{} is not a release of Quorate's chart", cluster.name))
-            .hint(match cluster.kind.as_str() {
-                "static" => &on_node,
-                _ => "install a new release with restore.waitForFile=true, and run `kubectl quorate sts/NEW recover --from-file SNAPSHOT`",
-            }));
+        let hint = if cluster.kind == "static" {
+            "run `sudo quorate recover` on a control plane node"
+        } else {
+            "install a new release with restore.waitForFile=true, and run `kubectl quorate sts/NEW recover --from-file SNAPSHOT`"
+        };
+        let what = format!("{} is not a release of Quorate's chart", cluster.name);
+        return Err(Error::failed(what).hint(hint));
     }
     let kubectl = arguments.kubectl.in_namespace(&cluster.namespace);
     let work = async { Ok(recover(&kubectl, &cluster.name, flags).await) };
