@@ -7,24 +7,14 @@ use crate::addresses::Member;
 use crate::arguments::Arguments;
 use crate::kubectl::{Kubectl, items, text};
 use crate::pod::Pod;
-use crate::pod_files;
+use crate::pod_files::{self, File, OWN_FILES};
 use crate::settings::Settings;
 use crate::volumes::{self, Object, Objects, Source, source};
-
-/// The hint for when the TLS files cannot be read.
-pub const OWN_FILES: &str = "pass your own --cacert, --cert and --key";
 
 /// The flags that can name a client certificate and its key, best first. [`Settings`] holds both etcdctl's flags
 /// (`cert`, `key`, `cacert`), which the pod's probes and scripts use as clients, and the server's (`*-file`).
 const KEY_PAIRS: [[&str; 2]; 3] =
     [["cert", "key"], ["cert-file", "key-file"], ["peer-cert-file", "peer-key-file"]];
-
-pub struct File {
-    /// Where the file is from, such as `secret/NAME/KEY`. The tools get this as the path, and
-    /// request the text from the plugin instead of the disk.
-    pub name: String,
-    pub text: String,
-}
 
 #[derive(Default)]
 pub struct Credentials {

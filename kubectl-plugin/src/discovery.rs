@@ -207,3 +207,21 @@ fn choices(problem: &str, clusters: &[Cluster], kubectl: &Kubectl) -> Error {
     });
     Error::failed(problem).hint(format!("start your command with:{}", String::from_iter(rows)))
 }
+
+/// Says how this kind of cluster gets an agent.
+pub fn no_agent(kubectl: &Kubectl, cluster: &Cluster) -> Error {
+    let start = cluster.command(kubectl);
+    let hint = if cluster.is_chart() {
+        "set backup.store with `helm upgrade`: see helm.md in the manual".to_owned()
+    } else if cluster.is_kubeadm() {
+        format!("`{start} backup setup` schedules backups")
+    } else if cluster.kind == "static" {
+        "run `sudo quorate backup setup` on each etcd node".to_owned()
+    } else {
+        format!(
+            "`{start} snapshot save FILE` saves a snapshot. For scheduled backups, run `quorate backup setup` on a host that reaches etcd"
+        )
+    };
+    Error::failed(format!("{}/{} has no backup agent in a pod", cluster.kind, cluster.name))
+        .hint(hint)
+}

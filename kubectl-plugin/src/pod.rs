@@ -1,6 +1,7 @@
 //! Recognises a pod that runs an etcd or Quorate member, or its backup agent.
 
-use serde_json::Value;
+use quorate_advice::{QUORATE, SESSION_DIR_PREFIX};
+use serde_json::{Value, json};
 
 use crate::kubectl::{items, text};
 
@@ -129,6 +130,12 @@ impl Pod {
 
 fn without_suffix<'a>(name: &'a str, suffix: &str) -> &'a str {
     name.strip_suffix(&format!("-{suffix}")).unwrap_or(name)
+}
+
+/// Keeps a container of our image running, although that has no `sleep`: a session waits for its input. The container needs
+/// `stdin: true`.
+pub fn idle_command() -> Value {
+    json!([QUORATE, "backup", "pod", "session", format!("{SESSION_DIR_PREFIX}idle")])
 }
 
 /// The `command` and `args` of a container or probe.

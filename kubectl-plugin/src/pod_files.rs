@@ -10,10 +10,8 @@ use futures::future::try_join_all;
 use quorate_context::{Error, Result};
 use serde_json::{Value, json};
 
-use crate::agent::idle_command;
-use crate::credentials::{File, OWN_FILES};
 use crate::kubectl::{Kubectl, Temporary, is_forbidden, items, text};
-use crate::pod::Pod;
+use crate::pod::{Pod, idle_command};
 use crate::volumes::{Source, source};
 
 const IMAGE: &str = "docker.io/library/busybox:1.37";
@@ -23,6 +21,16 @@ const IMAGE: &str = "docker.io/library/busybox:1.37";
 const SHELL: &[&str] =
     &["sh", "-c", r#"while IFS= read -r l || [ -n "$l" ]; do printf '%s\n' "$l"; done < "$0""#];
 const PRINT_PEM: &[&str] = &["quorate", "ctl", "print-pem"];
+
+/// The hint for when the TLS files cannot be read.
+pub const OWN_FILES: &str = "pass your own --cacert, --cert and --key";
+
+pub struct File {
+    /// Where the file is from, such as `secret/NAME/KEY`. The tools get this as the path, and
+    /// request the text from the plugin instead of the disk.
+    pub name: String,
+    pub text: String,
+}
 
 /// Reads the files that the member's container has at `paths`. Each path and file is paired with
 /// the name of its flag, such as `cacert`. `image` is for the temporary pod.

@@ -15,11 +15,11 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::addresses::{Address, Member, members};
-use crate::credentials::File;
 use crate::discovery::{Cluster, clusters};
 use crate::down_pods::DownPods;
 use crate::kubectl::Kubectl;
 use crate::pod::Pod;
+use crate::pod_files::File;
 use crate::process::Group;
 use crate::tunnel::{Failure, Tunnel};
 use crate::volumes::Objects;

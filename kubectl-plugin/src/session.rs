@@ -15,9 +15,10 @@ use tokio::process::Command;
 
 use crate::addresses::{Member, members};
 use crate::arguments::Arguments;
-use crate::credentials::{Credentials, OWN_FILES};
+use crate::credentials::Credentials;
 use crate::discovery::Cluster;
 use crate::down_pods::DownPods;
+use crate::pod_files::OWN_FILES;
 use crate::process::{self, Group};
 use crate::relay::Relay;
 use crate::request::Usage;

@@ -8,7 +8,7 @@ use quorate_context::{Error, Result};
 
 use super::session::{Agent, Site};
 use crate::arguments::Arguments;
-use crate::discovery::{self, Cluster, Selection};
+use crate::discovery::{self, Cluster, Selection, no_agent};
 use crate::kubectl::is_forbidden;
 use crate::pod::Pod;
 use crate::request::TypedFlags;
@@ -50,7 +50,7 @@ async fn run_in(arguments: &Arguments, cluster: &Cluster, needs: Needs) -> Resul
             }
             arguments.ui().warn(format!("the backups are not read, because {error}"));
         }
-        None if needs_store => return Err(no_agent(arguments, cluster)),
+        None if needs_store => return Err(no_agent(&arguments.kubectl, cluster)),
         None => {}
     }
     let tunnels = Box::pin(Session::open(cluster, arguments)).await?;
@@ -108,22 +108,4 @@ pub fn unknown_command(arguments: &Arguments) -> Error {
     Error::failed(what).hint(
         "`quorate backup -h` lists the commands. To save a snapshot, run `kubectl quorate snapshot save FILE`",
     )
-}
-
-/// Says how this kind of cluster gets an agent.
-pub fn no_agent(arguments: &Arguments, cluster: &Cluster) -> Error {
-    let start = cluster.command(&arguments.kubectl);
-    let hint = if cluster.is_chart() {
-        "set backup.store with `helm upgrade`: see helm.md in the manual".to_owned()
-    } else if cluster.is_kubeadm() {
-        format!("`{start} backup setup` schedules backups")
-    } else if cluster.kind == "static" {
-        "run `sudo quorate backup setup` on each etcd node".to_owned()
-    } else {
-        format!(
-            "`{start} snapshot save FILE` saves a snapshot. For scheduled backups, run `quorate backup setup` on a host that reaches etcd"
-        )
-    };
-    Error::failed(format!("{}/{} has no backup agent in a pod", cluster.kind, cluster.name))
-        .hint(hint)
 }

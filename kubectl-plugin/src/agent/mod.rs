@@ -5,5 +5,4 @@ mod leader;
 mod session;
 mod undo_file;
 
-pub use command::{no_agent, run, unknown_command};
-pub use session::idle_command;
+pub use command::{run, unknown_command};

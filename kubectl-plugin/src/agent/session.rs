@@ -22,12 +22,6 @@ use crate::session::Session;
 /// The flags whose files are copied into the pod's memory. Both name keys that are best kept outside the cluster.
 const COPIED_FILES: [Flag; 2] = [Flag::IdentityFile, Flag::EncryptionConfig];
 
-/// Keeps a container of our image running, although that has no `sleep`: a session waits for its input. The container needs
-/// `stdin: true`.
-pub fn idle_command() -> Value {
-    json!([QUORATE, "backup", "pod", "session", format!("{SESSION_DIR_PREFIX}idle")])
-}
-
 pub struct Agent<'a> {
     arguments: &'a Arguments,
     cluster: &'a Cluster,

@@ -9,9 +9,8 @@ use quorate_host::installation::{SetupAnswers, SetupRequest, kubeadm_files};
 
 use super::manifests::{Manifests, NAME};
 use super::trial::{self, Traces};
-use crate::agent::no_agent;
 use crate::arguments::Arguments;
-use crate::discovery::Cluster;
+use crate::discovery::{Cluster, no_agent};
 use crate::kubectl::{Kubectl, is_forbidden};
 use crate::process::{self, cannot_run};
 
@@ -21,7 +20,7 @@ const CANCELLED: u8 = 130;
 pub async fn run(arguments: &Arguments, cluster: &Cluster) -> Result<()> {
     let ui = arguments.ui();
     if !cluster.is_kubeadm() {
-        let hint = no_agent(arguments, cluster).hint;
+        let hint = no_agent(&arguments.kubectl, cluster).hint;
         return Err(Error {
             hint,
             ..Error::failed("`backup setup` installs an agent only for kubeadm's etcd")

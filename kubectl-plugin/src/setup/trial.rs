@@ -10,8 +10,8 @@ use quorate_host::installation::SetupAnswers;
 use serde_json::{Value, json};
 
 use super::manifests::{Manifests, NAME};
-use crate::agent::idle_command;
 use crate::kubectl::{Kubectl, Temporary, cannot_run, items, text};
+use crate::pod::idle_command;
 use crate::recover::sidecar::EXITED;
 
 /// Of the pod and its Secret. It is fixed, so that the next run removes what a killed one has left.
